@@ -165,6 +165,9 @@ func (l *Log) writeBytes(s *segment, buf []byte, at int64) error {
 	if cut := file.Truncate(at); cut != nil {
 		return l.fail(fmt.Errorf("append to %s: %w; truncate it again: %w; %w", s.data.path, err, cut, ErrFailed))
 	}
+	l.mu.Lock()
+	s.changes++ // the size of a sealed segment is that of its file, so the truncation needs a sync
+	l.mu.Unlock()
 	return fmt.Errorf("append to %s: %w", s.data.path, err)
 }
 

@@ -138,11 +138,18 @@ func (l *Log) makeDir() error {
 	return nil
 }
 
-// syncNames makes the names of a segment's files durable, and that of the partition's directory.
-func (l *Log) syncNames(s *segment) error {
+// changesOf returns the count that syncNames needs.
+func (l *Log) changesOf(s *segment) uint32 {
 	l.mu.Lock()
-	changes := s.changes
-	synced := s.changesSynced == changes
+	defer l.mu.Unlock()
+	return s.changes
+}
+
+// syncNames makes the names of a segment's files durable, and that of the partition's directory. changes is the segment's count from
+// before the sync of its data.
+func (l *Log) syncNames(s *segment, changes uint32) error {
+	l.mu.Lock()
+	synced := s.changesSynced >= changes
 	l.mu.Unlock()
 	if err := l.syncDirName(); err != nil {
 		return err

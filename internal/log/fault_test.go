@@ -56,6 +56,41 @@ func TestFailedWrite(t *testing.T) {
 	}
 }
 
+// A failed append is the last write to a segment that is synced already. Its bytes must not return after a power loss, because they would be part of the
+// sealed segment.
+func TestFailedWriteBeforePowerLoss(t *testing.T) {
+	mem := vfs.NewMem(0)
+	fault := vfs.NewFault(mem, clock.System{})
+	o := options(fault, Config{})
+	l := openFresh(t, o)
+	first := mustAppend(t, l, plain(3, 100, 1), 0)
+	if _, err := l.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	fault.Add(vfs.Rule{Path: dataSuffix, Op: vfs.OpWrite, Times: 1, Err: syscall.ENOSPC, Short: 200})
+	if _, err := l.Append(plain(3, 100, 2), 0, record.FromClient); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatal(err)
+	}
+	if err := l.Roll(); err != nil {
+		t.Fatal(err)
+	}
+	mustAppend(t, l, plain(3, 100, 3), 0)
+	if _, err := l.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	for dir := path.Dir(o.Dir); dir != "."; dir = path.Dir(dir) { // as the store does
+		if err := mem.SyncDir(path.Dir(dir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for seed := range uint64(50) {
+		info, err := mem.Clone().PowerLoss(rand.New(rand.NewPCG(seed, 0))).Stat(path.Join(o.Dir, SegmentName(0)))
+		if err != nil || info.Size != first.Length {
+			t.Fatalf("seed %d: the sealed segment has %d bytes, want %d: %v", seed, info.Size, first.Length, err)
+		}
+	}
+}
+
 // TestFailedSync checks that the error of a sync is returned, and that the state does not count as synced.
 func TestFailedSync(t *testing.T) {
 	for _, suffix := range []string{dataSuffix, indexSuffix, epochsName} {

@@ -22,13 +22,14 @@ func (s *SegmentFile) Name() string { return s.path }
 // meanwhile. An error is fatal to the process.
 func (s *SegmentFile) Sync() error {
 	return s.log.retry(func() error {
+		changes := s.log.changesOf(s.seg)
 		if opened, err := s.sync(); err != nil {
 			if !opened && s.gone() {
 				return nil
 			}
 			return err
 		}
-		if err := s.log.syncNames(s.seg); err != nil && !s.gone() { // the directory is removed together with a deleted partition
+		if err := s.log.syncNames(s.seg, changes); err != nil && !s.gone() { // the directory is removed together with a deleted partition
 			return err
 		}
 		return nil

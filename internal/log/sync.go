@@ -154,7 +154,7 @@ func (l *Log) syncSegment(s *segment) error {
 		return err
 	}
 	l.mu.Lock()
-	indexed := s.index.written > 0
+	indexed, changes := s.index.written > 0, s.changes
 	l.mu.Unlock()
 	for _, h := range []*handle{&s.data.handle, &s.indexFile} {
 		if h == &s.indexFile && !indexed {
@@ -164,7 +164,7 @@ func (l *Log) syncSegment(s *segment) error {
 			return err
 		}
 	}
-	if err := l.syncNames(s); err != nil {
+	if err := l.syncNames(s, changes); err != nil {
 		return err
 	}
 	return l.syncAborted(s)

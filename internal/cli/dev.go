@@ -112,7 +112,7 @@ func runDev(cmd *cobra.Command, d *devFlags) error {
 }
 
 func (d *devFlags) supervise(ctx context.Context, cmd *cobra.Command, self string, laid []nodes.Node, kill <-chan struct{}) error {
-	screen := newDevScreen(cmd.OutOrStdout(), laid, d.greeting(laid))
+	screen := newDevScreen(unchecked(cmd.OutOrStdout()), laid, d.greeting(laid))
 	sup := &nodes.Supervisor{Binary: self, Nodes: laid, NoRestart: d.noRestart, Changed: screen.changed, Line: screen.line}
 	watching, done := context.WithCancel(context.Background())
 	ended := make(chan struct{})

@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -21,6 +22,22 @@ func TestPrintTable(t *testing.T) {
 		"\n"
 	if err != nil || b.String() != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, b.String(), want)
+	}
+}
+
+type failingOutput struct{ err error }
+
+func (o failingOutput) Write([]byte) (int, error) { return 0, o.err }
+
+// A command whose output is lost fails, unless its reader has left.
+func TestFailedOutput(t *testing.T) {
+	for _, args := range [][]string{{"--help"}, {"help", "configuration"}, {"topic"}} {
+		for err, want := range map[error]int{syscall.ENOSPC: exitFailure, syscall.EPIPE: exitOK} {
+			var stderr strings.Builder
+			if code := Main(args, nil, failingOutput{err}, &stderr); code != want || want != exitOK && !strings.Contains(stderr.String(), err.Error()) {
+				t.Errorf("%v with %v: exit code %d, want %d: %s", args, err, code, want, &stderr)
+			}
+		}
 	}
 }
 

@@ -65,7 +65,7 @@ the value of ` + envNewPassword + `.`,
 			if err != nil {
 				return err
 			}
-			return runNode(cfg, files, firstUserOf(cmd, cfg), cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return runNode(cfg, files, firstUserOf(cmd, cfg), unchecked(cmd.OutOrStdout()), cmd.ErrOrStderr())
 		},
 	}
 	addConfigFlags(cmd)

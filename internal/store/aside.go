@@ -14,7 +14,7 @@ import (
 // damaged/, and everything in it is missing. In both cases package replica fills the log from its leader, and then the moved files are deleted.
 
 // setAside moves the partition's files away.
-func (p *Partition) setAside(why *log.Corruption) error {
+func (p *Partition) setAside(why error) error {
 	fsys, dir := p.s.o.FS, path.Join(p.s.o.Dir, damagedDir)
 	from, to := p.s.partitionDir(p.id), path.Join(dir, fmt.Sprintf("%s.%d", p.id, p.s.wal.Next()))
 	err := fsys.MkdirAll(dir)

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"syscall"
 	"testing"
 
+	"chronik/internal/clock"
 	"chronik/internal/kafka"
 	"chronik/internal/vfs"
 )
@@ -18,6 +20,9 @@ func filledStore(t *testing.T, clean bool) *vfs.Mem {
 	s := openStore(t, fs, func(o *Options) { o.Config.Topic.SegmentBytes = 8 << 10 })
 	for n := range 3 {
 		p := create(t, s, n)
+		if err := p.StartEpoch(background, 0); err != nil {
+			t.Fatal(err)
+		}
 		for i := range 30 {
 			produce(t, p, 0, 1000, fmt.Sprint(n, "-", i))
 			if i == 20 {
@@ -123,6 +128,42 @@ func TestStartWithMissingFiles(t *testing.T) {
 				}
 				if n := len(content(t, p)); n != 30 {
 					t.Errorf("%d records after the repair", n)
+				}
+			})
+		}
+	}
+}
+
+// TestUnreadablePartition: the disk cannot read the directory of one partition or open its files, whether the log is opened by the recovery, by a later
+// checkpoint or by its first use. The node runs on, and the partition counts as damaged. A single error costs nothing.
+func TestUnreadablePartition(t *testing.T) {
+	dir := path.Join("data", partitionsDir, id(1).String())
+	for _, rule := range []vfs.Rule{
+		{Op: vfs.OpReadDir, Err: syscall.EIO, Times: 2},
+		{Op: vfs.OpReadDir, Err: syscall.ENOTDIR, Times: 2},
+		{Op: vfs.OpOpen, Err: syscall.EBADMSG, Times: 2},
+		{Op: vfs.OpReadDir, Err: syscall.EIO, Times: 1},
+	} {
+		for _, start := range []string{"clean", "recovery", "late"} {
+			t.Run(fmt.Sprint(rule.Op, " ", rule.Err, " ", rule.Times, " ", start), func(t *testing.T) {
+				fs := vfs.NewFault(filledStore(t, start == "clean"), clock.System{})
+				rule.Path = dir
+				fs.Add(rule)
+				s := openStore(t, fs, map[string]func(*Options){"late": lateOptions}[start])
+				if err := s.Checkpoint(); err != nil {
+					t.Fatal(err)
+				}
+				p, lost := s.Partition(id(1)), rule.Times > 1
+				if _, err := p.opened(); err != nil || p.LogEnd() != 30 || p.Aside() != lost || len(p.Damaged()) > 0 != lost {
+					t.Errorf("%v; log end %d, set aside %v, damage %v", err, p.LogEnd(), p.Aside(), p.Damaged())
+				}
+				for n := range 3 {
+					if (n != 1 || !lost) && len(content(t, s.Partition(id(n)))) != 30 {
+						t.Errorf("partition %d lost records", n)
+					}
+				}
+				if err := s.Close(); err != nil {
+					t.Error(err)
 				}
 			})
 		}

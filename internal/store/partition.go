@@ -13,6 +13,7 @@ import (
 	"chronik/internal/kafka"
 	"chronik/internal/log"
 	"chronik/internal/metadata"
+	"chronik/internal/vfs"
 	"chronik/internal/wal"
 )
 
@@ -329,11 +330,14 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 		Unclean: p.s.unclean && !p.synced || st.synced.Position == 0, Rewrites: rewrites,
 	}
 	l, err := log.Open(o)
+	if vfs.Unreadable(err) { // a single error proves no damage
+		l, err = log.Open(o)
+	}
 	var broken *log.Corruption
-	if !errors.As(err, &broken) || p.deleting.Load() {
+	if !errors.As(err, &broken) && !vfs.Unreadable(err) || p.deleting.Load() {
 		return l, err
 	}
-	if aside := p.setAside(broken); aside != nil {
+	if aside := p.setAside(err); aside != nil {
 		return nil, errors.Join(err, aside)
 	}
 	return log.Open(o)

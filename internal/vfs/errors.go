@@ -19,6 +19,17 @@ func TooManyOpen(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
+// Unreadable reports whether a call other than a sync failed because of what is on the disk: the device cannot read it, the file system has found
+// damage, or a file is in the place of a directory or the reverse.
+func Unreadable(err error) bool {
+	for _, damage := range []error{syscall.EIO, syscall.EBADMSG, errFileSystemCorrupt, syscall.ENOTDIR, syscall.EISDIR} {
+		if errors.Is(err, damage) {
+			return !IsSync(err)
+		}
+	}
+	return false
+}
+
 // Temporary reports whether the same call may succeed later without loss: there was no space, or too many files were open. A
 // sync that failed for lack of space is not temporary, because the kernel may have dropped the data. Joined errors are
 // temporary if all of them are.

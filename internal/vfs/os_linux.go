@@ -7,6 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// errFileSystemCorrupt is what ext4, XFS and btrfs return for damaged metadata.
+const errFileSystemCorrupt = unix.EUCLEAN
+
 func datasyncFile(f *os.File) error { return control(f, "fdatasync", unix.Fdatasync) }
 
 func writeBack(f *os.File, offset, length int64) error {

@@ -8,6 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// errFileSystemCorrupt has no number of its own here.
+const errFileSystemCorrupt = unix.EIO
+
 // datasyncFile uses fsync, which does more than fdatasync, never less.
 func datasyncFile(f *os.File) error { return f.Sync() }
 

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/log"
 	"chronik/internal/record"
 	"chronik/internal/vfs"
+	"chronik/internal/wal"
 )
 
 // ErrAppendFailed marks the error of an append that failed after its space was reserved. A leader resigns because of it.
@@ -31,7 +32,7 @@ func (r Result) EndOffset() kafka.Offset { return r.LastOffset + 1 }
 // batches. Errors are those of log.Append and KAFKA_STORAGE_ERROR. After an error nothing was appended; it matches ErrAppendFailed
 // if the append was attempted.
 func (p *Partition) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
-	return p.append(batches, false, func(l *log.Log) (log.Placement, error) {
+	return p.append(operation{kind: opAppend}, batches, byLeader, func(l *log.Log) (log.Placement, error) {
 		if epoch < p.fence {
 			return log.Placement{}, fmt.Errorf("append to %s in leader epoch %d, the current one is %d: %w", p.name(), epoch, p.fence, log.ErrNotAtEnd)
 		}
@@ -65,7 +66,11 @@ func (p *Partition) Mirror(epoch kafka.LeaderEpoch) {
 // to make them durable by calling Commit.
 func (p *Partition) AppendReplicated(batches []byte, hold bool) (Result, error) {
 	p.leads.Store(p.mirrors.Load())
-	r, err := p.append(batches, hold, func(l *log.Log) (log.Placement, error) { return l.AppendAt(batches) })
+	by := byFollower
+	if hold {
+		by = byHeldFollower
+	}
+	r, err := p.append(operation{kind: opAppend}, batches, by, func(l *log.Log) (log.Placement, error) { return l.AppendAt(batches) })
 	if err == nil {
 		p.replicated(int64(len(batches)))
 	}
@@ -76,7 +81,7 @@ func (p *Partition) AppendReplicated(batches []byte, hold bool) (Result, error) 
 // caller may reuse the range.
 func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 	p.leads.Store(p.mirrors.Load())
-	return p.appendOp(operation{kind: opAppendCompacted, epochs: s.Epochs, deletes: s.Deletes}, s.Batches, false, func(l *log.Log) (log.Placement, error) {
+	return p.append(operation{kind: opAppendCompacted, epochs: s.Epochs, deletes: s.Deletes}, s.Batches, byFollower, func(l *log.Log) (log.Placement, error) {
 		at, err := l.AppendCompacted(s)
 		at.BaseOffset = s.From
 		return at, err
@@ -86,11 +91,16 @@ func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 // Commit syncs what was submitted to the WAL for all partitions, if possible on the caller's goroutine; see wal.Commit.
 func (p *Partition) Commit() { p.s.wal.Commit() }
 
-func (p *Partition) append(batches []byte, hold bool, write func(*log.Log) (log.Placement, error)) (Result, error) {
-	return p.appendOp(operation{kind: opAppend}, batches, hold, write)
-}
+// appender is who appends.
+type appender int
 
-func (p *Partition) appendOp(op operation, batches []byte, hold bool, write func(*log.Log) (log.Placement, error)) (Result, error) {
+const (
+	byLeader       appender = iota
+	byFollower              // with the batches of a leader
+	byHeldFollower          // likewise, and calls Commit
+)
+
+func (p *Partition) append(op operation, batches []byte, by appender, write func(*log.Log) (log.Placement, error)) (Result, error) {
 	p.lockAppend()
 	defer p.unlockAppend()
 	if err := p.usable(); err != nil {
@@ -120,17 +130,19 @@ func (p *Partition) appendOp(op operation, batches []byte, hold bool, write func
 	p.segment.Store(at.Segment)
 	p.markDirty()
 	p.logEnd.Store(int64(at.EndOffset))
-	segment := at.Segment
-	if at.Length == 0 {
-		segment = nil // no bytes to refer to
+	lazy := p.lazy.Load() && (by != byLeader || p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch()))
+	p.head = op.encode(p.head[:0])
+	e := wal.Entry{Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by == byHeldFollower}
+	if at.Length > 0 { // else there are no bytes to refer to
+		e.Reference = at.Segment
 	}
-	if _, err := p.s.submit(&op, p, batches, segment, hold); err != nil {
+	if _, err := p.s.submitEntry(&e); err != nil {
 		return Result{}, fmt.Errorf("%w (%w)", err, ErrAppendFailed)
 	}
 	p.sinceSnapshot.Add(at.Length)
 	p.s.appended(at.Length)
 	p.s.writeBack.appended(p, at.Length)
-	if p.lazy.Load() {
+	if lazy {
 		p.advance(int64(at.EndOffset))
 	}
 	return r, nil

@@ -45,7 +45,7 @@ func (p *Partition) submitEpoch(epoch kafka.LeaderEpoch) (wal.LSN, error) {
 	if epoch == last {
 		op.offset = p.Epoch().Offset
 	}
-	return p.s.submit(&op, nil, nil, nil, false)
+	return p.s.submit(&op)
 }
 
 func (p *Partition) generation() uint64 {
@@ -209,7 +209,7 @@ func (p *Partition) restructure(ctx context.Context, do func(*log.Log) error) er
 // it is submitted it must be applied, so ctx is ignored from then on.
 func (p *Partition) logged(ctx context.Context, op *operation, apply func() error) error {
 	p.beginChange()
-	lsn, err := p.s.submit(op, nil, nil, nil, false)
+	lsn, err := p.s.submit(op)
 	if err != nil {
 		p.endChange()
 		return err

@@ -12,7 +12,7 @@
 // A checkpoint has a synced state of every partition's log and the LSN at which replay of the WAL starts. From there on the WAL
 // decides: a log ends where the WAL says, whatever else its files contain. Changes other than appends (truncate, reset, log start)
 // are logged, together with the synced state that they start from, and durable before any file changes. So replay does not depend
-// on what the files contained before.
+// on what the files contained before. The one exception are a leader's appends with sync=interval after a kill (unlogged.go).
 //
 // # Invariants
 //

@@ -31,6 +31,11 @@ func TestFormats(t *testing.T) {
 		t.Errorf("decoded checkpoint: %+v, %v", got, err)
 	}
 
+	entry := unloggedEntry{id: tp, generation: 1 << 35, epoch: 1 << 17}
+	if got := decodeUnlogged(golden.Check(t, "unlogged", entry.encode(unloggedHeader("boot"))), "boot"); !slices.Equal(got, []unloggedEntry{entry}) {
+		t.Errorf("decoded unlogged: %+v", got)
+	}
+
 	epochs := []kafka.EpochOffset{{Epoch: 2, Offset: 30}, {Epoch: 3, Offset: 40}}
 	batches := []byte("batches")
 	for _, o := range []operation{

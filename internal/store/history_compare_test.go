@@ -77,7 +77,7 @@ func (m *modelPartition) adoptEnd(sp *store.Partition) bool {
 		m.wiped(end)
 		return true
 	}
-	acked := m.acked
+	acked := max(m.acked, m.cached)
 	if pending.kind == "truncate" {
 		at := m.end
 		for n := len(m.batches); n > 0 && m.batches[n-1].end > pending.offset; n-- {

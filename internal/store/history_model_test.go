@@ -35,6 +35,8 @@ type modelPartition struct {
 	epochs   []modelEpoch
 	epoch    kafka.LeaderEpoch // the newest one ever started
 	senders  []modelProducer
+	led      kafka.LeaderEpoch // the last one that the current process started
+	cached   kafka.Offset      // with sync=interval: a leader's appends below it were acknowledged, and survive a kill
 
 	pending modelPending // the operation that had not returned when the process ended
 	refused bool         // the last operation was rejected for lack of space
@@ -72,7 +74,7 @@ type modelPending struct {
 
 func newModelPartition(h *history, n int) *modelPartition {
 	m := &modelPartition{h: h, n: n, id: kafka.TopicPartition{Topic: kafka.TopicID{1, byte(n)}, Partition: int32(n)}, epoch: kafka.NoLeaderEpoch}
-	m.lazy = h.rng.IntN(6) == 0
+	m.lazy = h.rng.IntN(3) == 0
 	for i := range 2 {
 		m.senders = append(m.senders, modelProducer{id: kafka.ProducerID(1000 + i)})
 	}
@@ -169,7 +171,7 @@ func (m *modelPartition) create(s *store.Store) error {
 // attach subscribes to a partition of the current process.
 func (m *modelPartition) attach(sp *store.Partition) {
 	m.freeze()
-	m.sp = sp
+	m.sp, m.led, m.cached = sp, kafka.NoLeaderEpoch, 0
 	deaf := new(atomic.Bool)
 	m.mu.Lock()
 	m.deaf, m.acked = deaf, sp.DurableEnd()
@@ -216,6 +218,7 @@ func (m *modelPartition) startEpoch(*store.Store) error {
 	}
 	m.h.note("%d: epoch %d from %d", m.n, m.epoch, m.end)
 	m.assign(m.epoch, m.end, true)
+	m.led = m.epoch
 	m.waited()
 	return nil
 }
@@ -276,6 +279,9 @@ func (m *modelPartition) append(*store.Store) error {
 	clear(b) // the store must have copied or written it
 	if r.BaseOffset != batch.base || r.EndOffset() != batch.end || r.Duplicate {
 		m.h.t.Errorf("%d: append at %d..%d got %+v", m.n, batch.base, batch.end, r)
+	}
+	if m.lazy && m.led == m.epoch && m.sp.DurableEnd() == batch.end {
+		m.cached = batch.end
 	}
 	m.appended(batch)
 	return nil
@@ -361,7 +367,7 @@ func (m *modelPartition) cut(to kafka.Offset) {
 	for n := len(m.epochs); n > 0 && max(m.epochs[n-1].Offset, start) >= m.end; n-- {
 		m.epochs = m.epochs[:n-1]
 	}
-	m.startMax = min(m.startMax, m.end)
+	m.startMax, m.cached = min(m.startMax, m.end), min(m.cached, m.end)
 	m.resend()
 }
 
@@ -419,6 +425,7 @@ func (m *modelPartition) reset(*store.Store) error {
 
 func (m *modelPartition) wiped(to kafka.Offset) {
 	m.batches, m.epochs, m.start, m.startMax, m.end = nil, nil, to, to, to
+	m.cached = 0
 	m.resend()
 }
 
@@ -435,7 +442,7 @@ func (m *modelPartition) remove(s *store.Store) error {
 func (m *modelPartition) gone() {
 	m.freeze()
 	m.exists, m.promised, m.batches, m.epochs = false, false, nil, nil
-	m.end, m.start, m.startMax, m.acked = 0, 0, 0, 0
+	m.end, m.start, m.startMax, m.acked, m.cached = 0, 0, 0, 0, 0
 	m.epoch = kafka.NoLeaderEpoch
 }
 

@@ -26,6 +26,7 @@ import (
 // call, failed syncs, a full disk, and interrupted recoveries. After each reopening it checks for every partition that
 //
 //   - everything reported durable exists byte for byte, and nothing that was not appended, was truncated or deleted;
+//   - with sync=interval, a kill loses nothing that a leader has acknowledged;
 //   - an operation that had not returned took effect completely or not at all;
 //   - epoch history, log start and producer state agree with the log: a repeated batch is a duplicate, a sequence gap is rejected;
 //   - `log verify` finds no damage after a clean shutdown, and none in the WAL and the node's own files after a crash.
@@ -312,10 +313,13 @@ func (h *history) shutdown() {
 
 // crash kills the process, if it is alive, and perhaps cuts the power.
 func (h *history) crash() {
+	kind := h.rng.IntN(4)
 	for _, m := range h.parts {
-		m.freeze()
+		if m.freeze(); kind != 0 || h.ailing {
+			m.cached = 0
+		}
 	}
-	switch h.rng.IntN(4) {
+	switch kind {
 	case 0:
 		h.note("kill")
 		h.disk = h.disk.Kill()

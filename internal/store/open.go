@@ -86,6 +86,9 @@ func (s *Store) open(ctx context.Context) error {
 	if err := s.recoverRetrying(ctx, c); err != nil {
 		return err
 	}
+	if err := s.removeUnlogged(); err != nil {
+		return err
+	}
 	return s.checkDirectories()
 }
 

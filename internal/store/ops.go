@@ -222,17 +222,13 @@ func (d *decoder) state() log.Checkpoint {
 	return c
 }
 
-// submit submits an operation to the WAL. For an append, p's appending slot is held, batches are its bytes and segment is the file
-// that has them; p is nil otherwise.
-func (s *Store) submit(op *operation, p *Partition, batches []byte, segment *log.SegmentFile, hold bool) (wal.LSN, error) {
-	var e wal.Entry
-	if p == nil {
-		e.Head = op.encode(make([]byte, 0, opSizeMax))
-	} else {
-		p.head = op.encode(p.head[:0])
-		e = wal.Entry{Head: p.head, Body: batches, Reference: segment, Stream: &p.stream, End: int64(op.end), Lazy: p.lazy.Load(), AwaitCommit: hold}
-	}
-	lsn, err := s.wal.Submit(&e)
+// submit submits an operation other than an append to the WAL.
+func (s *Store) submit(op *operation) (wal.LSN, error) {
+	return s.submitEntry(&wal.Entry{Head: op.encode(make([]byte, 0, opSizeMax))})
+}
+
+func (s *Store) submitEntry(e *wal.Entry) (wal.LSN, error) {
+	lsn, err := s.wal.Submit(e)
 	if err != nil {
 		return 0, kafka.ErrKafkaStorageError.With("write-ahead log: %v", err)
 	}

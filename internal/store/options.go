@@ -46,6 +46,7 @@ const IdentityName = "node"
 const (
 	lockName       = "lock"
 	checkpointName = "checkpoint"
+	unloggedName   = "unlogged"
 	walDir         = "wal"
 	partitionsDir  = "partitions"
 	damagedDir     = "damaged"

@@ -27,6 +27,7 @@ type Partition struct {
 	appending chan struct{}     // one-slot: order of appends, held over the write
 	head      []byte            // guarded by appending: buffer for the head of a WAL record
 	fence     kafka.LeaderEpoch // guarded by appending: a leader's appends of older epochs are rejected
+	unlogged  *unloggedSlot     // guarded by appending: nil before the first append with sync=interval
 	changing  clock.Slot        // truncation, reset, log start, deletion; taken before appending
 	opening   clock.Slot
 

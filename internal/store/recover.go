@@ -24,7 +24,7 @@ type recovery struct {
 	gathered   int64        // bytes of records that are not applied yet
 	partitions int          // changed by replay
 	bytes      atomic.Int64 // of the replayed batches
-	broken     atomic.Bool  // a log ends before a reference that did not reach the disk
+	diverged   atomic.Bool  // a log ends before a reference that did not reach the disk, or after the records in the WAL
 	deferred   bool         // logs are left to the next checkpoint; see finish
 }
 
@@ -87,6 +87,9 @@ func (s *Store) recover(ctx context.Context, c *checkpoint) error {
 		s.noteCheckpoints(c)
 		return nil
 	}
+	if err := r.findUnlogged(); err != nil {
+		return err
+	}
 	if err := s.wal.Replay(c.from, func(rec wal.Record) error { return r.gather(ctx, rec) }); err != nil {
 		return err
 	}
@@ -144,7 +147,7 @@ func (r *recovery) finish(ctx context.Context) error {
 		case pl.deleted:
 		case pl.canWait():
 			late = append(late, pl)
-		case len(pl.records) > 0 || pl.rebased || pl.log != nil:
+		case len(pl.records) > 0 || pl.rebased || pl.log != nil || pl.unlogged != nil:
 			now = append(now, pl)
 		}
 	}
@@ -155,7 +158,10 @@ func (r *recovery) finish(ctx context.Context) error {
 	if err := each(ctx, now, r.apply); err != nil {
 		return err
 	}
-	if r.broken.Load() { // it needs a checkpoint
+	if err := each(ctx, now, r.applyUnlogged); err != nil {
+		return err
+	}
+	if r.diverged.Load() { // it needs a checkpoint
 		if err := each(ctx, late, r.apply); err != nil {
 			return err
 		}
@@ -182,11 +188,11 @@ func (r *recovery) checkpoint() error {
 	if s.dirtyCount.Load() == 0 {
 		err := s.writeCheckpoint(s.wal.Durable())
 		// A reference that did not reach the disk must not be replayed again: the WAL's next group says that everything before it
-		// is synced, which would turn it into damage.
-		if err == nil || !vfs.Temporary(err) || r.broken.Load() {
+		// is synced, which would turn it into damage. And only a checkpoint knows the records that the WAL lacks.
+		if err == nil || !vfs.Temporary(err) || r.diverged.Load() {
 			return err
 		}
-	} else if r.broken.Load() {
+	} else if r.diverged.Load() {
 		return &fs.PathError{Op: "write", Path: path.Join(s.o.Dir, checkpointName), Err: syscall.ENOSPC}
 	}
 	s.o.Logger.Warn("recovered without a checkpoint: no space left; retrying", "dir", s.o.Dir)

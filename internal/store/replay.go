@@ -164,7 +164,7 @@ func (r *recovery) applyAppend(pl *plan, rec wal.Record, op *operation, batches 
 		if errors.As(err, &damage) && rec.LSN >= r.referencesUntil {
 			// Neither this append nor anything after it was acknowledged.
 			pl.ended = true
-			r.broken.Store(true)
+			r.diverged.Store(true)
 			r.s.o.Logger.Info("log ends before records that did not reach the disk", "partition", op.id, "offset", op.first)
 			return nil
 		}

@@ -40,6 +40,7 @@ type Store struct {
 		dirty      []*Partition // partitions with unsynced appends, oldest first
 		deleted    int          // partitions deleted since dirty was last filtered
 		closed     bool
+		unlogged   unloggedSlots
 		// creatingFrom is at most the LSN of a creation that is logged and not in partitions yet; 0 if there is none.
 		creatingFrom wal.LSN
 	}
@@ -62,7 +63,8 @@ type Store struct {
 	syncDeferred    atomic.Bool // the last background sync found no space
 }
 
-// Unclean reports whether the last process did not shut down cleanly: with sync=interval, acknowledged records may be missing.
+// Unclean reports whether the last process did not shut down cleanly: with sync=interval, records that a follower acknowledged may be
+// missing, and after a power loss those of a leader, too.
 func (s *Store) Unclean() bool { return s.unclean }
 
 // Identity returns the identity of the data directory.
@@ -88,7 +90,7 @@ func (s *Store) CreatePartition(id kafka.TopicPartition, c config.Topic) (*Parti
 	if closed {
 		return nil, ErrClosed
 	}
-	lsn, err := s.submit(&operation{kind: opCreate, id: id}, nil, nil, nil, false)
+	lsn, err := s.submit(&operation{kind: opCreate, id: id})
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +154,7 @@ func (s *Store) DeletePartition(ctx context.Context, id kafka.TopicPartition) er
 	}
 	p.deleting.Store(true)
 	op := operation{kind: opDelete, id: id}
-	lsn, err := s.submit(&op, nil, nil, nil, false)
+	lsn, err := s.submit(&op)
 	if err != nil {
 		return err
 	}
@@ -163,6 +165,7 @@ func (s *Store) DeletePartition(ctx context.Context, id kafka.TopicPartition) er
 	s.mu.Lock()
 	delete(s.mu.partitions, id)
 	s.forgetDeletedLocked()
+	s.mu.unlogged.release(p.unlogged)
 	s.mu.Unlock()
 	return p.removeFiles()
 }

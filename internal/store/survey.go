@@ -20,10 +20,12 @@ type plan struct {
 	partitionState
 	generation uint64 // the last one: appends of earlier ones were truncated, or are in the state
 	deleted    bool
-	appends    bool // there are appends to replay
-	referenced bool // some of them are by reference: only the segments have their bytes
-	rebased    bool // an operation had its own synced state, whose epoch only the log's files have
-	changed    bool // there are operations other than appends and epochs
+	appends    bool           // there are appends to replay
+	referenced bool           // some of them are by reference: only the segments have their bytes
+	rebased    bool           // an operation had its own synced state, whose epoch only the log's files have
+	changed    bool           // there are operations other than appends and epochs
+	last       log.Checkpoint // the end of the last append
+	unlogged   *unloggedEntry // the files continue after the WAL's records; nil if not
 	records    gathered
 	lastRecord kafka.LeaderEpoch // of the last record, after postpone
 	bytes      int64             // of the appends in records, after postpone
@@ -96,6 +98,7 @@ func (pl *plan) learn(lsn wal.LSN, op *operation) {
 		}
 	case opAppend, opAppendCompacted:
 		pl.changed = pl.changed || op.kind == opAppendCompacted
+		pl.last = log.Checkpoint{Segment: op.segment, Position: op.position + int64(op.length), EndOffset: op.end, Generation: op.generation}
 		pl.appends = pl.appends || op.generation >= pl.generation && op.end > pl.synced.EndOffset
 	}
 }

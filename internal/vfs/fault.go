@@ -280,6 +280,8 @@ func (f *Fault) Capacity(name string) (int64, error) {
 	return f.under.Capacity(name)
 }
 
+func (f *Fault) Boot() string { return f.under.Boot() }
+
 type faultFile struct {
 	File
 	fault *Fault

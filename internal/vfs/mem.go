@@ -52,6 +52,7 @@ type disk struct {
 	capacity int64 // bytes, 0 for unlimited
 	used     int64 // allocated pages, as processes see them
 	lastID   int
+	boots    int
 	root     *node
 	pending  []nameChange // not yet durable, oldest first
 	process  *Mem

@@ -24,6 +24,7 @@ func (m *Mem) PowerLoss(rng *rand.Rand) *Mem {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.process.dieLocked()
+	d.boots++
 
 	// The odds differ from crash to crash, so that everything and nothing are lost, too.
 	keepNames, keepPages := odds(rng), odds(rng)
@@ -51,6 +52,13 @@ func (m *Mem) PowerLoss(rng *rand.Rand) *Mem {
 		}
 	}
 	return d.newProcess()
+}
+
+// Boot changes with each power loss.
+func (m *Mem) Boot() string {
+	m.disk.mu.Lock()
+	defer m.disk.mu.Unlock()
+	return fmt.Sprint("boot ", m.disk.boots)
 }
 
 func odds(rng *rand.Rand) float64 {
@@ -191,7 +199,7 @@ func (m *Mem) corrupt(name string, offset int64, mask byte, do func(n *node, pag
 func (m *Mem) Clone() *Mem {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
-	d := &disk{capacity: m.disk.capacity, lastID: m.disk.lastID}
+	d := &disk{capacity: m.disk.capacity, lastID: m.disk.lastID, boots: m.disk.boots}
 	copies := map[*node]*node{}
 	d.root = m.disk.root.clone(copies)
 	for _, c := range m.disk.pending {

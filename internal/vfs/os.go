@@ -111,6 +111,8 @@ func (OS) Capacity(name string) (int64, error) {
 	return int64(st.Blocks-st.Bfree+st.Bavail) * blockSize(&st), err
 }
 
+func (OS) Boot() string { return boot() }
+
 func statfs(name string) (unix.Statfs_t, error) {
 	for {
 		var st unix.Statfs_t

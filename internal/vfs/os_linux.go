@@ -10,6 +10,12 @@ import (
 // errFileSystemCorrupt is what ext4, XFS and btrfs return for damaged metadata.
 const errFileSystemCorrupt = unix.EUCLEAN
 
+// boot returns the kernel's random ID of this boot.
+func boot() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // unknown without /proc
+	return string(id)
+}
+
 func datasyncFile(f *os.File) error { return control(f, "fdatasync", unix.Fdatasync) }
 
 func writeBack(f *os.File, offset, length int64) error {

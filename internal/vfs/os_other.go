@@ -11,6 +11,12 @@ import (
 // errFileSystemCorrupt has no number of its own here.
 const errFileSystemCorrupt = unix.EIO
 
+// boot returns the kernel's random ID of this boot.
+func boot() string {
+	id, _ := unix.Sysctl("kern.bootsessionuuid") // only macOS has it
+	return id
+}
+
 // datasyncFile uses fsync, which does more than fdatasync, never less.
 func datasyncFile(f *os.File) error { return f.Sync() }
 

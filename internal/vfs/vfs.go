@@ -38,6 +38,8 @@ type FS interface {
 	Free(name string) (int64, error)
 	// Capacity returns how much an unprivileged writer can have on the file system of name, in bytes.
 	Capacity(name string) (int64, error)
+	// Boot identifies the page cache: it changes when the machine restarts, and unsynced writes may be lost. It is empty if that is unknown.
+	Boot() string
 }
 
 // Info describes a file.

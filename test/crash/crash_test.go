@@ -38,6 +38,15 @@ func TestKill(t *testing.T) {
 	})
 }
 
+// With sync=interval, too, a kill loses nothing: the records are in the page cache.
+func TestKillWithSyncInterval(t *testing.T) {
+	n := node.New(t, t.TempDir(), "--set", "log.sync=interval")
+	survive(t, n, func(*recorder) {
+		n.Kill()
+		n.Start()
+	})
+}
+
 // TestPowerCut is TestKill with power cuts on ext4. test/powercut checks less data more closely.
 func TestPowerCut(t *testing.T) {
 	disk := ext4.New(t)

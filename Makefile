@@ -47,12 +47,13 @@ install: ## install the binary, manual pages, completions and systemd unit below
 package: build ## create a .tar.gz, a .deb and an .rpm for this machine's architecture in dist/
 	@GO='$(GO)' scripts/package.sh
 
-# Some stages compute and others wait, so they run beside each other. Each prints its output when it ends.
+# Some stages compute and others wait, so they run beside each other. Each prints its output when it ends. All wait for build:
+# with an empty cache, each would compile the same packages.
 test: ## run the same tests as CI
 	@$(MAKE) --no-print-directory --jobs=$(JOBS) --output-sync=target cluster unit clients lint installs powercut tables kills buckets fake
 
 # TestS3… need a server, and run in buckets.
-unit: ## run the unit, model and crash-simulation tests of all packages
+unit: build ## run the unit, model and crash-simulation tests of all packages
 	$(GO) test -p 3 -parallel 6 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $$($(GO) list ./... | grep -v '^chronik/test/') ./test/mutate
 
 fake: build ## compare chronik's responses with those of franz-go's kfake
@@ -61,13 +62,13 @@ fake: build ## compare chronik's responses with those of franz-go's kfake
 programs: # that other stages test with
 	scripts/clients.sh
 
-installs: programs ## test installations from a clone and from each package
+installs: build programs ## test installations from a clone and from each package
 	MAKEFLAGS= $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/install 2>&1 | scripts/quiet-test.sh
 
 clients: build programs ## test franz-go, sarama, kafka-go, librdkafka, kafka-python, aiokafka, kafkajs, Java and Kafka's own tools
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/clients 2>&1 | scripts/quiet-test.sh
 
-buckets: programs ## test the access to object stores with a real S3-compatible server
+buckets: build programs ## test the access to object stores with a real S3-compatible server
 	$(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v -run S3 ./internal/bucket 2>&1 | scripts/quiet-test.sh
 
 tables: build programs ## compare tables with what consumers read after KILLS (20) of nodes, with pyiceberg and DuckDB
@@ -133,7 +134,7 @@ scale: build ## measure what many partitions, connections and consumers cost (do
 	@mkdir -p .run
 	bin/chronik bench scale --dir .run
 
-lint: ## run gofmt, vet and staticcheck
+lint: build ## run gofmt, vet and staticcheck
 	@test -z "$$(gofmt -l cmd internal test | tee /dev/stderr)"
 	$(GO) vet $(PKGS)
 	$(TOOL) staticcheck $(PKGS)

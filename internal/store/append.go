@@ -115,7 +115,10 @@ func (p *Partition) append(op operation, batches []byte, by appender, write func
 	}
 	at, err := write(l)
 	if err != nil {
-		return Result{}, p.appendError(err)
+		if err = p.appendError(err); errors.Is(err, ErrAppendFailed) {
+			p.markDirty() // a clean stop has to sync the truncation of what was written
+		}
+		return Result{}, err
 	}
 	r := Result{BaseOffset: at.BaseOffset, LastOffset: at.EndOffset - 1, LogAppendTime: at.LogAppendTime, LogStart: p.LogStart(), Duplicate: at.Duplicate}
 	if at.Duplicate {

@@ -27,7 +27,7 @@ func (p *Partition) setAside(why error) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("set the files of partition %s aside: %w", p.name(), err)
+		return fmt.Errorf("set the files of partition %s aside; if the file system is damaged, check it with fsck: %w", p.name(), err)
 	}
 	p.aside.Store(true)
 	p.s.o.Logger.Error("a partition's log does not open; its files were moved. In a cluster, the partition is filled from another replica, and then they are deleted. "+

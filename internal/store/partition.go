@@ -348,13 +348,11 @@ func (p *Partition) removeFiles() error {
 	p.opening.Take() // the log may be about to be opened
 	l := p.log.Load()
 	p.opening.Free()
-	if err := p.DropAside(); err != nil {
-		return err
-	}
+	aside := p.DropAside() // they may be unreadable
 	if l != nil {
-		return l.Delete()
+		return errors.Join(aside, l.Delete())
 	}
-	return p.s.files.RemoveAll(p.s.partitionDir(p.id))
+	return errors.Join(aside, p.s.files.RemoveAll(p.s.partitionDir(p.id)))
 }
 
 // topic returns the topic's configuration, which must not be modified.

@@ -158,7 +158,7 @@ var serverKeys = []Key{
 // storageKeys configure write-ahead logs, checkpoints, the scrub, open files and disk space.
 var storageKeys = []Key{
 	duration("log.sync.interval.ms", Int, 50, 1, func(c *Config) *time.Duration { return &c.SyncInterval },
-		"The maximum time until records of topics with sync=interval are on disk, in milliseconds. A power loss can lose the records of that time.").own(),
+		"The maximum time until records of topics with sync=interval are on disk, in milliseconds. A power loss, or a kill of all replicas of a replicated partition, can lose the records of that time.").own(),
 	number("wal.file.bytes", Long, 64*mib, mib, 1<<40, func(c *Config) *int64 { return &c.WALFileBytes },
 		"The size of each file of the write-ahead log, in bytes. Files are filled with zeros when they are created, and reused.").own(),
 	number("wal.max.bytes", Long, 1<<30, 4*mib, 1<<50, func(c *Config) *int64 { return &c.WALMaxBytes },

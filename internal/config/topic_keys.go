@@ -100,7 +100,7 @@ var topicKeys = []Key{
 		"The age at which a partition starts a new segment file even if the current one is not full, in milliseconds."),
 	oneOf("sync", []string{"commit", "interval"}, []SyncMode{SyncCommit, SyncInterval},
 		func(c *Config) *SyncMode { return &c.Topic.Sync },
-		"When a record is acknowledged. commit: after an fsync, so that it survives a power loss. interval: at once, as in Kafka; it survives a kill of the leader's process, and is synced within the broker's log.sync.interval.ms.").own(),
+		"When a record is acknowledged. commit: after an fsync, so that it survives a power loss. interval: at once, as in Kafka; it survives a kill of one node, also of a single one, and is synced within the broker's log.sync.interval.ms.").own(),
 	never(uncleanElection, "Whether a replica outside the in-sync set can be elected leader, which loses acknowledged records.",
 		"request such an election with chronik cluster elect --unclean"),
 }

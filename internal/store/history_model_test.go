@@ -272,6 +272,9 @@ func (m *modelPartition) append(*store.Store) error {
 	want.SetLeaderEpoch(m.epoch)
 	batch := modelBatch{base: m.end, end: want.NextOffset(), epoch: m.epoch, bytes: want, producer: producer, sequence: sequence}
 	m.pending = modelPending{kind: "append", batch: &batch}
+	if m.led != m.epoch { // a real leader starts its epoch, which syncs the earlier records
+		m.cached = 0
+	}
 	r, err := m.sp.Append(b, m.epoch, record.FromClient)
 	if err != nil {
 		return err

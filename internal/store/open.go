@@ -71,6 +71,7 @@ func (s *Store) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.boot = fsys.Boot()
 	s.findReserve()
 	s.files = log.NewFiles(fsys, s.o.OpenFiles, s.fail)
 	if s.wal, err = s.openWAL(c); err != nil {

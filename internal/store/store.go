@@ -31,6 +31,7 @@ type Store struct {
 	scrub      scrubber
 	clean      cleaners
 	configs    config.TopicSet
+	boot       string // see vfs.FS.Boot
 	unclean    bool
 	cleanStart wal.LSN // the WAL's position at a clean start; 0 after an unclean shutdown
 

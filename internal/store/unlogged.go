@@ -15,8 +15,8 @@ import (
 // With sync=interval an append is acknowledged while only its segment has it, in the page cache. That survives a kill, but the WAL's pending group does not.
 // So the file "unlogged" (docs/format/node.md) names the logs to which a leader appends in this way, and their recovery continues after the WAL's end.
 //
-// It does so only in the same boot of the machine. After a power loss each file has kept something else, while the WAL ends at one instant for all partitions,
-// which keeps transactions whole. For the same reason the file needs no sync.
+// It does so only in the same boot of the machine, so the file needs no sync. After a power loss each segment has kept something else, such as the commit
+// marker of a transaction whose records another one has lost. Without an ID of the boot, only the WAL counts.
 
 const (
 	unloggedMagic     = "CHRNUNLG\x01\x00" // with the version
@@ -84,6 +84,9 @@ func (u *unloggedSlots) release(slot *unloggedSlot) {
 // noteUnlogged writes the partition's entry, once for each generation and leader epoch. If it returns false, the append has to wait for the WAL. The caller
 // has the appending slot.
 func (p *Partition) noteUnlogged(generation uint64, epoch kafka.LeaderEpoch) bool {
+	if p.s.boot == "" {
+		return true
+	}
 	if p.unlogged == nil {
 		p.s.mu.Lock()
 		p.unlogged = p.s.mu.unlogged.take()
@@ -110,7 +113,7 @@ func (s *Store) writeUnlogged(index int, e unloggedEntry) error {
 	if err != nil {
 		return err
 	}
-	header := unloggedHeader(s.o.FS.Boot())
+	header := unloggedHeader(s.boot)
 	if _, err = file.WriteAt(header, 0); err == nil { // whoever created the file may not have come that far
 		_, err = file.WriteAt(e.encode(nil), int64(len(header)+index*unloggedEntrySize))
 	}
@@ -130,10 +133,12 @@ func (s *Store) removeUnlogged() error {
 func (r *recovery) findUnlogged() error {
 	fsys := r.s.o.FS
 	b, err := vfs.ReadFile(fsys, path.Join(r.s.o.Dir, unloggedName))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if vfs.Unreadable(err) {
+		r.s.o.Logger.Error("cannot recover the unsynced records of topics with sync=interval", "error", err)
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, e := range decodeUnlogged(b, fsys.Boot()) {
+	for _, e := range decodeUnlogged(b, r.s.boot) {
 		pl := r.plans[e.id]
 		if pl == nil || pl.deleted || pl.generation != e.generation {
 			continue

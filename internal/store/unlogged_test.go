@@ -81,6 +81,36 @@ func TestIntervalAfterPowerLoss(t *testing.T) {
 	}
 }
 
+// withoutBoot is a machine that cannot tell a kill from a power loss.
+type withoutBoot struct{ vfs.FS }
+
+func (withoutBoot) Boot() string { return "" }
+
+// If it is unknown what the page cache has kept, the node starts with the records in the WAL.
+func TestIntervalWithoutKnowledge(t *testing.T) {
+	for name, wrap := range map[string]func(vfs.FS) vfs.FS{
+		"no boot ID": func(fs vfs.FS) vfs.FS { return withoutBoot{fs} },
+		"unreadable file": func(fs vfs.FS) vfs.FS {
+			fault := vfs.NewFault(fs, clock.System{})
+			fault.Add(vfs.Rule{Path: unloggedName, Op: vfs.OpRead, Err: syscall.EIO})
+			return fault
+		},
+	} {
+		mem := vfs.NewMem(0)
+		s := openStore(t, wrap(mem), neverLogged)
+		want := leadUnlogged(t, s)[:1]
+		mem = mem.Kill()
+		_ = s.Close()
+		s = openStore(t, wrap(mem), nil)
+		if got := content(t, s.Partition(id(0))); !slices.Equal(got, want) {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // An append that a kill could lose is not acknowledged before its sync.
 func TestIntervalWithoutEntry(t *testing.T) {
 	mem := vfs.NewMem(0)

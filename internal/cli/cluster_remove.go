@@ -108,8 +108,7 @@ func (r *removal) run(cmd *cobra.Command) error {
 				return err
 			}
 		} else if r.dryRun {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "node %d can be removed; nothing was changed\n", r.node)
-			return err
+			return r.preview(cmd, node)
 		} else if node.State != admin.StateLive {
 			break
 		}
@@ -121,6 +120,21 @@ func (r *removal) run(cmd *cobra.Command) error {
 		return err
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "removed node %d\n", r.node)
+	return err
+}
+
+// preview prints what the removal of an empty or lost node leads to.
+func (r *removal) preview(cmd *cobra.Command, node *admin.BrokerView) error {
+	if node.Replicas > 0 {
+		plan, err := r.c.plan(cmd.Context(), fmt.Sprintf("?drain=%d", r.node))
+		if err == nil {
+			err = r.c.printPlan(cmd, plan)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "node %d can be removed; nothing was changed\n", r.node)
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -56,6 +57,7 @@ func TestNodesUnderLoad(t *testing.T) {
 		})
 		t.Logf("%s %s", time.Now().Format(time.TimeOnly), what)
 	}
+	says(t, c, "cluster drain 4 --dry-run", `orders/\d +[\d,]*4[\d,]* +[123],[123],[123] .*planned: `)
 	chronik(t, c, "cluster", "drain", "4")
 	wait := exec.CommandContext(testkit.Context(t, node.Patience), c.Member(1).Bin, "cluster", "drain", "4", "--wait", "--bootstrap", strings.Join(c.Bootstrap(), ","))
 	var problems strings.Builder
@@ -98,6 +100,7 @@ func TestNodesUnderLoad(t *testing.T) {
 	})
 	// Moves are still off, but an operator's removal has to be followed.
 	c.Member(3).Kill()
+	says(t, c, "cluster remove 3 --lost --dry-run", `(?s)orders/\d +[\d,]*3[\d,]* +[124],[124],[124] .*node 3 can be removed`)
 	c.Eventually("node 3 is removed", func(context.Context) error {
 		out, err := command(t, c, "cluster", "remove", "3", "--lost")
 		if err != nil {
@@ -115,6 +118,49 @@ func TestNodesUnderLoad(t *testing.T) {
 	if want == 0 {
 		t.Fatal("no record was acknowledged")
 	}
+}
+
+// TestMoveCommands moves a partition, changes the number of its replicas, and asks whether nodes may stop.
+func TestMoveCommands(t *testing.T) {
+	t.Parallel()
+	c := node.NewCluster(t, 3, "rebalance.enable=false")
+	explain(t, c)
+	c.Start()
+	c.WaitUp(3)
+	chronik(t, c, "topic", "create", "orders", "--replicas", "1")
+	replicas := func(want ...int32) {
+		t.Helper()
+		c.Eventually(fmt.Sprint("the replicas are ", want), func(ctx context.Context) error {
+			meta, err := c.Member(1).Metadata(ctx, "orders")
+			if p := meta.Topics["orders"].Partitions[0]; err == nil && (len(p.ISR) != len(want) || !slices.Equal(slices.Sorted(slices.Values(p.Replicas)), want)) {
+				err = fmt.Errorf("replicas %v, in sync %v", p.Replicas, p.ISR)
+			}
+			return err
+		})
+	}
+	says(t, c, "cluster move orders/0 --to 2 --wait", "have moved")
+	says(t, c, "cluster move orders/0 --to 3 --dry-run", `orders/0 +2 +3 `)
+	replicas(2)
+	if out, err := command(t, c, "cluster", "may-stop", "2"); err == nil || !strings.Contains(out, "must not be stopped") {
+		t.Errorf("may-stop of the node with the only replica: %v\n%s", err, out)
+	}
+	says(t, c, "topic alter orders --replicas 3 --dry-run", `orders/0 +2 +2,[13],[13] `)
+	replicas(2)
+	says(t, c, "topic alter orders --replicas 3 --wait", "")
+	replicas(1, 2, 3)
+	says(t, c, "cluster may-stop 2", "node 2 may be stopped")
+}
+
+// says repeats a command until it succeeds with output that matches a regular expression.
+func says(t *testing.T, c *node.Cluster, line, want string) {
+	t.Helper()
+	c.Eventually(line, func(context.Context) error {
+		out, err := command(t, c, strings.Fields(line)...)
+		if err != nil || !regexp.MustCompile(want).MatchString(out) {
+			return fmt.Errorf("%v, want %s:\n%s", err, want, out)
+		}
+		return nil
+	})
 }
 
 // chronik runs a command of the program against the cluster.

@@ -85,6 +85,12 @@ func TestFormats(t *testing.T) {
 	checkAccessFormats(t, img)
 }
 
+// TestFormatOfFields covers each field of records, snapshots and commands, also those that no example has.
+func TestFormatOfFields(t *testing.T) {
+	golden.Fields(t, new(pb.Entry).ProtoReflect().Descriptor().ParentFile().Messages())
+	golden.Fields(t, new(pb.RegisterBroker).ProtoReflect().Descriptor().ParentFile().Messages())
+}
+
 // checkAccessFormats checks the records and the snapshot of level 3.
 func checkAccessFormats(t *testing.T, img *Image) {
 	rules := []*pb.AclRule{{ResourceType: 2, PatternType: 3, Name: "topic", Principal: "User:alice", Host: "::1", Operation: 4, PermissionType: 2},

@@ -61,4 +61,6 @@ func TestFormats(t *testing.T) {
 	sent("7 refusal", func() { c.refuse("text") })
 	golden.Check(t, "methods", []byte{byte(Raft), byte(Forward), byte(Register), byte(Heartbeat), byte(Hello), byte(Form), byte(Join), byte(ReadIndex),
 		byte(Campaign), byte(ClusterStatus), byte(RaftPart), frameNotify})
+	golden.Check(t, "methods from level 1 on", []byte{byte(AddPartitionsToTxn), byte(WriteTxnMarkers), byte(DescribeLogDirs), byte(CompareReplica),
+		byte(SearchRecords), byte(Table), byte(FlushTier), byte(CommitOffsets), byte(RegionStatus), byte(FollowOffsets)})
 }

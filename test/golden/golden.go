@@ -12,14 +12,16 @@ import (
 
 var add = flag.Bool("add-golden", false, "add missing entries to testdata; existing ones are never changed")
 
-// file returns the data file of the package whose test runs, in internal/NAME.
+// file returns the data file of the package whose test runs, below internal.
 func file(t testing.TB) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return filepath.Join(dir, "..", "..", "test", "golden", "testdata", filepath.Base(dir)+".txt")
+	const internal = "/internal/"
+	at := strings.LastIndex(dir, internal)
+	return filepath.Join(dir[:at], "test", "golden", "testdata", strings.ReplaceAll(dir[at+len(internal):], "/", "-")+".txt")
 }
 
 // Check compares an encoding with the entry of that name and returns the entry for decoding.
@@ -27,7 +29,7 @@ func Check(t testing.TB, name string, encoded []byte) []byte {
 	t.Helper()
 	want := Stored(t, name, encoded)
 	if !bytes.Equal(encoded, want) {
-		t.Errorf("%s: encoding differs from release d7faeae, whose nodes and files would be misread\n got %x\nwant %x", name, encoded, want)
+		t.Errorf("%s: encoding differs from that of earlier releases, whose nodes and files would be misread\n got %x\nwant %x", name, encoded, want)
 	}
 	return want
 }

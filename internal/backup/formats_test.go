@@ -1,0 +1,15 @@
+package backup
+
+import (
+	"testing"
+
+	"chronik/test/golden"
+)
+
+// TestFormats pins the objects of docs/format/backup.md. A Group is also the body of the peer method FollowOffsets.
+func TestFormats(t *testing.T) {
+	golden.JSON[Entry](t, "backup")
+	golden.JSON[Report](t, "report")
+	golden.JSON[Result](t, "result")
+	golden.JSON[Group](t, "group that is not UTF-8", Text("\xff"))
+}

@@ -50,6 +50,8 @@ type Deps struct {
 	Logger  *slog.Logger
 	Version string
 	Release string // the name of this release for other nodes; Version if empty
+	// Highest is the highest level that the node claims to support, so that simulations have older releases; 0 means level.Newest.
+	Highest level.Level
 	// Listen opens listening sockets; nil means net.Listen.
 	Listen func(network, address string) (net.Listener, error)
 	// Dial connects to other nodes and checks advertised addresses; nil means net.Dialer.DialContext.
@@ -71,6 +73,12 @@ type Deps struct {
 	// Fatal is called once, with the error that prevents the node from making data durable. Nothing is acknowledged after it, and the
 	// process must exit.
 	Fatal func(error)
+}
+
+func (d *Deps) release() level.Release {
+	r := level.This(cmp.Or(d.Release, d.Version))
+	r.Highest = cmp.Or(d.Highest, r.Highest)
+	return r
 }
 
 // Broker is a node.
@@ -263,7 +271,7 @@ func (b *Broker) controllerOptions() controller.Options {
 		},
 		Limits:    decide.Limits{Partitions: int(b.cfg.PartitionsMax)},
 		VoterLost: b.voterLost,
-		FirstUser: b.deps.FirstUser, WALFileBytes: b.cfg.MetadataWALFileBytes, Release: level.This(cmp.Or(b.deps.Release, b.deps.Version)),
+		FirstUser: b.deps.FirstUser, WALFileBytes: b.cfg.MetadataWALFileBytes, Release: b.deps.release(),
 		Clock: b.deps.Clock, Logger: b.log.With("component", "controller"), Fatal: b.fatal,
 	}
 	if b.peers != nil { // otherwise the interfaces must stay nil

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -11,7 +10,6 @@ import (
 	"chronik/internal/config"
 	"chronik/internal/controller"
 	"chronik/internal/kafka"
-	"chronik/internal/level"
 	"chronik/internal/lifecycle"
 	"chronik/internal/metadata"
 	"chronik/internal/peer"
@@ -103,7 +101,7 @@ func (b *Broker) openPeers(ctx context.Context) (err error) {
 	b.peers, err = peer.New(peer.Options{
 		Self: peer.Identity{
 			Broker: kafka.BrokerID(b.cfg.NodeID), Directory: identity.Directory, Incarnation: b.incarnation,
-			ClusterID: identity.ClusterID, Address: address, Release: level.This(cmp.Or(b.deps.Release, b.deps.Version)),
+			ClusterID: identity.ClusterID, Address: address, Release: b.deps.release(),
 		},
 		Listener: b.clusterListener, Dial: b.deps.Dial, TLS: b.clusterTLS, Clock: b.deps.Clock, Logger: b.log.With("component", "peer"),
 		Limits: peer.Limits{Connections: b.files.peers, Handshakes: min(b.files.peers/2, 64)},

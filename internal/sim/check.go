@@ -68,6 +68,15 @@ func (w *imageWatch) sample() {
 		}
 		if !known {
 			w.sampleLeaders(image)
+			w.sampleLevel(image)
+		}
+	}
+}
+
+func (w *imageWatch) sampleLevel(image *metadata.Image) {
+	for b := range image.Brokers() {
+		if !b.Release.RunsAt(image.Level()) {
+			w.fail("the cluster is at level %d, but broker %d runs %s", image.Level(), b.ID, b.Release)
 		}
 	}
 }
@@ -132,6 +141,9 @@ func (c *cluster) converge(what string) bool {
 func (c *cluster) unconverged() string {
 	var first *metadata.Image
 	for _, n := range c.nodes {
+		if n.absent.Load() {
+			continue
+		}
 		image := n.image()
 		if image == nil {
 			return fmt.Sprintf("node %d does not serve", n.id)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -64,11 +65,15 @@ func (c *cluster) another(p *plan) (*cluster, error) {
 func (c *cluster) addNodes() error {
 	p := c.plan
 	var voters []string
-	for id := 1; id <= p.nodes; id++ {
+	for id := 1; id <= p.nodes-p.joiners; id++ {
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, c.nodeIP(id), clusterPort))
 	}
 	for id := 1; id <= p.nodes; id++ {
-		cfg, err := config.Load(config.Sources{Set: append([]string{
+		member := []string{"cluster.voters=" + strings.Join(voters, ",")}
+		if id > len(voters) {
+			member = []string{fmt.Sprintf("cluster.join=%s:%d", c.nodeIP(id-len(voters)), clusterPort), fmt.Sprintf("cluster.listen=%s:%d", c.nodeIP(id), clusterPort)}
+		}
+		cfg, err := config.Load(config.Sources{Set: slices.Concat([]string{
 			"data=" + dataDir, "http=", fmt.Sprintf("kafka=%s:%d", c.nodeIP(id), kafkaPort), fmt.Sprintf("node.id=%d", id),
 			"wal.file.bytes=1048576", "wal.max.bytes=8388608", "metadata.wal.file.bytes=1048576", "checkpoint.bytes=1048576",
 			"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=2", "group.min.session.timeout.ms=1000",
@@ -76,13 +81,14 @@ func (c *cluster) addNodes() error {
 			"group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=400",
 			"log.cleaner.backoff.ms=200", "log.cleaner.min.cleanable.ratio=0.01", "log.cleaner.min.compaction.lag.ms=2000", "log.cleaner.max.compaction.lag.ms=3000",
 			"log.cleaner.delete.retention.ms=5000", "log.scrub.interval.ms=1000", "disk.free.min.bytes=1048576",
-			"cluster.voters=" + strings.Join(voters, ","),
-		}, p.set...)})
+		}, member, p.set)})
 		if err != nil {
 			return err
 		}
 		g := newGate()
 		n := &node{cluster: c, id: id, ip: c.nodeIP(id), cfg: cfg, gate: g, clock: &nodeClock{gate: g}, turn: make(chan struct{}, 1), disk: vfs.NewMem(0)}
+		n.absent.Store(id > len(voters))
+		n.old.Store(p.upgrades)
 		n.turn <- struct{}{}
 		c.nodes = append(c.nodes, n)
 	}

@@ -8,6 +8,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/broker"
@@ -33,6 +34,8 @@ type node struct {
 	cfg     *config.Config
 	gate    *gate
 	clock   *nodeClock
+	absent  atomic.Bool // it has not been added yet
+	old     atomic.Bool // its processes are of an older release
 
 	turn   chan struct{} // holds one token, which is needed to start or end processes; a mutex would stop fake time
 	disk   *vfs.Mem      // the disk of the next process; guarded by turn
@@ -68,7 +71,7 @@ func (n *node) lock() (unlock func()) {
 // start starts a process unless one is running.
 func (n *node) start() {
 	defer n.lock()()
-	if n.running() != nil || n.cluster.ended() {
+	if n.running() != nil || n.absent.Load() || n.cluster.ended() {
 		return
 	}
 	n.starts++
@@ -84,6 +87,9 @@ func (n *node) start() {
 		FS: gated, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial,
 		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
 		RecoverySyncs: -(inc.number % 2), // every other process leaves the logs that it recovers closed
+	}
+	if n.old.Load() {
+		deps.Highest = oldLevel
 	}
 	if b := n.cluster.bucket; b != nil {
 		deps.Bucket = b

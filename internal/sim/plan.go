@@ -10,6 +10,8 @@ import (
 type plan struct {
 	seed     uint64
 	nodes    int
+	joiners  int             // the last nodes are added with cluster.join during the faults
+	upgrades bool            // the nodes begin with an older release
 	set      []string        // configuration of every node
 	syncTime []time.Duration // duration of an fsync by node
 
@@ -49,6 +51,9 @@ func drawPlan(seed uint64) *plan {
 	if rng.IntN(3) == 0 {
 		p.nodes = 5
 	}
+	if seed%6 == 5 {
+		p.nodes, p.joiners, p.upgrades = 5, 2, true
+	}
 	for range p.nodes {
 		p.syncTime = append(p.syncTime, []time.Duration{100 * time.Microsecond, 2 * time.Millisecond, 10 * time.Millisecond}[rng.IntN(3)])
 	}
@@ -62,7 +67,7 @@ func drawPlan(seed uint64) *plan {
 	if rng.IntN(4) == 0 { // followers leave the in-sync set sooner
 		p.set = append(p.set, "replica.lag.time.max.ms=2000")
 	}
-	if seed%2 == 0 { // replicas also move automatically
+	if seed%2 == 0 || p.joiners > 0 { // replicas also move automatically
 		p.set = append(p.set, "rebalance.delay.ms=1000", "rebalance.lost.ms=3000")
 	}
 	lost := false // a disk or a part of one; tolerated once per run

@@ -72,11 +72,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 		return
 	}
 	g := w.startGroups()
-	m.run()
-	m.healAll()
-	if c.bucket != nil {
-		c.bucket.SetFaults(bucket.Faults{})
-	}
+	c.disturb(m)
 	close(w.calm)
 	c.converge("after the faults")
 	time.Sleep(time.Second)
@@ -125,6 +121,17 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	c.checkDisks()
 	c.checkFolds()
 	c.checkPacks(last.broker.Image())
+}
+
+// disturb runs the faults and the operator's changes, and ends the faults.
+func (c *cluster) disturb(m *nemesis) {
+	operated := c.operate()
+	m.run()
+	m.healAll()
+	operated()
+	if c.bucket != nil {
+		c.bucket.SetFaults(bucket.Faults{})
+	}
 }
 
 func (c *cluster) createMainTopic() bool {

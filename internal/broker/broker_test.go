@@ -321,6 +321,24 @@ func TestDynamicConfiguration(t *testing.T) {
 	}
 }
 
+func TestConnectionLimitChangesAtRunTime(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, load(t, t.TempDir()), vfs.OS{})
+	defer n.stop(t)
+	ctx := testkit.Context(t, time.Minute)
+	c := n.client(t)
+	defer c.Close()
+	resps, err := kadm.NewClient(c).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "max.connections", Value: new("1")}})
+	if err != nil || resps[0].Err != nil {
+		t.Fatal(err, resps)
+	}
+	testkit.Eventually(t, "another client is refused", func() bool {
+		other := n.client(t)
+		defer other.Close()
+		return other.Ping(ctx) != nil && ctx.Err() == nil
+	})
+}
+
 // The configuration has the port that the node chose for HTTP, by which commands find it.
 func TestChosenPortIsDescribed(t *testing.T) {
 	t.Parallel()

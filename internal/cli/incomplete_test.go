@@ -95,6 +95,7 @@ func TestGroupSkipsNoRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	runSteps(t, addr, []step{
+		{args: "group lag g --json", want: `"lag": 2`}, // what is left, not 4
 		{args: "consume t -g g -n 1", want: "=4\n"},
 		{args: "consume t --from 1 -n 1", want: "4\nchronik: there is no offset 1: t/0 begins at 4\n"},
 		{args: "consume t --from 7", want: "chronik: there is no offset 7: t/0 ends at 6\n"},

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/archive"
+	"chronik/internal/clock"
 	"chronik/internal/testkit"
 	"chronik/internal/vfs"
 )
@@ -136,6 +138,52 @@ func followPacks(t *testing.T, seed uint64) {
 	record, err := closing(t, r.b, kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(r.ctx, &kgo.Record{Topic: "orders", Partition: 1, Value: []byte("new")}).First()
 	if err != nil || record.Offset != end.Offset {
 		t.Errorf("the next record: %v, %v, want offset %d", fmt.Sprint(record.Offset), err, end.Offset)
+	}
+}
+
+// Records that were deleted after the last backup do not return with a promotion, whether they are in the tier or follow it.
+func TestPromotionKeepsDeletions(t *testing.T) {
+	t.Parallel()
+	r := newRegions(t, "region.publish.interval.ms=1000")
+	disk := vfs.NewFault(vfs.OS{}, clock.System{})
+	r.a.stop(t)
+	r.a = startNode(t, r.a.cfg, disk)
+	client := closing(t, r.a, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	r.admA = kadm.NewClient(client)
+	r.create("orders", tiered())
+	deleted := map[int32]int64{0: 4, 1: 15}
+	for p := range deleted {
+		r.produce(client, "orders", p, 0, 10)
+	}
+	if err := r.a.flushTier(r.ctx, r.a.Image().Topic("orders")); err != nil {
+		t.Fatal(err)
+	}
+	r.follow()
+	testkit.Eventually(t, "the tiers are copied", func() bool {
+		topic := r.b.Image().Topic("orders")
+		return topic != nil && !topic.Partitions.At(0).Tier.Empty() && !topic.Partitions.At(1).Tier.Empty()
+	})
+	disk.Add(vfs.Rule{Path: "/backups/", Op: vfs.OpRename, Err: syscall.EIO})
+	followed := func() {
+		at := time.Now().UnixMilli()
+		testkit.Eventually(t, "newer packs", func() bool { s, err := r.b.mirror.Status(r.ctx); return err == nil && s.Applied > at })
+	}
+	offsets := kadm.Offsets{}
+	for p, before := range deleted {
+		r.produce(client, "orders", p, 10, 20)
+		offsets.AddOffset("orders", p, before, -1)
+	}
+	followed()
+	if resps, err := r.admA.DeleteRecords(r.ctx, offsets); err != nil || resps.Error() != nil {
+		t.Fatal(err, resps)
+	}
+	followed()
+	r.promote()
+	for p, want := range deleted {
+		r.consumeFrom(r.b, "orders", p, want, 20)
+	}
+	if err := r.b.flushTier(r.ctx, r.b.Image().Topic("orders")); err != nil {
+		t.Errorf("uploads do not continue: %v", err)
 	}
 }
 

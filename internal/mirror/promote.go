@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,8 +19,9 @@ const promotePoll = 200 * time.Millisecond
 //
 //  1. This cluster becomes the owner of the directory, which fences the other one.
 //  2. The leaders list the packs once more, append all records, and end open transactions (records.go, transactions.go).
-//  3. The result and a complete backup are written.
-//  4. The metadata end following: all partitions begin new leader epochs, and accept writes.
+//  3. Records that the other cluster has deleted after its last backup are deleted here, too.
+//  4. The result and a complete backup are written.
+//  5. The metadata end following: all partitions begin new leader epochs, and accept writes.
 func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
 	s, replaces := l.s, img.Promotes()
 	switch owner := l.from.Entry().Owner(); {
@@ -54,6 +56,9 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	if open := incomplete(img, nodes); len(open) > 0 {
 		return nil
 	}
+	if done, err := l.keepDeletions(ctx, img, nodes); !done {
+		return err
+	}
 	lost, kept := l.lost(img, nodes)
 	failed := slices.Concat(l.failed, damagedPacks(nodes))
 	if err := l.from.Finish(ctx, backup.Result{Finished: s.o.Clock.Now().UnixMilli(), Lost: lost, Records: kept, Failed: failed}); err != nil {
@@ -64,6 +69,31 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	}
 	s.o.Logger.Warn("this cluster has replaced the followed one, and accepts writes", "directory", img.Follows(), "replaced", replaces)
 	return nil
+}
+
+// keepDeletions raises the starts of the tiers to those that the packs name: the tiers are copied from a backup, which may be older. A leader deletes what
+// follows a tier once that is empty; done is false until then.
+func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) (done bool, err error) {
+	led := leaders(nodes)
+	done = true
+	for _, id := range slices.SortedFunc(maps.Keys(led), kafka.TopicPartition.Compare) {
+		p, meta := led[id], img.Partition(id)
+		if meta == nil || meta.Tier == nil {
+			continue
+		}
+		done = done && (p.Start <= meta.Tier.End || p.Start <= p.LocalStart)
+		if meta.Tier.Empty() || p.Start <= meta.Tier.Start {
+			continue
+		}
+		tier := *meta.Tier
+		tier.Start = min(p.Start, tier.End)
+		err := l.s.o.Store.MirrorPartitions(ctx, metadata.MirrorPartitions{Topic: id.Topic, Reason: "records deleted in the replaced cluster",
+			Partitions: []metadata.MirrorPartition{{Index: id.Partition, Tier: &tier}}})
+		if err != nil {
+			return false, fmt.Errorf("delete records of %s: %w", id, err)
+		}
+	}
+	return done, nil
 }
 
 // damagedPacks says which packs could not be read. The newest one of a node may be the only object that says how many records there were.

@@ -254,6 +254,8 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 			Complete: p.done, Waits: p.waits}
 		if b := r.broken[id]; b != nil && b.epoch == p.epoch {
 			row.Waits, row.Differs = b.err.Error(), true
+		} else {
+			row.Start, row.LocalStart = min(p.claim.LogStart, row.HighWatermark), p.LocalStart()
 		}
 		n.Partitions = append(n.Partitions, row)
 	}

@@ -42,6 +42,9 @@ type Partition struct {
 	Waits    string `json:"waits,omitempty"` // why it does not continue
 	// Differs: this log has records that the followed cluster has lost.
 	Differs bool `json:"differs,omitempty"`
+	// Start is the offset below which the followed cluster has deleted the records, as far as they are here. LocalStart is the first one in the files.
+	Start      kafka.Offset `json:"start,omitempty"`
+	LocalStart kafka.Offset `json:"localStart,omitempty"`
 }
 
 // Status describes how this cluster follows another one.

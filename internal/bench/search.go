@@ -135,7 +135,8 @@ func questions(each int64) []question {
 			return []string{"NOT order", "NOT level:(info OR warn OR error)"}[rand.IntN(2)]
 		}, nothing},
 		{"a long prefix of no record", 20, func() string { return "order:o-99999*" }, nothing},
-		{"frequent words that no record has next to each other, so that all are read", 5, func() string { return `"order level"` }, nothing},
+		{"frequent words that no record has next to each other", 20, func() string { return `"order level"` }, nothing},
+		{"frequent words that no record has together, so that all are read", 5, func() string { return "info AND warn" }, nothing},
 	}
 }
 

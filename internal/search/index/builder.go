@@ -83,7 +83,10 @@ func (b *Builder) Add(r *record.View, words *text.Splitter) {
 func (b *Builder) end(next kafka.Offset) {
 	b.block.End = next
 	n := b.put(b.block, &b.open.bits)
-	b.values[n] = b.fields.appendTo(b.values[n])
+	b.values[n] = appendMark(b.fields.appendTo(b.values[n]), longPrefixes)
+	if b.open.hasPairs() {
+		b.values[n] = appendMark(b.values[n], allPairs)
+	}
 	b.next()
 }
 

@@ -13,7 +13,7 @@ type Expression struct {
 	term  Term
 	word  uint64 // hash
 	of    []Expression
-	field text.FieldName
+	field text.FieldName // or the mark
 	test  Test
 	span  span
 	once  bool // only for blocks in which no record has the field more than once
@@ -29,7 +29,7 @@ const (
 	every
 	none
 	has       // a term, and perhaps a word
-	hasPrefix // a term of a long prefix, which older releases do not write
+	hasMarked // a term that only blocks with a mark are sure to have
 	and
 	or
 	not
@@ -67,11 +67,22 @@ func Prefix(prefix string) Expression {
 	if len(prefix) < prefixLong {
 		return short
 	}
-	long := Expression{kind: hasPrefix, term: prefixTerm(head, prefixLong)}
+	long := Expression{kind: hasMarked, field: longPrefixes, term: prefixTerm(head, prefixLong)}
 	if len(prefix) == prefixLong {
 		long = Or(long, Word(prefix))
 	}
 	return And(short, long)
+}
+
+// Pairs matches records in which each of some folded words is followed by the next one somewhere.
+func Pairs(words []string) Expression {
+	var all []Expression
+	for i := 1; i < len(words); i++ {
+		if !hasDigit(text.Head([]byte(words[i-1]))) && !hasDigit(text.Head([]byte(words[i]))) {
+			all = append(all, Expression{kind: hasMarked, field: allPairs, term: wordTerm(text.Pair(text.Hash(words[i-1]), text.Hash(words[i])))})
+		}
+	}
+	return Some(And(all...))
 }
 
 // Some matches some of the records that match an expression.
@@ -93,6 +104,13 @@ func In(field text.FieldName, words []string, prefix string, test Test) Expressi
 		}
 	}
 	return Expression{kind: fieldWords, field: field, test: test, of: []Expression{And(all...)}}
+}
+
+// PhraseIn is like [In] for consecutive words.
+func PhraseIn(field text.FieldName, words []string, prefix string, test Test) Expression {
+	e := In(field, words, prefix, test)
+	e.of[0] = And(e.of[0], Pairs(words))
+	return e
 }
 
 // Exists matches records with a field.

@@ -31,9 +31,9 @@ func (r *Range) find(e Expression, all bool) (blocks []byte, err error) {
 			return r.common(e.word)
 		}
 		return r.term(e.term)
-	case hasPrefix:
+	case hasMarked:
 		if !all {
-			return r.prefix(e.term)
+			return r.marked(e.term, e.field)
 		}
 	case some:
 		if !all {
@@ -90,17 +90,20 @@ func (r *Range) term(t Term) ([]byte, error) {
 	return blocks, nil
 }
 
-// longPrefixes is the name under which a block says that its filter has long prefixes. It is the name of no field.
-const longPrefixes text.FieldName = 5
+// Marks are the names under which a block says that its filter has all terms of a kind. They are the names of no field.
+const (
+	longPrefixes text.FieldName = 5
+	allPairs     text.FieldName = 7
+)
 
-// prefix returns the blocks whose filter has the term of a long prefix, and those whose filter has no such terms.
-func (r *Range) prefix(t Term) ([]byte, error) {
+// marked returns the blocks whose filter has a term, and those without the mark for such terms.
+func (r *Range) marked(t Term, mark text.FieldName) ([]byte, error) {
 	blocks, err := r.term(t)
 	if err != nil {
 		return nil, err
 	}
 	without := r.fill(true)
-	err = r.column(longPrefixes, func(block int, _ []byte) { without[block/8] &^= 1 << (block % 8) })
+	err = r.column(mark, func(block int, _ []byte) { without[block/8] &^= 1 << (block % 8) })
 	for i := range blocks {
 		blocks[i] |= without[i]
 	}

@@ -157,23 +157,19 @@ func TestDamage(t *testing.T) {
 }
 
 // Files stay valid after an upgrade. So whatever changes the filters of a record has to change the version of the format, unless it only adds terms and
-// blocks say that they have them, as for long prefixes.
+// blocks say that they have them, as for long prefixes and pairs.
 func TestFormat(t *testing.T) {
-	var b Builder
-	b.Reset(5)
-	b.Batch(100)
-	var words text.Splitter
-	for i, value := range []string{`{"customer":42,"order":{"id":"o-10000017"},"tags":["Größe","東京"]}`, "connection refused by 10.0.0.1", "\x00\x01binary"} {
-		r := record.View{Offset: kafka.Offset(5 + i), Timestamp: int64(i), Key: []byte("key"), Value: []byte(value)}
-		words.Split(&r)
-		b.Add(&r, &words)
-	}
-	b.End(8)
-	sum := crc32.New(castagnoli)
-	for _, word := range b.filters[0] {
-		_ = binary.Write(sum, le, word)
-	}
-	if got := sum.Sum32(); got != 0xf52884c8 || version != 1 {
-		t.Errorf("the filter has the checksum %#x: raise the version", got)
+	for pairs, want := range map[int]uint32{0: 0x52cc9a78, pairsMax: 0xf52884c8} { // with pairs and without
+		f := Filter{pairs: pairs}
+		var words text.Splitter
+		for _, value := range []string{`{"customer":42,"order":{"id":"o-10000017"},"tags":["Größe","東京"]}`, "connection refused by 10.0.0.1", "\x00\x01binary"} {
+			words.Split(&record.View{Key: []byte("key"), Value: []byte(value)})
+			f.Add(&words)
+		}
+		sum := crc32.New(castagnoli)
+		_ = binary.Write(sum, le, f.bits)
+		if got := sum.Sum32(); got != want || version != 1 {
+			t.Errorf("the filter has the checksum %#x, want %#x: raise the version", got, want)
+		}
 	}
 }

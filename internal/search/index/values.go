@@ -204,8 +204,12 @@ func (v *values) appendTo(dst []byte) []byte {
 			places -= n
 		}
 	}
-	dst = appendEntry(dst, commonWords, func(dst []byte) []byte { return v.common.appendTo(dst) })
-	return appendEntry(dst, longPrefixes, func(dst []byte) []byte { return dst })
+	return appendEntry(dst, commonWords, func(dst []byte) []byte { return v.common.appendTo(dst) })
+}
+
+// appendMark appends a name without content.
+func appendMark(dst []byte, name text.FieldName) []byte {
+	return appendEntry(dst, name, func(dst []byte) []byte { return dst })
 }
 
 // appendEntry appends a name, the size of its content, and the content.

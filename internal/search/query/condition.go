@@ -173,12 +173,12 @@ func (p *phrase) expression(int32) index.Expression {
 		words, prefix = words[:last], words[last]
 	}
 	if p.field != anywhere {
-		return index.In(p.field, words, prefix, alone(p))
+		return index.PhraseIn(p.field, words, prefix, alone(p))
 	}
 	if len(words) == 1 && !p.prefix {
 		return index.Word(words[0])
 	}
-	all := []index.Expression{index.Prefix(prefix)}
+	all := []index.Expression{index.Prefix(prefix), index.Pairs(words)}
 	for _, w := range words {
 		all = append(all, index.Word(w))
 	}

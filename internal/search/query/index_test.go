@@ -3,6 +3,7 @@ package query
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"chronik/internal/kafka"
@@ -37,6 +38,15 @@ func number(r *rand.Rand) string {
 	return fmt.Sprintf("%.2f", r.Float64()*100)
 }
 
+// phraseOf returns two or three of few words.
+func phraseOf(r *rand.Rand) string {
+	words := make([]string, 2+r.IntN(2))
+	for i := range words {
+		words[i] = []string{"text", "Connection", "refused", "GRÖSSE", "größe", "東", "京", "v2", "international9"}[r.IntN(9)]
+	}
+	return strings.Join(words, " ")
+}
+
 // document returns JSON whose fields vary as much as shape says.
 func document(r *rand.Rand, shape int) []byte {
 	b := fmt.Appendf(nil, `{"level":"%s"`, []string{"info", "warn", "error"}[min(2, r.IntN(1+shape%4))])
@@ -50,6 +60,9 @@ func document(r *rand.Rand, shape int) []byte {
 	}
 	if r.IntN(4) == 0 {
 		b = fmt.Appendf(b, `,"sizes":[%s,"%s",%q]`, number(r), number(r), []string{"", "-", "inf", "+5", "0x1p3", `\u0031`, "nan", "x 1"}[r.IntN(8)])
+	}
+	if r.IntN(8) == 0 {
+		b = fmt.Appendf(b, `,"text":"%s%s%s"`, phraseOf(r), []string{", ", `\n`, `\u0020`}[r.IntN(3)], phraseOf(r))
 	}
 	if shape%11 == 0 {
 		for range 30 {
@@ -128,7 +141,9 @@ func (s *sample) question(depth int) string {
 		}
 	}
 	field := []string{"amount", "status", "sizes", "key", "f7", "level", "value", "key.id"}[s.r.IntN(8)]
-	switch s.r.IntN(10) {
+	switch s.r.IntN(12) {
+	case 10, 11:
+		return []string{"", "text:", "value:"}[s.r.IntN(3)] + `"` + phraseOf(s.r) + `"`
 	case 0:
 		return field + ":*"
 	case 1:
@@ -235,7 +250,7 @@ func TestIndexExcludes(t *testing.T) {
 	t.Logf("%d blocks, %.1f bytes for a record", len(file.Blocks), float64(size)/records)
 	for _, query := range []string{"customer:5000001..5000009", "amount:499.985..499.989", "amount:>500", "amount:<0", "NOT order", "NOT amount:*", "NOT amount:>=0", "NOT status:200..299", "NOT level:(info OR warn)",
 		"level:fatal", `level=""`, `customer=""`, "NOT (customer:* AND order)", "customer:5000001..5000009 OR amount:>1000", "trace:abcde*", "abcdef01*", "customer:5000000..5010000 AND amount:200..201",
-		"amount:200..201 AND level:info AND (customer:0..5000 OR customer:7000000..7005000)", "amount:>200 AND amount:<200.005"} {
+		"amount:200..201 AND level:info AND (customer:0..5000 OR customer:7000000..7005000)", "amount:>200 AND amount:<200.005", `"order level"`, `"info level"`, `value:"level status"`} {
 		q, err := Parse(query)
 		if err != nil {
 			t.Fatal(err)

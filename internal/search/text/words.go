@@ -185,6 +185,9 @@ func lower(x uint64) uint64 { return x | letters(x)>>2 }
 // Hash returns Word.Hash of a folded word.
 func Hash(word string) uint64 { return hashOf([]byte(word)) }
 
+// Pair returns the hash of two consecutive words, for the index.
+func Pair(first, second uint64) uint64 { return mix(first, second) }
+
 // Words returns the folded words of a text.
 func Words(text string) []string {
 	var s Splitter

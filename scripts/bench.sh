@@ -21,8 +21,12 @@ kafka() {
     scripts/apache-kafka.sh "$PWD/.run/kafka/$i" $((19090 + 2 * i)) "node.id=$i" "controller.quorum.voters=$voters" "${settings[@]}" &
     kafkas+=($!)
   done
-  for _ in $(seq 120); do # until all brokers can have replicas
-    bin/chronik topic create ready --replicas "$1" -b 127.0.0.1:19092 >/dev/null 2>&1 && break
+  SECONDS=0
+  until bin/chronik topic create ready --replicas "$1" -b 127.0.0.1:19092 >/dev/null 2>&1; do # all brokers can have replicas
+    if [ "$SECONDS" -gt 120 ] || [ "$(jobs -pr | wc -l)" -lt "$1" ]; then
+      echo "bench: Apache Kafka did not start; its logs are in .run/kafka" >&2
+      exit 1
+    fi
     sleep 0.5
   done
   peer=(--peer "$addresses" --peer-name "Apache Kafka" --plot "docs/benchmarks-$1.svg")
@@ -38,6 +42,7 @@ inner() {
   done
 }
 if [ "${1:-}" = --inner ]; then shift; inner "$@"; exit; fi
+[ "${BENCH_PEER:-}" != kafka ] || CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh java
 if [ "$(id -u)" = 0 ] && unshare -n true 2>/dev/null; then
   exec unshare -n sh -c 'ip link set lo up && sysctl -qw net.ipv4.tcp_congestion_control=reno; exec "$@"' quiet-net "$0" --inner "$@"
 fi

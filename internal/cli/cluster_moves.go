@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -16,6 +17,7 @@ import (
 
 	"chronik/internal/admin"
 	"chronik/internal/coordinator"
+	"chronik/internal/kafka"
 	"chronik/internal/rebalance"
 )
 
@@ -80,15 +82,10 @@ func nothingToMove(v *admin.BalanceView) (bool, error) {
 
 // progressText describes the moves in progress, and why some stand still.
 func progressText(v *admin.BalanceView) string {
-	var copied, moving, planned, rate, left int64
+	var copied, moving, planned, rate int64
 	var reasons []string
 	for _, m := range v.Moving {
 		copied, moving, rate = copied+m.Copied, moving+m.Bytes, rate+m.Rate
-		if m.Seconds < 0 || left < 0 {
-			left = -1
-		} else {
-			left = max(left, m.Seconds)
-		}
 		for _, reason := range m.Reasons {
 			reasons = append(reasons, fmt.Sprintf("%s/%d waits: %s", m.Topic, m.Partition, reason))
 		}
@@ -110,7 +107,7 @@ func progressText(v *admin.BalanceView) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "%d partitions are moving", len(v.Moving))
 	if len(v.Moving) > 0 {
-		fmt.Fprintf(&out, ": %s of %s copied, %s/s, %s", sizeOf(copied), sizeOf(moving), sizeOf(rate), leftText(left))
+		fmt.Fprintf(&out, ": %s of %s copied, %s/s, %s", sizeOf(copied), sizeOf(moving), sizeOf(rate), leftText(secondsLeft(v.Moving)))
 	}
 	fmt.Fprintf(&out, "; %d are planned (%s)\n", len(v.Planned), sizeOf(planned))
 	slices.Sort(reasons)
@@ -122,6 +119,33 @@ func progressText(v *admin.BalanceView) string {
 		fmt.Fprintf(&out, "  %s\n", reason)
 	}
 	return out.String()
+}
+
+// secondsLeft returns when all moves in progress are expected to end; -1 if that is unknown. Moves to a node share its rate: those that are slow now
+// become faster when others end.
+func secondsLeft(moves []admin.MovingView) (longest int64) {
+	left, rate := map[kafka.BrokerID]float64{}, map[kafka.BrokerID]float64{}
+	for _, m := range moves {
+		if m.Seconds < 0 && len(m.Reasons) > 0 {
+			return -1
+		}
+		for _, id := range m.WaitsFor {
+			bytes := float64(m.Bytes-m.Copied) / float64(len(m.WaitsFor))
+			if left[id] += bytes; m.Seconds >= 0 {
+				rate[id] += bytes / float64(max(m.Seconds, 1))
+			}
+		}
+	}
+	for id, bytes := range left {
+		if bytes == 0 {
+			continue
+		}
+		if rate[id] == 0 {
+			return -1
+		}
+		longest = max(longest, int64(math.Round(bytes/rate[id])))
+	}
+	return longest
 }
 
 func leftText(seconds int64) string {

@@ -10,18 +10,38 @@ import (
 	"chronik/internal/kafka"
 )
 
+func TestSecondsLeft(t *testing.T) {
+	move := func(to kafka.BrokerID, bytes, seconds int64) admin.MovingView {
+		return admin.MovingView{WaitsFor: []kafka.BrokerID{to}, Bytes: bytes, Seconds: seconds}
+	}
+	for name, tc := range map[string]struct {
+		moves []admin.MovingView
+		want  int64
+	}{
+		"a slow move gets the rate of a fast one": {[]admin.MovingView{move(1, 990, 10), move(1, 1000, 1000)}, 20},
+		"one has just begun":                      {[]admin.MovingView{move(1, 100, 10), move(1, 100, -1)}, 20},
+		"nodes do not share their rates":          {[]admin.MovingView{move(1, 990, 10), move(2, 1000, 1000)}, 1000},
+		"no rate is known":                        {[]admin.MovingView{move(1, 100, 10), move(2, 100, -1)}, -1},
+		"all is copied":                           {[]admin.MovingView{move(1, 0, -1)}, 0},
+	} {
+		if got := secondsLeft(tc.moves); got != tc.want {
+			t.Errorf("%s: %d seconds, want %d", name, got, tc.want)
+		}
+	}
+}
+
 func TestPlanAndProgress(t *testing.T) {
 	v := &admin.BalanceView{
 		Offset: 77, Seconds: 90,
 		Moving: []admin.MovingView{
-			{Topic: "orders", Partition: 0, From: []kafka.BrokerID{1, 2}, To: []kafka.BrokerID{1, 3}, Bytes: 3 << 30, Copied: 1 << 30, Rate: 8 << 20, Seconds: 256},
-			{Topic: "orders", Partition: 1, From: []kafka.BrokerID{2, 1}, To: []kafka.BrokerID{3, 1}, Bytes: 1 << 30, Copied: 1 << 29, Rate: 4 << 20, Seconds: 128},
+			{Topic: "orders", Partition: 0, From: []kafka.BrokerID{1, 2}, To: []kafka.BrokerID{1, 3}, WaitsFor: []kafka.BrokerID{3}, Bytes: 3 << 30, Copied: 1 << 30, Rate: 8 << 20, Seconds: 256},
+			{Topic: "orders", Partition: 1, From: []kafka.BrokerID{2, 1}, To: []kafka.BrokerID{3, 1}, WaitsFor: []kafka.BrokerID{3}, Bytes: 1 << 30, Copied: 1 << 29, Rate: 4 << 20, Seconds: 128},
 		},
 		Planned: []admin.MoveView{{Topic: "orders", Partition: 2, From: []kafka.BrokerID{2}, To: []kafka.BrokerID{3}, Bytes: 5 << 20, Goal: "evacuate", Postponed: "a disk is slow"}},
 		Unmet:   []admin.UnmetView{{Topic: "wide", Partition: 4, Reason: "too few nodes"}},
 		Brokers: []admin.LoadView{{ID: 3, ReplicasBefore: 2, Replicas: 3, Preferred: 2, DiskBefore: 10, Disk: 40, DiskPeak: 50, DiskCapacity: 200}},
 	}
-	const progress = "2 partitions are moving: 1.5 GiB of 4 GiB copied, 12 MiB/s, 4m16s left; 1 are planned (5 MiB)\n  planned moves wait: a disk is slow\n"
+	const progress = "2 partitions are moving: 1.5 GiB of 4 GiB copied, 12 MiB/s, 3m33s left; 1 are planned (5 MiB)\n  planned moves wait: a disk is slow\n"
 	if got := progressText(v); got != progress {
 		t.Errorf("progress:\n%swant:\n%s", got, progress)
 	}

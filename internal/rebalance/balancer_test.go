@@ -220,6 +220,23 @@ func TestMoveThatDoesNotEnd(t *testing.T) {
 	}
 }
 
+// TestMoveBehindOthers: a move that only keeps up with its producers will end if others to the same broker advance.
+func TestMoveBehindOthers(t *testing.T) {
+	for other, want := range map[int]int{0: 1, 30: 0} { // bytes per step, and the number of reasons
+		b, began := balancer(t), time.Now()
+		var c Cluster
+		for step := range 21 {
+			c = parseCluster(t, fmt.Sprintf("broker 1\nbroker 2\ntopic orders assignment=1 bytes=%d moving=0:2\ntopic old assignment=1 bytes=1000 moving=0:2", 1100+20*step))
+			c.Replicas[2] = map[kafka.TopicPartition]int64{c.Image.Topic("orders").TopicPartition(0): int64(20 * step), c.Image.Topic("old").TopicPartition(0): int64(other * step)}
+			b.samples.add(began.Add(time.Duration(step)*time.Second), c)
+		}
+		topic := c.Image.Topic("orders")
+		if p := b.Progress(c, topic, topic.Partitions.At(0)); len(p.Reasons) != want {
+			t.Errorf("beside a move of %d bytes/s: %q", other, p.Reasons)
+		}
+	}
+}
+
 // TestThrottleEndsWithMove: nothing is left behind that would slow down a replica later.
 func TestThrottleEndsWithMove(t *testing.T) {
 	cfg := balancer(t, "rebalance.bytes.per.second=2048").o.Config.Load()

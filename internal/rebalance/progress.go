@@ -40,6 +40,18 @@ type sample struct {
 type samples struct {
 	mu sync.Mutex
 	of map[kafka.TopicPartition][]sample
+	// gains is how fast what is left for a broker shrinks, in bytes per second. Its moves share a limit, so one of them may fall behind for a while.
+	gains map[kafka.BrokerID]float64
+}
+
+// rates returns the time that samples span, and per second how much was copied, and by how much what is left has shrunk.
+func rates(list []sample) (passed time.Duration, copies, shrinks float64) {
+	if len(list) < 2 {
+		return 0, 0, 0
+	}
+	first, last := list[0], list[len(list)-1]
+	passed = last.at.Sub(first.at)
+	return passed, max(0, float64(last.copied-first.copied)/passed.Seconds()), float64(first.left-last.left) / passed.Seconds()
 }
 
 // enough reports whether there are samples to compare for all reassignments.
@@ -59,6 +71,7 @@ func (s *samples) add(now time.Time, c Cluster) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := map[kafka.TopicPartition][]sample{}
+	s.gains = map[kafka.BrokerID]float64{}
 	for topic := range c.Image.Topics() {
 		for p := range topic.Partitions.All() {
 			if p.Reassignment == nil {
@@ -74,6 +87,10 @@ func (s *samples) add(now time.Time, c Cluster) {
 				list = append(slices.Clone(list), sample{now, copied, bytes - copied})
 			}
 			next[tp] = list
+			_, _, shrinks := rates(list)
+			for _, id := range p.Reassignment.Adding() {
+				s.gains[id] += shrinks
+			}
 		}
 	}
 	s.of = next
@@ -98,17 +115,10 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 	r := Progress{Left: -1}
 	r.Bytes, r.Copied = c.copied(tp, p)
 	b.samples.mu.Lock()
-	list := b.samples.of[tp]
+	list, gains := b.samples.of[tp], b.samples.gains
 	b.samples.mu.Unlock()
-	var passed time.Duration
-	shrinks := 0.0 // of what is left, in bytes per second
-	if n := len(list); n > 1 {
-		first, last := list[0], list[n-1]
-		passed = last.at.Sub(first.at)
-		r.Rate = max(0, float64(last.copied-first.copied)/passed.Seconds())
-		shrinks = float64(first.left-last.left) / passed.Seconds()
-	}
-	if shrinks > 0 {
+	passed, copies, shrinks := rates(list)
+	if r.Rate = copies; shrinks > 0 {
 		r.Left = time.Duration(float64(r.Bytes-r.Copied) / shrinks * float64(time.Second)).Round(time.Second)
 	}
 	for _, id := range p.Reassignment.Adding() {
@@ -116,13 +126,14 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 			continue
 		}
 		r.WaitsFor = append(r.WaitsFor, id)
-		limit := ThrottleOf(c.Image, b.o.Config.Load(), topic, p, id).String()
+		limit := ThrottleOf(c.Image, b.o.Config.Load(), topic, p, id)
 		switch why := whyStill(c.Image, b.o.Config.Load(), p, id); {
 		case why != "":
 			r.Reasons = append(r.Reasons, why)
 		case passed < stalledAfter || shrinks > 0 || r.Copied == r.Bytes:
 		case r.Rate == 0:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("broker %d has received nothing for %v%s", id, passed.Round(time.Second), limit))
+		case limit.Moves == Automatic && min(limit.Leader, limit.Follower) == Unlimited && gains[id] > 0: // it gets the share of the others when these have ended
 		default:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("producers write as fast as broker %d receives, so the move does not end%s", id, limit))
 		}

@@ -11,11 +11,12 @@ trap 'kill "${kafkas[@]}" 2>/dev/null || true' EXIT
 kafka() {
   peer=()
   [ "${BENCH_PEER:-}" = kafka ] || return 0
-  local voters=1@127.0.0.1:19093 addresses=127.0.0.1:19092 settings=() i
+  local voters=1@127.0.0.1:19093 addresses=127.0.0.1:19092 i
+  local settings=(log.segment.delete.delay.ms=0) # not a minute later, while something else is measured
   rm -rf .run/kafka
   if [ "$1" = 3 ]; then
     voters+=,2@127.0.0.1:19095,3@127.0.0.1:19097 addresses+=,127.0.0.1:19094,127.0.0.1:19096
-    settings=(offsets.topic.replication.factor=3)
+    settings+=(offsets.topic.replication.factor=3)
   fi
   for i in $(seq "$1"); do
     scripts/apache-kafka.sh "$PWD/.run/kafka/$i" $((19090 + 2 * i)) "node.id=$i" "controller.quorum.voters=$voters" "${settings[@]}" &

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -135,11 +136,23 @@ func runRows(ctx context.Context, o *SuiteOptions, rows []row) error {
 // warmPeer is how long another product runs a workload before it counts: a Java virtual machine compiles what it runs often.
 const warmPeer = 10 * time.Second
 
+// alone lets a workload begin when the disk has done what the last one left. Otherwise the syncs of one product would wait for the writes of the other.
+func alone(run func(context.Context) (*Report, error)) func(context.Context) (*Report, error) {
+	return func(ctx context.Context) (*Report, error) {
+		if err := sleep(ctx, 200*time.Millisecond); err != nil { // files are deleted in the background
+			return nil, err
+		}
+		syscall.Sync()
+		return run(ctx)
+	}
+}
+
 // runRow measures both workloads in turn and prints the row.
 func runRow(ctx context.Context, o *SuiteOptions, r row) (as, bs []*Report, err error) {
 	first := 0
 	if r.compares(o) {
 		first = -max(1, int(warmPeer/o.Duration))
+		r.a, r.b = alone(r.a), alone(r.b)
 	}
 	for round := first; round < o.Rounds; round++ {
 		if o.Progress != nil {

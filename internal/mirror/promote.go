@@ -110,14 +110,15 @@ func damagedPacks(nodes []*NodeStatus) (failed []string) {
 // lost returns what the followed cluster is known to have had and this one has not, and how many records this one has from packs.
 func (l *leader) lost(img *metadata.Image, nodes []*NodeStatus) (lost []backup.Lost, packed int64) {
 	lost = []backup.Lost{}
+	led := leaders(nodes)
 	for _, b := range l.status(img, nodes).Behinds {
 		if b.Missing() > 0 {
 			lost = append(lost, backup.Lost{Topic: b.Topic, Partition: b.Partition, From: b.End, To: b.Known, Reported: b.Reported})
 		}
 		if topic := img.Topic(b.Topic); topic.Tiered() {
-			start := kafka.Offset(0)
+			start := led[topic.TopicPartition(b.Partition)].Start
 			if t := topic.Partitions.At(b.Partition).Tier; t != nil {
-				start = t.End
+				start = max(start, t.End)
 			}
 			if log, _, ok := l.from.Log(topic.TopicPartition(b.Partition)); ok {
 				start = max(start, log.Start)

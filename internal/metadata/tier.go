@@ -73,6 +73,11 @@ func (t *Topic) Tiered() bool {
 	return strings.EqualFold(strings.TrimSpace(t.Config[RemoteStorageKey]), "true")
 }
 
+// Uploads reports whether more records of the topic go to the bucket.
+func (t *Topic) Uploads() bool {
+	return t.Tiered() && !strings.EqualFold(strings.TrimSpace(t.Config["remote.log.copy.disable"]), "true")
+}
+
 // DroppedTiers yields the tiers of deleted topics until Store.ForgetTier, sorted by topic ID.
 func (img *Image) DroppedTiers() iter.Seq[DroppedTier] {
 	return func(yield func(DroppedTier) bool) {

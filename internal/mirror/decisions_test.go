@@ -93,8 +93,9 @@ func newPublisher(t *testing.T) *publisher {
 }
 
 func (p *publisher) reader() *reader {
-	r := &reader{s: New(Options{Bucket: p.bucket, Logger: slog.New(slog.DiscardHandler)}), packs: map[string]*archive.Pack{}, damaged: map[string]bool{}, decided: newDecisions()}
-	r.decided.log = states.Topic
+	r := &reader{s: New(Options{Bucket: p.bucket, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), packs: map[string]*archive.Pack{}, damaged: map[string]bool{},
+		applied: map[kafka.BrokerID]int64{}, decided: newDecisions()}
+	r.states, r.decided.log = states.Topic, states.Topic
 	return r
 }
 

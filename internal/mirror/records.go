@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,8 @@ type reader struct {
 	lost    []string                                     // keys of damaged ones
 	wrong   map[string]int                               // see isDamaged
 	applied map[kafka.BrokerID]int64                     // see NodeStatus
+	states  kafka.TopicID                                // the followed cluster's topic with the states of transactions
+	gapped  time.Time                                    // since when the packs and the metadata name different partitions; zero if they do not
 	waiting map[kafka.TopicPartition]time.Time           // since when the next records are missing
 	late    map[kafka.TopicPartition]time.Time           // since when a promotion waits for them
 	broken  map[kafka.TopicPartition]*brokenLog          // that cannot continue
@@ -70,7 +73,7 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if img.Follows() == "" || r.packs == nil {
 		r.final, r.tiered = false, false
 		r.source, r.packs, r.damaged, r.lost = "", map[string]*archive.Pack{}, map[string]bool{}, nil
-		r.wrong = nil
+		r.wrong, r.gapped = nil, time.Time{}
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]held{}
@@ -109,8 +112,8 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if err == nil && r.final {
 		err = r.complete(ctx, objects, all)
 	}
-	r.noteApplied(newest, all)
-	r.publish(all, behind, err)
+	gap := r.noteApplied(img, newest, all)
+	r.publish(all, behind, cmp.Or(err, gap))
 	return err
 }
 
@@ -150,10 +153,13 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []archi
 // owner also notes whether the packs have the states of transactions. Below metadata.RestoreLevel they do not count: older nodes of this cluster would decide otherwise.
 func (r *reader) owner(ctx context.Context, img *metadata.Image) (backup.Ownership, error) {
 	own, err := backup.ReadOwnership(ctx, r.s.o.Bucket, img.Follows())
-	if err == nil && img.Level() >= metadata.RestoreLevel {
+	if err != nil {
+		return own, err
+	}
+	if r.states = own.Transactions; img.Level() >= metadata.RestoreLevel {
 		r.decided.log = own.Transactions
 	}
-	return own, err
+	return own, nil
 }
 
 func (r *reader) led() map[kafka.TopicPartition]*led {
@@ -215,27 +221,6 @@ func (r *reader) claims(ctx context.Context, objects []archive.PackObject, all m
 		}
 	}
 	return current, nil
-}
-
-// noteApplied updates the times up to which this node has everything that was published.
-func (r *reader) noteApplied(newest map[kafka.BrokerID]*archive.Pack, all map[kafka.TopicPartition]*led) {
-	for node := range r.applied {
-		if newest[node] == nil && newest != nil {
-			delete(r.applied, node)
-		}
-	}
-	for node, pack := range newest {
-		complete := !slices.ContainsFunc(pack.Ends, func(e archive.PackEnd) bool {
-			p := all[e.Partition]
-			_, holds := r.held[e.Partition]
-			return p != nil && p.claim.LeaderEpoch == e.LeaderEpoch && (p.LogEnd() < e.End && !holds || e.End < e.HighWatermark)
-		})
-		if at, ok := r.applied[node]; complete {
-			r.applied[node] = max(at, r.decided.complete(pack.Written))
-		} else if !ok {
-			r.applied[node] = at // nothing is known to be complete
-		}
-	}
 }
 
 func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err error) {

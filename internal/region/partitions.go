@@ -3,7 +3,6 @@ package region
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"chronik/internal/archive"
@@ -34,7 +33,7 @@ type progress struct {
 		at  metadata.Offset
 	}
 	saved     kafka.Offset    // the end of the tier in a backup
-	since     metadata.Offset // of the tier from which on packs have the records: nothing is published before a backup has it
+	since     metadata.Offset // of the tier from which on packs have the records: they do not count as published before a backup has it
 	logStart  kafka.Offset
 	uploading time.Time    // when the tier was last told to upload the records
 	high      kafka.Offset // the high watermark
@@ -130,7 +129,7 @@ func tiered(img *metadata.Image, id kafka.TopicPartition) bool {
 
 // uploads reports whether more records of a topic go to the tier.
 func uploads(img *metadata.Image, id kafka.TopicPartition) bool {
-	return tiered(img, id) && !strings.EqualFold(strings.TrimSpace(img.TopicByID(id.Topic).Config["remote.log.copy.disable"]), "true")
+	return tiered(img, id) && img.TopicByID(id.Topic).Uploads()
 }
 
 // sortedLocked returns the partitions that satisfy a condition.

@@ -22,6 +22,7 @@ type regions struct {
 	rng       *rand.Rand
 	repeaters []*repeater
 	restores  bool // the second cluster begins after the loss of the first one
+	plain     bool // there are no transactions, whose states would hold back the lag that is shown
 	kills     int
 	quiet     bool // producers stop before that, so that everything is in the bucket
 }
@@ -43,7 +44,7 @@ func RunRegion(seed uint64) Report {
 	if err != nil {
 		return Report{Seed: seed, Failures: []string{err.Error()}}
 	}
-	r := &regions{workload: newWorkload(c, newHistory(c)), rng: rng, restores: seed%4 == 3, quiet: rng.IntN(2) == 0 || !p.publishes}
+	r := &regions{workload: newWorkload(c, newHistory(c)), rng: rng, restores: seed%4 == 3, plain: seed%3 == 2, quiet: rng.IntN(2) == 0 || !p.publishes}
 	if r.second, err = c.another(&q); err != nil {
 		return Report{Seed: seed, Failures: []string{err.Error()}}
 	}
@@ -64,6 +65,14 @@ func RunRegion(seed uint64) Report {
 	}
 	r.running.Wait()
 	return Report{Seed: seed, Failures: append(c.failures(), r.second.failures()...), Acked: r.acked, Kills: r.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+}
+
+func (r *regions) startTransactions() bool {
+	if !r.plain {
+		return r.workload.startTransactions()
+	}
+	_, ok := r.cluster.createTopic(txnTopic, txnPartitions, r.plan.remote(true))
+	return ok
 }
 
 func (r *regions) run() {

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"math"
 	"slices"
 	"sync"
-	"time"
 
 	"chronik/internal/archive"
 	"chronik/internal/bucket"
@@ -133,7 +131,7 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 	if p.manifest, err = p.m.manifests.get(ctx, archive.ManifestKey(p.m.o.Metadata.Image().BucketDirectory(), p.from, p.tier.Manifest)); err != nil {
 		return 0, false, err
 	}
-	for o, err := range p.objects(ctx, p.f.Before, kafka.NoOffset) {
+	for o, err := range p.objects(ctx, p.f.Before) {
 		if err != nil {
 			return 0, false, err
 		}
@@ -152,14 +150,11 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 	return p.tier.End, false, nil
 }
 
-// objects yields the source's objects, except those in older manifests without a record that has at least the timestamp. The manifest that
-// lists the record before the offset end is never left out.
-func (p *forkedPartition) objects(ctx context.Context, millis int64, end kafka.Offset) iter.Seq2[archive.Object, error] {
+// objects yields the source's objects, except those in older manifests without a record that has at least the timestamp.
+func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[archive.Object, error] {
 	return func(yield func(archive.Object, error) bool) {
 		m := *p.manifest
-		m.Older = slices.DeleteFunc(slices.Clone(m.Older), func(o archive.Older) bool {
-			return o.End <= p.tier.Start || o.MaxTimestamp < millis && (end <= o.Start || end > o.End)
-		})
+		m.Older = slices.DeleteFunc(slices.Clone(m.Older), func(o archive.Older) bool { return o.End <= p.tier.Start || o.MaxTimestamp < millis })
 		for o, err := range p.m.manifests.all(ctx, &m) {
 			if (err != nil || o.End > p.tier.Start) && !yield(o, err) {
 				return
@@ -241,52 +236,6 @@ func (p *forkedPartition) latest(ctx context.Context, o *archive.Object) (int64,
 
 // intervalsMax is the largest number of intervals that are read with one request.
 const intervalsMax = bucket.PartSize / archive.IndexStep
-
-// transactionMargin is the time by which the timestamps of records may differ from the time of their transaction.
-const transactionMargin = time.Minute
-
-// undecided returns the transactions that are open at an offset. None is older than transaction.max.timeout.ms, so that only the last objects matter.
-func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]archive.Undecided, error) {
-	from := min(p.f.Before, p.m.now().UnixMilli()) - (p.m.o.Config.Load().Transactions.MaxTimeout + transactionMargin).Milliseconds()
-	var last []archive.Object
-	for o, err := range p.objects(ctx, from, end) {
-		if err != nil {
-			return nil, err
-		}
-		if o.Start >= end {
-			break
-		}
-		if o.MaxTimestamp < from {
-			last = last[:0]
-		}
-		last = append(last, o)
-	}
-	open := map[kafka.ProducerID]kafka.Offset{}
-	for i := range last {
-		if !last[i].Transactions {
-			continue
-		}
-		for batch, err := range p.batches(ctx, &last[i], math.MinInt64) {
-			if err != nil {
-				return nil, err
-			}
-			if batch.BaseOffset() >= end {
-				break
-			}
-			switch _, began := open[batch.ProducerID()]; {
-			case batch.Control():
-				delete(open, batch.ProducerID())
-			case batch.Transactional() && !began:
-				open[batch.ProducerID()] = batch.BaseOffset()
-			}
-		}
-	}
-	var all []archive.Undecided
-	for _, id := range slices.Sorted(maps.Keys(open)) {
-		all = append(all, archive.Undecided{Producer: id, First: open[id]})
-	}
-	return all, nil
-}
 
 // write writes the fork's manifests. It shares only objects with the source, not manifests, which are deleted when others replace them.
 func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecided []archive.Undecided) (metadata.Tier, error) {

@@ -1,0 +1,72 @@
+package tier
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"chronik/internal/archive"
+	"chronik/internal/kafka"
+)
+
+// transactionMargin is the time by which the clocks of nodes may differ, and a transaction may outlast its limit.
+const transactionMargin = time.Minute
+
+// undecided returns the transactions that are open at an offset. None is older than transaction.max.timeout.ms, so that only the last objects matter. Markers tell which
+// these are: producers can give their records any timestamp.
+func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]archive.Undecided, error) {
+	var objects []archive.Object
+	for o, err := range p.objects(ctx, math.MinInt64) {
+		if err != nil {
+			return nil, err
+		}
+		if o.Start >= end {
+			break
+		}
+		if o.Transactions {
+			objects = append(objects, o)
+		}
+	}
+	from := min(p.f.Before, p.m.now().UnixMilli()) - (p.m.o.Config.Load().Transactions.MaxTimeout + transactionMargin).Milliseconds()
+	open, endedLater := map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]bool{}
+	for _, o := range slices.Backward(objects) {
+		begun, ended, err := p.transactions(ctx, &o, end)
+		if err != nil {
+			return nil, err
+		}
+		maps.DeleteFunc(begun, func(id kafka.ProducerID, _ kafka.Offset) bool { return endedLater[id] })
+		maps.Copy(open, begun)
+		maps.Copy(endedLater, ended)
+		if len(ended) > 0 && o.MaxTimestamp < from {
+			break
+		}
+	}
+	var all []archive.Undecided
+	for _, id := range slices.Sorted(maps.Keys(open)) {
+		all = append(all, archive.Undecided{Producer: id, First: open[id]})
+	}
+	return all, nil
+}
+
+// transactions reads an object up to an offset. It returns where the transactions without a marker begin in it, and the producers with a marker.
+func (p *forkedPartition) transactions(ctx context.Context, o *archive.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]bool, err error) {
+	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]bool{}
+	for batch, err := range p.batches(ctx, o, math.MinInt64) {
+		if err != nil {
+			return nil, nil, err
+		}
+		if batch.BaseOffset() >= end {
+			break
+		}
+		switch _, began := open[batch.ProducerID()]; {
+		case batch.Control():
+			delete(open, batch.ProducerID())
+			ended[batch.ProducerID()] = true
+		case batch.Transactional() && !began:
+			open[batch.ProducerID()] = batch.BaseOffset()
+		}
+	}
+	return open, ended, nil
+}

@@ -3,6 +3,7 @@ package bucket
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -107,6 +108,32 @@ func TestS3RefusesOverwritingStore(t *testing.T) {
 	wantError(t, b.Create(t.Context(), "a", strings.NewReader("x"), 1), ErrExists, b, "a")
 	if conditions != 0 {
 		t.Errorf("%d requests had a condition", conditions)
+	}
+}
+
+// TestNoNewChecksums checks that requests have none of the checksums and encodings that only some stores know.
+func TestNoNewChecksums(t *testing.T) {
+	setCredentials(t, "key", "secret")
+	b := openStub(t, func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		for name, values := range r.Header {
+			if h := strings.ToLower(name + ": " + values[0]); strings.Contains(name, "Checksum") || strings.Contains(h, "trailer") || strings.Contains(h, "aws-chunked") || strings.Contains(h, "streaming-") {
+				t.Errorf("%s %s has the header %s", r.Method, r.URL, h)
+			}
+		}
+		w.Header().Set("ETag", `"1"`)
+		switch {
+		case r.Method == http.MethodHead:
+			w.WriteHeader(http.StatusNotFound)
+		case r.Method == http.MethodPost:
+			_, _ = io.WriteString(w, "<Result><Bucket>b</Bucket><UploadId>1</UploadId></Result>")
+		}
+	}, Config{Region: "us-east-1", Overwriting: true})
+	for _, size := range []int{1, 2 * PartSize} {
+		put(t.Context(), t, b, "a", strings.Repeat("x", size))
+	}
+	if err := b.Replace(t.Context(), "a", []byte("x")); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -342,6 +342,30 @@ func TestAborted(t *testing.T) {
 	}
 }
 
+// A read finds the aborted transactions of its records without the other objects.
+func TestAbortedNeedsOneObject(t *testing.T) {
+	h := newHistory(t, orders, nil)
+	h.add(1, 10, 0, func(b *record.Builder) { b.ProducerID, b.Transactional, b.BaseSequence = 7, true, 0 })
+	for range 20 {
+		h.add(1, 10, 0, nil)
+	}
+	_, err := h.log.Append(record.AppendEndTransaction(nil, 7, 0, record.EndTransaction{}, 1), 0, record.FromCoordinator)
+	must(t, err)
+	h.log.OnHighWatermark(h.log.LogEnd())
+	h.upload()
+	for range 10 {
+		h.add(1, 10, 0, nil)
+		h.log.OnHighWatermark(h.log.LogEnd())
+		h.upload()
+	}
+	for _, o := range h.objects[1:] {
+		must(t, h.bucket.Delete(t.Context(), o.Key))
+	}
+	if _, res, err := h.read(h.query(0, 1)); err != nil || len(res.Aborted) != 1 {
+		t.Errorf("aborted transactions %v, %v", res.Aborted, err)
+	}
+}
+
 // TestSearches compares searches by time, and the leader epochs, with those of the log.
 func TestSearches(t *testing.T) {
 	h := newHistory(t, orders, nil)

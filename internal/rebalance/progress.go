@@ -89,7 +89,9 @@ func (s *samples) add(now time.Time, c Cluster) {
 			next[tp] = list
 			_, _, shrinks := rates(list)
 			for _, id := range p.Reassignment.Adding() {
-				s.gains[id] += shrinks
+				if !slices.Contains(p.ISR, id) {
+					s.gains[id] += shrinks
+				}
 			}
 		}
 	}

@@ -23,7 +23,7 @@ kafka() {
     kafkas+=($!)
   done
   SECONDS=0
-  until bin/chronik topic create ready --replicas "$1" -b 127.0.0.1:19092 >/dev/null 2>&1; do # all brokers can have replicas
+  until bin/chronik topic create ready --if-missing --replicas "$1" -b 127.0.0.1:19092 >/dev/null 2>&1; do # all brokers can have replicas
     if [ "$SECONDS" -gt 120 ] || [ "$(jobs -pr | wc -l)" -lt "$1" ]; then
       echo "bench: Apache Kafka did not start; its logs are in .run/kafka" >&2
       exit 1

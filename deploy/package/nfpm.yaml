@@ -17,5 +17,9 @@ contents:
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh
+# The default level, 9, takes several times as long.
+deb:
+  compression: gzip:6
 rpm:
+  compression: gzip:6
   buildhost: localhost

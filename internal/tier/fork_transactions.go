@@ -36,10 +36,11 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]ar
 		if err != nil {
 			return nil, err
 		}
+		unused := len(begun)+len(ended) == 0 // a repaired manifest says of all objects that they have transactions
 		maps.DeleteFunc(begun, func(id kafka.ProducerID, _ kafka.Offset) bool { return endedLater[id] })
 		maps.Copy(open, begun)
 		maps.Copy(endedLater, ended)
-		if len(ended) > 0 && o.MaxTimestamp < from {
+		if (len(ended) > 0 || unused) && o.MaxTimestamp < from {
 			break
 		}
 	}

@@ -94,5 +94,5 @@ func (c *Components) regionSamples(out samples) {
 	if s.Error != "" {
 		failing = 1
 	}
-	out.gauge("chronik_region_failing", "1 if this node cannot read what the followed cluster publishes, or that lacks a partition, else 0.", failing)
+	out.gauge("chronik_region_failing", "1 if this node cannot read what the followed cluster publishes, else 0.", failing)
 }

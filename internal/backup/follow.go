@@ -237,6 +237,8 @@ type Ownership struct {
 	Source string
 	// Transactions is the ID of the source's topic with the states of transactions; zero if packs do not have them.
 	Transactions kafka.TopicID
+	// Saved is the time of the source's last backup, in milliseconds since 1970.
+	Saved int64
 }
 
 // ReadOwnership reads from the bucket which cluster uses a directory.
@@ -255,7 +257,7 @@ func ReadOwnership(ctx context.Context, b bucket.Bucket, directory string) (o Ow
 			return o, err
 		}
 	}
-	o.Owner, o.Source = newest.Owner(), from.Owner()
+	o.Owner, o.Source, o.Saved = newest.Owner(), from.Owner(), from.Written
 	if id, err := hex.DecodeString(from.Transactions); err == nil && len(id) == len(o.Transactions) {
 		o.Transactions = kafka.TopicID(id)
 	}

@@ -95,7 +95,7 @@ func newPublisher(t *testing.T) *publisher {
 func (p *publisher) reader() *reader {
 	r := &reader{s: New(Options{Bucket: p.bucket, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), packs: map[string]*archive.Pack{}, damaged: map[string]bool{},
 		applied: map[kafka.BrokerID]int64{}, decided: newDecisions()}
-	r.states, r.decided.log = states.Topic, states.Topic
+	r.own.Transactions, r.decided.log = states.Topic, states.Topic
 	return r
 }
 

@@ -10,6 +10,7 @@ import (
 func TestFormats(t *testing.T) {
 	golden.Check(t, "requests", []byte(askNode+" "+askCluster))
 	golden.JSON[NodeStatus](t, "status of a node")
+	golden.JSON[NodeStatus](t, "status of a node with a gap")
 	golden.JSON[Partition](t, "partition with its start")
 	golden.JSON[Status](t, "status")
 	golden.JSON[finalPacks](t, "final packs")

@@ -11,54 +11,68 @@ import (
 	"chronik/internal/metadata"
 )
 
-// gapAfter is how long the packs and the metadata may name different partitions before that is an error. They do so for an interval after each new topic.
+// gap is a partition that only the packs have, or only the metadata. A promotion would lose its records.
+type gap struct {
+	text  string // empty if there is none
+	since time.Time
+}
+
+// gapAfter is the least age of a gap that is reported. Each new topic is one for an interval.
 const gapAfter = time.Minute
 
-// noteApplied updates the times up to which this node has everything that the followed cluster has acknowledged. The error says why they have not advanced for long.
-func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*archive.Pack, all map[kafka.TopicPartition]*led) error {
+// noteApplied updates the times up to which this node has everything that the followed cluster has acknowledged.
+func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*archive.Pack, all map[kafka.TopicPartition]*led) {
 	if newest == nil { // the packs could not be read
-		return nil
+		return
 	}
-	for node := range r.applied {
-		if newest[node] == nil {
-			delete(r.applied, node)
-		}
+	until, found := r.publishedUntil(img), ""
+	if len(newest) > 0 {
+		found = r.findGap(img, newest)
 	}
-	until, gap := r.publishedUntil(img)
+	if found == "" || r.gap.text == "" {
+		r.gap.since = r.s.o.Clock.Now()
+	}
+	r.gap.text = found
+	before := r.applied
+	r.applied = map[kafka.BrokerID]int64{}
 	for node, pack := range newest {
+		if pack.Written < r.own.Saved && !slices.ContainsFunc(pack.Ends, func(e archive.PackEnd) bool { return r.knows(img, e.Partition) }) {
+			continue // its topics were deleted
+		}
 		lacks := slices.ContainsFunc(pack.Ends, func(e archive.PackEnd) bool {
 			p := all[e.Partition]
 			_, holds := r.held[e.Partition]
 			return p != nil && p.claim.LeaderEpoch == e.LeaderEpoch && p.LogEnd() < e.End && !holds
 		})
-		at := r.applied[node] // 0 if nothing is known to be complete
-		if !lacks {
-			at = max(at, min(until, r.decided.complete(pack.Written)))
+		r.applied[node] = before[node] // 0 if nothing is known to be complete
+		if !lacks && found == "" {
+			r.applied[node] = max(before[node], min(until, r.decided.complete(pack.Written)))
 		}
-		r.applied[node] = at
 	}
-	switch now := r.s.o.Clock.Now(); {
-	case gap == nil || len(newest) == 0 || r.final:
-		r.gapped = time.Time{}
-	case r.gapped.IsZero():
-		r.gapped = now
-	case now.Sub(r.gapped) >= gapAfter:
-		return gap
-	}
-	return nil
 }
 
-// publishedUntil returns the time before which a promotion would lose nothing, whichever node has led each partition. It is 0 if the packs lack a partition, or
-// have one that a promotion would not create.
-func (r *reader) publishedUntil(img *metadata.Image) (millis int64, gap error) {
-	millis = math.MaxInt64
+func (r *reader) knows(img *metadata.Image, id kafka.TopicPartition) bool {
+	return id.Topic == r.own.Transactions || img.Partition(id) != nil
+}
+
+// publishedUntil returns the time before which all records of the partitions in the packs are published, whichever nodes have led them.
+func (r *reader) publishedUntil(img *metadata.Image) int64 {
+	millis := int64(math.MaxInt64)
 	for id, until := range r.decided.until {
-		switch {
-		case id.Topic == r.states:
-		case img.Partition(id) == nil:
-			return 0, fmt.Errorf("the other cluster publishes partition %s, which is not in its backups or was not copied; check the log of its controller", id)
-		case img.TopicByID(id.Topic).Uploads():
+		if topic := img.TopicByID(id.Topic); topic != nil && topic.Uploads() {
 			millis = min(millis, until)
+		}
+	}
+	return millis
+}
+
+// findGap describes a gap; "" if there is none.
+func (r *reader) findGap(img *metadata.Image, newest map[kafka.BrokerID]*archive.Pack) string {
+	for _, pack := range newest {
+		for _, e := range pack.Ends {
+			if pack.Written >= r.own.Saved && !r.knows(img, e.Partition) {
+				return fmt.Sprintf("the other cluster publishes partition %s, which is not in its backups or was not copied; check the log of its controller", e.Partition)
+			}
 		}
 	}
 	for topic := range img.Topics() {
@@ -67,9 +81,9 @@ func (r *reader) publishedUntil(img *metadata.Image) (millis int64, gap error) {
 		}
 		for p := range topic.Partitions.All() {
 			if _, ok := r.decided.until[topic.TopicPartition(p.Index)]; !ok {
-				return 0, fmt.Errorf("the other cluster does not publish %s/%d; check there that it has a leader which can write to the bucket", topic.Name, p.Index)
+				return fmt.Sprintf("the other cluster does not publish %s/%d; check there that it has a leader which can write to the bucket, and region.publish.interval.ms", topic.Name, p.Index)
 			}
 		}
 	}
-	return millis, nil
+	return ""
 }

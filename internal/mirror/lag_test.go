@@ -23,16 +23,18 @@ func following(config ...*pb.ConfigEntry) *metadata.Image {
 }
 
 // shown lets a node look at the packs. It returns the second up to which it says that it has everything.
-func (p *publisher) shown(r *reader, img *metadata.Image) (seconds int64, gap error) {
+func (p *publisher) shown(r *reader, img *metadata.Image) (seconds int64, gap string) {
 	p.t.Helper()
 	p.look(r)
 	newest, err := r.claims(p.t.Context(), r.objects, nil)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	gap = r.noteApplied(img, newest, nil)
-	millis, _ := appliedBy([]*NodeStatus{{Applied: r.applied}})
-	return millis / 1000, gap
+	r.noteApplied(img, newest, nil)
+	r.publish(nil, 0, nil)
+	n := r.s.Local()
+	millis, _ := n.AppliedUntil()
+	return millis / 1000, n.Gap
 }
 
 // The records of a failed leader count as missing until its successor has published them.
@@ -48,7 +50,7 @@ func TestLagAfterFailover(t *testing.T) {
 		{func() { p.pack(2, 1022, nil, all(left, 1), all(right, 2)) }, 1021},
 	} {
 		step.publish()
-		if got, gap := p.shown(r, img); got != step.want || gap != nil {
+		if got, gap := p.shown(r, img); got != step.want || gap != "" {
 			t.Errorf("everything is here up to %d, %v; want %d", got, gap, step.want)
 		}
 	}
@@ -65,15 +67,15 @@ func TestLagOfNewPartition(t *testing.T) {
 			p, img := newPublisher(t), following()
 			r := p.reader()
 			publish(p)
-			if got, gap := p.shown(r, img); got != 0 || gap != nil {
+			if got, gap := p.shown(r, img); got != 0 || gap != "" {
 				t.Errorf("%s: everything is here up to %d, %v", want, got, gap)
 			}
 			time.Sleep(gapAfter)
-			if _, gap := p.shown(r, img); gap == nil || !strings.Contains(gap.Error(), want) {
+			if _, gap := p.shown(r, img); !strings.Contains(gap, want) {
 				t.Errorf("after a minute: %v, want %q", gap, want)
 			}
 			p.pack(1, 1020, nil, all(states, 1), all(left, 1), all(right, 1))
-			if got, gap := p.shown(r, img); got != 1019 || gap != nil {
+			if got, gap := p.shown(r, img); got != 1019 || gap != "" {
 				t.Errorf("%s: in the end, everything is here up to %d, %v", want, got, gap)
 			}
 		})
@@ -84,7 +86,19 @@ func TestLagOfNewPartition(t *testing.T) {
 func TestLagWithoutUploads(t *testing.T) {
 	p := newPublisher(t)
 	p.pack(1, 1010, nil, part(left, 1))
-	if got, gap := p.shown(p.reader(), following(&pb.ConfigEntry{Key: "remote.log.copy.disable", Value: "true"})); got != 1010 || gap != nil {
+	if got, gap := p.shown(p.reader(), following(&pb.ConfigEntry{Key: "remote.log.copy.disable", Value: "true"})); got != 1010 || gap != "" {
+		t.Errorf("everything is here up to %d, %v", got, gap)
+	}
+}
+
+// The last pack of a node may name topics that were deleted since.
+func TestLagAfterDeletion(t *testing.T) {
+	p := newPublisher(t)
+	p.pack(1, 1000, nil, all(kafka.TopicPartition{Topic: kafka.TopicID{3}}, 1))
+	p.pack(2, 1020, nil, all(left, 1), all(right, 1))
+	r := p.reader()
+	r.own.Saved = 1010 * 1000
+	if got, gap := p.shown(r, following()); got != 1019 || gap != "" {
 		t.Errorf("everything is here up to %d, %v", got, gap)
 	}
 }

@@ -131,7 +131,9 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 		Behinds: []Behind{}}
 	status.Applied, status.Published = appliedBy(nodes)
 	for _, n := range nodes {
-		status.Behind += n.Behind
+		if status.Behind += n.Behind; n.Gap != "" && len(status.Problems) == 0 {
+			status.Problems = append(status.Problems, n.Gap)
+		}
 	}
 	led := leaders(nodes)
 	for topic := range img.Topics() {

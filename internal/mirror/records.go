@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,8 +37,8 @@ type reader struct {
 	lost    []string                                     // keys of damaged ones
 	wrong   map[string]int                               // see isDamaged
 	applied map[kafka.BrokerID]int64                     // see NodeStatus
-	states  kafka.TopicID                                // the followed cluster's topic with the states of transactions
-	gapped  time.Time                                    // since when the packs and the metadata name different partitions; zero if they do not
+	own     backup.Ownership                             // as last read
+	gap     gap                                          // that holds back applied
 	waiting map[kafka.TopicPartition]time.Time           // since when the next records are missing
 	late    map[kafka.TopicPartition]time.Time           // since when a promotion waits for them
 	broken  map[kafka.TopicPartition]*brokenLog          // that cannot continue
@@ -73,7 +72,7 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if img.Follows() == "" || r.packs == nil {
 		r.final, r.tiered = false, false
 		r.source, r.packs, r.damaged, r.lost = "", map[string]*archive.Pack{}, map[string]bool{}, nil
-		r.wrong, r.gapped = nil, time.Time{}
+		r.wrong, r.gap = nil, gap{}
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]held{}
@@ -112,8 +111,8 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if err == nil && r.final {
 		err = r.complete(ctx, objects, all)
 	}
-	gap := r.noteApplied(img, newest, all)
-	r.publish(all, behind, cmp.Or(err, gap))
+	r.noteApplied(img, newest, all)
+	r.publish(all, behind, err)
 	return err
 }
 
@@ -156,7 +155,7 @@ func (r *reader) owner(ctx context.Context, img *metadata.Image) (backup.Ownersh
 	if err != nil {
 		return own, err
 	}
-	if r.states = own.Transactions; img.Level() >= metadata.RestoreLevel {
+	if r.own = own; img.Level() >= metadata.RestoreLevel {
 		r.decided.log = own.Transactions
 	}
 	return own, nil
@@ -230,6 +229,9 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 	}
 	if err != nil && !errors.Is(err, errAgain) {
 		n.Error = err.Error()
+	}
+	if r.gap.text != "" && r.s.o.Clock.Now().Sub(r.gap.since) >= max(gapAfter, 3*time.Duration(r.s.every.Load())) {
+		n.Gap = r.gap.text
 	}
 	if r.final {
 		n.Damaged = slices.Clone(r.lost)

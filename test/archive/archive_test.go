@@ -36,8 +36,8 @@ const (
 	localShare = 0.1
 	// localMax limits the size on a disk, as a multiple of the retention: at most two segments of an eighth are added, and what is not uploaded.
 	localMax = 1.5
-	// awayLeast is how long the store is away at least, each time.
-	awayLeast = 2 * time.Minute
+	// awayFor is how long the store is away, each time.
+	awayFor = 2 * time.Minute
 )
 
 // history is a run. Its methods belong to the test's goroutine.
@@ -62,15 +62,18 @@ func TestArchive(t *testing.T) {
 	}
 	h := newHistory(t)
 	ctx := testkit.Context(t, 3*time.Hour)
-	end := func() {}
-	if !*calm {
-		end = h.proxy.disturb(max(awayLeast, time.Duration(*minutes*float64(time.Minute)/5)))
-	}
-	h.write(ctx)
-	h.readBack(ctx)
-	end()
-	h.settle()
+	h.disturbed(ctx, h.write)
+	h.settle() // otherwise records are read from the disks
+	h.disturbed(ctx, h.readBack)
 	t.Log("\n" + h.table.String())
+}
+
+// disturbed runs a step while the store fails.
+func (h *history) disturbed(ctx context.Context, step func(context.Context)) {
+	if !*calm {
+		defer h.proxy.disturb(awayFor)()
+	}
+	step(ctx)
 }
 
 func newHistory(t *testing.T) *history {

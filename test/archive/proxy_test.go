@@ -96,7 +96,8 @@ func (p *proxy) set(m mode) {
 	}
 }
 
-// disturb changes the mode until the returned function is called. The store is away for a given time in each round.
+// disturb changes the mode until the returned function is called. In each round the store is away for a given time, and then works for long enough
+// that uploads catch up.
 func (p *proxy) disturb(absence time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -107,7 +108,7 @@ func (p *proxy) disturb(absence time.Duration) (stop func()) {
 			for _, phase := range []struct {
 				mode
 				time.Duration
-			}{{fine, 10 * time.Second}, {busy, 15 * time.Second}, {fine, 5 * time.Second}, {stuck, 35 * time.Second}, {fine, 15 * time.Second}, {away, absence}} {
+			}{{fine, 10 * time.Second}, {busy, 15 * time.Second}, {fine, 5 * time.Second}, {stuck, 35 * time.Second}, {fine, 15 * time.Second}, {away, absence}, {fine, 3 * absence}} {
 				p.set(phase.mode)
 				select {
 				case <-time.After(phase.Duration):

@@ -65,16 +65,19 @@ the value of ` + envNewPassword + `.`,
 			if err != nil {
 				return err
 			}
-			return runNode(cfg, files, firstUserOf(cmd, cfg), unchecked(cmd.OutOrStdout()), cmd.ErrOrStderr())
+			supervised, _ := cmd.Flags().GetBool("supervised")
+			return runNode(cfg, files, firstUserOf(cmd, cfg), supervised, unchecked(cmd.OutOrStdout()), cmd.ErrOrStderr())
 		},
 	}
 	addConfigFlags(cmd)
 	cmd.Flags().Bool("secure", false, "set up authentication, TLS and access control of a single node")
+	cmd.Flags().Bool("supervised", false, "ignore a second SIGTERM; for chronik dev")
+	_ = cmd.Flags().MarkHidden("supervised") // the flag exists
 	return cmd
 }
 
 // runNode runs a node until a signal or a fatal error. files is nil without --secure.
-func runNode(cfg *config.Config, files *secureNode, first *controller.FirstUser, stdout, stderr io.Writer) error {
+func runNode(cfg *config.Config, files *secureNode, first *controller.FirstUser, supervised bool, stdout, stderr io.Writer) error {
 	tuneRuntime()
 	logger := newLogger(cfg, stderr)
 	if err := checkDirectory(cfg.DataDir); err != nil {
@@ -127,6 +130,9 @@ func runNode(cfg *config.Config, files *secureNode, first *controller.FirstUser,
 			}
 		}
 	}
+	if supervised { // when the parent is killed, Linux sends SIGTERM once for each of its threads, however long these take to end
+		signal.Ignore(syscall.SIGTERM)
+	}
 	dropEcho(signals)
 	return stopNode(cfg, node, logger, signals, fatal)
 }
@@ -175,8 +181,7 @@ func localAddr(addrs []string) string {
 	return ""
 }
 
-// dropEcho discards signals that repeat the first one. timeout(1) and some supervisors signal both the process and its group. When
-// `chronik dev` is killed, Linux signals its nodes once for each of its threads, within some 20 ms.
+// dropEcho discards signals that repeat the first one. timeout(1) and some supervisors signal both the process and its group.
 func dropEcho(signals <-chan os.Signal) {
 	echo := clock.System{}.NewTimer(signalEcho)
 	defer echo.Stop()

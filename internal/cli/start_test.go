@@ -137,9 +137,9 @@ func TestPortInUse(t *testing.T) {
 }
 
 // waiting starts a node and a consumer with a fetch that waits for data, and returns after the given time.
-func waiting(t *testing.T, settle time.Duration) *process {
+func waiting(t *testing.T, settle time.Duration, args ...string) *process {
 	t.Helper()
-	p := startProcess(t, "--data", t.TempDir())
+	p := startProcess(t, append(args, "--data", t.TempDir())...)
 	line, err := p.stdout.ReadString('\n')
 	m := firstLine.FindStringSubmatch(line)
 	if err != nil || m == nil {
@@ -191,26 +191,37 @@ func TestRepeatedSignal(t *testing.T) {
 	t.Errorf("the last exit code was %d\n%s", p.cmd.ProcessState.ExitCode(), &p.stderr)
 }
 
+// signalUntilEnd repeats a signal, and returns the exit code.
+func (p *process) signalUntilEnd(t *testing.T, s syscall.Signal) int {
+	ended := make(chan struct{})
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	defer close(ended)
+	sender.Go(func() {
+		for {
+			_ = p.cmd.Process.Signal(s)
+			select {
+			case <-ended:
+				return
+			case <-time.After(50 * time.Millisecond):
+			}
+		}
+	})
+	return p.wait(t)
+}
+
+func TestSupervisedNodeStopsCleanly(t *testing.T) {
+	p := waiting(t, patience[0], "--supervised")
+	if code := p.signalUntilEnd(t, syscall.SIGTERM); code != exitOK {
+		t.Errorf("exit code %d\n%s", code, &p.stderr)
+	}
+}
+
 func TestSecondSignal(t *testing.T) {
 	var p *process
 	for _, settle := range patience {
 		p = waiting(t, settle)
-		ended := make(chan struct{})
-		var sender sync.WaitGroup
-		sender.Go(func() { // until two signals are far enough apart
-			for {
-				_ = p.cmd.Process.Signal(syscall.SIGINT)
-				select {
-				case <-ended:
-					return
-				case <-time.After(50 * time.Millisecond):
-				}
-			}
-		})
-		code := p.wait(t)
-		close(ended)
-		sender.Wait()
-		if code == exitCut && strings.Contains(p.stderr.String(), "second signal") {
+		if p.signalUntilEnd(t, syscall.SIGINT) == exitCut && strings.Contains(p.stderr.String(), "second signal") {
 			return
 		}
 	}

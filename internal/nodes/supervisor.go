@@ -113,7 +113,8 @@ func (s *Supervisor) keep(run context.Context, kill <-chan struct{}, n Node) err
 	st := Status{Node: n}
 	pause := restartMin
 	for run.Err() == nil {
-		p, err := Start(Command{Binary: s.Binary, Node: n, Orphan: syscall.SIGTERM, Line: func(line string, stderr bool) {
+		args := []string{"start", "--config", n.ConfigFile(), "--supervised"}
+		p, err := Start(Command{Binary: s.Binary, Node: n, Args: args, Orphan: syscall.SIGTERM, Line: func(line string, stderr bool) {
 			if s.Line != nil {
 				s.Line(n.ID, line, stderr)
 			}

@@ -195,6 +195,8 @@ func TestDamagedPack(t *testing.T) {
 	client := closing(t, r.a, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	r.produce(client, "orders", 0, 0, 10)
 	testkit.Eventually(t, "a pack with the records", func() bool { s := r.a.publisher.Status(); return s.Packed > 0 && s.Bytes == 0 })
+	created := r.a.Image().Offset()
+	testkit.Eventually(t, "a backup with the topic", func() bool { return r.a.backups.Saved() >= created })
 	r.a.stop(t)
 	cluster, content := r.a.Image().ClusterID(), []byte(strings.Repeat("damaged ", 10))
 	key := archive.PackKey(cluster, cluster, 1, time.Now().UnixMilli()+1)

@@ -30,15 +30,16 @@ func contains(t *testing.T, out string, wants ...string) {
 	}
 }
 
-// waited fails unless a client's metric of the time that the broker told it to wait is positive.
-func waited(t *testing.T, out, metric string) {
+// waited reports whether a client's metric of the time that the broker told it to wait is positive.
+func waited(t *testing.T, out, metric string) bool {
 	t.Helper()
 	_, after, _ := strings.Cut(out, metric)
 	_, after, _ = strings.Cut(after, "} ")
 	var millis float64
-	if _, err := fmt.Sscanf(strings.TrimLeft(after, " :"), "%f", &millis); err != nil || millis <= 0 {
-		t.Errorf("%s: %v ms (%v)\n%s", metric, millis, err, out)
+	if _, err := fmt.Sscanf(strings.TrimLeft(after, " :"), "%f", &millis); err != nil {
+		t.Fatalf("%s: %v\n%s", metric, err, out)
 	}
+	return millis > 0
 }
 
 func TestKafkaTools(t *testing.T) {
@@ -95,11 +96,17 @@ func TestKafkaTools(t *testing.T) {
 		if err := os.WriteFile(properties, []byte("client.id="+client+"\nbootstrap.servers="+addr+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		// Ten seconds' quota is free.
-		out := mustTool(t, "", producerPerformance, "--topic", topic, "--num-records", "1200", "--record-size", "1000", "--throughput", "-1", "--command-config", properties, "--print-metrics")
-		waited(t, out, "produce-throttle-time-max")
-		out = mustTool(t, "", consumerPerformance, append(at, "--topic", topic, "--num-records", "1200", "--command-config", properties, "--print-metrics")...)
-		waited(t, out, "fetch-throttle-time-max")
+		// Ten seconds' quota is free. A client on a busy machine may be too slow to exceed it with few records.
+		var producer, consumer bool
+		for _, records := range []string{"1200", "2400", "4800"} {
+			out := mustTool(t, "", producerPerformance, "--topic", topic, "--num-records", records, "--record-size", "1000", "--throughput", "-1", "--command-config", properties, "--print-metrics")
+			producer = waited(t, out, "produce-throttle-time-max") || producer
+			out = mustTool(t, "", consumerPerformance, append(at, "--topic", topic, "--num-records", records, "--command-config", properties, "--print-metrics")...)
+			if consumer = waited(t, out, "fetch-throttle-time-max") || consumer; producer && consumer {
+				return
+			}
+		}
+		t.Errorf("told to wait: the producer %v, the consumer %v", producer, consumer)
 	})
 	t.Run("security is off", func(t *testing.T) {
 		out, _ := tool(t, "", aclCommand, append(at, "--list")...)

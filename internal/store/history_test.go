@@ -162,6 +162,9 @@ func (h *history) open(mayFail bool) bool {
 			h.disk.KillAfter(1+h.rng.Int64N(60), rand.New(rand.NewPCG(h.rng.Uint64(), 0)))
 		case 1:
 			h.ailing = true
+			for _, m := range h.parts {
+				m.cached = 0 // unsynced records that cannot be read are lost
+			}
 			ops := []vfs.Operation{vfs.OpSync | vfs.OpSyncDir, vfs.OpRead, vfs.OpAny}[h.rng.IntN(3)]
 			h.faulty.Add(vfs.Rule{Op: ops, After: h.rng.IntN(40), Times: 1, Err: syscall.EIO})
 		}

@@ -85,6 +85,7 @@ func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 		if err != nil {
 			return storageError(err)
 		}
+		p.uncut = max(p.uncut, l.Epoch().Epoch+1)
 		op := operation{kind: opTruncate, id: p.id, generation: base.Generation + 1, offset: base.EndOffset, base: base}
 		return p.logged(ctx, &op, func() error {
 			end, err := l.TruncateTo(op.offset)

@@ -28,6 +28,7 @@ type Partition struct {
 	head      []byte            // guarded by appending: buffer for the head of a WAL record
 	fence     kafka.LeaderEpoch // guarded by appending: a leader's appends of older epochs are rejected
 	unlogged  *unloggedSlot     // guarded by appending: nil before the first append with sync=interval
+	uncut     kafka.LeaderEpoch // guarded by appending: no batch of this epoch or a later one was truncated
 	changing  clock.Slot        // truncation, reset, log start, deletion; taken before appending
 	opening   clock.Slot
 

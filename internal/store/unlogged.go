@@ -87,6 +87,9 @@ func (p *Partition) noteUnlogged(generation uint64, epoch kafka.LeaderEpoch) boo
 	if p.s.boot == "" {
 		return true
 	}
+	if epoch < p.uncut { // if a write to the disk fails, truncated batches reappear, and only the epoch tells them from new ones
+		return false
+	}
 	if p.unlogged == nil {
 		p.s.mu.Lock()
 		p.unlogged = p.s.mu.unlogged.take()

@@ -291,7 +291,12 @@ func (m *machine) try(do func()) (died bool) {
 		}
 	}()
 	do()
-	return false
+	select {
+	case <-m.fs.Died(): // in a call whose error does not matter
+		return true
+	default:
+		return false
+	}
 }
 
 func (m *machine) rng() *rand.Rand {

@@ -47,6 +47,9 @@ install: ## install the binary, manual pages, completions and systemd unit below
 package: build ## create a .tar.gz, a .deb and an .rpm for this machine's architecture in dist/
 	@GO='$(GO)' scripts/package.sh
 
+# The same random histories in each run; make sim tries others.
+test: export RAPID_SEED ?= 1
+
 # Some stages compute and others wait, so they run beside each other. Each prints its output when it ends. All wait for build:
 # with an empty cache, each would compile the same packages.
 test: ## run the same tests as CI
@@ -116,6 +119,7 @@ race: ## run the unit tests with the race detector (needs gcc)
 sim: ## simulate storage, streams and whole clusters with many seeds (docs/simulation.md)
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/wal ./internal/store
 	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/controller/... ./internal/stream ./internal/replica ./internal/search ./internal/table
+	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/log ./internal/group ./internal/vfs
 	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimulation|TestDeterminism|TestTables' ./internal/sim
 
 mutate: ## check that tests detect deliberate violations of the design (docs/mutations.md)

@@ -99,7 +99,8 @@ func newHistory(t *testing.T) *history {
 
 // settings returns the configuration of the nodes. The cache is much smaller than the history, so that each consumer needs downloads.
 func settings(endpoint string) []string {
-	return []string{"bucket=s3://" + s3.Bucket + "/archive", "bucket.endpoint=" + endpoint, "bucket.region=us-east-1", "bucket.cache.bytes=134217728", "min.insync.replicas=2", "log.level=info"}
+	return []string{"bucket=s3://" + s3.Bucket + "/archive", "bucket.endpoint=" + endpoint, "bucket.region=us-east-1", "bucket.cache.bytes=134217728", "min.insync.replicas=2", "log.level=info",
+		"log.retention.check.interval.ms=1000"}
 }
 
 // tiered returns the configuration of a topic that keeps some bytes of each partition on the disks.

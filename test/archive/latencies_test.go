@@ -71,7 +71,7 @@ func TestProducers(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	h := &history{t: t, store: s3.Start(t, *server)}
-	h.cluster = node.NewClusterIn(t, dir, size, append(settings(h.store.Endpoint), "log.retention.check.interval.ms=1000")...)
+	h.cluster = node.NewClusterIn(t, dir, size, settings(h.store.Endpoint)...)
 	h.cluster.Start()
 	ctx := testkit.Context(t, time.Hour)
 	if h.client, err = h.open(); err != nil {

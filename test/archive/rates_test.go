@@ -41,7 +41,7 @@ func TestRates(t *testing.T) {
 	}
 	h := &history{t: t, store: s3.Start(t, *server), bytes: min(*gigabytes, ratesMax) * 1e9}
 	h.endpoint = h.store.Endpoint
-	h.cluster = node.NewCluster(t, 1, append(settings(h.endpoint), "log.retention.check.interval.ms=1000")...)
+	h.cluster = node.NewCluster(t, 1, settings(h.endpoint)...)
 	h.cluster.Start()
 	ctx := testkit.Context(t, time.Hour)
 	h.fill(ctx)

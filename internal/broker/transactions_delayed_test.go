@@ -49,7 +49,21 @@ func (p *rawProducer) init() {
 	}
 }
 
+// repeated repeats a request while the markers of the last transaction are being written, as clients do.
+func repeated(request func() error) error {
+	for {
+		if err := request(); err != kerr.ConcurrentTransactions {
+			return err
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
 func (p *rawProducer) send(sequence int32, value string, epoch int16) error {
+	return repeated(func() error { return p.sendOnce(sequence, value, epoch) })
+}
+
+func (p *rawProducer) sendOnce(sequence int32, value string, epoch int16) error {
 	p.t.Helper()
 	req := kmsg.NewPtrProduceRequest()
 	req.TransactionID, req.Acks, req.TimeoutMillis = &p.id, -1, 5000
@@ -73,6 +87,10 @@ func batch(pid int64, epoch int16, sequence int32, value string) []byte {
 }
 
 func (p *rawProducer) end(commit bool, epoch int16) error {
+	return repeated(func() error { return p.endOnce(commit, epoch) })
+}
+
+func (p *rawProducer) endOnce(commit bool, epoch int16) error {
 	p.t.Helper()
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.id, p.pid, epoch, commit

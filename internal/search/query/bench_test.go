@@ -28,7 +28,7 @@ func BenchmarkScan(b *testing.B) {
 			[]string{"info", "warn", "error"}[r.IntN(3)], r.IntN(500), r.IntN(100), r.IntN(4), r.IntN(30), words[r.IntN(12)], words[r.IntN(12)], words[r.IntN(12)], words[r.IntN(12)], words[r.IntN(12)], r.IntN(2000)))
 	}
 	batch := record.Batch(builder.Build())
-	for _, query := range []string{"none17", "order:o-99999*", `"order level"`, "customer:1..2 AND amount:200..201", "level:error AND region:none", "zq*"} {
+	for _, query := range []string{"none17", "order:o-99999*", `"order level"`, "customer:1..2 AND amount:200..201", "level:error AND region:none", "zq*", "info AND warn"} {
 		b.Run(query, func(b *testing.B) {
 			q, err := Parse(query)
 			if err != nil {

@@ -6,21 +6,18 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
-
-	"chronik/internal/search/text"
 )
 
-// needle is a text that matching records have, after their ASCII letters were folded, unless JSON escapes hide it. A search for it in the bytes of a
-// batch is several times as fast as splitting the records.
+// needle is a text that matching records have, in any case, unless JSON escapes hide it. A search for it in the bytes of a batch is several times as
+// fast as splitting the records.
 type needle struct {
-	text []byte
+	text []byte // ASCII, in lower case
 	// next tests what follows the text; nil for any.
 	next func([]byte) bool
 	more int  // length of the word that follows, if next seeks one
 	name bool // of a field, which most records have
-	rare int  // position of the byte that is sought first
+	rare pair // of its bytes, which is sought first
 }
 
 // clause has needles of which all matching records have at least one.
@@ -31,13 +28,12 @@ const (
 	needlesMax = 8 // in a clause
 	// needleMin is the length of the shortest needle that is worth it, in bytes.
 	needleMin = 2
+	// needleMax limits the time to compare a needle at one position.
+	needleMax = 64
 )
 
 // frequent are the most frequent characters of logs and JSON, the most frequent ones first.
 const frequent = "\"e0ta1oinrs2,:-ldcm3u5p4g.h6789fybwvk_"
-
-// asciiEscape begins the JSON escapes of ASCII characters.
-var asciiEscape = []byte(`\u00`)
 
 // chosen returns the clauses to seek. The first one is probably the rarest: a long word.
 func chosen(all []clause) []clause {
@@ -55,6 +51,9 @@ func chosen(all []clause) []clause {
 	all = all[:min(len(all), clausesMax)]
 	for _, c := range all {
 		for i := range c {
+			if len(c[i].text) > needleMax {
+				c[i].text, c[i].next = c[i].text[:needleMax], nil
+			}
 			c[i].rare = rarest(c[i].text)
 		}
 	}
@@ -72,50 +71,54 @@ func (c clause) rank() (names, length int) {
 	return names, length
 }
 
-// rarest returns the position of the byte that is probably the rarest one.
-func rarest(text []byte) (at int) {
-	rank := -1
-	for i, c := range text {
-		r := strings.IndexByte(frequent, c)
-		if r < 0 {
-			return i
-		}
-		if r > rank {
-			at, rank = i, r
-		}
+// rarest returns the two bytes of a text that are probably the rarest ones.
+func rarest(text []byte) pair {
+	rarity := func(at int) int { return strings.IndexByte(frequent, text[at]) & math.MaxInt } // the greatest for those that it lacks
+	places := make([]int, len(text))
+	for i := range places {
+		places[i] = i
 	}
-	return at
+	slices.SortStableFunc(places, func(a, b int) int { return cmp.Compare(rarity(b), rarity(a)) })
+	first, second := min(places[0], places[1]), max(places[0], places[1])
+	return pair{at: first, distance: second - first, first: text[first], second: text[second]}
 }
 
-// folds reports whether the needles have to be sought in folded text.
-func folds(all []clause) bool {
-	return slices.ContainsFunc(all, func(c clause) bool {
-		return slices.ContainsFunc(c, func(n needle) bool { return n.next != nil || bytes.ContainsFunc(n.text, unicode.IsLetter) })
-	})
-}
-
-// in returns the first position of the needle in a folded text, -1 if it is not there. [bytes.Index] is fast if the first byte is rare.
-func (n *needle) in(folded []byte) int {
-	head, tail := n.text[:n.rare], n.text[n.rare:]
-	for at := n.rare; at < len(folded); at++ {
-		i := bytes.Index(folded[at:], tail)
+// in returns the first position of the needle in data, -1 if it is not there.
+func (n *needle) in(data []byte) int {
+	for at := 0; at+len(n.text) <= len(data); at++ {
+		i := n.rare.in(data[at+n.rare.at:])
 		if i < 0 {
 			break
 		}
 		at += i
-		if bytes.HasSuffix(folded[:at], head) && (n.next == nil || n.next(folded[at+len(tail):])) {
-			return at - n.rare
+		if hasPrefix(data[at:], n.text) && (n.next == nil || n.next(data[at+len(n.text):])) {
+			return at
 		}
 	}
 	return -1
 }
 
-// allIn reports whether a text has a needle of each clause.
-func allIn(folded []byte, clauses []clause) bool {
+// beforeEscape returns the number of bytes before the first JSON escape of a printable ASCII character, \u0020 to \u007f.
+func beforeEscape(data []byte) int {
+	for at := 0; ; {
+		i := bytes.Index(data[at:], []byte(`\u00`))
+		digit := at + i + len(`\u00`)
+		switch {
+		case i < 0 || digit == len(data):
+			return len(data)
+		case '2' <= data[digit] && data[digit] <= '7':
+			return at + i
+		}
+		at = digit
+	}
+}
+
+// allIn reports whether data has a needle of each clause.
+func allIn(data []byte, clauses []clause) bool {
 	for _, c := range clauses {
 		found := false
 		for i := 0; i < len(c) && !found; i++ {
-			found = c[i].in(folded) >= 0
+			found = c[i].in(data) >= 0
 		}
 		if !found {
 			return false
@@ -124,26 +127,46 @@ func allIn(folded []byte, clauses []clause) bool {
 	return true
 }
 
-// before returns a test whether the folded text that follows a word may continue with another one.
+// before returns a test whether the text that follows a word may continue with another one.
 func before(word []byte) func([]byte) bool {
 	return func(rest []byte) bool {
 		for i, c := range rest {
-			switch {
+			switch c = lower(c); {
 			case c == '\\' || c >= utf8.RuneSelf: // perhaps separators
 				return true
 			case '0' <= c && c <= '9' || 'a' <= c && c <= 'z':
-				return i > 0 && bytes.HasPrefix(rest[i:], word)
+				return i > 0 && hasPrefix(rest[i:], word)
 			}
 		}
 		return false
 	}
 }
 
-// endOfName returns the name of a field in folded JSON with the quote after it, nil if it has several forms. The quote before it is left out, because
+// hasPrefix reports whether data begins with a text in lower case, in any case.
+func hasPrefix(data, text []byte) bool {
+	if len(data) < len(text) {
+		return false
+	}
+	for i, c := range text {
+		if data[i] != c && lower(data[i]) != c {
+			return false
+		}
+	}
+	return true
+}
+
+func lower(c byte) byte {
+	if 'A' <= c && c <= 'Z' {
+		return c | caseBit
+	}
+	return c
+}
+
+// endOfName returns the name of a field in JSON, in lower case, with the quote after it, nil if it has several forms. The quote before it is left out, because
 // the name may be a part of one with dots.
 func endOfName(name string) []byte {
 	if strings.IndexFunc(name, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '/' }) >= 0 {
 		return nil
 	}
-	return append(text.AppendLower(nil, []byte(name)), '"')
+	return append([]byte(strings.ToLower(name)), '"')
 }

@@ -1,8 +1,6 @@
 package query
 
 import (
-	"bytes"
-
 	"chronik/internal/kafka"
 	"chronik/internal/record"
 	"chronik/internal/search/index"
@@ -13,14 +11,12 @@ import (
 type Query struct {
 	root    condition // nil matches all records
 	needles []clause
-	folds   bool // the needles are sought in folded text
 	// fieldsOnly is set if the words of records are not needed.
 	fieldsOnly bool
 }
 
 func newQuery(root condition) *Query {
-	needles := chosen(root.needles())
-	return &Query{root: root, needles: needles, folds: folds(needles), fieldsOnly: root.fieldsOnly()}
+	return &Query{root: root, needles: chosen(root.needles()), fieldsOnly: root.fieldsOnly()}
 }
 
 // Matches reports whether a record of a partition matches. words are its words.
@@ -42,9 +38,10 @@ type Scanner struct {
 	Query     *Query
 	Partition int32
 
-	words text.Splitter
-	lower []byte
-	next  []int // positions of the needles of the first clause
+	words  text.Splitter
+	view   record.View
+	next   []int // positions of the needles of the first clause
+	escape int   // position of the next escape that may hide a needle
 }
 
 // Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data are its decompressed records. The record is valid
@@ -54,58 +51,54 @@ type Scanner struct {
 func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit func(*record.View)) error {
 	needles := s.Query.needles
 	s.words.FieldsOnly = s.Query.fieldsOnly || s.Query.root == nil
-	if len(needles) > 0 && bytes.Contains(data, asciiEscape) {
-		needles = nil
+	first, last := 0, len(data)
+	if b.BaseOffset() < from || b.LastOffset() >= to {
+		var err error
+		if first, last, err = s.bounds(b, data, from, to); err != nil {
+			return err
+		}
 	}
-	var folded []byte
-	first := 0 // position of folded in data
+	at := first // no record that ends before it matches
 	if len(needles) > 0 {
-		last := len(data)
-		if b.BaseOffset() < from || b.LastOffset() >= to {
-			first, last = bounds(b, data, from, to)
-		}
-		if folded = data[first:last]; s.Query.folds {
-			s.lower = text.AppendLower(s.lower[:0], folded)
-			folded = s.lower
-		}
-		s.next = s.next[:0]
+		s.next, s.escape = s.next[:0], -1
 		for range needles[0] {
 			s.next = append(s.next, -1)
 		}
-		if s.seek(folded, 0) == len(folded) {
-			return nil
+		at = s.seek(data[:last], first)
+	}
+	c := b.Cursor(data)
+	for at < last && c.Next() {
+		if c.End <= at {
+			continue
+		}
+		if at = c.End; len(needles) > 0 {
+			hides := s.escape < c.End
+			if at = s.seek(data[:last], c.End); !hides && !allIn(data[c.Begin:c.End], needles[1:]) {
+				continue
+			}
+		}
+		if !c.View(&s.view) {
+			break
+		}
+		if s.words.Split(&s.view); s.Query.Matches(&s.words, s.Partition) {
+			visit(&s.view)
 		}
 	}
-	next := 0 // position of the next record
-	return b.Views(data, func(r *record.View) bool {
-		begin, end := next-first, r.End-first
-		next = r.End
-		if r.Offset < from || r.Offset >= to {
-			return r.Offset < to
-		}
-		if len(needles) > 0 {
-			if at := s.seek(folded, begin); at >= end {
-				return at < len(folded)
-			}
-			if !allIn(folded[begin:end], needles[1:]) {
-				return true
-			}
-		}
-		if s.words.Split(r); s.Query.Matches(&s.words, s.Partition) {
-			visit(r)
-		}
-		return true
-	})
+	return c.Err
 }
 
-// seek returns the position of the first needle of the first clause from a position on, which must not decrease; the length of the text if there is none.
-func (s *Scanner) seek(folded []byte, from int) int {
-	first := len(folded)
+// seek returns the position of the first escape or needle of the first clause from a position on, which must not decrease; the length of data if there
+// is none.
+func (s *Scanner) seek(data []byte, from int) int {
+	if s.escape < from {
+		s.escape = from + beforeEscape(data[from:])
+	}
+	first := s.escape
 	needles := s.Query.needles[0]
 	for i := range needles {
 		if s.next[i] < from {
-			s.next[i] = len(folded)
-			if at := needles[i].in(folded[from:]); at >= 0 {
+			s.next[i] = len(data)
+			if at := needles[i].in(data[from:]); at >= 0 {
 				s.next[i] = from + at
 			}
 		}
@@ -115,15 +108,12 @@ func (s *Scanner) seek(folded []byte, from int) int {
 }
 
 // bounds returns the positions of the records in [from, to).
-func bounds(b record.Batch, data []byte, from, to kafka.Offset) (first, last int) {
-	_ = b.Views(data, func(r *record.View) bool {
-		if r.Offset < from {
-			first = r.End
+func (s *Scanner) bounds(b record.Batch, data []byte, from, to kafka.Offset) (first, last int, err error) {
+	c := b.Cursor(data)
+	for c.Next() && c.View(&s.view) && s.view.Offset < to {
+		if last = c.End; s.view.Offset < from {
+			first = c.End
 		}
-		if r.Offset < to {
-			last = r.End
-		}
-		return r.Offset < to
-	})
-	return first, max(first, last)
+	}
+	return first, last, c.Err
 }

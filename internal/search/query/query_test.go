@@ -1,9 +1,7 @@
 package query
 
 import (
-	"bytes"
 	"errors"
-	"math/rand/v2"
 	"testing"
 
 	"chronik/internal/record"
@@ -92,24 +90,6 @@ func TestTextWithColons(t *testing.T) {
 		var words text.Splitter
 		if words.Split(r); !q.Matches(&words, 0) {
 			t.Errorf("%s does not match", query)
-		}
-	}
-}
-
-// Needles are found where a simple search finds them, in any surroundings.
-func TestNeedles(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 5))
-	for range 20_000 {
-		word := make([]byte, 2+r.IntN(4))
-		b := make([]byte, r.IntN(60))
-		for _, c := range [][]byte{word, b} {
-			for i := range c {
-				c[i] = "ab9x"[r.IntN(4)]
-			}
-		}
-		n := chosen([]clause{{{text: word}}})[0][0]
-		if got, want := n.in(b), bytes.Index(b, word); got != want {
-			t.Fatalf("%s is at %d of %s, want %d", word, got, b, want)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package text
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -116,23 +115,6 @@ func TestWordsAtAnyPosition(t *testing.T) {
 		}
 		if !slices.Equal(got, want) {
 			t.Fatalf("shift %d: %q\nwant %q", shift, got, want)
-		}
-	}
-}
-
-func TestAppendLower(t *testing.T) {
-	var text []byte
-	for i := range 300 {
-		text = append(text, byte(i))
-		want := []byte("x")
-		for _, c := range text {
-			if 'A' <= c && c <= 'Z' {
-				c += 'a' - 'A'
-			}
-			want = append(want, c)
-		}
-		if got := AppendLower([]byte("x"), text); !bytes.Equal(got, want) {
-			t.Fatalf("%q is folded to %q", text, got)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package text
 import (
 	"encoding/binary"
 	"math/bits"
-	"slices"
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
@@ -197,26 +196,4 @@ func Words(text string) []string {
 		words = append(words, string(Fold(s.text(w.from, w.to))))
 	}
 	return words
-}
-
-// AppendLower appends a text with its ASCII letters folded.
-func AppendLower(dst, text []byte) []byte {
-	n := len(dst)
-	dst = slices.Grow(dst, len(text))[:n+len(text)]
-	to := dst[n:]
-	for len(text) >= 32 && len(to) >= 32 {
-		from, into := (*[32]byte)(text), (*[32]byte)(to)
-		binary.LittleEndian.PutUint64(into[:], lower(binary.LittleEndian.Uint64(from[:])))
-		binary.LittleEndian.PutUint64(into[8:], lower(binary.LittleEndian.Uint64(from[8:])))
-		binary.LittleEndian.PutUint64(into[16:], lower(binary.LittleEndian.Uint64(from[16:])))
-		binary.LittleEndian.PutUint64(into[24:], lower(binary.LittleEndian.Uint64(from[24:])))
-		text, to = text[32:], to[32:]
-	}
-	for ; len(text) >= 8 && len(to) >= 8; text, to = text[8:], to[8:] {
-		binary.LittleEndian.PutUint64(to, lower(binary.LittleEndian.Uint64(text)))
-	}
-	for i, c := range text {
-		to[i] = byte(lower(uint64(c)))
-	}
-	return dst
 }

@@ -1,0 +1,7 @@
+//go:build !amd64
+
+package query
+
+func indexPair(firsts, seconds []byte, first, second byte) int {
+	return indexPairPortable(firsts, seconds, first, second)
+}

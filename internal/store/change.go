@@ -17,7 +17,7 @@ func (p *Partition) StartEpoch(ctx context.Context, epoch kafka.LeaderEpoch) err
 	if err != nil {
 		return err
 	}
-	return p.s.wal.WaitDurable(ctx, lsn)
+	return p.s.wal.WaitAfter(ctx, &p.stream, lsn) // producers wait, and the bulk data of other partitions may take long
 }
 
 func (p *Partition) submitEpoch(epoch kafka.LeaderEpoch) (wal.LSN, error) {

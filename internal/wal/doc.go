@@ -10,7 +10,7 @@
 //
 // Bulk data is not written twice: once the share of one [Stream] in a group reaches Options.ReferenceBytes, its records contain
 // only their head. The body is in a file that the owner of the stream has already written, and that is synced in parallel with
-// the log. Later entries of the stream become durable after the reference.
+// the log. Later entries of the stream become durable after the reference; those of other streams do not wait for it.
 //
 // # Invariants
 //

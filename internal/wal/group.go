@@ -21,8 +21,9 @@ type group struct {
 type member struct {
 	stream   *Stream
 	end      int64
-	lastRef  Reference // the last one added to refs for this stream
-	deferred bool      // completes after the sync of references, its own or those of an earlier group
+	lastRef  Reference // the last one added to refs for this stream; nil if the group has all its entries
+	behind   bool      // the member of an earlier group has taken its end, to report it after the sync of that one's references
+	extended bool      // it has taken such an end since the last callback
 }
 
 func (g *group) reset() {
@@ -47,10 +48,6 @@ func (g *group) joinLocked(s *Stream) *member {
 func (g *group) referLocked(m *member, ref Reference) {
 	if m.lastRef == ref {
 		return
-	}
-	if !m.deferred {
-		m.deferred = true
-		m.stream.outstanding++
 	}
 	m.lastRef = ref
 	g.refs = append(g.refs, ref)

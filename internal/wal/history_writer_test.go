@@ -92,6 +92,12 @@ func (w *historyWriter) append(serial int) error {
 	if w.rng.IntN(3) > 0 {
 		return nil
 	}
+	if w.rng.IntN(3) == 0 {
+		if err = w.l.WaitAfter(context.Background(), &w.stream, lsn); err == nil {
+			w.durable(e.End)
+		}
+		return err
+	}
 	if err := w.l.WaitDurable(context.Background(), lsn); err != nil {
 		return err
 	}

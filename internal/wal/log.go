@@ -22,16 +22,17 @@ var (
 )
 
 // Stream is a sequence of entries that become durable in order, such as a partition of the store. Set OnDurable before the
-// first Submit. It is called in order, once for each group with entries of the stream, with the End of the last one. It must
-// not block and must not call the log.
+// first Submit. It is called in order, at most once for each group with entries of the stream, with the End of the last one
+// that is durable. It must not block and must not call the log.
 type Stream struct {
 	OnDurable func(end int64)
 
 	// Guarded by Log.mu.
-	group       uint64 // the last group with an entry of the stream
-	slot        int    // index in that group's members
-	bytes       int64  // size of its bodies in that group
-	outstanding int    // groups with unsynced references
+	group      uint64  // the last group with an entry of the stream
+	slot       int     // index in that group's members
+	bytes      int64   // size of its bodies in that group
+	referenced LSN     // of its last record by reference
+	unsynced   *member // its last one in a written group whose references are not synced yet
 }
 
 // Reference is a file with the bodies of entries that the log stores by reference. Sync makes its content and name durable. It
@@ -72,10 +73,11 @@ type Log struct {
 		sequence uint64
 		next     LSN // the LSN of the next record
 		durable  LSN // all below are durable
+		written  LSN // all below are durable, apart from what they refer to
 		err      error
 		closed   bool
 		lazySet  bool          // the timer is running
-		wake     chan struct{} // closed when durable or err changes; nil if no call waits
+		wake     chan struct{} // closed when durable, written or err changes; nil if no call waits
 	}
 	work      *sync.Cond // the writer waits for a group to write
 	room      *sync.Cond // submitters wait for space in a group
@@ -109,6 +111,7 @@ func (l *Log) Submit(e *Entry) (LSN, error) {
 		if e.Reference != nil && l.o.ReferenceBytes >= 0 && s.bytes >= l.o.ReferenceBytes {
 			byReference = true
 			g.referLocked(m, e.Reference)
+			s.referenced = l.mu.next
 		}
 	}
 	g.addRecord(e.Head, e.Body, byReference)
@@ -143,10 +146,16 @@ func (l *Log) Append(ctx context.Context, record []byte) (LSN, error) {
 }
 
 // WaitDurable returns once the record with that LSN, and all before it, are durable.
-func (l *Log) WaitDurable(ctx context.Context, lsn LSN) error {
+func (l *Log) WaitDurable(ctx context.Context, lsn LSN) error { return l.wait(ctx, lsn, nil) }
+
+// WaitAfter returns once the record with that LSN, and all entries of the stream before it, are durable. It does not wait for
+// the references of other streams.
+func (l *Log) WaitAfter(ctx context.Context, s *Stream, lsn LSN) error { return l.wait(ctx, lsn, s) }
+
+func (l *Log) wait(ctx context.Context, lsn LSN, s *Stream) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.mu.durable <= lsn {
+	for l.mu.durable <= lsn && (s == nil || l.mu.written <= lsn || s.referenced >= l.mu.durable) {
 		if l.mu.err != nil {
 			return l.mu.err
 		}

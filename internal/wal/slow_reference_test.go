@@ -1,6 +1,8 @@
 package wal
 
 import (
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,6 +81,58 @@ func TestSlowReferenceAfterSlowCallbacks(t *testing.T) {
 				t.Errorf("entry %d: durable up to %d after a second", i+1, reported)
 			}
 		}
+		if err := l.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestStreamWaitsOnlyForItsReferences: a replica that has just been copied gets small entries, while others are still being copied.
+func TestStreamWaitsOnlyForItsReferences(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, vfs.NewMem(1<<30), func(o *Options) { o.ReferenceBytes = 1000 })
+		var reported atomic.Int64
+		copied := Stream{OnDurable: func(end int64) {
+			if last := reported.Swap(end); end <= last {
+				t.Errorf("end %d after %d", end, last)
+			}
+			time.Sleep(150 * time.Millisecond) // a group completes meanwhile
+		}}
+		other := Stream{OnDurable: func(int64) {}}
+		submit := func(e *Entry) LSN {
+			e.Head = []byte("head")
+			lsn, err := l.Submit(e)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return lsn
+		}
+		began := time.Now()
+		submit(&Entry{Body: make([]byte, 1000), Reference: slowReference(time.Second), Stream: &copied, End: 1})
+		time.Sleep(10 * time.Millisecond)
+		submit(&Entry{Body: make([]byte, 1000), Reference: slowReference(time.Minute), Stream: &other, End: 1})
+		time.Sleep(10 * time.Millisecond)
+		submit(&Entry{Stream: &copied, End: 2})
+		var waits sync.WaitGroup
+		for s, want := range map[*Stream]time.Duration{{}: 0, &copied: time.Second, &other: time.Minute} {
+			lsn := submit(&Entry{})
+			waits.Go(func() {
+				if err := l.WaitAfter(t.Context(), s, lsn); err != nil || time.Since(began) < want || time.Since(began) > want+2*time.Second {
+					t.Errorf("a wait that needs %v ended after %v: %v", want, time.Since(began), err)
+				}
+			})
+		}
+		if time.Sleep(900 * time.Millisecond); reported.Load() != 0 {
+			t.Errorf("durable up to %d before the reference is synced", reported.Load())
+		}
+		time.Sleep(100 * time.Millisecond)
+		for end := int64(3); end < 10; end++ {
+			submit(&Entry{Stream: &copied, End: end})
+			if time.Sleep(200 * time.Millisecond); reported.Load() != end {
+				t.Errorf("after %v: durable up to %d, want %d", time.Since(began), reported.Load(), end)
+			}
+		}
+		waits.Wait()
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}

@@ -207,21 +207,44 @@ func (l *Log) whileFull(what, name string, do func() error) error {
 	}
 }
 
-// completeDirect makes the callbacks of the streams that do not depend on references.
+// completeDirect makes the callbacks of the streams that do not depend on references. A stream whose references of an earlier
+// group are not synced yet gets its callback with them, and so does not wait for the references of the groups in between.
 func (l *Log) completeDirect(g *group) {
 	l.mu.Lock()
 	for i := range g.members {
-		m := &g.members[i]
-		if !m.deferred && m.stream.outstanding > 0 {
-			m.deferred = true
-			m.stream.outstanding++
+		switch m := &g.members[i]; {
+		case m.lastRef != nil:
+			m.stream.unsynced = m
+		case m.stream.unsynced != nil:
+			m.behind, m.stream.unsynced.end, m.stream.unsynced.extended = true, m.end, true
 		}
 	}
 	l.mu.Unlock()
 	for i := range g.members {
-		if m := &g.members[i]; !m.deferred {
+		if m := &g.members[i]; m.lastRef == nil && !m.behind {
 			m.stream.OnDurable(m.end)
 		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.written = g.end()
+	l.wakeLocked()
+}
+
+// completeReferenced makes the callbacks of a member whose references are synced. Later groups leave theirs to it until it is
+// done, which keeps them in order.
+func (l *Log) completeReferenced(m *member) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for more := true; more; more = m.extended {
+		end := m.end
+		m.extended = false
+		l.mu.Unlock()
+		m.stream.OnDurable(end)
+		l.mu.Lock()
+	}
+	if m.stream.unsynced == m {
+		m.stream.unsynced = nil
 	}
 }
 
@@ -295,22 +318,13 @@ func (l *Log) finish(g *group) {
 		return
 	}
 	l.referencesUntil.Store(uint64(g.end()))
-	any := false
 	for i := range g.members {
-		if m := &g.members[i]; m.deferred {
-			any = true
-			m.stream.OnDurable(m.end)
+		if m := &g.members[i]; m.lastRef != nil {
+			l.completeReferenced(m)
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if any {
-		for i := range g.members {
-			if g.members[i].deferred {
-				g.members[i].stream.outstanding--
-			}
-		}
-	}
 	l.mu.durable = g.end()
 	l.wakeLocked()
 	l.freeBufferLocked(g)

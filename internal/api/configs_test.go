@@ -235,6 +235,10 @@ func TestRefusedKeysDoNotAffectOthers(t *testing.T) {
 			}
 		}
 	}
+	code, text := c.alter(1, false, brokerResource, "", "log.cleanup.polcy=compact", "log.retention.ms=1000")
+	if c.wantCode("misspelled broker key", code, kafka.ErrInvalidConfig); !strings.Contains(text, "nothing was changed") {
+		t.Errorf("misspelled broker key: %q", text)
+	}
 	// A replacement with a refused key removes nothing.
 	c.create("r", 1, "segment.bytes", "2097152", "retention.ms", "5", "segment.ms", "6")
 	req := kmsg.NewPtrAlterConfigsRequest()

@@ -311,11 +311,13 @@ func (c *Config) CheckTopicTogether(overrides map[string]string, internal bool) 
 // DecidesWhatIsKept reports whether a topic key, or the broker key for its default, controls which records are kept. It recognizes
 // misspelled keys.
 func DecidesWhatIsKept(name string) bool {
+	if topicIndex[name] == nil && brokerIndex[name] == nil {
+		return slices.ContainsFunc([]string{misspelled(name, topicIndex), misspelled(name, brokerIndex)}, func(meant string) bool {
+			return meant != "" && DecidesWhatIsKept(meant)
+		})
+	}
 	if k := brokerIndex[name]; k != nil && k.Topic != "" {
 		name = k.Topic
-	}
-	if topicIndex[name] == nil && brokerIndex[name] == nil {
-		name = misspelled(name, topicIndex)
 	}
 	return slices.Contains([]string{"cleanup.policy", "delete.retention.ms", "max.compaction.lag.ms", "min.compaction.lag.ms",
 		"retention.bytes", "retention.ms"}, name)

@@ -91,7 +91,7 @@ var topicKeys = []Key{
 	number("retention.bytes", Long, -1, math.MinInt64, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionBytes },
 		"The size of a partition beyond which its oldest segments are deleted, in bytes; -1 for no limit. A segment has at most an eighth of this size, but at least 1 MiB, so that a log is hardly larger than the limit."),
 	number("retention.ms", Long, week, -1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionMillis },
-		"How long records are kept, by their timestamps, in milliseconds; -1 for ever. Whole segments are deleted. A segment spans at most an eighth of this time (but at least log.retention.check.interval.ms), so a record is kept longer by at most that time and one check interval. Records without a timestamp are as old as the last write to their segment."),
+		"How long records are kept, by their timestamps, in milliseconds; -1 for ever. Whole segments are deleted. A segment spans at most an eighth of this time (but at least log.retention.check.interval.ms), so a record is kept longer by at most that time and one check interval, unless another one in its segment has a timestamp in the future. Records without a timestamp are as old as the last write to their segment."),
 	number("segment.bytes", Int, 1<<30, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.SegmentBytes },
 		"The size at which a partition starts a new segment file, in bytes. Retention deletes whole segments."),
 	inert("segment.index.bytes", Int, "10485760", "4..").because("an index grows with its segment; see index.interval.bytes").level(1),

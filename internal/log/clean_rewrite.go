@@ -52,13 +52,14 @@ func (c *cleaner) fits(s *segment, size int64, end kafka.Offset) (bool, error) {
 	if err := l.load(s); err != nil {
 		return false, err
 	}
+	timed := l.timed(s)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	limits := &l.mu.config
 	if out.size+size > min(limits.SegmentBytes, limits.RollBytes) || int64(end-1-out.base) > math.MaxInt32 {
 		return false, nil
 	}
-	return out.rollTimestamp < 0 || s.maxTimestamp-out.rollTimestamp <= limits.RollMillis, nil
+	return out.rollTimestamp < 0 || timed && s.maxTimestamp-out.rollTimestamp <= limits.RollMillis, nil
 }
 
 // batch writes what is kept of a batch.

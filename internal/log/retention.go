@@ -97,18 +97,28 @@ func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.
 	return start, nil
 }
 
-// lastTime returns the largest timestamp of a loaded segment in milliseconds. Like Kafka it uses the modification time of the
-// file if no record has a timestamp.
+// lastTime returns the largest timestamp of a loaded segment in milliseconds. If the segment begins without a timestamp, the
+// modification time of its file counts, too.
 func (l *Log) lastTime(s *segment) int64 {
 	l.mu.Lock()
 	largest := s.maxTimestamp
 	l.mu.Unlock()
-	if largest >= 0 {
+	if largest >= 0 && l.timed(s) {
 		return largest
 	}
 	info, err := l.o.FS.Stat(s.data.path)
 	if err != nil { // deleted or replaced meanwhile
 		return l.o.Clock.Now().UnixMilli()
 	}
-	return info.Modified.UnixMilli()
+	return max(largest, info.Modified.UnixMilli())
+}
+
+// timed reports whether a segment begins with a timestamp, or cannot be read.
+func (l *Log) timed(s *segment) bool {
+	if l.loadRollTimestamp(s) != nil {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return s.rollTimestamp >= 0
 }

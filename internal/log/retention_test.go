@@ -44,3 +44,21 @@ func TestRetentionWithoutTimestamps(t *testing.T) {
 	o.Clock = ago{by: -2 * time.Hour}
 	want("opened two hours later", openFresh(t, o), time.Now().Add(2*time.Hour), 3)
 }
+
+// Records without a timestamp do not expire with old records beside them, and producers of both kinds do not cause a segment for each batch.
+func TestRetentionOfMixedTimestamps(t *testing.T) {
+	const hour = 3600 * 1000
+	old := time.Now().UnixMilli() - 100*hour
+	for want, timestamps := range [][]int64{{record.NoTimestamp, old, record.NoTimestamp, old}, {old, record.NoTimestamp, old, record.NoTimestamp, old}} {
+		l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 100_000}))
+		for _, timestamp := range timestamps {
+			mustAppend(t, l, plain(1, 10, timestamp), 0)
+		}
+		if got, err := l.RetentionStart(time.Now(), hour, -1, l.LogEnd()); err != nil || int(got) != want || len(l.mu.segments) != 1+want {
+			t.Errorf("%v: log start %d (%v) and %d segments, want %d and %d", timestamps, got, err, len(l.mu.segments), want, 1+want)
+		}
+		if got, err := l.RetentionStart(time.Now().Add(2*time.Hour), hour, -1, l.LogEnd()); err != nil || got != l.LogEnd() {
+			t.Errorf("%v: log start %d (%v) two hours later", timestamps, got, err)
+		}
+	}
+}

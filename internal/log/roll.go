@@ -14,7 +14,8 @@ const maxSegmentOffsets = math.MaxInt32
 
 // rollIfNeeded starts a new segment if the active one cannot take size bytes with the offsets first to last. Like in Kafka the
 // limits are size, time between records (segment.ms) and offsets that the index can store, and also Config.RollBytes and
-// RollMillis. A gap before first belongs to the old segment.
+// RollMillis. A gap before first belongs to the old segment. Records without a timestamp need a segment that begins with one of
+// them; see lastTime.
 func (l *Log) rollIfNeeded(size, timestamp int64, first, last kafka.Offset) (rolled bool, err error) {
 	l.mu.Lock()
 	c := l.mu.config
@@ -29,8 +30,9 @@ func (l *Log) rollIfNeeded(size, timestamp int64, first, last kafka.Offset) (rol
 		if s.rollTimestamp < 0 || timestamp < 0 {
 			age = l.o.Clock.Now().UnixMilli() - s.createdMillis
 		}
+		young := age <= min(c.SegmentMillis, c.RollMillis) && (timestamp >= 0 || s.rollTimestamp < 0)
 		sealed := l.sealedLocked(s)
-		keep := !sealed && s.size <= min(c.SegmentBytes, c.RollBytes)-size && (s.size == 0 || age <= min(c.SegmentMillis, c.RollMillis)) && last-s.base <= maxSegmentOffsets
+		keep := !sealed && s.size <= min(c.SegmentBytes, c.RollBytes)-size && (s.size == 0 || young) && last-s.base <= maxSegmentOffsets
 		l.mu.Unlock()
 		if keep {
 			return false, nil

@@ -201,7 +201,7 @@ func (r *reading) takePartition(f kgo.FetchTopicPartition) (last *kgo.Record, er
 		return nil, nil
 	}
 	if left != nil && f.LogStartOffset > left.next && f.Records[0].Offset >= f.LogStartOffset {
-		r.note("%s/%d: offsets %d to %d were deleted before they were read", at.topic, at.partition, left.next, min(f.LogStartOffset, left.end)-1)
+		r.noteDeleted(at, left.next, min(f.LogStartOffset, left.end))
 	}
 	for _, record := range f.Records {
 		if left != nil {
@@ -356,8 +356,8 @@ func (r *reading) skip(ctx context.Context, leader int32, p topicPartition, left
 	}
 	got := &resp.Topics[0].Partitions[0]
 	switch err := kerr.ErrorForCode(got.ErrorCode); {
-	case errors.Is(err, kerr.OffsetOutOfRange) && got.LogStartOffset >= left.end:
-		return left.end, nil
+	case errors.Is(err, kerr.OffsetOutOfRange):
+		return r.skipDeleted(ctx, p, left, err)
 	case err != nil:
 		return left.next, err
 	}
@@ -380,6 +380,20 @@ func (r *reading) skip(ctx context.Context, leader int32, p topicPartition, left
 		return left.end, nil
 	}
 	return next, nil
+}
+
+// skipDeleted returns left.end if all that is left of a partition was deleted, and otherwise the refusal of the fetch. That has no log start offset.
+func (r *reading) skipDeleted(ctx context.Context, p topicPartition, left stretch, refusal error) (int64, error) {
+	starts, err := kadm.NewClient(r.client).ListStartOffsets(ctx, p.topic)
+	if start, ok := starts.Lookup(p.topic, p.partition); err != nil || !ok || start.Err != nil || start.Offset < left.end {
+		return left.next, refusal
+	}
+	r.noteDeleted(p, left.next, left.end)
+	return left.end, nil
+}
+
+func (r *reading) noteDeleted(p topicPartition, from, to int64) {
+	r.note("%s/%d: offsets %d to %d were deleted before they were read", p.topic, p.partition, from, to-1)
 }
 
 var errRemote = errors.New("the records are in remote storage, which has not returned them yet")

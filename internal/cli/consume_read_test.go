@@ -157,7 +157,8 @@ func TestConsumeOfDeletedRecords(t *testing.T) {
 	c, all := fakeCluster(t)
 	beforeFetches(c, func() { _, _ = c.DeleteRecords("t", 0, 4), c.DeleteRecords("t", 1, 10) })
 	code, out, errs := consumeSorted("--timeout", "60s")
-	if _, left, _ := strings.Cut(all[:len(all)/2], "0@3\n"); code != exitOK || out != left || !strings.Contains(errs, "t/0: offsets 0 to 3 were deleted before") {
+	if _, left, _ := strings.Cut(all[:len(all)/2], "0@3\n"); code != exitOK || out != left || !strings.Contains(errs, "t/0: offsets 0 to 3 were deleted before") ||
+		!strings.Contains(errs, "t/1: offsets 0 to 9 were deleted before") {
 		t.Errorf("exit code %d, %s\n%s", code, errs, out)
 	}
 }

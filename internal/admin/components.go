@@ -6,6 +6,7 @@ import (
 
 	"chronik/internal/api"
 	"chronik/internal/backup"
+	"chronik/internal/bounds"
 	"chronik/internal/certs"
 	"chronik/internal/controller"
 	"chronik/internal/group"
@@ -37,6 +38,7 @@ type Components struct {
 	Store        *store.Store
 	Replicas     *replica.Manager
 	Groups       Groups
+	Bounds       *bounds.Finder
 	Transactions *txn.Service
 	Balancer     *rebalance.Balancer // always nil on a node without a cluster listener
 	Streams      *stream.Streams     // always nil on a node without a cluster listener

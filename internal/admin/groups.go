@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"chronik/internal/bounds"
 	"chronik/internal/group"
 	"chronik/internal/kafka"
 )
@@ -57,8 +60,8 @@ type GroupOffset struct {
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"committed"`
 	Time      time.Time    `json:"committed_at"`
-	Start     kafka.Offset `json:"start"` // log start offset; -1 if the coordinator has no replica
-	End       kafka.Offset `json:"end"`   // high watermark; -1 if the coordinator has no replica
+	Start     kafka.Offset `json:"start"` // log start offset; -1 if the leader does not respond
+	End       kafka.Offset `json:"end"`   // high watermark; likewise
 	Lag       int64        `json:"lag"`   // see Lag; -1 if End is unknown
 }
 
@@ -95,8 +98,10 @@ func (s *Server) getGroups(_ *Components, r *http.Request) (any, int, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), groupsWait)
 	defer cancel()
 	list := GroupList{c.NodeID, []GroupRow{}}
-	for _, v := range c.Groups.Views(ctx) {
-		list.Groups = append(list.Groups, groupRow(&v, c.groupOffsets(&v)))
+	views := c.Groups.Views(ctx)
+	found := c.boundsOf(ctx, views...)
+	for _, v := range views {
+		list.Groups = append(list.Groups, groupRow(&v, c.groupOffsets(&v, found)))
 	}
 	return list, 0, nil
 }
@@ -127,11 +132,11 @@ func (s *Server) getGroup(_ *Components, r *http.Request) (any, int, error) {
 	case !ok:
 		return nil, http.StatusNotFound, unknown
 	}
-	return c.groupView(&v), 0, nil
+	return c.groupView(ctx, &v), 0, nil
 }
 
-func (c *Components) groupView(v *group.View) GroupView {
-	offsets := c.groupOffsets(v)
+func (c *Components) groupView(ctx context.Context, v *group.View) GroupView {
+	offsets := c.groupOffsets(v, c.boundsOf(ctx, *v))
 	g := GroupView{
 		Node: c.NodeID, GroupRow: groupRow(v, offsets), Protocol: v.Protocol, WaitsFor: orEmpty(v.WaitsFor), Offsets: offsets,
 		MemberRows: []GroupMember{}, History: []RebalanceView{},
@@ -158,15 +163,29 @@ func groupRow(v *group.View, offsets []GroupOffset) GroupRow {
 	return r
 }
 
-// groupOffsets adds the lag to committed offsets, where the node has a replica of the partition.
-func (c *Components) groupOffsets(v *group.View) []GroupOffset {
+// boundsOf returns the bounds of the partitions for which groups have committed offsets.
+func (c *Components) boundsOf(ctx context.Context, views ...group.View) map[kafka.TopicPartition]bounds.Bounds {
+	img := c.Metadata.Image()
+	ids := map[kafka.TopicPartition]bool{}
+	for _, v := range views {
+		for _, o := range v.Offsets {
+			if topic := img.Topic(o.Topic); topic != nil {
+				ids[topic.TopicPartition(o.Partition)] = true
+			}
+		}
+	}
+	return c.Bounds.Find(ctx, slices.Collect(maps.Keys(ids)))
+}
+
+// groupOffsets adds the lag to committed offsets.
+func (c *Components) groupOffsets(v *group.View, found map[kafka.TopicPartition]bounds.Bounds) []GroupOffset {
 	rows := make([]GroupOffset, 0, len(v.Offsets))
 	img := c.Metadata.Image()
 	for _, o := range v.Offsets {
 		row := GroupOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Time: o.Committed, Start: kafka.NoOffset, End: kafka.NoOffset, Lag: -1}
 		if topic := img.Topic(o.Topic); topic != nil {
-			if p, err := c.Replicas.Partition(topic.TopicPartition(o.Partition)); err == nil {
-				row.Start, row.End = p.LogStart(), p.HighWatermark()
+			if b, ok := found[topic.TopicPartition(o.Partition)]; ok {
+				row.Start, row.End = b.Start, b.End
 				row.Lag = Lag(o.Offset, row.Start, row.End)
 			}
 		}

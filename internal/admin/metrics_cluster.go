@@ -138,7 +138,9 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 	type kind struct{ typ, state string }
 	states := map[kind]int64{}
 	series, members, omitted := 0, int64(0), int64(0)
-	for _, v := range c.Groups.Views(ctx) {
+	views := c.Groups.Views(ctx)
+	found := c.boundsOf(ctx, views...)
+	for _, v := range views {
 		states[kind{v.Type, v.State}]++
 		members += int64(len(v.Members))
 		name := strings.ToValidUTF8(v.Group, "\uFFFD") // group IDs are arbitrary bytes, label values are not
@@ -150,11 +152,11 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 			continue
 		}
 		series += len(v.Offsets)
-		for _, o := range c.groupOffsets(&v) {
+		for _, o := range c.groupOffsets(&v, found) {
 			labels := []string{"group", name, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
 			out.gauge("chronik_group_committed_offset", "Committed offset of a group, by partition.", int64(o.Offset), labels...)
 			if o.Lag >= 0 {
-				out.gauge("chronik_group_lag", "Offsets from a group's committed offset, or the log start offset if that is higher, to the high watermark, by partition; only for partitions with a replica on this node.",
+				out.gauge("chronik_group_lag", "Offsets from a group's committed offset, or the log start offset if that is higher, to the high watermark, by partition; absent while its leader does not respond.",
 					o.Lag, labels...)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"chronik/internal/api"
 	"chronik/internal/auditlog"
 	"chronik/internal/backup"
+	"chronik/internal/bounds"
 	"chronik/internal/bucket"
 	"chronik/internal/clock"
 	"chronik/internal/config"
@@ -97,6 +98,7 @@ type Broker struct {
 	store      *store.Store
 	controller *controller.Controller
 	replicas   *replica.Manager
+	bounds     *bounds.Finder
 	groups     *group.Service
 	txns       *txn.Service
 	balancer   *rebalance.Balancer // nil on a node without a cluster listener
@@ -313,8 +315,9 @@ func (b *Broker) openPartitions(ctx context.Context) error {
 	if err := b.replicas.WaitApplied(ctx, b.controller.Image().Offset()); err != nil {
 		return fmt.Errorf("open partitions: %w", err)
 	}
+	b.startBounds()
 	b.groups = group.NewService(group.Options{
-		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), HasRecord: group.HasRecord(b.replicas), Config: b.live,
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), HasRecord: b.bounds.HasRecord, Config: b.live,
 		Clock: b.deps.Clock, Logger: b.log.With("component", "group"),
 	})
 	b.handlers.Groups = b.groups
@@ -353,7 +356,7 @@ func (b *Broker) serve(context.Context) error {
 	if b.admin != nil {
 		b.admin.Attach(admin.Components{
 			NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
-			Groups: b.groups, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams, Tier: b.uploads, TierReader: b.remote, Search: b.search, LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
+			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams, Tier: b.uploads, TierReader: b.remote, Search: b.search, LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
 		})
 	}

@@ -78,6 +78,9 @@ func printGroupExplanation(w io.Writer, g *admin.GroupView, now time.Time) error
 	if len(g.Offsets) > 0 {
 		lag = fmt.Sprintf("lag %d", g.Lag)
 	}
+	if slices.ContainsFunc(g.Offsets, func(o admin.GroupOffset) bool { return o.Lag < 0 && o.Offset >= 0 }) {
+		lag += " or more (the end of a partition is unknown)"
+	}
 	p.line("group %s: %s (%s protocol), %s %d, %d members, coordinator node %d, %s", g.Group, g.State, g.Type, epoch, g.Epoch, len(g.MemberRows), g.Node, lag)
 	if g.StateSince != nil {
 		p.line("  since    %s (%s ago)", g.StateSince.Local().Format(time.DateTime), ago(now.Sub(*g.StateSince)))

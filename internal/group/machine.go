@@ -27,7 +27,7 @@ type Limits struct {
 	RecordMaxBytes        int           // of one record, from max.message.bytes of __consumer_offsets
 	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the topic does not exist.
 	DataRetention func(topic string) time.Duration
-	// HasRecord reports whether this node has the record at an offset. Nil is the same as false.
+	// HasRecord reports whether a partition may have the record at an offset. Nil is the same as false.
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
 	// Consumer returns the limits of a consumer group (KIP-848).
 	Consumer func(group string) ConsumerLimits

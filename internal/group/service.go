@@ -24,7 +24,7 @@ type Options struct {
 	Store  metadata.Store
 	// Open returns the log of a partition that this node leads in the epoch; see OnReplicas.
 	Open func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error)
-	// HasRecord reports whether this node has the record at an offset of a partition; see the function HasRecord.
+	// HasRecord reports whether a partition may have the record at an offset. It must not block.
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
 	Config    *config.Live
 	Clock     clock.Clock
@@ -186,13 +186,5 @@ func OnReplicas(replicas *replica.Manager, store metadata.Store) func(context.Co
 			return nil, err
 		}
 		return coordinator.OnReplica(p, epoch, replicas.LeaseValid), nil
-	}
-}
-
-// HasRecord returns the function Options.HasRecord for this node's replicas.
-func HasRecord(replicas *replica.Manager) func(kafka.TopicPartition, kafka.Offset) bool {
-	return func(id kafka.TopicPartition, at kafka.Offset) bool {
-		p, err := replicas.Partition(id)
-		return err == nil && at >= p.LogStart() && at < p.HighWatermark()
 	}
 }

@@ -29,6 +29,8 @@ const (
 	CommitOffsets      Method = 19 // call: the controller commits restored offsets of a group; from level 4 on
 	RegionStatus       Method = 20 // call: what a node has of a followed cluster; from level 5 on
 	FollowOffsets      Method = 21 // call: the controller commits the offsets of a group in the followed cluster; from level 5 on
+
+	PartitionBounds Method = 22 // call: to a partition leader, for the lag of groups; at any level, because callers do without a response
 )
 
 // methods is the one table of names.
@@ -55,6 +57,7 @@ var methods = map[Method]string{
 	Table:              "Table",
 	RegionStatus:       "RegionStatus",
 	FollowOffsets:      "FollowOffsets",
+	PartitionBounds:    "PartitionBounds",
 }
 
 func (m Method) String() string {

@@ -14,7 +14,7 @@ var layers = [][]string{
 	2:  {"internal/log", "internal/quota", "internal/backup"},
 	3:  {"internal/store", "internal/archive"},
 	4:  {"internal/replica", "internal/controller", "internal/rebalance"},
-	5:  {"internal/coordinator", "internal/search", "internal/lifecycle", "internal/mirror", "internal/region", "internal/stream", "internal/table", "internal/tier"},
+	5:  {"internal/bounds", "internal/coordinator", "internal/search", "internal/lifecycle", "internal/mirror", "internal/region", "internal/stream", "internal/table", "internal/tier"},
 	6:  {"internal/group", "internal/txn", "internal/auth"},
 	7:  {"internal/api"},
 	8:  {"internal/server", "internal/admin"},

@@ -32,7 +32,7 @@ func TestFork(t *testing.T) {
 				brokers = append(brokers, &pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: &pb.BrokerRegistered{Id: i, Incarnation: make([]byte, 16), Directory: make([]byte, 16)}}})
 			}
 			w.controller.apply(brokers...)
-			f := &forkTest{w: w, t: t, old: seed%2 == 1}
+			f := &forkTest{w: w, t: t, old: seed%3 == 1, early: seed%3 == 2}
 			f.produce()
 			ids := []kafka.TopicID{f.fork(w.id.Topic, 2)}
 			f.produce()
@@ -70,6 +70,7 @@ type forkTest struct {
 	w       *world
 	t       *testing.T
 	old     bool // records have the time of the day before, unlike markers
+	early   bool // a few records have a time 55 minutes ahead
 	batches []producedBatch
 	want    map[kafka.TopicID][]string // the values of each fork, after "-" if they are not committed
 }
@@ -89,7 +90,7 @@ func (f *forkTest) produce() {
 		b := record.NewBuilder()
 		p := producedBatch{time: time.Now().UnixMilli()}
 		if id := kafka.ProducerID(1 + w.rng.IntN(4)); id < 4 && (n > 0 || open[id]) {
-			p.producer, p.marker = id, open[id] && (n <= 0 || w.rng.IntN(4) == 0 && (!f.old || w.rng.IntN(5) == 0))
+			p.producer, p.marker = id, open[id] && (n <= 0 || w.rng.IntN(4) == 0 && (!f.old && (!f.early || id == 1) || w.rng.IntN(5) == 0))
 			b.ProducerID, b.Transactional, b.Control = id, true, p.marker
 			if open[id] = !p.marker; p.marker {
 				delete(open, id)
@@ -102,6 +103,8 @@ func (f *forkTest) produce() {
 			key = []byte{0, 0, 0, 1} // commit
 		} else if f.old {
 			p.time -= (24 * time.Hour).Milliseconds()
+		} else if f.early && len(f.batches) > 20 && w.rng.IntN(3) == 0 {
+			p.time += (55 * time.Minute).Milliseconds()
 		}
 		b.Add(p.time, key, []byte{0, 0, 0, 0, 0, byte(len(f.batches))})
 		batch := record.Batch(b.Build())
@@ -113,6 +116,9 @@ func (f *forkTest) produce() {
 		time.Sleep(time.Duration(w.rng.IntN(16)) * time.Second)
 	}
 	w.replicate(leader, leader.log.LogEnd())
+	if f.early {
+		time.Sleep(time.Hour)
+	}
 }
 
 // fork forks a topic at a random time, and notes what the fork must have.

@@ -29,18 +29,32 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]ar
 			objects = append(objects, o)
 		}
 	}
-	from := min(p.f.Before, p.m.now().UnixMilli()) - (p.m.o.Config.Load().Transactions.MaxTimeout + transactionMargin).Milliseconds()
-	open, endedLater := map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]bool{}
+	c := p.m.o.Config.Load()
+	longest := (c.Transactions.MaxTimeout + transactionMargin).Milliseconds()
+	topic, _ := c.ResolveTopic(p.f.Source.Config) // has defaults for unknown keys
+	// The transactions began after from. The record at the offset may have a timestamp in the future, or wait for a transaction before it is uploaded.
+	from := max(min(p.f.Before, p.m.now().UnixMilli())-2*longest, 0) - topic.TimestampAfterMaxMillis
+	open, endedLater := map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for _, o := range slices.Backward(objects) {
 		begun, ended, err := p.transactions(ctx, &o, end)
 		if err != nil {
 			return nil, err
 		}
-		unused := len(begun)+len(ended) == 0 // a repaired manifest says of all objects that they have transactions
-		maps.DeleteFunc(begun, func(id kafka.ProducerID, _ kafka.Offset) bool { return endedLater[id] })
+		before := int64(math.MaxInt64) // earlier objects were written before this time
+		for _, at := range ended {
+			from, before = max(from, at-longest), min(before, at)
+		}
+		if len(begun)+len(ended) == 0 { // a repaired manifest says of all objects that they have transactions
+			info, err := p.m.o.Bucket.Stat(ctx, o.Key)
+			if err != nil {
+				return nil, err
+			}
+			before = info.Modified.UnixMilli()
+		}
+		maps.DeleteFunc(begun, func(id kafka.ProducerID, _ kafka.Offset) bool { _, ok := endedLater[id]; return ok })
 		maps.Copy(open, begun)
 		maps.Copy(endedLater, ended)
-		if (len(ended) > 0 || unused) && o.MaxTimestamp < from {
+		if before < from {
 			break
 		}
 	}
@@ -51,9 +65,9 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]ar
 	return all, nil
 }
 
-// transactions reads an object up to an offset. It returns where the transactions without a marker begin in it, and the producers with a marker.
-func (p *forkedPartition) transactions(ctx context.Context, o *archive.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]bool, err error) {
-	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]bool{}
+// transactions reads an object up to an offset. It returns where the transactions without a marker begin in it, and the time of each producer's last marker.
+func (p *forkedPartition) transactions(ctx context.Context, o *archive.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]int64, err error) {
+	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for batch, err := range p.batches(ctx, o, math.MinInt64) {
 		if err != nil {
 			return nil, nil, err
@@ -64,7 +78,7 @@ func (p *forkedPartition) transactions(ctx context.Context, o *archive.Object, e
 		switch _, began := open[batch.ProducerID()]; {
 		case batch.Control():
 			delete(open, batch.ProducerID())
-			ended[batch.ProducerID()] = true
+			ended[batch.ProducerID()] = batch.MaxTimestamp()
 		case batch.Transactional() && !began:
 			open[batch.ProducerID()] = batch.BaseOffset()
 		}

@@ -61,6 +61,14 @@ func (r *regions) state(end kafka.Offset, differs bool) func() bool {
 // The followed cluster loses records that the second one has, and writes others at their offsets. The partition stops, until an operator decides to continue without them.
 func TestDiscard(t *testing.T) {
 	t.Parallel()
+	for _, anew := range [][]string{{"3"}, {"3", "4"}, {"3", "4", "5"}} { // in place of two lost records
+		t.Run(fmt.Sprint(len(anew)), func(t *testing.T) { testDiscard(t, anew) })
+	}
+}
+
+func testDiscard(t *testing.T, anew []string) {
+	t.Parallel()
+	end := int64(3 + len(anew))
 	r := newRegions(t)
 	r.create("orders", tiered())
 	r.follow()
@@ -72,15 +80,19 @@ func TestDiscard(t *testing.T) {
 	publish(now, batches{0, 1, []string{"0", "1", "2", "lost", "lost"}})
 	state := r.state
 	testkit.Eventually(t, "the records", state(5, false))
-	publish(now+1, batches{3, 2, []string{"3", "4", "5"}})
+	publish(now+1, batches{3, 2, anew})
 	testkit.Eventually(t, "the difference", state(5, true))
+	n := r.b.mirror.Local()
+	if applied, _ := n.AppliedUntil(); applied > now {
+		t.Errorf("the records published after %d count as present", now)
+	}
 	if err := alterCluster(r.ctx, r.admB, metadata.DiscardsKey, "true"); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, "the records of the followed cluster", state(6, false))
+	testkit.Eventually(t, "the records of the followed cluster", state(kafka.Offset(end), false))
 	testkit.Eventually(t, "the end of the removal", func() bool { return !r.b.Image().Discards() })
 	client := closing(t, r.b, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {0: kgo.NewOffset().AtStart()}}))
-	for next := int64(0); next < 6; {
+	for next := int64(0); next < end; {
 		client.PollFetches(r.ctx).EachRecord(func(rec *kgo.Record) {
 			if rec.Offset != next || string(rec.Value) != fmt.Sprint(next) {
 				t.Fatalf("offset %d has %q, want %d", rec.Offset, rec.Value, next)

@@ -39,8 +39,11 @@ func (r *reader) commonEnd(ctx context.Context, p *led) (kafka.Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	start := p.LocalStart()
-	n := sort.Search(int(p.LogEnd()-start), func(i int) bool {
+	start, end := p.LocalStart(), p.LogEnd()
+	if p.claim.End > start { // beyond it, only packs of the lost leader have records
+		end = min(end, p.claim.End)
+	}
+	n := sort.Search(int(end-start), func(i int) bool {
 		if err != nil {
 			return true
 		}

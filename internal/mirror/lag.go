@@ -36,13 +36,13 @@ func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*arc
 	before := r.applied
 	r.applied = map[kafka.BrokerID]int64{}
 	for node, pack := range newest {
-		if pack.Written < r.own.Saved && !slices.ContainsFunc(pack.Ends, func(e archive.PackEnd) bool { return r.knows(img, e.Partition) }) {
-			continue // its topics were deleted
+		if pack.Written < r.own.Saved && !slices.ContainsFunc(pack.Ends, func(e archive.PackEnd) bool { return r.published(img, e.Partition) }) {
+			continue // its topics were deleted, or stay in the other cluster
 		}
 		lacks := slices.ContainsFunc(pack.Ends, func(e archive.PackEnd) bool {
 			p := all[e.Partition]
 			_, holds := r.held[e.Partition]
-			return p != nil && p.claim.LeaderEpoch == e.LeaderEpoch && p.LogEnd() < e.End && !holds
+			return p != nil && p.claim.LeaderEpoch == e.LeaderEpoch && (p.LogEnd() < e.End && !holds || !r.usable(p))
 		})
 		r.applied[node] = before[node] // 0 if nothing is known to be complete
 		if !lacks && found == "" {
@@ -53,6 +53,11 @@ func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*arc
 
 func (r *reader) knows(img *metadata.Image, id kafka.TopicPartition) bool {
 	return id.Topic == r.own.Transactions || img.Partition(id) != nil
+}
+
+// published reports whether the followed cluster publishes the records of a partition.
+func (r *reader) published(img *metadata.Image, id kafka.TopicPartition) bool {
+	return id.Topic == r.own.Transactions || img.Partition(id) != nil && img.TopicByID(id.Topic).Uploads()
 }
 
 // publishedUntil returns the time before which all records of the partitions in the packs are published, whichever nodes have led them.

@@ -102,3 +102,15 @@ func TestLagAfterDeletion(t *testing.T) {
 		t.Errorf("everything is here up to %d, %v", got, gap)
 	}
 }
+
+// A node that leads only such topics stops to write packs.
+func TestLagAfterUploadsEnd(t *testing.T) {
+	p := newPublisher(t)
+	p.pack(1, 1000, nil, all(left, 1))
+	p.pack(2, 1020, nil, all(right, 1))
+	r := p.reader()
+	r.own.Saved = 1010 * 1000
+	if got, gap := p.shown(r, following(&pb.ConfigEntry{Key: "remote.log.copy.disable", Value: "true"})); got < 1019 || gap != "" {
+		t.Errorf("everything is here up to %d, %v", got, gap)
+	}
+}

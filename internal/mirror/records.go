@@ -29,24 +29,25 @@ const (
 
 // reader appends records of the followed cluster to the partitions that this node leads. Its state can be lost at any time.
 type reader struct {
-	s       *Service
-	source  string                                       // the cluster whose packs are read
-	objects []archive.PackObject                         // that count, as of the last listing
-	packs   map[string]*archive.Pack                     // by key: those that may be needed again
-	damaged map[string]bool                              // keys of packs that cannot be read
-	lost    []string                                     // keys of damaged ones
-	wrong   map[string]int                               // see isDamaged
-	applied map[kafka.BrokerID]int64                     // see NodeStatus
-	own     backup.Ownership                             // as last read
-	gap     gap                                          // that holds back applied
-	waiting map[kafka.TopicPartition]time.Time           // since when the next records are missing
-	late    map[kafka.TopicPartition]time.Time           // since when a promotion waits for them
-	broken  map[kafka.TopicPartition]*brokenLog          // that cannot continue
-	decided *decisions                                   // transactions
-	held    map[kafka.TopicPartition]held                // logs that wait for the other partitions of a transaction
-	starts  map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
-	final   bool                                         // the followed cluster publishes no more, because this one owns the directory
-	tiered  bool                                         // learnTiered was called since
+	s        *Service
+	source   string                                       // the cluster whose packs are read
+	objects  []archive.PackObject                         // that count, as of the last listing
+	packs    map[string]*archive.Pack                     // by key: those that may be needed again
+	damaged  map[string]bool                              // keys of packs that cannot be read
+	lost     []string                                     // keys of damaged ones
+	wrong    map[string]int                               // see isDamaged
+	applied  map[kafka.BrokerID]int64                     // see NodeStatus
+	own      backup.Ownership                             // as last read
+	gap      gap                                          // that holds back applied
+	waiting  map[kafka.TopicPartition]time.Time           // since when the next records are missing
+	late     map[kafka.TopicPartition]time.Time           // since when a promotion waits for them
+	broken   map[kafka.TopicPartition]*brokenLog          // that cannot continue
+	compared map[kafka.TopicPartition]kafka.EpochOffset   // ends in the followed cluster that compareEnds has found here, too
+	decided  *decisions                                   // transactions
+	held     map[kafka.TopicPartition]held                // logs that wait for the other partitions of a transaction
+	starts   map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
+	final    bool                                         // the followed cluster publishes no more, because this one owns the directory
+	tiered   bool                                         // learnTiered was called since
 }
 
 // brokenLog is a log that differs from that of the followed cluster.
@@ -72,7 +73,7 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if img.Follows() == "" || r.packs == nil {
 		r.final, r.tiered = false, false
 		r.source, r.packs, r.damaged, r.lost = "", map[string]*archive.Pack{}, map[string]bool{}, nil
-		r.wrong, r.gap = nil, gap{}
+		r.wrong, r.compared, r.gap = nil, nil, gap{}
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]held{}
@@ -101,6 +102,9 @@ func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	}
 	if err == nil {
 		behind, err = r.apply(ctx, objects, all)
+	}
+	if err == nil && !r.final {
+		err = r.compareEnds(ctx, all)
 	}
 	if err == nil {
 		err = r.restart(ctx, img, all)

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"time"
 
@@ -18,7 +19,9 @@ type RegionView struct {
 	Fenced   string     `json:"fenced,omitempty"`
 	Saved    *time.Time `json:"saved"` // when the other cluster last saved its metadata
 	Promotes bool       `json:"promotes"`
-	// LagSeconds is the age of the newest records that this cluster has completely; null if the other cluster does not publish them (region.publish.interval.ms).
+	// Published: the other cluster publishes its new records (region.publish.interval.ms).
+	Published bool `json:"published"`
+	// LagSeconds is the age of the newest records that this cluster has completely; null if they are not published, or none are known to be complete.
 	LagSeconds *float64              `json:"lag_seconds"`
 	LagBytes   int64                 `json:"lag_bytes"`   // published, but not here yet
 	LagRecords int64                 `json:"lag_records"` // offsets that the other cluster is known to have and this one has not
@@ -59,10 +62,10 @@ func getRegion(c *Components, r *http.Request) (any, int, error) {
 	if err != nil {
 		return nil, http.StatusServiceUnavailable, err
 	}
-	v := RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: millisOrNull(s.Saved), Promotes: s.Promotes != "", LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
+	v := RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: millisOrNull(s.Saved), Promotes: s.Promotes != "", Published: s.Published, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
 		Partitions: []RegionPartitionView{}}
 	if s.Published && s.Applied > 0 {
-		v.LagSeconds = new(max(0, c.Now().Sub(time.UnixMilli(s.Applied)).Seconds()))
+		v.LagSeconds = new(lagSeconds(c.Now(), s.Applied))
 	}
 	for _, b := range s.Behinds {
 		v.LagRecords += b.Missing()
@@ -70,6 +73,14 @@ func getRegion(c *Components, r *http.Request) (any, int, error) {
 			Missing: b.Missing(), Waits: b.Waits, Differs: b.Differs})
 	}
 	return v, http.StatusOK, nil
+}
+
+// lagSeconds is infinite if no time is known up to which the records are complete, so that an alert on the lag fires.
+func lagSeconds(now time.Time, appliedMillis int64) float64 {
+	if appliedMillis == 0 {
+		return math.Inf(1)
+	}
+	return max(0, now.Sub(time.UnixMilli(appliedMillis)).Seconds())
 }
 
 func millisOrNull(ms int64) *time.Time {
@@ -86,9 +97,9 @@ func (c *Components) regionSamples(out samples) {
 	}
 	s := c.Mirror.Local()
 	out.gauge("chronik_region_lag_bytes", "Bytes that the followed cluster has published and that the partitions led by this node lack.", s.Behind)
-	if at, published := s.AppliedUntil(); published && at > 0 {
-		out.fraction("chronik_region_lag_seconds", "The age of the newest records of the followed cluster that the partitions led by this node have completely, in seconds.",
-			max(0, c.Now().Sub(time.UnixMilli(at)).Seconds()))
+	if at, published := s.AppliedUntil(); published {
+		out.fraction("chronik_region_lag_seconds", "The age of the newest records of the followed cluster that the partitions led by this node have completely, in seconds; +Inf while there are none.",
+			lagSeconds(c.Now(), at))
 	}
 	failing := int64(0)
 	if s.Error != "" {

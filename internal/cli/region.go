@@ -120,6 +120,8 @@ func printRegion(w io.Writer, v *admin.RegionView) error {
 	lag := "unknown: the other cluster publishes only closed segments (region.publish.interval.ms)"
 	if v.LagSeconds != nil {
 		lag = fmt.Sprintf("%.1f s, %s", *v.LagSeconds, sizeOf(v.LagBytes))
+	} else if v.Published {
+		lag = "unknown: at no time since the start of this cluster's nodes were all partitions complete"
 	} else if len(v.Problems) > 0 {
 		lag = "unknown"
 	}

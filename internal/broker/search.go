@@ -17,6 +17,8 @@ const (
 	searchDir = "search"
 	// searchLevel is the cluster level from which on searches reach other nodes.
 	searchLevel = 4
+	// searchRecordBytes count as one more record in the load to which the index gives way.
+	searchRecordBytes = 1000
 )
 
 // startSearch answers searches and builds indexes.
@@ -28,7 +30,7 @@ func (b *Broker) startSearch() {
 			for _, p := range b.replicas.Partitions() {
 				records += int64(p.HighWatermark())
 			}
-			return records
+			return records + b.store.Written()/searchRecordBytes
 		},
 		Leader: func(id kafka.TopicPartition) (kafka.BrokerID, bool) {
 			if p := b.controller.Image().Partition(id); p != nil {

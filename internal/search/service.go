@@ -41,7 +41,7 @@ type Options struct {
 	Codecs *record.Codecs
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Written returns the number of records in all logs of this node. While it grows quickly, indexes are built slowly.
+	// Written returns the number of records in all logs of this node, where large ones count as several. While it grows quickly, indexes are built slowly.
 	Written func() int64
 	// DiskFull reports whether the disk is nearly full. Then no index is built.
 	DiskFull func() bool

@@ -287,7 +287,7 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 	room, postponed := limit, b.Postponed(cluster)
 	for topic := range cluster.Image.Topics() {
 		for p := range topic.Partitions.All() {
-			if p.Reassignment != nil && p.Leader != kafka.NoLeader { // without a leader nothing is copied, perhaps for ever
+			if p.Reassignment != nil && copies(cluster.Image, p) { // others may stand still for ever
 				room--
 				internal[topic.ID] = topic.Internal
 			}
@@ -309,6 +309,15 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 		moves = append(moves, m)
 	}
 	return moves
+}
+
+// copies reports whether a reassignment can make progress.
+func copies(img *metadata.Image, p *metadata.Partition) bool {
+	still := func(id kafka.BrokerID) bool { // the replacement of a broker that is gone keeps the place
+		broker := img.Broker(id)
+		return broker != nil && !broker.Fenced && broker.Slow && !slices.Contains(p.ISR, id)
+	}
+	return p.Leader != kafka.NoLeader && !slices.ContainsFunc(p.Reassignment.Adding(), still)
 }
 
 // warn logs hard goals that cannot be met, once until they change.

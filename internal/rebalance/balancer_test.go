@@ -139,6 +139,14 @@ func TestMovesThatStart(t *testing.T) {
 			broker 4
 			topic alone assignment=1;1;1 leaderless moving=0:2
 			topic orders assignment=1,2,3 missing=1`, "rebalance.moves.max=1", "orders/0 [4 2 3]"},
+		{"a move to a full disk does not keep the place of a lost replica's replacement", `
+			broker 1 lost fenced
+			broker 2
+			broker 3
+			broker 4
+			broker 5 slow disk=1000/990
+			topic waits assignment=2 moving=0:5
+			topic orders assignment=1,2,3 missing=1`, "rebalance.moves.max=1", "orders/0 [4 2 3]"},
 		{"an internal partition without a leader does not keep the others of its topic from moving", `
 			broker 1 draining
 			broker 2

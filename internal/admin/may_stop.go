@@ -61,7 +61,7 @@ func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID)
 				continue
 			}
 			for _, other := range p.Settled(p.Replicas) {
-				if b := img.Broker(other); b != nil && !b.Fenced && !b.Slow && !b.InControlledShutdown && !slices.Contains(p.ISR, other) {
+				if b := img.Broker(other); b != nil && (b.Fenced || !b.Slow) && !slices.Contains(p.ISR, other) {
 					recovering[other]++
 				}
 			}

@@ -83,6 +83,10 @@ func TestLastStoppedNodeRecoversFirst(t *testing.T) {
 	if got := reasons(2); got != "" {
 		t.Errorf("node 2, which is not in sync: %q", got)
 	}
+	f.apply("", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: 2, Fenced: true}}})
+	if got := reasons(3); !strings.Contains(got, "node 2 has not recovered") {
+		t.Errorf("node 3, while node 2 replays its log: %q", got)
+	}
 	f.apply("", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: 2, Slow: true}}})
 	if got := reasons(3); got != "" {
 		t.Errorf("node 3, while the disk of node 2 is slow: %q", got)

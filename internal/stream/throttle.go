@@ -167,13 +167,17 @@ type traffic struct {
 	last  float64
 }
 
-// trafficWindow is the time over which the rate is measured.
-const trafficWindow = time.Second / 2
+const (
+	// trafficWindow is the time over which the rate is measured.
+	trafficWindow = time.Second / 2
+	// trafficPause is the time without traffic after which it has ended. Before, producers may be stalled, and copies must not get faster.
+	trafficPause = 2 * time.Second
+)
 
 func (t *traffic) rate(now time.Time, count int64) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if passed := now.Sub(t.at); passed >= trafficWindow {
+	if passed := now.Sub(t.at); passed >= trafficWindow && count > t.count || passed >= trafficPause {
 		t.last = float64(count-t.count) / passed.Seconds()
 		t.at, t.count = now, count
 	} else if t.last == 0 && count > t.count { // it has just started

@@ -159,3 +159,17 @@ func TestCopiesAreLoggedByReference(t *testing.T) {
 		s.Close()
 	}
 }
+
+// Producers that are stalled for a second still count.
+func TestTrafficOutlastsAStall(t *testing.T) {
+	var hot traffic
+	began := time.Now()
+	for _, step := range []struct {
+		millis, count int64
+		limited       bool
+	}{{0, 0, false}, {500, 1000, true}, {1000, 1000, true}, {2000, 1000, true}, {2100, 2000, true}, {4100, 2000, false}, {4200, 2001, true}} {
+		if rate := hot.rate(began.Add(time.Duration(step.millis)*time.Millisecond), step.count); rate > 0 != step.limited {
+			t.Errorf("after %d ms: %.0f bytes per second", step.millis, rate)
+		}
+	}
+}

@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -40,11 +42,10 @@ present ones stay. To change the number of replicas of a whole topic, use
 			if err := c.startMove(cmd, topic, partition, to); err != nil || !wait {
 				return err
 			}
-			if err := c.watchMoves(cmd, settled(topic, partition)); err != nil {
+			if err := c.watchMoves(cmd, settled(topic, partition)); err != nil || cancel {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "the replicas of %s have moved\n", args[0])
-			return err
+			return c.moved(cmd, topic, args[0], func(p kadm.PartitionDetail) bool { return p.Partition != partition || slices.Equal(p.Replicas, to) })
 		},
 	}
 	cmd.Flags().Int32SliceVar(&to, "to", nil, "IDs of the nodes, the preferred leader first")
@@ -52,6 +53,29 @@ present ones stay. To change the number of replicas of a whole topic, use
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the move and change nothing")
 	cmd.Flags().BoolVar(&wait, "wait", false, "print the progress and return once the partition has moved")
 	return cmd
+}
+
+// moved reports the end of moves, or returns an error if they were cancelled or changed: then a partition does not have the wanted replicas.
+func (c *clusterFlags) moved(cmd *cobra.Command, topic, name string, wanted func(kadm.PartitionDetail) bool) error {
+	return c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
+		var differs error
+		for { // until the timeout, because the node that responds may not know of the end yet
+			topics, err := adm.ListTopicsWithInternal(ctx, topic)
+			if err = cmp.Or(err, topics[topic].Err); err != nil {
+				return cmp.Or(differs, err)
+			}
+			all := topics[topic].Partitions.Sorted()
+			i := slices.IndexFunc(all, func(p kadm.PartitionDetail) bool { return !wanted(p) })
+			if i < 0 {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "the replicas of %s have moved\n", name)
+				return err
+			}
+			differs = fmt.Errorf("the move of %s/%d was cancelled or changed: its replicas are %v", topic, all[i].Partition, all[i].Replicas)
+			if pause(ctx, 200*time.Millisecond) != nil {
+				return differs
+			}
+		}
+	})
 }
 
 // planOfMove prints the move to the given nodes, or back to the present ones without any.

@@ -141,7 +141,10 @@ func newClusterUnregister(c *clusterFlags) *cobra.Command {
 		Short: "Remove a permanently failed node from the cluster",
 		Long: `Unregister removes a stopped node from the cluster's metadata and voters. Its
 replicas stay assigned to its ID: a new node with this ID copies them from the
-other nodes. A live node must be stopped first.`,
+other nodes. A live node must be stopped first.
+
+Unlike 'chronik cluster remove', it also removes a node that has the only copy of a
+partition. These records are lost, also if the node returns.`,
 		Example: `  chronik cluster unregister 3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

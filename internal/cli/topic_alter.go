@@ -54,8 +54,9 @@ func newTopicAlter(c *clientFlags) *cobra.Command {
 			if err := cluster.watchMoves(cmd, settled(names[0], -1)); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "the replicas of %s have moved\n", names[0])
-			return err
+			return cluster.moved(cmd, names[0], names[0], func(p kadm.PartitionDetail) bool {
+				return len(p.Replicas) == replicas || partitions != 0 // new partitions were not moved
+			})
 		},
 	}
 	f := cmd.Flags()

@@ -149,6 +149,18 @@ func TestMoveCommands(t *testing.T) {
 	says(t, c, "topic alter orders --replicas 3 --wait", "")
 	replicas(1, 2, 3)
 	says(t, c, "cluster may-stop 2", "node 2 may be stopped")
+
+	says(t, c, "cluster move orders/0 --to 1 --wait", "have moved")
+	c.Member(3).Kill()
+	waited := make(chan string, 1)
+	go func() {
+		out, err := command(t, c, "cluster", "move", "orders/0", "--to", "3", "--wait", "--timeout", testkit.Stretch(5*time.Second).String())
+		waited <- fmt.Sprint(out, err)
+	}()
+	says(t, c, "cluster move orders/0 --cancel", "stays where it was")
+	if out := <-waited; !strings.Contains(out, "was cancelled or changed: its replicas are [1]") || !strings.Contains(out, "exit status 1") {
+		t.Errorf("a wait for a move that is cancelled: %s", out)
+	}
 }
 
 // says repeats a command until it succeeds with output that matches a regular expression.

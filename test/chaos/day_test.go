@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
 	"os/exec"
@@ -252,6 +251,7 @@ func (d *day) remove() {
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		d.logf("%s", lines.Text())
 		if lines.Text() == "stop node 1 now" {
+			d.awaitFreed(m)
 			if err := m.Stop(); err != nil {
 				d.t.Error(err)
 			}
@@ -273,33 +273,25 @@ func (d *day) replaceDisk() {
 	d.whole(true)
 }
 
-// exchangeDisk gives a node an empty directory. The former one is deleted little by little: all nodes are on one disk, which would hold up their
-// syncs for seconds to free so much at once. A disk that has failed does not do that to other nodes.
+// awaitFreed waits until a node has freed the blocks of its deleted files, which it does in steps while it runs. All nodes are on one disk, which would
+// hold up their syncs to free the rest at once.
+func (d *day) awaitFreed(m *node.Member) {
+	d.cluster.Eventually("deleted files are closed", func(context.Context) error {
+		descriptors, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", m.Pid()))
+		for _, fd := range descriptors {
+			if name, _ := os.Readlink(fd); strings.HasSuffix(name, ".log (deleted)") {
+				return errors.New(name)
+			}
+		}
+		return err
+	})
+}
+
+// exchangeDisk gives a node an empty directory. The former one is deleted after the test: a disk that has failed does not delay other nodes.
 func (d *day) exchangeDisk(m *node.Member) {
-	lost := m.Dir + "-lost"
-	if err := errors.Join(os.Rename(m.Dir, lost), os.Mkdir(m.Dir, 0o755)); err != nil {
+	if err := errors.Join(os.Rename(m.Dir, filepath.Join(d.t.TempDir(), "lost")), os.Mkdir(m.Dir, 0o755)); err != nil {
 		d.t.Fatal(err)
 	}
-	deleted := make(chan error, 1)
-	go func() {
-		deleted <- filepath.WalkDir(lost, func(name string, e fs.DirEntry, err error) error {
-			if err != nil || e.IsDir() {
-				return err
-			}
-			info, err := e.Info()
-			for size := int64(0); err == nil && size < info.Size(); {
-				size += 4 << 20
-				err = os.Truncate(name, max(info.Size()-size, 0))
-				time.Sleep(10 * time.Millisecond)
-			}
-			return err
-		})
-	}()
-	d.t.Cleanup(func() {
-		if err := errors.Join(<-deleted, os.RemoveAll(lost)); err != nil {
-			d.t.Error(err)
-		}
-	})
 }
 
 // load is what a node has of the topic.

@@ -77,9 +77,12 @@ buckets: build programs ## test the access to object stores with a real S3-compa
 tables: build programs ## compare tables with what consumers read after KILLS (20) of nodes, with pyiceberg and DuckDB
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/tables -kills $(KILLS) 2>&1 | scripts/quiet-test.sh
 
-stores: ## like buckets, also with SeaweedFS (needs micromamba)
+stores: build programs ## like buckets, also with SeaweedFS (needs micromamba); then tables after KILLS (20) and a second region with each of both
 	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh versitygw seaweedfs
 	CHRONIK_SEAWEEDFS=1 $(GO) test -count=$(COUNT) -timeout 20m -v -run S3 ./internal/bucket 2>&1 | scripts/quiet-test.sh
+	for store in versitygw seaweedfs; do \
+	  CHRONIK_STORE=$$store CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout 60m -v ./test/tables -run TestKills -kills $(KILLS) 2>&1 | scripts/quiet-test.sh && \
+	  CHRONIK_STORE=$$store CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout 20m -v ./test/cluster -run TestSecondRegion 2>&1 | scripts/quiet-test.sh || exit 1; done
 
 powercut: build ## test power cuts on ext4 in a loop-mounted image (needs root)
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -p 1 -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/ext4 ./test/powercut 2>&1 | scripts/quiet-test.sh

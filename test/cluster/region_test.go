@@ -16,15 +16,18 @@ import (
 	"chronik/internal/admin"
 	"chronik/internal/testkit"
 	"chronik/test/node"
+	"chronik/test/s3"
 )
 
 // A cluster follows another one under load. All nodes of the other one are killed, and the first one is promoted: it has everything that was acknowledged before the lag that it
 // showed, each record once and in order, and whole transactions.
 func TestSecondRegion(t *testing.T) {
-	t.Parallel()
+	if s3.Chosen() == "" { // a server's credentials are in the environment
+		t.Parallel()
+	}
 	const partitions = 3
-	bucket := "bucket=file://" + t.TempDir()
-	a, b := node.NewCluster(t, 2, bucket, "region.publish.interval.ms=1000"), node.NewCluster(t, 1, bucket)
+	bucket := s3.Settings(t)
+	a, b := node.NewCluster(t, 2, append(bucket, "region.publish.interval.ms=1000")...), node.NewCluster(t, 1, bucket...)
 	explain(t, b)
 	a.Start()
 	b.Start()

@@ -27,6 +27,19 @@ func Names() []string {
 	return []string{"versitygw"}
 }
 
+// Chosen returns the server that CHRONIK_STORE names for tests that otherwise use a directory; "" if there is none.
+func Chosen() string { return os.Getenv("CHRONIK_STORE") }
+
+// Settings starts the chosen server, and returns the settings of nodes for its bucket, or else for a new directory.
+func Settings(t testing.TB) []string {
+	t.Helper()
+	if Chosen() == "" {
+		return []string{"bucket=file://" + t.TempDir()}
+	}
+	// Without a region, readers of tables would ask AWS for it.
+	return []string{"bucket=s3://" + Bucket + "/chronik", "bucket.region=us-east-1", "bucket.endpoint=" + Start(t, Chosen()).Endpoint}
+}
+
 // The credentials of the servers.
 const (
 	AccessKey = "chronik-test"
@@ -94,6 +107,7 @@ func prepare(t testing.TB) *Server {
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", AccessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", SecretKey)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	return &Server{t: t, Endpoint: "http://" + addresses[0], Dir: t.TempDir(), addresses: addresses}
 }
 

@@ -1,5 +1,5 @@
 """Compares the table of a topic with its records: compare.py CATALOG TOPIC FILE, where FILE has a JSON object for each record."""
-import base64, json, sys
+import base64, json, sys, tempfile
 from datetime import datetime, timezone
 
 import duckdb
@@ -52,7 +52,11 @@ def compare(engine, rows):
 table = load_catalog("chronik", type="rest", uri=uri).load_table(("topics", topic))
 compare("pyiceberg", table.scan().to_arrow().to_pylist())
 
-# DuckDB reads the files that the snapshot names. Its own Iceberg extension has to be downloaded from its makers.
-files = [task.file.file_path.removeprefix("file://") for task in table.scan().plan_files()]
+# DuckDB reads copies of the files that the snapshot names. Its own extensions for Iceberg and S3 have to be downloaded from its makers.
+copies, files = tempfile.TemporaryDirectory(), []
+for task in table.scan().plan_files():
+    files.append(f"{copies.name}/{len(files)}.parquet")
+    with table.io.new_input(task.file.file_path).open() as source, open(files[-1], "wb") as copy:
+        copy.write(source.read())
 if files:
     compare("DuckDB", duckdb.sql("select * from read_parquet($files, union_by_name = true)", params={"files": files}).fetch_arrow_table().to_pylist())

@@ -24,6 +24,7 @@ import (
 	"chronik/internal/admin"
 	"chronik/internal/testkit"
 	"chronik/test/node"
+	"chronik/test/s3"
 )
 
 var kills = flag.Int("kills", 20, "the number of kills of TestKills")
@@ -32,7 +33,7 @@ var kills = flag.Int("kills", 20, "the number of kills of TestKills")
 // exactly the records that consumers read.
 func TestKills(t *testing.T) {
 	python := interpreter(t)
-	c := node.NewCluster(t, 3, "bucket=file://"+t.TempDir())
+	c := node.NewCluster(t, 3, s3.Settings(t)...)
 	c.Start()
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...))
 	if err != nil {
@@ -71,6 +72,9 @@ func TestKills(t *testing.T) {
 			t.Errorf("%s: %v\n%s", topic, err, out)
 		}
 		t.Logf("%s\n%s", topic, out)
+	}
+	if s3.Chosen() != "" { // Iceberg's library would need that of AWS
+		return
 	}
 	if got := readInJava(t, "http://"+c.Members[0].HTTP+"/iceberg", "topics.orders", "topics.payments"); got != expected.String() {
 		t.Errorf("Iceberg's library reads these numbers of rows, and sums of their offsets:\n%swant:\n%s", got, &expected)

@@ -15,6 +15,7 @@ import (
 const (
 	suffix    = ".wal"
 	zeroChunk = 256 << 10
+	dropStep  = 1 << 20
 	// zeroPause is the pause between two chunks of a file that is preallocated in the background, so that others can use the
 	// disk.
 	zeroPause = 2 * time.Millisecond
@@ -30,6 +31,15 @@ type file struct {
 	size     int64 // bytes preallocated or used before: writing below does not grow the file
 	position int64 // start of the next group
 	growing  bool  // not preallocated
+}
+
+// dropWritten drops synced pages from the page cache after n more bytes were written, a step at a time. Only a start reads them. It stays a step behind,
+// because the kernel has to interrupt all processors for pages that are new.
+func (f *file) dropWritten(n int64) {
+	from, to := (f.position-n)/dropStep-1, f.position/dropStep-1
+	if from = max(from, 0); from < to {
+		_ = f.f.DropCache(from*dropStep, (to-from)*dropStep) // an optimization
+	}
 }
 
 // files is the set of files of a log. Only the writer adds to live, and only Release removes from it.

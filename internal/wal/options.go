@@ -46,6 +46,7 @@ const (
 	defaultReferenceBytes = 256 << 10
 	defaultLazyDelay      = 50 * time.Millisecond
 
+	pageSize      = 4 << 10
 	growingEnough = 256 << 10 // size from which on a growing file causes a preallocated one to be made
 	spareFilesMin = 2         // files kept for reuse, if that many were used
 	buffersMax    = 8         // buffers of groups between submission and the sync of the log

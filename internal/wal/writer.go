@@ -160,9 +160,9 @@ func (l *Log) writeGroup(g *group) error {
 		return err
 	}
 	sealGroup(g.buf, f.header, g.count, g.first, LSN(l.referencesUntil.Load()))
-	for int64(len(g.buf)) < padded {
-		g.buf = append(g.buf, 0)
-	}
+	// A write that ends inside a page which is not cached would have to read it from the disk first.
+	whole := max(padded, min((f.position+padded+pageSize-1)&^(pageSize-1), f.size)-f.position)
+	g.buf = append(g.buf, make([]byte, int(whole)-len(g.buf))...)
 	if err := l.writeAt(f, g.buf, f.position); err != nil {
 		return err
 	}
@@ -170,9 +170,10 @@ func (l *Log) writeGroup(g *group) error {
 	if err := f.f.Datasync(); err != nil {
 		return fmt.Errorf("sync write-ahead log %s: %w", f.name, err)
 	}
-	l.stats.syncEnded(started, l.o.Clock.Now(), g.count, len(g.buf))
+	l.stats.syncEnded(started, l.o.Clock.Now(), g.count, int(padded))
 	f.position += padded
 	l.askForSpare(f)
+	f.dropWritten(padded)
 	return nil
 }
 

@@ -76,6 +76,10 @@ func (l *Log) state() (swaps, generation uint64) {
 	return l.mu.swaps, l.mu.generation
 }
 
+// readOnceMin is the size from which on ReadCopy adds nothing to the page cache, in bytes. A log that is copied to another node or to the bucket would
+// displace what consumers read. Less is usually the log's end.
+const readOnceMin = 64 << 10
+
 // ReadCopy appends the batches that Read would find to dst, because a truncation may still remove them. next is the offset to
 // continue from: no batch between the returned ones and next remains in the log. It is above from unless from has reached limit.
 func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error) {
@@ -90,7 +94,13 @@ func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.
 		}
 		n := len(dst)
 		out := slices.Grow(dst, int(s.Length))[:n+int(s.Length)]
-		err = readFull(s.File, s.handle.path, out[n:], s.Position)
+		read := 0
+		if s.Length >= readOnceMin {
+			read = vfs.ReadOnce(s.File, out[n:], s.Position)
+		}
+		if read < int(s.Length) {
+			err = readFull(s.File, s.handle.path, out[n+read:], s.Position+int64(read))
+		}
 		s.Release()
 		if l.Generation() != generation {
 			continue // truncated meanwhile: the bytes may be from two histories

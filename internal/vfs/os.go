@@ -173,6 +173,15 @@ func (f osFile) DropCache(offset, length int64) error {
 	return dropCache(f.File, offset, length)
 }
 
+// ReadOnce reads from a file without adding pages to the page cache; those that are there stay. It returns how many bytes it has read, none if the file
+// cannot be read so. Read the rest with ReadAt, which also reports errors.
+func ReadOnce(f File, b []byte, offset int64) int {
+	if f, ok := f.(osFile); ok {
+		return readOnce(f.File, b, offset)
+	}
+	return 0
+}
+
 func (f osFile) OSFile() *os.File { return f.File }
 
 // control runs a system call on the descriptor of f, which cannot be closed meanwhile, and repeats it after EINTR. The error

@@ -45,6 +45,14 @@ func dropCache(f *os.File, offset, length int64) error {
 	})
 }
 
+func readOnce(f *os.File, b []byte, offset int64) (n int) {
+	_ = control(f, "preadv2", func(fd int) (err error) { // EOPNOTSUPP before Linux 6.14, and on some file systems
+		n, err = unix.Preadv2(fd, [][]byte{b}, offset, unix.RWF_DONTCACHE)
+		return err
+	})
+	return max(n, 0)
+}
+
 // blockSize returns the unit of the block counts of statfs, in bytes: f_frsize. f_bsize is the preferred I/O size, which is larger
 // on FUSE, virtiofs and NFS.
 func blockSize(st *unix.Statfs_t) int64 {

@@ -44,17 +44,17 @@ func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*
 				continue
 			}
 			there, err := r.epochThere(ctx, p, c.End-1)
-			if err != nil {
-				return err
+			if err == nil {
+				err = difference(c.End-1, there, l.EpochForOffset(c.End-1))
 			}
-			if err := difference(c.End-1, there, l.EpochForOffset(c.End-1)); err != nil {
+			if err != nil { // concerns only this partition
 				r.failed(p, err)
 				continue
 			}
 		}
 		compared[id] = end
 	}
-	return nil
+	return ctx.Err()
 }
 
 // difference returns FENCED_LEADER_EPOCH if a record is known to have another leader epoch in the followed cluster.

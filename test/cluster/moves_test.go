@@ -152,6 +152,7 @@ func TestMoveCommands(t *testing.T) {
 
 	says(t, c, "cluster move orders/0 --to 1 --wait", "have moved")
 	c.Member(3).Kill()
+	says(t, c, "topic alter orders --config segment.ms=60000", "") // needs a controller
 	waited := make(chan string, 1)
 	go func() {
 		out, err := command(t, c, "cluster", "move", "orders/0", "--to", "3", "--wait", "--timeout", testkit.Stretch(5*time.Second).String())

@@ -103,6 +103,11 @@ func (s *Service) Start() {
 			changed := topicChanges{view: imageTopics{batch.Image}}
 			for _, e := range batch.Events {
 				changed.note(e)
+				if _, skips := e.(metadata.SnapshotInstalled); skips { // a difference lacks the topics that were created and deleted in between
+					for _, partition := range s.runtime.Led() {
+						s.loaded(partition)
+					}
+				}
 			}
 			s.topicsChanged(&changed)
 		})

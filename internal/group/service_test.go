@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"testing"
 	"time"
 
@@ -30,6 +31,17 @@ type serviceRig struct {
 	store *controller.Controller
 	logs  *coordtest.Logs
 	edit  func(*config.Config) // of the next start; may be nil
+	late  chan struct{}        // if set, the next service subscribes to the metadata when it is closed
+}
+
+type lateStore struct {
+	metadata.Store
+	until <-chan struct{}
+}
+
+func (s lateStore) Subscribe(name string, after metadata.Offset) *metadata.Cursor {
+	<-s.until
+	return s.Store.Subscribe(name, after)
 }
 
 func newServiceRig(t testing.TB) *serviceRig {
@@ -55,8 +67,12 @@ func (r *serviceRig) startNode(id kafka.BrokerID) *Service {
 	if r.edit != nil {
 		r.edit(&c)
 	}
+	var store metadata.Store = r.store
+	if r.late != nil {
+		store = lateStore{store, r.late}
+	}
 	s := NewService(Options{
-		NodeID: id, Store: r.store, Open: r.logs.Open, Config: config.NewLive(&c), Clock: clock.System{},
+		NodeID: id, Store: store, Open: r.logs.Open, Config: config.NewLive(&c), Clock: clock.System{},
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	s.Start()
@@ -162,6 +178,25 @@ func TestServiceCloseAnswersWaiters(t *testing.T) {
 // The offsets of a deleted topic are removed.
 func TestServiceTopicDeleted(t *testing.T) {
 	r := newServiceRig(t)
+	r.commitAndDeleteTopic(t)
+	testkit.Eventually(t, "the offsets are removed", func() bool { return len(await(t, r.Fetch("g", nil, -1, nil))) == 0 })
+}
+
+// A service that subscribes late gets the difference between two images, neither of which has the topic.
+func TestServiceTopicDeletedWithoutEvent(t *testing.T) {
+	r := newServiceRig(t)
+	r.Service.Close()
+	r.late = make(chan struct{})
+	subscribe := sync.OnceFunc(func() { close(r.late) })
+	defer subscribe()
+	r.start()
+	r.commitAndDeleteTopic(t)
+	subscribe()
+	testkit.Eventually(t, "the offsets are removed", func() bool { return len(await(t, r.Fetch("g", nil, -1, nil))) == 0 })
+}
+
+func (r *serviceRig) commitAndDeleteTopic(t *testing.T) {
+	t.Helper()
 	if _, err := r.Coordinator(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +211,6 @@ func TestServiceTopicDeleted(t *testing.T) {
 	if err := r.store.DeleteTopic(t.Context(), made[0].Topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, "the offsets are removed", func() bool { return len(await(t, r.Fetch("g", nil, -1, nil))) == 0 })
 }
 
 // They are also removed if the group had no coordinator during the deletion. Offsets of other topics remain.

@@ -117,7 +117,7 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	rolled := false
 	if mode == writeAtEnd {
 		var err error
-		if rolled, err = l.rollIfNeeded(size, largest, first, last.LastOffset()); err != nil {
+		if rolled, err = l.rollIfNeeded(size, largest, l.w.batches[0].MaxTimestamp() >= 0, first, last.LastOffset()); err != nil {
 			return Placement{}, err
 		}
 	}

@@ -15,8 +15,8 @@ const maxSegmentOffsets = math.MaxInt32
 // rollIfNeeded starts a new segment if the active one cannot take size bytes with the offsets first to last. Like in Kafka the
 // limits are size, time between records (segment.ms) and offsets that the index can store, and also Config.RollBytes and
 // RollMillis. A gap before first belongs to the old segment. Records without a timestamp need a segment that begins with one of
-// them; see lastTime.
-func (l *Log) rollIfNeeded(size, timestamp int64, first, last kafka.Offset) (rolled bool, err error) {
+// them; see lastTime. timed is whether the first batch has a timestamp.
+func (l *Log) rollIfNeeded(size, timestamp int64, timed bool, first, last kafka.Offset) (rolled bool, err error) {
 	l.mu.Lock()
 	c := l.mu.config
 	s := l.activeLocked()
@@ -30,7 +30,7 @@ func (l *Log) rollIfNeeded(size, timestamp int64, first, last kafka.Offset) (rol
 		if s.rollTimestamp < 0 || timestamp < 0 {
 			age = l.o.Clock.Now().UnixMilli() - s.createdMillis
 		}
-		young := age <= min(c.SegmentMillis, c.RollMillis) && (timestamp >= 0 || s.rollTimestamp < 0)
+		young := age <= min(c.SegmentMillis, c.RollMillis) && (timed || s.rollTimestamp < 0)
 		sealed := l.sealedLocked(s)
 		keep := !sealed && s.size <= min(c.SegmentBytes, c.RollBytes)-size && (s.size == 0 || young) && last-s.base <= maxSegmentOffsets
 		l.mu.Unlock()
@@ -42,6 +42,21 @@ func (l *Log) rollIfNeeded(size, timestamp int64, first, last kafka.Offset) (rol
 		}
 	}
 	return true, l.rollAt(first)
+}
+
+// CutUntimed splits batches that begin with a timestamp before the first one without any. An append goes into one segment, so the rest needs
+// an append of its own.
+func CutUntimed(batches []byte) (head, rest []byte) {
+	for rest = batches; ; {
+		b, more, err := record.Next(rest)
+		switch {
+		case err != nil || b == nil, b.MaxTimestamp() < 0 && len(rest) == len(batches):
+			return batches, nil
+		case b.MaxTimestamp() < 0:
+			return batches[:len(batches)-len(rest)], rest
+		}
+		rest = more
+	}
 }
 
 // loadRollTimestamp reads the timestamp of the first batch of a segment that this process did not create.

@@ -63,8 +63,22 @@ func (p *Partition) Mirror(epoch kafka.LeaderEpoch) {
 }
 
 // AppendReplicated appends a leader's batches at the log end; log.ErrNotAtEnd if they do not start there. With hold, the caller has
-// to make them durable by calling Commit.
+// to make them durable by calling Commit. After an error, some of the batches may have been appended.
 func (p *Partition) AppendReplicated(batches []byte, hold bool) (Result, error) {
+	head, rest := log.CutUntimed(batches)
+	if len(rest) == 0 {
+		return p.appendReplicated(batches, hold)
+	}
+	first, err := p.appendReplicated(head, false) // not held: the caller does not commit after an error
+	if err != nil {
+		return first, err
+	}
+	r, err := p.appendReplicated(rest, hold)
+	r.BaseOffset = first.BaseOffset
+	return r, err
+}
+
+func (p *Partition) appendReplicated(batches []byte, hold bool) (Result, error) {
 	p.leads.Store(p.mirrors.Load())
 	by := byFollower
 	if hold {

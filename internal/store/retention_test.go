@@ -5,9 +5,11 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
+	"chronik/internal/record"
 	"chronik/internal/vfs"
 )
 
@@ -123,5 +125,37 @@ func TestDeletedPartitionsAreForgotten(t *testing.T) {
 	defer s.mu.Unlock()
 	if n := len(s.mu.dirty); n < 10 || n > 1000 || int64(n) != s.dirtyCount.Load() {
 		t.Errorf("%d dirty partitions, counted as %d, of 10 existing ones", n, s.dirtyCount.Load())
+	}
+}
+
+// A follower gets several batches at once. When it leads later, those without a timestamp do not expire with old ones beside them.
+func TestReplicatedWithoutTimestamps(t *testing.T) {
+	const old, none = 1, record.NoTimestamp
+	for _, appends := range [][][]int64{{{old, none, old}}, {{old}, {none, old}}} {
+		s := openStore(t, vfs.NewMem(0), nil)
+		p := create(t, s, 1)
+		for _, timestamps := range appends {
+			var batches []byte
+			for i, timestamp := range timestamps {
+				b := record.NewBuilder()
+				b.Add(timestamp, nil, []byte("v"))
+				batch := record.Batch(b.Build())
+				batch.SetBaseOffset(p.LogEnd() + kafka.Offset(i))
+				batch.SetLeaderEpoch(0)
+				batches = append(batches, batch...)
+			}
+			from := p.LogEnd()
+			if r, err := p.AppendReplicated(batches, false); err != nil || r.BaseOffset != from || r.EndOffset() != p.LogEnd() {
+				t.Fatal(r, err)
+			}
+		}
+		l, err := p.opened()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if start, err := l.RetentionStart(time.Now(), time.Hour.Milliseconds(), -1, 3); err != nil || start != 1 {
+			t.Errorf("%v: the log would start at %d (%v), want 1", appends, start, err)
+		}
+		_ = s.Close()
 	}
 }

@@ -45,6 +45,7 @@ type Writer struct {
 	ended bool   // rest is the end of the object
 
 	transactions bool // a batch belongs to a transaction
+	untimed      bool // a batch has no timestamp
 	err          error
 }
 
@@ -89,7 +90,7 @@ func (w *Writer) Size() int64 { return w.footer.position(sections) + footerSize 
 // Object describes the object under a key. Call it after Read has returned io.EOF.
 func (w *Writer) Object(key string) Object {
 	return Object{Key: key, Start: w.r.Start, End: w.r.End, Bytes: w.r.Bytes, Size: w.Size(), MaxTimestamp: w.footer.MaxTimestamp,
-		Epochs: w.Epochs(), Aborted: w.footer.sections[sectionAborted].length > 0, Transactions: w.transactions}
+		Epochs: w.Epochs(), Aborted: w.footer.sections[sectionAborted].length > 0, Transactions: w.transactions, Untimed: w.untimed && w.footer.MaxTimestamp >= 0}
 }
 
 // Read implements io.Reader.
@@ -152,6 +153,7 @@ func (w *Writer) include(b record.Batch) error {
 	if b.Count() > 0 {
 		s.MaxTimestamp = max(s.MaxTimestamp, b.MaxTimestamp())
 		w.footer.MaxTimestamp = max(w.footer.MaxTimestamp, b.MaxTimestamp())
+		w.untimed = w.untimed || b.MaxTimestamp() < 0
 	}
 	w.transactions = w.transactions || b.Transactional()
 	w.read += int64(len(b))

@@ -80,16 +80,16 @@ func (l *retention) expires(o *archive.Object, lastTime int64) bool {
 	return l.millis >= 0 && l.now.UnixMilli()-lastTime > l.millis || l.bytes >= 0 && l.excess >= o.Bytes
 }
 
-// lastTime returns the largest timestamp of an object's records. If they have none, it is the time of the upload.
+// lastTime returns the largest timestamp of an object's records. If some have none, the time of the upload counts, too.
 func (r *turn) lastTime(ctx context.Context, o *archive.Object) (int64, error) {
-	if o.MaxTimestamp >= 0 || r.config.RetentionMillis < 0 {
+	if o.MaxTimestamp >= 0 && !o.Untimed || r.config.RetentionMillis < 0 {
 		return o.MaxTimestamp, nil
 	}
 	info, err := r.m.o.Bucket.Stat(ctx, o.Key)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return r.m.now().UnixMilli(), nil
 	}
-	return info.Modified.UnixMilli(), err
+	return max(o.MaxTimestamp, info.Modified.UnixMilli()), err
 }
 
 // move changes the tier without an upload.

@@ -40,7 +40,8 @@ func (t imageTopics) Topic(name string) (id kafka.TopicID, partitions int, racks
 	return topic.ID, topic.Partitions.Len(), t.racks(topic), true
 }
 
-// racks returns the racks of each partition's replicas; nil if no broker has a rack.
+// racks returns the racks of each partition's replicas; nil if no broker has a rack. Replicas that a move adds count when it ends, so that it
+// causes one rebalance at most.
 func (t imageTopics) racks(topic *metadata.Topic) [][]string {
 	if !t.anyRack() {
 		return nil
@@ -48,7 +49,7 @@ func (t imageTopics) racks(topic *metadata.Topic) [][]string {
 	all := make([][]string, 0, topic.Partitions.Len())
 	for p := range topic.Partitions.All() {
 		var racks []string
-		for _, id := range p.Replicas {
+		for _, id := range p.Settled(p.Replicas) {
 			if b := t.img.Broker(id); b != nil && b.Rack != "" {
 				racks = insertSorted(racks, b.Rack)
 			}

@@ -167,21 +167,27 @@ func (r *removal) look(cmd *cobra.Command) (*observed, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &observed{ClusterView: v}
-	return o, r.c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
+	alone, err := r.c.partitionsWith(cmd, func(p kadm.PartitionDetail) bool { return slices.Equal(p.ISR, []int32{r.node}) })
+	return &observed{v, alone}, err
+}
+
+// partitionsWith returns the names of the matching partitions. It needs no HTTP.
+func (c *clusterFlags) partitionsWith(cmd *cobra.Command, match func(kadm.PartitionDetail) bool) (names []string, err error) {
+	err = c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
 		topics, err := adm.ListTopicsWithInternal(ctx)
 		if err != nil {
 			return err
 		}
 		for _, t := range topics.Sorted() {
 			for _, p := range t.Partitions.Sorted() {
-				if len(p.ISR) == 1 && p.ISR[0] == r.node {
-					o.onlyCopy = append(o.onlyCopy, fmt.Sprintf("%s/%d", t.Topic, p.Partition))
+				if match(p) {
+					names = append(names, fmt.Sprintf("%s/%d", t.Topic, p.Partition))
 				}
 			}
 		}
 		return nil
 	})
+	return names, err
 }
 
 // refusals returns why the node cannot be removed, or its removal not begin.

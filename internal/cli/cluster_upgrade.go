@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"io"
 	"strconv"
 
@@ -136,21 +137,34 @@ func (c *clusterFlags) raiseLevel(ctx context.Context, dryRun bool) error {
 }
 
 func newClusterUnregister(c *clusterFlags) *cobra.Command {
-	return &cobra.Command{
+	var loseData bool
+	cmd := &cobra.Command{
 		Use:   "unregister NODE",
 		Short: "Remove a permanently failed node from the cluster",
 		Long: `Unregister removes a stopped node from the cluster's metadata and voters. Its
 replicas stay assigned to its ID: a new node with this ID copies them from the
 other nodes. A live node must be stopped first.
 
-Unlike 'chronik cluster remove', it also removes a node that has the only copy of a
-partition. These records are lost, also if the node returns.`,
+If one of its partitions has no other in-sync replica, the node is removed only with
+--lose-data. Records that only it has are then lost, also if it returns.`,
 		Example: `  chronik cluster unregister 3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
 			if err != nil {
 				return usage(err)
+			}
+			if !loseData {
+				alone, err := c.partitionsWith(cmd, func(p kadm.PartitionDetail) bool {
+					return slices.Contains(p.Replicas, id) && !slices.ContainsFunc(p.ISR, func(other int32) bool { return other != id })
+				})
+				if err != nil {
+					return err
+				}
+				if len(alone) > 0 {
+					return fmt.Errorf("node %d may have the only copy of %s: start the stopped replicas and use 'chronik cluster remove %[1]d --wait', "+
+						"or stop it first and give up these records with --lose-data", id, someOf(alone))
+				}
 			}
 			if err := c.unregister(cmd, id); err != nil {
 				return err
@@ -159,6 +173,8 @@ partition. These records are lost, also if the node returns.`,
 			return err
 		},
 	}
+	cmd.Flags().BoolVar(&loseData, "lose-data", false, "remove the node although it may have the only copy of partitions")
+	return cmd
 }
 
 func (c *clusterFlags) unregister(cmd *cobra.Command, id int32) error {

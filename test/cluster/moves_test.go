@@ -164,6 +164,40 @@ func TestMoveCommands(t *testing.T) {
 	}
 }
 
+// TestUnregisterOnlyCopy: records are given up only on request.
+func TestUnregisterOnlyCopy(t *testing.T) {
+	t.Parallel()
+	c := node.NewCluster(t, 3, "rebalance.enable=false")
+	explain(t, c)
+	c.Start()
+	c.WaitUp(3)
+	chronik(t, c, "topic", "create", "orders", "--replicas", "1")
+	says(t, c, "cluster move orders/0 --to 3 --wait", "have moved")
+	c.Member(3).Kill()
+	c.Eventually("the command refuses", func(ctx context.Context) error {
+		for _, m := range c.Members[:2] {
+			if meta, err := m.Metadata(ctx, "orders"); err != nil || meta.Topics["orders"].Partitions[0].Leader >= 0 {
+				return fmt.Errorf("node %d still names a leader: %v", m.ID, err)
+			}
+		}
+		out, err := command(t, c, "cluster", "unregister", "3")
+		if err == nil {
+			t.Fatal(out)
+		}
+		if !strings.Contains(out, "may have the only copy of orders/0") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	c.Eventually("node 3 is unregistered", func(context.Context) error {
+		out, err := command(t, c, "cluster", "unregister", "3", "--lose-data")
+		if err != nil && !strings.Contains(out, "not currently registered") { // an earlier attempt succeeded
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
 // says repeats a command until it succeeds with output that matches a regular expression.
 func says(t *testing.T, c *node.Cluster, line, want string) {
 	t.Helper()

@@ -168,9 +168,10 @@ func Open(r io.ReaderAt, size int64) (*Segment, error) {
 	return s, nil
 }
 
-// Object describes the object under a key, for a manifest. Whether it has records of transactions is not known, so that it says yes.
+// Object describes the object under a key, for a manifest. Whether it has records of transactions, or batches without a timestamp, is not
+// known, so that it says yes.
 func (s *Segment) Object(key string, size int64) Object {
-	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp, Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true}
+	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp, Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true, Untimed: true}
 }
 
 // ReadProducers returns the state of the producers at the object's end (docs/format/producer-snapshot.md), without open transactions;

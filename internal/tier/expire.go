@@ -49,6 +49,7 @@ func (r *turn) expire(ctx context.Context) error {
 			}
 			if !limit.expires(&o, last) {
 				r.head = o
+				r.head.MaxTimestamp = last // so that the next turns need no request
 				break
 			}
 		}

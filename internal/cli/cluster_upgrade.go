@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -146,7 +146,8 @@ replicas stay assigned to its ID: a new node with this ID copies them from the
 other nodes. A live node must be stopped first.
 
 If one of its partitions has no other in-sync replica, the node is removed only with
---lose-data. Records that only it has are then lost, also if it returns.`,
+--lose-data. Records that only it has are then lost, also if it returns. The check
+covers the topics that you may describe.`,
 		Example: `  chronik cluster unregister 3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

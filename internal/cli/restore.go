@@ -29,7 +29,7 @@ const (
 func newRestore() *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
-		Use:   "restore [CLUSTER]",
+		Use:   "restore [BUCKET] [CLUSTER]",
 		Short: "Restore a lost cluster from its bucket into a new one",
 		Long: `Restore creates the topics of another cluster in this one, with the records that are in the bucket, their offsets,
 configuration, users, rules of access control and quotas, and the committed offsets of groups. The nodes need the same
@@ -38,12 +38,12 @@ broker key bucket as those of the lost cluster, and no topics that use the bucke
 The records are not copied: this cluster continues with the same objects. If the original cluster still runs, it
 stops using the bucket; stop it first, and connect its clients to the new one.
 
-Without an argument, the command lists the clusters in the bucket if there is more than one. It prints which records
-were not uploaded before the loss.`,
+If BUCKET is given, it must be that of the nodes. Without CLUSTER, the command lists the clusters in the bucket if there
+is more than one. It prints which records were not uploaded before the loss.`,
 		Example: `  chronik restore --dry-run
-  chronik restore
+  chronik restore s3://history/chronik
   chronik restore mdvjMtjSNFR77lPfMIsvjw -b new-1:9092`,
-		Args: cobra.MaximumNArgs(1),
+		Args: cobra.MaximumNArgs(2),
 	}
 	c := addClusterFlags(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what can be restored and change nothing")
@@ -91,6 +91,15 @@ were not uploaded before the loss.`,
 
 // chooseBackup returns the cluster that the user named, or the only one beside this cluster.
 func chooseBackup(all *admin.BackupsView, args []string) (*admin.BackupView, error) {
+	if len(args) > 0 && strings.Contains(args[0], "://") {
+		if strings.TrimRight(args[0], "/") != strings.TrimRight(all.Bucket, "/") {
+			return nil, fmt.Errorf("the nodes use the bucket %s; to restore from another one, start them with --set bucket=%s", all.Bucket, args[0])
+		}
+		args = args[1:]
+	}
+	if len(args) > 1 {
+		return nil, usage(fmt.Errorf("%q is not the URL of a bucket, such as s3://NAME/PREFIX", args[0]))
+	}
 	var others []*admin.BackupView
 	var names []string
 	for i := range all.Clusters {

@@ -21,10 +21,14 @@ func TestChooseBackup(t *testing.T) {
 		{[]admin.BackupView{own, lost, other}, []string{"other"}, "other"},
 		{[]admin.BackupView{own, lost, other}, []string{"successor"}, "lost"},
 		{[]admin.BackupView{own, lost}, []string{"nothing"}, `no backup of a cluster "nothing"`},
+		{[]admin.BackupView{own, lost}, []string{"s3://b/p/"}, "lost"},
+		{[]admin.BackupView{own, lost, other}, []string{"s3://b/p", "other"}, "other"},
+		{[]admin.BackupView{own, lost}, []string{"s3://b"}, "--set bucket=s3://b"},
+		{[]admin.BackupView{own, lost}, []string{"b", "lost"}, `"b" is not the URL of a bucket`},
 		{[]admin.BackupView{own, empty}, nil, "no backup of another cluster"},
 		{[]admin.BackupView{lost, begun, other}, nil, "own"},
 	} {
-		got, err := chooseBackup(&admin.BackupsView{Directory: "own", Clusters: tc.clusters}, tc.args)
+		got, err := chooseBackup(&admin.BackupsView{Bucket: "s3://b/p", Directory: "own", Clusters: tc.clusters}, tc.args)
 		if err != nil && !strings.Contains(err.Error(), tc.want) || err == nil && got.Directory != tc.want {
 			t.Errorf("%v of %+v: %+v, %v, want %s", tc.args, tc.clusters, got, err, tc.want)
 		}

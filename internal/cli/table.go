@@ -85,7 +85,7 @@ func tableLag(t *admin.TableView) string {
 	if t.LagSeconds == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%d records, %s", t.LagRecords, ago(time.Duration(t.LagSeconds*float64(time.Second))))
+	return fmt.Sprintf("%s, %s", counted(int(t.LagRecords), "record"), ago(time.Duration(t.LagSeconds*float64(time.Second))))
 }
 
 func printTableDetail(w io.Writer, v *admin.TableDetail) error {

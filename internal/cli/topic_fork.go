@@ -45,8 +45,8 @@ func newTopicFork(c *clientFlags) *cobra.Command {
 written, changed and deleted. The records are not copied: both topics share the objects in the bucket. So the source needs
 remote.storage.enable=true.
 
-With --at, the fork has the records before that time: it ends before the first batch that has a later record, and before a
-transaction that was open then. Without it, the fork has all records up to now. Records that are not in the bucket yet are uploaded first.
+With --at, the fork has the records before that time: it ends before the first batch that has a later record. Transactions that were
+open then count as aborted. Without it, the fork has all records up to now. Records that are not in the bucket yet are uploaded first.
 
 The fork has the configuration of the source, but its records do not expire: set retention.ms if they should. It needs the right to read
 the source.`,

@@ -8,14 +8,8 @@ import (
 
 // TestForkTopic forks a topic, writes to both, deletes the source and reads the forks.
 func TestForkTopic(t *testing.T) {
-	dir, bucket := t.TempDir(), t.TempDir()
-	p := startProcess(t, "--data", dir, "--set", "bucket=file://"+bucket)
-	line, err := p.stdout.ReadString('\n')
-	m := firstLine.FindStringSubmatch(line)
-	if err != nil || m == nil {
-		t.Fatalf("first line %q, %v\n%s", line, err, &p.stderr)
-	}
-	runSteps(t, m[1], []step{
+	_, addr := startWithBucket(t, t.TempDir())
+	runSteps(t, addr, []step{
 		{args: "topic create orders -p 1 -c remote.storage.enable=true -c retention.ms=86400000"},
 		{args: "topic create plain"},
 		{stdin: "a\nb\n", args: "produce orders"},
@@ -23,7 +17,7 @@ func TestForkTopic(t *testing.T) {
 	time.Sleep(5 * time.Millisecond)
 	at := time.Now().UnixMilli()
 	time.Sleep(5 * time.Millisecond)
-	runSteps(t, m[1], []step{
+	runSteps(t, addr, []step{
 		{stdin: "c\n", args: "produce orders"},
 		{args: "topic describe orders", want: "not closed yet"},
 		{args: "topic fork orders debug --at yesterday", code: 2, want: "want a time"},

@@ -23,6 +23,7 @@ ROUNDS ?= 10
 KILLS ?= 20
 SIZE ?= 20
 STORE ?= versitygw
+STORES ?= versitygw seaweedfs minio
 
 # The commit that `chronik version` prints. Outside a repository it is empty, and the build information of Go is used.
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
@@ -77,10 +78,10 @@ buckets: build programs ## test the access to object stores with a real S3-compa
 tables: build programs ## compare tables with what consumers read after KILLS (20) of nodes, with pyiceberg and DuckDB
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/tables -kills $(KILLS) 2>&1 | scripts/quiet-test.sh
 
-stores: build programs ## like buckets, also with SeaweedFS (needs micromamba); then tables after KILLS (20) and a second region with each of both
-	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh versitygw seaweedfs
-	CHRONIK_SEAWEEDFS=1 $(GO) test -count=$(COUNT) -timeout 20m -v -run S3 ./internal/bucket 2>&1 | scripts/quiet-test.sh
-	for store in versitygw seaweedfs; do \
+stores: build programs ## like buckets, then tables after KILLS (20) and a second region, with each of STORES (versitygw seaweedfs minio; needs micromamba)
+	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh $(STORES)
+	for store in $(STORES); do \
+	  CHRONIK_STORE=$$store $(GO) test -count=$(COUNT) -timeout 20m -v -run S3 ./internal/bucket 2>&1 | scripts/quiet-test.sh && \
 	  CHRONIK_STORE=$$store CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout 60m -v ./test/tables -run TestKills -kills $(KILLS) 2>&1 | scripts/quiet-test.sh && \
 	  CHRONIK_STORE=$$store CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout 20m -v ./test/cluster -run TestSecondRegion 2>&1 | scripts/quiet-test.sh || exit 1; done
 
@@ -99,13 +100,13 @@ chaos: build ## change a cluster under faults and load for MINUTES (20), and ver
 day: build ## upgrade, add, drain, replace and restart nodes under RATE (20) MB/s, and compare the latencies of producers (6 minutes on an idle machine)
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 30m -v ./test/chaos -run TestDay -day $(RATE) 2>&1 | scripts/quiet-test.sh
 
-archive: build ## write SIZE (20) GB to an S3-compatible STORE (versitygw, seaweedfs) in MINUTES (20), and read it back while nodes are killed and the store fails
+archive: build ## write SIZE (20) GB to an S3-compatible STORE (versitygw, seaweedfs, minio) in MINUTES (20), and read it back while nodes are killed and the store fails
 	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh $(STORE)
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 180m -v ./test/archive -size $(SIZE) -minutes $(MINUTES) -store $(STORE) 2>&1 | scripts/quiet-test.sh
 
-producers: build ## compare the latencies of producers with and without tiered storage, in ROUNDS (10) rounds of half a minute, with their data in DATA (memory)
-	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh versitygw
-	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 60m -v ./test/archive -run TestProducers -size 1 -rounds $(ROUNDS) -data '$(DATA)' 2>&1 | scripts/quiet-test.sh
+producers: build ## compare the latencies of producers with and without tiered storage in STORE, in ROUNDS (10) rounds of half a minute, with their data in DATA (memory)
+	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh $(STORE)
+	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 60m -v ./test/archive -run TestProducers -size 1 -store $(STORE) -rounds $(ROUNDS) -data '$(DATA)' 2>&1 | scripts/quiet-test.sh
 
 crash: build ## like kills, with 1 GB of text (long; power cuts need root)
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout 60m -v ./test/crash -long 2>&1 | scripts/quiet-test.sh

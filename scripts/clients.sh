@@ -4,7 +4,7 @@
 # S3-compatible server versitygw (Go module); pyiceberg, DuckDB (PyPI) and Iceberg's library (Maven), which read tables. It reports clients
 # that cannot be installed; with CHRONIK_REQUIRE_CLIENTS=1, as in CI, they are an error.
 # All clones of a user share them in ~/.cache/chronik, which can be deleted at any time; .cache/clients has links to them.
-# `clients.sh seaweedfs` installs another S3-compatible server (conda-forge), for `make stores`.
+# `clients.sh seaweedfs minio` installs other S3-compatible servers (conda-forge), for `make stores`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
 set -u
 cd "$(dirname "$0")/.."
@@ -87,6 +87,8 @@ versitygw() { provide s3 "versitygw@v1.8.0"; } # an S3-compatible server
 install_s3() { GOBIN=$1 GOFLAGS=-trimpath CGO_ENABLED=0 ${GO:-go} install github.com/versity/versitygw/cmd/versitygw@v1.8.0; }
 seaweedfs() { provide seaweedfs "seaweedfs=4.18"; } # another one, for `make stores`
 install_seaweedfs() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge seaweedfs=4.18; }
+minio() { provide minio "minio-server=2025.01.20.14.49.07"; }
+install_minio() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge minio-server=2025.01.20.14.49.07; }
 
 [ $# -gt 0 ] || set -- kcat strace rpm python js java gomodules versitygw tables iceberg
 case " $* " in *" versitygw "*) versitygw & compiling=$! ;; esac # while others download

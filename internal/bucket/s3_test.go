@@ -36,7 +36,9 @@ func TestS3(t *testing.T) {
 				testBucket(t, byDirectory{b})
 				return
 			}
-			testSweep(t, b)
+			if name != "minio" { // which lists unfinished uploads only by their whole key, and removes old ones itself
+				testSweep(t, b)
+			}
 			testBucket(t, b)
 		})
 	}

@@ -22,7 +22,7 @@ import (
 var (
 	gigabytes = flag.Float64("size", 0, "gigabytes to write; 0 skips the test")
 	minutes   = flag.Float64("minutes", 3, "how long to write them, at least")
-	server    = flag.String("store", "versitygw", "the object store: versitygw or seaweedfs")
+	server    = flag.String("store", "versitygw", "the object store: versitygw, seaweedfs or minio")
 	rounds    = flag.Int("rounds", 3, "how often each rate and latency is measured")
 	calm      = flag.Bool("calm", false, "without faults, only to measure")
 )

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"net/http"
@@ -19,13 +20,8 @@ import (
 	"chronik/test/node"
 )
 
-// Names returns the servers to test with: versitygw, with CHRONIK_SEAWEEDFS=1 also SeaweedFS.
-func Names() []string {
-	if os.Getenv("CHRONIK_SEAWEEDFS") == "1" {
-		return []string{"versitygw", "seaweedfs"}
-	}
-	return []string{"versitygw"}
-}
+// Names returns the servers to test with: the chosen one, or else versitygw.
+func Names() []string { return []string{cmp.Or(Chosen(), "versitygw")} }
 
 // Chosen returns the server that CHRONIK_STORE names for tests that otherwise use a directory; "" if there is none.
 func Chosen() string { return os.Getenv("CHRONIK_STORE") }
@@ -57,7 +53,8 @@ type Server struct {
 
 	t         testing.TB
 	addresses []string
-	args      []string
+	args, env []string
+	ready     string // the path that responds with a status below 500 once it serves
 	cmd       *exec.Cmd
 	output    bytes.Buffer
 	exited    chan struct{}
@@ -91,10 +88,15 @@ func StartTLS(t testing.TB) *Server {
 func Start(t testing.TB, name string) *Server {
 	t.Helper()
 	s := prepare(t)
-	if name == "versitygw" {
+	switch name {
+	case "versitygw":
 		s.startVersity()
-	} else {
+	case "seaweedfs":
 		s.startSeaweed()
+	case "minio":
+		s.startMinIO()
+	default:
+		t.Fatalf("unknown store %q; want versitygw, seaweedfs or minio", name)
 	}
 	return s
 }
@@ -118,6 +120,17 @@ func (s *Server) startVersity(args ...string) {
 	}
 	s.args = append([]string{installed(s.t, "s3/versitygw"), "--port", s.addresses[0], "--access", AccessKey, "--secret", SecretKey, "--quiet"}, args...)
 	s.args = append(s.args, "posix", s.Dir)
+	s.Restart()
+}
+
+func (s *Server) startMinIO() {
+	s.t.Helper()
+	if err := os.Mkdir(filepath.Join(s.Dir, Bucket), 0o750); err != nil {
+		s.t.Fatal(err)
+	}
+	s.env = []string{"MINIO_ROOT_USER=" + AccessKey, "MINIO_ROOT_PASSWORD=" + SecretKey, "MINIO_UPDATE=off", "MINIO_BROWSER=off", "HOME=" + s.t.TempDir()}
+	s.args = []string{installed(s.t, "minio/bin/minio"), "server", "--quiet", "--address", s.addresses[0], s.Dir}
+	s.ready = "/minio/health/cluster"
 	s.Restart()
 }
 
@@ -158,7 +171,7 @@ func seaweedfs(t testing.TB, dir string, addresses []string) []string {
 func (s *Server) Restart() {
 	s.t.Helper()
 	s.cmd = exec.Command(s.args[0], s.args[1:]...)
-	s.cmd.Dir = s.Dir
+	s.cmd.Dir, s.cmd.Env = s.Dir, append(os.Environ(), s.env...)
 	s.cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	s.cmd.Stdout, s.cmd.Stderr = &s.output, &s.output
 	if err := s.cmd.Start(); err != nil {
@@ -174,7 +187,7 @@ func (s *Server) Restart() {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // only to see that it serves
 	defer client.CloseIdleConnections()
 	testkit.Eventually(s.t, s.args[0]+" serves", func() bool {
-		response, err := client.Get(s.Endpoint)
+		response, err := client.Get(s.Endpoint + s.ready)
 		if err != nil {
 			select {
 			case <-exited:

@@ -74,7 +74,7 @@ func (l *Log) locateIn(s *segment, target kafka.Offset, size int64) (place, erro
 	if err != nil {
 		return place{}, err
 	}
-	p, err := l.scanTo(s, e, size, func(b record.Batch, _ int64) bool { return b.NextOffset() > target })
+	p, err := l.scanTo(s, e, size, false, func(b record.Batch, _ int64) bool { return b.NextOffset() > target })
 	if err != nil {
 		return place{}, err
 	}
@@ -89,7 +89,7 @@ func (l *Log) locateIn(s *segment, target kafka.Offset, size int64) (place, erro
 }
 
 // locatePosition returns the last batch boundary at or before a position in the segment.
-func (l *Log) locatePosition(s *segment, position int64) (place, error) {
+func (l *Log) locatePosition(s *segment, position int64, once bool) (place, error) {
 	l.mu.Lock()
 	size := s.size
 	l.mu.Unlock()
@@ -97,11 +97,11 @@ func (l *Log) locatePosition(s *segment, position int64) (place, error) {
 	if err != nil {
 		return place{}, err
 	}
-	return l.scanTo(s, e, size, func(b record.Batch, at int64) bool { return at+int64(b.Size()) > position })
+	return l.scanTo(s, e, size, once, func(b record.Batch, at int64) bool { return at+int64(b.Size()) > position })
 }
 
 // scanTo scans the batches from an entry on, and returns the first one for which found returns true.
-func (l *Log) scanTo(s *segment, e entry, size int64, found func(record.Batch, int64) bool) (place, error) {
+func (l *Log) scanTo(s *segment, e entry, size int64, once bool, found func(record.Batch, int64) bool) (place, error) {
 	file, err := s.data.acquire()
 	if err != nil {
 		return place{}, err
@@ -109,7 +109,7 @@ func (l *Log) scanTo(s *segment, e entry, size int64, found func(record.Batch, i
 	defer s.data.release()
 	sc := newScanner(s.data.path, file, int64(e.position), size, s.base+kafka.Offset(e.base))
 	defer sc.close()
-	sc.chunk = int(min(scanChunk, max(l.intervalBytes(), record.HeaderSize)))
+	sc.chunk, sc.once = int(min(scanChunk, max(l.intervalBytes(), record.HeaderSize))), once
 	for {
 		b, at, err := sc.next()
 		if err != nil {

@@ -36,9 +36,14 @@ func (s *Slice) Crowded() bool { return s.handle != nil && s.handle.files.crowde
 // returns up to maxBytes, below limit (the high watermark or the last stable offset), from one segment. With atLeastOne, the
 // first batch may be larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above its end.
 func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (Slice, error) {
+	return l.read(from, maxBytes, limit, atLeastOne, false)
+}
+
+// read is Read. With once, the search for the end adds nothing to the page cache: its read-ahead would bring in most of the log.
+func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (Slice, error) {
 	for {
 		swaps, generation := l.state()
-		start, stop, full, err := l.find(from, maxBytes, limit, atLeastOne)
+		start, stop, full, err := l.find(from, maxBytes, limit, atLeastOne, once)
 		err = l.readError(err)
 		s := Slice{First: start.offset, Next: max(from, min(stop.offset, limit)), Full: full, Swaps: swaps}
 		if err == nil && start.s != nil {
@@ -85,7 +90,7 @@ const readOnceMin = 64 << 10
 func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error) {
 	for {
 		generation := l.Generation()
-		s, err := l.Read(from, maxBytes, limit, atLeastOne)
+		s, err := l.read(from, maxBytes, limit, atLeastOne, maxBytes >= readOnceMin)
 		if err == nil && s.Length == 0 && l.Generation() != generation {
 			continue
 		}
@@ -94,13 +99,7 @@ func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.
 		}
 		n := len(dst)
 		out := slices.Grow(dst, int(s.Length))[:n+int(s.Length)]
-		read := 0
-		if s.Length >= readOnceMin {
-			read = vfs.ReadOnce(s.File, out[n:], s.Position)
-		}
-		if read < int(s.Length) {
-			err = readFull(s.File, s.handle.path, out[n+read:], s.Position+int64(read))
-		}
+		err = readMaybeOnce(s.File, s.handle.path, out[n:], s.Position, s.Length >= readOnceMin)
 		s.Release()
 		if l.Generation() != generation {
 			continue // truncated meanwhile: the bytes may be from two histories
@@ -113,7 +112,7 @@ func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.
 }
 
 // find returns the start and the end of a read, and whether maxBytes limited it. start.s is nil if there is nothing to read.
-func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (start, stop place, full bool, err error) {
+func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (start, stop place, full bool, err error) {
 	l.mu.Lock()
 	logStart, end, closed, empty := l.mu.logStart, l.mu.end, l.mu.closed, len(l.mu.segments) == 0
 	l.mu.Unlock()
@@ -143,7 +142,7 @@ func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 	if err = l.refuse(start.offset); err != nil { // the gap ends in a damaged range
 		return place{}, place{}, false, err
 	}
-	if stop, full, err = l.findEnd(start, int64(maxBytes), limit, atLeastOne); err != nil {
+	if stop, full, err = l.findEnd(start, int64(maxBytes), limit, atLeastOne, once); err != nil {
 		return place{}, place{}, false, err
 	}
 	if stop.position <= start.position {
@@ -171,7 +170,7 @@ func (l *Log) atLogEnd(at place) bool {
 }
 
 // findEnd returns the batch boundary where a read from start ends, and whether maxBytes determined it.
-func (l *Log) findEnd(start place, maxBytes int64, limit kafka.Offset, atLeastOne bool) (end place, full bool, err error) {
+func (l *Log) findEnd(start place, maxBytes int64, limit kafka.Offset, atLeastOne, once bool) (end place, full bool, err error) {
 	l.mu.Lock()
 	stop := soundEndLocked(start)
 	l.mu.Unlock()
@@ -187,7 +186,7 @@ func (l *Log) findEnd(start place, maxBytes int64, limit kafka.Offset, atLeastOn
 	if stop.position-start.position <= maxBytes {
 		return stop, false, nil
 	}
-	cut, err := l.locatePosition(start.s, start.position+max(maxBytes, 0))
+	cut, err := l.locatePosition(start.s, start.position+max(maxBytes, 0), once)
 	if err != nil || cut.position > start.position || !atLeastOne {
 		return cut, true, err
 	}

@@ -27,6 +27,7 @@ type scanner struct {
 	position int64 // of the next batch
 	end      int64 // of the part
 	chunk    int   // bytes read at once
+	once     bool  // add nothing to the page cache
 	expect   kafka.Offset
 
 	buf  []byte // the last bytes read; uses back
@@ -94,7 +95,19 @@ func (s *scanner) fill() error {
 	n := min(int64(s.chunk), s.end-s.position)
 	s.buf = s.back[:n]
 	s.at = s.position
-	return readFull(s.file, s.path, s.buf, s.at)
+	return readMaybeOnce(s.file, s.path, s.buf, s.at, s.once)
+}
+
+// readMaybeOnce is readFull. With once it adds nothing to the page cache, if the file can be read so.
+func readMaybeOnce(file vfs.File, path string, b []byte, at int64, once bool) error {
+	n := 0
+	if once {
+		n = vfs.ReadOnce(file, b, at)
+	}
+	if n == len(b) {
+		return nil
+	}
+	return readFull(file, path, b[n:], at+int64(n))
 }
 
 // readFull reads exactly len(b) bytes. Bytes that the disk repeatedly fails to read are damaged.

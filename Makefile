@@ -48,8 +48,9 @@ install: ## install the binary, manual pages, completions and systemd unit below
 package: build ## create a .tar.gz, a .deb and an .rpm for this machine's architecture in dist/
 	@GO='$(GO)' scripts/package.sh
 
-# The same random histories in each run; make sim tries others.
+# The same random histories in each run; make sim and make cluster try others.
 test: export RAPID_SEED ?= 1
+test: export CHURN_SEED ?= 1
 
 # Some stages compute and others wait, so they run beside each other. Each prints its output when it ends. All wait for build:
 # with an empty cache, each would compile the same packages.

@@ -146,6 +146,9 @@ func (c *churn) nemesis() {
 		}
 	}
 	m := all[c.rng.IntN(len(all))]
+	if m.process() == nil && !all[0].Running() { // a new node knows only the address of the first one
+		m = all[0]
+	}
 	switch what := c.rng.IntN(9); {
 	case !m.Running():
 		c.logf("start %d", m.ID)

@@ -35,25 +35,39 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	defer cancel()
 	a := &Answer{Parts: make([]PartAnswer, len(r.Parts))}
 	var next, size atomic.Int64
-	var workers sync.WaitGroup
-	for range min(cap(s.readers), len(r.Parts)) {
-		workers.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(r.Parts)); i = next.Add(1) - 1 {
-				c := scan{s: s, q: q, ask: r, part: r.Parts[i], answer: &a.Parts[i], size: &size, soon: soon, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst}
-				c.search(ctx)
+	work := func(readers chan *reader) {
+		var workers sync.WaitGroup
+		for range min(cap(readers), len(r.Parts)) {
+			workers.Go(func() {
+				for i := next.Add(1) - 1; i < int64(len(r.Parts)); i = next.Add(1) - 1 {
+					c := scan{s: s, q: q, ask: r, part: r.Parts[i], answer: &a.Parts[i], size: &size, soon: soon, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst}
+					c.search(ctx, readers)
+				}
+			})
+		}
+		workers.Wait()
+	}
+	running, done := context.WithCancel(soon)
+	var spare sync.WaitGroup
+	if len(r.Parts) > cap(s.readers) {
+		spare.Go(func() {
+			if s.staysIdle(running) {
+				work(s.spares)
 			}
 		})
 	}
-	workers.Wait()
+	work(s.readers)
+	done()
+	spare.Wait()
 	return a, ctx.Err()
 }
 
 // search searches the partition and completes the answer.
-func (c *scan) search(ctx context.Context) {
+func (c *scan) search(ctx context.Context, readers chan *reader) {
 	c.answer.From, c.answer.To = c.part.From, c.part.To
 	select {
-	case c.r = <-c.s.readers:
-		defer func() { c.s.readers <- c.r }()
+	case c.r = <-readers:
+		defer func() { readers <- c.r }()
 	case <-c.soon.Done():
 	}
 	err := c.soon.Err()

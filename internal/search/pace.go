@@ -20,7 +20,15 @@ const (
 	// idleRate is the number of records per second below which a node counts as idle. Then indexes are built on half of the processors.
 	idleRate     = 5000
 	idleInterval = 200 * time.Millisecond
+	// idleLook is the time for which a search watches producers before it uses all processors, until the end of its call.
+	idleLook = 50 * time.Millisecond
 )
+
+// staysIdle reports whether producers write little during the next idleLook; false if ctx ends before.
+func (s *Service) staysIdle(ctx context.Context) bool {
+	before := s.o.Written()
+	return wait(ctx, s.o.Clock, idleLook) && float64(s.o.Written()-before) < idleRate*idleLook.Seconds()
+}
 
 func (p *pace) start() { p.since = p.s.o.Clock.Now() }
 

@@ -41,7 +41,8 @@ type Options struct {
 	Codecs *record.Codecs
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Written returns the number of records in all logs of this node, where large ones count as several. While it grows quickly, indexes are built slowly.
+	// Written returns the number of records in all logs of this node, where large ones count as several. While it grows quickly, indexes are built slowly,
+	// and searches use only half of the processors.
 	Written func() int64
 	// DiskFull reports whether the disk is nearly full. Then no index is built.
 	DiskFull func() bool
@@ -51,6 +52,7 @@ type Options struct {
 type Service struct {
 	o        Options
 	readers  chan *reader  // free ones: as many scans run at the same time
+	spares   chan *reader  // likewise, for the other processors while the node is idle
 	searches chan struct{} // slots of searches that this node has received
 	folders  struct {
 		sync.Mutex
@@ -72,9 +74,14 @@ const searchesMax = 16
 
 // New returns a service. It answers searches at once; Start also builds indexes.
 func New(o Options) *Service {
-	s := &Service{o: o, unindexedMin: 1 << 20, callBytes: 2 << 20, callTime: time.Second, searches: make(chan struct{}, searchesMax), readers: make(chan *reader, max(1, runtime.GOMAXPROCS(0)/2))}
-	for range cap(s.readers) {
-		s.readers <- &reader{codecs: o.Codecs, clock: o.Clock}
+	s := &Service{o: o, unindexedMin: 1 << 20, callBytes: 2 << 20, callTime: time.Second, searches: make(chan struct{}, searchesMax)}
+	processors := runtime.GOMAXPROCS(0)
+	s.readers = make(chan *reader, max(1, processors/2))
+	s.spares = make(chan *reader, processors-cap(s.readers))
+	for _, readers := range []chan *reader{s.readers, s.spares} {
+		for range cap(readers) {
+			readers <- &reader{codecs: o.Codecs, clock: o.Clock}
+		}
 	}
 	s.folders.byID = map[kafka.TopicPartition]*folder{}
 	s.ctx, s.stop = context.WithCancel(context.Background())

@@ -156,7 +156,7 @@ func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 // left below, although a hint may have given a lower offset for the place.
 func (l *Log) before(at place, from, limit kafka.Offset) place {
 	var head [record.HeaderSize]byte
-	if err := l.readHeader(at.s, at.position, head[:]); err == nil && record.Batch(head[:]).BaseOffset() >= limit {
+	if err := l.readHeader(at.s, at.position, head[:], false); err == nil && record.Batch(head[:]).BaseOffset() >= limit {
 		return place{offset: limit}
 	}
 	return place{offset: from}
@@ -191,7 +191,7 @@ func (l *Log) findEnd(start place, maxBytes int64, limit kafka.Offset, atLeastOn
 		return cut, true, err
 	}
 	var head [record.HeaderSize]byte
-	if err := l.readHeader(start.s, start.position, head[:]); err != nil {
+	if err := l.readHeader(start.s, start.position, head[:], once); err != nil {
 		return place{}, false, err
 	}
 	b := record.Batch(head[:])

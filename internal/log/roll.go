@@ -68,7 +68,7 @@ func (l *Log) loadRollTimestamp(s *segment) error {
 		return nil
 	}
 	var head [record.HeaderSize]byte
-	if err := l.readHeader(s, 0, head[:]); err != nil {
+	if err := l.readHeader(s, 0, head[:], false); err != nil {
 		return err
 	}
 	l.mu.Lock()

@@ -129,13 +129,13 @@ func readFull(file vfs.File, path string, b []byte, at int64) error {
 }
 
 // readHeader reads the batch header at position.
-func (l *Log) readHeader(s *segment, position int64, head []byte) error {
+func (l *Log) readHeader(s *segment, position int64, head []byte, once bool) error {
 	file, err := s.data.acquire()
 	if err != nil {
 		return err
 	}
 	defer s.data.release()
-	return readFull(file, s.data.path, head[:record.HeaderSize], position)
+	return readMaybeOnce(file, s.data.path, head[:record.HeaderSize], position, once)
 }
 
 // batchReader iterates over complete batches.

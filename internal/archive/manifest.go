@@ -45,7 +45,7 @@ type Object struct {
 	Epochs       Epochs       `json:"epochs"`                 // see Epochs
 	Aborted      bool         `json:"aborted,omitempty"`      // there are records of aborted transactions
 	Transactions bool         `json:"transactions,omitempty"` // there are records of transactions, or markers
-	Untimed      bool         `json:"untimed,omitempty"`      // there are batches without a timestamp beside others
+	Untimed      bool         `json:"untimed,omitempty"`      // there may be batches without a timestamp beside others
 	// Undecided are the transactions that were open where a fork ended. For the fork they count as aborted, whatever happened later in the source.
 	Undecided []Undecided `json:"undecided,omitempty"`
 }

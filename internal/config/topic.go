@@ -35,7 +35,7 @@ type Topic struct {
 	TableSchema         string // of the values; see the keys
 	TableMessage        string
 
-	// KeepsAll disables retention and compaction: part of the configuration is from a newer release and unknown here, and may protect records.
+	// KeepsAll disables retention and compaction: the configuration is not known yet, or part of it is from a newer release. It may protect records.
 	KeepsAll bool
 }
 

@@ -19,6 +19,8 @@
 //   - A segment is marked dirty after it is written and before the write is submitted. So every record below the LSN at which a
 //     checkpoint starts is synced.
 //   - A checkpoint never starts after the durable end of the WAL, nor after a change that was not applied before its syncs began.
+//   - The store does not record the topics' configuration. After a start, it neither deletes nor compacts in a partition before
+//     [Store.CreatePartition] or [Store.Reconfigure] has set it.
 //   - A failed sync is fatal: Options.Fatal.
 //   - Known damaged bytes are not served (scrub.go).
 //

@@ -95,7 +95,9 @@ func (s *Store) newPartition(id kafka.TopicPartition, st partitionState) *Partit
 		fence:     kafka.NoLeaderEpoch,
 	}
 	p.mu.state = st
-	p.config.Store(s.configs.Of(s.o.Config.Topic))
+	unknown := s.o.Config.Topic
+	unknown.KeepsAll = true // the topic may keep what the defaults delete
+	p.config.Store(s.configs.Of(unknown))
 	p.logEnd.Store(int64(st.synced.EndOffset))
 	p.durable.Store(int64(st.synced.EndOffset))
 	p.logStart.Store(int64(st.synced.LogStart))

@@ -110,10 +110,15 @@ func (p *Partition) applyRetention() error {
 	if err != nil {
 		return err
 	}
-	millis, bytes, limit := p.retentionLimits(c, p.tier.Load())
+	tier := p.tier.Load()
+	millis, bytes, limit := p.retentionLimits(c, tier)
 	start, err := l.RetentionStart(p.s.o.Clock.Now(), millis, bytes, limit)
 	if err != nil || start <= p.LogStart() {
 		return err
+	}
+	if p.topic() != c || p.tier.Load() != tier { // changed while the log was opened or read
+		p.retainSoon()
+		return nil
 	}
 	if start == l.LogEnd() {
 		// Every record has expired: the active segment can be removed, too, after a roll.

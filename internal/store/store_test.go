@@ -36,7 +36,17 @@ func testConfig() *config.Config {
 	return &c
 }
 
+// openStore opens a store whose topics have the default configuration.
 func openStore(t testing.TB, fs vfs.FS, change func(*Options)) *Store {
+	t.Helper()
+	s := openUnconfigured(t, fs, change)
+	for _, p := range s.Partitions() {
+		p.reconfigure(s.o.Config.Topic)
+	}
+	return s
+}
+
+func openUnconfigured(t testing.TB, fs vfs.FS, change func(*Options)) *Store {
 	t.Helper()
 	o := Options{FS: fs, Dir: "data", NodeID: 1, Config: testConfig(), Fatal: func(err error) {}}
 	if change != nil {

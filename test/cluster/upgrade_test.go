@@ -28,7 +28,7 @@ import (
 func TestRollingUpgradeAndBack(t *testing.T) {
 	t.Parallel()
 	released, today := node.Release(t, node.Released), node.Binary(t)
-	c := node.NewCluster(t, 3, "log.cleaner.backoff.ms=100", "log.retention.check.interval.ms=200", "log.retention.ms=1000")
+	c := node.NewCluster(t, 3, "log.cleaner.backoff.ms=100", "log.retention.check.interval.ms=200")
 	explain(t, c)
 	for _, m := range c.Members {
 		m.Bin = released
@@ -78,8 +78,14 @@ func beginUpgrade(t *testing.T, c *node.Cluster) *upgrade {
 	u := &upgrade{topics: []string{"work", "table", "kept"}, table: &table{last: map[string]*kgo.Record{}}, kept: 50}
 	admin := kadm.NewClient(client(t, c.Bootstrap()))
 	set := func(v string) *string { return &v }
+	// Not a static key: the released build applies those to every topic if its first retention check coincides with its start.
+	brief := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "log.retention.ms", Value: set("1000")}}
+	if res, err := admin.AlterBrokerConfigs(testkit.Context(t, time.Minute), brief); err != nil || res[0].Err != nil {
+		t.Fatal(err, res)
+	}
 	for topic, config := range map[string]map[string]*string{
-		"work": {"retention.ms": set("-1")},
+		"work":  {"retention.ms": set("-1")},
+		"brief": nil,
 		// Old records, small segments and a default retention of a second: only the topics' own configuration keeps
 		// these records.
 		"kept": {"retention.ms": set("-1"), "segment.ms": set("100")},
@@ -105,6 +111,16 @@ func beginUpgrade(t *testing.T, c *node.Cluster) *upgrade {
 			time.Sleep(110 * time.Millisecond) // start another segment
 		}
 	}
+	if err := writer.ProduceSync(ctx, &kgo.Record{Topic: "brief", Timestamp: time.Now().Add(-time.Hour)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	c.Eventually("the default retention applies", func(ctx context.Context) error {
+		listed, err := admin.ListStartOffsets(ctx, "brief")
+		if start, _ := listed.Lookup("brief", 0); err != nil || start.Offset != 1 {
+			return fmt.Errorf("log start %d: %v", start.Offset, err)
+		}
+		return nil
+	})
 	offsets := kadm.Offsets{}
 	offsets.Add(kadm.Offset{Topic: "kept", Partition: 0, At: 7, LeaderEpoch: -1, Metadata: "seven"})
 	if err := admin.CommitAllOffsets(ctx, "settled", offsets); err != nil {

@@ -134,7 +134,7 @@ func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool)
 		if s.stopping() {
 			return nil, c, false
 		}
-		if c := q.topic(); !c.CleanupPolicy.Compact || c.KeepsAll || q.highWatermark.Load() <= 0 || q.LogEnd() == q.LogStart() || q.usable() != nil {
+		if !q.compacts() || q.highWatermark.Load() <= 0 || q.LogEnd() == q.LogStart() || q.usable() != nil {
 			continue
 		}
 		found, err := q.cleanable()
@@ -166,6 +166,12 @@ func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool)
 		m.busy[p] = true
 	}
 	return p, c, needsCheckpoint
+}
+
+// compacts reports whether the topic's configuration allows compaction.
+func (p *Partition) compacts() bool {
+	c := p.topic()
+	return c.CleanupPolicy.Compact && !c.KeepsAll
 }
 
 var errUncleanable = errors.New("log cannot be compacted")
@@ -278,7 +284,7 @@ func (p *Partition) cleanPace(n int64) error {
 	s := p.s
 	for {
 		rate := s.o.Live.Load().CleanerBytesPerSecond
-		if s.stopping() || p.deleting.Load() || s.failed() != nil {
+		if s.stopping() || p.deleting.Load() || s.failed() != nil || !p.compacts() {
 			return errCleanStopped
 		}
 		if rate >= math.MaxFloat64 || rate <= 0 {

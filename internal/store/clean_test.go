@@ -114,6 +114,16 @@ func TestCompaction(t *testing.T) {
 	}
 	c.KeepsAll = false
 	s.Reconfigure(id(1), c)
+	if err := s.Checkpoint(); err != nil {
+		t.Fatal(err)
+	}
+	cleanable, err := p.cleanable()
+	deletes := c
+	deletes.CleanupPolicy.Compact, deletes.CleanupPolicy.Delete = false, true
+	if s.Reconfigure(id(1), deletes); err != nil || cleanable.DirtyBytes == 0 || p.clean(cleanable) {
+		t.Fatalf("compacted after the policy changed: %+v, %v", cleanable, err)
+	}
+	s.Reconfigure(id(1), c)
 	if n != 1000 || !s.Clean() {
 		t.Fatalf("%d records: not compacted", n)
 	}

@@ -40,6 +40,7 @@ type Partition struct {
 	highWatermark  atomic.Int64 // the high watermark; retention, DeleteRecords and zero-copy reads stay below it
 	dirty          atomic.Bool
 	deleting       atomic.Bool
+	configured     atomic.Bool                     // config is that of the topic
 	leads          atomic.Bool                     // led here, as of the last StartEpoch, Follow or replicated append
 	follows        atomic.Bool                     // followed here: retention follows the leader
 	mirrors        atomic.Bool                     // led here with the records of another cluster
@@ -194,6 +195,7 @@ func (p *Partition) reconfigure(c config.Topic) {
 	p.lazy.Store(c.Sync == config.SyncInterval)
 	shared := p.s.configs.Of(c)
 	p.config.Store(shared)
+	p.configured.Store(true)
 	if l := p.log.Load(); l != nil {
 		l.Reconfigure(p.s.logConfig(shared))
 	}

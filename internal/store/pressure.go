@@ -175,8 +175,7 @@ func (s *Store) largestFirst() []*Partition {
 	var list []sized
 	topics := map[kafka.TopicID]int64{}
 	for _, p := range s.Partitions() {
-		c := p.topic()
-		if !p.leads.Load() || !c.CleanupPolicy.Delete || c.CleanupPolicy.Compact || c.KeepsAll || p.LogEnd() == p.LogStart() {
+		if !p.mayShorten() || p.LogEnd() == p.LogStart() {
 			continue
 		}
 		if size, err := p.Bytes(); err == nil {
@@ -192,6 +191,11 @@ func (s *Store) largestFirst() []*Partition {
 		all[i] = list[i].p
 	}
 	return all
+}
+
+func (p *Partition) mayShorten() bool {
+	c := p.topic()
+	return p.leads.Load() && c.CleanupPolicy.Delete && !c.CleanupPolicy.Compact && !c.KeepsAll
 }
 
 // shorten deletes about the given number of bytes, at least one segment, but nothing younger than floor milliseconds, and nothing after the tier if
@@ -215,7 +219,7 @@ func (p *Partition) shorten(wanted, floor int64, tier *metadata.Tier) (freed int
 		return 0, err
 	}
 	start := min(young, enough)
-	if start <= p.LogStart() {
+	if start <= p.LogStart() || !p.mayShorten() {
 		return 0, nil
 	}
 	if err := p.SetLogStart(context.Background(), start); err != nil {

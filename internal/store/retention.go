@@ -86,7 +86,7 @@ func (s *Store) ApplyRetention() {
 
 // expireProducers returns how many idempotent producers were removed.
 func (p *Partition) expireProducers() int {
-	if l := p.log.Load(); l != nil {
+	if l := p.log.Load(); l != nil && p.configured.Load() { // before that, the node lacks its dynamic keys, too
 		return l.ExpireProducers(p.s.o.Clock.Now(), p.s.o.Live.Load().ProducerIDExpiration)
 	}
 	return 0

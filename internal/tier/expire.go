@@ -60,7 +60,7 @@ func (r *turn) expire(ctx context.Context) error {
 		next.Start = max(next.Start, o.End)
 	}
 	next.Objects, next.Bytes = int32(min(objects, math.MaxInt32)), bytes
-	if next == tier {
+	if next == tier || r.reconfigured() {
 		return nil
 	}
 	if err := r.move(ctx, tier, next, "records expired in the bucket"); err != nil {
@@ -114,6 +114,9 @@ func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 	m, err := r.manifest(ctx, tier)
 	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
 		return err
+	}
+	if r.reconfigured() {
+		return nil
 	}
 	at := min(max(r.p.HighestStart(), tier.Start), tier.End)
 	next := metadata.Tier{Start: at, End: at}

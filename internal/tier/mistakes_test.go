@@ -24,6 +24,7 @@ func TestMistakesOfOthers(t *testing.T) {
 		"deletions that failed are forgotten (redpanda#10315)":             (*world).deleteTopic,
 		"files deleted after an unknown commit (iceberg#12792)":            (*world).unknownCommit,
 		"objects deleted before the log starts after them":                 (*world).expireUncommitted,
+		"objects expire by a retention that was raised meanwhile":          (*world).raiseRetention,
 		"the last records before a pause are not uploaded":                 (*world).pause,
 		"a clock that is ahead lets the next leader's manifest be deleted": (*world).clockAhead,
 		"records lost when remote storage ends and begins":                 (*world).endAndBegin,
@@ -82,6 +83,24 @@ func (w *world) failedCopies() {
 		w.t.Errorf("the tier starts at offset %d", w.tier().Start)
 	}
 	w.check()
+}
+
+func (w *world) raiseRetention() {
+	keeps := w.topic.Load()
+	brief := *keeps
+	brief.RetentionBytes = 1
+	w.next.Store(keeps)
+	w.topic.Store(&brief)
+	time.Sleep(time.Hour)
+	if tier := w.tier(); tier.Start != 0 {
+		w.t.Fatalf("the tier starts at offset %d", tier.Start)
+	}
+	w.next.Store(nil)
+	w.topic.Store(&brief)
+	time.Sleep(time.Hour)
+	if w.tier().Start == 0 {
+		w.t.Error("nothing expires")
+	}
 }
 
 func (w *world) otherSegments() {

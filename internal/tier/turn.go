@@ -91,6 +91,9 @@ func (r *turn) leads() bool {
 	return led && epoch == r.epoch
 }
 
+// reconfigured reports whether the topic's configuration has changed during the turn, which may have waited long for the bucket.
+func (r *turn) reconfigured() bool { return *r.p.Config() != *r.config }
+
 // tier returns the partition's current tier; the zero value if there is none.
 func (r *turn) tier() metadata.Tier {
 	if meta := r.m.o.Metadata.Image().Partition(r.id); meta != nil && meta.Tier != nil {

@@ -36,6 +36,7 @@ type world struct {
 	faults     bucket.Faults
 	controller *testController
 	topic      atomic.Pointer[config.Topic]
+	next       atomic.Pointer[config.Topic] // replaces topic while a turn opens the log
 	live       *config.Live
 	nodes      []*testNode
 	id         kafka.TopicPartition
@@ -251,9 +252,15 @@ func (n *testNode) HighestStart() (start kafka.Offset) {
 	return start
 }
 func (n *testNode) LogEnd() kafka.Offset       { return n.log.LogEnd() }
-func (n *testNode) Log() (store.Reader, error) { return n.log, nil }
 func (n *testNode) Image() *metadata.Image     { return n.image.Load() }
 func (n *testNode) Controller() kafka.BrokerID { return 0 }
+
+func (n *testNode) Log() (store.Reader, error) {
+	if c := n.w.next.Load(); c != nil {
+		n.w.topic.Store(c)
+	}
+	return n.log, nil
+}
 
 func (n *testNode) Seal() (kafka.Offset, error) {
 	if n.full.Load() {

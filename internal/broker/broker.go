@@ -361,6 +361,7 @@ func (b *Broker) serve(context.Context) error {
 		})
 	}
 	cursor := b.controller.Subscribe("configuration", b.controller.Image().Offset())
+	b.refreshConfig() // it may have changed while the partitions were opened
 	b.done.Go(func() { b.followConfig(cursor) })
 	b.server.Start()
 	b.warnOpen()
@@ -386,10 +387,14 @@ func (b *Broker) followConfig(cursor *metadata.Cursor) {
 			default:
 				continue
 			}
-			if err := b.handlers.RefreshConfig(); err != nil {
-				b.log.Error("dynamic broker configuration not applied", "error", err)
-			}
+			b.refreshConfig()
 		}
+	}
+}
+
+func (b *Broker) refreshConfig() {
+	if err := b.handlers.RefreshConfig(); err != nil {
+		b.log.Error("dynamic broker configuration not applied", "error", err)
 	}
 }
 

@@ -19,7 +19,7 @@ type Bounds struct{ Start, End kafka.Offset }
 type Options struct {
 	Node  kafka.BrokerID
 	Image func() *metadata.Image
-	// Local returns the bounds of this node's replica; false if it has none.
+	// Local returns the bounds of this node's replica; false if it has none, or does not know its high watermark yet.
 	Local func(kafka.TopicPartition) (Bounds, bool)
 	// Call sends a request to Finder.Handle of another node; nil on a node without peers.
 	Call func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
@@ -116,11 +116,12 @@ func (f *Finder) elsewhere(id kafka.TopicPartition) (leader kafka.BrokerID, ok b
 func (f *Finder) HasRecord(id kafka.TopicPartition, at kafka.Offset) bool {
 	b, ok := f.o.Local(id)
 	if _, ask := f.elsewhere(id); ask {
-		if b, ok = f.recent(id); !ok {
-			return true
-		}
+		b, ok = f.recent(id)
 	}
-	return ok && b.Start <= at && at < b.End
+	if !ok {
+		return f.o.Image().Partition(id) != nil
+	}
+	return b.Start <= at && at < b.End
 }
 
 // recent returns what the leader has said lately, or else has it asked.

@@ -18,7 +18,8 @@ func (b *Broker) startBounds() {
 			if err != nil {
 				return bounds.Bounds{}, false
 			}
-			return bounds.Bounds{Start: p.LogStart(), End: p.HighWatermark()}, true
+			end, known := p.KnownHighWatermark()
+			return bounds.Bounds{Start: p.LogStart(), End: end}, known
 		},
 		MaxAge: func() time.Duration { return b.live.Load().OffsetsRetentionCheck + time.Minute }, // one check asks, the next one decides
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +14,35 @@ import (
 	"chronik/internal/admin"
 	"chronik/internal/testkit"
 )
+
+// A leader that starts without enough followers does not know its high watermark. Offsets of groups must not expire as if it had no records.
+func TestRecordsBeforeHighWatermarkIsKnown(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	client := c.client()
+	all := map[string]*string{"min.insync.replicas": new("3")}
+	if _, err := kadm.NewClient(client).CreateTopic(testkit.Context(t, time.Minute), 1, 3, all, "jobs"); err != nil {
+		t.Fatal(err)
+	}
+	c.awaitFullISR("jobs")
+	produceAll(t, client, "jobs", 0, 5)
+	client.Close()
+	for i := range 3 {
+		c.stop(2 - i)
+	}
+	var starting sync.WaitGroup
+	for i := range 2 {
+		starting.Go(func() { c.start(i) })
+	}
+	if starting.Wait(); t.Failed() {
+		return
+	}
+	for i, n := range c.nodes[:2] {
+		if id := n.controller.Image().Topic("jobs").TopicPartition(0); !n.bounds.HasRecord(id, 2) {
+			t.Errorf("node %d: offset 2 has no record", i+1)
+		}
+	}
+}
 
 // The coordinator of a group knows its lag, and which offsets still have a record, also in partitions of other nodes.
 func TestGroupOfPartitionsOnOtherNodes(t *testing.T) {

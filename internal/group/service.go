@@ -132,8 +132,8 @@ func (s *Service) loaded(partition int32) {
 		s.runtime.WaitServing(s.ctx, partition)
 		s.runtime.Notify(partition, func(m *Machine, tx *coordinator.Tx) {
 			if err == nil { // otherwise the offsets stay, which is safe: Fetch compares topic IDs
-				img := s.opts.Store.Image()
-				m.DropDeleted(tx, func(id kafka.TopicID) bool { return img.TopicByID(id) != nil })
+				// Not one image: DropDeleted may continue after commits for newer topics.
+				m.DropDeleted(tx, func(id kafka.TopicID) bool { return s.opts.Store.Image().TopicByID(id) != nil })
 			}
 			now := m.topics()
 			m.partitionsAdded(tx, now.Names(), now)

@@ -137,6 +137,14 @@ func (p *Partition) HighWatermark() kafka.Offset {
 	return p.mu.progress.highWatermark
 }
 
+// KnownHighWatermark is HighWatermark. known is false after a start of this node, until it has found out which of its records are committed.
+func (p *Partition) KnownHighWatermark() (offset kafka.Offset, known bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	offset = p.mu.progress.highWatermark
+	return offset, p.mu.watermarkEpoch != kafka.NoLeaderEpoch || offset >= p.disk.LogEnd()
+}
+
 // lastStable returns the offset below which records are committed and their transactions decided (KIP-98).
 func (p *Partition) lastStable(highWatermark kafka.Offset) kafka.Offset {
 	if first := p.disk.FirstUnstable(); first != kafka.NoOffset {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/clock"
@@ -60,7 +61,14 @@ func TestForkAtTime(t *testing.T) {
 	n.change(t, "POST /v1/topics?dry_run=true", fmt.Sprintf(`{"name": "fork", "fork_of": "orders", "at": "%d"}`, at))
 	n.change(t, "POST /v1/topics", fmt.Sprintf(`{"name": "fork", "fork_of": "orders", "at": "%d"}`, at))
 	produce(plain, "fork", "new")
+	table := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "chronik.table", Value: new("iceberg")}}
+	if res, err := kadm.NewClient(plain).AlterTopicConfigs(testkit.Context(t, time.Minute), table, "orders"); err != nil || res[0].Err != nil {
+		t.Fatal(res, err)
+	}
 	n.change(t, "POST /v1/topics", `{"name": "all", "fork_of": "orders"}`)
+	if config := n.Image().Topic("all").Config; config["chronik.table"] != "" || config["segment.bytes"] == "" {
+		t.Errorf("the fork has the keys %v", config)
+	}
 	for _, tc := range []struct {
 		topic string
 		level kgo.IsolationLevel

@@ -38,6 +38,8 @@ type Entry struct {
 	Partitions int             `json:"partitions"`
 	// Transactions is the ID of the topic with the states of transactions, hexadecimal: packs have its records, too. Empty if there is none.
 	Transactions string `json:"transactions,omitempty"`
+	// Retention is that of topics without keys of their own; nil if it is unknown.
+	Retention *Retention `json:"retention,omitempty"`
 	// Restoring is the number of the backup from which the cluster is being restored; 0 if it is complete.
 	Restoring int64  `json:"restoring,omitempty"`
 	Bytes     int    `json:"bytes"`  // of the snapshot

@@ -1,11 +1,7 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/json"
-	"slices"
 	"time"
 
 	"chronik/internal/metadata"
@@ -60,40 +56,4 @@ func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err
 		return nil, nil, err
 	}
 	return last, s.learn(c.directory, last), nil
-}
-
-// reported is what a node remembers of its last report.
-type reported struct {
-	at     time.Time
-	took   time.Duration
-	groups [sha256.Size]byte
-	key    string // empty if others of this node may exist
-}
-
-// report writes the report of this node, once in backup.interval.ms or when the offsets of groups have changed. It takes at most a tenth of the time.
-func (s *Service) report(ctx context.Context, directory string) error {
-	began := s.o.Clock.Now()
-	passed := began.Sub(s.reported.at)
-	if passed < 10*s.reported.took {
-		return nil
-	}
-	r := &Report{Node: s.o.NodeID, Written: began.UnixMilli()}
-	r.Logs, r.Groups = s.o.Report(ctx)
-	slices.SortFunc(r.Groups, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
-	groups, err := json.Marshal(r.Groups)
-	if err != nil {
-		return err
-	}
-	sum := sha256.Sum256(groups)
-	if passed < s.o.Config.Load().BackupInterval && sum == s.reported.groups {
-		return nil
-	}
-	last := s.reported.key
-	s.reported.key = ""
-	key, err := writeReport(ctx, s.o.Bucket, directory, r, last)
-	if err != nil {
-		return err
-	}
-	s.reported = reported{began, s.o.Clock.Now().Sub(began), sum, key}
-	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"chronik/internal/acl"
+	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 )
@@ -21,6 +22,9 @@ type copier struct {
 	store  metadata.Store
 	from   *source
 	result *Result
+	static *config.Config // of this node; nil for the defaults
+	// held are the tiers that partitions get instead of those of the backup, whose objects have not all arrived; nil to keep their own.
+	held map[kafka.TopicPartition]*metadata.Tier
 	// follows: see above.
 	follows bool
 	// keeps reports whether a user's credentials are those of this cluster.
@@ -55,7 +59,8 @@ func (c *copier) changes(have, want map[string]string) map[string]*string {
 
 // config copies the configuration of all brokers and of groups. That of single brokers belongs to other nodes.
 func (c *copier) config(ctx context.Context) error {
-	resources := map[metadata.Resource]bool{}
+	brokers := metadata.Resource{Type: metadata.BrokerResource}
+	resources := map[metadata.Resource]bool{brokers: true}
 	for resource := range c.from.img.ConfiguredResources() {
 		resources[resource] = true
 	}
@@ -68,7 +73,11 @@ func (c *copier) config(ctx context.Context) error {
 		if resource.Type == metadata.BrokerResource && resource.Name != "" {
 			continue
 		}
-		if err := c.setConfig(ctx, resource, cmp.Or(resource.Name, "all brokers"), c.from.img.Config(resource)); err != nil {
+		want := c.from.img.Config(resource)
+		if resource == brokers {
+			want = withRetention(want, c.from.retention, c.static)
+		}
+		if err := c.setConfig(ctx, resource, cmp.Or(resource.Name, "all brokers"), want); err != nil {
 			return err
 		}
 	}

@@ -52,8 +52,12 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 			continue
 		}
 		m := metadata.MirrorPartition{Index: p.Index}
-		if p.Tier != nil && !p.Tier.Equal(own.Tier) {
-			m.Tier = p.Tier
+		tier := p.Tier
+		if earlier, held := c.held[here.TopicPartition(p.Index)]; held {
+			tier = earlier
+		}
+		if tier != nil && !tier.Equal(own.Tier) {
+			m.Tier = tier
 		}
 		if own.LeaderEpoch < p.LeaderEpoch+metadata.PromotedEpochs/2 {
 			m.LeaderEpoch = p.LeaderEpoch + metadata.PromotedEpochs
@@ -66,4 +70,26 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 		return nil
 	}
 	return c.result.fail("partitions of "+there.Name, c.store.MirrorPartitions(ctx, change))
+}
+
+// droppedTiers takes over the deletions in the bucket that the other cluster has not finished. Only the deletion of a topic begins one, so it creates a topic
+// with the same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet, or is being restored.
+func (c *copier) droppedTiers(ctx context.Context) error {
+	for d := range c.from.img.DroppedTiers() {
+		if c.store.Image().HasDroppedTier(d.Topic) {
+			continue
+		}
+		var err error
+		if c.store.Image().TopicByID(d.Topic) == nil {
+			err = c.store.CreateTopics(ctx, []metadata.CreateTopic{{Name: "deleted-" + d.Topic.Hex(), ID: d.Topic, Partitions: 1, ReplicationFactor: 1,
+				Config: map[string]string{metadata.RemoteStorageKey: "true"}, Reason: c.reason()}}, false)[0].Err
+		}
+		if err == nil {
+			err = c.store.DeleteTopic(ctx, d.Topic)
+		}
+		if err := c.result.fail("removal of the objects of the deleted topic "+d.Name, err); err != nil {
+			return err
+		}
+	}
+	return nil
 }

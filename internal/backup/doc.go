@@ -5,7 +5,7 @@
 // the clusters that have owned the directory. So a cluster that is restored takes the directory over by writing the next number, and the original
 // cluster, if it still runs, notices it and stops using the bucket ([Service.Fenced]).
 //
-// Each node also writes what only it knows: the ends of the partitions that it leads, and the offsets of the groups that it coordinates (report.go).
+// Each node also writes what only it knows: the ends of the partitions that it leads, and the offsets of the groups that it coordinates (reporting.go).
 // A restore (restore.go) runs on the controller's node, and continues after a change of the controller.
 //
 // The formats are in docs/format/backup.md.

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"chronik/internal/bucket"
+	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 )
@@ -18,6 +19,11 @@ import (
 type Follower struct {
 	// Keeps reports whether a user's credentials stay those of this cluster.
 	Keeps func(user string) bool
+	// Static is the node's configuration without dynamic keys; nil for the defaults.
+	Static *config.Config
+	// Lacks returns the key of an object that a tier needs for its records from an offset on, and that is not in the bucket; empty if there is none. It is
+	// called concurrently. nil: all objects count as present.
+	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
 
 	store     metadata.Store
 	chain     *chain
@@ -26,6 +32,7 @@ type Follower struct {
 	damaged   []string           // what cannot be read of them
 	copied    int64              // the number of the last backup whose metadata were copied completely
 	committed map[Text]string    // what Groups last returned
+	awaited   map[kafka.TopicPartition]awaited
 }
 
 // NewFollower returns a Follower of the cluster with a directory in the bucket.
@@ -71,16 +78,17 @@ func (f *Follower) Read(ctx context.Context) error {
 		if newest.Restoring != 0 { // its own metadata are not complete
 			number = newest.Restoring
 		}
-		if _, from.img, err = f.chain.read(ctx, number); err != nil {
+		read, img, err := f.chain.read(ctx, number)
+		if err != nil {
 			return err
 		}
-		from.entry = newest
+		from.entry, from.img, from.retention = newest, img, read.Retention
 	}
 	all, err := f.readReports(ctx)
 	if err != nil {
 		return err
 	}
-	next := &source{entry: from.entry, img: from.img}
+	next := &source{entry: from.entry, img: from.img, retention: from.retention}
 	next.report(all)
 	f.from = next
 	return nil
@@ -121,13 +129,16 @@ func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	if f.from == nil || f.copied == f.from.entry.Number || f.from.entry.Cluster == f.store.Image().ClusterID() && f.from.entry.Restoring == 0 {
 		return nil, nil
 	}
-	c := &copier{store: &followingStore{f.store, f.chain.directory}, from: f.from, result: &Result{}, follows: !f.store.Image().Restores(), keeps: f.Keeps}
-	for _, step := range []func(context.Context) error{c.config, c.access, c.topics, c.producerIDs} {
+	c := &copier{store: &followingStore{f.store, f.chain.directory}, from: f.from, result: &Result{}, follows: !f.store.Image().Restores(), keeps: f.Keeps, static: f.Static}
+	if err := f.holdBack(ctx, c); err != nil {
+		return nil, err
+	}
+	for _, step := range []func(context.Context) error{c.config, c.access, c.topics, c.droppedTiers, c.producerIDs} {
 		if err := step(ctx); err != nil {
 			return c.result.Failed, err
 		}
 	}
-	if len(c.result.Failed) == 0 {
+	if len(c.result.Failed) == 0 && len(c.held) == 0 {
 		f.copied = f.from.entry.Number
 	}
 	return c.result.Failed, nil

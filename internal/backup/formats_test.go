@@ -9,7 +9,9 @@ import (
 // TestFormats pins the objects of docs/format/backup.md. A Group is also the body of the peer method FollowOffsets.
 func TestFormats(t *testing.T) {
 	golden.JSON[Entry](t, "backup")
+	golden.JSON[Entry](t, "backup with retention")
 	golden.JSON[Report](t, "report")
+	golden.JSON[Report](t, "report with cluster")
 	golden.JSON[Result](t, "result")
 	golden.JSON[Group](t, "group that is not UTF-8", Text("\xff"))
 }

@@ -27,9 +27,10 @@ const (
 type Report struct {
 	Version int            `json:"version"`
 	Node    kafka.BrokerID `json:"node"`
-	Written int64          `json:"written"` // milliseconds since 1970
-	Logs    []Log          `json:"logs"`    // of the partitions that the node leads
-	Groups  []Group        `json:"groups"`  // that the node coordinates
+	Cluster string         `json:"cluster,omitempty"` // of the node
+	Written int64          `json:"written"`           // milliseconds since 1970
+	Logs    []Log          `json:"logs"`              // of the partitions that the node leads
+	Groups  []Group        `json:"groups"`            // that the node coordinates, or did a moment ago
 }
 
 // Log describes the log of a partition at its leader.

@@ -43,11 +43,12 @@ type Lost struct {
 
 // source is what a cluster is restored from.
 type source struct {
-	entry *Entry
-	img   *metadata.Image
-	known *merged
-	times map[place]int64                   // of the reports of logs
-	packs map[kafka.TopicPartition][]Packed // nil if they are not used
+	entry     *Entry
+	img       *metadata.Image
+	retention *Retention // that belongs to img
+	known     *merged
+	times     map[place]int64                   // of the reports of logs
+	packs     map[kafka.TopicPartition][]Packed // nil if they are not used
 }
 
 // Packed says what packs have of a partition, according to the newest one of a node.
@@ -83,7 +84,7 @@ func (c *chain) source(ctx context.Context, number int64) (*source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &source{entry: entry, img: img}
+	s := &source{entry: entry, img: img, retention: entry.Retention}
 	s.report(all)
 	return s, nil
 }
@@ -165,8 +166,8 @@ func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
 	}
 	r := from.plan(c.directory)
 	s.o.Logger.Warn("restoring the cluster from the bucket", "directory", c.directory, "backup", number, "topics", r.Topics, "groups", r.Groups)
-	to := &copier{store: s.o.Store, from: from, result: r}
-	for _, step := range []func(context.Context) error{to.config, to.access, to.topics, to.producerIDs, func(ctx context.Context) error { return s.restoreGroups(ctx, from, r) }} {
+	to := &copier{store: s.o.Store, from: from, result: r, static: s.o.Static}
+	for _, step := range []func(context.Context) error{to.config, to.access, to.topics, to.droppedTiers, to.producerIDs, func(ctx context.Context) error { return s.restoreGroups(ctx, from, r) }} {
 		if err := step(ctx); err != nil {
 			return err
 		}

@@ -37,7 +37,9 @@ func newCluster(t *testing.T, b bucket.Bucket, id string, nodes ...kafka.BrokerI
 		c.apply(&pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: &pb.BrokerRegistered{Id: int32(n), Incarnation: make([]byte, 16), Directory: make([]byte, 16)}}})
 		c.nodes[n] = New(Options{
 			NodeID: n, Store: c, Bucket: b, Config: config.NewLive(config.Default()), Clock: clock.System{}, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
-			Report: func(context.Context) ([]Log, []Group) { return nil, c.groups[n] },
+			Report: func(context.Context) (Local, bool) {
+				return Local{Groups: c.groups[n], Loaded: func(string) bool { return true }}, true
+			},
 			Commit: func(_ context.Context, g Group) error {
 				if c.refuses == nil {
 					c.committed[g.ID] = g.Offsets

@@ -23,8 +23,10 @@ type Options struct {
 	Store  metadata.Store
 	Bucket bucket.Bucket
 	Config *config.Live
-	// Report returns the logs and groups of this node.
-	Report func(ctx context.Context) ([]Log, []Group)
+	// Static is the node's configuration without dynamic keys; nil for the defaults.
+	Static *config.Config
+	// Report returns the logs and groups of this node; false while it is cut off from the cluster, and so serves none.
+	Report func(ctx context.Context) (Local, bool)
 	// Commit stores the offsets of a group without members, on any node.
 	Commit func(ctx context.Context, g Group) error
 	// Published returns what the packs of a cluster have; nil without packs.
@@ -136,7 +138,7 @@ func (s *Service) Run(ctx context.Context) {
 		err := s.step(ctx)
 		s.note(ctx, err)
 		pause := s.interval()
-		if err != nil && !errors.Is(err, ErrFenced) {
+		if err != nil && !errors.Is(err, ErrFenced) || s.reported.postponed {
 			pause = min(pause, retryPause)
 		}
 		timer := s.o.Clock.NewTimer(pause)
@@ -313,6 +315,7 @@ func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entr
 
 // add writes the next backup. It fails if another cluster has written it.
 func (s *Service) add(ctx context.Context, c *chain, e Entry) error {
+	e.Retention = retentionOf(s.o.Config.Load())
 	written, err := c.add(ctx, e, s.o.Store.Image())
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ func TestFencedWhileRestoring(t *testing.T) {
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "new", Level: 4}}}}})
 	store := &testStore{image: img}
 	s := New(Options{NodeID: 1, Store: store, Bucket: b, Config: config.NewLive(config.Default()), Clock: clock.System{},
-		Report: func(context.Context) ([]Log, []Group) { return nil, nil }})
+		Report: func(context.Context) (Local, bool) { return Local{}, true }})
 	check := func(when string, fenced error, saved metadata.Offset) {
 		t.Helper()
 		if err := s.Fenced(); !errors.Is(err, fenced) || fenced == nil && err != nil {

@@ -33,7 +33,7 @@ func (b *Broker) startBackups() {
 		return
 	}
 	b.backups = backup.New(backup.Options{
-		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Config: b.live, Report: b.reportForBackup, Commit: b.commitRestored,
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Static: b.cfg, Config: b.live, Report: b.reportForBackup, Commit: b.commitRestored,
 		Published: func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]backup.Packed, error) {
 			return mirror.Published(ctx, b.bucket, directory, cluster)
 		},
@@ -43,7 +43,8 @@ func (b *Broker) startBackups() {
 }
 
 // reportForBackup returns the partitions that this node leads and the groups that it coordinates.
-func (b *Broker) reportForBackup(ctx context.Context) ([]backup.Log, []backup.Group) {
+func (b *Broker) reportForBackup(ctx context.Context) (backup.Local, bool) {
+	leased := b.leaseValid()
 	var logs []backup.Log
 	for _, p := range b.replicas.Partitions() {
 		if s, err := p.Bounds(kafka.NoLeaderEpoch); err == nil && s.HighWatermark > s.LogStart {
@@ -52,7 +53,8 @@ func (b *Broker) reportForBackup(ctx context.Context) ([]backup.Log, []backup.Gr
 		}
 	}
 	var groups []backup.Group
-	for _, v := range b.groups.Views(ctx) {
+	views, loaded := b.groups.LoadedViews(ctx)
+	for _, v := range views {
 		g := backup.Group{ID: backup.Text(v.Group)}
 		for _, o := range v.Offsets {
 			g.Offsets = append(g.Offsets, backup.Offset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Metadata: backup.Text(o.Metadata), Committed: o.Committed.UnixMilli()})
@@ -61,7 +63,11 @@ func (b *Broker) reportForBackup(ctx context.Context) ([]backup.Log, []backup.Gr
 			groups = append(groups, g)
 		}
 	}
-	return logs, groups
+	elsewhere := func(group string) bool {
+		leader := b.groups.LeaderOf(group)
+		return leader != kafka.NoLeader && leader != kafka.BrokerID(b.cfg.NodeID)
+	}
+	return backup.Local{Logs: logs, Groups: groups, Loaded: loaded, Elsewhere: elsewhere}, leased && b.leaseValid()
 }
 
 // commitRestored commits the offsets of a group at its coordinator.

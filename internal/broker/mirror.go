@@ -31,7 +31,7 @@ func (b *Broker) startMirror() {
 		return
 	}
 	o := mirror.Options{
-		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Partitions: b.replicas.Partitions, Commit: b.followOffsets, Keeps: b.keepsUser,
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Static: b.cfg, Partitions: b.replicas.Partitions, Commit: b.followOffsets, Keeps: b.keepsUser,
 		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.log.With("component", "region"),
 	}
 	if b.peers != nil {

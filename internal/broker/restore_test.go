@@ -23,7 +23,7 @@ import (
 func TestRestoreFromBucket(t *testing.T) {
 	t.Parallel()
 	set := []string{"bucket=file://" + t.TempDir(), "backup.interval.ms=1000"}
-	lost := startNode(t, load(t, t.TempDir(), set...), vfs.OS{})
+	lost := startNode(t, load(t, t.TempDir(), append(set, "log.retention.hours=1000")...), vfs.OS{})
 	defer lost.stop(t)
 	ctx := testkit.Context(t, 2*time.Minute)
 	adm := kadm.NewClient(closing(t, lost))
@@ -127,6 +127,12 @@ func TestRestoreFromBucket(t *testing.T) {
 			t.Errorf("fork %s: %+v, want %d records", fork, topic, want)
 		}
 	}
+	if source := found.Image().Topic("full").ForkOf; !found.Image().HasDroppedTier(source) || found.Image().TopicByID(source) != nil {
+		t.Error("the objects of the deleted topic will never be removed")
+	}
+	if c := found.live.Load().Topic; c.RetentionMillis != (1000 * time.Hour).Milliseconds() {
+		t.Errorf("the default retention is %d ms, less than in the lost cluster", c.RetentionMillis)
+	}
 	lostRecords := map[string]int64{}
 	for _, l := range result.Lost {
 		lostRecords[l.Topic] = int64(l.To - l.From)
@@ -167,6 +173,37 @@ func TestRestoreFromBucket(t *testing.T) {
 	if err := found.backups.Fenced(); err != nil {
 		t.Error(err)
 	}
+}
+
+// The last node of a cluster has no quorum, and serves no groups. It must not replace the offsets that it has saved by none.
+func TestBackupWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	const groups = 30
+	c := newCluster(t, 3, "bucket=file:///bucket", "backup.interval.ms=1000")
+	client, ctx := c.client(), testkit.Context(t, 2*time.Minute)
+	tieredTopic(t, client, "orders", 3)
+	offsets := kadm.Offsets{}
+	offsets.AddOffset("orders", 0, 0, -1)
+	for i := range groups {
+		if err := kadm.NewClient(client).CommitAllOffsets(ctx, fmt.Sprint("group-", i), offsets); err != nil {
+			t.Fatal(err)
+		}
+	}
+	client.Close()
+	last := c.nodes[2]
+	saved := func() int {
+		plan, err := last.backups.Plan(ctx, last.Image().ClusterID())
+		if err != nil { // a report was replaced meanwhile
+			return -1
+		}
+		return plan.Groups
+	}
+	testkit.Eventually(t, "all groups are saved", func() bool { return saved() == groups })
+	c.stop(0)
+	c.stop(1)
+	testkit.Eventually(t, "the lease ends", func() bool { return !last.leaseValid() })
+	time.Sleep(2500 * time.Millisecond) // for two reports
+	testkit.Eventually(t, "all groups are still saved", func() bool { return saved() == groups })
 }
 
 // rowsOf returns the number of records in a topic's table.

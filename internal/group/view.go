@@ -173,13 +173,27 @@ func (s *Service) View(ctx context.Context, group string) (v View, ok bool, err 
 
 // Views returns the groups that this node coordinates, except those of partitions that move meanwhile.
 func (s *Service) Views(ctx context.Context) []View {
-	var all []View
-	for _, p := range coordinator.DoAll(s.runtime, (*Machine).Views) {
+	all, _ := s.LoadedViews(ctx)
+	return all
+}
+
+// LoadedViews is Views. loaded reports whether the partition of a group has responded: then the group is in the list, or does not exist.
+func (s *Service) LoadedViews(ctx context.Context) (all []View, loaded func(group string) bool) {
+	led := s.runtime.Led()
+	promises := make([]*coordinator.Promise[[]View], len(led))
+	for i, partition := range led {
+		promises[i] = coordinator.Do(s.runtime, partition, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[[]View]) { coordinator.Answer(tx, p, m.Views()) })
+	}
+	responded := map[int32]bool{}
+	for i, p := range promises {
 		if rows, err := p.Wait(ctx); err == nil {
-			all = append(all, rows...)
+			all, responded[led[i]] = append(all, rows...), true
 		}
 	}
-	return all
+	topic := s.opts.Store.Image().Topic(kafka.OffsetsTopic)
+	return all, func(group string) bool {
+		return topic == nil || responded[coordinator.PartitionFor(group, topic.Partitions.Len())]
+	}
 }
 
 func (g *consumerGroup) view(topics Topics, fallback string) View {

@@ -34,7 +34,10 @@ func (l *leader) look(ctx context.Context, img *metadata.Image) error {
 	}
 	if l.from == nil || l.from.Directory() != directory {
 		l.from, l.listed, l.refused = backup.NewFollower(s.o.Store, s.o.Bucket, directory), false, ""
-		l.from.Keeps = s.o.Keeps
+		l.from.Keeps, l.from.Static = s.o.Keeps, s.o.Static
+		l.from.Lacks = func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {
+			return lacks(ctx, s.o.Bucket, directory, id, tier, from)
+		}
 	}
 	if err := l.from.Read(ctx); err != nil {
 		return err

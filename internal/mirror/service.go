@@ -12,6 +12,7 @@ import (
 	"chronik/internal/backup"
 	"chronik/internal/bucket"
 	"chronik/internal/clock"
+	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 	"chronik/internal/replica"
@@ -22,6 +23,7 @@ type Options struct {
 	NodeID kafka.BrokerID
 	Store  metadata.Store
 	Bucket bucket.Bucket
+	Static *config.Config // without dynamic keys
 	// Partitions returns those of which this node has a replica.
 	Partitions func() []*replica.Partition
 	// Call sends a request to the Handle of another node.

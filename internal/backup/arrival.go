@@ -1,0 +1,98 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"chronik/internal/kafka"
+	"chronik/internal/metadata"
+)
+
+// A store replicates objects in any order, so a backup may arrive before the objects of its tiers. A partition keeps its tier until they are there: otherwise
+// it would drop its own copy of these records, and a promotion would not report them as lost.
+
+const (
+	// arrivalMax is the time after which an object counts as lost, so that it does not hold up later ones for ever.
+	arrivalMax = time.Hour
+	// arrivalUsual is the time for which a missing object is not reported as a problem.
+	arrivalUsual = time.Minute
+	// arrivalChecks is the number of partitions that are checked at a time.
+	arrivalChecks = 32
+)
+
+// awaited is the oldest tier of a partition that was not complete.
+type awaited struct {
+	tier  *metadata.Tier
+	since int64 // the time of its backup, in milliseconds since 1970
+}
+
+// holdBack finds the partitions that cannot get the tier of the backup yet.
+func (f *Follower) holdBack(ctx context.Context, c *copier) error {
+	if f.Lacks == nil {
+		return nil
+	}
+	img, now := f.store.Image(), f.from.entry.Written
+	waiting := map[kafka.TopicPartition]awaited{}
+	c.held = map[kafka.TopicPartition]*metadata.Tier{}
+	var mu sync.Mutex
+	checks, ctx := errgroup.WithContext(ctx)
+	checks.SetLimit(arrivalChecks)
+	for topic := range f.from.topics() {
+		for p := range topic.Partitions.All() {
+			id := topic.TopicPartition(p.Index)
+			own := img.Partition(id)
+			if own == nil || p.Tier.Empty() || own.Tier != nil && own.Tier.Manifest == p.Tier.Manifest {
+				continue
+			}
+			checks.Go(func() error {
+				key, usable, a, err := f.check(ctx, id, own.Tier, awaited{p.Tier, now})
+				if key == "" || err != nil {
+					return err
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				c.held[id], waiting[id] = usable, a
+				if img.Promotes() != "" || now-a.since > arrivalUsual.Milliseconds() {
+					c.result.Failed = append(c.result.Failed, fmt.Sprintf("newest uploads of %s/%d: %s has not arrived in the bucket", topic.Name, p.Index, key))
+				}
+				return nil
+			})
+		}
+	}
+	if err := checks.Wait(); err != nil {
+		return err
+	}
+	slices.Sort(c.result.Failed)
+	f.awaited = waiting
+	return nil
+}
+
+// check returns the key of an object that the newest tier of a partition lacks, or none if that can be used. Then usable is an earlier tier that is complete by
+// now, or nil, and next is the one to wait for. With steady uploads, the newest one may never be complete.
+func (f *Follower) check(ctx context.Context, id kafka.TopicPartition, own *metadata.Tier, newest awaited) (key string, usable *metadata.Tier, next awaited, err error) {
+	var from kafka.Offset
+	if own != nil {
+		from = own.End
+	}
+	if key, err = f.Lacks(ctx, id, *newest.tier, from); key == "" || err != nil {
+		return "", nil, next, err
+	}
+	earlier, waits := f.awaited[id]
+	switch {
+	case !waits || earlier.tier.Equal(own):
+		return key, nil, newest, nil
+	case newest.since-earlier.since > arrivalMax.Milliseconds() && f.store.Image().Promotes() == "":
+		return "", nil, next, nil
+	case earlier.tier.Equal(newest.tier):
+		return key, nil, earlier, nil
+	}
+	if lacking, err := f.Lacks(ctx, id, *earlier.tier, from); lacking != "" || err != nil {
+		return key, nil, earlier, err
+	}
+	return key, earlier.tier, newest, nil
+}

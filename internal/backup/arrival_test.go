@@ -1,0 +1,48 @@
+package backup
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/kafka"
+	"chronik/internal/metadata"
+)
+
+// A partition gets the tiers whose objects have arrived, also if the newest one is never complete. A lost object holds it up for an hour.
+func TestTiersWaitForObjects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, f := following(t)
+		b.wantLike(a, f)
+		var arrived kafka.Offset
+		f.Lacks = func(_ context.Context, _ kafka.TopicPartition, tier metadata.Tier, _ kafka.Offset) (string, error) {
+			if tier.End > arrived {
+				return "object", nil
+			}
+			return "", nil
+		}
+		at, base := kafka.TopicPartition{Topic: kafka.TopicID{1}}, [16]byte{}
+		for _, step := range []struct {
+			after                   time.Duration
+			uploaded, arrived, want kafka.Offset
+			problems                int
+		}{
+			{time.Second, 10, 0, 0, 0},
+			{time.Second, 20, 10, 10, 0},
+			{time.Second, 30, 20, 20, 0},
+			{2 * arrivalUsual, 40, 20, 20, 1},
+			{arrivalMax, 50, 20, 50, 0},
+		} {
+			time.Sleep(step.after)
+			manifest := [16]byte{byte(step.uploaded)}
+			_, err := a.run(metadata.ChangeTier{Partition: at, LeaderEpoch: a.image.Partition(at).LeaderEpoch, Base: base, Tier: metadata.Tier{End: step.uploaded, Manifest: manifest}})
+			base, arrived = manifest, step.arrived
+			mustDo(t, err, a.step(1), f.Read(t.Context()))
+			failed, err := f.Copy(t.Context())
+			if tier := b.image.Partition(at).Tier; err != nil || len(failed) != step.problems || tier.End != step.want {
+				t.Errorf("%+v: tier %+v, %q, %v", step, tier, failed, err)
+			}
+		}
+	})
+}

@@ -169,8 +169,9 @@ func newRegionPromote(c *clusterFlags) *cobra.Command {
 		Use:   "promote",
 		Short: "Replace the followed cluster by this one",
 		Long: `This cluster takes over the directory in the bucket, appends everything that the other one has published, ends its
-open transactions, and then accepts writes. The other cluster is fenced as soon as it can reach the bucket. Between
-two replicated buckets nothing fences it: stop it first.
+open transactions, and then accepts writes. The other cluster refuses records as soon as it can reach the bucket, if it
+has region.publish.interval.ms. Without that key, between two replicated buckets, and with
+bucket.conditional.writes=false, nothing fences it: stop it first.
 
 The command prints what this cluster lacks. It can be interrupted: the promotion continues, and running it again shows
 the result.`,
@@ -211,6 +212,9 @@ func printPromotion(w io.Writer, v *admin.RegionView) error {
 	text := "replaces cluster " + v.Cluster
 	if v.LagSeconds != nil {
 		text += fmt.Sprintf("; what it acknowledged after %s may be missing", time.Now().Add(-time.Duration(*v.LagSeconds*float64(time.Second))).Format(time.DateTime))
+	}
+	if !v.Published {
+		text += "\nthat cluster does not publish its records (region.publish.interval.ms), so it will not refuse producers: stop it if it still runs"
 	}
 	_, err := fmt.Fprintln(w, text)
 	return err

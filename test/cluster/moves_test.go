@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"chronik/internal/testkit"
 	"chronik/test/node"
 )
@@ -109,6 +111,19 @@ func TestNodesUnderLoad(t *testing.T) {
 		return err
 	})
 	moved("the replicas of node 3 are replaced", 3, func(n int) bool { return n == 0 })
+	allowed := func(want string) {
+		t.Helper()
+		c.Eventually("rebalance.enable="+want, func(ctx context.Context) error {
+			described, err := kadm.NewClient(client(t, []string{c.Member(1).Kafka})).DescribeBrokerConfigs(ctx, 1)
+			if err == nil && !slices.ContainsFunc(described[0].Configs, func(c kadm.Config) bool { return c.Key == "rebalance.enable" && c.MaybeValue() == want }) {
+				err = errors.New("another value")
+			}
+			return err
+		})
+	}
+	allowed("false")
+	says(t, c, "cluster rebalance --start", "moves may start")
+	allowed("true")
 	ends := load.stop(t)
 	want := 0
 	for _, end := range ends {

@@ -26,6 +26,7 @@ func TestSecondRegion(t *testing.T) {
 		t.Parallel()
 	}
 	const partitions = 3
+	began := time.Now()
 	bucket := s3.Settings(t)
 	a, b := node.NewCluster(t, 2, append(bucket, "region.publish.interval.ms=1000")...), node.NewCluster(t, 1, bucket...)
 	explain(t, b)
@@ -79,6 +80,11 @@ func TestSecondRegion(t *testing.T) {
 		return nil
 	})
 
+	lag := func(name string) float64 { return metric(ctx, t, b.Member(1), "chronik_region_"+name) }
+	if seconds, bytes := lag("lag_seconds"), lag("lag_bytes"); seconds < 0 || seconds > time.Since(began).Seconds() || bytes < 0 {
+		t.Errorf("the metrics show a lag of %v s and %v bytes", seconds, bytes)
+	}
+
 	ends := load.ends() // acknowledged
 	at := time.Now()
 	b.Eventually("a pack that is newer than these records", func(context.Context) error {
@@ -91,6 +97,14 @@ func TestSecondRegion(t *testing.T) {
 	a.Kill()
 	stopWriting()
 	close(load.stopped)
+	killed := time.Now()
+	b.Eventually("the lag grows without the first cluster", func(context.Context) error {
+		since := time.Since(killed).Seconds()
+		if seconds, bytes := lag("lag_seconds"), lag("lag_bytes"); since < 1 || seconds < since || bytes != 0 {
+			return fmt.Errorf("%v s and %v bytes after %v s", seconds, bytes, since)
+		}
+		return nil
+	})
 	out, err := region("promote")
 	if err != nil {
 		t.Fatalf("promote: %v\n%s", err, out)

@@ -91,7 +91,8 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 	}
 	values := maps.Clone(f.source.Config)
 	values["retention.ms"], values["retention.bytes"] = "-1", "-1"
-	delete(values, "chronik.table") // a second table of the whole history would outlive the fork
+	// A second table of the whole history would outlive the fork.
+	delete(values, "chronik.table")
 	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") }) // they name brokers
 	t.Configs = slices.DeleteFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return c.Name == ForkOfKey || c.Name == ForkAtKey })
 	for _, key := range slices.Sorted(maps.Keys(values)) {

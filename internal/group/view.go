@@ -182,7 +182,9 @@ func (s *Service) LoadedViews(ctx context.Context) (all []View, loaded func(grou
 	led := s.runtime.Led()
 	promises := make([]*coordinator.Promise[[]View], len(led))
 	for i, partition := range led {
-		promises[i] = coordinator.Do(s.runtime, partition, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[[]View]) { coordinator.Answer(tx, p, m.Views()) })
+		promises[i] = coordinator.Do(s.runtime, partition, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[[]View]) {
+			coordinator.Answer(tx, p, m.Views())
+		})
 	}
 	responded := map[int32]bool{}
 	for i, p := range promises {

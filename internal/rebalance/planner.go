@@ -169,24 +169,36 @@ func (b *broker) above(percent, more int64) bool {
 
 // racksOf returns the number of racks of the partition's replicas, with one replica on another broker.
 func (p *planner) racksOf(part *partition, from, to *broker) int {
-	n := 0
-	for i, id := range part.to {
-		seen := false
-		for _, other := range part.to[:i] {
-			seen = seen || p.rackOf(other, from, to) == p.rackOf(id, from, to)
+	racks := make([]string, 0, 8)
+	for _, id := range part.to {
+		b := to
+		if from == nil || id != from.id {
+			b = p.byID[id]
 		}
-		if !seen {
-			n++
+		if !slices.Contains(racks, b.rack) {
+			racks = append(racks, b.rack)
 		}
 	}
-	return n
+	return len(racks)
 }
 
-func (p *planner) rackOf(id kafka.BrokerID, from, to *broker) string {
-	if from != nil && id == from.id {
-		return to.rack
+// losesRack reports whether the partition is in fewer racks with one replica on another broker.
+func (p *planner) losesRack(part *partition, from, to *broker) (loses bool) {
+	if from.rack == to.rack {
+		return false
 	}
-	return p.byID[id].rack
+	for _, id := range part.to {
+		if id == from.id {
+			continue
+		}
+		switch p.byID[id].rack {
+		case from.rack:
+			return false
+		case to.rack:
+			loses = true
+		}
+	}
+	return loses
 }
 
 // best returns the broker that should take over the partition's replica of from; nil if none can.
@@ -329,14 +341,14 @@ func (p *planner) relieveDisks() {
 		if from.leaves || !from.above(diskTargetPercent, 0) {
 			continue
 		}
-		on := p.on(from)
-		slices.SortStableFunc(on, func(a, b *partition) int { return cmp.Compare(a.bytes, b.bytes) })
-		for _, part := range on {
+		partitions := on(p.partitions, from)
+		slices.SortStableFunc(partitions, smallestFirst)
+		for _, part := range partitions {
 			if !from.crowded(0) {
 				break
 			}
 			to := p.best(part, from)
-			if part.bytes == 0 || to == nil || to.crowded(part.bytes) || p.racksOf(part, from, to) < p.racksOf(part, nil, nil) {
+			if part.bytes == 0 || to == nil || to.crowded(part.bytes) || p.losesRack(part, from, to) {
 				continue
 			}
 			p.replace(part, from, to, Disks)
@@ -349,9 +361,9 @@ func (p *planner) relieveDisks() {
 }
 
 // on returns the partitions that have a replica on the broker and can be moved.
-func (p *planner) on(b *broker) []*partition {
+func on(partitions []*partition, b *broker) []*partition {
 	var on []*partition
-	for _, part := range p.partitions {
+	for _, part := range partitions {
 		if !part.moving && slices.Contains(part.to, b.id) {
 			on = append(on, part)
 		}

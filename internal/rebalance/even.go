@@ -1,0 +1,106 @@
+package rebalance
+
+import (
+	"cmp"
+	"slices"
+)
+
+// evening is a goal that moves replicas from brokers that have much of something to those that have little. Racks and disks may forbid
+// all moves between the fullest and the emptiest broker, so every pair that differs enough is tried. Each move narrows a difference,
+// which is why the moves end.
+type evening struct {
+	goal       Goal
+	partitions []*partition
+	compare    func(a, b *broker) int // orders brokers by what they have
+	// begins and continues report whether two brokers differ enough for the first move, and for later ones.
+	begins, continues func(from, to *broker) bool
+	allows            func(from, to *broker) bool // nil allows every pair
+	// Of the donor's partitions that are suited, the one that prefer orders first moves.
+	suited func(part *partition, from, to *broker) bool
+	prefer func(a, b *partition, from *broker) int
+
+	begun bool
+}
+
+func (e *evening) differ(from, to *broker) bool {
+	if e.begun {
+		return e.continues(from, to)
+	}
+	return e.begins(from, to)
+}
+
+// donor is what a round knows about a broker that gives replicas.
+type donor struct {
+	partitions []*partition // in order of preference
+	// forRack are those that a broker of a rack can take without the loss of a rack.
+	forRack map[string][]*partition
+	passed  []int // by the receiver's index: how many partitions were looked at
+}
+
+// even makes the moves of a goal. A move can make one possible that a round has passed over, so rounds follow until one moves nothing.
+func (p *planner) even(e *evening) {
+	for p.evenRound(e) {
+		continue
+	}
+}
+
+// evenRound reports whether it has moved a replica. It looks at a partition only once for each pair of brokers: a search from
+// the start for each move would take seconds in a large cluster.
+func (p *planner) evenRound(e *evening) (moved bool) {
+	if most, least := p.extremes(e.compare); most == nil || !e.differ(most, least) {
+		return false
+	}
+	ascending := func(a, b *broker) int { return cmp.Or(e.compare(a, b), cmp.Compare(a.id, b.id)) }
+	givers := slices.DeleteFunc(slices.Clone(p.brokers), func(b *broker) bool { return !b.takes })
+	receivers := slices.SortedFunc(slices.Values(givers), ascending)
+	donors := make([]donor, len(p.brokers))
+	for len(givers) > 0 {
+		from := slices.MaxFunc(givers, e.compare)
+		if !e.differ(from, receivers[0]) {
+			break
+		}
+		to := p.give(e, from, &donors[from.index], receivers)
+		if to == nil {
+			givers = slices.DeleteFunc(givers, func(b *broker) bool { return b == from })
+			continue
+		}
+		moved, e.begun = true, true
+		receivers = slices.DeleteFunc(receivers, func(b *broker) bool { return b == from || b == to })
+		for _, b := range []*broker{from, to} {
+			i, _ := slices.BinarySearchFunc(receivers, b, ascending)
+			receivers = slices.Insert(receivers, i, b)
+		}
+	}
+	return moved
+}
+
+// give moves a replica to the first of the receivers that can take one, and returns it; nil if there is none.
+func (p *planner) give(e *evening, from *broker, d *donor, receivers []*broker) *broker {
+	if d.passed == nil {
+		*d = donor{partitions: on(e.partitions, from), forRack: map[string][]*partition{}, passed: make([]int, len(p.brokers))}
+		slices.SortStableFunc(d.partitions, func(a, b *partition) int { return e.prefer(a, b, from) })
+	}
+	for _, to := range receivers {
+		if !e.differ(from, to) {
+			break
+		}
+		partitions, known := d.forRack[to.rack]
+		if !known {
+			partitions = slices.DeleteFunc(slices.Clone(d.partitions), func(part *partition) bool { return p.losesRack(part, from, to) })
+			d.forRack[to.rack] = partitions
+		}
+		passed := &d.passed[to.index]
+		if *passed < len(partitions) && e.allows != nil && !e.allows(from, to) {
+			*passed = len(partitions)
+		}
+		for ; *passed < len(partitions); *passed++ {
+			part := partitions[*passed]
+			// Moves of this round may have changed the partition since it was listed.
+			if slices.Contains(part.to, from.id) && p.fits(part, to) && e.suited(part, from, to) && !p.losesRack(part, from, to) {
+				p.replace(part, from, to, e.goal)
+				return to
+			}
+		}
+	}
+	return nil
+}

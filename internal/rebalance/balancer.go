@@ -280,31 +280,50 @@ func (b *Balancer) Cluster(ctx context.Context) (Cluster, error) {
 	return c, nil
 }
 
+// slots counts moves in progress.
+type slots struct {
+	used     int
+	internal map[kafka.TopicID]bool // the internal topics of which a partition moves
+}
+
+func (s *slots) take(topic *metadata.Topic) {
+	s.used++
+	s.internal[topic.ID] = topic.Internal
+}
+
 // next returns the moves of the plan that may start now, for at most limit partitions that move at the same time. A partition of an
-// internal topic moves alone, because each switch makes a coordinator load its state anew.
+// internal topic moves alone, because each switch makes a coordinator load its state anew. Repairs wait only for other repairs: an
+// operator can start any number of moves, and throttle them so that they never end.
 func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
-	internal := map[kafka.TopicID]bool{}
-	room, postponed := limit, b.Postponed(cluster)
+	all, repairs := &slots{internal: map[kafka.TopicID]bool{}}, &slots{internal: map[kafka.TopicID]bool{}}
+	take := func(topic *metadata.Topic, repair bool) {
+		if all.take(topic); repair {
+			repairs.take(topic)
+		}
+	}
 	for topic := range cluster.Image.Topics() {
 		for p := range topic.Partitions.All() {
 			if p.Reassignment != nil && copies(cluster.Image, p) { // others may stand still for ever
-				room--
-				internal[topic.ID] = topic.Internal
+				take(topic, slices.ContainsFunc(p.Reassignment.Removing(), cluster.gone))
 			}
 		}
 	}
 	var moves []Move
+	postponed := b.Postponed(cluster)
 	for _, m := range plan.Moves {
 		if postponed(m) != "" {
 			continue
 		}
 		topic := cluster.Image.TopicByID(m.Partition.Topic)
 		if again := topic.Partitions.At(m.Partition.Partition).Reassignment != nil; !again { // otherwise it replaces a dead target
-			if room <= 0 || topic.Internal && internal[topic.ID] {
+			ahead := all
+			if m.Repair {
+				ahead = repairs
+			}
+			if ahead.used >= limit || ahead.internal[topic.ID] {
 				continue
 			}
-			room--
-			internal[topic.ID] = topic.Internal
+			take(topic, m.Repair)
 		}
 		moves = append(moves, m)
 	}

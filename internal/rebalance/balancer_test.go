@@ -147,6 +147,38 @@ func TestMovesThatStart(t *testing.T) {
 			broker 5 slow disk=1000/990
 			topic waits assignment=2 moving=0:5
 			topic orders assignment=1,2,3 missing=1`, "rebalance.moves.max=1", "orders/0 [4 2 3]"},
+		{"a replica of a lost broker is replaced although other moves have all places", `
+			broker 1 lost fenced
+			broker 2
+			broker 3
+			broker 4
+			topic slow assignment=2 moving=0:3
+			topic orders assignment=1,2,3;1,2,3 missing=1`, "rebalance.moves.max=1", "orders/0 [2 4 3]"},
+		{"a replica of a removed broker is replaced before a smaller one drains", `
+			broker 2
+			broker 3
+			broker 4 draining
+			topic small assignment=4 bytes=1
+			topic orders assignment=1,2 missing=1 bytes=100`, "rebalance.moves.max=1", "orders/0 [3 2]"},
+		{"a replica of a lost broker gets the space that a drain would take", `
+			broker 1 lost fenced
+			broker 2 disk=1000/900
+			broker 3 disk=1000/100
+			broker 4 draining
+			topic a assignment=4 bytes=500
+			topic orders assignment=1,2 missing=1 bytes=500`, "", "orders/0 [3 2]"},
+		{"a replacement in progress keeps its place, also against a drain", `
+			broker 1 lost fenced
+			broker 2
+			broker 3
+			broker 4 draining
+			topic small assignment=4
+			topic orders assignment=1,2;1,2 missing=1 moving=0:3,2`, "rebalance.moves.max=1", ""},
+		{"a lost replica of an internal topic waits only for other lost ones", `
+			broker 1 lost fenced
+			broker 2
+			broker 3
+			topic offsets assignment=2;1,2;1,2 missing=1 internal moving=0:3`, "", "offsets/1 [2 3]"},
 		{"an internal partition without a leader does not keep the others of its topic from moving", `
 			broker 1 draining
 			broker 2

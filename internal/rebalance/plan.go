@@ -91,6 +91,7 @@ type Move struct {
 	From, To  []kafka.BrokerID // in order of preference
 	Bytes     int64            // to copy
 	Goal      Goal             // the first one that the move serves
+	Repair    bool             // it replaces a replica of a broker that is lost or not registered
 }
 
 // Unmet is a hard goal that the plan does not meet for a partition.

@@ -24,6 +24,7 @@ type broker struct {
 	index  int // in planner.brokers
 	rack   string
 	leaves bool // nothing may stay on it
+	gone   bool // it leaves because it is lost or not registered
 	takes  bool // new replicas may be placed on it
 	// successor takes its replicas where possible; kafka.NoLeader for any broker.
 	successor kafka.BrokerID
@@ -50,7 +51,8 @@ type partition struct {
 // Make computes a plan. It is pure, and equal clusters give equal plans.
 func Make(c Cluster) Plan {
 	p := newPlanner(c)
-	p.evacuate()
+	p.evacuate(func(b *broker) bool { return b.gone }) // before drains take the space
+	p.evacuate(func(b *broker) bool { return b.leaves && !b.gone })
 	p.spreadRacks()
 	p.relieveDisks()
 	for topic := range p.topics() {
@@ -74,7 +76,7 @@ func newPlanner(c Cluster) *planner {
 	for b := range c.Image.Brokers() {
 		leaves := c.Image.Draining(b.ID) || c.Lost[b.ID]
 		takes := !leaves && !b.Fenced && !b.InControlledShutdown && !b.Slow
-		add(&broker{id: b.ID, rack: b.Rack, leaves: leaves, takes: takes, successor: c.Image.DrainTo(b.ID)})
+		add(&broker{id: b.ID, rack: b.Rack, leaves: leaves, gone: c.Lost[b.ID], takes: takes, successor: c.Image.DrainTo(b.ID)})
 		if takes {
 			racks[b.Rack] = true
 		}
@@ -88,7 +90,7 @@ func newPlanner(c Cluster) *planner {
 			}
 			for _, id := range replicas {
 				if p.byID[id] == nil { // removed from the cluster
-					add(&broker{id: id, leaves: true, successor: kafka.NoLeader})
+					add(&broker{id: id, leaves: true, gone: true, successor: kafka.NoLeader})
 				}
 			}
 			p.partitions = append(p.partitions, &partition{topic: topic, index: m.Index, from: replicas, to: replicas,
@@ -229,11 +231,11 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-func (p *planner) evacuate() {
+func (p *planner) evacuate(empties func(*broker) bool) {
 	for _, part := range p.partitions {
 		for _, id := range part.to {
 			from := p.byID[id]
-			if !from.leaves {
+			if !empties(from) {
 				continue
 			}
 			if only := p.awaited(part); len(only) > 0 { // a move would not end until then
@@ -384,9 +386,12 @@ func (p *planner) plan(offset metadata.Offset) Plan {
 				m.Bytes += part.bytes
 			}
 		}
+		m.Repair = slices.ContainsFunc(part.from, func(id kafka.BrokerID) bool { return p.byID[id].gone && !slices.Contains(part.to, id) })
 		plan.Moves = append(plan.Moves, m)
 	}
-	slices.SortStableFunc(plan.Moves, func(a, b Move) int { return cmp.Or(cmp.Compare(a.Goal, b.Goal), cmp.Compare(a.Bytes, b.Bytes)) })
+	slices.SortStableFunc(plan.Moves, func(a, b Move) int {
+		return cmp.Or(compareBool(b.Repair, a.Repair), cmp.Compare(a.Goal, b.Goal), cmp.Compare(a.Bytes, b.Bytes))
+	})
 	for _, b := range p.brokers {
 		l := b.before
 		l.Replicas, l.Preferred, l.Disk, l.DiskPeak = b.replicas, b.preferred, b.used, b.peak

@@ -100,7 +100,12 @@ func fragile(c Cluster) string {
 
 // leaves reports whether a broker must have no replicas.
 func (c *Cluster) leaves(id kafka.BrokerID) bool {
-	return c.Lost[id] || c.Image.Broker(id) == nil || c.Image.Draining(id)
+	return c.gone(id) || c.Image.Draining(id)
+}
+
+// gone reports whether a broker is lost or was removed.
+func (c *Cluster) gone(id kafka.BrokerID) bool {
+	return c.Lost[id] || c.Image.Broker(id) == nil
 }
 
 // full reports whether the broker's disk keeps its replicas out of the in-sync sets because it is full. Only moves can end that.

@@ -206,10 +206,10 @@ func MovingPartitions(img *metadata.Image) int32 {
 
 // due reports whether there may be something to do: a plan needs the sizes of all replicas.
 func (b *Balancer) due(img *metadata.Image, c *config.Config) bool {
-	if MovingPartitions(img) > 0 || c.Rebalance && b.unsettled(img, c) == "" {
+	cluster := Cluster{Image: img, Lost: b.lost(img, c)}
+	if MovingPartitions(img) > 0 || c.Rebalance && b.unsettled(cluster, c) == "" {
 		return true
 	}
-	cluster := Cluster{Image: img, Lost: b.lost(img, c)}
 	for topic := range img.Topics() {
 		for p := range topic.Partitions.All() {
 			if slices.ContainsFunc(p.Replicas, cluster.leaves) {

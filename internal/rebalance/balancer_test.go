@@ -179,6 +179,33 @@ func TestMovesThatStart(t *testing.T) {
 			broker 2
 			broker 3
 			topic offsets assignment=2;1,2;1,2 missing=1 internal moving=0:3`, "", "offsets/1 [2 3]"},
+		{"a new broker is filled although an emptied one is lost", `
+			broker 1 lost fenced
+			broker 2
+			broker 3
+			topic orders assignment=2;2;2`, "", "orders/0 [3]"},
+		{"a new broker is filled although a drained one is stopped", `
+			broker 1 draining fenced
+			broker 2
+			broker 3
+			topic orders assignment=2;2;2`, "", "orders/0 [3]"},
+		{"a new broker waits for an empty one that restarts", `
+			broker 1 fenced
+			broker 2
+			broker 3
+			topic orders assignment=2;2;2`, "", ""},
+		{"a new broker waits for one that restarts while it drains", `
+			broker 1 draining fenced
+			broker 2
+			broker 3
+			topic wide assignment=1,2,3
+			topic orders assignment=2;2;2`, "", ""},
+		{"replicas leave a full disk although a lost broker cannot be emptied", `
+			broker 1 lost fenced
+			broker 2 slow disk=1000/990
+			broker 3 disk=1000/100
+			topic alone assignment=1 leaderless
+			topic orders assignment=2 bytes=300`, "", "orders/0 [3]"},
 		{"an internal partition without a leader does not keep the others of its topic from moving", `
 			broker 1 draining
 			broker 2

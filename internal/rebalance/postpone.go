@@ -30,7 +30,7 @@ func (b *Balancer) postponed(c Cluster, cfg *config.Config) postponed {
 		p.drains = slowDisk(c)
 	}
 	if p.relief = p.drains; p.relief == "" {
-		p.relief = b.unsettled(c.Image, cfg)
+		p.relief = b.unsettled(c, cfg)
 	}
 	if p.others = p.relief; p.others == "" {
 		p.others = outOfSync(c.Image)
@@ -123,17 +123,34 @@ func slowDisk(c Cluster) string {
 	return ""
 }
 
-// unsettled returns which broker is not live or has not been for long, so that a restart moves nothing; "" if there is none.
-func (b *Balancer) unsettled(img *metadata.Image, c *config.Config) string {
-	for broker := range img.Brokers() {
+// unsettled returns which broker is not live or has not been for long, so that a restart moves nothing; "" if there is none. Nobody
+// waits for a broker that is lost or drained.
+func (b *Balancer) unsettled(c Cluster, cfg *config.Config) string {
+	for broker := range c.Image.Brokers() {
 		switch live := b.o.Clock.Now().Sub(broker.Since); {
+		case c.Lost[broker.ID] || drained(c.Image, broker.ID):
 		case broker.Fenced || broker.InControlledShutdown:
 			return fmt.Sprintf("broker %d is down", broker.ID)
-		case live < c.RebalanceDelay:
-			return fmt.Sprintf("broker %d has been live for %v of %v (rebalance.delay.ms)", broker.ID, live.Round(time.Second), c.RebalanceDelay)
+		case live < cfg.RebalanceDelay:
+			return fmt.Sprintf("broker %d has been live for %v of %v (rebalance.delay.ms)", broker.ID, live.Round(time.Second), cfg.RebalanceDelay)
 		}
 	}
 	return ""
+}
+
+// drained reports whether a broker drains and has no replicas left.
+func drained(img *metadata.Image, id kafka.BrokerID) bool {
+	if !img.Draining(id) {
+		return false
+	}
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if slices.Contains(p.Replicas, id) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // outOfSync names a replica that is not in sync, except those that a reassignment adds; "" if there is none.

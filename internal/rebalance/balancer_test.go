@@ -287,6 +287,28 @@ func TestMoveThatDoesNotEnd(t *testing.T) {
 	}
 }
 
+func TestWhatAMoveWaitsFor(t *testing.T) {
+	for _, tc := range []struct{ name, cluster, waitsFor, reason string }{
+		{"fewer replicas, and one that stays is down", "broker 2 fenced\nbroker 3\ntopic t assignment=1,2,3 missing=2 moving=0:1,2", "[2]", "broker 2 is down"},
+		{"fewer replicas, and one that stays is behind", "broker 2\nbroker 3\ntopic t assignment=1,2,3 missing=2 moving=0:1,2", "[2]", "broker 2 keeps its replica"},
+		{"as many replicas, and one that stays is down", "broker 2 fenced\nbroker 3\nbroker 4\ntopic t assignment=1,2,3 missing=2 moving=0:1,2,4", "[4]", ""},
+		{"down, with a spare", "broker 2 fenced\nbroker 3\ntopic t assignment=1 moving=0:1,2", "[2]", "another one replaces it after"},
+		{"down, without a spare", "broker 2 fenced\ntopic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
+		{"down, and the spare drains", "broker 2 fenced\nbroker 3 draining\ntopic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
+		{"down, and the spare is full", "broker 2 fenced\nbroker 3 disk=1000/700\ntopic t assignment=1 bytes=300 moving=0:1,2", "[2]", "no other broker can"},
+		{"removed, with a spare", "broker 3\ntopic t assignment=1 moving=0:1,2", "[2]", "another one replaces it"},
+		{"removed, without a spare", "topic t assignment=1 moving=0:1,2", "[2]", "no other broker can"},
+	} {
+		c := parseCluster(t, "broker 1\n"+tc.cluster)
+		topic := c.Image.Topic("t")
+		p := balancer(t).Progress(c, topic, topic.Partitions.At(0))
+		reasons := strings.Join(p.Reasons, "; ")
+		if fmt.Sprint(p.WaitsFor) != tc.waitsFor || !strings.Contains(reasons, tc.reason) || (reasons == "") != (tc.reason == "") || p.Left >= 0 {
+			t.Errorf("%s: waits for %v, %v left: %q", tc.name, p.WaitsFor, p.Left, reasons)
+		}
+	}
+}
+
 // TestMoveBehindOthers: a move that only keeps up with its producers will end if others to the same broker advance.
 func TestMoveBehindOthers(t *testing.T) {
 	for other, want := range map[int]int{0: 1, 30: 0} { // bytes per step, and the number of reasons

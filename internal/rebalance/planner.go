@@ -74,8 +74,7 @@ func newPlanner(c Cluster) *planner {
 	}
 	racks := map[string]bool{}
 	for b := range c.Image.Brokers() {
-		leaves := c.Image.Draining(b.ID) || c.Lost[b.ID]
-		takes := !leaves && !b.Fenced && !b.InControlledShutdown && !b.Slow
+		leaves, takes := c.leaves(b.ID), c.takes(b)
 		add(&broker{id: b.ID, rack: b.Rack, leaves: leaves, gone: c.Lost[b.ID], takes: takes, successor: c.Image.DrainTo(b.ID)})
 		if takes {
 			racks[b.Rack] = true

@@ -103,6 +103,11 @@ func (c *Cluster) leaves(id kafka.BrokerID) bool {
 	return c.gone(id) || c.Image.Draining(id)
 }
 
+// takes reports whether new replicas may be placed on a broker.
+func (c *Cluster) takes(b *metadata.Broker) bool {
+	return !c.leaves(b.ID) && !b.Fenced && !b.InControlledShutdown && !b.Slow
+}
+
 // gone reports whether a broker is lost or was removed.
 func (c *Cluster) gone(id kafka.BrokerID) bool {
 	return c.Lost[id] || c.Image.Broker(id) == nil

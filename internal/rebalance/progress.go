@@ -123,15 +123,17 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 	if r.Rate = copies; shrinks > 0 {
 		r.Left = time.Duration(float64(r.Bytes-r.Copied) / shrinks * float64(time.Second)).Round(time.Second)
 	}
-	for _, id := range p.Reassignment.Adding() {
+	for _, id := range awaitedBy(p.Reassignment) {
 		if slices.Contains(p.ISR, id) {
 			continue
 		}
 		r.WaitsFor = append(r.WaitsFor, id)
 		limit := ThrottleOf(c.Image, b.o.Config.Load(), topic, p, id)
-		switch why := whyStill(c.Image, b.o.Config.Load(), p, id); {
+		switch why := whyStill(c, b.o.Config.Load(), tp, id); {
 		case why != "":
-			r.Reasons = append(r.Reasons, why)
+			r.Reasons, r.Left = append(r.Reasons, why), -1
+		case slices.Contains(p.Reassignment.Original, id):
+			r.Reasons, r.Left = append(r.Reasons, fmt.Sprintf("broker %d keeps its replica, which must be in sync before others are removed", id)), -1
 		case passed < stalledAfter || shrinks > 0 || r.Copied == r.Bytes:
 		case r.Rate == 0:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("broker %d has received nothing for %v%s", id, passed.Round(time.Second), limit))
@@ -141,6 +143,14 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 		}
 	}
 	return r
+}
+
+// awaitedBy returns the replicas that must be in sync before the controller completes a reassignment.
+func awaitedBy(r *metadata.Reassignment) []kafka.BrokerID {
+	if len(r.Target) < len(r.Original) {
+		return r.Target
+	}
+	return r.Adding()
 }
 
 // explainTimeout bounds the queries for one explanation.
@@ -174,13 +184,20 @@ func (b *Balancer) Explain(ctx context.Context, tp kafka.TopicPartition, r *meta
 }
 
 // whyStill returns why a replica cannot be filled now; "" if it can.
-func whyStill(img *metadata.Image, c *config.Config, p *metadata.Partition, id kafka.BrokerID) string {
+func whyStill(c Cluster, cfg *config.Config, tp kafka.TopicPartition, id kafka.BrokerID) string {
+	img, p := c.Image, c.Image.Partition(tp)
+	replaced := func(when string) string {
+		if !c.hasSpare(tp) {
+			return "no other broker can take its place now"
+		}
+		return "another one replaces it" + when
+	}
 	since := func(b *metadata.Broker) string { return b.Since.UTC().Format(time.RFC3339) }
 	switch b := img.Broker(id); {
 	case b == nil:
-		return fmt.Sprintf("broker %d was removed from the cluster; another one replaces it", id)
+		return fmt.Sprintf("broker %d was removed from the cluster; %s", id, replaced(""))
 	case b.Fenced:
-		return fmt.Sprintf("broker %d is down since %s; another one replaces it after %v (rebalance.lost.ms)", id, since(b), c.RebalanceLost)
+		return fmt.Sprintf("broker %d is down since %s; %s", id, since(b), replaced(fmt.Sprintf(" after %v (rebalance.lost.ms)", cfg.RebalanceLost)))
 	case b.InControlledShutdown:
 		return fmt.Sprintf("broker %d is shutting down since %s", id, since(b))
 	case b.Slow:
@@ -192,6 +209,18 @@ func whyStill(img *metadata.Image, c *config.Config, p *metadata.Partition, id k
 		return "its records were on brokers that were removed or have lost their disks: delete the topic, or accept the loss with `chronik cluster elect --unclean`"
 	}
 	return ""
+}
+
+// hasSpare reports whether a broker outside the target of the partition's reassignment can take a replica.
+func (c *Cluster) hasSpare(tp kafka.TopicPartition) bool {
+	target := c.Image.Partition(tp).Reassignment.Target
+	for b := range c.Image.Brokers() {
+		if disk := c.Disks[b.ID]; c.takes(b) && !slices.Contains(target, b.ID) &&
+			(disk.Capacity == 0 || disk.Used+c.Sizes[tp] <= disk.Capacity/100*diskMaxPercent) {
+			return true
+		}
+	}
+	return false
 }
 
 // String returns the limit that applies as the end of a sentence; "" if there is none.

@@ -71,13 +71,37 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
+// mayStart reports whether a planned move starts without an operator.
+func mayStart(m admin.MoveView) bool { return m.Postponed != rebalance.Disabled }
+
 // nothingToMove reports whether no move is in progress or planned. It fails if the planned ones will not start.
 func nothingToMove(v *admin.BalanceView) (bool, error) {
-	starts := func(m admin.MoveView) bool { return m.Postponed != rebalance.Disabled }
-	if len(v.Moving) == 0 && len(v.Planned) > 0 && !slices.ContainsFunc(v.Planned, starts) {
+	if len(v.Moving) == 0 && len(v.Planned) > 0 && !slices.ContainsFunc(v.Planned, mayStart) {
 		return false, fmt.Errorf("%s planned, but none starts: %s ('chronik cluster rebalance --start' changes that)", counted(len(v.Planned), "move"), rebalance.Disabled)
 	}
 	return len(v.Moving)+len(v.Planned) == 0, nil
+}
+
+// tellBalance prints the state of a cluster in which nothing is left to move. Racks and full disks are no failure: the cluster works with them.
+func tellBalance(w io.Writer, v *admin.BalanceView) error {
+	p := &lines{w: w}
+	if len(v.Unmet) == 0 {
+		p.line("the cluster is balanced")
+		return p.err
+	}
+	p.line("nothing more can move")
+	printUnmet(p, v.Unmet)
+	var nodes []kafka.BrokerID
+	for _, u := range v.Unmet {
+		if u.Goal == rebalance.Evacuate.String() && u.Broker != nil {
+			nodes = append(nodes, *u.Broker)
+		}
+	}
+	if len(nodes) == 0 {
+		return p.err
+	}
+	slices.Sort(nodes)
+	return fmt.Errorf("replicas remain on nodes that are lost, removed or draining: %s", idsOf(slices.Compact(nodes)))
 }
 
 // progressText describes the moves in progress, and why some stand still.
@@ -109,7 +133,11 @@ func progressText(v *admin.BalanceView) string {
 	if len(v.Moving) > 0 {
 		fmt.Fprintf(&out, ": %s of %s copied, %s/s, %s", sizeOf(copied), sizeOf(moving), sizeOf(rate), leftText(secondsLeft(v.Moving)))
 	}
-	fmt.Fprintf(&out, "; %d are planned (%s)\n", len(v.Planned), sizeOf(planned))
+	fmt.Fprintf(&out, "; %d are planned (%s)", len(v.Planned), sizeOf(planned))
+	if slices.ContainsFunc(v.Planned, mayStart) {
+		fmt.Fprintf(&out, "; in all, %s", leftText(secondsInAll(v, rate)))
+	}
+	out.WriteString("\n")
 	slices.Sort(reasons)
 	for i, reason := range slices.Compact(reasons) {
 		if i == 5 {
@@ -146,6 +174,30 @@ func secondsLeft(moves []admin.MovingView) (longest int64) {
 		longest = max(longest, int64(math.Round(bytes/rate[id])))
 	}
 	return longest
+}
+
+// secondsInAll returns when the planned moves are expected to end, too; -1 if that is unknown. They are taken to continue at the rate of those in
+// progress, in bytes per second, or without one at the limits of the nodes.
+func secondsInAll(v *admin.BalanceView, rate int64) int64 {
+	var planned, starting float64
+	for _, m := range v.Planned {
+		planned += float64(m.Bytes)
+		switch m.Postponed {
+		case "":
+			starting += float64(m.Bytes)
+		case rebalance.Disabled:
+		default:
+			return -1
+		}
+	}
+	left := secondsLeft(v.Moving)
+	switch {
+	case left < 0 || starting == 0:
+		return left
+	case rate > 0:
+		return left + int64(math.Round(starting/float64(rate)))
+	}
+	return left + int64(math.Round(float64(v.Seconds)*starting/planned))
 }
 
 func leftText(seconds int64) string {
@@ -194,17 +246,7 @@ func (c *clusterFlags) printPlan(cmd *cobra.Command, v *admin.BalanceView) error
 	if err := printLoads(p.w, v.Brokers); err != nil {
 		return err
 	}
-	for _, u := range v.Unmet {
-		name := ""
-		if u.Topic != "" {
-			name = fmt.Sprintf("%s/%d: ", u.Topic, u.Partition)
-		}
-		if len(u.WaitsFor) > 0 {
-			p.line("waits: %s%s", name, u.Reason)
-			continue
-		}
-		p.line("not possible: %s%s", name, u.Reason)
-	}
+	printUnmet(p, v.Unmet)
 	if len(v.Planned) == 0 {
 		return p.err
 	}
@@ -217,6 +259,20 @@ func (c *clusterFlags) printPlan(cmd *cobra.Command, v *admin.BalanceView) error
 	}
 	p.line("planned at metadata offset %d; with the limits of the nodes, the planned moves take about %v", v.Offset, time.Duration(v.Seconds)*time.Second)
 	return p.err
+}
+
+func printUnmet(p *lines, unmet []admin.UnmetView) {
+	for _, u := range unmet {
+		name := ""
+		if u.Topic != "" {
+			name = fmt.Sprintf("%s/%d: ", u.Topic, u.Partition)
+		}
+		if len(u.WaitsFor) > 0 {
+			p.line("waits: %s%s", name, u.Reason)
+			continue
+		}
+		p.line("not possible: %s%s", name, u.Reason)
+	}
 }
 
 func printLoads(w io.Writer, brokers []admin.LoadView) error {

@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/admin"
 	"chronik/internal/kafka"
+	"chronik/internal/rebalance"
 )
 
 func TestSecondsLeft(t *testing.T) {
@@ -30,6 +31,48 @@ func TestSecondsLeft(t *testing.T) {
 	}
 }
 
+func TestTimeLeftWithPlannedMoves(t *testing.T) {
+	moving := []admin.MovingView{{WaitsFor: []kafka.BrokerID{3}, Bytes: 1000, Rate: 100, Seconds: 10}}
+	starts, off := admin.MoveView{Bytes: 6000}, admin.MoveView{Bytes: 6000, Postponed: rebalance.Disabled}
+	for _, tc := range []struct {
+		name string
+		v    admin.BalanceView
+		want string
+	}{
+		{"at the rate of the moves in progress", admin.BalanceView{Moving: moving, Planned: []admin.MoveView{starts}, Seconds: 5}, "; in all, 1m10s left"},
+		{"at the limits of the nodes", admin.BalanceView{Planned: []admin.MoveView{starts}, Seconds: 5}, "; in all, 5s left"},
+		{"only those that may start", admin.BalanceView{Planned: []admin.MoveView{starts, off}, Seconds: 10}, "; in all, 5s left"},
+		{"none may start", admin.BalanceView{Moving: moving, Planned: []admin.MoveView{off}}, "10s left; 1 are planned (5.9 KiB)"},
+		{"none is planned", admin.BalanceView{Moving: moving}, "10s left; 0 are planned (0 B)"},
+	} {
+		if got, _, _ := strings.Cut(progressText(&tc.v), "\n"); !strings.HasSuffix(got, tc.want) {
+			t.Errorf("%s: %q, want the end %q", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestBalancedOnlyIfGoalsAreMet(t *testing.T) {
+	disk := admin.UnmetView{Goal: rebalance.Disks.String(), Reason: "the disk stays full"}
+	stays := admin.UnmetView{Topic: "orders", Partition: 1, Goal: rebalance.Evacuate.String(), Broker: new(kafka.BrokerID(3)), Reason: "too few nodes"}
+	waits := stays
+	waits.Broker, waits.WaitsFor, waits.Reason = new(kafka.BrokerID(2)), []kafka.BrokerID{4}, "node 4 is down"
+	for _, tc := range []struct {
+		unmet    []admin.UnmetView
+		out, err string
+	}{
+		{nil, "the cluster is balanced\n", ""},
+		{[]admin.UnmetView{disk}, "nothing more can move\nnot possible: the disk stays full\n", ""},
+		{[]admin.UnmetView{stays, waits}, "nothing more can move\nnot possible: orders/1: too few nodes\nwaits: orders/1: node 4 is down\n",
+			"replicas remain on nodes that are lost, removed or draining: 2,3"},
+	} {
+		var out strings.Builder
+		err := tellBalance(&out, &admin.BalanceView{Unmet: tc.unmet})
+		if out.String() != tc.out || (err == nil) != (tc.err == "") || err != nil && err.Error() != tc.err {
+			t.Errorf("%q, %v; want %q, %s", &out, err, tc.out, tc.err)
+		}
+	}
+}
+
 func TestPlanAndProgress(t *testing.T) {
 	v := &admin.BalanceView{
 		Offset: 77, Seconds: 90,
@@ -41,7 +84,7 @@ func TestPlanAndProgress(t *testing.T) {
 		Unmet:   []admin.UnmetView{{Topic: "wide", Partition: 4, Reason: "too few nodes"}},
 		Brokers: []admin.LoadView{{ID: 3, ReplicasBefore: 2, Replicas: 3, Preferred: 2, DiskBefore: 10, Disk: 40, DiskPeak: 50, DiskCapacity: 200}},
 	}
-	const progress = "2 partitions are moving: 1.5 GiB of 4 GiB copied, 12 MiB/s, 3m33s left; 1 are planned (5 MiB)\n  planned moves wait: a disk is slow\n"
+	const progress = "2 partitions are moving: 1.5 GiB of 4 GiB copied, 12 MiB/s, 3m33s left; 1 are planned (5 MiB); in all, end unknown\n  planned moves wait: a disk is slow\n"
 	if got := progressText(v); got != progress {
 		t.Errorf("progress:\n%swant:\n%s", got, progress)
 	}

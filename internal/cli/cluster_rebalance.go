@@ -27,6 +27,9 @@ func newClusterRebalance(c *clusterFlags) *cobra.Command {
 plans. The cluster moves replicas automatically after a node has joined, is drained
 or has been down for rebalance.lost.ms, unless rebalance.enable is false.
 
+With --wait, it returns once nothing is left to move, and prints the goals that are
+not met. It exits with 1 if replicas remain on a node that is lost, removed or draining.
+
 With --stop, the moves in progress are cancelled, and rebalance.enable becomes false.
 Drains continue; 'chronik cluster undrain' ends them. --start sets rebalance.enable to
 true again.`,
@@ -54,11 +57,14 @@ true again.`,
 			if !wait || dryRun {
 				return c.printPlan(cmd, plan)
 			}
-			if err := c.watchMoves(cmd, nothingToMove); err != nil {
+			err = c.watchMoves(cmd, func(v *admin.BalanceView) (bool, error) {
+				plan = v
+				return nothingToMove(v)
+			})
+			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), "the cluster is balanced")
-			return err
+			return tellBalance(cmd.OutOrStdout(), plan)
 		},
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the moves; this is the default")

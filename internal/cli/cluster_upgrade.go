@@ -141,9 +141,10 @@ func newClusterUnregister(c *clusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unregister NODE",
 		Short: "Remove a permanently failed node from the cluster",
-		Long: `Unregister removes a stopped node from the cluster's metadata and voters. Its
-replicas stay assigned to its ID: a new node with this ID copies them from the
-other nodes. A live node must be stopped first.
+		Long: `Unregister removes a stopped node from the cluster's metadata and voters. A live
+node must be stopped first. From cluster level 2 on, other nodes take over its replicas
+at once, also if rebalance.enable is false. Replicas that no node can take stay assigned
+to its ID: a new node with this ID copies them from the other nodes.
 
 If one of its partitions has no other in-sync replica, the node is removed only with
 --lose-data. Records that only it has are then lost, also if it returns. The check

@@ -29,11 +29,12 @@ type fakeTopic struct {
 	id         kafka.TopicID
 	partitions int
 	created    []kafka.Offset // of the partitions; nil if unknown
+	racks      [][]string
 }
 
 func (t *fakeTopics) Topic(name string) (kafka.TopicID, int, [][]string, bool) {
 	topic, ok := t.topics[name]
-	return topic.id, topic.partitions, nil, ok
+	return topic.id, topic.partitions, topic.racks, ok
 }
 
 func (t *fakeTopics) ID(name string) (kafka.TopicID, bool) {

@@ -18,7 +18,7 @@ import (
 func (s *script) runConsumer(d *datadriven.TestData, group string) bool {
 	a := args{d}
 	switch d.Cmd {
-	case "topics": // topics t:4 u:2; the ID of a topic is its first letter, or the third field: t:4:9
+	case "topics": // topics t:4 u:2; the ID of a topic is its first letter, or the third field: t:4:9; rack=a puts all replicas there
 		s.setTopics(d)
 	case "notify": // after "topics ... silent"
 		s.notifyTopics()
@@ -70,6 +70,9 @@ func (s *script) setTopics(d *datadriven.TestData) {
 		}
 		for d.HasArg("dated") && len(topic.created) < n {
 			topic.created = append(topic.created, next.offset)
+		}
+		if rack := (args{d}).opt("rack"); rack != nil {
+			topic.racks = slices.Repeat([][]string{{*rack}}, n)
 		}
 		next.topics[f[0]] = topic
 	}

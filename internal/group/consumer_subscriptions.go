@@ -65,12 +65,15 @@ func (s *subscriptions) of(mb *consumerMember) []kafka.TopicID {
 	return ids
 }
 
-// metadataHash returns a hash of everything that the assignment depends on apart from the members: the IDs, partitions and racks of the
-// subscribed topics; 0 if there are none. It differs from Kafka's, which is never compared with it.
+// metadataHash returns a hash of everything that the assignment depends on apart from the members: the IDs and partitions of the
+// subscribed topics, and their racks if a member has one; 0 if there are none. It differs from Kafka's, which is never compared with it.
 func (m *Machine) metadataHash(g *consumerGroup) int64 {
 	s := subscriptions{g: g, topics: m.topics()}
+	anyRack := false
 	for _, id := range g.order {
-		s.of(g.members[id])
+		mb := g.members[id]
+		s.of(mb)
+		anyRack = anyRack || mb.rack != nil && *mb.rack != ""
 	}
 	if len(s.seen) == 0 {
 		return 0
@@ -79,6 +82,9 @@ func (m *Machine) metadataHash(g *consumerGroup) int64 {
 	var buf []byte
 	for _, id := range slices.SortedFunc(maps.Keys(s.seen), assign.Compare) {
 		_, partitions, racks, _ := s.topics.Topic(s.seen[id])
+		if !anyRack { // the assignors ignore them, so a move of replicas needs no new epoch
+			racks = nil
+		}
 		buf = append(append(buf[:0], id[:]...), s.seen[id]...)
 		buf = binary.BigEndian.AppendUint32(append(buf, 0), uint32(partitions))
 		for _, row := range racks {

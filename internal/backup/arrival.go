@@ -28,17 +28,24 @@ const (
 // awaited is the oldest tier of a partition that was not complete.
 type awaited struct {
 	tier  *metadata.Tier
-	since int64 // the time of its backup, in milliseconds since 1970
+	since time.Time
 }
+
+// Awaits reports whether the last Copy left out uploads whose objects have not arrived.
+func (f *Follower) Awaits() bool { return len(f.awaited) > 0 }
 
 // holdBack finds the partitions that cannot get the tier of the backup yet.
 func (f *Follower) holdBack(ctx context.Context, c *copier) error {
-	if f.Lacks == nil {
+	img, now := f.store.Image(), f.Clock.Now()
+	if f.Lacks == nil || img.Restores() {
 		return nil
 	}
-	img, now := f.store.Image(), f.from.entry.Written
-	waiting := map[kafka.TopicPartition]awaited{}
 	c.held = map[kafka.TopicPartition]*metadata.Tier{}
+	if f.from.entry.Cluster == img.ClusterID() {
+		f.holdAll(c, img)
+		return nil
+	}
+	waiting := map[kafka.TopicPartition]awaited{}
 	var mu sync.Mutex
 	checks, ctx := errgroup.WithContext(ctx)
 	checks.SetLimit(arrivalChecks)
@@ -57,7 +64,7 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 				mu.Lock()
 				defer mu.Unlock()
 				c.held[id], waiting[id] = usable, a
-				if img.Promotes() != "" || now-a.since > arrivalUsual.Milliseconds() {
+				if now.Sub(a.since) > arrivalUsual {
 					c.result.Failed = append(c.result.Failed, fmt.Sprintf("newest uploads of %s/%d: %s has not arrived in the bucket", topic.Name, p.Index, key))
 				}
 				return nil
@@ -70,6 +77,23 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 	slices.Sort(c.result.Failed)
 	f.awaited = waiting
 	return nil
+}
+
+// holdAll keeps the tiers as they were when this cluster took over the directory: the promotion ends transactions according to them.
+func (f *Follower) holdAll(c *copier, img *metadata.Image) {
+	f.awaited = nil
+	for topic := range f.from.topics() {
+		for p := range topic.Partitions.All() {
+			id := topic.TopicPartition(p.Index)
+			own := img.Partition(id)
+			if own == nil || own.Tier == nil && p.Tier.Empty() {
+				continue
+			}
+			if c.held[id] = nil; !p.Tier.Empty() && (own.Tier == nil || own.Tier.End < p.Tier.End) {
+				c.result.Failed = append(c.result.Failed, fmt.Sprintf("newest uploads of %s/%d: an object has not arrived in the bucket", topic.Name, p.Index))
+			}
+		}
+	}
 }
 
 // check returns the key of an object that the newest tier of a partition lacks, or none if that can be used. Then usable is an earlier tier that is complete by
@@ -86,7 +110,7 @@ func (f *Follower) check(ctx context.Context, id kafka.TopicPartition, own *meta
 	switch {
 	case !waits || earlier.tier.Equal(own):
 		return key, nil, newest, nil
-	case newest.since-earlier.since > arrivalMax.Milliseconds() && f.store.Image().Promotes() == "":
+	case newest.since.Sub(earlier.since) > arrivalMax && f.store.Image().Promotes() == "":
 		return "", nil, next, nil
 	case earlier.tier.Equal(newest.tier):
 		return key, nil, earlier, nil

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 
 	"chronik/internal/metadata"
 )
@@ -76,7 +77,8 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 // with the same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet, or is being restored.
 func (c *copier) droppedTiers(ctx context.Context) error {
 	for d := range c.from.img.DroppedTiers() {
-		if c.store.Image().HasDroppedTier(d.Topic) {
+		missing := func(fork *metadata.Topic) bool { return c.store.Image().TopicByID(fork.ID) == nil }
+		if c.store.Image().HasDroppedTier(d.Topic) || slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) { // then nothing would protect its records
 			continue
 		}
 		var err error

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"chronik/internal/bucket"
+	"chronik/internal/clock"
 	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
@@ -21,6 +22,7 @@ type Follower struct {
 	Keeps func(user string) bool
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
+	Clock  clock.Clock
 	// Lacks returns the key of an object that a tier needs for its records from an offset on, and that is not in the bucket; empty if there is none. It is
 	// called concurrently. nil: all objects count as present.
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
@@ -37,7 +39,7 @@ type Follower struct {
 
 // NewFollower returns a Follower of the cluster with a directory in the bucket.
 func NewFollower(store metadata.Store, b bucket.Bucket, directory string) *Follower {
-	return &Follower{store: store, chain: &chain{b, directory}, reports: map[string]*Report{}, committed: map[Text]string{}, Keeps: func(string) bool { return false }}
+	return &Follower{Clock: clock.System{}, store: store, chain: &chain{b, directory}, reports: map[string]*Report{}, committed: map[Text]string{}, Keeps: func(string) bool { return false }}
 }
 
 // Directory returns the directory that is followed.
@@ -83,6 +85,9 @@ func (f *Follower) Read(ctx context.Context) error {
 			return err
 		}
 		from.entry, from.img, from.retention = newest, img, read.Retention
+		if from.retention == nil && f.from != nil { // a node of an older release has become the controller
+			from.retention = f.from.retention
+		}
 	}
 	all, err := f.readReports(ctx)
 	if err != nil {
@@ -138,7 +143,7 @@ func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 			return c.result.Failed, err
 		}
 	}
-	if len(c.result.Failed) == 0 && len(c.held) == 0 {
+	if len(c.result.Failed) == 0 && !f.Awaits() {
 		f.copied = f.from.entry.Number
 	}
 	return c.result.Failed, nil

@@ -255,3 +255,27 @@ func TestFollowDamagedReport(t *testing.T) {
 		t.Errorf("damaged reports: %q", d)
 	}
 }
+
+// The objects of a deleted topic are removed after a restore, but not if a fork that needs them could not be restored.
+func TestRestoreOfDeletedSource(t *testing.T) {
+	for _, nameTaken := range []bool{false, true} {
+		store, ctx := mem(), t.Context()
+		a, b := newClusterAt(t, store, "a", 6, 1), newClusterAt(t, store, "b", 6, 1)
+		source, config := kafka.TopicID{1}, map[string]string{metadata.RemoteStorageKey: "true"}
+		tiers := []metadata.Tier{{End: 10, Manifest: [16]byte{1}}}
+		mustDo(t, a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "source", ID: source, Partitions: 1, ReplicationFactor: 1, Config: config, Tiers: tiers}}, false)[0].Err,
+			a.CreateTopics(ctx, []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{2}, Partitions: 1, ReplicationFactor: 1, Config: config, Tiers: tiers,
+				ForkOf: source, Shares: []metadata.Share{{Topic: source, Ends: []kafka.Offset{10}}}}}, false)[0].Err,
+			a.DeleteTopic(ctx, source), a.step(1))
+		if nameTaken {
+			mustDo(t, b.CreateTopics(ctx, []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{3}, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err)
+		}
+		b.restoreFrom("a")
+		f := NewFollower(b, store, "a")
+		mustDo(t, b.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
+			Values: map[string]*string{metadata.FollowsKey: new("a"), metadata.PromoteKey: new("a"), metadata.RestoresKey: new("true")}}, false), f.Read(ctx))
+		if failed, err := f.Copy(ctx); err != nil || len(failed) > 0 != nameTaken || b.image.HasDroppedTier(source) == nameTaken {
+			t.Errorf("name of the fork taken: %v; objects are removed: %v; %q, %v", nameTaken, b.image.HasDroppedTier(source), failed, err)
+		}
+	}
+}

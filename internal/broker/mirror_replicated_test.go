@@ -41,6 +41,16 @@ func replicate(t *testing.T, from, to string, segments bool) {
 	}
 }
 
+// reportedEnd returns where orders/0 of the first cluster ends, according to a node's bucket.
+func (r *regions) reportedEnd(n *testNode) kafka.Offset {
+	f := backup.NewFollower(n.controller, n.bucket, r.a.Image().ClusterID())
+	if f.Read(r.ctx) != nil {
+		return kafka.NoOffset
+	}
+	l, _, _ := f.Log(r.a.Image().Topic("orders").TopicPartition(0))
+	return l.End
+}
+
 // In a replicated bucket, a backup may arrive before the objects that it names. They count once they are there; a promotion reports the others as lost.
 func TestBackupArrivesBeforeObjects(t *testing.T) {
 	t.Parallel()
@@ -70,17 +80,13 @@ func TestBackupArrivesBeforeObjects(t *testing.T) {
 		if err := r.a.flushTier(r.ctx, r.a.Image().Topic("orders")); err != nil {
 			t.Fatal(err)
 		}
-		testkit.Eventually(t, "a report with the end of the log", func() bool {
-			f := backup.NewFollower(r.a.controller, r.a.bucket, r.a.Image().ClusterID())
-			err := f.Read(r.ctx)
-			l, _, _ := f.Log(r.a.Image().Topic("orders").TopicPartition(0))
-			return err == nil && l.End == kafka.Offset(to)
-		})
 		mark := fmt.Sprint("saved-", to)
 		r.create(mark, nil)
 		save()
-		replicate(t, first, second, false)
-		testkit.Eventually(t, "the backup in the second cluster", func() bool { return r.b.Image().Topic(mark) != nil })
+		testkit.Eventually(t, "the backup and the report in the second cluster", func() bool {
+			replicate(t, first, second, false)
+			return r.b.Image().Topic(mark) != nil && r.reportedEnd(r.b) == kafka.Offset(to)
+		})
 		if got := end(r.b); got != kafka.Offset(from) {
 			t.Fatalf("the tier ends at offset %d, but the objects at %d", got, from)
 		}

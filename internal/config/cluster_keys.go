@@ -61,7 +61,7 @@ var rebalanceKeys = []Key{
 	boolean("rebalance.enable", true, func(c *Config) *bool { return &c.Rebalance },
 		"Whether the controller moves replicas to spread them evenly and to replace those of lost brokers. Brokers are drained in any case.").dynamic().level(2),
 	number("rebalance.moves.max", Int, 10, 1, 10_000, func(c *Config) *int32 { return &c.RebalanceMoves },
-		"The number of partitions whose replicas the controller moves at the same time.").dynamic().level(2),
+		"The number of partitions whose replicas the controller moves at the same time; replacements of lost replicas may add as many.").dynamic().level(2),
 	duration("rebalance.delay.ms", Long, 60_000, 0, func(c *Config) *time.Duration { return &c.RebalanceDelay },
 		"How long all brokers must have been live before replicas move to spread them evenly, in milliseconds.").dynamic().level(2),
 	duration("rebalance.lost.ms", Long, 900_000, 1000, func(c *Config) *time.Duration { return &c.RebalanceLost },

@@ -11,8 +11,12 @@ import (
 	"chronik/internal/metadata"
 )
 
-// arrivalObjects is the number of a tier's newest objects that may still be on their way to a replicated bucket.
-const arrivalObjects = 64
+const (
+	// arrivalObjects is the number of a tier's newest objects that may still be on their way to a replicated bucket.
+	arrivalObjects = 64
+	// arrivalPolls is how long a promotion waits for them, as a multiple of Options.Poll: by default a minute.
+	arrivalPolls = 12
+)
 
 // lacks implements backup.Follower.Lacks. A damaged manifest has arrived: it is rebuilt like any other.
 func lacks(ctx context.Context, b bucket.Bucket, directory string, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {

@@ -21,6 +21,7 @@ type leader struct {
 	failed  []string         // what could not be copied
 	listed  bool             // the final packs are chosen
 	same    time.Time        // since when no log differs from the followed cluster's, while records are discarded; zero if one does
+	asked   time.Time        // since when the cluster is to be promoted; zero if it is not
 	renewed time.Time        // when the offsets of all groups were last committed
 }
 
@@ -34,7 +35,7 @@ func (l *leader) look(ctx context.Context, img *metadata.Image) error {
 	}
 	if l.from == nil || l.from.Directory() != directory {
 		l.from, l.listed, l.refused = backup.NewFollower(s.o.Store, s.o.Bucket, directory), false, ""
-		l.from.Keeps, l.from.Static = s.o.Keeps, s.o.Static
+		l.from.Keeps, l.from.Static, l.from.Clock = s.o.Keeps, s.o.Static, s.o.Clock
 		l.from.Lacks = func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {
 			return lacks(ctx, s.o.Bucket, directory, id, tier, from)
 		}
@@ -51,7 +52,11 @@ func (l *leader) look(ctx context.Context, img *metadata.Image) error {
 	if err != nil {
 		return err
 	}
-	img = s.o.Store.Image()
+	if img = s.o.Store.Image(); img.Promotes() == "" {
+		l.asked = time.Time{}
+	} else if l.asked.IsZero() {
+		l.asked = s.o.Clock.Now()
+	}
 	nodes, problems := s.nodes(ctx, img)
 	status := l.status(img, nodes)
 	status.Problems = slices.Concat(status.Problems, failed, problems, l.from.Damaged())

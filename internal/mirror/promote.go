@@ -38,6 +38,8 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 		s.o.Logger.Error("the promotion is refused", "directory", img.Follows(), "owner", owner, "replaces", replaces)
 		return s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
 			Values: map[string]*string{metadata.PromoteKey: nil}, Reason: "another cluster owns the directory"}, false)
+	case l.from.Awaits() && s.o.Clock.Now().Sub(l.asked) < arrivalPolls*s.o.Poll:
+		return nil
 	default:
 		l.refused = ""
 		s.o.Logger.Warn("replacing the followed cluster", "directory", img.Follows(), "cluster", owner)

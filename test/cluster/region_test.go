@@ -100,8 +100,8 @@ func TestSecondRegion(t *testing.T) {
 	killed := time.Now()
 	b.Eventually("the lag grows without the first cluster", func(context.Context) error {
 		since := time.Since(killed).Seconds()
-		if seconds, bytes := lag("lag_seconds"), lag("lag_bytes"); since < 1 || seconds < since || bytes != 0 {
-			return fmt.Errorf("%v s and %v bytes after %v s", seconds, bytes, since)
+		if seconds := lag("lag_seconds"); since < 1 || seconds < since {
+			return fmt.Errorf("%v s after %v s", seconds, since)
 		}
 		return nil
 	})

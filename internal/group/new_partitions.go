@@ -209,6 +209,7 @@ func (m *Machine) subscribing(tx *coordinator.Tx, names []string) {
 			for _, id := range m.groupIDs() {
 				m.commitStarts(tx, id, name, first)
 			}
+			m.offerPartitions(tx, []string{name})
 			delete(m.newPartitions.pending, name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"chronik/internal/clock"
 	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/log"
@@ -184,7 +185,7 @@ func (p *Partition) mayExpire(c *config.Topic) bool {
 		if now-oldest.Time > millis {
 			return true
 		}
-		r.until = oldest.Time + millis
+		r.until = clock.AddMillis(oldest.Time, millis)
 	}
 	p.retained.Store(r)
 	return false

@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -114,6 +115,12 @@ func TestClosedLogExpires(t *testing.T) {
 		}
 	}
 	check("before", 0, 0)
+	forever := c
+	forever.RetentionMillis = math.MaxInt64
+	s.Reconfigure(id(0), forever)
+	if check("for ever", 0, 0); s.Partition(id(0)).retained.Load().until != math.MaxInt64 {
+		t.Error("the files are read again at each check")
+	}
 	now = now.Add(5 * time.Second)
 	c.RetentionMillis = 1000
 	s.Reconfigure(id(0), c)

@@ -49,13 +49,13 @@ func (t *translator) alone(addrs []string) bool {
 	return len(addrs) == 1
 }
 
-// checkAmongNodes rejects encryption between nodes, which is not supported.
+// checkAmongNodes rejects a file that asks for encryption between nodes and would not get it.
 func (t *translator) checkAmongNodes() {
 	protocol, from := t.value("security.inter.broker.protocol"), "security.inter.broker.protocol"
 	if name := t.value("inter.broker.listener.name"); name != "" {
 		protocol, from = t.protocols[strings.ToUpper(name)], "inter.broker.listener.name"
 	}
-	if strings.HasSuffix(protocol, "SSL") {
-		t.fail(from, "connections between nodes are not encrypted (%s): use a private network, and set the protocol to PLAINTEXT", protocol)
+	if strings.HasSuffix(protocol, "SSL") && t.value("cluster.tls") == "" {
+		t.fail(from, "connections between nodes are not encrypted by this key (%s): set cluster.tls=required and its certificates, or cluster.tls=off", protocol)
 	}
 }

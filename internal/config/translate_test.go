@@ -124,6 +124,14 @@ func TestServerPropertiesRejected(t *testing.T) {
 	}
 }
 
+func TestServerPropertiesWithTLSBetweenNodes(t *testing.T) {
+	c, err := Load(kafkaFileOf("process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@a:9093,2@b:9093\nsecurity.inter.broker.protocol=SSL\n" +
+		"cluster.tls=required\ncluster.tls.ca=/ca.pem\ncluster.tls.cert=/1.pem\ncluster.tls.key=/1.key"))
+	if err != nil || c.ClusterTLS.Mode != TLSRequired {
+		t.Errorf("%+v, %v", c, err)
+	}
+}
+
 // Security settings that no listener uses are ignored, as in Kafka, and so are removed keys.
 func TestServerPropertiesWithLeftovers(t *testing.T) {
 	c, err := Load(kafkaFileOf("broker.id=0\nzookeeper.connect=localhost:2181\nlog.dirs=/d\nlisteners=PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN\n" +

@@ -36,7 +36,7 @@ var notCompared = []string{
 	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",
 	"**Regular expressions** of consumer groups (KIP-848) match an internal topic only if they name it (`^__consumer_offsets$`); with Apache Kafka's coordinator `.*` also consumes `__consumer_offsets`.",
 	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](format/consumer-offsets.md#new-partitions)).",
-	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to, not after the group's last use.",
+	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to, not after the group's last use. A retention time in the commit itself (OffsetCommit 2 to 4) applies as in Kafka.",
 	"**InitProducerId** works from the start; Apache Kafka returns COORDINATOR_LOAD_IN_PROGRESS to the first requests after its start.",
 	"**Access control** applies rules for `*` also to groups and transactional IDs whose names begin with a star; Apache Kafka ignores them there. Host names in rules are rejected, because only addresses match.",
 	"**Quotas** of IP addresses accept no host names, and connections above the rate are closed at once; Apache Kafka resolves names, and closes these connections when the address may connect again.",

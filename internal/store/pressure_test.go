@@ -12,6 +12,7 @@ import (
 	"chronik/internal/clock"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
+	"chronik/internal/testkit"
 	"chronik/internal/vfs"
 )
 
@@ -173,4 +174,50 @@ func TestGivenUpStartIsNotClean(t *testing.T) {
 
 func noSpace(fault *vfs.Fault) {
 	fault.Add(vfs.Rule{Path: "partitions", Op: vfs.OpCreate | vfs.OpWrite | vfs.OpMkdir, Err: syscall.ENOSPC})
+}
+
+// stuckTruncations is a file system on which the blocks of deleted files are not freed until release is closed.
+type stuckTruncations struct {
+	vfs.FS
+	release chan struct{}
+}
+
+type stuckFile struct {
+	vfs.File
+	release chan struct{}
+}
+
+func (s stuckTruncations) Create(name string) (vfs.File, error) {
+	f, err := s.FS.Create(name)
+	if err != nil || path.Ext(name) != ".log" {
+		return f, err
+	}
+	return stuckFile{f, s.release}, nil
+}
+
+func (stuckTruncations) Free(string) (int64, error)     { return 1 << 30, nil }
+func (stuckTruncations) Capacity(string) (int64, error) { return 2 << 30, nil }
+
+func (f stuckFile) Truncate(size int64) error {
+	<-f.release
+	return f.File.Truncate(size)
+}
+
+// The balancer must not move more replicas off a disk because those that have left it are still being freed.
+func TestVolumeCountsDeletedFilesAsFree(t *testing.T) {
+	fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
+	s := openStore(t, fs, func(o *Options) { o.Dir, o.Config.Topic.SegmentBytes = t.TempDir(), 1<<30 })
+	defer func() { _ = s.Close() }()
+	defer close(fs.release)
+	p := create(t, s, 1)
+	const size = 8 << 20
+	produce(t, p, 0, size, "large")
+	waitDurable(t, p)
+	if err := s.DeletePartition(background, id(1)); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "the deleted file counts as usable", func() bool {
+		_, usable, err := s.Volume()
+		return err == nil && usable >= 1<<30+size
+	})
 }

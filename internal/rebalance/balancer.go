@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// level is the cluster level from which on replicas can move.
-	level = 2
+	// Level is the cluster level from which on replicas can move.
+	Level = 2
 	// checkInterval is the longest time between two steps. Sizes change without an event.
 	checkInterval = 30 * time.Second
 	// resumeInterval is that time if a broker did not respond, and until this node finds that it has become the controller.
@@ -150,7 +150,7 @@ func (b *Balancer) Step(ctx context.Context) {
 	img := b.o.Store.Image()
 	failed := b.failed
 	b.failed = ""
-	if b.o.Store.Controller() != b.o.NodeID || img.Level() < level {
+	if b.o.Store.Controller() != b.o.NodeID || img.Level() < Level {
 		return
 	}
 	c := b.o.Config.Load()

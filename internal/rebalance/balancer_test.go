@@ -153,7 +153,7 @@ func TestMovesThatStart(t *testing.T) {
 			broker 3
 			broker 4
 			topic slow assignment=2 moving=0:3
-			topic orders assignment=1,2,3;1,2,3 missing=1`, "rebalance.moves.max=1", "orders/0 [2 4 3]"},
+			topic orders assignment=1,2,3;1,2,3 missing=1`, "rebalance.moves.max=1", "orders/0 [4 2 3]"},
 		{"a replica of a removed broker is replaced before a smaller one drains", `
 			broker 2
 			broker 3
@@ -178,7 +178,7 @@ func TestMovesThatStart(t *testing.T) {
 			broker 1 lost fenced
 			broker 2
 			broker 3
-			topic offsets assignment=2;1,2;1,2 missing=1 internal moving=0:3`, "", "offsets/1 [2 3]"},
+			topic offsets assignment=2;1,2;1,2 missing=1 internal moving=0:3`, "", "offsets/1 [3 2]"},
 		{"a new broker is filled although an emptied one is lost", `
 			broker 1 lost fenced
 			broker 2
@@ -238,25 +238,22 @@ func TestMovesThatStart(t *testing.T) {
 // TestMovesCountForDisksUntilTheyEnd plans again after each started move, as the controller does. Plans that ignored moves in progress would
 // fill broker 2.
 func TestMovesCountForDisksUntilTheyEnd(t *testing.T) {
-	moving, b := "", balancer(t, "rebalance.moves.max=1000")
-	for range 3 {
-		c := parseCluster(t, `broker 1 disk=1000/900 draining
-broker 2 disk=1000/100
-broker 3 disk=1000/100
-topic a assignment=1 bytes=400 `+moving+`
-topic b assignment=1 bytes=500`)
-		plan := Make(c)
-		for _, load := range plan.Brokers {
-			if load.DiskPeak > 950 {
-				t.Fatalf("broker %d peaks at %d: %+v", load.ID, load.DiskPeak, plan)
-			}
+	for name, cluster := range map[string]string{
+		"the source is relieved enough": `
+			broker 1 disk=1000/850
+			broker 2 disk=1000/300
+			broker 3 disk=1000/500
+			topic a assignment=1 bytes=300 moving=0:2
+			topic b assignment=1 bytes=100`,
+		"the target has no more space": `
+			broker 1 disk=1000/900 draining
+			broker 2 disk=1000/300
+			topic a assignment=1 bytes=400 moving=0:2
+			topic b assignment=1 bytes=400`,
+	} {
+		if got := next(balancer(t), parseCluster(t, strings.TrimSpace(cluster))); got != "" {
+			t.Errorf("%s: %s starts", name, got)
 		}
-		if started := b.next(c, plan, 1000); len(started) > 0 && started[0].Topic == "a" {
-			moving = fmt.Sprintf("moving=0:%d", started[0].To[0])
-		}
-	}
-	if moving == "" {
-		t.Fatal("nothing moved")
 	}
 }
 

@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"chronik/internal/kafka"
@@ -52,6 +53,11 @@ func TestLostBrokersAreEmptiedFirst(t *testing.T) {
 				t.Fatalf("seed %d: %s/%d moves from %v to %v to serve %s", seed, m.Topic, m.Partition.Partition, m.From, m.To, m.Goal)
 			}
 			balancing = balancing || !leaves
+			for _, id := range m.From {
+				if leaves && !c.Lost[id] && !slices.Contains(m.To, id) {
+					t.Fatalf("seed %d: the repair of %s/%d from %v to %v also moves a healthy replica", seed, m.Topic, m.Partition.Partition, m.From, m.To)
+				}
+			}
 		}
 		for _, b := range plan.Brokers {
 			if c.Lost[b.ID] && b.Replicas > 0 || !c.Lost[b.ID] && b.Leaves {

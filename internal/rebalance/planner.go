@@ -243,10 +243,11 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 			}
 			to := p.best(part, from)
 			if successor := p.byID[from.successor]; successor != nil && p.fits(part, successor) {
-				to, part.moving = successor, true // later goals leave it there
+				to = successor
 			}
 			if to != nil {
 				p.replace(part, from, to, Evacuate)
+				part.moving = true // later goals would delay the move, and run although an operator has stopped them
 				continue
 			}
 			if later := p.later(part); len(later) > 0 {

@@ -131,7 +131,7 @@ func (s *Server) followMoves(ctx context.Context, c *Components, node kafka.Brok
 			err = out.comment("waiting: " + strings.ReplaceAll(err.Error(), "\n", "; "))
 		default:
 			v := progressView(cluster.Image, balance, node)
-			kind = progressKind(c, cluster.Image, balance, node, v)
+			kind = progressKind(cluster.Image, balance, node, v)
 			id := strconv.FormatInt(int64(v.Offset), 10)
 			if kind != progressMoves {
 				id = endID
@@ -183,8 +183,8 @@ func progressView(img *metadata.Image, balance BalanceView, node kafka.BrokerID)
 }
 
 // progressKind returns the type of the event. While the balancer is off, only drains start moves.
-func progressKind(c *Components, img *metadata.Image, balance BalanceView, node kafka.BrokerID, v ProgressView) string {
-	waits := func(m MoveView) bool { return c.API.Config.Load().Rebalance || m.Goal == rebalance.Evacuate.String() }
+func progressKind(img *metadata.Image, balance BalanceView, node kafka.BrokerID, v ProgressView) string {
+	waits := func(m MoveView) bool { return m.Postponed != rebalance.Disabled }
 	switch {
 	case v.Replicas != nil && *v.Replicas == 0:
 		return progressDone

@@ -3,8 +3,6 @@ package admin
 import (
 	"testing"
 
-	"chronik/internal/api"
-	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 	pb "chronik/internal/metadata/metadatapb"
@@ -18,25 +16,25 @@ func TestProgressKind(t *testing.T) {
 		c.ResourceType, c.ResourceName = int32(metadata.BrokerResource), "3"
 		f.apply("drain", &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: c}})
 	}
-	off, on := config.Default(), config.Default()
-	off.Rebalance = false
-	evacuation, spread := BalanceView{Planned: []MoveView{{Goal: rebalance.Evacuate.String()}}}, BalanceView{Planned: []MoveView{{Goal: rebalance.TopicSpread.String()}}}
-	check := func(name, want string, c *config.Config, balance BalanceView, node kafka.BrokerID) {
+	planned := func(goal rebalance.Goal, postponed string) BalanceView {
+		return BalanceView{Planned: []MoveView{{Goal: goal.String(), Postponed: postponed}}}
+	}
+	check := func(name, want string, balance BalanceView, node kafka.BrokerID) {
 		t.Helper()
 		img := f.Image()
-		components := &Components{API: &api.Handlers{Config: config.NewLive(c)}}
-		if got := progressKind(components, img, balance, node, progressView(img, balance, node)); got != want {
+		if got := progressKind(img, balance, node, progressView(img, balance, node)); got != want {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
-	check("nothing to move", progressDone, on, BalanceView{}, kafka.NoLeader)
-	check("a move in progress", progressMoves, off, BalanceView{Moving: []MovingView{{}}}, kafka.NoLeader)
-	check("a planned move", progressMoves, on, spread, kafka.NoLeader)
-	check("a planned move while the balancer is off", progressDone, off, spread, kafka.NoLeader)
-	check("a drain while the balancer is off", progressMoves, off, evacuation, kafka.NoLeader)
+	check("nothing to move", progressDone, BalanceView{}, kafka.NoLeader)
+	check("a move in progress", progressMoves, BalanceView{Moving: []MovingView{{}}}, kafka.NoLeader)
+	check("a planned move", progressMoves, planned(rebalance.TopicSpread, "broker 2 is down"), kafka.NoLeader)
+	check("a planned move while the balancer is off", progressDone, planned(rebalance.TopicSpread, rebalance.Disabled), kafka.NoLeader)
+	check("a lost node while the balancer is off", progressDone, planned(rebalance.Evacuate, rebalance.Disabled), kafka.NoLeader)
+	check("a drain while the balancer is off", progressMoves, planned(rebalance.Evacuate, ""), kafka.NoLeader)
 	drains(&pb.ConfigChanged{Set: []*pb.ConfigEntry{{Key: metadata.DrainKey, Value: "true"}}})
-	check("a node with replicas", progressMoves, on, BalanceView{}, 3)
+	check("a node with replicas", progressMoves, BalanceView{}, 3)
 	drains(&pb.ConfigChanged{Removed: []string{metadata.DrainKey}})
-	check("a cancelled drain", progressCancelled, on, BalanceView{}, 3)
-	check("an empty node", progressDone, on, BalanceView{}, 4)
+	check("a cancelled drain", progressCancelled, BalanceView{}, 3)
+	check("an empty node", progressDone, BalanceView{}, 4)
 }

@@ -38,7 +38,7 @@ func changeCluster(ctx context.Context, c *changeRequest, body *ClusterChange) (
 
 // RebalanceChange is the body of PATCH /v1/rebalance.
 type RebalanceChange struct {
-	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in progress. Drains continue.
+	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in progress. Drains and removals continue.
 	Enabled *bool `json:"enabled"`
 }
 
@@ -50,10 +50,11 @@ func changeRebalance(ctx context.Context, c *changeRequest, body *RebalanceChang
 		return v, err
 	}
 	img := c.Metadata.Image()
+	removed := func(id kafka.BrokerID) bool { return img.Broker(id) == nil }
 	var moves []metadata.Reassign
 	for topic := range img.Topics() {
 		for p := range topic.Partitions.All() {
-			if p.Reassignment != nil {
+			if r := p.Reassignment; r != nil && !slices.ContainsFunc(r.Original, removed) && !slices.ContainsFunc(r.Removing(), img.Draining) {
 				moves = append(moves, metadata.Reassign{Partition: topic.TopicPartition(p.Index), Base: metadata.AnyPartitionEpoch})
 			}
 		}
@@ -133,10 +134,13 @@ func (c *changeRequest) setDrain(ctx context.Context, id kafka.BrokerID, drain, 
 // reason against its drain. The plan must be one for the drain.
 func (v *BalanceView) CheckDrain(id kafka.BrokerID) error {
 	var names []string
-	reason := ""
+	reason, first := "", ""
 	for _, u := range v.Unmet {
 		if u.Goal == rebalance.Evacuate.String() && len(u.WaitsFor) == 0 && (u.Broker == nil || *u.Broker == id) {
 			names, reason = append(names, fmt.Sprintf("%s/%d", u.Topic, u.Partition)), u.Reason
+			if kafka.IsInternalTopic(u.Topic) {
+				first = "; " + u.Topic + " keeps a lower number only after 'chronik cluster rebalance --stop', which --start can end once the node drains"
+			}
 		}
 	}
 	if len(names) == 0 || v.ReplicasOn(id) == 0 {
@@ -146,8 +150,8 @@ func (v *BalanceView) CheckDrain(id kafka.BrokerID) error {
 	if len(names) > 5 {
 		names, more = names[:5], fmt.Sprintf(" and %d more", len(names)-5)
 	}
-	return fmt.Errorf("node %d cannot be drained: %s%s would stay on it: %s; add a node, or lower the topics' number of replicas with 'chronik topic alter --replicas'",
-		id, strings.Join(names, ", "), more, reason)
+	return fmt.Errorf("node %d cannot be drained: %s%s would stay on it: %s; add a node, or lower the topics' number of replicas with 'chronik topic alter --replicas'%s",
+		id, strings.Join(names, ", "), more, reason, first)
 }
 
 // ReplicasOn returns the number of replicas that the node has after the planned moves, and while one moves.

@@ -264,6 +264,12 @@ func TestHTTPChangesOfCluster(t *testing.T) {
 		t.Errorf("cancelled %v; node 3 has %d replicas", stopped.Cancelled, on(3))
 	}
 	n.change(t, "PUT /v1/moves/orders/0", `{"to": [3]}`)
+	drain := fmt.Sprintf("/v1/nodes/%d/drain", n.Image().Topic("orders").Partitions.At(0).Leader)
+	n.change(t, "PUT "+drain, "")
+	if stopped := n.change(t, "PATCH /v1/rebalance", `{"enabled": false}`); len(stopped.Cancelled) > 0 {
+		t.Errorf("cancelled %v, which move off a node that drains", stopped.Cancelled)
+	}
+	n.change(t, "DELETE "+drain, "")
 	n.change(t, "DELETE /v1/moves/orders/0", "")
 	if on(3) != 0 {
 		t.Error("the move was not cancelled")

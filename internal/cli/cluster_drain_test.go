@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/admin"
 	"chronik/internal/kafka"
 	"chronik/internal/rebalance"
@@ -58,6 +60,26 @@ func TestRebalanceEnds(t *testing.T) {
 	} {
 		if done, err := nothingToMove(&tc.v); done != tc.done || (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) {
 			t.Errorf("%s: %v, %v", tc.name, done, err)
+		}
+	}
+}
+
+func TestMovesThatAStopLeaves(t *testing.T) {
+	v := &admin.ClusterView{Brokers: []admin.BrokerView{{ID: 1}, {ID: 2}, {ID: 3, Draining: true}}}
+	for _, tc := range []struct {
+		name                       string
+		replicas, adding, removing []int32
+		want                       bool
+	}{
+		{"between nodes that stay", []int32{2, 1}, []int32{2}, []int32{1}, false},
+		{"off a node that drains", []int32{2, 3}, []int32{2}, []int32{3}, true},
+		{"beside a replica on a node that drains", []int32{2, 3, 1}, []int32{2}, []int32{1}, false},
+		{"off a removed node", []int32{2, 1, 9}, []int32{2}, []int32{9}, true},
+		{"to a removed node", []int32{9, 1}, []int32{9}, []int32{1}, false},
+	} {
+		p := kmsg.ListPartitionReassignmentsResponseTopicPartition{Replicas: tc.replicas, AddingReplicas: tc.adding, RemovingReplicas: tc.removing}
+		if got := evacuates(v, &p); got != tc.want {
+			t.Errorf("a move %s: left %v, want %v", tc.name, got, tc.want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -178,14 +179,20 @@ func allowMoves(ctx context.Context, adm *kadm.Client, allow bool) error {
 	return alterBrokers(ctx, adm, kadm.AlterConfig{Op: kadm.SetConfig, Name: "rebalance.enable", Value: new(strconv.FormatBool(allow))})
 }
 
-// stopMoves needs no HTTP, and no node but the controller: it must work when something is wrong.
+// stopStatusMax is how long stopMoves waits to learn which nodes leave.
+const stopStatusMax = 3 * time.Second
+
+// stopMoves needs no HTTP, and no node but the controller: it must work when something is wrong. Without HTTP it cancels the moves of drains,
+// too, which then begin again.
 func (c *clusterFlags) stopMoves(cmd *cobra.Command) error {
+	if err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error { return allowMoves(ctx, adm, false) }); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, stopStatusMax))
+	defer cancel()
+	v, unknown := c.status(ctx)
 	cancelled := 0
 	err := c.asking(cmd, func(ctx context.Context, client *kgo.Client) error {
-		adm := kadm.NewClient(client)
-		if err := allowMoves(ctx, adm, false); err != nil {
-			return err
-		}
 		moving, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, client)
 		if err == nil {
 			err = refusedBy(moving.ErrorCode, moving.ErrorMessage)
@@ -196,11 +203,13 @@ func (c *clusterFlags) stopMoves(cmd *cobra.Command) error {
 		var moves kadm.AlterPartitionAssignmentsReq
 		for _, t := range moving.Topics {
 			for _, p := range t.Partitions {
-				moves.CancelAssign(t.Topic, p.Partition)
-				cancelled++
+				if unknown != nil || !evacuates(v, &p) {
+					moves.CancelAssign(t.Topic, p.Partition)
+					cancelled++
+				}
 			}
 		}
-		return reassign(ctx, adm, moves, kerr.NoReassignmentInProgress) // a move may have ended meanwhile
+		return reassign(ctx, kadm.NewClient(client), moves, kerr.NoReassignmentInProgress) // a move may have ended meanwhile
 	})
 	if err != nil {
 		return err
@@ -208,10 +217,7 @@ func (c *clusterFlags) stopMoves(cmd *cobra.Command) error {
 	if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s cancelled; 'chronik cluster rebalance --start' allows moves again\n", counted(cancelled, "move")); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
-	defer cancel()
-	v, err := c.status(ctx)
-	if err != nil {
+	if unknown != nil {
 		note(cmd, "moves off nodes that drain continue; 'chronik cluster undrain' ends a drain")
 		return nil
 	}
@@ -221,4 +227,15 @@ func (c *clusterFlags) stopMoves(cmd *cobra.Command) error {
 		}
 	}
 	return nil
+}
+
+// evacuates reports whether a move takes a replica off a node that drains, or its cancellation would lead back to a removed node.
+func evacuates(v *admin.ClusterView, p *kmsg.ListPartitionReassignmentsResponseTopicPartition) bool {
+	return slices.ContainsFunc(p.Replicas, func(id int32) bool {
+		node := (&observed{ClusterView: v}).of(id)
+		if node == nil {
+			return !slices.Contains(p.AddingReplicas, id)
+		}
+		return node.Draining && slices.Contains(p.RemovingReplicas, id)
+	})
 }

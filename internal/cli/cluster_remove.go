@@ -15,6 +15,7 @@ import (
 	"chronik/internal/admin"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
+	"chronik/internal/rebalance"
 )
 
 // removal removes a node from the cluster, after its replicas have moved to other nodes.
@@ -103,7 +104,8 @@ func (r *removal) run(cmd *cobra.Command) error {
 			return fmt.Errorf("node %d cannot be removed: %s", r.node, strings.Join(reasons, "; "))
 		}
 		node := now.of(r.node)
-		if node.Replicas > 0 && !r.lost {
+		// An empty node that runs drains, too: it must pass on its vote, and get no replicas until it is stopped.
+		if idle := node.State == admin.StateLive && !r.dryRun && now.Level >= rebalance.Level; (node.Replicas > 0 || idle) && !r.lost {
 			if err := r.drain(cmd); err != nil || r.dryRun {
 				return err
 			}
@@ -200,7 +202,7 @@ func (r *removal) refusals(now *observed) (reasons []string) {
 	if now.Controller < 0 {
 		reasons = append(reasons, "no controller is elected; start more voters first")
 	}
-	if live && !r.wait && !r.dryRun {
+	if live && !r.wait && (!r.dryRun || r.lost) {
 		reasons = append(reasons, "it is running: stop it, or use --wait to move its replicas first")
 	}
 	if alone := max(node.OnlyCopies, len(now.onlyCopy)); alone > 0 && !live {

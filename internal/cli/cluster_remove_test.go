@@ -30,6 +30,7 @@ func TestRemovalRefused(t *testing.T) {
 		{"an unknown node", cluster(), removal{node: 9, to: -1, lost: true}, "not in the cluster"},
 		{"a running node", cluster(), removal{node: 1, to: -1}, "it is running"},
 		{"a running node that is said to be lost", cluster(), removal{node: 1, to: -1, lost: true}, "it is running"},
+		{"a dry run for a running node that is said to be lost", cluster(), removal{node: 1, to: -1, lost: true, dryRun: true}, "it is running"},
 		{"a running node that is drained first", cluster(), removal{node: 1, to: -1, wait: true}, ""},
 		{"a failed node with replicas", cluster(), removal{node: 2, to: -1}, "it has 5 replicas"},
 		{"a lost node with replicas", cluster(), removal{node: 2, to: -1, lost: true}, ""},

@@ -98,8 +98,9 @@ cluster: build programs ## test three real nodes: replication, restarts, clients
 chaos: build ## change a cluster under faults and load for MINUTES (20), and verify all records; SEED repeats a run
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 180m -v ./test/chaos -minutes $(MINUTES) -seed $(SEED) 2>&1 | scripts/quiet-test.sh
 
-day: build ## upgrade, add, drain, replace and restart nodes under RATE (20) MB/s, and compare the latencies of producers (6 minutes on an idle machine)
-	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 30m -v ./test/chaos -run TestDay -day $(RATE) 2>&1 | scripts/quiet-test.sh
+day: build ## upgrade, add, drain, replace and restart nodes under RATE (20) MB/s, and compare the latencies of producers (15 minutes on an idle machine)
+	$(GO) test -count=1 ./test/chaos -run TestEarlierRelease
+	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -exec $(CURDIR)/scripts/quiet-net.sh -count=1 -timeout 45m -v ./test/chaos -run TestDay -day $(RATE) 2>&1 | scripts/quiet-test.sh
 
 archive: build ## write SIZE (20) GB to an S3-compatible STORE (versitygw, seaweedfs, minio) in MINUTES (20), and read it back while nodes are killed and the store fails
 	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh $(STORE)

@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Runs `chronik bench suite` in a separate network namespace with TCP congestion control reno. With BBR, the default of some machines,
-# loopback is half as fast and sendfile needs six times the CPU time. Without root it uses the normal loopback interface. Arguments are
-# passed to the suite. BENCH_PEER=kafka also measures Apache Kafka (installed by scripts/clients.sh), with as many nodes.
+# Runs `chronik bench suite` in the network of quiet-net.sh. Arguments are passed to the suite. BENCH_PEER=kafka also measures Apache Kafka
+# (installed by scripts/clients.sh), with as many nodes.
 set -eu
 cd "$(dirname "$0")/.."
 mkdir -p .run
@@ -44,8 +43,4 @@ inner() {
 }
 if [ "${1:-}" = --inner ]; then shift; inner "$@"; exit; fi
 [ "${BENCH_PEER:-}" != kafka ] || CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh java
-if [ "$(id -u)" = 0 ] && unshare -n true 2>/dev/null; then
-  exec unshare -n sh -c 'ip link set lo up && sysctl -qw net.ipv4.tcp_congestion_control=reno; exec "$@"' quiet-net "$0" --inner "$@"
-fi
-echo "bench: not root: using the normal loopback interface ($(sysctl -n net.ipv4.tcp_congestion_control 2>/dev/null)); ratios to the ceiling are valid, absolute figures are lower"
-inner "$@"
+exec scripts/quiet-net.sh scripts/bench.sh --inner "$@"

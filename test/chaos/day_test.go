@@ -12,7 +12,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -28,7 +27,7 @@ import (
 var (
 	megabytes = flag.Float64("day", 0, "run TestDay with this many megabytes per second")
 	released  = flag.String("released", node.Released, "commit of the release from which TestDay upgrades the cluster; \"\" to start with this one")
-	calm      = flag.Duration("calm", 20*time.Second, "time in which TestDay measures the latency without changes")
+	calm      = flag.Duration("calm", 20*time.Second, "time in which TestDay measures the latency before and after each change")
 )
 
 const (
@@ -38,10 +37,9 @@ const (
 	dayNodes      = 4
 	// slowdownMax is the limit of the p99 latency during a change, as a multiple of its value without changes.
 	slowdownMax = 2
-	// upgradePhase has no limit: nodes of the earlier release cannot be changed.
-	upgradePhase = "upgrade of all nodes"
-	// calmPhase always runs, because others are compared with it.
-	calmPhase = "no change"
+	calmPhase   = "no change"
+	// aftermath is the time after a change that still counts for it, and after the start of the cluster that counts for nothing.
+	aftermath = 5 * time.Second
 	// unevenMax is the largest difference between a node's load and the mean.
 	unevenMax = 0.1
 )
@@ -67,7 +65,8 @@ type phase struct {
 
 // TestDay changes a cluster in the ways that docs/operations.md describes. Every record must be acknowledged, stored once and in order, and
 // producers must hardly notice the changes: their p99 latency is at most slowdownMax times that without changes, during each change and over
-// all of them.
+// all of them. A change is compared with the time before and after it: the machine's speed drifts, and a fourth node takes processor time from the
+// others even while nothing moves.
 func TestDay(t *testing.T) {
 	if *megabytes == 0 {
 		t.Skip("run it with `make day`")
@@ -76,7 +75,7 @@ func TestDay(t *testing.T) {
 	if *logs != "" {
 		t.Cleanup(d.saveLogs)
 	}
-	ctx := testkit.Context(t, 30*time.Minute)
+	ctx := testkit.Context(t, 40*time.Minute)
 	if *stored > 0 {
 		d.fill(*stored)
 	}
@@ -86,17 +85,17 @@ func TestDay(t *testing.T) {
 	go func() { written <- d.writer.Write(writing) }()
 	d.progress()
 	go d.watch()
-	if d.released != "" {
-		d.phase("no change, earlier release", d.wait)
-		d.phase(upgradePhase, d.upgrade)
-	}
+	time.Sleep(aftermath)
+	d.endInterval()
 	d.phase(calmPhase, d.wait)
-	if d.phase("node 4 joins and gets its share", d.join) {
-		d.phase("node 1 is drained and removed", d.remove)
+	if d.released != "" {
+		d.change("upgrade of all nodes", d.upgrade)
 	}
-	d.phase("node 2 is killed and gets an empty disk", d.replaceDisk)
-	d.phase("restart of all nodes", d.restartAll)
-	d.phase("no change again", d.wait)
+	if d.change("node 4 joins and gets its share", d.join) {
+		d.change("node 1 is drained and removed", d.remove)
+	}
+	d.change("node 2 is killed and gets an empty disk", d.replaceDisk)
+	d.change("restart of all nodes", d.restartAll)
 	stop()
 	if err := <-written; err != nil {
 		t.Error(err)
@@ -104,6 +103,13 @@ func TestDay(t *testing.T) {
 	d.judge()
 	d.check(ctx)
 	d.stop()
+}
+
+// TestEarlierRelease builds the release with which TestDay begins, because `make day` runs that test in a network from which nothing can be downloaded.
+func TestEarlierRelease(t *testing.T) {
+	if out, err := exec.Command(node.Release(t, *released), "version").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 }
 
 func newDay(t *testing.T) *day {
@@ -155,23 +161,32 @@ func (d *day) start(m *node.Member) {
 	}
 }
 
-// phase runs one change and keeps what the producer saw meanwhile. It returns false if -only excludes the change.
-func (d *day) phase(name string, run func()) bool {
+// change runs one change and the time without changes after it. It returns false if -only excludes the change.
+func (d *day) change(name string, run func()) bool {
 	d.t.Helper()
-	if !strings.HasPrefix(name, calmPhase) && !regexp.MustCompile(*only).MatchString(name) {
+	if !regexp.MustCompile(*only).MatchString(name) {
 		return false
 	}
+	d.phase(name, func() {
+		run()
+		if d.members()[0].Bin != d.released { // the earlier release does not balance leaders that soon
+			d.even()
+		}
+		time.Sleep(aftermath)
+	})
+	d.phase(calmPhase, d.wait)
+	return true
+}
+
+// phase keeps what the producer saw from the end of the last phase until run returns.
+func (d *day) phase(name string, run func()) {
+	d.t.Helper()
 	d.logf("begin: %s", name)
-	d.endInterval()
 	d.phases = append(d.phases, phase{name: name})
-	p := &d.phases[len(d.phases)-1]
 	run()
-	if d.members()[0].Bin != d.released { // the earlier release does not balance leaders that soon
-		d.even()
-	}
+	p := &d.phases[len(d.phases)-1]
 	p.Interval = d.endInterval()
 	d.logf("end: %s: %s", name, summary(&p.Interval))
-	return true
 }
 
 func (d *day) wait() { time.Sleep(*calm) }
@@ -366,28 +381,38 @@ func (d *day) compare(loads map[int32]*load) error {
 	return errors.Join(errs...)
 }
 
-// judge prints the latencies, and compares them with those without changes.
+// judge prints the latencies, and compares those of the changes with those without.
 func (d *day) judge() {
-	calm := &d.phases[slices.IndexFunc(d.phases, func(p phase) bool { return p.name == calmPhase })]
-	all := phase{name: "all changes"}
-	var table strings.Builder
+	changes, calm := phase{name: "all changes"}, phase{name: "all times without changes"}
 	for i := range d.phases {
-		p := &d.phases[i]
-		slower := p.write(&table, calm)
-		for j := range p.restarts {
-			p.restarts[j].write(&table, calm)
+		if p := &d.phases[i]; p.name == calmPhase {
+			calm.Merge(&p.Interval)
+		} else {
+			changes.Merge(&p.Interval)
 		}
-		if strings.HasPrefix(p.name, calmPhase) {
-			continue
-		}
-		all.Merge(&p.Interval)
-		if slower > slowdownMax && p.name != upgradePhase {
+	}
+	var table strings.Builder
+	limit := func(p, calm *phase) {
+		if slower := p.write(&table, calm); slower > slowdownMax {
 			d.t.Errorf("%s: the p99 latency is %.2f times that without changes, want at most %d", p.name, slower, slowdownMax)
 		}
 	}
-	if slower := all.write(&table, calm); slower > slowdownMax {
-		d.t.Errorf("%s: the p99 latency is %.2f times that without changes, want at most %d", all.name, slower, slowdownMax)
+	for i := range d.phases {
+		p := &d.phases[i]
+		if p.name == calmPhase {
+			p.write(&table, &calm)
+			continue
+		}
+		var around phase
+		around.Merge(&d.phases[i-1].Interval)
+		around.Merge(&d.phases[i+1].Interval)
+		limit(p, &around)
+		for j := range p.restarts {
+			p.restarts[j].write(&table, &around)
+		}
 	}
+	calm.write(&table, &calm)
+	limit(&changes, &calm)
 	d.t.Log("\n" + table.String())
 }
 

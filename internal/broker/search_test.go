@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -122,5 +124,39 @@ func TestIndexWaitsAlone(t *testing.T) {
 	}
 	if v, _ := n.found(t, "/v1/search", url.Values{"topic": {"orders"}, "query": {"n25"}}); len(v.Records) != 1 {
 		t.Errorf("%d records found", len(v.Records))
+	}
+}
+
+// While the bucket is away, a search since a time has the records on the disk, and names the others.
+func TestSearchWithoutBucket(t *testing.T) {
+	t.Parallel()
+	bucket := filepath.Join(t.TempDir(), "bucket")
+	if err := os.Mkdir(bucket, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	n := startNode(t, load(t, t.TempDir(), "bucket=file://"+bucket, "log.retention.check.interval.ms=100"), vfs.OS{})
+	defer n.stop(t)
+	c := closing(t, n, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordDeliveryTimeout(0)) // the timestamps are from 1970
+	tieredTopic(t, c, "orders", 1)
+	fill(t, c, "orders", 0, 10)
+	if err := n.flushTier(testkit.Context(t, time.Minute), n.Image().Topic("orders")); err != nil {
+		t.Fatal(err)
+	}
+	fill(t, c, "orders", 10, 20)
+	p := n.partition(t, "orders")
+	testkit.Eventually(t, "the first records are only in the bucket", func() bool { return p.LocalStart() == 10 })
+	if err := os.Rename(bucket, bucket+".away"); err != nil {
+		t.Fatal(err)
+	}
+	var v admin.SearchView
+	status, text := n.httpRequest(t, "GET /v1/search?topic=orders&query=record&order=oldest&since=1970-01-01T00:00:15Z", "", "Authorization", "")
+	if err := json.Unmarshal([]byte(text), &v); status != 200 || err != nil {
+		t.Fatalf("%d %.200s", status, text)
+	}
+	if len(v.Records) != 5 || v.Records[0].Offset != 15 || len(v.Missing) != 1 || v.Missing[0].From != 0 || v.Missing[0].To != 10 {
+		t.Errorf("%d records, missing %+v; want the offsets 15 to 19, and 0 to 9 missing", len(v.Records), v.Missing)
+	}
+	if err := os.Rename(bucket+".away", bucket); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -3,12 +3,12 @@ package search
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/kafka"
-	"chronik/internal/replica"
 	"chronik/internal/search/query"
 )
 
@@ -34,16 +34,19 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	soon, cancel := context.WithTimeout(ctx, time.Duration(r.Millis)*time.Millisecond)
 	defer cancel()
 	a := &Answer{Parts: make([]PartAnswer, len(r.Parts))}
-	var next, size atomic.Int64
+	began := s.o.Clock.Now()
+	var size atomic.Int64
+	scans := make([]scan, len(r.Parts))
+	queue := make(chan *scan, len(scans))
+	for i, p := range r.Parts {
+		a.Parts[i].From, a.Parts[i].To = p.From, p.To
+		scans[i] = scan{s: s, q: q, ask: r, part: p, answer: &a.Parts[i], size: &size, soon: soon, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst}
+		queue <- &scans[i]
+	}
 	work := func(readers chan *reader) {
 		var workers sync.WaitGroup
 		for range min(cap(readers), len(r.Parts)) {
-			workers.Go(func() {
-				for i := next.Add(1) - 1; i < int64(len(r.Parts)); i = next.Add(1) - 1 {
-					c := scan{s: s, q: q, ask: r, part: r.Parts[i], answer: &a.Parts[i], size: &size, soon: soon, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst}
-					c.search(ctx, readers)
-				}
-			})
+			workers.Go(func() { searchAll(ctx, queue, readers) })
 		}
 		workers.Wait()
 	}
@@ -59,33 +62,69 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	work(s.readers)
 	done()
 	spare.Wait()
+	s.outages.judge(scans, began, s.o.Clock.Now())
+	for i := range scans {
+		scans[i].finish()
+	}
 	return a, ctx.Err()
 }
 
-// search searches the partition and completes the answer.
-func (c *scan) search(ctx context.Context, readers chan *reader) {
-	c.answer.From, c.answer.To = c.part.From, c.part.To
-	select {
-	case c.r = <-readers:
-		defer func() { readers <- c.r }()
-	case <-c.soon.Done():
-	}
-	err := c.soon.Err()
-	if err == nil {
-		err = c.begin(ctx)
-	}
-	if err == nil {
-		c.answer.From, c.answer.To = c.part.From, c.part.To
-		err = c.run(ctx)
-		c.answer.Done = c.part.From >= c.part.To
-	}
-	c.answer.LeftFrom, c.answer.LeftTo = c.part.From, c.part.To
-	if err != nil && c.soon.Err() == nil {
-		c.answer.Error = err.Error()
+// searchAll runs scans until the queue is empty. One that comes to the bucket queues again, so that it waits only after the others have read the disk.
+func searchAll(ctx context.Context, queue chan *scan, readers chan *reader) {
+	for {
+		select {
+		case c := <-queue:
+			c.readers = readers
+			if c.search(ctx); errors.Is(c.err, errBucket) && !c.patient {
+				c.patient = true
+				queue <- c
+			}
+		default:
+			return
+		}
 	}
 }
 
-// begin determines the range to search.
+// search searches the partition, or continues to.
+func (c *scan) search(ctx context.Context) {
+	if !c.take() {
+		return
+	}
+	defer c.release()
+	if !c.begun {
+		c.err = c.begin(ctx)
+		c.begun = c.err == nil
+	}
+	if c.begun {
+		part, wide := c.part, c.wide
+		c.err = c.run(ctx)
+		c.delivered = c.delivered || c.patient && (c.part != part || c.wide != wide)
+	}
+	if c.err != nil && !errors.Is(c.err, errBucket) && c.soon.Err() == nil {
+		c.answer.Error = c.err.Error()
+	}
+}
+
+// take gets a reader. It returns false if the time of the request has passed.
+func (c *scan) take() bool {
+	select {
+	case c.r = <-c.readers:
+	case <-c.soon.Done():
+	}
+	if c.soon.Err() != nil {
+		c.release()
+	}
+	return c.r != nil
+}
+
+func (c *scan) release() {
+	if c.r != nil {
+		c.readers <- c.r
+		c.r = nil
+	}
+}
+
+// begin determines the range to search, as far as it can without the bucket.
 func (c *scan) begin(ctx context.Context) (err error) {
 	if c.log, err = c.s.o.Log(c.part.id()); err != nil {
 		return err
@@ -95,28 +134,33 @@ func (c *scan) begin(ctx context.Context) (err error) {
 		return err
 	}
 	p := &c.part
-	if c.q.Expression(p.Partition).IsNone() {
-		p.From, p.To = max(p.From, 0), max(p.From, 0)
-		return nil
-	}
+	asked, answer := *p, *c.answer
 	if p.To < 0 {
 		p.To = o.LastStable
 	}
-	if p.From < 0 {
-		p.From = o.LogStart
-		if c.ask.Since != NoTime && p.From < p.To {
-			first, err := c.log.OffsetForTimestamp(ctx, c.ask.Since, replica.ReadCommitted, kafka.NoLeaderEpoch)
-			switch {
-			case err != nil:
-				return err
-			case first.Offset < 0:
-				p.From = p.To
-			default:
-				p.From = max(p.From, first.Offset)
-			}
-		}
-	}
 	p.From = max(p.From, o.LogStart)
 	p.To = max(min(p.To, o.LastStable), p.From)
-	return nil
+	if c.q.Expression(p.Partition).IsNone() {
+		p.From, p.To = max(asked.From, 0), max(asked.From, 0)
+	}
+	c.answer.From, c.answer.To, c.local = p.From, p.To, o.LocalStart
+	if c.wide = asked.From < 0 && c.ask.Since != NoTime && p.From < p.To; !c.wide {
+		return nil
+	}
+	if err = c.narrow(atOnce(ctx)); err != nil && o.LogStart < o.LocalStart {
+		err = c.narrowOnDisk()
+	}
+	if err != nil {
+		*p, *c.answer = asked, answer
+	}
+	return err
+}
+
+// finish completes the answer.
+func (c *scan) finish() {
+	a := c.answer
+	a.LeftFrom, a.LeftTo, a.Done = c.part.From, c.part.To, c.begun && c.part.From >= c.part.To
+	if c.wide && !a.Done {
+		a.LeftFrom = -1
+	}
 }

@@ -17,5 +17,7 @@
 // continues after an election. Each answer has the matching records of partitions and what is left of them. Records that a leader cannot read, and
 // partitions without a leader, are in the result ([Missing]).
 //
+// In each call, a leader first searches what its disk has of all partitions. Only then does it wait for the bucket, without a reader (bucket.go).
+//
 // Start reading at service.go, then search.go (the node that receives the request), answer.go and scan.go (the leaders), and indexer.go.
 package search

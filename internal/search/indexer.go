@@ -39,7 +39,7 @@ type indexer struct {
 }
 
 func newIndexer(s *Service) *indexer {
-	return &indexer{s: s, r: reader{codecs: s.o.Codecs, clock: s.o.Clock, since: NoTime}, pace: pace{s: s}, perFile: rangeFirst, small: map[kafka.TopicPartition]kafka.Offset{},
+	return &indexer{s: s, r: reader{codecs: s.o.Codecs, since: NoTime}, pace: pace{s: s}, perFile: rangeFirst, small: map[kafka.TopicPartition]kafka.Offset{},
 		later: map[kafka.TopicPartition]time.Time{}}
 }
 
@@ -230,7 +230,7 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 	b.Reset(from)
 	x.pace.start()
 	var invalid error
-	err := x.r.read(ctx, ctx, l, from, to, math.MaxInt, func(batch record.Batch, data []byte) bool {
+	err := x.read(ctx, l, from, to, func(batch record.Batch, data []byte) bool {
 		b.Batch(len(batch))
 		invalid = batch.Views(data, func(r *record.View) bool {
 			if r.Offset < from || r.Offset >= to {
@@ -258,6 +258,21 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 	x.s.stats.records.Add(b.Records)
 	x.s.stats.bytes.Add(b.Bytes)
 	return x.write(id, indexFile{from, to, epoch, b.Blocks()})
+}
+
+// read is reader.read with waits for the bucket: records may leave the disk while they are indexed.
+func (x *indexer) read(ctx context.Context, l Log, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
+	wake := make(chan struct{}, 1)
+	for {
+		next, err := x.r.read(ctx, l, from, to, math.MaxInt, wake, visit)
+		if !errors.Is(err, errBucket) {
+			return err
+		}
+		if err := awaitRecords(ctx, x.s.o.Clock, wake); err != nil {
+			return err
+		}
+		from = next
+	}
 }
 
 // epochAt returns the leader epoch of the record before an offset. leader is the current one.

@@ -4,11 +4,13 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"chronik/internal/kafka"
 	"chronik/internal/log"
 	"chronik/internal/record"
 	"chronik/internal/replica"
+	"chronik/internal/store"
 )
 
 // fakeLog is a partition's log in memory that nodes 1 and 2 have, and one of them leads.
@@ -23,10 +25,96 @@ type fakeLog struct {
 	damaged kafka.Offset // reads of this offset fail; -1 for none
 	read    int64        // bytes
 	fetched func()       // called before each read, unless nil
+
+	local kafka.Offset               // the records before it are only in the bucket
+	away  bool                       // the bucket answers nothing
+	delay time.Duration              // of the bucket, for a look-up and for a batch that was not read before
+	ready map[kafka.Offset]time.Time // when the download of a batch ends, by its base offset
+	lost  bool                       // look-ups in the bucket fail
+}
+
+func (l *fakeLog) localStart() kafka.Offset { return min(max(l.start, l.local), l.end) }
+
+func (l *fakeLog) setAway(away bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.away = away
+}
+
+// pending starts the download of a batch, and reports whether it has yet to end.
+func (l *fakeLog) pending(base kafka.Offset, wake chan<- struct{}) bool {
+	if l.away || l.delay == 0 {
+		return l.away
+	}
+	if _, started := l.ready[base]; !started {
+		l.ready[base] = time.Now().Add(l.delay)
+	}
+	left := time.Until(l.ready[base])
+	if left > 0 {
+		time.AfterFunc(left, func() {
+			select {
+			case wake <- struct{}{}:
+			default:
+			}
+		})
+	}
+	return left > 0
+}
+
+// lookUp waits for the bucket as a look-up does, if the log has records only there.
+func (l *fakeLog) lookUp(ctx context.Context) error {
+	for asked := time.Now(); ; {
+		l.mu.Lock()
+		none, lost, answered := l.localStart() <= l.start, l.lost, !l.away && time.Since(asked) >= l.delay
+		l.mu.Unlock()
+		switch {
+		case none:
+			return nil
+		case lost:
+			return kafka.ErrKafkaStorageError.With("the manifest is lost")
+		case answered:
+			return nil
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+			return kafka.ErrRequestTimedOut
+		}
+	}
+}
+
+// epochOf returns the leader epoch of a record on the disk.
+func (l *fakeLog) epochOf(offset kafka.Offset) kafka.LeaderEpoch {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	found := kafka.NoLeaderEpoch
+	for _, e := range l.epochs {
+		if e.Offset <= offset && offset >= l.localStart() {
+			found = e.Epoch
+		}
+	}
+	return found
+}
+
+// disk is the part of a log that is in files.
+type disk struct {
+	store.Reader
+	l *fakeLog
+}
+
+func (l *fakeLog) Log() (store.Reader, error) { return disk{l: l}, nil }
+
+func (d disk) EpochForOffset(offset kafka.Offset) kafka.LeaderEpoch { return d.l.epochOf(offset) }
+
+func (d disk) OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
+	d.l.mu.Lock()
+	defer d.l.mu.Unlock()
+	found, err := d.l.firstSince(millis, d.l.localStart())
+	return found, found.Offset >= 0 && found.Offset < limit, err
 }
 
 func newFakeLog() *fakeLog {
-	return &fakeLog{leader: 1, damaged: -1, epochs: []kafka.EpochOffset{{Epoch: 1}}}
+	return &fakeLog{leader: 1, damaged: -1, ready: map[kafka.Offset]time.Time{}, epochs: []kafka.EpochOffset{{Epoch: 1}}}
 }
 
 func (l *fakeLog) epoch() kafka.LeaderEpoch { return l.epochs[len(l.epochs)-1].Epoch }
@@ -87,7 +175,7 @@ func (v view) Snapshot(epoch kafka.LeaderEpoch) (replica.Snapshot, error) {
 	if epoch != kafka.NoLeaderEpoch && epoch < v.epoch() {
 		return replica.Snapshot{}, kafka.ErrFencedLeaderEpoch
 	}
-	return replica.Snapshot{LogStart: v.start, LocalStart: v.start, LastStable: v.end, HighWatermark: v.end, LogEnd: v.end, LeaderEpoch: v.epoch()}, nil
+	return replica.Snapshot{LogStart: v.start, LocalStart: v.localStart(), LastStable: v.end, HighWatermark: v.end, LogEnd: v.end, LeaderEpoch: v.epoch()}, nil
 }
 
 func (v view) Fetch(r replica.FetchRequest) (res replica.FetchResult, err error) {
@@ -112,6 +200,10 @@ func (v view) Fetch(r replica.FetchRequest) (res replica.FetchResult, err error)
 			res.Full = true
 			break
 		}
+		if max(batch.BaseOffset(), r.From) < v.localStart() && v.pending(batch.BaseOffset(), r.Wake) {
+			res.Pending = len(b) == 0
+			break
+		}
 		if batch.BaseOffset() <= v.damaged && v.damaged < batch.NextOffset() {
 			if len(b) > 0 {
 				break
@@ -131,16 +223,23 @@ func (v view) Fetch(r replica.FetchRequest) (res replica.FetchResult, err error)
 	return res, nil
 }
 
-func (v view) OffsetForTimestamp(_ context.Context, millis int64, _ replica.Isolation, _ kafka.LeaderEpoch) (kafka.TimestampOffset, error) {
+func (v view) OffsetForTimestamp(ctx context.Context, millis int64, _ replica.Isolation, _ kafka.LeaderEpoch) (kafka.TimestampOffset, error) {
+	if err := v.lookUp(ctx); err != nil {
+		return kafka.TimestampOffset{}, err
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	return v.firstSince(millis, v.start)
+}
+
+func (l *fakeLog) firstSince(millis int64, from kafka.Offset) (kafka.TimestampOffset, error) {
 	var codecs record.Codecs
-	for _, batch := range v.batches {
+	for _, batch := range l.batches {
 		for r, err := range codecs.Records(batch, 0) {
 			if err != nil {
 				return kafka.TimestampOffset{}, err
 			}
-			if r.Timestamp >= millis && r.Offset >= v.start {
+			if r.Timestamp >= millis && r.Offset >= from {
 				return kafka.TimestampOffset{Timestamp: r.Timestamp, Offset: r.Offset}, nil
 			}
 		}
@@ -148,8 +247,12 @@ func (v view) OffsetForTimestamp(_ context.Context, millis int64, _ replica.Isol
 	return kafka.TimestampOffset{Timestamp: -1, Offset: kafka.NoOffset}, nil
 }
 
-func (v view) EndOffsetForEpoch(_ context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error) {
-	if _, err := v.Snapshot(current); err != nil {
+func (v view) EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error) {
+	o, err := v.Snapshot(current)
+	if err == nil && asked < v.epochOf(o.LocalStart) {
+		err = v.lookUp(ctx)
+	}
+	if err != nil {
 		return kafka.EpochOffset{}, err
 	}
 	v.mu.Lock()

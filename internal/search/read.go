@@ -2,9 +2,7 @@ package search
 
 import (
 	"context"
-	"time"
 
-	"chronik/internal/clock"
 	"chronik/internal/kafka"
 	"chronik/internal/log"
 	"chronik/internal/record"
@@ -15,7 +13,6 @@ import (
 // reader reads committed batches of a log. It reuses its memory.
 type reader struct {
 	codecs *record.Codecs
-	clock  clock.Clock
 	batch  []byte
 	plain  []byte
 	since  int64 // leave out batches whose records are all older
@@ -28,48 +25,35 @@ const (
 	readMax = 512 << 10
 )
 
-// bucketRetry is the interval at which a read from the bucket is repeated if nothing wakes it.
-const bucketRetry = time.Second
-
 // read calls visit for the batches with records in [from, to), which must be below the last stable offset, with their decompressed records. It
-// leaves out markers and aborted transactions. The batches are valid during the call. It ends if visit returns false, and does not wait for the bucket
-// after soon has ended. expected is the probable size of the range in bytes: little is read beyond.
-func (r *reader) read(ctx, soon context.Context, l Log, from, to kafka.Offset, expected int, visit func(b record.Batch, data []byte) bool) error {
-	wake := make(chan struct{}, 1)
+// leaves out markers and aborted transactions. The batches are valid during the call. It ends if visit returns false. It does not wait for the bucket:
+// after errBucket, continue at next when wake is signalled. expected is the probable size of the range in bytes: little is read beyond.
+func (r *reader) read(ctx context.Context, l Log, from, to kafka.Offset, expected int, wake chan<- struct{}, visit func(b record.Batch, data []byte) bool) (next kafka.Offset, _ error) {
 	for from < to && ctx.Err() == nil {
 		res, err := l.Fetch(replica.FetchRequest{From: from, MaxBytes: min(readMax, max(readMin, expected)), MinOneBatch: true, Isolation: replica.ReadCommitted,
 			LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch, Wake: wake})
 		if err != nil {
-			return err
+			return from, err
 		}
 		if res.Pending {
 			res.Records.Release()
-			retry := r.clock.NewTimer(bucketRetry)
-			select {
-			case <-wake:
-			case <-retry.C():
-			case <-soon.Done():
-				retry.Stop()
-				return soon.Err()
-			}
-			retry.Stop()
-			continue
+			return from, errBucket
 		}
 		r.batch, err = res.Records.AppendTo(r.batch[:0])
 		res.Records.Release()
 		if err != nil {
-			return err
+			return from, err
 		}
 		expected -= len(r.batch)
 		if more, err := r.batches(r.batch, from, to, res.Aborted, visit); err != nil || !more {
-			return err
+			return from, err
 		}
 		if res.Next <= from {
-			return kafka.ErrOffsetNotAvailable.With("no committed records from offset %d on", from)
+			return from, kafka.ErrOffsetNotAvailable.With("no committed records from offset %d on", from)
 		}
 		from = res.Next
 	}
-	return ctx.Err()
+	return from, ctx.Err()
 }
 
 func (r *reader) batches(all []byte, from, to kafka.Offset, aborted []log.AbortedTransaction, visit func(record.Batch, []byte) bool) (more bool, err error) {

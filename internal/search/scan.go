@@ -24,7 +24,6 @@ const (
 type scan struct {
 	s      *Service
 	log    Log
-	r      *reader
 	q      *query.Query
 	ask    *Request
 	part   Part // From and To are what is left
@@ -35,6 +34,18 @@ type scan struct {
 	epochs map[kafka.LeaderEpoch]kafka.Offset
 	window kafka.Offset // offsets of a part
 	bytes  float64      // size of an offset's records in the last part
+	begun  bool
+	err    error // with which it has stopped
+
+	readers chan *reader
+	r       *reader // nil while the scan waits
+
+	local     kafka.Offset // the records before it are only in the bucket
+	wide      bool         // the bucket has yet to say where the records since Request.Since begin
+	first     kafka.Offset // while wide: where they begin on the disk
+	patient   bool         // it may wait for the bucket
+	waited    bool         // until the time of the request had passed
+	delivered bool         // the bucket has let it advance
 }
 
 const (
@@ -50,24 +61,36 @@ func (c *scan) run(ctx context.Context) error {
 	}
 	c.files = files
 	for c.part.From < c.part.To && !c.enough() {
-		edge := c.part.To - 1
-		if c.ask.Oldest {
-			edge = c.part.From
-		}
-		file, found, from, to := around(c.files, edge, c.part.From, c.part.To)
-		switch {
-		case !found:
-			err = c.next(ctx, from, to)
-		case !c.valid(ctx, file):
-			c.ignore(file)
-		default:
-			err = c.indexed(ctx, file, from, to)
-		}
-		if err != nil {
+		if err := c.step(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// step searches at the edge of what is left.
+func (c *scan) step(ctx context.Context) error {
+	low, edge := c.part.From, c.part.To-1
+	switch {
+	case c.wide && (c.ask.Oldest || c.part.To <= c.first):
+		return c.narrowInBucket()
+	case c.wide:
+		low = max(low, c.first)
+	case c.ask.Oldest:
+		edge = c.part.From
+	}
+	file, found, from, to := around(c.files, edge, low, c.part.To)
+	if !found {
+		return c.next(ctx, from, to)
+	}
+	valid, err := c.valid(ctx, file)
+	if valid {
+		return c.indexed(ctx, file, from, to)
+	}
+	if err == nil {
+		c.ignore(file)
+	}
+	return err
 }
 
 func (c *scan) enough() bool {
@@ -80,16 +103,22 @@ func (c *scan) ignore(file indexFile) {
 }
 
 // valid reports whether the log has the records of an index file. It may have others after an unclean election.
-func (c *scan) valid(ctx context.Context, f indexFile) bool {
-	end, known := c.epochs[f.epoch]
-	if !known {
-		end = kafka.NoOffset
-		if e, err := c.log.EndOffsetForEpoch(ctx, f.epoch, kafka.NoLeaderEpoch); err == nil && e.Epoch == f.epoch {
-			end = e.Offset
+func (c *scan) valid(ctx context.Context, f indexFile) (bool, error) {
+	if _, known := c.epochs[f.epoch]; !known {
+		c.epochs[f.epoch] = kafka.NoOffset // after an error, the records are read without the index
+		ask := func(ctx context.Context) error {
+			e, err := c.log.EndOffsetForEpoch(ctx, f.epoch, kafka.NoLeaderEpoch)
+			if err == nil && e.Epoch == f.epoch {
+				c.epochs[f.epoch] = e.Offset
+			}
+			return err
 		}
-		c.epochs[f.epoch] = end
+		if ask(atOnce(ctx)) != nil && f.end <= c.local && errors.Is(c.await(ask), errBucket) {
+			delete(c.epochs, f.epoch)
+			return false, errBucket
+		}
 	}
-	return f.end <= end
+	return f.end <= c.epochs[f.epoch], nil
 }
 
 // next searches the next part of a range.
@@ -98,10 +127,14 @@ func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
 		to = min(to, from+c.window)
 	} else {
 		from = max(from, to-c.window)
+		if from < c.local && c.local < to { // what is on the disk does not wait for the bucket
+			from = c.local
+		}
 	}
 	window := c.window
 	bytes, err := c.read(ctx, from, to)
 	switch {
+	case err != nil:
 	case c.window < window: // reduced by read
 	case bytes < partMin && to-from == window:
 		c.window *= 4
@@ -177,10 +210,9 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 // part of what is left, except for records that the answer has no room for.
 func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err error) {
 	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records)}
-	c.r.scan.Query, c.r.scan.Partition, c.r.since = c.q, c.part.Partition, c.ask.Since
 	large := false
 	var invalid error
-	err = c.r.read(ctx, c.soon, c.log, from, to, int(c.bytes*float64(to-from)), func(b record.Batch, data []byte) bool {
+	err = c.batches(ctx, from, to, func(b record.Batch, data []byte) bool {
 		if bytes += len(b); bytes > 2*partMax && b.BaseOffset() > from { // the records are larger than those before: again, with fewer
 			c.window, large = max((b.BaseOffset()-from)/4, 1), true
 			return false
@@ -188,6 +220,9 @@ func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err 
 		invalid = c.r.scan.Scan(b, data, from, to, found.add)
 		return invalid == nil && (!c.ask.Oldest || !found.more)
 	})
+	if errors.Is(err, errBucket) {
+		return bytes, err
+	}
 	c.bytes = float64(bytes) / float64(to-from)
 	if large {
 		return bytes, nil
@@ -213,6 +248,26 @@ func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err 
 	}
 	c.advance(from, to, more)
 	return bytes, nil
+}
+
+// batches is reader.read with waits for the bucket, after which the scan may have another reader.
+func (c *scan) batches(ctx context.Context, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
+	if from < c.local && !c.patient { // otherwise downloads would start for all partitions at once
+		return errBucket
+	}
+	wake := make(chan struct{}, 1)
+	for again := false; ; again = true {
+		c.r.scan.Query, c.r.scan.Partition, c.r.since = c.q, c.part.Partition, c.ask.Since
+		next, err := c.r.read(ctx, c.log, from, to, int(c.bytes*float64(to-from)), wake, visit)
+		if !errors.Is(err, errBucket) {
+			return err
+		}
+		c.delivered = c.delivered || again && next > from
+		if err := c.await(func(ctx context.Context) error { return awaitRecords(ctx, c.s.o.Clock, wake) }); err != nil {
+			return err
+		}
+		from = next
+	}
 }
 
 // advance removes a range from what is left. With more, the answer has only some of its records.

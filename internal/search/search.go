@@ -78,6 +78,7 @@ type partition struct {
 	missing  []Missing
 	done     bool
 	heard    time.Time // of the last answer without an error
+	stalls   int       // calls in which it was the first, and in which nothing advanced
 }
 
 // ErrBusy is returned if too many searches are in progress.
@@ -163,6 +164,7 @@ func (r *running) round(ctx context.Context) (waits bool) {
 // ask sends a request to a leader and takes its answer. It returns false if there was no progress.
 func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*partition) (progress bool) {
 	q := &Request{Query: r.Query, Since: r.Since, Until: r.Until, Oldest: r.Oldest, Limit: r.limit, Bytes: r.s.callBytes, Millis: int(r.s.callTime.Milliseconds())}
+	slices.SortStableFunc(parts, func(a, b *partition) int { return cmp.Compare(a.stalls, b.stalls) })
 	for _, p := range parts {
 		q.Parts = append(q.Parts, p.left)
 	}
@@ -177,6 +179,7 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 		}
 		return false
 	}
+	stalled := true
 	for i, p := range parts {
 		if a := &answer.Parts[i]; a.Error != "" {
 			p.take(a)
@@ -185,6 +188,10 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 			p.heard, progress = now, true
 			p.take(a)
 		}
+		stalled = stalled && !p.done && p.left == q.Parts[i]
+	}
+	if stalled { // the first one may wait for an object in the bucket that the others do not need
+		parts[0].stalls++
 	}
 	return progress
 }
@@ -209,7 +216,10 @@ func (s *Service) call(ctx context.Context, to kafka.BrokerID, q *Request) (*Ans
 // take adds an answer.
 func (p *partition) take(a *PartAnswer) {
 	if p.to < 0 { // -1 again if the leader had no time for it
-		p.from, p.to = a.From, a.To
+		p.to = a.To
+	}
+	if p.left.From < 0 && a.From >= 0 { // the log's start, until the leader knows where the time range begins
+		p.from = a.From
 	}
 	p.left.From, p.left.To, p.done = a.LeftFrom, a.LeftTo, a.Done
 	p.read += a.Read
@@ -226,7 +236,7 @@ func (p *partition) fail(reason string, now time.Time, final bool) {
 
 // miss ends the search of a partition.
 func (p *partition) miss(reason string) {
-	p.missing = append(p.missing, Missing{From: p.left.From, To: p.left.To, Reason: reason})
+	p.missing = append(p.missing, Missing{From: max(p.left.From, p.from), To: p.left.To, Reason: reason})
 	p.done = true
 }
 
@@ -323,6 +333,11 @@ func (r *running) result(took time.Duration) *Result {
 			c.To = max(p.left.From, c.From)
 		} else {
 			c.From = min(max(p.left.To, c.From), c.To)
+		}
+		for _, m := range joined(p.missing) {
+			if m.From <= c.From && c.From < m.To {
+				c.From = m.To
+			}
 		}
 		if c.From < c.To {
 			c.Read = min(c.Read, int64(c.To-c.From)) // some are read again after an interruption

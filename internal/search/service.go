@@ -13,6 +13,7 @@ import (
 	"chronik/internal/kafka"
 	"chronik/internal/record"
 	"chronik/internal/replica"
+	"chronik/internal/store"
 	"chronik/internal/vfs"
 )
 
@@ -22,6 +23,7 @@ type Log interface {
 	Fetch(replica.FetchRequest) (replica.FetchResult, error)
 	OffsetForTimestamp(ctx context.Context, timestamp int64, isolation replica.Isolation, epoch kafka.LeaderEpoch) (kafka.TimestampOffset, error)
 	EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error)
+	Log() (store.Reader, error)
 }
 
 // Options configure a Service.
@@ -58,7 +60,8 @@ type Service struct {
 		sync.Mutex
 		byID map[kafka.TopicPartition]*folder
 	}
-	stats counters
+	outages outages
+	stats   counters
 	// unindexedMin is the size of the records at the end of a log from which on they get an index, in bytes. Less is read quickly.
 	unindexedMin int
 	callBytes    int // size of the records in an answer: connections between nodes also carry heartbeats
@@ -80,10 +83,11 @@ func New(o Options) *Service {
 	s.spares = make(chan *reader, processors-cap(s.readers))
 	for _, readers := range []chan *reader{s.readers, s.spares} {
 		for range cap(readers) {
-			readers <- &reader{codecs: o.Codecs, clock: o.Clock}
+			readers <- &reader{codecs: o.Codecs}
 		}
 	}
 	s.folders.byID = map[kafka.TopicPartition]*folder{}
+	s.outages.byID = map[kafka.TopicPartition]outage{}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }

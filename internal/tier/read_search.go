@@ -102,6 +102,9 @@ func (r *Reader) searchObject(ctx context.Context, o *archive.Object, millis int
 	if err != nil {
 		return found, false, err
 	}
+	if ctx.Err() != nil { // the caller wants only what is known
+		return found, false, r.timeout()
+	}
 	select {
 	case r.searches <- struct{}{}:
 		defer func() { <-r.searches }()

@@ -400,6 +400,27 @@ func TestSearches(t *testing.T) {
 	}
 }
 
+// TestSearchWithoutWaiting checks that a search by time whose context has ended says what the manifest knows, and sends no request.
+func TestSearchWithoutWaiting(t *testing.T) {
+	h := newHistory(t, orders, nil)
+	h.add(20, 1000, 0, nil)
+	h.upload()
+	counted := &countedDownloads{Bucket: h.reader.o.Bucket}
+	h.reader.o.Bucket = counted
+	h.readAll(0, func() int { return 1 << 20 })
+	before := counted.requests.Load()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, found, err := h.reader.OffsetForTimestamp(ended, h.remote(), 1000*int64(h.tier.End), 0, h.tier.End); found || err != nil {
+		t.Errorf("a time after all records: found %v, %v", found, err)
+	}
+	for range 30 {
+		if _, _, err := h.reader.OffsetForTimestamp(ended, h.remote(), 0, 0, h.tier.End); !errors.Is(err, kafka.ErrRequestTimedOut) || counted.requests.Load() > before {
+			t.Fatalf("%v after %d requests", err, counted.requests.Load()-before)
+		}
+	}
+}
+
 // TestUploadsWhileReading checks that a new manifest is loaded only by those who need it.
 func TestUploadsWhileReading(t *testing.T) {
 	h := newHistory(t, orders, nil)

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ const (
 	indexInterval = time.Second // between looks for new records
 	sweepInterval = time.Minute // between looks for files to delete
 	buildRetry    = time.Minute // after an error, such as a damaged range of the log
-	// rangeFirst is the number of records that are assumed to fit into one index file, until the first one is full.
+	// rangeFirst is the number of records that are assumed to fit into one index file, until one of the partition is full.
 	rangeFirst = 500_000
 )
 
@@ -33,14 +34,14 @@ type indexer struct {
 	words   text.Splitter
 	builder index.Builder
 	pace    pace
-	perFile kafka.Offset                          // offsets of a full file
+	perFile map[kafka.TopicPartition]kafka.Offset // offsets of the last full file
 	small   map[kafka.TopicPartition]kafka.Offset // last stable offsets at which a log had too few records without an index
 	later   map[kafka.TopicPartition]time.Time    // when to try again after an error
 }
 
 func newIndexer(s *Service) *indexer {
-	return &indexer{s: s, r: reader{codecs: s.o.Codecs, since: NoTime}, pace: pace{s: s}, perFile: rangeFirst, small: map[kafka.TopicPartition]kafka.Offset{},
-		later: map[kafka.TopicPartition]time.Time{}}
+	return &indexer{s: s, r: reader{codecs: s.o.Codecs, since: NoTime}, pace: pace{s: s}, perFile: map[kafka.TopicPartition]kafka.Offset{},
+		small: map[kafka.TopicPartition]kafka.Offset{}, later: map[kafka.TopicPartition]time.Time{}}
 }
 
 func (s *Service) index() {
@@ -186,8 +187,8 @@ func (x *indexer) gap(id kafka.TopicPartition, files []indexFile, l Log, o repli
 		if to == o.LastStable && !x.enough(id, l, from, to) {
 			continue
 		}
-		if to-from > 2*x.perFile { // the newest records first: most searches are for them
-			from = to - x.perFile
+		if perFile := cmp.Or(x.perFile[id], rangeFirst); to-from > 2*perFile { // the newest records first: most searches are for them
+			from = to - perFile
 		}
 		return from, to, true
 	}
@@ -253,7 +254,7 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 		return indexFile{}, err
 	}
 	if b.Full() {
-		x.perFile = to - from
+		x.perFile[id] = to - from
 	}
 	x.s.stats.records.Add(b.Records)
 	x.s.stats.bytes.Add(b.Bytes)

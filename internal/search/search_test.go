@@ -137,7 +137,9 @@ func (w *world) produce(batches int) {
 func (w *world) index() {
 	for _, s := range w.nodes {
 		x := newIndexer(s)
-		x.perFile = 3000
+		for _, id := range s.o.Indexed() {
+			x.perFile[id] = 3000
+		}
 		for x.pass(w.t.Context()) {
 		}
 	}

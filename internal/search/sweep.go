@@ -59,6 +59,7 @@ func (f *folder) tidy() (size int64) {
 // forget drops what is known of partitions that are not wanted.
 func (x *indexer) forget(wanted map[string]kafka.TopicPartition) {
 	unwanted := func(id kafka.TopicPartition) bool { return wanted[id.String()] != id }
+	maps.DeleteFunc(x.perFile, func(id kafka.TopicPartition, _ kafka.Offset) bool { return unwanted(id) })
 	maps.DeleteFunc(x.small, func(id kafka.TopicPartition, _ kafka.Offset) bool { return unwanted(id) })
 	maps.DeleteFunc(x.later, func(id kafka.TopicPartition, _ time.Time) bool { return unwanted(id) })
 	x.s.folders.Lock()

@@ -71,6 +71,7 @@ func (x *indexer) pass(ctx context.Context) (more bool) {
 		}
 		built, err := x.partition(ctx, id, l)
 		if err != nil && ctx.Err() == nil && !moved(err) {
+			x.later[id] = x.s.o.Clock.Now().Add(buildRetry)
 			x.s.o.Logger.Warn("cannot build the search index; trying again later", "partition", id, "error", err)
 		}
 		if built {
@@ -125,9 +126,6 @@ func (x *indexer) partition(ctx context.Context, id kafka.TopicPartition, l Log)
 	}
 	file, err := x.build(ctx, id, l, o.LeaderEpoch, from, to)
 	if err != nil {
-		if !moved(err) {
-			x.later[id] = x.s.o.Clock.Now().Add(buildRetry)
-		}
 		return false, err
 	}
 	if err := f.remove(f.replace(file)...); err != nil {
@@ -138,6 +136,8 @@ func (x *indexer) partition(ctx context.Context, id kafka.TopicPartition, l Log)
 
 // current deletes files below the log's start, and those of records that the log lost.
 func (x *indexer) current(ctx context.Context, f *folder, files []indexFile, l Log, o replica.Snapshot) ([]indexFile, error) {
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // if the log has lost a file's epoch, it asks the bucket
+	defer cancel()
 	ends := map[kafka.LeaderEpoch]kafka.Offset{}
 	var old []indexFile
 	for _, file := range files {
@@ -264,20 +264,34 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 // read is reader.read with waits for the bucket: records may leave the disk while they are indexed.
 func (x *indexer) read(ctx context.Context, l Log, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
 	wake := make(chan struct{}, 1)
-	for {
+	for advanced := x.s.o.Clock.Now(); ; {
 		next, err := x.r.read(ctx, l, from, to, math.MaxInt, wake, visit)
 		if !errors.Is(err, errBucket) {
+			return err
+		}
+		if now := x.s.o.Clock.Now(); next > from {
+			from, advanced = next, now
+		} else if now.Sub(advanced) >= bucketPatience {
 			return err
 		}
 		if err := awaitRecords(ctx, x.s.o.Clock, wake); err != nil {
 			return err
 		}
-		from = next
 	}
 }
 
 // epochAt returns the leader epoch of the record before an offset. leader is the current one.
 func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Offset) (kafka.LeaderEpoch, error) {
+	disk, err := l.Log()
+	if err != nil {
+		return kafka.NoLeaderEpoch, err
+	}
+	found := disk.EpochForOffset(end - 1)
+	if o, err := l.Snapshot(leader); err != nil || end > o.LocalStart && found != kafka.NoLeaderEpoch {
+		return found, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // the record has left the disk
+	defer cancel()
 	for epoch := leader; ; {
 		// The largest epoch below this one ends where the next one begins.
 		before, err := l.EndOffsetForEpoch(ctx, epoch-1, leader)

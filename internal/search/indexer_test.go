@@ -3,10 +3,13 @@ package search
 import (
 	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"chronik/internal/kafka"
 	"chronik/internal/record"
 	"chronik/internal/search/index"
+	"chronik/internal/testkit"
 )
 
 func (w *world) files(partition int32) []indexFile {
@@ -41,5 +44,57 @@ func TestFileSizeOfEachPartition(t *testing.T) {
 	}
 	if x.forget(nil); len(x.perFile) > 0 {
 		t.Errorf("sizes of deleted partitions stay: %v", x.perFile)
+	}
+}
+
+// The records on the disk are indexed while the bucket is away.
+func TestIndexWhileBucketAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := tiered(t, 1)
+		w.nodes[0].unindexedMin, w.logs[0].away = 1, true
+		newIndexer(w.nodes[0]).pass(testkit.Context(t, time.Minute))
+		if files := w.files(0); len(files) != 1 || files[0].start != 50 || files[0].end != 100 || files[0].epoch != 1 {
+			t.Errorf("files %+v, want one with the offsets 50 to 100", files)
+		}
+	})
+}
+
+// A partition whose index needs the bucket holds up the others only for a moment, and not in each pass.
+func TestIndexerGivesUpBucket(t *testing.T) {
+	for name, prepare := range map[string]func(*world, *fakeLog){
+		"records leave the disk before they are read": func(_ *world, l *fakeLog) {
+			l.fetched = func() { l.local = 90 }
+		},
+		"records leave the disk after they were read": func(w *world, l *fakeLog) {
+			l.opened = func() {
+				w.fill(0, 1)
+				l.local, l.opened = 100, nil
+			}
+		},
+		"the log has lost the epoch of a file": func(w *world, l *fakeLog) {
+			w.logs[1].leader = 2
+			newIndexer(w.nodes[0]).pass(w.t.Context())
+			w.logs[1].leader = 1
+			l.truncate(l.local)
+			w.fill(0, 5)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := tiered(t, 2)
+				w.nodes[0].unindexedMin = 1
+				prepare(w, w.logs[0])
+				w.logs[0].away = true
+				x, ctx := newIndexer(w.nodes[0]), testkit.Context(t, time.Minute)
+				began := time.Now()
+				if x.pass(ctx); len(w.files(1)) != 1 || time.Since(began) == 0 {
+					t.Fatalf("after %v, the other partition has the files %+v", time.Since(began), w.files(1))
+				}
+				began = time.Now()
+				if x.pass(ctx); time.Since(began) > 0 {
+					t.Errorf("the next pass waits for %v", time.Since(began))
+				}
+			})
+		})
 	}
 }

@@ -25,6 +25,7 @@ type fakeLog struct {
 	damaged kafka.Offset // reads of this offset fail; -1 for none
 	read    int64        // bytes
 	fetched func()       // called before each read, unless nil
+	opened  func()       // called by Log, unless nil
 
 	local kafka.Offset               // the records before it are only in the bucket
 	away  bool                       // the bucket answers nothing
@@ -102,7 +103,12 @@ type disk struct {
 	l *fakeLog
 }
 
-func (l *fakeLog) Log() (store.Reader, error) { return disk{l: l}, nil }
+func (l *fakeLog) Log() (store.Reader, error) {
+	if l.opened != nil {
+		l.opened()
+	}
+	return disk{l: l}, nil
+}
 
 func (d disk) EpochForOffset(offset kafka.Offset) kafka.LeaderEpoch { return d.l.epochOf(offset) }
 

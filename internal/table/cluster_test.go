@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress/zstd"
@@ -42,7 +43,8 @@ type state struct {
 	wrote [][]kafka.LeaderEpoch // the epoch of each record
 	start []kafka.Offset
 
-	stalled kafka.BrokerID // its reads do not end
+	stalled kafka.BrokerID          // its reads do not end
+	delays  map[int32]time.Duration // of each read, by partition
 }
 
 var topicID = kafka.TopicID{15: 7}
@@ -163,11 +165,18 @@ func (l *nodeLog) EndOfEpoch(_ context.Context, p kafka.TopicPartition, epoch ka
 
 func (l *nodeLog) Read(ctx context.Context, p kafka.TopicPartition, from kafka.Offset, _ int, each func(*record.Record) error) (kafka.Offset, error) {
 	l.c.mu.Lock()
-	records, stalled := l.c.mu.logs[p.Partition], l.c.mu.stalled == l.id
+	records, stalled, delay := l.c.mu.logs[p.Partition], l.c.mu.stalled == l.id, l.c.mu.delays[p.Partition]
 	l.c.mu.Unlock()
 	if stalled {
 		<-ctx.Done()
 		return from, ctx.Err()
+	}
+	if delay > 0 {
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return from, ctx.Err()
+		}
 	}
 	end := min(kafka.Offset(len(records)), from+100)
 	for i := max(0, from-2); i < end; i++ { // a batch may begin below

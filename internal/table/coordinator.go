@@ -235,7 +235,7 @@ func (c *coordinator) cycle() (more bool, err error) {
 			return false, err
 		}
 	}
-	maps.Copy(c.next, next) // also after records that are in no file: aborted ones
+	moved := advance(c.next, next) // also after records that are in no file: aborted ones
 	if len(lost) > 0 {
 		if err := c.remove(ctx, lost); err != nil {
 			c.table = nil
@@ -245,7 +245,15 @@ func (c *coordinator) cycle() (more bool, err error) {
 	c.update(lag, began, len(problems) == 0)
 	c.maintain(ctx)
 	c.hint(ctx)
-	return lag > 0 && len(files)+len(lost) > 0, errors.Join(problems...)
+	return lag > 0 && (moved || len(files)+len(lost) > 0), errors.Join(problems...)
+}
+
+// advance copies offsets, and reports whether any has changed.
+func advance(offsets, next map[int32]kafka.Offset) (moved bool) {
+	for p, offset := range next {
+		moved, offsets[p] = moved || offsets[p] != offset, offset
+	}
+	return moved
 }
 
 // fresh reports whether the table's last version was known a short time ago.

@@ -26,6 +26,8 @@ const (
 	fileMaxBytes = 16 * fileBytes
 	// readBytes is the size of one read from a log. The writer pauses after each, so that it never keeps a processor for long.
 	readBytes = 256 << 10
+	// readWorkMax is the time of a read that counts as work at most. The rest is a wait for the bucket.
+	readWorkMax = time.Second
 )
 
 // build answers a coordinator: with a file of the committed records from the given offsets on, of as much as fits.
@@ -97,11 +99,14 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	format.Final = q.Final
 	w := datafile.NewWriter(q.Schema, format)
 	stuck := false // a partition cannot begin without more columns
+	times := &budget{clock: s.o.Clock, left: readMax, spare: firstReadsMax}
 	for i, p := range q.Partitions {
 		share := (fileBytes - w.Size()) / (len(q.Partitions) - i)
 		var err error
 		rows, m := w.Rows(), (*registry.MissingError)(nil)
-		a.Partitions[i], err = s.fill(ctx, w, id, p, share)
+		t := times.turn(len(q.Partitions) - i)
+		a.Partitions[i], err = s.fill(ctx, w, id, p, share, t)
+		t.end()
 		switch {
 		case errors.As(err, &m):
 			missing[i] = m
@@ -161,14 +166,14 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	return p
 }
 
-// fill writes records of a partition until the file has grown by about share bytes. If the log cannot be read further, the file has the
+// fill writes records of a partition until the file has grown by about share bytes, or its turn is over. If the log cannot be read further, the file has the
 // records before; also if the next one needs a schema or columns, which the error says. After other errors the file is unusable.
-func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int) (span, error) {
+func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int, t turn) (span, error) {
 	p = s.offsets(ctx, id, p)
 	if p.Error != "" || p.Lost {
 		return p, nil
 	}
-	err := s.read(ctx, w, id, &p, share)
+	err := s.read(ctx, w, id, &p, share, t)
 	if changed := s.confirm(ctx, id, &p); changed != nil {
 		return p, changed
 	}
@@ -191,12 +196,13 @@ func (s *Service) confirm(ctx context.Context, id kafka.TopicID, p *span) error 
 	return nil
 }
 
-func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p *span, share int) error {
+func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p *span, share int, t turn) error {
 	limit := w.Size() + share
-	for p.From < p.End && w.Size() < limit {
+	for first := true; p.From < p.End && w.Size() < limit && (first || !t.over()); first = false {
 		began := time.Now()
 		var failed error
-		next, err := s.o.Log.Read(ctx, kafka.TopicPartition{Topic: id, Partition: p.Partition}, p.From, min(readBytes, share), func(r *record.Record) error {
+		soon, cancel := t.limit(ctx, first)
+		next, err := s.o.Log.Read(soon, kafka.TopicPartition{Topic: id, Partition: p.Partition}, p.From, min(readBytes, share), func(r *record.Record) error {
 			if r.Offset < p.From || r.Offset >= p.End { // the first batch may begin below
 				return nil
 			}
@@ -205,18 +211,24 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 			}
 			return failed
 		})
+		cancel()
 		if err := w.Flush(); err != nil {
 			failed = err
 		}
 		if failed = cmp.Or(failed, ctx.Err()); failed != nil {
 			return failed
 		}
+		if late := errors.Is(err, context.Canceled); late && first {
+			err = fmt.Errorf("the bucket has not delivered offset %d in time", p.From)
+		} else if late { // the download continues, for the next file
+			return nil
+		}
 		if err != nil {
 			p.Error = err.Error()
 			return nil
 		}
 		p.From = min(next, p.End)
-		s.pace(ctx, time.Since(began))
+		s.pace(ctx, min(time.Since(began), readWorkMax))
 	}
 	return nil
 }

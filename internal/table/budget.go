@@ -1,0 +1,60 @@
+package table
+
+import (
+	"context"
+	"time"
+
+	"chronik/internal/clock"
+)
+
+const (
+	// readMax is the time after which a file ends although it is not full: records may compress well, or come slowly from the bucket.
+	readMax = 30 * time.Second
+	// firstReadsMax is the time that the first reads of all partitions may take beyond their shares. Together with readMax, schemaRounds
+	// files fit into collectMax.
+	firstReadsMax = 30 * time.Second
+)
+
+// budget is the time that is left for the reads of a file.
+type budget struct {
+	clock clock.Clock
+	left  time.Duration // shared equally by the partitions that have yet to be read
+	spare time.Duration // for first reads, whichever need it
+}
+
+// turn is the part of a budget that one partition has.
+type turn struct {
+	*budget
+	began time.Time
+	share time.Duration
+}
+
+// turn begins that of the next of n partitions.
+func (b *budget) turn(n int) turn {
+	return turn{budget: b, began: b.clock.Now(), share: b.left / time.Duration(n)}
+}
+
+func (t turn) used() time.Duration { return max(0, t.clock.Now().Sub(t.began)) }
+
+func (t turn) over() bool { return t.used() >= t.share }
+
+// limit returns the context for a read.
+func (t turn) limit(ctx context.Context, first bool) (context.Context, context.CancelFunc) {
+	left := t.share - t.used()
+	if first {
+		left += t.spare
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	timer := t.clock.AfterFunc(left, cancel)
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
+}
+
+// end takes the time of the turn from the budget.
+func (t turn) end() {
+	used := t.used()
+	t.left -= min(used, t.share)
+	t.spare = max(0, t.spare-max(0, used-t.share))
+}

@@ -45,6 +45,7 @@ type state struct {
 
 	stalled kafka.BrokerID          // its reads do not end
 	delays  map[int32]time.Duration // of each read, by partition
+	fenced  error                   // of all nodes
 }
 
 var topicID = kafka.TopicID{15: 7}
@@ -84,6 +85,11 @@ func (c *cluster) start(id kafka.BrokerID) *Service {
 	s := New(Options{
 		NodeID: id, Metadata: c.bus, Config: config.NewLive(config.Default()), Bucket: b, Log: &nodeLog{c, id}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		Schemas: c.schemas,
+		Fenced: func() error {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return c.mu.fenced
+		},
 		Call: func(ctx context.Context, to kafka.BrokerID, body []byte) ([]byte, error) {
 			c.mu.Lock()
 			n := c.mu.nodes[to]

@@ -183,16 +183,14 @@ func (c *coordinator) cycle() (more bool, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
 	defer cancel()
 	began := c.s.o.Clock.Now()
-	if c.s.o.Fenced != nil {
-		if err := c.s.o.Fenced(); err != nil {
-			return false, err
-		}
+	if err := c.s.fenced(); err != nil {
+		return false, err
 	}
 	if err := c.load(ctx); err != nil {
 		return false, err
 	}
 	answers, columns, err := c.collect(ctx)
-	if err = cmp.Or(err, ctx.Err()); err != nil {
+	if err = cmp.Or(err, ctx.Err(), c.s.fenced()); err != nil { // files may take minutes
 		return false, err
 	}
 	var files []iceberg.DataFile

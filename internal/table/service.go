@@ -243,6 +243,13 @@ func (s *Service) Statuses() []Status {
 	return all
 }
 
+func (s *Service) fenced() error {
+	if s.o.Fenced == nil {
+		return nil
+	}
+	return s.o.Fenced()
+}
+
 // sleep waits for d. It reports false if ctx ended before.
 func (s *Service) sleep(ctx context.Context, d time.Duration) bool {
 	t := s.o.Clock.NewTimer(d)

@@ -1,0 +1,40 @@
+package table
+
+import (
+	"errors"
+	"testing"
+	"time"
+)
+
+// TestFenced: once another cluster has the directory in the bucket, nothing is committed or deleted, not even the file that was being written.
+func TestFenced(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := backlog(t, 100, 10*time.Second)
+		s := h.start(1)
+		defer h.kill(1)
+		fence := func(err error) {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.mu.fenced = err
+		}
+		time.Sleep(time.Minute)
+		h.produce(0, json1(`{"id":0}`))
+		time.Sleep(59*time.Minute + 5*time.Second) // in the read of the second commit
+		promoted := errors.New("another cluster was promoted")
+		fence(promoted)
+		time.Sleep(time.Minute)
+		if next := h.committed(t); next[0] != 100 {
+			t.Errorf("the table ends at %v, want 100", next)
+		}
+		h.produce(0, json1(`{"id":0}`))
+		writes := func() int { return h.bucket.Calls("create") + h.bucket.Calls("delete") }
+		before := writes()
+		time.Sleep(5 * 24 * time.Hour) // the file without a commit would be deleted
+		if n, status := writes()-before, s.Statuses()[0]; n > 0 || status.Error != promoted.Error() {
+			t.Errorf("%d objects were written or deleted; status %+v", n, status)
+		}
+		fence(nil)
+		time.Sleep(2 * time.Minute)
+		h.check(t)
+	})
+}

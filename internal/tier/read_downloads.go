@@ -25,6 +25,7 @@ type downloads struct {
 	patience int // damagedFailures, or less in tests
 	bytes    atomic.Int64
 	failed   atomic.Int64
+	losses   atomic.Int64          // reads of objects that are missing or damaged
 	warned   clock.LogLimit[error] // by kind of bucket error
 
 	mu struct {
@@ -143,7 +144,7 @@ func (d *downloads) work() {
 		if j == nil {
 			return
 		}
-		d.finish(j, j.do(d.ctx))
+		d.finish(j, d.noteLoss(j.do(d.ctx)))
 	}
 }
 
@@ -164,6 +165,22 @@ func (d *downloads) take() *job {
 	}
 	d.mu.running--
 	return nil
+}
+
+// hasFailed reports whether the last attempt of a job has failed.
+func (d *downloads) hasFailed(key string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	j := d.mu.jobs[key]
+	return j != nil && j.err != nil
+}
+
+// noteLoss counts an error if it is that of a lost object, and returns it.
+func (d *downloads) noteLoss(err error) error {
+	if lost(err) {
+		d.losses.Add(1)
+	}
+	return err
 }
 
 func (d *downloads) finish(j *job, err error) {

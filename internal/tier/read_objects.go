@@ -17,11 +17,12 @@ import (
 )
 
 // head is the newest manifest of a partition that was needed. It remains valid for the offsets that it lists until they expire or the
-// tier is emptied, so an upload does not make readers of old records load another one.
+// tier is emptied, so an upload does not make readers of old records load another one. Only an object that turns out to be lost does.
 type head struct {
 	id         archive.ID
 	generation int32
 	manifest   *archive.Manifest
+	losses     int64 // of downloads, before it was loaded
 }
 
 // covers reports whether the manifest says where an offset of the tier is.
@@ -40,6 +41,12 @@ func (r *Reader) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- st
 		}
 		return nil, r.loadHead(l, id, wake)
 	}
+	if id := archive.ID(l.Tier.Manifest); h.id != id && h.losses != r.downloads.losses.Load() {
+		// A repair may have replaced what is lost. If the current manifest cannot be read, this one still serves.
+		if err := r.loadHead(l, id, wake); !r.downloads.hasFailed(archive.ManifestKey(r.o.Directory(), l.Partition, id)) {
+			return nil, err
+		}
+	}
 	m := h.manifest
 	if i := sort.Search(len(m.Older), func(i int) bool { return m.Older[i].End > offset }); i < len(m.Older) {
 		var err error
@@ -57,9 +64,10 @@ func (r *Reader) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- st
 func (r *Reader) loadHead(l replica.RemoteLog, id archive.ID, wake chan<- struct{}) error {
 	key := archive.ManifestKey(r.o.Directory(), l.Partition, id)
 	return r.downloads.start(key, wake, func(ctx context.Context) error {
+		losses := r.downloads.losses.Load()
 		m, size, err := r.loadManifest(ctx, key, id)
 		if err == nil {
-			r.heads.put(l.Partition, &head{id, l.Tier.Generation, m}, size)
+			r.heads.put(l.Partition, &head{id, l.Tier.Generation, m, losses}, size)
 		}
 		return err
 	})
@@ -107,6 +115,12 @@ func (r *Reader) damaged(key string, err error) error {
 
 func (e *damagedError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.object, e.err) }
 func (e *damagedError) Unwrap() error { return e.err }
+
+// lost reports whether an error means that the bucket does not have an object, or has it with other content.
+func lost(err error) bool {
+	var damaged *damagedError
+	return errors.As(err, &damaged) || errors.Is(err, bucket.ErrNotFound)
+}
 
 // segment returns what the end of an object says about its batches.
 func (r *Reader) segment(o *archive.Object, wake chan<- struct{}) (*archive.Segment, error) {

@@ -13,8 +13,7 @@ import (
 // Producers implements replica.Remote.
 func (r *Reader) Producers(ctx context.Context, l replica.RemoteLog) ([]byte, error) {
 	state, err := r.producers(ctx, l)
-	var damaged *damagedError
-	if errors.As(err, &damaged) || errors.Is(err, bucket.ErrNotFound) {
+	if lost(err) {
 		return nil, kafka.ErrCorruptMessage.With("%v", err)
 	}
 	return state, err
@@ -28,7 +27,7 @@ func (r *Reader) producers(ctx context.Context, l replica.RemoteLog) ([]byte, er
 		if err != nil {
 			return nil, err
 		}
-		h = &head{id, l.Tier.Generation, m}
+		h = &head{manifest: m}
 	}
 	if len(h.manifest.Objects) == 0 {
 		return nil, nil

@@ -118,10 +118,10 @@ func (r *Reader) searchObject(ctx context.Context, o *archive.Object, millis int
 		}
 		b := make([]byte, at.Length)
 		if err := r.readAt(ctx, o.Key, b, at.Position); err != nil {
-			return found, false, r.searchError(ctx, err)
+			return found, false, r.searchError(ctx, r.downloads.noteLoss(err))
 		}
 		if err := s.Check(i, b); err != nil {
-			return found, false, kafka.ErrCorruptMessage.With("%v", r.damaged(o.Key, err))
+			return found, false, kafka.ErrCorruptMessage.With("%v", r.downloads.noteLoss(r.damaged(o.Key, err)))
 		}
 		if found, ok, err = r.searchBatches(b, millis, max(from, o.Start)); err != nil || ok {
 			return found, ok && found.Offset < o.End, err

@@ -42,6 +42,7 @@ type world struct {
 	id         kafka.TopicPartition
 	committed  []string                       // the value of each record
 	backup     atomic.Pointer[metadata.Image] // the newest one of the metadata; nil: always the current ones
+	promoted   atomic.Bool                    // another cluster has the directory in the bucket
 }
 
 const nodes = 3
@@ -90,6 +91,15 @@ func (w *world) saved() metadata.Offset {
 		return img.Offset()
 	}
 	return math.MaxInt64
+}
+
+var errPromoted = errors.New("another cluster was promoted")
+
+func (w *world) fenced() error {
+	if w.promoted.Load() {
+		return errPromoted
+	}
+	return nil
 }
 
 // leader returns the leader according to the controller.
@@ -222,7 +232,7 @@ func (n *testNode) learn(image *metadata.Image) {
 }
 
 func (n *testNode) start() {
-	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.broker, Config: n.w.live, Clock: n.clock, Saved: n.w.saved,
+	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.broker, Config: n.w.live, Clock: n.clock, Saved: n.w.saved, Fenced: n.w.fenced,
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
 	n.manager.Start()
 }

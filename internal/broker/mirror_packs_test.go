@@ -3,8 +3,12 @@ package broker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/archive"
+	"chronik/internal/bucket"
 	"chronik/internal/clock"
 	"chronik/internal/testkit"
 	"chronik/internal/vfs"
@@ -217,4 +222,54 @@ func TestDamagedPack(t *testing.T) {
 		}
 	}
 	r.a = startNode(t, r.a.cfg, vfs.OS{})
+}
+
+// The lag in bytes is the size of the published records that the second cluster lacks.
+func TestLagBytes(t *testing.T) {
+	t.Parallel()
+	r := newRegions(t, "region.publish.interval.ms=1000")
+	r.create("orders", tiered())
+	r.produce(closing(t, r.a, kgo.RecordPartitioner(kgo.ManualPartitioner())), "orders", 0, 0, 1)
+	created, cluster := r.a.Image().Offset(), r.a.Image().ClusterID()
+	testkit.Eventually(t, "a backup with the topic", func() bool { return r.a.backups.Saved() >= created })
+	orders := r.a.Image().Topic("orders").TopicPartition(0)
+	var key string
+	var entry archive.PackEntry
+	testkit.Eventually(t, "a pack with the record", func() bool {
+		objects, _ := archive.ListPacks(r.ctx, r.a.bucket, cluster, cluster)
+		for _, o := range objects {
+			if pack, err := archive.OpenPack(bucket.NewReader(r.ctx, r.a.bucket, o.Key), o.Size); err == nil {
+				if i := slices.IndexFunc(pack.Entries, func(e archive.PackEntry) bool { return e.Partition == orders }); i >= 0 {
+					key, entry = o.Key, pack.Entries[i]
+				}
+			}
+		}
+		return key != ""
+	})
+	flip := func() { // the second cluster cannot append the record while it is damaged
+		f, err := os.OpenFile(filepath.Join(strings.TrimPrefix(r.a.bucket.Name(), "file://"), key), os.O_RDWR, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := make([]byte, 1)
+		_, read := f.ReadAt(b, entry.Position)
+		_, written := f.WriteAt([]byte{^b[0]}, entry.Position)
+		if err := errors.Join(read, written, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	await := func(lag int64) {
+		t.Helper()
+		testkit.Eventually(t, fmt.Sprintf("a lag of %d bytes", lag), func() bool {
+			status, err := r.b.mirror.Status(r.ctx)
+			_, metrics := r.b.get(t, "/metrics")
+			return err == nil && status.Behind == lag && strings.Contains(metrics, fmt.Sprintf("\nchronik_region_lag_bytes %d\n", lag))
+		})
+	}
+	flip()
+	r.follow()
+	await(entry.Length)
+	flip()
+	await(0)
+	r.consume(r.b, "orders", 0, 1)
 }

@@ -33,6 +33,8 @@ func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request) Reply {
 						row.ErrorCode = kafka.CodeOf(refused)
 					case filepath.Clean(dir.Dir) != h.dataDir():
 						row.ErrorCode = kafka.ErrLogDirNotFound.Code
+					case !here[topicIndex{t.Topic, p}] && h.cordoned(): // no reassignment will create it
+						row.ErrorCode = kafka.ErrInvalidReplicaAssignment.Code
 					case !here[topicIndex{t.Topic, p}]: // the client asks again once the reassignment has created it
 						row.ErrorCode = kafka.ErrReplicaNotAvailable.Code
 					}

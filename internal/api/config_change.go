@@ -233,6 +233,11 @@ func (c *configChange) value(img *metadata.Image, current map[string]string, o c
 	if err := k.CheckLevel(img.Level(), value); err != nil {
 		return "", bad.With("%v", err)
 	}
+	if o.name == metadata.CordonKey {
+		if err := c.h.checkCordonedDirs(c.key.name, value); err != nil {
+			return "", bad.With("%s: %v", o.name, err)
+		}
+	}
 	if c.key.kind == kmsg.ConfigResourceTypeTopic && value != current[o.name] {
 		if err := c.h.Config.Load().CheckTopicHere(o.name, value); err != nil {
 			return "", bad.With("%v", err)

@@ -18,7 +18,7 @@ import (
 //	2   flexible
 //	3   an error for the whole request
 //	4   size of the file system (KIP-827)
-//	5   whether the directory accepts new replicas (KIP-1066): always
+//	5   whether the directory is closed to new replicas (KIP-1066)
 func (h *Handlers) describeLogDirs(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeLogDirsRequest)
 	if err := r.access.checkCluster(acl.Describe); err != nil { // before version 3, the list is empty
@@ -33,7 +33,7 @@ func (h *Handlers) describeLogDirs(_ context.Context, r *Request) Reply {
 func (h *Handlers) LogDirs(req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLogDirsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	dir.Dir = h.dataDir()
+	dir.Dir, dir.IsCordoned = h.dataDir(), h.cordoned()
 	if total, usable, err := h.Volume(); err == nil {
 		dir.TotalBytes, dir.UsableBytes = total, usable
 	} else {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -55,6 +56,8 @@ var rebalanceKeys = []Key{
 		"The broker that takes the replicas of this one while it drains, where possible; -1 for any. `chronik cluster replace` sets it.").member().level(2, "-1"),
 	words("broker.voter", []string{"auto", "always", "never"}, func(c *Config) *string { return &c.Voter },
 		"Whether this broker votes on metadata. With auto, the controller chooses the voters. `kafka-metadata-quorum.sh` sets it when it adds or removes a controller.").member().level(2, "auto"),
+	cordonedDirs(cordonKey,
+		"Closes this broker to new replicas; it keeps and leads those that it has (KIP-1066). The data directory is written as `kafka-log-dirs.sh` shows it.").member().level(7),
 	text(AuditKey, "", discard[string], func(value string) error { _, _, err := ParseAuditRequest(value); return err },
 		"A request to verify all replicas of this broker now, or only those of one topic, and to compare them with the other replicas. `chronik audit --now` sets it, and removes it at the end. A request is valid for a day.").
 		valid("TIME or TIME/TOPIC, with the time in milliseconds since 1970").member().level(4),
@@ -73,6 +76,27 @@ var rebalanceKeys = []Key{
 		"The rate at which a broker sends data to replicas that are not in sync and in partitions of leader.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
 	rate("follower.replication.throttled.rate", math.MaxInt64, 0,
 		"The rate at which a broker receives data for its replicas that are not in sync and in follower.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
+}
+
+const cordonKey = "cordoned.log.dirs"
+
+// cordonedDirs is a list of data directories, which the controller reads from the metadata. Package api compares them with the broker's.
+func cordonedDirs(name, doc string) Key {
+	return Key{Name: name, Type: List, Doc: doc, Valid: "* or the data directory", set: func(_ *Config, value string) error {
+		if dirs := SplitList(value); len(dirs) > 1 && slices.Contains(dirs, "*") {
+			return fmt.Errorf("%q: * stands for all directories, and must be the only element", value)
+		}
+		return nil
+	}}
+}
+
+// checkCordonAtStart accepts the empty list, which configurations of Kafka contain.
+func checkCordonAtStart(s Setting) error {
+	if len(SplitList(s.Value)) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s: %s is set while the cluster runs: remove it here, and use "+
+		"kafka-configs.sh --entity-type brokers --entity-name NODE --alter --add-config '%[2]s=*'", s.Place, cordonKey)
 }
 
 // rate is a key in bytes per second, which package rebalance reads from the metadata. A lowest value of -1 excludes 0 to 1023.

@@ -187,7 +187,7 @@ func TestErrorsNamePlaceAndNearest(t *testing.T) {
 		{Sources{Flags: map[string]string{"kafka": "a:1,b:2,c:3", "advertise": "x,y"}}, []string{"2 addresses for 3 listeners"}},
 		{Sources{Flags: map[string]string{"advertise": "0.0.0.0:9092"}}, []string{"host that clients can connect to"}},
 		{Sources{Set: []string{"port=9092"}}, []string{"--set: key port is not supported: use kafka"}},
-		{Sources{Set: []string{"cordoned.log.dirs=*"}}, []string{"* is not supported", "chronik cluster drain"}},
+		{Sources{Set: []string{"cordoned.log.dirs=*"}}, []string{"--set: cordoned.log.dirs is set while the cluster runs", "--add-config 'cordoned.log.dirs=*'"}},
 		{Sources{Set: []string{"authorizer.class.name=x"}}, []string{"--set: authorizer.class.name: x is not supported: there are no plug-ins"}},
 		{Sources{Set: []string{"sasl.enabled.mechanisms=GSSAPI", "kafka=sasl://:1"}}, []string{"GSSAPI (Kerberos) is not supported"}},
 		{Sources{Set: []string{"num.io.threads=many"}}, []string{"--set: num.io.threads", "not a number"}},

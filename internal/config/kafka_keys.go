@@ -40,7 +40,6 @@ var kafkaKeys = []Key{
 	only("create.topic.policy.class.name", Class, "", "there are no plug-ins, so the policy would not be enforced"),
 	only("client.quota.callback.class", Class, "", "quotas are chosen as by default in Kafka, by user and client ID"),
 	only("config.providers", List, "", "references in values are not resolved; use CHRONIK_… environment variables"),
-	only("cordoned.log.dirs", List, "", "a node cannot be closed to new replicas while it keeps its own; chronik cluster drain closes it and moves them to other nodes"),
 	never("transaction.two.phase.commit.enable", "Whether an external coordinator may control transactions.", "there is no two-phase commit"),
 	only("ssl.cipher.suites", List, "", "TLS listeners support exactly the cipher suites with forward secrecy of Go's standard library"),
 	only("ssl.engine.factory.class", Class, "", "there are no plug-ins"),

@@ -91,6 +91,8 @@ func New(settings map[string]Setting) (*Config, error) {
 			errs = append(errs, fmt.Errorf("%s: %w", settings[name].Place, err))
 		} else if strings.HasPrefix(name, "region.") && BrokerKey(name).Type == String {
 			errs = append(errs, fmt.Errorf("%s: %s is set while the cluster runs: use `chronik region`", settings[name].Place, name))
+		} else if name == cordonKey {
+			errs = append(errs, checkCordonAtStart(settings[name]))
 		} else if BrokerKey(name).Member {
 			errs = append(errs, fmt.Errorf("%s: %s is set while the cluster runs: use `chronik cluster` or kafka-configs.sh", settings[name].Place, name))
 		}

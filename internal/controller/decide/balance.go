@@ -146,13 +146,16 @@ func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Rec
 // extended adds brokers to the replicas that a partition keeps, in the order in which a new partition would prefer them. Its first
 // choice becomes the preferred leader, so that leaders spread over the brokers.
 func (s State) extended(topic *metadata.Topic, index int32, kept, settled []kafka.BrokerID, want int) []kafka.BrokerID {
-	next := slices.Clone(kept)
-	preferred, err := s.place(topic.ID, int(index), 1, min(want, s.Image.BrokerCount()))
+	next, ring := slices.Clone(kept), s.ring()
+	if len(ring) == 0 {
+		return kept
+	}
+	preferred, err := s.place(topic.ID, int(index), 1, min(want, len(ring)))
 	if err != nil {
 		return kept
 	}
 	candidates := preferred[0]
-	for _, b := range s.ring() {
+	for _, b := range ring {
 		if !slices.Contains(candidates, b.ID) {
 			candidates = append(candidates, b.ID)
 		}

@@ -157,7 +157,7 @@ func (s State) checkRegistration(c metadata.RegisterBroker) error {
 
 // unregisterBroker removes the broker from the in-sync sets, except as the last member, and moves its leaderships. With fewer
 // brokers the default of min.insync.replicas may fall, which clears eligible leaders of other partitions. A later broker with the
-// same ID is a new one, which neither drains nor is excluded from the voters.
+// same ID is a new one, which does not drain, and is neither cordoned nor excluded from the voters.
 func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	if s.Image.Broker(c.ID) == nil {
 		return Decision{}, kafka.ErrBrokerIDNotRegistered.With("Broker ID %d is not currently registered", c.ID)
@@ -192,7 +192,7 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
 	r := metadata.BrokerConfig(id)
 	m := &pb.ConfigChanged{ResourceType: int32(r.Type), ResourceName: r.Name}
-	for _, key := range []string{metadata.DrainKey, metadata.DrainToKey, metadata.VoterKey} {
+	for _, key := range []string{metadata.DrainKey, metadata.DrainToKey, metadata.VoterKey, metadata.CordonKey} {
 		if _, set := s.Image.Config(r)[key]; set {
 			m.Removed = append(m.Removed, key)
 		}

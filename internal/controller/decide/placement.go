@@ -21,6 +21,14 @@ func (s State) place(topic kafka.TopicID, first, count, replicationFactor int) (
 			append([]any{replicationFactor}, args...)...)
 	}
 	ring := s.ring()
+	if advice := metadata.CordonAdvice(s.cordoned()...); advice != "" {
+		if len(ring) < replicationFactor {
+			return nil, refuse("Only %d broker(s) take new replicas%s", len(ring), advice)
+		}
+		if ring[0].Fenced {
+			return nil, refuse("All brokers that take new replicas are currently fenced%s", advice)
+		}
+	}
 	if len(ring) < replicationFactor {
 		return nil, refuse("The target replication factor of %d cannot be reached because only %d broker(s) are registered.",
 			replicationFactor, len(ring))
@@ -42,11 +50,13 @@ func (s State) place(topic kafka.TopicID, first, count, replicationFactor int) (
 	return assignment, nil
 }
 
-// ring returns the brokers, live ones first, and neighbours in different racks where possible.
+// ring returns the brokers that are not cordoned, live ones first, and neighbours in different racks where possible.
 func (s State) ring() []*metadata.Broker {
 	racks := map[string][]*metadata.Broker{}
 	for b := range s.Image.Brokers() {
-		racks[b.Rack] = append(racks[b.Rack], b)
+		if !s.Image.Cordoned(b.ID) {
+			racks[b.Rack] = append(racks[b.Rack], b)
+		}
 	}
 	var ring []*metadata.Broker
 	names := slices.Sorted(maps.Keys(racks))

@@ -153,7 +153,7 @@ func (s State) assignment(t metadata.CreateTopic) ([][]kafka.BrokerID, error) {
 // checkAssignment checks the requested replicas of the partitions from first on.
 func (s State) checkAssignment(assignment [][]kafka.BrokerID, first, replicationFactor int) error {
 	for i, replicas := range assignment {
-		if err := s.checkReplicas(replicas); err != nil {
+		if err := s.checkReplicas(replicas, nil); err != nil {
 			return err
 		}
 		if len(replicas) != replicationFactor {
@@ -169,7 +169,8 @@ func (s State) checkAssignment(assignment [][]kafka.BrokerID, first, replication
 	return nil
 }
 
-func (s State) checkReplicas(replicas []kafka.BrokerID) error {
+// checkReplicas checks the requested replicas of a partition; has are its present ones.
+func (s State) checkReplicas(replicas, has []kafka.BrokerID) error {
 	if len(replicas) == 0 {
 		return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes an empty replica list.")
 	}
@@ -185,7 +186,7 @@ func (s State) checkReplicas(replicas []kafka.BrokerID) error {
 		}
 		seen[id] = true
 	}
-	return nil
+	return s.checkCordons(replicas, has)
 }
 
 func (s State) anyLive(ids []kafka.BrokerID) bool {

@@ -47,7 +47,7 @@ func (p *planner) even(e *evening) {
 // evenRound reports whether it has moved a replica. It looks at a partition only once for each pair of brokers: a search from
 // the start for each move would take seconds in a large cluster.
 func (p *planner) evenRound(e *evening) (moved bool) {
-	if most, least := p.extremes(e.compare); most == nil || !e.differ(most, least) {
+	if most, least := p.extremes(func(b *broker) bool { return b.takes }, e.compare); most == nil || !e.differ(most, least) {
 		return false
 	}
 	ascending := func(a, b *broker) int { return cmp.Or(e.compare(a, b), cmp.Compare(a.id, b.id)) }

@@ -7,7 +7,7 @@ import (
 )
 
 // spreadLeaders evens out the preferred leaders by the order of replicas: first those of each topic, because its partitions often have
-// similar traffic, then those of all topics together.
+// similar traffic, then those of all topics together. Cordoned brokers take part: no replica is added.
 func (p *planner) spreadLeaders() {
 	for topic := range p.topics() {
 		leads := make([]int, len(p.brokers))
@@ -17,18 +17,18 @@ func (p *planner) spreadLeaders() {
 		}
 		p.spreadTopicLeaders(topic)
 	}
-	total, takers := 0, 0
+	total, serving := 0, 0
 	for _, b := range p.brokers {
-		if b.takes {
+		if b.serves {
 			total += b.preferred
-			takers++
+			serving++
 		}
 	}
-	if takers < 2 {
+	if serving < 2 {
 		return
 	}
-	most, least := p.extremes(func(a, b *broker) int { return cmp.Compare(a.preferred, b.preferred) })
-	if !uneven(most.preferred, least.preferred, total/takers, spreadPercent, spreadMin) {
+	most, least := p.extremes(func(b *broker) bool { return b.serves }, func(a, b *broker) int { return cmp.Compare(a.preferred, b.preferred) })
+	if !uneven(most.preferred, least.preferred, total/serving, spreadPercent, spreadMin) {
 		return
 	}
 	for p.preferLeast(p.partitions, func(part *partition, from, to *broker) bool {
@@ -47,7 +47,7 @@ func (p *planner) preferLeast(partitions []*partition, better func(part *partiti
 		from, best := p.byID[part.to[0]], (*broker)(nil)
 		for _, id := range part.to[1:] {
 			to := p.byID[id]
-			if to.takes && better(part, from, to) && (best == nil || cmp.Or(cmp.Compare(part.leads[to.index], part.leads[best.index]), cmp.Compare(to.preferred, best.preferred)) < 0) {
+			if to.serves && better(part, from, to) && (best == nil || cmp.Or(cmp.Compare(part.leads[to.index], part.leads[best.index]), cmp.Compare(to.preferred, best.preferred)) < 0) {
 				best = to
 			}
 		}
@@ -88,7 +88,7 @@ func (p *planner) spreadTopicLeaders(topic []*partition) {
 			if !settled[b.index] && (most == nil || leads[b.index] > leads[most.index]) {
 				most = b
 			}
-			if b.takes && (least == nil || leads[b.index] < leads[least.index]) {
+			if b.serves && (least == nil || leads[b.index] < leads[least.index]) {
 				least = b
 			}
 		}
@@ -111,7 +111,7 @@ func (p *planner) relieve(topic []*partition, from *broker) bool {
 			}
 			for _, id := range part.to[1:] {
 				b := p.byID[id]
-				if !b.takes || b == from || reached[b.index] != nil {
+				if !b.serves || b == from || reached[b.index] != nil {
 					continue
 				}
 				reached[b.index] = part

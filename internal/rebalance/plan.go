@@ -12,7 +12,7 @@ import (
 type Goal int
 
 const (
-	// Evacuate: no replica on a broker that drains, is lost or is not registered.
+	// Evacuate: no replica on a broker that drains, is lost or is not registered. A cordoned broker keeps its replicas, and no goal gives it one.
 	Evacuate Goal = iota + 1
 	// Racks: the replicas of a partition are in as many racks as possible.
 	Racks

@@ -17,7 +17,7 @@ import (
 
 // TestPlan runs the data files. The command `plan` describes a cluster:
 //
-//	broker ID [rack=R] [disk=CAPACITY/USED] [draining] [to=ID] [lost] [fenced] [slow]
+//	broker ID [rack=R] [disk=CAPACITY/USED] [draining] [to=ID] [cordoned] [lost] [fenced] [slow]
 //	topic NAME assignment=1,2;2,3 [bytes=N of each partition] [moving=PARTITION:1,2] [missing=BROKER] [internal]
 //	  [leaderless[=PARTITION]]
 func TestPlan(t *testing.T) {
@@ -75,6 +75,9 @@ func parseCluster(t *testing.T, input string) Cluster {
 			if has("draining") {
 				records = append(records, &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{
 					ResourceType: int32(metadata.BrokerResource), ResourceName: fields[1], Set: []*pb.ConfigEntry{{Key: metadata.DrainKey, Value: "true"}}}}})
+			}
+			if has("cordoned") {
+				records = append(records, cordon(kafka.BrokerID(id)))
 			}
 			if has("to") {
 				records = append(records, &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{
@@ -149,7 +152,7 @@ func checkPlan(t *testing.T, c Cluster, plan Plan) {
 		for i, id := range m.To {
 			b := c.Image.Broker(id)
 			leaves := b == nil || c.Image.Draining(id) || c.Lost[id]
-			if slices.Contains(m.To[:i], id) || leaves && !unmet[fmt.Sprintf("%s/%d", m.Topic, m.Partition.Partition)] || !slices.Contains(m.From, id) && (leaves || b.Fenced) {
+			if slices.Contains(m.To[:i], id) || leaves && !unmet[fmt.Sprintf("%s/%d", m.Topic, m.Partition.Partition)] || !slices.Contains(m.From, id) && (leaves || b.Fenced || c.Image.Cordoned(id)) {
 				t.Errorf("%s/%d: from %v to %v", m.Topic, m.Partition.Partition, m.From, m.To)
 			}
 		}

@@ -15,7 +15,7 @@ type planner struct {
 	brokers    []*broker // sorted by ID
 	byID       map[kafka.BrokerID]*broker
 	partitions []*partition // sorted by topic and index
-	racks      int          // that have a broker which takes replicas
+	racks      int          // that have a broker which serves
 	unmet      []Unmet
 }
 
@@ -25,7 +25,10 @@ type broker struct {
 	rack   string
 	leaves bool // nothing may stay on it
 	gone   bool // it leaves because it is lost or not registered
-	takes  bool // new replicas may be placed on it
+	serves bool // it stays, and is neither fenced, slow nor shutting down
+	takes  bool // new replicas may be placed on it: it serves and is not cordoned
+
+	cordoned bool
 	// successor takes its replicas where possible; kafka.NoLeader for any broker.
 	successor kafka.BrokerID
 
@@ -74,9 +77,9 @@ func newPlanner(c Cluster) *planner {
 	}
 	racks := map[string]bool{}
 	for b := range c.Image.Brokers() {
-		leaves, takes := c.leaves(b.ID), c.takes(b)
-		add(&broker{id: b.ID, rack: b.Rack, leaves: leaves, gone: c.Lost[b.ID], takes: takes, successor: c.Image.DrainTo(b.ID)})
-		if takes {
+		add(&broker{id: b.ID, rack: b.Rack, leaves: c.leaves(b.ID), gone: c.Lost[b.ID], serves: c.serves(b), takes: c.takes(b),
+			cordoned: c.Image.Cordoned(b.ID), successor: c.Image.DrainTo(b.ID)})
+		if c.serves(b) {
 			racks[b.Rack] = true
 		}
 	}
@@ -255,6 +258,9 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 				continue
 			}
 			p.stay(part, from, nil, "no broker can take the replica of broker %d: %s", id, p.why(part))
+			if from.gone && len(p.cordonedBesides(part.to...)) > 0 {
+				part.moving = true // other moves go on meanwhile, and the controller refuses any that names a removed broker
+			}
 		}
 	}
 }
@@ -281,7 +287,7 @@ func complete(m *metadata.Partition) []kafka.BrokerID {
 // later returns the brokers that will take a replica of the partition once they are live and their disks are not slow.
 func (p *planner) later(part *partition) (ids []kafka.BrokerID) {
 	for _, b := range p.brokers {
-		if !b.leaves && !b.takes && !slices.Contains(part.to, b.id) {
+		if !b.leaves && !b.serves && !b.cordoned && !slices.Contains(part.to, b.id) {
 			ids = append(ids, b.id)
 		}
 	}
@@ -296,13 +302,15 @@ func (p *planner) why(part *partition) string {
 		case b.leaves:
 		case slices.Contains(part.to, b.id):
 			has++
+		case b.cordoned:
 		case !b.takes:
 			closed++
 		default:
 			full++
 		}
 	}
-	return fmt.Sprintf("of the brokers that stay, %d have one already, %d have too little disk space, %d are fenced, slow or shutting down", has, full, closed)
+	return fmt.Sprintf("of the brokers that stay, %d have one already, %d have too little disk space, %d are fenced, slow or shutting down%s",
+		has, full, closed, metadata.CordonAdvice(p.cordonedBesides(part.to...)...))
 }
 
 func (p *planner) fail(part *partition, goal Goal, reason string) {
@@ -318,7 +326,8 @@ func (p *planner) spreadRacks() {
 		for have := p.racksOf(part, nil, nil); have < min(len(part.to), p.racks); have++ {
 			from, to := p.rackMove(part, have)
 			if to == nil {
-				p.fail(part, Racks, fmt.Sprintf("its %d replicas are in %d racks, and no broker of another rack has space", len(part.to), have))
+				p.fail(part, Racks, fmt.Sprintf("its %d replicas are in %d racks, and no broker of another rack has space%s",
+					len(part.to), have, metadata.CordonAdvice(p.cordonedInOtherRacks(part)...)))
 				break
 			}
 			p.replace(part, from, to, Racks)
@@ -357,7 +366,8 @@ func (p *planner) relieveDisks() {
 		}
 		if from.above(diskTargetPercent, 0) {
 			p.unmet = append(p.unmet, Unmet{Partition: -1, Goal: Disks, Broker: from.id,
-				Reason: fmt.Sprintf("the disk of broker %d stays more than %d %% full: no other broker has space", from.id, diskTargetPercent)})
+				Reason: fmt.Sprintf("the disk of broker %d stays more than %d %% full: no other broker has space%s",
+					from.id, diskTargetPercent, metadata.CordonAdvice(p.cordonedBesides(from.id)...))})
 		}
 	}
 }

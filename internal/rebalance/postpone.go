@@ -33,7 +33,7 @@ func (b *Balancer) postponed(c Cluster, cfg *config.Config) postponed {
 		p.relief = b.unsettled(c, cfg)
 	}
 	if p.others = p.relief; p.others == "" {
-		p.others = outOfSync(c.Image)
+		p.others = outOfSync(c)
 	}
 	return p
 }
@@ -103,9 +103,14 @@ func (c *Cluster) leaves(id kafka.BrokerID) bool {
 	return c.gone(id) || c.Image.Draining(id)
 }
 
+// serves reports whether a broker stays and is in good health.
+func (c *Cluster) serves(b *metadata.Broker) bool {
+	return !c.leaves(b.ID) && !b.Fenced && !b.InControlledShutdown && !b.Slow
+}
+
 // takes reports whether new replicas may be placed on a broker.
 func (c *Cluster) takes(b *metadata.Broker) bool {
-	return !c.leaves(b.ID) && !b.Fenced && !b.InControlledShutdown && !b.Slow
+	return c.serves(b) && !c.Image.Cordoned(b.ID)
 }
 
 // gone reports whether a broker is lost or was removed.
@@ -158,12 +163,13 @@ func drained(img *metadata.Image, id kafka.BrokerID) bool {
 	return true
 }
 
-// outOfSync names a replica that is not in sync, except those that a reassignment adds; "" if there is none.
-func outOfSync(img *metadata.Image) string {
-	for topic := range img.Topics() {
+// outOfSync names a replica that is not in sync, except those that a reassignment adds; "" if there is none. Nobody waits for a lost
+// replica that a cordon keeps from being replaced.
+func outOfSync(c Cluster) string {
+	for topic := range c.Image.Topics() {
 		for p := range topic.Partitions.All() {
 			for _, id := range p.Settled(p.Replicas) {
-				if !slices.Contains(p.ISR, id) {
+				if !slices.Contains(p.ISR, id) && !(c.gone(id) && c.onlyCordonedSpares(p)) {
 					return fmt.Sprintf("the replica of %s/%d on broker %d is not in sync", topic.Name, p.Index, id)
 				}
 			}

@@ -50,10 +50,10 @@ func harmless(part *partition, from, to *broker) bool {
 	return part.spread[from.index] > part.spread[to.index] && !overfills(from, to, part.bytes)
 }
 
-// extremes returns the broker that has most, and the one that has least, of those that take replicas; nil if there are none.
-func (p *planner) extremes(compare func(a, b *broker) int) (most, least *broker) {
+// extremes returns the broker that has most, and the one that has least, of those that count; nil if there are none.
+func (p *planner) extremes(counts func(*broker) bool, compare func(a, b *broker) int) (most, least *broker) {
 	for _, b := range p.brokers {
-		if !b.takes {
+		if !counts(b) {
 			continue
 		}
 		if most == nil || compare(b, most) > 0 {

@@ -1,0 +1,38 @@
+package rebalance
+
+import (
+	"slices"
+
+	"chronik/internal/kafka"
+	"chronik/internal/metadata"
+)
+
+// cordonedBesides returns the brokers that stay and are cordoned (KIP-1066), except for the given ones.
+func (p *planner) cordonedBesides(others ...kafka.BrokerID) (ids []kafka.BrokerID) {
+	for _, b := range p.brokers {
+		if b.cordoned && !b.leaves && !slices.Contains(others, b.id) {
+			ids = append(ids, b.id)
+		}
+	}
+	return ids
+}
+
+// cordonedInOtherRacks returns the cordoned brokers in racks without a replica of the partition.
+func (p *planner) cordonedInOtherRacks(part *partition) []kafka.BrokerID {
+	return slices.DeleteFunc(p.cordonedBesides(), func(id kafka.BrokerID) bool {
+		return slices.ContainsFunc(part.to, func(replica kafka.BrokerID) bool { return p.byID[replica].rack == p.byID[id].rack })
+	})
+}
+
+// onlyCordonedSpares reports whether brokers could take another replica of the partition, and all of them are cordoned.
+func (c *Cluster) onlyCordonedSpares(p *metadata.Partition) (only bool) {
+	for b := range c.Image.Brokers() {
+		if c.leaves(b.ID) || slices.Contains(p.Replicas, b.ID) {
+			continue
+		}
+		if only = c.Image.Cordoned(b.ID); !only {
+			break
+		}
+	}
+	return only
+}

@@ -103,6 +103,9 @@ func drain(ctx context.Context, c *changeRequest, body *DrainTarget) (v ResultVi
 		if cluster.Image.Draining(successor) {
 			return v, refuseField("to", "node %d drains itself", successor)
 		}
+		if cluster.Image.Cordoned(successor) {
+			return v, refuseField("to", "want a node that takes new replicas%s", metadata.CordonAdvice(successor))
+		}
 		to = new(strconv.Itoa(int(successor)))
 	}
 	cluster = withDrain(cluster, id, true, successor)

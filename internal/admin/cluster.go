@@ -46,6 +46,7 @@ type BrokerView struct {
 	Release   *ReleaseView      `json:"release,omitempty"` // absent if unknown
 	Voter     bool              `json:"voter"`
 	Draining  bool              `json:"draining"`                  // its replicas move to other brokers, or have moved
+	Cordoned  bool              `json:"cordoned"`                  // it keeps its replicas and gets no new ones
 	Offset    *metadata.Offset  `json:"metadata_offset,omitempty"` // applied; only of the node that responded
 	Level     *level.Level      `json:"level,omitempty"`           // likewise
 	Leads     int               `json:"leads"`                     // partitions
@@ -88,7 +89,8 @@ func clusterView(c *Components) ClusterView {
 		n := counts[b.ID]
 		view := BrokerView{
 			ID: b.ID, State: StateLive, Why: b.Reason, Since: b.Since, Epoch: b.Epoch, Rack: b.Rack, Endpoints: []EndpointView{},
-			Cluster: b.ClusterAddress, Voter: slices.Contains(voters, b.ID), Draining: img.Draining(b.ID), Leads: n.led.Partitions, Replicas: n.replicas, InSync: n.inSync, OnlyCopies: n.alone,
+			Cluster: b.ClusterAddress, Voter: slices.Contains(voters, b.ID), Draining: img.Draining(b.ID), Cordoned: img.Cordoned(b.ID),
+			Leads: n.led.Partitions, Replicas: n.replicas, InSync: n.inSync, OnlyCopies: n.alone,
 		}
 		if b.Fenced {
 			view.State = StateFenced

@@ -301,6 +301,9 @@ func printStatus(cmd *cobra.Command, v *admin.ClusterView, errs []error) error {
 		if b.Draining {
 			state += ", draining"
 		}
+		if b.Cordoned {
+			state += ", cordoned"
+		}
 		offset := "no answer"
 		if b.Offset != nil {
 			offset = strconv.FormatInt(int64(*b.Offset), 10)

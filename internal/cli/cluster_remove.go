@@ -221,6 +221,8 @@ func (r *removal) refusals(now *observed) (reasons []string) {
 			reasons = append(reasons, fmt.Sprintf("node %d is not running: start it with cluster.join", r.to))
 		case to.Draining:
 			reasons = append(reasons, fmt.Sprintf("node %d drains itself: end that with 'chronik cluster undrain %d'", r.to, r.to))
+		case to.Cordoned:
+			reasons = append(reasons, fmt.Sprintf("node %d cannot take its replicas%s", r.to, metadata.CordonAdvice(to.ID)))
 		}
 	}
 	return reasons

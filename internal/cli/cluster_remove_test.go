@@ -12,7 +12,7 @@ func TestRemovalRefused(t *testing.T) {
 	cluster := func() *observed {
 		return &observed{ClusterView: &admin.ClusterView{Controller: 1, Brokers: []admin.BrokerView{
 			{ID: 1, State: admin.StateLive, Replicas: 9}, {ID: 2, State: admin.StateFenced, Replicas: 5}, {ID: 3, State: admin.StateFenced},
-			{ID: 4, State: admin.StateLive, Draining: true}}}}
+			{ID: 4, State: admin.StateLive, Draining: true}, {ID: 5, State: admin.StateLive, Cordoned: true}}}}
 	}
 	alone := cluster()
 	alone.onlyCopy = []string{"a/0", "a/1", "a/2", "a/3", "a/4", "a/5", "a/6"}
@@ -43,6 +43,7 @@ func TestRemovalRefused(t *testing.T) {
 		{"replaced by a running node", cluster(), removal{node: 2, to: 1, wait: true}, ""},
 		{"replaced by a stopped node", cluster(), removal{node: 2, to: 3, wait: true}, "node 3 is not running"},
 		{"replaced by a node that drains", cluster(), removal{node: 2, to: 4, wait: true}, "node 4 drains itself"},
+		{"replaced by a cordoned node", cluster(), removal{node: 2, to: 5, wait: true}, "broker 5 is cordoned"},
 		{"replaced by an unknown node", cluster(), removal{node: 2, to: 7, wait: true}, "node 7 is not running"},
 	} {
 		got := strings.Join(tc.r.refusals(tc.now), "; ")

@@ -71,6 +71,7 @@ func (c *changeRequest) cluster(ctx context.Context) (rebalance.Cluster, error) 
 	if c.Balancer == nil {
 		return rebalance.Cluster{}, refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("this node is not part of a cluster: there are no other nodes for replicas"))
 	}
+	c.catchUp(ctx)
 	cluster, err := c.Balancer.Cluster(ctx)
 	if err != nil {
 		return cluster, refuse(http.StatusServiceUnavailable, kafka.ErrBrokerNotAvailable.With("%v", err))

@@ -155,8 +155,8 @@ func (c *changeRequest) resize(ctx context.Context, topic *metadata.Topic, repli
 	}
 	var moves []metadata.Reassign
 	for _, m := range plan.Moves {
-		v.Moves = append(v.Moves, MoveView{m.Topic, m.Partition.Partition, m.From, m.To, m.Bytes, m.Goal.String(), ""})
-		moves = append(moves, metadata.Reassign{Partition: m.Partition, Replicas: m.To, Base: metadata.AnyPartitionEpoch})
+		v.Moves = append(v.Moves, moveView(cluster.Image, m, ""))
+		moves = append(moves, metadata.Reassign{Partition: m.Partition, Replicas: m.To, Base: cluster.Image.Partition(m.Partition).PartitionEpoch})
 	}
 	_, err = c.reassign(ctx, cluster.Image, moves)
 	return v, err
@@ -248,6 +248,7 @@ func (c *changeRequest) requestMoves(ctx context.Context, img *metadata.Image, m
 		topic.Topic = img.TopicByID(m.Partition.Topic).Name
 		p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 		p.Partition = m.Partition.Partition
+		api.SetBase(&p, m.Base)
 		for _, id := range m.Replicas {
 			p.Replicas = append(p.Replicas, int32(id))
 		}

@@ -45,6 +45,12 @@ type MoveView struct {
 	Bytes     int64            `json:"bytes"`
 	Goal      string           `json:"goal"`
 	Postponed string           `json:"postponed"` // why it cannot start now; empty if it can
+	// PartitionEpoch is the one that the move is based on; absent in older releases.
+	PartitionEpoch *kafka.PartitionEpoch `json:"partition_epoch,omitempty"`
+}
+
+func moveView(img *metadata.Image, m rebalance.Move, postponed string) MoveView {
+	return MoveView{m.Topic, m.Partition.Partition, m.From, m.To, m.Bytes, m.Goal.String(), postponed, new(img.Partition(m.Partition).PartitionEpoch)}
 }
 
 // UnmetView is a goal that cannot be met. Topic is empty if the goal concerns a broker.
@@ -76,13 +82,18 @@ type LoadView struct {
 // planBarrier limits how long a plan waits for changes that the client may have made at other nodes.
 const planBarrier = 2 * time.Second
 
+// catchUp precedes a plan. Without a controller, the state of this node is still useful.
+func (c *Components) catchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, planBarrier)
+	defer cancel()
+	_ = c.API.Store.Barrier(ctx)
+}
+
 func getRebalance(c *Components, r *http.Request) (any, int, error) {
 	if c.Balancer == nil {
 		return nil, http.StatusNotFound, fmt.Errorf("this node is not part of a cluster: there are no brokers to balance")
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), planBarrier)
-	_ = c.API.Store.Barrier(ctx) // without a controller, the state of this node is still useful
-	cancel()
+	c.catchUp(r.Context())
 	cluster, err := c.Balancer.Moving(r.Context())
 	if err != nil {
 		return nil, http.StatusServiceUnavailable, err
@@ -106,7 +117,7 @@ func balanceView(b *rebalance.Balancer, c rebalance.Cluster, plan rebalance.Plan
 	}
 	postponed := b.Postponed(c)
 	for _, m := range plan.Moves {
-		v.Planned = append(v.Planned, MoveView{m.Topic, m.Partition.Partition, m.From, m.To, m.Bytes, m.Goal.String(), postponed(m)})
+		v.Planned = append(v.Planned, moveView(c.Image, m, postponed(m)))
 	}
 	for _, u := range plan.Unmet {
 		view := UnmetView{u.Topic, u.Partition, u.Goal.String(), nil, u.Reason, orEmpty(u.WaitsFor)}

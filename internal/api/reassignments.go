@@ -52,7 +52,12 @@ func (h *Handlers) doAlterPartitionReassignments(ctx context.Context, r *Request
 				row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
 				continue
 			}
-			move := metadata.Reassign{Partition: topic.TopicPartition(p.Partition), Base: metadata.AnyPartitionEpoch}
+			base, err := baseOf(&p)
+			if err != nil {
+				row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+				continue
+			}
+			move := metadata.Reassign{Partition: topic.TopicPartition(p.Partition), Base: base}
 			if p.Replicas != nil {
 				move.Replicas = make([]kafka.BrokerID, len(p.Replicas))
 				for k, id := range p.Replicas {

@@ -53,3 +53,27 @@ func TestAlterPartitionReassignments(t *testing.T) {
 		}
 	}
 }
+
+func TestReassignmentWithBase(t *testing.T) {
+	c := newCluster(t)
+	c.addBroker(2, "")
+	c.assign("t", []kafka.BrokerID{1})
+	type partition = kmsg.AlterPartitionAssignmentsRequestTopicPartition
+	for _, tc := range []struct {
+		name string
+		set  func(*partition)
+		want *kafka.Error
+	}{
+		{"another epoch", func(p *partition) { SetBase(p, 1) }, kafka.ErrInvalidUpdateVersion},
+		{"no epoch", func(p *partition) { p.UnknownTags.Set(baseTag, []byte{0}) }, kafka.ErrInvalidRequest},
+		{"the present epoch", func(p *partition) { SetBase(p, 0) }, nil},
+		{"the epoch before that move", func(p *partition) { SetBase(p, 0) }, kafka.ErrInvalidUpdateVersion},
+		{"another tag", func(p *partition) { p.UnknownTags.Set(0, []byte{0}) }, nil},
+	} {
+		p := partition{Replicas: []int32{1, 2}}
+		tc.set(&p)
+		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "t", Partitions: []partition{p}}}
+		c.wantCode(tc.name, call[*kmsg.AlterPartitionAssignmentsResponse](c, 0, req).Topics[0].Partitions[0].ErrorCode, tc.want)
+	}
+}

@@ -151,24 +151,3 @@ func reassign(ctx context.Context, adm *kadm.Client, moves kadm.AlterPartitionAs
 	}
 	return errors.Join(errs...)
 }
-
-// resizeTopic changes the number of replicas of a topic's partitions.
-func (c *clusterFlags) resizeTopic(cmd *cobra.Command, topic string, replicas int, dryRun bool) error {
-	v, err := c.plan(cmd.Context(), fmt.Sprintf("?topic=%s&replicas=%d", url.QueryEscape(topic), replicas))
-	if err != nil {
-		return err
-	}
-	if dryRun {
-		v.Moving = slices.DeleteFunc(v.Moving, func(m admin.MovingView) bool { return m.Topic != topic })
-		return c.printPlan(cmd, v)
-	}
-	var moves kadm.AlterPartitionAssignmentsReq
-	for _, m := range v.Planned {
-		to := make([]int32, len(m.To))
-		for i, id := range m.To {
-			to[i] = int32(id)
-		}
-		moves.Assign(m.Topic, m.Partition, to)
-	}
-	return c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error { return reassign(ctx, adm, moves, nil) })
-}

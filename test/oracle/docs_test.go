@@ -26,6 +26,7 @@ var notCompared = []string{
 	"**Features**: `group.version` 1 and, from cluster level 1, `transaction.version` 2 are finalized (no `metadata.version`). They follow the [cluster level](upgrade.md), the feature `chronik.level`.",
 	"**UnregisterBroker** refuses a broker that is running (INVALID_REQUEST), because it would register again.",
 	"**cordoned.log.dirs** is set only while the cluster runs ([more](operations.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
+	"**AlterPartitionReassignments** has the tagged field 10000 in a partition, which `chronik topic alter --replicas` sets: the partition epoch that the move is based on (INT32). If the partition has another one, the result is INVALID_UPDATE_VERSION. Apache Kafka ignores the field.",
 	"**AddRaftVoter** ignores the voter's listeners: the broker has registered its address. The controller chooses the voters itself until a request names one.",
 	"**Transactions**: while the markers of a transaction are written, its next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once. InitProducerId with an old epoch returns PRODUCER_FENCED also while a transaction is open; Apache Kafka aborts the transaction.",
 	"**min.insync.replicas** is not set in the brokers' dynamic defaults; Apache Kafka sets it when it enables eligible leader replicas.",

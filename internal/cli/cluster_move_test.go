@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// nodeWithOrders starts a node with the topic orders, and returns its Kafka address.
+func nodeWithOrders(t *testing.T) string {
+	t.Helper()
+	p := startProcess(t, "--data", t.TempDir())
+	line, err := p.stdout.ReadString('\n')
+	m := firstLine.FindStringSubmatch(line)
+	if err != nil || m == nil {
+		t.Fatalf("first line %q, %v\n%s", line, err, &p.stderr)
+	}
+	runSteps(t, m[1], []step{{args: "topic create orders -p 2"}})
+	return m[1]
+}
+
+// planServer returns the address of an HTTP API that responds to every request with this status and body.
+func planServer(t *testing.T, status int, body string) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		_, _ = fmt.Fprint(w, body)
+	}))
+	t.Cleanup(s.Close)
+	return s.Listener.Addr().String()
+}
+
+// TestResizeRestsOnItsPlan: a partition that has changed since the plan does not move.
+func TestResizeRestsOnItsPlan(t *testing.T) {
+	addr := nodeWithOrders(t)
+	for epoch, want := range map[string]string{
+		`, "partition_epoch": 0`: "",
+		`, "partition_epoch": 7`: "orders/1 changed after the moves were planned; 1 of 2 moves started: run the command again",
+		``:                       "", // the plan of an older release
+	} {
+		plan := `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": 0}, {"topic": "orders", "partition": 1, "to": [1]` + epoch + `}]}`
+		cmd := &cobra.Command{}
+		cmd.SetContext(t.Context())
+		c := addClusterFlags(cmd)
+		c.bootstrap, c.http = []string{addr}, []string{planServer(t, http.StatusOK, plan)}
+		if err := c.resizeTopic(cmd, "orders", 1, false); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", plan, err, want)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -188,8 +189,51 @@ func (c *changeRequest) move(ctx context.Context, to []kafka.BrokerID) (v Result
 	if err != nil || topic.Partitions.At(int32(index)) == nil {
 		return v, kafka.ErrUnknownTopicOrPartition.With("topic %s has no partition %s, only 0 to %d", topic.Name, c.http.PathValue("partition"), topic.Partitions.Len()-1)
 	}
-	v.Cancelled, err = c.reassign(ctx, c.Metadata.Image(), []metadata.Reassign{{Partition: topic.TopicPartition(int32(index)), Replicas: to, Base: metadata.AnyPartitionEpoch}})
+	move := metadata.Reassign{Partition: topic.TopicPartition(int32(index)), Replicas: to, Base: metadata.AnyPartitionEpoch}
+	img := c.Metadata.Image()
+	if to != nil && c.Balancer != nil { // a single node has no other disk
+		if err := c.checkDisks(ctx, move); err != nil {
+			return v, err
+		}
+	}
+	v.Cancelled, err = c.reassign(ctx, img, []metadata.Reassign{move})
 	return v, err
+}
+
+// checkDisks refuses a move that would fill a disk. The controller cannot: it does not know the sizes.
+func (c *changeRequest) checkDisks(ctx context.Context, move metadata.Reassign) error {
+	if err := c.API.CheckAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
+		return err
+	}
+	cluster, err := c.cluster(ctx)
+	if err != nil {
+		return err
+	}
+	plan, err := planReassign(cluster, move)
+	if err != nil {
+		return err
+	}
+	view := balanceView(c.Balancer, cluster, plan)
+	if err := view.CheckMove(); err != nil {
+		return refuse(http.StatusConflict, kafka.ErrInvalidReplicaAssignment.With("%v", err))
+	}
+	return nil
+}
+
+// CheckMove returns an error that names the disks that would be too full. The plan must be one for the move of a partition.
+func (v *BalanceView) CheckMove() error {
+	var name string
+	var reasons []string
+	for _, u := range v.Unmet {
+		if u.Goal == rebalance.Disks.String() {
+			name, reasons = fmt.Sprintf("%s/%d", u.Topic, u.Partition), append(reasons, u.Reason)
+		}
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s cannot move: %s; choose other nodes, or free space first: move other partitions away, or shorten the retention of large topics",
+		name, strings.Join(reasons, "; "))
 }
 
 // reassign starts moves, and cancels those without replicas. It returns the cancelled ones.

@@ -67,8 +67,7 @@ func withDrain(c rebalance.Cluster, id kafka.BrokerID, drains bool, to kafka.Bro
 	return c
 }
 
-// planMove plans the move of one partition to the brokers of the parameter to, or its cancellation with cancel=true. The rules are those of the
-// controller.
+// planMove plans the move of one partition to the brokers of the parameter to, or its cancellation with cancel=true.
 func planMove(c rebalance.Cluster, topic *metadata.Topic, q url.Values) (plan rebalance.Plan, err error) {
 	index, err := strconv.ParseInt(q.Get("partition"), 10, 32)
 	if err != nil {
@@ -85,6 +84,11 @@ func planMove(c rebalance.Cluster, topic *metadata.Topic, q url.Values) (plan re
 		}
 		move.Replicas = append(move.Replicas, kafka.BrokerID(id))
 	}
+	return planReassign(c, move)
+}
+
+// planReassign plans a move or its cancellation. The rules are those of the controller.
+func planReassign(c rebalance.Cluster, move metadata.Reassign) (plan rebalance.Plan, err error) {
 	d, err := decide.State{Image: c.Image}.Decide(metadata.ReassignPartitions{Partitions: []metadata.Reassign{move}})
 	if err == nil {
 		err = d.Answer(c.Image).([]error)[0]

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 	"chronik/internal/testkit"
 )
@@ -56,4 +57,26 @@ func TestResizeRestsOnItsPlan(t *testing.T) {
 		t.Errorf("%d %s; the replicas are %v, want %v", status, text, now, moved)
 	}
 	n.change(t, "PATCH /v1/topics/orders", `{"replicas": 2}`)
+}
+
+func TestHTTPMoveToFullDisk(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, "http.admin.tokens="+tokenFile(t), "rebalance.enable=false")
+	n := c.nodes[0]
+	n.change(t, "POST /v1/topics", `{"name": "orders", "replicas": 1}`)
+	c.awaitFullISR("orders")
+	on := n.Image().Topic("orders").Partitions.At(0).Replicas[0]
+	full, free := on%3+1, (on+1)%3+1
+	for _, id := range []kafka.BrokerID{on, full} {
+		c.nodes[id-1].handlers.Volume = func() (int64, int64, error) { return 100 << 30, 4 << 30, nil }
+	}
+	toFull := fmt.Sprintf(`{"to": [%d]}`, full)
+	n.wantRefused(t, map[string]string{
+		"PUT /v1/moves/orders/0 " + toFull:              "409 INVALID_REPLICA_ASSIGNMENT",
+		"PUT /v1/moves/orders/0?dry_run=true " + toFull: "409 INVALID_REPLICA_ASSIGNMENT",
+	})
+	if _, text := n.httpRequest(t, "PUT /v1/moves/orders/0", toFull); !strings.Contains(text, fmt.Sprintf("the disk of broker %d would be more than 95 %% full", full)) {
+		t.Errorf("the refusal does not say why: %s", text)
+	}
+	n.change(t, "PUT /v1/moves/orders/0", fmt.Sprintf(`{"to": [%d, %d]}`, on, free)) // a replica may stay on a full disk
 }

@@ -22,8 +22,8 @@ func newClusterMove(c *clusterFlags) *cobra.Command {
 		Use:   "move TOPIC/PARTITION",
 		Short: "Move the replicas of a partition to the given nodes",
 		Long: `Move makes the given nodes the replicas of a partition. Until they are in sync, the
-present ones stay. To change the number of replicas of a whole topic, use
-'chronik topic alter --replicas'.`,
+present ones stay. A move that would fill a disk to more than 95 % is refused. To
+change the number of replicas of a whole topic, use 'chronik topic alter --replicas'.`,
 		Example: `  chronik cluster move orders/0 --to 1,2,4 --dry-run
   chronik cluster move orders/0 --to 1,2,4 --wait
   chronik cluster move orders/0 --cancel`,
@@ -38,6 +38,11 @@ present ones stay. To change the number of replicas of a whole topic, use
 			}
 			if dryRun {
 				return c.planOfMove(cmd, topic, partition, to)
+			}
+			if !cancel {
+				if err := c.checkMove(cmd, topic, partition, to); err != nil {
+					return err
+				}
 			}
 			if err := c.startMove(cmd, topic, partition, to); err != nil || !wait {
 				return err
@@ -78,15 +83,27 @@ func (c *clusterFlags) moved(cmd *cobra.Command, topic, name string, wanted func
 	})
 }
 
-// planOfMove prints the move to the given nodes, or back to the present ones without any.
-func (c *clusterFlags) planOfMove(cmd *cobra.Command, topic string, partition int32, to []int32) error {
+// moveQuery asks for the plan of a move to the given nodes, or back to the present ones without any.
+func moveQuery(topic string, partition int32, to []int32) string {
 	query := fmt.Sprintf("?topic=%s&partition=%d", url.QueryEscape(topic), partition)
 	if len(to) == 0 {
-		query += "&cancel=true"
-	} else {
-		query += "&to=" + ids(to)
+		return query + "&cancel=true"
 	}
-	plan, err := c.plan(cmd.Context(), query)
+	return query + "&to=" + ids(to)
+}
+
+// checkMove refuses a move that would fill a disk. Kafka's request, which starts it, does not look at disks.
+func (c *clusterFlags) checkMove(cmd *cobra.Command, topic string, partition int32, to []int32) error {
+	plan, err := c.plan(cmd.Context(), moveQuery(topic, partition, to))
+	if err != nil {
+		return fmt.Errorf("plan the move of %s/%d: %w", topic, partition, err)
+	}
+	return plan.CheckMove()
+}
+
+// planOfMove prints the plan of a move.
+func (c *clusterFlags) planOfMove(cmd *cobra.Command, topic string, partition int32, to []int32) error {
+	plan, err := c.plan(cmd.Context(), moveQuery(topic, partition, to))
 	if err != nil {
 		return err
 	}

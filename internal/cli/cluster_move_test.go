@@ -51,3 +51,26 @@ func TestResizeRestsOnItsPlan(t *testing.T) {
 		}
 	}
 }
+
+// TestMoveToFullDisk: a move starts only if its plan shows that the disks have space. A cancellation needs no plan.
+func TestMoveToFullDisk(t *testing.T) {
+	addr := nodeWithOrders(t)
+	const full = `{"unmet": [{"topic": "orders", "goal": "disks", "broker": 1, "reason": "the disk of broker 1 would be more than 95 % full"}]}`
+	for _, tc := range []struct {
+		flag   string
+		status int
+		plan   string
+		code   int
+		want   string
+	}{
+		{"--to=1", http.StatusOK, `{}`, 0, "orders/0 moves to [1]"},
+		{"--to=1", http.StatusOK, full, 1, "orders/0 cannot move: the disk of broker 1 would be more than 95 % full; choose other nodes, or free space"},
+		{"--to=1", http.StatusInternalServerError, `{"error": "no plan"}`, 1, "no plan"},
+		{"--cancel", http.StatusInternalServerError, `{"error": "no plan"}`, 1, "no reassignment is in progress"},
+	} {
+		code, stdout, stderr := run("cluster", "move", "orders/0", tc.flag, "-b", addr, "--http", planServer(t, tc.status, tc.plan))
+		if code != tc.code || !strings.Contains(stdout+stderr, tc.want) || code != 0 && stdout != "" {
+			t.Errorf("%s with the plan %s: exit code %d, want %d with %q:\n%s%s", tc.flag, tc.plan, code, tc.code, tc.want, stdout, stderr)
+		}
+	}
+}

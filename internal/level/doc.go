@@ -15,7 +15,8 @@
 //	level 5: following another cluster through the bucket, and packs there; super users in the metadata; the topic keys
 //	         chronik.table.schema and chronik.table.message, and chronik.table.value=avro, protobuf and registry; tagged snapshots of tables
 //	level 6: restores that use packs, promotions that keep transactions whole, a followed cluster's lost records are discarded
-//	level 7: the broker key cordoned.log.dirs, which the controller of an older release would ignore
+//	level 7: the broker key cordoned.log.dirs, which the controller of an older release would ignore; a fenced broker that registers again
+//	         keeps the time since which it is down
 //
 // To add a level, raise [Newest], add a line here and in docs/upgrade.md, and check the image's level where the new feature is decided (package
 // controller/decide) or written. New topic keys name their level in the table of package config.

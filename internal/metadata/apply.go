@@ -56,10 +56,7 @@ func (f *fold) record(r *pb.Record) {
 	case *pb.Record_ConfigChanged:
 		f.configChanged(meta, k.ConfigChanged)
 	case *pb.Record_BrokerRegistered:
-		b := brokerOf(k.BrokerRegistered, kafka.BrokerEpoch(f.img.offset), f.time)
-		b.StateOffset, b.Reason = f.img.offset, r.GetReason()
-		f.img.brokers = f.img.brokers.with(b.ID, b)
-		f.events = append(f.events, BrokerRegistered{meta, b})
+		f.brokerRegistered(meta, k.BrokerRegistered)
 	case *pb.Record_BrokerFencing:
 		f.brokerFencing(meta, k.BrokerFencing)
 	case *pb.Record_BrokerRemoved:
@@ -317,6 +314,20 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 		f.img.findSuperUsers()
 	}
 	f.events = append(f.events, ConfigChanged{meta, r})
+}
+
+// crashLoopLevel is the cluster level from which on a broker that registers without ever serving stays down since the same time. Otherwise one
+// that fails at each start would never count as lost.
+const crashLoopLevel level.Level = 7
+
+func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {
+	b := brokerOf(m, kafka.BrokerEpoch(f.img.offset), f.time)
+	b.StateOffset, b.Reason = f.img.offset, meta.Reason
+	if old := f.img.Broker(b.ID); f.img.level >= crashLoopLevel && old != nil && old.Fenced && b.Fenced && old.Directory == b.Directory {
+		b.Since = old.Since
+	}
+	f.img.brokers = f.img.brokers.with(b.ID, b)
+	f.events = append(f.events, BrokerRegistered{meta, b})
 }
 
 func (f *fold) brokerFencing(meta EventMeta, m *pb.BrokerFencing) {

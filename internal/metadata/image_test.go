@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"chronik/internal/kafka"
+	"chronik/internal/level"
 	pb "chronik/internal/metadata/metadatapb"
 )
 
@@ -234,5 +235,31 @@ func BenchmarkSnapshot10000Partitions(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		b.SetBytes(int64(len(img.EncodeSnapshot())))
+	}
+}
+
+// TestCrashLoopIsOneOutage: a broker that registers and fails before it serves must count as lost at some time.
+func TestCrashLoopIsOneOutage(t *testing.T) {
+	for _, tc := range []struct {
+		name      string
+		level     level.Level
+		served    bool
+		directory byte
+		want      int64
+	}{
+		{"it fails at each start", crashLoopLevel, false, 0, 1000},
+		{"it has served", crashLoopLevel, true, 0, 2000},
+		{"it has another disk", crashLoopLevel, false, 1, 2000},
+		{"older releases must have the same image", crashLoopLevel - 1, false, 0, 2000},
+	} {
+		registered := func(b Broker) *pb.Record {
+			return &pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: BrokerMessage(&b)}}
+		}
+		raised := &pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(tc.level)}}}
+		img, _ := Empty().Apply(1, &pb.Entry{TimeMs: 1000, Records: []*pb.Record{raised, registered(Broker{ID: 1, Fenced: !tc.served})}})
+		img, _ = img.Apply(2, &pb.Entry{TimeMs: 2000, Records: []*pb.Record{registered(Broker{ID: 1, Fenced: true, Directory: [16]byte{tc.directory}})}})
+		if got := img.Broker(1).Since.UnixMilli(); got != tc.want {
+			t.Errorf("%s: down since %d, want %d", tc.name, got, tc.want)
+		}
 	}
 }

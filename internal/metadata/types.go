@@ -101,7 +101,7 @@ type Broker struct {
 	// InControlledShutdown: the broker leads only what no other broker can lead, and enters no ISR.
 	InControlledShutdown bool
 	Slow                 bool // its disk takes seconds for a sync or is nearly full; the same applies until it has recovered
-	// Time, offset and reason of the last change of its state or registration.
+	// Time, offset and reason of the last change of its state or registration; see crashLoopLevel for an exception.
 	Since       time.Time
 	StateOffset Offset
 	Reason      string

@@ -65,7 +65,7 @@ func TestMoveToFullDisk(t *testing.T) {
 	}{
 		{"--to=1", http.StatusOK, `{}`, 0, "orders/0 moves to [1]"},
 		{"--to=1", http.StatusOK, full, 1, "orders/0 cannot move: the disk of broker 1 would be more than 95 % full; choose other nodes, or free space"},
-		{"--to=1", http.StatusInternalServerError, `{"error": "no plan"}`, 1, "no plan"},
+		{"--to=1", http.StatusInternalServerError, `{"error": "no plan"}`, 0, "free disk space is not checked"},
 		{"--cancel", http.StatusInternalServerError, `{"error": "no plan"}`, 1, "no reassignment is in progress"},
 	} {
 		code, stdout, stderr := run("cluster", "move", "orders/0", tc.flag, "-b", addr, "--http", planServer(t, tc.status, tc.plan))

@@ -33,6 +33,8 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	}
 	soon, cancel := context.WithTimeout(ctx, time.Duration(r.Millis)*time.Millisecond)
 	defer cancel()
+	late, cancelLate := context.WithTimeout(ctx, time.Duration(r.Millis)*time.Millisecond+lookUpExtra)
+	defer cancelLate()
 	a := &Answer{Parts: make([]PartAnswer, len(r.Parts))}
 	began := s.o.Clock.Now()
 	var size atomic.Int64
@@ -40,7 +42,7 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	queue := make(chan *scan, len(scans))
 	for i, p := range r.Parts {
 		a.Parts[i].From, a.Parts[i].To = p.From, p.To
-		scans[i] = scan{s: s, q: q, ask: r, part: p, answer: &a.Parts[i], size: &size, soon: soon, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst}
+		scans[i] = scan{s: s, q: q, ask: r, part: p, answer: &a.Parts[i], size: &size, soon: soon, late: late, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst}
 		queue <- &scans[i]
 	}
 	work := func(readers chan *reader) {

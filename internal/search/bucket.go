@@ -21,6 +21,8 @@ const (
 	bucketRetry = time.Second
 	// bucketPatience is how long a bucket that delivers nothing may hold up the work on this node's disk.
 	bucketPatience = 5 * time.Second
+	// lookUpExtra is how much longer than its request a repeated look-up of a timestamp may take. It is less than the caller's patience.
+	lookUpExtra = 3 * time.Second
 )
 
 // awaitRecords waits until a pending read is worth repeating.
@@ -100,7 +102,12 @@ func (c *scan) narrowInBucket() error {
 	if !c.ask.Oldest {
 		c.part.To = max(c.part.From, min(c.part.To, c.local))
 	}
-	err := c.await(c.narrow)
+	err := c.await(func(soon context.Context) error {
+		if c.s.outages.has(c.part.id()) { // unlike a download, the look-up begins anew in each call
+			return c.narrow(c.late)
+		}
+		return c.narrow(soon)
+	})
 	if err == nil || errors.Is(err, errBucket) || errors.Is(err, kafka.ErrOffsetNotAvailable) || moved(err) {
 		return err
 	}
@@ -120,13 +127,23 @@ func (c *scan) skipBucket(reason string) {
 	}
 }
 
-// outages knows since when searches of partitions have waited for the bucket in vain. A single call is too short to tell.
+// outages knows how long searches of partitions have waited for the bucket in vain. A single call is too short to tell.
 type outages struct {
 	mu   sync.Mutex
 	byID map[kafka.TopicPartition]outage
 }
 
-type outage struct{ since, last time.Time }
+type outage struct {
+	waited time.Duration
+	last   time.Time
+}
+
+func (o *outages) has(id kafka.TopicPartition) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	_, known := o.byID[id]
+	return known
+}
 
 // outageGap is the time without a wait after which an outage is forgotten. It is longer than a round of a search.
 const outageGap = 2 * patience
@@ -152,13 +169,11 @@ func (o *outages) judge(scans []scan, began, now time.Time) {
 		if delivered || !errors.Is(c.err, errBucket) {
 			continue
 		}
-		a, known := o.byID[id]
-		if !known {
-			a.since = began
-		}
-		o.byID[id] = outage{a.since, now}
+		a := o.byID[id]
+		a.waited += min(now.Sub(began), now.Sub(a.last)) // searches may wait at the same time
+		o.byID[id] = outage{a.waited, now}
 		// A download may only be slow: it has all the time of the search unless records on the disk wait for it.
-		if now.Sub(a.since) >= bucketPatience && (c.wide || c.ask.Oldest && c.part.To > c.local) {
+		if a.waited >= bucketPatience && (c.wide || c.ask.Oldest && c.part.To > c.local) {
 			c.skipBucket(fmt.Sprintf("the bucket has not answered for %v", bucketPatience))
 		}
 	}

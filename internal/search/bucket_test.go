@@ -163,13 +163,26 @@ func TestStalledPartition(t *testing.T) {
 
 // A bucket that delivers is not given up, however long all downloads take.
 func TestSlowBucket(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := tiered(t, 1)
-		w.logs[0].delay = bucketPatience / 2
-		if res := w.within(Search{Query: "order", Since: NoTime, Oldest: true, Limit: 1000}); len(res.Records) != 100 || len(res.Missing) > 0 {
-			t.Errorf("%d records, missing %+v", len(res.Records), res.Missing)
+	for _, since := range []int64{NoTime, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			w := tiered(t, 1)
+			w.logs[0].delay = bucketPatience / 2
+			if res := w.within(Search{Query: "order", Since: since, Oldest: true, Limit: 1000}); len(res.Records) != 100 || len(res.Missing) > 0 {
+				t.Errorf("since %d: %d records, missing %+v", since, len(res.Records), res.Missing)
+			}
+		})
+	}
+}
+
+// The time between two searches is no wait for the bucket.
+func TestPauseIsNoOutage(t *testing.T) {
+	o, now := outages{byID: map[kafka.TopicPartition]outage{}}, time.Now()
+	for _, began := range []time.Time{now, now.Add(bucketPatience)} {
+		scans := []scan{{ask: &Request{}, answer: &PartAnswer{}, part: Part{To: 100}, local: 50, wide: true, waited: true, err: errBucket}}
+		if o.judge(scans, began, began.Add(time.Second)); len(scans[0].answer.Missing) > 0 {
+			t.Errorf("missing %+v", scans[0].answer.Missing)
 		}
-	})
+	}
 }
 
 // Searches stay exact if they have to wait for the bucket, with timestamps in any order.

@@ -30,6 +30,7 @@ type scan struct {
 	answer *PartAnswer
 	size   *atomic.Int64   // of the answers for all partitions, in bytes
 	soon   context.Context // ends when the time of the request has passed
+	late   context.Context // ends lookUpExtra later
 	files  []indexFile     // that can be used
 	epochs map[kafka.LeaderEpoch]kafka.Offset
 	window kafka.Offset // offsets of a part

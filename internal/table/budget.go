@@ -13,6 +13,8 @@ const (
 	// firstReadsMax is the time that the first reads of all partitions may take beyond their shares. Together with readMax, schemaRounds
 	// files fit into collectMax.
 	firstReadsMax = 30 * time.Second
+	// stalledRead is the time after which a first read is reported. With many partitions, their turns end sooner although the bucket is well.
+	stalledRead = 5 * time.Second
 )
 
 // budget is the time that is left for the reads of a file.

@@ -2,6 +2,7 @@ package table
 
 import (
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -108,5 +109,23 @@ func TestSlowAbortedRecords(t *testing.T) {
 		if next := h.committed(t); next[0] != 3000 {
 			t.Errorf("the table ends at %v", next)
 		}
+	})
+}
+
+// TestManyColdPartitions: turns that are shorter than a read are no failure.
+func TestManyColdPartitions(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := backlog(t, 1, slices.Repeat([]time.Duration{2 * time.Second}, 120)...)
+		s := h.start(1)
+		defer h.kill(1)
+		for range 1200 {
+			time.Sleep(time.Second)
+			for _, status := range s.Statuses() {
+				if status.Error != "" {
+					t.Fatal(status.Error)
+				}
+			}
+		}
+		h.check(t)
 	})
 }

@@ -218,7 +218,7 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 		if failed = cmp.Or(failed, ctx.Err()); failed != nil {
 			return failed
 		}
-		if late := errors.Is(err, context.Canceled); late && first {
+		if late := errors.Is(err, context.Canceled); late && first && t.used() >= stalledRead {
 			err = fmt.Errorf("the bucket has not delivered offset %d in time", p.From)
 		} else if late { // the download continues, for the next file
 			return nil

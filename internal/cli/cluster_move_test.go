@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -38,7 +39,7 @@ func TestResizeRestsOnItsPlan(t *testing.T) {
 	addr := nodeWithOrders(t)
 	for epoch, want := range map[string]string{
 		`, "partition_epoch": 0`: "",
-		`, "partition_epoch": 7`: "orders/1 changed after the moves were planned; 1 of 2 moves started: run the command again",
+		`, "partition_epoch": 7`: "orders/1 changed after the moves were planned, and did not move: run the command again",
 		``:                       "", // the plan of an older release
 	} {
 		plan := `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": 0}, {"topic": "orders", "partition": 1, "to": [1]` + epoch + `}]}`
@@ -52,7 +53,23 @@ func TestResizeRestsOnItsPlan(t *testing.T) {
 	}
 }
 
-// TestMoveToFullDisk: a move starts only if its plan shows that the disks have space. A cancellation needs no plan.
+// TestResizePlansAgain: an election between the plan and its start is no reason to fail.
+func TestResizePlansAgain(t *testing.T) {
+	var plans atomic.Int32
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprintf(w, `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": %d}]}`, 3-plans.Add(1))
+	}))
+	defer s.Close()
+	cmd := &cobra.Command{}
+	cmd.SetContext(t.Context())
+	c := addClusterFlags(cmd)
+	c.bootstrap, c.http = []string{nodeWithOrders(t)}, []string{s.Listener.Addr().String()}
+	if err := c.resizeTopic(cmd, "orders", 1, false); err != nil || plans.Load() != 3 {
+		t.Errorf("%v after %d plans, want 3", err, plans.Load())
+	}
+}
+
+// TestMoveToFullDisk: a move does not start if its plan shows that a disk lacks space. A cancellation needs no plan.
 func TestMoveToFullDisk(t *testing.T) {
 	addr := nodeWithOrders(t)
 	const full = `{"unmet": [{"topic": "orders", "goal": "disks", "broker": 1, "reason": "the disk of broker 1 would be more than 95 % full"}]}`

@@ -16,8 +16,23 @@ import (
 	"chronik/internal/api"
 )
 
-// resizeTopic changes the number of replicas of a topic's partitions.
-func (c *clusterFlags) resizeTopic(cmd *cobra.Command, topic string, replicas int, dryRun bool) error {
+// resizePlans is the number of plans that are made for partitions that keep changing.
+const resizePlans = 5
+
+// errStalePlan means that moves did not start because their partitions have changed.
+var errStalePlan = errors.New("changed after the moves were planned")
+
+// resizeTopic changes the number of replicas of a topic's partitions. A new plan has only those whose moves did not start.
+func (c *clusterFlags) resizeTopic(cmd *cobra.Command, topic string, replicas int, dryRun bool) (err error) {
+	for range resizePlans {
+		if err = c.resizeOnce(cmd, topic, replicas, dryRun); !errors.Is(err, errStalePlan) {
+			break
+		}
+	}
+	return err
+}
+
+func (c *clusterFlags) resizeOnce(cmd *cobra.Command, topic string, replicas int, dryRun bool) error {
 	v, err := c.plan(cmd.Context(), fmt.Sprintf("?topic=%s&replicas=%d", url.QueryEscape(topic), replicas))
 	if err != nil {
 		return err
@@ -71,8 +86,7 @@ func startPlanned(ctx context.Context, client *kgo.Client, topic string, planned
 		}
 	}
 	if len(changed) > 0 {
-		errs = append(errs, fmt.Errorf("%s changed after the moves were planned; %d of %d moves started: run the command again",
-			someOf(changed), len(planned)-len(changed)-len(errs), len(planned)))
+		errs = append(errs, fmt.Errorf("%s %w, and did not move: run the command again", someOf(changed), errStalePlan))
 	}
 	return errors.Join(errs...)
 }

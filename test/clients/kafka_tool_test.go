@@ -22,7 +22,7 @@ import (
 // archive makes the first tool leave its classes, from which other Java programs start in half the time.
 var archive sync.Once
 
-// tool runs one of Kafka's command-line tools by its class, and returns what it printed.
+// tool runs one of Kafka's command-line tools by its class, and returns its standard output followed by its standard error.
 func tool(t *testing.T, stdin, class string, args ...string) (string, error) {
 	t.Helper()
 	jars := filepath.Dir(installed(t, "java/*.jar"))
@@ -34,9 +34,10 @@ func tool(t *testing.T, stdin, class string, args ...string) (string, error) {
 	if alone {
 		options := slices.DeleteFunc(node.Java(jars), func(o string) bool { return strings.HasPrefix(o, "-XX:SharedArchiveFile=") })
 		cmd := exec.Command("java", slices.Concat(options, []string{"-XX:ArchiveClassesAtExit=" + node.JavaArchive(jars), class}, args)...)
-		cmd.Stdin = strings.NewReader(stdin)
-		out, err := cmd.CombinedOutput()
-		return string(out), err
+		var problems strings.Builder
+		cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &problems
+		out, err := cmd.Output()
+		return string(out) + problems.String(), err
 	}
 	h, err := idleHost(t, jars)
 	if err != nil {

@@ -257,6 +257,9 @@ func newCeilingNode() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ceiling-node", Short: "Run a node of bench ceiling", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if role == "follower" || followers != "" { // like a member of a cluster
+				relaxTimers()
+			}
 			return bench.CeilingNode(role, path, sync, followers, cmd.OutOrStdout())
 		},
 	}

@@ -79,6 +79,9 @@ the value of ` + envNewPassword + `.`,
 // runNode runs a node until a signal or a fatal error. files is nil without --secure.
 func runNode(cfg *config.Config, files *secureNode, first *controller.FirstUser, supervised bool, stdout, stderr io.Writer) error {
 	tuneRuntime()
+	if cfg.ClusterAddr() != "" {
+		relaxTimers()
+	}
 	logger := newLogger(cfg, stderr)
 	if err := checkDirectory(cfg.DataDir); err != nil {
 		return usage(err)

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestTimerSlack looks at all threads of a node, because the runtime's monitor is one of them.
+func TestTimerSlack(t *testing.T) {
+	if _, _, errno := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0); errno != 0 {
+		t.Skipf("SKIPPED: the threads of this build cannot be changed: %v", errno)
+	}
+	for _, tc := range []struct {
+		processors      string
+		cluster         string
+		inherited, want time.Duration
+	}{
+		{"2", "127.0.0.1:0", kernelSlack, timerSlack},
+		{"2", "", kernelSlack, kernelSlack},
+		{"8", "127.0.0.1:0", kernelSlack, kernelSlack},
+		{"2", "127.0.0.1:0", time.Microsecond, time.Microsecond},
+	} {
+		t.Run(fmt.Sprint(tc), func(t *testing.T) {
+			t.Setenv("GOMAXPROCS", tc.processors)
+			runtime.LockOSThread() // the thread starts the node, and ends with the test
+			if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(tc.inherited), 0, 0, 0); err != nil {
+				t.Skipf("SKIPPED: no timer slack: %v", err)
+			}
+			p := startProcess(t, "--data", t.TempDir(), "--set", "cluster.listen="+tc.cluster)
+			if _, err := p.stdout.ReadString('\n'); err != nil {
+				t.Fatal(err)
+			}
+			threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", p.cmd.Process.Pid))
+			if len(threads) < 2 {
+				t.Errorf("threads %v", threads)
+			}
+			for _, thread := range threads {
+				got, err := os.ReadFile(filepath.Join("/proc", filepath.Base(thread), "timerslack_ns"))
+				if os.IsPermission(err) {
+					t.Skipf("SKIPPED: %v", err)
+				}
+				if want := fmt.Sprint(tc.want.Nanoseconds()); err == nil && strings.TrimSpace(string(got)) != want {
+					t.Errorf("%s: %s ns, want %s", thread, strings.TrimSpace(string(got)), want)
+				}
+			}
+			_ = p.cmd.Process.Kill()
+			_ = p.cmd.Wait() // before its directory is removed
+		})
+	}
+}

@@ -3,6 +3,7 @@ package verify
 import (
 	"bufio"
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -66,12 +67,20 @@ func (h *History) value(partition int32, number int64) []byte {
 	rng := rand.NewPCG(run.Sum64()+uint64(partition), uint64(number))
 	v := append(strconv.AppendInt(make([]byte, 0, h.ValueBytes+16), number, 10), ' ')
 	for len(v) < h.ValueBytes {
-		for bits, n := rng.Uint64(), 0; n < 16; n++ {
-			v = append(v, 'a'+byte(bits&15))
-			bits >>= 4
-		}
+		bits := rng.Uint64()
+		v = binary.LittleEndian.AppendUint64(v, letters(uint32(bits)))
+		v = binary.LittleEndian.AppendUint64(v, letters(uint32(bits>>32)))
 	}
 	return v[:h.ValueBytes]
+}
+
+// letters returns a byte from 'a' to 'p' for every four bits, in their order.
+func letters(bits uint32) uint64 {
+	x := uint64(bits)
+	x = (x | x<<16) & 0x0000ffff0000ffff
+	x = (x | x<<8) & 0x00ff00ff00ff00ff
+	x = (x | x<<4) & 0x0f0f0f0f0f0f0f0f
+	return x + 'a'*0x0101010101010101
 }
 
 // number returns the number of a record of the run, and false if its contents are not those that were sent.

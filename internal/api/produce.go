@@ -60,6 +60,7 @@ type produce struct {
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
 	failed   bool
 	wait     produceProgress
+	hold     replica.Hold // of the appends in progress
 
 	// Space for the usual request with one partition, and a method value, to avoid allocations.
 	oneTopic     [1]kmsg.ProduceResponseTopic
@@ -80,7 +81,7 @@ func (p *produce) start(h *Handlers, r *Request) {
 }
 
 // clear drops all references to frames and partitions.
-func (p *produce) clear() { *p = produce{replyFunc: p.replyFunc} }
+func (p *produce) clear() { *p = produce{replyFunc: p.replyFunc, hold: p.hold} }
 
 // produceWait is an append that awaits its acknowledgement.
 type produceWait struct {
@@ -95,6 +96,11 @@ func (p *produce) appendAll() {
 	p.resp.Topics = p.oneTopic[:]
 	if n := len(p.req.Topics); n != 1 {
 		p.resp.Topics = make([]kmsg.ProduceResponseTopic, n)
+	}
+	var hold *replica.Hold
+	if n := len(p.req.Topics); n > 1 || n == 1 && len(p.req.Topics[0].Partitions) > 1 {
+		hold = &p.hold
+		defer hold.Release()
 	}
 	refused := p.refusal()
 	image := p.h.Store.Image()
@@ -114,7 +120,7 @@ func (p *produce) appendAll() {
 			answer.CurrentLeader.Default()
 			err := unknown
 			if err == nil {
-				err = p.append(topic, in, answer)
+				err = p.append(topic, in, answer, hold)
 			}
 			switch {
 			case err == nil:
@@ -180,7 +186,7 @@ func (p *produce) topic(image *metadata.Image, t *kmsg.ProduceRequestTopic) (*me
 const adminClientID = "__admin_client"
 
 // append appends to one partition. Errors of the partition itself are already in answer.
-func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPartition, answer *kmsg.ProduceResponseTopicPartition) error {
+func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPartition, answer *kmsg.ProduceResponseTopicPartition, hold *replica.Hold) error {
 	switch {
 	case topic.Partitions.At(in.Partition) == nil:
 		return kafka.ErrUnknownTopicOrPartition
@@ -207,6 +213,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		Version:     p.req.Version,
 		Client:      p.r.ClientID,
 		LeaderEpoch: kafka.NoLeaderEpoch,
+		Hold:        hold,
 	})
 	if err != nil {
 		p.refused(partition, in, answer, err)

@@ -65,7 +65,7 @@ func (p *produce) appendStale(ctx context.Context) {
 		answer.ErrorCode, answer.ErrorMessage = 0, nil
 		topic, err := p.topic(image, t)
 		if err == nil {
-			err = p.append(topic, in, answer)
+			err = p.append(topic, in, answer, nil)
 		}
 		if err == errBegins {
 			p.begins = append(p.begins, l)

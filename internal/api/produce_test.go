@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/clock"
 	"chronik/internal/kafka"
 	"chronik/internal/record"
 	"chronik/internal/vfs"
@@ -264,6 +265,30 @@ func TestProduceRefusesOnePartition(t *testing.T) {
 	c.wantCode("the broken batch", rows[0].ErrorCode, kafka.ErrCorruptMessage)
 	if rows[1].ErrorCode != 0 || rows[1].BaseOffset != 0 {
 		t.Errorf("the other partition: %+v", rows[1])
+	}
+}
+
+// The partitions of a request share a group commit, however long their appends take.
+func TestProduceSharesCommit(t *testing.T) {
+	const partitions = 8
+	disk := vfs.NewFault(vfs.NewMem(0), clock.System{})
+	c := startData(t, disk, "/data", 1)
+	topic := c.create("t", partitions)
+	groups := func(value string) int64 {
+		req := produceOf(topic, -1, batchOf(nil, value))
+		for i := range int32(partitions - 1) {
+			req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: i + 1, Records: batchOf(nil, value)})
+		}
+		before := c.store.Stats().WAL.Groups
+		for _, row := range call[*kmsg.ProduceResponse](c.cluster, 9, req).Topics[0].Partitions {
+			c.wantCode("produce", row.ErrorCode, nil)
+		}
+		return c.store.Stats().WAL.Groups - before
+	}
+	groups("first")
+	disk.Add(vfs.Rule{Path: "*.log", Op: vfs.OpWrite, Delay: 2 * time.Millisecond})
+	if n := groups("small"); n != 1 {
+		t.Errorf("%d group commits for one request", n)
 	}
 }
 

@@ -80,6 +80,7 @@ func (p *produce) beginTransaction(ctx context.Context) {
 			c.partition.NoteRefused(c.batch)
 		}
 	}
+	defer p.hold.Release()
 	for _, l := range begins {
 		_, in, answer := p.at(l)
 		topic, failed := p.topic(p.h.Store.Image(), &p.req.Topics[l.topic])
@@ -87,7 +88,7 @@ func (p *produce) beginTransaction(ctx context.Context) {
 			failed = refused
 		}
 		if failed == nil {
-			failed = p.append(topic, in, answer)
+			failed = p.append(topic, in, answer, &p.hold)
 		}
 		if failed == errBegins { // a marker was written meanwhile: the transaction was aborted
 			failed = p.beginError(kafka.ErrTransactionAbortable.With("the transaction was aborted"))

@@ -93,6 +93,8 @@ func (r *testReplica) Stop(*Partition)                    { r.leader, r.session 
 func (r *testReplica) Lead(*Partition, kafka.LeaderEpoch) {}
 func (r *testReplica) Appended(*Partition, int)           {}
 func (r *testReplica) Changed(*Partition)                 {}
+func (r *testReplica) Held(*Partition, int)               {}
+func (r *testReplica) Release(*Partition)                 {}
 func (r *testReplica) Watermark(*Partition)               {}
 func (r *testReplica) Durable(*Partition)                 {}
 

@@ -82,7 +82,12 @@ func (d *memDisk) Append(b []byte, epoch kafka.LeaderEpoch, _ Origin) (store.Res
 	return store.Result{BaseOffset: base, LastOffset: base, LogAppendTime: -1, LogStart: d.start}, nil
 }
 
-func (d *memDisk) Commit() {}
+func (d *memDisk) AppendHeld(b []byte, epoch kafka.LeaderEpoch, origin Origin) (store.Result, error) {
+	return d.Append(b, epoch, origin)
+}
+
+func (d *memDisk) Commit()        {}
+func (d *memDisk) RequestCommit() {}
 
 func (d *memDisk) SetTier(*metadata.Tier) {}
 

@@ -74,6 +74,8 @@ func (n *wiredNode) all() {
 func (n *wiredNode) Lead(*Partition, kafka.LeaderEpoch) { n.all() }
 func (n *wiredNode) Changed(*Partition)                 { n.all() }
 func (n *wiredNode) Appended(*Partition, int)           { n.all() }
+func (n *wiredNode) Held(*Partition, int)               {}
+func (n *wiredNode) Release(*Partition)                 { n.all() }
 func (n *wiredNode) Watermark(*Partition)               { n.all() }
 func (n *wiredNode) Durable(*Partition)                 { n.signal() }
 

@@ -60,6 +60,8 @@ func (noStreams) Follow(*Partition, kafka.BrokerID, kafka.LeaderEpoch) {}
 func (noStreams) Stop(*Partition)                                      {}
 func (noStreams) Lead(*Partition, kafka.LeaderEpoch)                   {}
 func (noStreams) Appended(*Partition, int)                             {}
+func (noStreams) Held(*Partition, int)                                 {}
+func (noStreams) Release(*Partition)                                   {}
 func (noStreams) Changed(*Partition)                                   {}
 func (noStreams) Watermark(*Partition)                                 {}
 func (noStreams) Durable(*Partition)                                   {}

@@ -29,10 +29,10 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	if err != nil {
 		return Appended{}, err
 	}
-	res, err := p.disk.Append(batches, epoch, r.Origin)
+	res, err := p.write(&r, batches, epoch)
 	if errors.Is(err, log.ErrNotAtEnd) {
 		if epoch, err = p.readmit(r, epoch); err == nil {
-			res, err = p.disk.Append(batches, epoch, r.Origin)
+			res, err = p.write(&r, batches, epoch)
 		}
 	}
 	if err != nil {
@@ -41,7 +41,9 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	if !res.Duplicate {
 		p.noteExpired(r.Client, &valid)
 	}
-	if p.streamed.Load() { // before they are on this node's disk
+	if r.Hold != nil {
+		r.Hold.add(p, len(batches))
+	} else if p.streamed.Load() { // before they are on this node's disk
 		p.node.streams.Appended(p, len(batches))
 	}
 	return Appended{
@@ -52,6 +54,13 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 		LogStart:    p.LogStart(),
 		Duplicate:   res.Duplicate,
 	}, nil
+}
+
+func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEpoch) (store.Result, error) {
+	if r.Hold != nil {
+		return p.disk.AppendHeld(batches, epoch, r.Origin)
+	}
+	return p.disk.Append(batches, epoch, r.Origin)
 }
 
 // NoteRefused notes that the client has to send a batch again, so that its later ones do not overtake it; see log.Log.NoteRefused.

@@ -19,6 +19,10 @@ type Streams interface {
 	// Appended reports that bytes were appended to a led partition with a session. It is called on the appending goroutine without
 	// locks, so it may call this package and send before it returns.
 	Appended(p *Partition, bytes int)
+	// Held is Appended for bytes that need not be sent before Release is called for the partition.
+	Held(p *Partition, bytes int)
+	// Release may send what is held, also of other partitions, like Appended.
+	Release(p *Partition)
 	// Changed reports that a led partition with a session has something new for Session.Read (records or a log start), or that its
 	// leadership ended.
 	Changed(p *Partition)

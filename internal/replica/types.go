@@ -29,6 +29,8 @@ type AppendRequest struct {
 	// LeaderEpoch is the only epoch in which the append may happen, or NoLeaderEpoch for any. A coordinator passes the one in which
 	// it loaded its state.
 	LeaderEpoch kafka.LeaderEpoch
+	// Hold, if not nil, delays the sync and the replication until its Release.
+	Hold *Hold
 }
 
 // Appended is the result of an append.

@@ -32,7 +32,16 @@ func (r Result) EndOffset() kafka.Offset { return r.LastOffset + 1 }
 // batches. Errors are those of log.Append and KAFKA_STORAGE_ERROR. After an error nothing was appended; it matches ErrAppendFailed
 // if the append was attempted.
 func (p *Partition) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
-	return p.append(operation{kind: opAppend}, batches, byLeader, func(l *log.Log) (log.Placement, error) {
+	return p.appendLed(batches, epoch, origin, byLeader)
+}
+
+// AppendHeld is Append for a caller that has more to append. It has to call RequestCommit then.
+func (p *Partition) AppendHeld(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
+	return p.appendLed(batches, epoch, origin, byHeldLeader)
+}
+
+func (p *Partition) appendLed(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin, by appender) (Result, error) {
+	return p.append(operation{kind: opAppend}, batches, by, func(l *log.Log) (log.Placement, error) {
 		if epoch < p.fence {
 			return log.Placement{}, fmt.Errorf("append to %s in leader epoch %d, the current one is %d: %w", p.name(), epoch, p.fence, log.ErrNotAtEnd)
 		}
@@ -105,14 +114,21 @@ func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 // Commit syncs what was submitted to the WAL for all partitions, if possible on the caller's goroutine; see wal.Commit.
 func (p *Partition) Commit() { p.s.wal.Commit() }
 
+// RequestCommit is Commit without waiting; see wal.Request.
+func (p *Partition) RequestCommit() { p.s.wal.Request() }
+
 // appender is who appends.
 type appender int
 
 const (
 	byLeader       appender = iota
+	byHeldLeader            // calls RequestCommit
 	byFollower              // with the batches of a leader
 	byHeldFollower          // likewise, and calls Commit
 )
+
+func (a appender) leads() bool { return a == byLeader || a == byHeldLeader }
+func (a appender) holds() bool { return a == byHeldLeader || a == byHeldFollower }
 
 func (p *Partition) append(op operation, batches []byte, by appender, write func(*log.Log) (log.Placement, error)) (Result, error) {
 	p.lockAppend()
@@ -147,9 +163,9 @@ func (p *Partition) append(op operation, batches []byte, by appender, write func
 	p.segment.Store(at.Segment)
 	p.markDirty()
 	p.logEnd.Store(int64(at.EndOffset))
-	lazy := p.lazy.Load() && (by != byLeader || p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch()))
+	lazy := p.lazy.Load() && (!by.leads() || p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch()))
 	p.head = op.encode(p.head[:0])
-	e := wal.Entry{Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by == byHeldFollower}
+	e := wal.Entry{Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds()}
 	if at.Length > 0 { // else there are no bytes to refer to
 		e.Reference = at.Segment
 	}

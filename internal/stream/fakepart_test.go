@@ -16,6 +16,11 @@ import (
 
 // produce appends a batch as the leader and returns its end, or NoOffset if the partition is not led here.
 func (p *fakePart) produce(records int, size int) kafka.Offset {
+	return p.append(records, size, p.n.streams.appended)
+}
+
+// append is produce with another notification of the streams.
+func (p *fakePart) append(records int, size int, notify func(kafka.TopicPartition, int)) kafka.Offset {
 	b := record.NewBuilder()
 	for i := range records {
 		b.Add(1, nil, binary.LittleEndian.AppendUint64(make([]byte, max(size-8, 0), size+8), uint64(i)))
@@ -32,7 +37,7 @@ func (p *fakePart) produce(records int, size int) kafka.Offset {
 	p.end = batch.NextOffset()
 	end := p.end
 	p.mu.Unlock()
-	p.n.streams.appended(p.id, len(batch))
+	notify(p.id, len(batch))
 	p.n.soil(p, true)
 	return end
 }

@@ -85,21 +85,55 @@ const (
 	holdShare   = 4
 )
 
-// appended is called on the goroutine that has appended. If nothing is in flight, so that a write cannot block, and the sender is
-// idle, the caller sends, because waking the sender would take longer. Otherwise the sender includes the batches in its next frame.
+// appended is called on the goroutine that has appended.
 func (o *outbound) appended(f *feed, bytes int) {
 	o.mu.Lock()
+	if !o.deferLocked(f, bytes) {
+		o.mu.Unlock()
+		return
+	}
+	o.sendAndUnlock()
+}
+
+// held is appended for a caller that calls released later.
+func (o *outbound) held(f *feed, bytes int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.deferLocked(f, bytes)
+}
+
+func (o *outbound) released(f *feed) {
+	o.mu.Lock()
+	if !f.queued || len(o.mu.dirty) == 0 { // it was sent with another feed
+		o.mu.Unlock()
+		return
+	}
+	o.sendAndUnlock()
+}
+
+// deferLocked queues a feed with new bytes without waking the sender. It returns false if the feed cannot send now.
+func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	if f.state != feedStreaming || f.starved || o.mu.closed {
+		return false
+	}
+	o.mu.deferred += bytes
+	if !f.queued {
+		f.queued = true
+		o.mu.dirty = append(o.mu.dirty, f)
+	}
+	return true
+}
+
+// sendAndUnlock sends the dirty feeds. If nothing is in flight, so that a write cannot block, and the sender is idle, the caller does it, because waking the
+// sender would take longer. The sender waits if there were several small writes since the last ack and there are few bytes to send.
+func (o *outbound) sendAndUnlock() {
+	if o.mu.deferred > inlineBytes || o.kind != peer.Hot || o.mu.sending || o.mu.inFlight > 0 || o.mu.wanted {
+		if o.mu.small < smallWrites || int64(o.mu.deferred) >= min(holdBytes, o.mu.inFlight/holdShare) {
+			o.wakeLocked()
+		}
 		o.mu.Unlock()
 		return
 	}
-	if bytes > inlineBytes || o.kind != peer.Hot || o.mu.sending || o.mu.inFlight > 0 || len(o.mu.dirty) > 0 {
-		o.holdLocked(f, bytes)
-		o.mu.Unlock()
-		return
-	}
-	f.queued = true
-	o.mu.dirty = append(o.mu.dirty, f)
 	feeds := o.takeLocked()
 	o.mu.Unlock()
 	fine := o.pass(feeds)
@@ -132,20 +166,6 @@ func (o *outbound) flush() bool {
 	o.s.hot.Add(o.hot)
 	o.hot = 0
 	return true
-}
-
-// holdLocked queues a feed. The sender waits with it if there were several small writes since the last ack and there are few bytes
-// to send.
-func (o *outbound) holdLocked(f *feed, bytes int) {
-	o.mu.deferred += bytes
-	if o.mu.small < smallWrites || int64(o.mu.deferred) >= min(holdBytes, o.mu.inFlight/holdShare) {
-		o.queueLocked(f)
-		return
-	}
-	if !f.queued {
-		f.queued = true
-		o.mu.dirty = append(o.mu.dirty, f)
-	}
 }
 
 // look sends one frame of a feed, if it has new records and there is room.

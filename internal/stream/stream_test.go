@@ -32,6 +32,43 @@ func TestThreeReplicasCommit(t *testing.T) {
 	})
 }
 
+// Held appends of several partitions take one write to each follower, and one sync there.
+func TestHeldAppends(t *testing.T) {
+	for _, size := range []int{100, inlineBytes / 4} { // sent by the caller, and by the sender
+		synctest.Test(t, func(t *testing.T) {
+			const partitions, sync = 8, 5 * time.Millisecond
+			c := newFakeCluster(t, 3, Options{})
+			defer c.close()
+			c.nodes[2].setSync(sync)
+			leader := c.nodes[1]
+			for i := range partitions {
+				c.elect(partitionID(i), 1, 0, 1, 2, 3)
+				p := leader.part(partitionID(i))
+				p.committed(p.produce(1, 100))
+			}
+			time.Sleep(time.Second)
+			began, before := time.Now(), leader.streams.stats.writes.Load()
+			for i := range partitions {
+				leader.part(partitionID(i)).append(1, size, leader.streams.held)
+				synctest.Wait()
+			}
+			for i := range partitions {
+				leader.streams.release(partitionID(i))
+				synctest.Wait()
+			}
+			if writes := leader.streams.stats.writes.Load() - before; writes != 2 {
+				t.Errorf("batches of %d bytes: %d writes to two followers", size, writes)
+			}
+			for i := range partitions {
+				leader.part(partitionID(i)).committed(2)
+			}
+			if took := time.Since(began); size == 100 && took != sync {
+				t.Errorf("the commit took %v, a sync takes %v", took, sync)
+			}
+		})
+	}
+}
+
 // A produce with acks=all takes exactly max(leader's sync, out + follower's sync + back).
 func TestLatency(t *testing.T) {
 	ms := time.Millisecond

@@ -166,6 +166,12 @@ func (s *Streams) Lead(p *replica.Partition, _ kafka.LeaderEpoch) { s.leads(p.ID
 // a single producer does not have to wait for another goroutine. It never blocks.
 func (s *Streams) Appended(p *replica.Partition, bytes int) { s.appended(p.ID(), bytes) }
 
+// Held notes new batches of a led partition. They are sent after Release, or earlier with others.
+func (s *Streams) Held(p *replica.Partition, bytes int) { s.held(p.ID(), bytes) }
+
+// Release sends what is held for the followers of a partition, like Appended.
+func (s *Streams) Release(p *replica.Partition) { s.release(p.ID()) }
+
 // Changed sends new records or the log start of a led partition, or ends its sessions if it is no longer led. It never blocks and
 // does not call p.
 func (s *Streams) Changed(p *replica.Partition) { s.changed(p.ID()) }
@@ -192,6 +198,18 @@ func (s *Streams) changed(id kafka.TopicPartition) {
 func (s *Streams) appended(id kafka.TopicPartition, bytes int) {
 	for _, f := range s.feeds(id) {
 		f.o.appended(f, bytes)
+	}
+}
+
+func (s *Streams) held(id kafka.TopicPartition, bytes int) {
+	for _, f := range s.feeds(id) {
+		f.o.held(f, bytes)
+	}
+}
+
+func (s *Streams) release(id kafka.TopicPartition) {
+	for _, f := range s.feeds(id) {
+		f.o.released(f)
 	}
 }
 

@@ -51,7 +51,7 @@ type Entry struct {
 	End       int64   // for Stream.OnDurable
 	// A Lazy entry does not request a sync. It is written with the next group that does, or after Options.LazyDelay.
 	Lazy bool
-	// AwaitCommit says that the submitter calls Commit soon, so that the entry does not request a sync either.
+	// AwaitCommit says that the submitter calls Commit or Request soon, so that the entry does not request a sync either.
 	AwaitCommit bool
 }
 

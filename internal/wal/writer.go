@@ -46,6 +46,15 @@ func (l *Log) Commit() {
 	l.endWriting()
 }
 
+// Request makes the writer sync the pending group, unless all its entries are lazy. It returns at once.
+func (l *Log) Request() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if g := l.mu.filling; g != nil && g.wanted {
+		l.urgeLocked(g)
+	}
+}
+
 // beginLocked takes the pending group for writing.
 func (l *Log) beginLocked() {
 	l.mu.filling, l.mu.writing = nil, true

@@ -10,6 +10,8 @@ import (
 const (
 	// readMax is the time after which a file ends although it is not full: records may compress well, or come slowly from the bucket.
 	readMax = 30 * time.Second
+	// readMin is the least share of that which a file gets.
+	readMin = time.Second
 	// firstReadsMax is the time that the first reads of all partitions may take beyond their shares. Together with readMax, schemaRounds
 	// files fit into collectMax.
 	firstReadsMax = 30 * time.Second
@@ -22,6 +24,19 @@ type budget struct {
 	clock clock.Clock
 	left  time.Duration // shared equally by the partitions that have yet to be read
 	spare time.Duration // for first reads, whichever need it
+}
+
+// begin takes the slot for building a file, and returns the file's budget. It shares readMax with the files that wait: otherwise their time would end while
+// they are built, and no table with a backlog would advance.
+func (s *Service) begin(ctx context.Context) (*budget, error) {
+	s.waiting.Add(1)
+	defer s.waiting.Add(-1)
+	select {
+	case s.building <- struct{}{}:
+		return &budget{clock: s.o.Clock, left: max(readMax/time.Duration(s.waiting.Load()), readMin), spare: firstReadsMax}, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // turn is the part of a budget that one partition has.

@@ -1,9 +1,12 @@
 package table
 
 import (
+	"context"
+	"fmt"
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,6 +14,7 @@ import (
 	"chronik/internal/clock"
 	"chronik/internal/kafka"
 	"chronik/internal/table/iceberg"
+	"chronik/internal/table/schema"
 	"chronik/internal/testkit"
 )
 
@@ -127,5 +131,27 @@ func TestManyColdPartitions(t *testing.T) {
 			}
 		}
 		h.check(t)
+	})
+}
+
+// TestManyBacklogs: a node has the requests of many tables with a backlog at the same time, again and again, and answers each in time with a file.
+func TestManyBacklogs(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := backlog(t, 10_000, time.Second)
+		s := New(Options{NodeID: 1, Metadata: h.bus, Bucket: h.bucket, Log: &nodeLog{h.cluster, 1}, Clock: clock.System{}})
+		var tables sync.WaitGroup
+		for i := range 30 {
+			tables.Go(func() {
+				for range 3 {
+					ctx, cancel := context.WithTimeout(t.Context(), collectMax)
+					a, err := s.build(ctx, &request{Topic: topicID.Hex(), Directory: fmt.Sprint("table", i), Schema: schema.First(), Final: true, Partitions: []span{{}}})
+					cancel()
+					if err != nil || a.File == nil {
+						t.Errorf("table %d: %+v, %v", i, a, err)
+					}
+				}
+			})
+		}
+		tables.Wait()
 	})
 }

@@ -88,21 +88,18 @@ func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry
 
 // write writes and uploads a file. It returns the schemas that have to be loaded before a partition can continue, by its place in the request.
 func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, format datafile.Format) (*answer, map[int]*registry.MissingError, error) {
-	select { // one file at a time
-	case s.building <- struct{}{}:
-		defer func() { <-s.building }()
-	case <-ctx.Done():
-		return nil, nil, ctx.Err()
+	times, err := s.begin(ctx)
+	if err != nil {
+		return nil, nil, err
 	}
+	defer func() { <-s.building }()
 	a := &answer{Partitions: make([]span, len(q.Partitions))}
 	missing := map[int]*registry.MissingError{}
 	format.Final = q.Final
 	w := datafile.NewWriter(q.Schema, format)
 	stuck := false // a partition cannot begin without more columns
-	times := &budget{clock: s.o.Clock, left: readMax, spare: firstReadsMax}
 	for i, p := range q.Partitions {
 		share := (fileBytes - w.Size()) / (len(q.Partitions) - i)
-		var err error
 		rows, m := w.Rows(), (*registry.MissingError)(nil)
 		t := times.turn(len(q.Partitions) - i)
 		a.Partitions[i], err = s.fill(ctx, w, id, p, share, t)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/bucket"
@@ -60,6 +61,7 @@ type Service struct {
 	o        Options
 	decoders *registry.Decoders // nil without a registry
 	building chan struct{}      // a slot of one
+	waiting  atomic.Int64       // files that wait for it
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc

@@ -272,4 +272,14 @@ func TestLagBytes(t *testing.T) {
 	flip()
 	await(0)
 	r.consume(r.b, "orders", 0, 1)
+
+	// It also shows what is being copied.
+	held := make(chan struct{})
+	release := sync.OnceFunc(func() { close(held) })
+	defer release()
+	r.diskB.Add(vfs.Rule{Path: orders.String(), Op: vfs.OpWrite, Hook: func(vfs.Operation, string) { <-held }})
+	r.produce(closing(t, r.a, kgo.RecordPartitioner(kgo.ManualPartitioner())), "orders", 0, 1, 2)
+	testkit.Eventually(t, "a lag while the record is written", func() bool { return r.b.mirror.Local().Behind > 0 })
+	release()
+	await(0)
 }

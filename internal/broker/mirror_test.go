@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/backup"
+	"chronik/internal/clock"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 	"chronik/internal/testkit"
@@ -25,6 +26,7 @@ type regions struct {
 	ctx        context.Context
 	a, b       *testNode
 	admA, admB *kadm.Client
+	diskB      *vfs.Fault
 }
 
 func newRegions(t *testing.T, set ...string) *regions {
@@ -32,7 +34,8 @@ func newRegions(t *testing.T, set ...string) *regions {
 	r := &regions{t: t, ctx: testkit.Context(t, 3*time.Minute)}
 	r.a = startNode(t, load(t, t.TempDir(), set...), vfs.OS{})
 	t.Cleanup(func() { r.a.stop(t) })
-	r.b = startNode(t, load(t, t.TempDir(), set...), vfs.OS{})
+	r.diskB = vfs.NewFault(vfs.OS{}, clock.System{})
+	r.b = startNode(t, load(t, t.TempDir(), set...), r.diskB)
 	t.Cleanup(func() { r.b.stop(t) })
 	r.admA, r.admB = kadm.NewClient(closing(t, r.a)), kadm.NewClient(closing(t, r.b))
 	return r

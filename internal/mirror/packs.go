@@ -79,18 +79,47 @@ func (r *reader) apply(ctx context.Context, objects []archive.PackObject, all ma
 	if err := r.noteStarts(ctx, use, all); err != nil {
 		return 0, err
 	}
+	return r.applyPacks(ctx, use, all)
+}
+
+// applyPacks appends the entries of open packs, and returns the number of bytes that are left. It keeps that number in the node's status up to date: after
+// an outage it runs for long.
+func (r *reader) applyPacks(ctx context.Context, objects []archive.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
+	lacking := make([]int64, len(objects))
+	for i, o := range objects {
+		lacking[i] = r.lacking(o, all)
+		behind += lacking[i]
+	}
 	for moved := true; moved; { // packs of different nodes may depend on each other in any order
-		moved, behind = false, 0
-		for _, o := range use {
+		moved = false
+		for i, o := range objects {
+			r.publishBehind(behind)
 			appended, left, err := r.applyPack(ctx, o, all)
 			if err != nil {
-				return behind + left, err
+				return behind, err
 			}
-			moved, behind = moved || appended, behind+left
+			moved, behind, lacking[i] = moved || appended, behind-lacking[i]+left, left
 		}
 		moved = moved && behind > 0
 	}
 	return behind, nil
+}
+
+// lacking returns the size of the entries of an open pack that logs do not have completely.
+func (r *reader) lacking(o archive.PackObject, all map[kafka.TopicPartition]*led) (bytes int64) {
+	if pack := r.packs[o.Key]; pack != nil {
+		for i := range pack.Entries {
+			if e := &pack.Entries[i]; r.lacks(all[e.Partition], e) {
+				bytes += e.Length
+			}
+		}
+	}
+	return bytes
+}
+
+// lacks reports whether an entry has records for a partition; p is nil if this node does not lead it.
+func (r *reader) lacks(p *led, e *archive.PackEntry) bool {
+	return p != nil && e.End > p.LogEnd() && r.usable(p)
 }
 
 // noteStarts notes where the entries of each leader begin.
@@ -187,7 +216,7 @@ func (r *reader) applyPack(ctx context.Context, o archive.PackObject, all map[ka
 	for i := range pack.Entries {
 		e := &pack.Entries[i]
 		p := all[e.Partition]
-		if p == nil || e.End <= p.LogEnd() || !r.usable(p) {
+		if !r.lacks(p, e) {
 			continue
 		}
 		if r.holds(p) {

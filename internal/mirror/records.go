@@ -254,3 +254,9 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 	defer r.s.mu.Unlock()
 	r.s.mu.node = n
 }
+
+func (r *reader) publishBehind(bytes int64) {
+	r.s.mu.Lock()
+	defer r.s.mu.Unlock()
+	r.s.mu.node.Behind = bytes
+}

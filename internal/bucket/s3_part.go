@@ -24,8 +24,8 @@ const (
 	smallMax = 256 << 10
 	// onceMax is the size up to which an object is created with one request. It has room for what follows the batches of a segment that has the size of a part.
 	onceMax = PartSize + 256<<10
-	// readStep is how much is read at a time. It is hashed while it is in the processor's caches.
-	readStep = 256 << 10
+	// readStep is how much is read at a time. It is hashed while it is in the processor's caches, and a request that needs the processor waits for one step at most.
+	readStep = 64 << 10
 	// sendStep is how much of a part is sent at a time if it is sent slowly.
 	sendStep = 64 << 10
 	// sendMax is the longest time over which a part is spread.

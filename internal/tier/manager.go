@@ -116,12 +116,13 @@ type counters struct {
 
 // task is the work for one led partition. Manager.mu guards it, except for progress.
 type task struct {
-	p      Partition
-	epoch  kafka.LeaderEpoch
-	queued bool // in the queue or running
-	seen   bool // led, as of the last look
-	flush  bool // somebody waits for an upload
-	status Status
+	p        Partition
+	epoch    kafka.LeaderEpoch
+	queued   bool // in the queue or running
+	seen     bool // led, as of the last look
+	flush    bool // somebody waits for an upload
+	flushing bool // the running turn began for that reason
+	status   Status
 
 	retryAt  time.Time
 	failures int // in a row
@@ -270,7 +271,7 @@ func (m *Manager) work() {
 		}
 		t := m.mu.queue[0]
 		m.mu.queue = m.mu.queue[1:]
-		t.flush = false
+		t.flushing, t.flush = t.flush, false
 		m.mu.Unlock()
 		more, err := m.turn(t)
 		m.mu.Lock()

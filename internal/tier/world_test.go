@@ -42,13 +42,16 @@ type world struct {
 	id         kafka.TopicPartition
 	committed  []string                       // the value of each record
 	backup     atomic.Pointer[metadata.Image] // the newest one of the metadata; nil: always the current ones
-	promoted   atomic.Bool                    // another cluster has the directory in the bucket
+	traffic    atomic.Int64                   // bytes per second that producers write to each node, to any topic
+	began      time.Time
+	promoted   atomic.Bool // another cluster has the directory in the bucket
 }
 
 const nodes = 3
 
 func newWorld(t testing.TB, seed uint64) *world {
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), bucket: bucket.NewMem(clock.System{}, seed), id: kafka.TopicPartition{Topic: kafka.TopicID{1}}}
+	w.began = time.Now()
 	c := config.Default()
 	c.RemoteCopiers, c.RemoteTaskInterval = 2, 10*time.Second
 	w.live = config.NewLive(c)
@@ -91,6 +94,10 @@ func (w *world) saved() metadata.Offset {
 		return img.Offset()
 	}
 	return math.MaxInt64
+}
+
+func (w *world) written() int64 {
+	return int64(time.Since(w.began).Seconds() * float64(w.traffic.Load()))
 }
 
 var errPromoted = errors.New("another cluster was promoted")
@@ -233,7 +240,7 @@ func (n *testNode) learn(image *metadata.Image) {
 
 func (n *testNode) start() {
 	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.broker, Config: n.w.live, Clock: n.clock, Saved: n.w.saved, Fenced: n.w.fenced,
-		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
+		Written: n.w.written, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
 	n.manager.Start()
 }
 

@@ -47,6 +47,7 @@ const (
 	conflict       // 409 ConditionalRequestConflict
 	unknown        // 404 NoSuchUpload
 	stuck          // no response
+	flipped        // a bit of the request's content changes
 )
 
 func newProxy(t *testing.T, endpoint string) *proxy {
@@ -130,6 +131,14 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			p.stall()
 		}
 		<-r.Context().Done()
+	case flipped:
+		content, err := io.ReadAll(r.Body)
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		content[len(content)/2] ^= 1
+		r.Body = io.NopCloser(bytes.NewReader(content))
+		p.under.ServeHTTP(w, r)
 	case lost:
 		p.under.ServeHTTP(httptest.NewRecorder(), r)
 		panic(http.ErrAbortHandler)
@@ -148,7 +157,12 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // openFaulty returns a bucket behind a proxy. It has checked its store.
 func openFaulty(t *testing.T) (*s3Bucket, *proxy) {
 	t.Helper()
-	p := newProxy(t, s3.Start(t, "versitygw").Endpoint)
+	return openFaultyIn(t, "versitygw")
+}
+
+func openFaultyIn(t *testing.T, store string) (*s3Bucket, *proxy) {
+	t.Helper()
+	p := newProxy(t, s3.Start(t, store).Endpoint)
 	b := openTest(t, p.URL)
 	limits := &limits{running: map[*limit]bool{}}
 	b.transport.clock, p.stall, b.retryPause = limits, limits.expire, 2*time.Millisecond
@@ -375,5 +389,27 @@ func TestS3CancelUpload(t *testing.T) {
 	wantError(t, err, context.Canceled, b, "canceled")
 	if got := p.requests(); !strings.Contains(got, "DELETE?uploadId") { // a part that was under way may arrive even later: a listing finds it
 		t.Errorf("the upload was not aborted: %s", got)
+	}
+}
+
+// TestS3DamagedUpload checks that the store refuses content that was damaged on the way, and that it is sent again.
+func TestS3DamagedUpload(t *testing.T) {
+	b, p := openFaultyIn(t, s3.Names()[0])
+	for _, size := range []int{1000, onceMax + 1} {
+		damaged := 0
+		p.set(func(r *http.Request) fault {
+			if r.Method != http.MethodPut || damaged > 0 {
+				return none
+			}
+			damaged++
+			return flipped
+		})
+		key, content := fmt.Sprint("damaged", size), random(size)
+		if err := b.Create(t.Context(), key, bytes.NewReader(content), int64(size)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := ReadAll(t.Context(), b, key, size); err != nil || !bytes.Equal(got, content) {
+			t.Errorf("an object of %d bytes differs: %v; requests: %s", size, err, p.requests())
+		}
 	}
 }

@@ -3,8 +3,8 @@ package bucket
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +14,7 @@ import (
 // part is a part of an object in memory.
 type part struct {
 	content []byte
-	sum     string        // SHA-256 in hexadecimal, which the store checks; empty if TLS protects the content
+	sum     string        // MD5 in base64, which the store checks; empty if TLS protects the content
 	took    time.Duration // to read the content
 	release func()
 }
@@ -71,9 +71,10 @@ func (s *s3Bucket) readPart(ctx context.Context, content io.Reader, size int64, 
 	return p, nil
 }
 
-// fill reads the content of a part.
+// fill reads the content of a part. Its checksum is MD5, which is signed like other headers: some stores do not check the SHA-256 of parts, and all compute
+// MD5 anyway, for the ETag.
 func (s *s3Bucket) fill(p *part, content io.Reader) error {
-	hash, plain := sha256.New(), s.client.EndpointURL().Scheme != "https"
+	hash, plain := md5.New(), s.client.EndpointURL().Scheme != "https"
 	for rest := p.content; len(rest) > 0; {
 		step := rest[:min(len(rest), readStep)]
 		n, err := io.ReadFull(content, step)
@@ -89,7 +90,7 @@ func (s *s3Bucket) fill(p *part, content io.Reader) error {
 		rest = rest[n:]
 	}
 	if plain {
-		p.sum = hex.EncodeToString(hash.Sum(nil))
+		p.sum = base64.StdEncoding.EncodeToString(hash.Sum(nil))
 	}
 	return nil
 }

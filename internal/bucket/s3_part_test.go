@@ -2,8 +2,8 @@ package bucket
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
+	"crypto/md5"
+	"encoding/base64"
 	"io"
 	"net/http"
 	"sync/atomic"
@@ -47,9 +47,9 @@ func TestPacedContent(t *testing.T) {
 			return
 		}
 		got, err := io.ReadAll(r.Body)
-		sum := sha256.Sum256(content)
-		if err != nil || !bytes.Equal(got, content) || r.Header.Get("X-Amz-Content-Sha256") != hex.EncodeToString(sum[:]) {
-			t.Errorf("the store got %d bytes, %v, with the checksum %s", len(got), err, r.Header.Get("X-Amz-Content-Sha256"))
+		sum := md5.Sum(content)
+		if err != nil || !bytes.Equal(got, content) || r.Header.Get("Content-Md5") != base64.StdEncoding.EncodeToString(sum[:]) {
+			t.Errorf("the store got %d bytes, %v, with the checksum %s", len(got), err, r.Header.Get("Content-Md5"))
 		}
 	})
 	passed := &jumpingClock{}

@@ -103,7 +103,7 @@ func (w *write) sendParts(ctx context.Context, id string, content io.Reader, siz
 func (w *write) sendPart(ctx context.Context, id string, number int, p *part) (etag string, err error) {
 	err = w.s.try(ctx, "create", w.key, func() error {
 		sent, err := w.s.client.PutObjectPart(ctx, w.s.name, w.full, id, number, w.s.body(ctx, p), int64(len(p.content)),
-			minio.PutObjectPartOptions{Sha256Hex: p.sum, DisableContentSha256: true})
+			minio.PutObjectPartOptions{Md5Base64: p.sum, DisableContentSha256: true})
 		etag = sent.ETag
 		return err
 	})

@@ -60,7 +60,7 @@ func (w *write) once(ctx context.Context, p *part) error {
 	for r := (retries{}); ; {
 		err := w.free(ctx)
 		if err == nil {
-			_, err = w.s.client.PutObject(ctx, w.s.name, w.full, w.s.body(ctx, p), int64(len(p.content)), "", p.sum, w.options())
+			_, err = w.s.client.PutObject(ctx, w.s.name, w.full, w.s.body(ctx, p), int64(len(p.content)), p.sum, "", w.options())
 		}
 		if err == nil {
 			return nil

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -56,6 +57,9 @@ func loads() []*load {
 // data is where the nodes of TestProducers have their data. The speed of most disks changes more from one second to the next than tiered storage costs.
 var data = flag.String("data", "", "the directory for the nodes' data while latencies are measured; in memory if it is empty")
 
+// A store is usually on other machines. Here it would take one of two processors from the nodes whenever it has received a part.
+var storeCompetes = flag.Bool("store-competes", false, "let the store compete with nodes and producers for processors while latencies are measured")
+
 // TestProducers compares the p99 latencies of producers to topics with and without tiered storage, in turn, so that what else happens on the machine concerns
 // all of them. A segment of each partition is closed every three seconds.
 func TestProducers(t *testing.T) {
@@ -71,6 +75,11 @@ func TestProducers(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	h := &history{t: t, store: s3.Start(t, *server)}
+	if !*storeCompetes {
+		if out, err := exec.Command("chrt", "--all-tasks", "--idle", "--pid", "0", fmt.Sprint(h.store.Pid())).CombinedOutput(); err != nil {
+			t.Fatalf("chrt: %v: %s; install util-linux, or set -store-competes", err, out)
+		}
+	}
 	h.cluster = node.NewClusterIn(t, dir, size, settings(h.store.Endpoint)...)
 	h.cluster.Start()
 	ctx := testkit.Context(t, time.Hour)

@@ -385,9 +385,11 @@ func (d *day) compare(loads map[int32]*load) error {
 func (d *day) judge() {
 	changes, calm := phase{name: "all changes"}, phase{name: "all times without changes"}
 	for i := range d.phases {
-		if p := &d.phases[i]; p.name == calmPhase {
+		switch p := &d.phases[i]; {
+		case i == 0 && d.released != "": // the earlier release is slower
+		case p.name == calmPhase:
 			calm.Merge(&p.Interval)
-		} else {
+		default:
 			changes.Merge(&p.Interval)
 		}
 	}

@@ -97,6 +97,9 @@ type Manager struct {
 	traffic   traffic
 	quiet     clock.LogLimit[string]
 
+	uploading   atomic.Int32 // segments
+	urgentUntil atomic.Int64 // nanoseconds since 1970
+
 	mu struct {
 		sync.Mutex
 		tasks   map[kafka.TopicPartition]*task

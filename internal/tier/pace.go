@@ -17,17 +17,25 @@ const (
 	steadyRate, steadyShare = 8 << 20, 1.25
 	// urgentRate and urgentShare are those for the others. With a second region, records are uploaded twice.
 	urgentRate, urgentShare = 32 << 20, 3
+	// urgentFor is how long all uploads are urgent after one was. They take turns, so that a slow one would hold up the others.
+	urgentFor = time.Second
+	// steadyMax is the number of uploads that may be slow at the same time. More would keep all the bucket's memory for parts from tables and backups.
+	steadyMax = 3
 	// creditMax is the time for which an unused rate remains. It makes up for timers that fire late.
 	creditMax = 5 * time.Millisecond
 )
 
 // rate returns the current limit for all uploads together, in bytes per second.
 func (m *Manager) rate(urgent bool) int64 {
-	rate, written := m.o.Config.Load().RemoteCopyBytesPerSecond, m.traffic.rate.Load()
+	c, now := m.o.Config.Load(), m.now().UnixNano()
+	if urgent || m.uploading.Load() > steadyMax || c.RegionPublishInterval != 0 {
+		m.urgentUntil.Store(now + int64(urgentFor))
+	}
+	rate, written := c.RemoteCopyBytesPerSecond, m.traffic.rate.Load()
 	switch {
 	case written <= 0:
 		return rate
-	case urgent:
+	case now < m.urgentUntil.Load():
 		return min(rate, max(urgentRate, urgentShare*written))
 	}
 	return min(rate, max(steadyRate, int64(steadyShare*float64(written))))

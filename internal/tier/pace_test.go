@@ -17,6 +17,7 @@ func TestPace(t *testing.T) {
 		traffic  int64
 		segments int
 		flush    bool
+		prepare  func(*Manager)
 		rate     float64 // 0: no limit
 	}{
 		{name: "no producers", segments: 1},
@@ -25,6 +26,13 @@ func TestPace(t *testing.T) {
 		{name: "behind slow producers", traffic: 1000, segments: 2, rate: 32 << 20},
 		{name: "behind fast producers", traffic: 16 << 20, segments: 2, rate: 48 << 20},
 		{name: "flush", traffic: 1000, segments: 1, flush: true, rate: 32 << 20},
+		{name: "beside many uploads", traffic: 1000, segments: 1, rate: 32 << 20, prepare: func(m *Manager) { m.uploading.Store(steadyMax) }},
+		{name: "beside an urgent upload", traffic: 1000, segments: 1, rate: 32 << 20, prepare: func(m *Manager) { m.rate(true) }},
+		{name: "with a second region", traffic: 1000, segments: 1, rate: 32 << 20, prepare: func(m *Manager) {
+			c := *m.o.Config.Load()
+			c.RegionPublishInterval = time.Second
+			m.o.Config.Advance(1, &c)
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -35,6 +43,9 @@ func TestPace(t *testing.T) {
 				leader := w.leader()
 				for range c.segments {
 					leader.fill(segmentBytes)
+				}
+				if c.prepare != nil {
+					c.prepare(leader.manager)
 				}
 				began := time.Now()
 				if c.flush {

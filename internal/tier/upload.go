@@ -124,7 +124,10 @@ func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
 	}
 	key := archive.NewSegmentKey(r.directory(), r.id, s.Start, s.End, r.epoch)
 	content := &source{ctx: ctx, r: r, w: w, segment: s, at: s.Position, dropped: s.Position, cold: began.Sub(r.log.LastWritten(s.Segment)) > coldAge}
-	if err := r.m.o.Bucket.Create(ctx, key, content, w.Size()); err != nil {
+	r.m.uploading.Add(1)
+	err = r.m.o.Bucket.Create(ctx, key, content, w.Size())
+	r.m.uploading.Add(-1)
+	if err != nil {
 		r.discard(key) // it may exist
 		if errors.Is(err, errNotLeader) {
 			return nil, errNotLeader

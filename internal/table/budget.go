@@ -26,14 +26,15 @@ type budget struct {
 	spare time.Duration // for first reads, whichever need it
 }
 
-// begin takes the slot for building a file, and returns the file's budget. It shares readMax with the files that wait: otherwise their time would end while
+// begin takes the slot for building a file, and returns the file's budget. It shares the time with the files that wait: otherwise their time would end while
 // they are built, and no table with a backlog would advance.
 func (s *Service) begin(ctx context.Context) (*budget, error) {
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
 	select {
 	case s.building <- struct{}{}:
-		return &budget{clock: s.o.Clock, left: max(readMax/time.Duration(s.waiting.Load()), readMin), spare: firstReadsMax}, nil
+		n := time.Duration(s.waiting.Load())
+		return &budget{clock: s.o.Clock, left: max(readMax/n, readMin), spare: max(firstReadsMax/n, stalledRead)}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

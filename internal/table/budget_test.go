@@ -136,22 +136,28 @@ func TestManyColdPartitions(t *testing.T) {
 
 // TestManyBacklogs: a node has the requests of many tables with a backlog at the same time, again and again, and answers each in time with a file.
 func TestManyBacklogs(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		h := backlog(t, 10_000, time.Second)
-		s := New(Options{NodeID: 1, Metadata: h.bus, Bucket: h.bucket, Log: &nodeLog{h.cluster, 1}, Clock: clock.System{}})
-		var tables sync.WaitGroup
-		for i := range 30 {
-			tables.Go(func() {
-				for range 3 {
-					ctx, cancel := context.WithTimeout(t.Context(), collectMax)
-					a, err := s.build(ctx, &request{Topic: topicID.Hex(), Directory: fmt.Sprint("table", i), Schema: schema.First(), Final: true, Partitions: []span{{}}})
-					cancel()
-					if err != nil || a.File == nil {
-						t.Errorf("table %d: %+v, %v", i, a, err)
+	for _, partitions := range []int{1, 32} {
+		bubble(t, func(t *testing.T) {
+			h := backlog(t, 10_000/partitions, slices.Repeat([]time.Duration{time.Second}, partitions)...)
+			s := New(Options{NodeID: 1, Metadata: h.bus, Bucket: h.bucket, Log: &nodeLog{h.cluster, 1}, Clock: clock.System{}})
+			spans := make([]span, partitions)
+			for i := range spans {
+				spans[i].Partition = int32(i)
+			}
+			var tables sync.WaitGroup
+			for i := range 20 {
+				tables.Go(func() {
+					for range 3 {
+						ctx, cancel := context.WithTimeout(t.Context(), collectMax)
+						a, err := s.build(ctx, &request{Topic: topicID.Hex(), Directory: fmt.Sprint("table", i), Schema: schema.First(), Final: true, Partitions: spans})
+						cancel()
+						if err != nil || a.File == nil {
+							t.Errorf("table %d of %d partitions: %+v, %v", i, partitions, a, err)
+						}
 					}
-				}
-			})
-		}
-		tables.Wait()
-	})
+				})
+			}
+			tables.Wait()
+		})
+	}
 }

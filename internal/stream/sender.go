@@ -120,6 +120,7 @@ func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	if !f.queued {
 		f.queued = true
 		o.mu.dirty = append(o.mu.dirty, f)
+		o.mu.deferred += appendSize
 	}
 	return true
 }

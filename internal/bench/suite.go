@@ -120,7 +120,7 @@ func runRows(ctx context.Context, o *SuiteOptions, rows []row) error {
 		if err != nil {
 			return fmt.Errorf("bench suite, row %q: %w", r.name, err)
 		}
-		if r.compares(o) {
+		if r.compares(o) && !strings.HasPrefix(r.name, boundPrefix) {
 			bars = append(bars, newBar(o, r, as, bs))
 		}
 	}

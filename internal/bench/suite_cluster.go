@@ -29,25 +29,17 @@ func clusterSuite(ctx context.Context, o *SuiteOptions) error {
 
 // clusterRows compares with the ceiling of three replicas, with fsync.
 func clusterRows(o *SuiteOptions, s *subject, addrs []string) []row {
-	ceiling := func(connections, bytes, inFlight int) func(context.Context) (*Report, error) {
-		return func(ctx context.Context) (*Report, error) {
-			return Ceiling(ctx, CeilingOptions{
-				Binary: o.Binary, Dir: o.Dir, Replicas: 3, Sync: true, Connections: connections, Bytes: bytes, InFlight: inFlight,
-				Warmup: time.Second, Duration: o.Duration,
-			})
-		}
-	}
 	chronik := func(connections, bytes, batch, inFlight int) func(context.Context) (*Report, error) {
 		load := s.raw(o, "", connections, bytes, batch, inFlight)
 		load.Bootstrap, load.Replicas = addrs, 3
 		return produceRow(load)
 	}
 	rows := []row{
-		{"3 nodes, 1 connection, 100 B", "<= 1.5", chronik(1, 100, 1, 1), ceiling(1, 100, 1), p50, "ms p50", p99Ratio},
-		{"3 nodes, 16 connections, 1 KiB", "", chronik(16, 1024, 1, 1), ceiling(16, 1024, 1), rate, "req/s", p99Ratio},
-		{"3 nodes, 128 connections, 1 KiB", ">= 0.6, p99 <= 2 times", chronik(128, 1024, 1, 1), ceiling(128, 1024, 1), rate, "req/s", p99Ratio},
-		{"3 nodes, bulk, 870 x 1 KiB, 5 in flight", ">= 0.5", chronik(1, 1024, 870, 5), ceiling(1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
-		{"3 nodes, bulk, 8,700 x 100 B, 5 in flight", ">= 0.5", chronik(1, 100, 8700, 5), ceiling(1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
+		{"3 nodes, 1 connection, 100 B", "<= 1.5", chronik(1, 100, 1, 1), ceilingRow(o, 1, 100, 1), p50, "ms p50", p99Ratio},
+		{"3 nodes, 16 connections, 1 KiB", "", chronik(16, 1024, 1, 1), ceilingRow(o, 16, 1024, 1), rate, "req/s", p99Ratio},
+		{"3 nodes, 128 connections, 1 KiB", ">= 0.6, p99 <= 2 times", chronik(128, 1024, 1, 1), ceilingRow(o, 128, 1024, 1), rate, "req/s", p99Ratio},
+		{"3 nodes, bulk, 870 x 1 KiB, 5 in flight", ">= 0.5", chronik(1, 1024, 870, 5), ceilingRow(o, 1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
+		{"3 nodes, bulk, 8,700 x 100 B, 5 in flight", ">= 0.5", chronik(1, 100, 8700, 5), ceilingRow(o, 1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
 	}
 	commits := s.raw(o, "", 128, 0, 1, 1)
 	commits.Bootstrap, commits.Replicas = addrs, 3

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"slices"
 	"strings"
 )
 
@@ -20,7 +21,7 @@ func peerRows(o *SuiteOptions, s *subject) []row {
 		return nil
 	}
 	if o.Nodes == 3 {
-		return append(s.producePeerRows(o, "3 nodes, ", nil, func(string) string { return ">= 1.5" }), s.fetchPeerRows(o, "3 nodes, ", ">= 1.5")...)
+		return slices.Concat(s.producePeerRows(o, "3 nodes, ", nil, func(string) string { return ">= 1.5" }), s.fetchPeerRows(o, "3 nodes, ", ">= 1.5"), s.boundRows(o))
 	}
 	synced := s.producePeerRows(o, "", nil, func(name string) string {
 		if strings.HasPrefix(name, "1 connection,") {
@@ -34,7 +35,7 @@ func peerRows(o *SuiteOptions, s *subject) []row {
 		}
 		return ">= 1.5"
 	})
-	return append(append(synced, interval...), s.fetchPeerRows(o, "", ">= 1.0")...)
+	return slices.Concat(synced, interval, s.fetchPeerRows(o, "", ">= 1.0"), s.boundRows(o))
 }
 
 // producePeerRows compares producing, with a configuration of chronik's topics.
@@ -57,6 +58,35 @@ func (s *subject) producePeerRows(o *SuiteOptions, prefix string, config map[str
 	add("franz-go bulk 100 B", DriverClient, 1, 100, 8000, 5, records, "records/s")
 	add("franz-go bulk 1 KiB", DriverClient, 1, 1024, 8000, 5, records, "records/s")
 	return rows
+}
+
+// boundPrefix begins the names of rows in which a reference takes the place of chronik.
+const boundPrefix = "bound: "
+
+// boundRows compares the references with the peer. No broker is faster than one that discards records, and none that syncs is much faster than the ceiling.
+func (s *subject) boundRows(o *SuiteOptions) []row {
+	load := func(driver string, connections, bytes, batch, inFlight int) Options {
+		load := s.raw(o, o.Peer, connections, bytes, batch, inFlight)
+		load.Driver, load.Replicas = driver, replicas(o)
+		return load
+	}
+	ceiling := func(name string, load Options, figure func(*Report) float64, unit string) row {
+		run := ceilingRow(o, load.Connections, load.BatchSize*load.RecordBytes, load.InFlight)
+		return row{boundPrefix + "ceiling with fsync, " + name + " / " + o.PeerName, "", run, produceRow(load), figure, unit, nil}
+	}
+	discard := func(name string, load Options) row {
+		alone := load
+		alone.Replicas = -1
+		return row{boundPrefix + "a broker that discards, " + name + " / " + o.PeerName, "", discardRow(o, alone), produceRow(load), records, "records/s", nil}
+	}
+	return []row{
+		ceiling("16 connections, 1 KiB", load(DriverRaw, 16, 1024, 1, 1), rate, "req/s"),
+		ceiling("128 connections, 1 KiB", load(DriverRaw, 128, 1024, 1, 1), rate, "req/s"),
+		ceiling("bulk 1 KiB", load(DriverRaw, 1, 1024, 870, 5), megabytes, "MB/s"),
+		discard("16 connections, 1 KiB", load(DriverRaw, 16, 1024, 1, 1)),
+		discard("franz-go, 128 clients, 1 KiB", load(DriverClient, 128, 1024, 1, 1)),
+		discard("franz-go bulk 100 B", load(DriverClient, 1, 100, 8000, 5)),
+	}
 }
 
 // fetchPeerRows compares reading a cached topic.

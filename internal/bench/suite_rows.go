@@ -37,20 +37,13 @@ func (s *subject) watched(run func(context.Context) (*Report, error)) func(conte
 
 // ceilingRows compares with the ceiling, with fsync.
 func ceilingRows(o *SuiteOptions, s *subject) []row {
-	ceiling := func(connections, bytes, inFlight int) func(context.Context) (*Report, error) {
-		return func(ctx context.Context) (*Report, error) {
-			return Ceiling(ctx, CeilingOptions{
-				Binary: o.Binary, Dir: o.Dir, Sync: true, Connections: connections, Bytes: bytes, InFlight: inFlight, Warmup: time.Second, Duration: o.Duration,
-			})
-		}
-	}
 	return []row{
-		{"1 connection, 100 B", "", produceRow(s.raw(o, s.addr, 1, 100, 1, 1)), ceiling(1, 100, 1), p50, "ms p50", p99Ratio},
-		{"16 connections, 1 KiB", "", produceRow(s.raw(o, s.addr, 16, 1024, 1, 1)), ceiling(16, 1024, 1), rate, "req/s", p99Ratio},
-		{"128 connections, 1 KiB", ">= 0.6, p99 <= 2 times", produceRow(s.raw(o, s.addr, 128, 1024, 1, 1)), ceiling(128, 1024, 1), rate, "req/s", p99Ratio},
-		{"bulk, 870 x 1 KiB, 5 in flight", ">= 0.55", produceRow(s.raw(o, s.addr, 1, 1024, 870, 5)), ceiling(1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
-		{"bulk, 8,700 x 100 B, 5 in flight", ">= 0.55", produceRow(s.raw(o, s.addr, 1, 100, 8700, 5)), ceiling(1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
-		{"bulk, 4 connections, 870 x 1 KiB", ">= 0.55", produceRow(s.raw(o, s.addr, 4, 1024, 870, 5)), ceiling(4, 1<<20, 5), megabytes, "MB/s", p99Ratio},
+		{"1 connection, 100 B", "", produceRow(s.raw(o, s.addr, 1, 100, 1, 1)), ceilingRow(o, 1, 100, 1), p50, "ms p50", p99Ratio},
+		{"16 connections, 1 KiB", "", produceRow(s.raw(o, s.addr, 16, 1024, 1, 1)), ceilingRow(o, 16, 1024, 1), rate, "req/s", p99Ratio},
+		{"128 connections, 1 KiB", ">= 0.6, p99 <= 2 times", produceRow(s.raw(o, s.addr, 128, 1024, 1, 1)), ceilingRow(o, 128, 1024, 1), rate, "req/s", p99Ratio},
+		{"bulk, 870 x 1 KiB, 5 in flight", ">= 0.55", produceRow(s.raw(o, s.addr, 1, 1024, 870, 5)), ceilingRow(o, 1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
+		{"bulk, 8,700 x 100 B, 5 in flight", ">= 0.55", produceRow(s.raw(o, s.addr, 1, 100, 8700, 5)), ceilingRow(o, 1, 1<<20, 5), megabytes, "MB/s", p99Ratio},
+		{"bulk, 4 connections, 870 x 1 KiB", ">= 0.55", produceRow(s.raw(o, s.addr, 4, 1024, 870, 5)), ceilingRow(o, 4, 1<<20, 5), megabytes, "MB/s", p99Ratio},
 		{"fetch, cached, 1 MiB", ">= 0.6, CPU <= 2.5 times", s.fetch(o, s.addr), func(ctx context.Context) (*Report, error) {
 			return Ceiling(ctx, CeilingOptions{Binary: o.Binary, Dir: o.Dir, Sendfile: true, Bytes: 1 << 20, Warmup: time.Second, Duration: o.Duration})
 		}, megabytes, "MB/s", cpuPerGB},
@@ -128,20 +121,31 @@ func clientRows(o *SuiteOptions, s *subject) []row {
 		load.Driver = DriverClient
 		return load
 	}
-	discard := func(bytes int) func(context.Context) (*Report, error) {
-		return func(ctx context.Context) (*Report, error) {
-			addr, stop, err := startDiscard(ctx, o.Binary)
-			if err != nil {
-				return nil, err
-			}
-			defer stop()
-			load := bulk(addr, bytes)
-			load.Verify = false
-			return Produce(ctx, load)
-		}
-	}
 	return []row{
-		{"franz-go bulk 100 B / a broker that discards", ">= 0.75", produceRow(bulk(s.addr, 100)), discard(100), records, "records/s", nil},
-		{"franz-go bulk 1 KiB / a broker that discards", ">= 0.75", produceRow(bulk(s.addr, 1024)), discard(1024), records, "records/s", nil},
+		{"franz-go bulk 100 B / a broker that discards", ">= 0.75", produceRow(bulk(s.addr, 100)), discardRow(o, bulk("", 100)), records, "records/s", nil},
+		{"franz-go bulk 1 KiB / a broker that discards", ">= 0.75", produceRow(bulk(s.addr, 1024)), discardRow(o, bulk("", 1024)), records, "records/s", nil},
+	}
+}
+
+// ceilingRow returns a workload of the ceiling with fsync, with the nodes of the suite.
+func ceilingRow(o *SuiteOptions, connections, bytes, inFlight int) func(context.Context) (*Report, error) {
+	return func(ctx context.Context) (*Report, error) {
+		return Ceiling(ctx, CeilingOptions{
+			Binary: o.Binary, Dir: o.Dir, Replicas: max(1, o.Nodes), Sync: true, Connections: connections, Bytes: bytes, InFlight: inFlight, Warmup: time.Second, Duration: o.Duration,
+		})
+	}
+}
+
+// discardRow returns a workload that produces to a broker that discards records.
+func discardRow(o *SuiteOptions, load Options) func(context.Context) (*Report, error) {
+	return func(ctx context.Context) (*Report, error) {
+		addr, stop, err := startDiscard(ctx, o.Binary)
+		if err != nil {
+			return nil, err
+		}
+		defer stop()
+		load := load
+		load.Bootstrap, load.Verify = []string{addr}, false
+		return Produce(ctx, load)
 	}
 }

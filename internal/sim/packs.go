@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 
 	"chronik/internal/archive"
@@ -45,7 +46,7 @@ func (c *cluster) checkPacks(image *metadata.Image) {
 				published[e.Partition] = map[kafka.Offset]record.Batch{}
 			}
 			for batch, rest, _ := record.Next(b); batch != nil; batch, rest, _ = record.Next(rest) {
-				if old := published[e.Partition][batch.BaseOffset()]; old != nil && !bytes.Equal(old, batch) {
+				if old := published[e.Partition][batch.BaseOffset()]; old != nil && !sameBatch(old, batch, c.compacted[e.Partition.String()]) {
 					c.fail("invariant 2: partition %s was published with two batches at offset %d", e.Partition, batch.BaseOffset())
 				}
 				published[e.Partition][batch.BaseOffset()] = batch
@@ -74,4 +75,26 @@ func (c *cluster) checkPacks(image *metadata.Image) {
 			c.fail("cannot read the disk of node %d: %v", n.id, err)
 		}
 	}
+}
+
+// sameBatch reports whether two batches with the same base offset are copies of one. Compaction may have removed records from either, between the packs of
+// two leaders.
+func sameBatch(a, b record.Batch, compacted bool) bool {
+	if same := bytes.Equal(a, b); same || !compacted {
+		return same
+	}
+	if a.LeaderEpoch() != b.LeaderEpoch() || a.NextOffset() != b.NextOffset() {
+		return false
+	}
+	seen := map[kafka.Offset]string{}
+	for _, batch := range []record.Batch{a, b} {
+		for r, err := range new(record.Codecs).Records(batch, 0) {
+			text := fmt.Sprintf("%q %q", r.Key, r.Value)
+			if old, ok := seen[r.Offset]; err != nil || ok && old != text {
+				return false
+			}
+			seen[r.Offset] = text
+		}
+	}
+	return true
 }

@@ -26,6 +26,7 @@ type Files struct {
 		closed       bool
 		freeing      []vfs.File // without a name; see discard
 		freeingBytes int64      // their size
+		hurry        bool       // see Hurry
 	}
 }
 

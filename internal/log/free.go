@@ -12,8 +12,16 @@ import (
 // deleted at once. So a large file is deleted in steps: its name first, and then its blocks from the end, while it is still open. If the process
 // ends meanwhile, the file system frees the rest.
 const (
-	freeStep  = 4 << 20
-	freePause = 10 * time.Millisecond
+	// freeAtOnce is the size up to which a file is deleted at once.
+	freeAtOnce = 4 << 20
+	freeStep   = 1 << 20
+	// freePause and freePauseMax are the bounds of the pause after a step.
+	freePause    = 2 * time.Millisecond
+	freePauseMax = 100 * time.Millisecond
+	// freeIdle is the length of a pause as a multiple of that of its step, during which syncs wait.
+	freeIdle = 20
+	// freeWithin limits the pauses: together, those for all that is left take no longer.
+	freeWithin = 10 * time.Second
 	// freeMax is the number of files that can wait for that. Others are deleted at once.
 	freeMax = 128
 )
@@ -25,7 +33,7 @@ func (l *Log) deleteNames(segments []*segment, remove func() error) error {
 		l.mu.Lock()
 		size := s.size
 		l.mu.Unlock()
-		if size <= freeStep || len(held) == freeMax {
+		if size <= freeAtOnce || len(held) == freeMax {
 			continue
 		}
 		if _, err := s.data.acquire(); err == nil {
@@ -56,16 +64,30 @@ func (f *Files) RemoveAll(dir string) error {
 		if len(large) == freeMax || !strings.HasSuffix(name, dataSuffix) {
 			continue
 		}
-		name = path.Join(dir, name)
-		if info, err := f.fs.Stat(name); err != nil || info.Size <= freeStep {
-			continue
-		}
+		large = f.appendLarge(large, path.Join(dir, name))
+	}
+	return f.discardAfter(f.fs.RemoveAll(dir), large)
+}
+
+// Remove removes a file that is not open. A large one is deleted in steps.
+func (f *Files) Remove(name string) error {
+	large := f.appendLarge(nil, name)
+	return f.discardAfter(f.fs.Remove(name), large)
+}
+
+// appendLarge opens a file if it has to be deleted in steps.
+func (f *Files) appendLarge(large []vfs.File, name string) []vfs.File {
+	if info, err := f.fs.Stat(name); err == nil && info.Size > freeAtOnce {
 		if file, err := f.fs.OpenReadWrite(name); err == nil {
-			large = append(large, file)
+			return append(large, file)
 		}
 	}
-	err := f.fs.RemoveAll(dir)
-	for _, file := range large {
+	return large
+}
+
+// discardAfter returns the result of the removal of files, which are discarded if it has succeeded.
+func (f *Files) discardAfter(err error, files []vfs.File) error {
+	for _, file := range files {
 		if err == nil {
 			f.discard(file)
 		} else {
@@ -120,16 +142,32 @@ func (f *Files) shrink(file vfs.File) int64 {
 		return size
 	}
 	for size > freeStep && !f.ended() {
+		began := time.Now()
 		if file.Truncate(size-freeStep) != nil {
 			return size
 		}
 		size -= freeStep
-		f.mu.Lock()
-		f.mu.freeingBytes -= freeStep
-		f.mu.Unlock()
-		time.Sleep(freePause)
+		time.Sleep(f.freed(time.Since(began)))
 	}
 	return size
+}
+
+// freed accounts for a step, and returns the pause after it.
+func (f *Files) freed(took time.Duration) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.freeingBytes -= freeStep
+	if f.mu.hurry || len(f.mu.freeing) > freeMax/2 {
+		return freePause
+	}
+	return max(freePause, min(freeIdle*took, freeWithin/time.Duration(f.mu.freeingBytes/freeStep+1), freePauseMax))
+}
+
+// Hurry says whether the disk needs the space of deleted files so much that syncs may be delayed for it.
+func (f *Files) Hurry(hurry bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.hurry = hurry
 }
 
 // Freeing returns the size of deleted files whose blocks are still to be freed, in bytes.

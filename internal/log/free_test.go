@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"chronik/internal/testkit"
 	"chronik/internal/vfs"
@@ -132,5 +133,49 @@ func TestKeepsOtherNames(t *testing.T) {
 	testkit.Eventually(t, "the files are closed", func() bool { return files.Freeing() == 0 })
 	if info, err := os.Stat(copied); err != nil || info.Size() != size {
 		t.Errorf("the copy has %v, %v, want %d bytes", info, err, size)
+	}
+}
+
+// TestRemovesFileInSteps removes a file that is not a segment.
+func TestRemovesFileInSteps(t *testing.T) {
+	const size = 2 * freeAtOnce
+	disk, name := &truncations{}, filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(name, make([]byte, size), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	files := NewFiles(disk, 8, nil)
+	if err := files.Remove(name); err != nil {
+		t.Fatal(err)
+	}
+	if err := files.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("second removal: %v", err)
+	}
+	disk.inSteps(t, size)
+}
+
+// Syncs wait while a disk frees blocks, so it gets little of its time for that, unless the space is needed or the deleted files pile up.
+func TestPauseAfterFreeing(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		name       string
+		steps      int64 // left
+		files      int
+		hurry      bool
+		took, want time.Duration
+	}{
+		{"without discard", 50, 1, false, 10 * time.Microsecond, freePause},
+		{"with discard", 50, 1, false, 2 * ms, 40 * ms},
+		{"a step that has waited for the disk", 50, 1, false, time.Second, freePauseMax},
+		{"a gigabyte", 1000, 1, false, 2 * ms, 10 * ms},
+		{"a terabyte", 1_000_000, 1, false, 2 * ms, freePause},
+		{"many files", 50, freeMax, false, 2 * ms, freePause},
+		{"a full disk", 50, 1, true, 2 * ms, freePause},
+	} {
+		f := NewFiles(vfs.OS{}, 8, nil)
+		f.mu.freeing, f.mu.freeingBytes = make([]vfs.File, c.files), c.steps*freeStep
+		f.Hurry(c.hurry)
+		if got := f.freed(c.took); got != c.want {
+			t.Errorf("%s: the pause is %v, want %v", c.name, got, c.want)
+		}
 	}
 }

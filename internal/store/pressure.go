@@ -18,12 +18,14 @@ import (
 
 // A node takes these steps as its disk fills up. The limits are multiples of disk.free.min.bytes:
 //
+//	8: the blocks of deleted files are freed without regard to producers
 //	4: retention of the largest topics is shortened, if disk.full.retention.ms allows it
 //	2: DiskFull reports it, and other brokers take over the leaderships
 //	1: appends are rejected (space.go)
 //
 // If other programs use the rest, too, the reserve file is deleted, so that the metadata can still be written.
 const (
+	hurryAt   = 8
 	shortenAt = 4
 	fullAt    = 2
 	relaxedAt = 3 // the disk no longer counts as full
@@ -68,6 +70,7 @@ func (s *Store) spaceLoop() {
 func (s *Store) checkSpace(settled bool) {
 	least := s.o.Config.FreeSpaceReserveBytes
 	free, err := s.o.FS.Free(s.o.Dir)
+	s.files.Hurry(err != nil || free/hurryAt < max(least, s.files.Freeing()))
 	if err != nil || least <= 0 {
 		return
 	}

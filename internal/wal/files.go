@@ -45,6 +45,8 @@ type files struct {
 		making  bool
 		closed  bool
 		retryAt time.Time
+		peak    int   // the most live files lately
+		peakAt  int64 // Stats.Files at that time
 	}
 	scanned   []scannedFile // files found by Open, for Replay
 	number    uint64        // the last one assigned; owned by the writer
@@ -201,7 +203,11 @@ func (l *Log) Release(lsn LSN) {
 	fs := &l.files
 	var free []*file
 	fs.mu.Lock()
-	keep := max(spareFilesMin, len(fs.mu.live)) // until the next call as many will be needed: a new file costs the disk as much as its records
+	// As many files as lately will be needed again, and a new one costs the disk as much as its records. The calls are irregular while replicas are copied.
+	if used := l.stats.files.Load(); len(fs.mu.live) >= fs.mu.peak || used-fs.mu.peakAt > 2*int64(l.o.FilesMax) {
+		fs.mu.peak, fs.mu.peakAt = len(fs.mu.live), used
+	}
+	keep := max(spareFilesMin, fs.mu.peak)
 	for len(fs.mu.live) >= 2 && fs.mu.live[1].first <= lsn {
 		free = append(free, fs.mu.live[0])
 		fs.mu.live = fs.mu.live[1:]
@@ -230,16 +236,16 @@ func (l *Log) reuse(f *file, enough int) {
 	}
 	fs.mu.Unlock()
 	if !keep {
-		l.remove(f)
+		l.remove(f, l.o.Remove)
 	}
 }
 
 // remove deletes a file that is not needed. If that fails or is not synced, it only costs space.
-func (l *Log) remove(f *file) {
+func (l *Log) remove(f *file, remove func(name string) error) {
 	if f.f != nil {
 		_ = f.f.Close()
 	}
-	if err := l.o.FS.Remove(f.name); err != nil {
+	if err := remove(f.name); err != nil {
 		l.o.Logger.Warn("cannot remove an unused write-ahead log file", "file", f.name, "error", err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 type Options struct {
 	FS  vfs.FS
 	Dir string // created if missing
+	// Remove deletes a file whose records were released; default FS.Remove.
+	Remove func(name string) error
 	// FileSize is the size of a preallocated and recycled file in bytes; default 64 MiB. A larger group gets a file of its own.
 	FileSize int64
 	// FilesMax bounds the files with records. At the limit Submit blocks until Release. Default 16.
@@ -74,6 +76,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.LazyDelay == 0 {
 		o.LazyDelay = defaultLazyDelay
+	}
+	if o.Remove == nil {
+		o.Remove = o.FS.Remove
 	}
 	if o.Clock == nil {
 		o.Clock = clock.System{}

@@ -87,7 +87,7 @@ func (l *Log) makeSpare() (*file, error) {
 		}
 	}
 	if err != nil || !ok {
-		l.remove(f)
+		l.remove(f, l.o.FS.Remove)
 		return nil, err
 	}
 	f.size = l.o.FileSize

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -113,15 +114,15 @@ func TestRecyclesReleasedFiles(t *testing.T) {
 	l.Close()
 }
 
-// TestKeepsAsManyFilesAsItUses releases four files at a time. (If only some of them are kept, the others are written with zeros again and again,
+// TestKeepsAsManyFilesAsItUses releases four files at a time, or fewer. (If only some of them are kept, the others are written with zeros again and again,
 // for which group commits wait.)
 func TestKeepsAsManyFilesAsItUses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, vfs.NewMem(0), func(o *Options) { o.FileSize = 1 << 20 })
 		defer l.Close()
 		record := make([]byte, 200_000)
-		for range 20 {
-			for range 16 {
+		for _, records := range slices.Repeat([]int{16, 5, 5, 5}, 10) {
+			for range records {
 				if _, err := l.Append(t.Context(), record); err != nil {
 					t.Fatal(err)
 				}

@@ -34,7 +34,9 @@ type consumerGroup struct {
 	epoch       int32
 	targetEpoch int32 // -1 for none
 	hash        int64 // of the subscribed topics' metadata in this epoch
-	legacy      bool  // the log has a record of kind partitionMetadataKind
+	// partitionsHash is hash without racks. It is not stored: 0 after a load, until the subscriptions are resolved.
+	partitionsHash int64
+	legacy         bool // the log has a record of kind partitionMetadataKind
 
 	members map[string]*consumerMember // immutable values
 	order   []string                   // member IDs, sorted

@@ -30,7 +30,10 @@ type fakeTopic struct {
 	partitions int
 	created    []kafka.Offset // of the partitions; nil if unknown
 	racks      [][]string
+	moving     bool
 }
+
+func (t *fakeTopics) Moving(name string) bool { return t.topics[name].moving }
 
 func (t *fakeTopics) Topic(name string) (kafka.TopicID, int, [][]string, bool) {
 	topic, ok := t.topics[name]

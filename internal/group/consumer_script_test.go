@@ -64,7 +64,7 @@ func (s *script) setTopics(d *datadriven.TestData) {
 		if len(f) > 2 {
 			id[0] = f[2][0]
 		}
-		topic := fakeTopic{id: id, partitions: n}
+		topic := fakeTopic{id: id, partitions: n, moving: d.HasArg("moving")}
 		if s.topics != nil && s.topics.topics[f[0]].id == id {
 			topic.created = slices.Clone(s.topics.topics[f[0]].created)
 		}

@@ -65,9 +65,15 @@ func (s *subscriptions) of(mb *consumerMember) []kafka.TopicID {
 	return ids
 }
 
-// metadataHash returns a hash of everything that the assignment depends on apart from the members: the IDs and partitions of the
-// subscribed topics, and their racks if a member has one; 0 if there are none. It differs from Kafka's, which is never compared with it.
-func (m *Machine) metadataHash(g *consumerGroup) int64 {
+// topicHashes are hashes of everything that the assignment depends on apart from the members; 0 without subscribed topics. They differ from Kafka's,
+// which is never compared with them.
+type topicHashes struct {
+	partitions int64 // of the IDs and partitions of the subscribed topics
+	all        int64 // of their racks, too, if a member has one
+	moving     bool  // the racks count, and may change again because replicas are moving
+}
+
+func (m *Machine) hashTopics(g *consumerGroup) topicHashes {
 	s := subscriptions{g: g, topics: m.topics()}
 	anyRack := false
 	for _, id := range g.order {
@@ -76,9 +82,9 @@ func (m *Machine) metadataHash(g *consumerGroup) int64 {
 		anyRack = anyRack || mb.rack != nil && *mb.rack != ""
 	}
 	if len(s.seen) == 0 {
-		return 0
+		return topicHashes{}
 	}
-	h := fnv.New64a()
+	h, withoutRacks, moving := fnv.New64a(), fnv.New64a(), false
 	var buf []byte
 	for _, id := range slices.SortedFunc(maps.Keys(s.seen), assign.Compare) {
 		_, partitions, racks, _ := s.topics.Topic(s.seen[id])
@@ -87,6 +93,8 @@ func (m *Machine) metadataHash(g *consumerGroup) int64 {
 		}
 		buf = append(append(buf[:0], id[:]...), s.seen[id]...)
 		buf = binary.BigEndian.AppendUint32(append(buf, 0), uint32(partitions))
+		_, _ = withoutRacks.Write(buf)
+		moving = moving || racks != nil && s.topics.Moving(s.seen[id])
 		for _, row := range racks {
 			buf = binary.BigEndian.AppendUint32(buf, uint32(len(row)))
 			for _, rack := range row {
@@ -95,7 +103,7 @@ func (m *Machine) metadataHash(g *consumerGroup) int64 {
 		}
 		_, _ = h.Write(buf)
 	}
-	return int64(h.Sum64())
+	return topicHashes{int64(withoutRacks.Sum64()), int64(h.Sum64()), moving}
 }
 
 // resolvedRegex has the topics that match a regular expression of the group's members. It is immutable.

@@ -109,18 +109,21 @@ func (m *Machine) raise(tx *coordinator.Tx, g *consumerGroup, why Rebalance) {
 		m.resolveAll(tx, g)
 	}
 	g.epoch++
-	g.hash, g.stale = m.metadataHash(g), false
+	hashes := m.hashTopics(g)
+	g.hash, g.partitionsHash, g.stale = hashes.all, hashes.partitions, false
 	tx.Append(epochRecord(g))
 	m.dropLegacy(tx, g)
 	m.history.begin(tx, g.id, g.epoch, why)
 	m.logger.Debug("new group epoch", "group", g.id, "epoch", g.epoch, "cause", why.Cause, "member", why.Member)
 }
 
-// refresh resolves the subscriptions again and starts a new group epoch if the result has changed.
+// refresh resolves the subscriptions again and starts a new group epoch if the result has changed. Other racks alone wait until the last move
+// of the subscribed topics has ended, so that the group rebalances once instead of for each partition.
 func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup, by *consumerMember) {
 	changed := m.resolveAll(tx, g)
-	if hash := m.metadataHash(g); hash == g.hash && changed == "" {
-		g.stale = false
+	hashes := m.hashTopics(g)
+	if changed == "" && (hashes.all == g.hash || hashes.moving && hashes.partitions == g.partitionsHash) {
+		g.partitionsHash, g.stale = hashes.partitions, false
 		return
 	}
 	if changed == "" {

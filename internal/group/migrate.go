@@ -115,7 +115,7 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 	m.consumers[g.id] = g
 	if len(g.members) > 0 {
 		if old.state == Stable { // otherwise partitions may be unassigned, and the missing hash makes the coordinator start a new epoch
-			g.hash = m.metadataHash(g)
+			g.hash = m.hashTopics(g).all
 		}
 		g.records(tx)
 	}

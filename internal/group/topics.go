@@ -15,6 +15,8 @@ type Topics interface {
 	// Topic returns the ID and the number of partitions of a topic and, for each partition, the racks of its replicas, sorted. racks is nil
 	// if no broker has a rack.
 	Topic(name string) (id kafka.TopicID, partitions int, racks [][]string, ok bool)
+	// Moving reports whether replicas of a topic are being moved.
+	Moving(name string) bool
 	// ID returns the ID of a topic.
 	ID(name string) (id kafka.TopicID, ok bool)
 	// Partitions returns the number of partitions; 0 if the topic does not exist.
@@ -63,6 +65,17 @@ func (t imageTopics) anyRack() bool {
 	for b := range t.img.Brokers() {
 		if b.Rack != "" {
 			return true
+		}
+	}
+	return false
+}
+
+func (t imageTopics) Moving(name string) bool {
+	if topic := t.img.Topic(name); topic != nil {
+		for p := range topic.Partitions.All() {
+			if p.Reassignment != nil {
+				return true
+			}
 		}
 	}
 	return false

@@ -24,4 +24,7 @@ func TestRacksDuringMove(t *testing.T) {
 	if _, _, racks, _ := (imageTopics{img}).Topic("t"); fmt.Sprint(racks) != "[[a] [a b]]" {
 		t.Errorf("racks %v", racks)
 	}
+	if topics := (imageTopics{img}); !topics.Moving("t") || topics.Moving("unknown") {
+		t.Errorf("t moves: %t, an unknown topic: %t", topics.Moving("t"), topics.Moving("unknown"))
+	}
 }

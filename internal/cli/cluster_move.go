@@ -102,19 +102,26 @@ func (c *clusterFlags) checkMove(cmd *cobra.Command, topic string, partition int
 	return plan.CheckMove()
 }
 
-// planOfMove prints the plan of a move.
+// planOfMove prints the plan of a move, and fails if the move would be refused.
 func (c *clusterFlags) planOfMove(cmd *cobra.Command, topic string, partition int32, to []int32) error {
 	plan, err := c.plan(cmd.Context(), moveQuery(topic, partition, to))
 	if err != nil {
 		return err
 	}
 	plan.Moving = slices.DeleteFunc(plan.Moving, func(m admin.MovingView) bool { return m.Topic != topic || m.Partition != partition })
-	return c.printPlan(cmd, plan)
+	if err := c.printPlan(cmd, plan); err != nil || len(to) == 0 {
+		return err
+	}
+	return plan.CheckMove()
 }
 
 func (c *clusterFlags) startMove(cmd *cobra.Command, topic string, partition int32, to []int32) error {
 	return c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
 		before, err := replicasOf(ctx, adm, topic, partition)
+		if err != nil {
+			return err
+		}
+		live, err := adm.ListBrokers(ctx)
 		if err != nil {
 			return err
 		}
@@ -129,6 +136,11 @@ func (c *clusterFlags) startMove(cmd *cobra.Command, topic string, partition int
 			said = fmt.Sprintf("%s/%d stays where it was", topic, partition)
 		case before > 0 && len(to) != before:
 			said += fmt.Sprintf("; it gets %s instead of %d", counted(len(to), "replica"), before)
+		}
+		for _, id := range to {
+			if !slices.Contains(live.NodeIDs(), id) {
+				note(cmd, "node %d is down, and a new replica on it waits for its return; 'chronik cluster move %s/%d --cancel' ends a move", id, topic, partition)
+			}
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), said)
 		return err

@@ -69,10 +69,11 @@ func TestResizePlansAgain(t *testing.T) {
 	}
 }
 
+const fullDiskPlan = `{"unmet": [{"topic": "orders", "goal": "disks", "broker": 1, "reason": "the disk of broker 1 would be more than 95 % full"}]}`
+
 // TestMoveToFullDisk: a move does not start if its plan shows that a disk lacks space. A cancellation needs no plan.
 func TestMoveToFullDisk(t *testing.T) {
 	addr := nodeWithOrders(t)
-	const full = `{"unmet": [{"topic": "orders", "goal": "disks", "broker": 1, "reason": "the disk of broker 1 would be more than 95 % full"}]}`
 	for _, tc := range []struct {
 		flag   string
 		status int
@@ -81,13 +82,34 @@ func TestMoveToFullDisk(t *testing.T) {
 		want   string
 	}{
 		{"--to=1", http.StatusOK, `{}`, 0, "orders/0 moves to [1]"},
-		{"--to=1", http.StatusOK, full, 1, "orders/0 cannot move: the disk of broker 1 would be more than 95 % full; choose other nodes, or free space"},
+		{"--to=1", http.StatusOK, fullDiskPlan, 1, "orders/0 cannot move: the disk of broker 1 would be more than 95 % full; choose other nodes, or free space"},
 		{"--to=1", http.StatusInternalServerError, `{"error": "no plan"}`, 0, "free disk space is not checked"},
 		{"--cancel", http.StatusInternalServerError, `{"error": "no plan"}`, 1, "no reassignment is in progress"},
 	} {
 		code, stdout, stderr := run("cluster", "move", "orders/0", tc.flag, "-b", addr, "--http", planServer(t, tc.status, tc.plan))
 		if code != tc.code || !strings.Contains(stdout+stderr, tc.want) || code != 0 && stdout != "" {
 			t.Errorf("%s with the plan %s: exit code %d, want %d with %q:\n%s%s", tc.flag, tc.plan, code, tc.code, tc.want, stdout, stderr)
+		}
+	}
+}
+
+// TestDryRunOfRefusedMove: a dry run fails if the move would.
+func TestDryRunOfRefusedMove(t *testing.T) {
+	addr := nodeWithOrders(t)
+	for plan, want := range map[string]int{`{}`: 0, fullDiskPlan: 1} {
+		if code, stdout, stderr := run("cluster", "move", "orders/0", "--to=1", "--dry-run", "-b", addr, "--http", planServer(t, http.StatusOK, plan)); code != want {
+			t.Errorf("plan %s: exit code %d, want %d:\n%s%s", plan, code, want, stdout, stderr)
+		}
+	}
+}
+
+// TestResizeAfterOtherChecks: no replica is removed by a command whose other changes are invalid.
+func TestResizeAfterOtherChecks(t *testing.T) {
+	addr := nodeWithOrders(t)
+	for invalid, want := range map[string]string{"--config=retention.ms=never": "retention.ms", "--partitions=1": "add partitions"} {
+		// One node cannot have two replicas, which would be the error if they came first.
+		if code, stdout, stderr := run("topic", "alter", "orders", "--replicas=2", invalid, "-b", addr); code != 1 || !strings.Contains(stderr, want) {
+			t.Errorf("%s: exit code %d, want 1 with %q:\n%s%s", invalid, code, want, stdout, stderr)
 		}
 	}
 }

@@ -42,8 +42,8 @@ true again.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case stop:
-				return c.stopMoves(cmd)
-			case start:
+				return c.stopMoves(cmd, dryRun)
+			case start && !dryRun:
 				if err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error { return allowMoves(ctx, adm, true) }); err != nil {
 					return err
 				}
@@ -68,13 +68,10 @@ true again.`,
 			return tellBalance(cmd.OutOrStdout(), plan)
 		},
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the moves; this is the default")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the moves and change nothing; with --stop, those that it would cancel")
 	cmd.Flags().BoolVar(&wait, "wait", false, "print the progress and return once nothing is left to move")
 	cmd.Flags().BoolVar(&stop, "stop", false, "cancel the moves in progress and start no others")
 	cmd.Flags().BoolVar(&start, "start", false, "let the cluster start moves again after --stop")
-	for _, change := range []string{"stop", "start"} {
-		cmd.MarkFlagsMutuallyExclusive(change, "dry-run")
-	}
 	cmd.MarkFlagsMutuallyExclusive("stop", "start")
 	cmd.MarkFlagsMutuallyExclusive("stop", "wait")
 	return cmd
@@ -184,14 +181,16 @@ const stopStatusMax = 3 * time.Second
 
 // stopMoves needs no HTTP, and no node but the controller: it must work when something is wrong. Without HTTP it cancels the moves of drains,
 // too, which then begin again.
-func (c *clusterFlags) stopMoves(cmd *cobra.Command) error {
-	if err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error { return allowMoves(ctx, adm, false) }); err != nil {
-		return err
+func (c *clusterFlags) stopMoves(cmd *cobra.Command, dryRun bool) error {
+	if !dryRun {
+		if err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error { return allowMoves(ctx, adm, false) }); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, stopStatusMax))
 	defer cancel()
 	v, unknown := c.status(ctx)
-	cancelled := 0
+	var cancelled []string
 	err := c.asking(cmd, func(ctx context.Context, client *kgo.Client) error {
 		moving, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, client)
 		if err == nil {
@@ -205,16 +204,23 @@ func (c *clusterFlags) stopMoves(cmd *cobra.Command) error {
 			for _, p := range t.Partitions {
 				if unknown != nil || !evacuates(v, &p) {
 					moves.CancelAssign(t.Topic, p.Partition)
-					cancelled++
+					cancelled = append(cancelled, fmt.Sprintf("%s/%d", t.Topic, p.Partition))
 				}
 			}
+		}
+		if dryRun {
+			return nil
 		}
 		return reassign(ctx, kadm.NewClient(client), moves, kerr.NoReassignmentInProgress) // a move may have ended meanwhile
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s cancelled; 'chronik cluster rebalance --start' allows moves again\n", counted(cancelled, "move")); err != nil {
+	said := counted(len(cancelled), "move") + " cancelled; 'chronik cluster rebalance --start' allows moves again"
+	if dryRun {
+		said = strings.Join(append(cancelled, counted(len(cancelled), "move")+" would be cancelled; nothing was changed"), "\n")
+	}
+	if _, err := fmt.Fprintln(cmd.OutOrStdout(), said); err != nil {
 		return err
 	}
 	if unknown != nil {

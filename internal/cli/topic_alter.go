@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -40,15 +41,20 @@ func newTopicAlter(c *clientFlags) *cobra.Command {
 				return usage(errors.New("--wait is only for --replicas"))
 			}
 			cluster := &clusterFlags{clientFlags: c}
+			change := func(out io.Writer, dryRun bool) error {
+				return c.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {
+					return alterTopic(ctx, out, admin, names[0], alter, partitions, dryRun)
+				})
+			}
 			if replicas != 0 {
+				if err := change(io.Discard, true); err != nil { // before replicas are removed, which cannot be undone
+					return err
+				}
 				if err := cluster.resizeTopic(cmd, names[0], replicas, dryRun); err != nil {
 					return err
 				}
 			}
-			err = c.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				return alterTopic(ctx, cmd, admin, names[0], alter, partitions, dryRun)
-			})
-			if err != nil || replicas == 0 || dryRun || !wait {
+			if err := change(cmd.OutOrStdout(), dryRun); err != nil || replicas == 0 || dryRun || !wait {
 				return err
 			}
 			if err := cluster.watchMoves(cmd, settled(names[0], -1)); err != nil {
@@ -84,7 +90,7 @@ func alterations(set, unset []string) ([]kadm.AlterConfig, error) {
 	return alter, nil
 }
 
-func alterTopic(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, topic string, alter []kadm.AlterConfig, partitions int, dryRun bool) error {
+func alterTopic(ctx context.Context, out io.Writer, admin *kadm.Client, topic string, alter []kadm.AlterConfig, partitions int, dryRun bool) error {
 	said, alterConfigs, addPartitions := "altered %s\n", admin.AlterTopicConfigs, admin.UpdatePartitions
 	if dryRun {
 		said, alterConfigs, addPartitions = "%s can be altered; nothing was changed\n", admin.ValidateAlterTopicConfigs, admin.ValidateUpdatePartitions
@@ -111,7 +117,7 @@ func alterTopic(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, top
 			}
 		}
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), said, topic)
+	_, err := fmt.Fprintf(out, said, topic)
 	return err
 }
 

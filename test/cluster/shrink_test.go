@@ -69,10 +69,24 @@ func TestStopMoves(t *testing.T) {
 		}
 	}
 	moving(0, 1)
+	says(t, c, "cluster rebalance --stop --dry-run", "(?m)^orders/0\n1 move would be cancelled")
+	moving(0, 1)
 	out := chronik(t, c, "cluster", "rebalance", "--stop")
 	late := strings.Contains(out, "moves off nodes that drain continue") // a busy node did not say which ones drain
 	if !late && (!strings.Contains(out, "1 move cancelled") || !strings.Contains(out, "node 3 drains")) {
 		t.Error(out)
 	}
 	moving(1)
+}
+
+// TestMoveToStoppedNode: the operator learns at once that the move cannot end.
+func TestMoveToStoppedNode(t *testing.T) {
+	t.Parallel()
+	c := started(t, "rebalance.enable=false")
+	chronik(t, c, "topic", "create", "orders", "--partitions", "1", "--replicas", "1")
+	says(t, c, "cluster move orders/0 --to 1 --wait", "")
+	if err := c.Member(3).Stop(); err != nil {
+		t.Fatal(err)
+	}
+	says(t, c, "cluster move orders/0 --to 3", "node 3 is down")
 }

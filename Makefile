@@ -18,6 +18,7 @@ TIMEOUT ?= 180m
 JOBS ?= 4
 MINUTES ?= 20
 RATE ?= 20
+DAYS ?= 3
 SEED ?= 0
 ROUNDS ?= 10
 KILLS ?= 20
@@ -29,7 +30,7 @@ STORES ?= versitygw seaweedfs minio
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
 LDFLAGS = -X chronik/internal/cli.builtFrom=$(COMMIT)
 
-.PHONY: help run build install package installs test unit fake programs clients buckets stores tables kills cluster chaos day archive producers groups upgrades race sim mutate fuzz bench scale lint oracle powercut crash conformance streams proto docs clean
+.PHONY: help run build install package installs test unit fake programs clients buckets stores tables kills cluster chaos day moves archive producers groups upgrades race sim mutate fuzz bench scale lint oracle powercut crash conformance streams proto docs clean
 
 help: ## list all targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 12
@@ -98,9 +99,12 @@ cluster: build programs ## test three real nodes: replication, restarts, clients
 chaos: build ## change a cluster under faults and load for MINUTES (20), and verify all records; SEED repeats a run
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 180m -v ./test/chaos -minutes $(MINUTES) -seed $(SEED) 2>&1 | scripts/quiet-test.sh
 
-day: build ## upgrade, add, drain, replace and restart nodes under RATE (20) MB/s, and compare the latencies of producers (15 minutes on an idle machine)
+day: build ## upgrade, add, drain, replace and restart nodes under RATE (20) MB/s, and compare the latencies of producers, in DAYS (3) rounds of 15 minutes on an idle machine
 	$(GO) test -count=1 ./test/chaos -run TestEarlierRelease
-	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -exec $(CURDIR)/scripts/quiet-net.sh -count=1 -timeout 45m -v ./test/chaos -run TestDay -day $(RATE) 2>&1 | scripts/quiet-test.sh
+	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -exec $(CURDIR)/scripts/quiet-net.sh -count=1 -timeout 180m -v ./test/chaos -run TestDay -day $(RATE) -rounds $(DAYS) 2>&1 | scripts/quiet-test.sh
+
+moves: build ## compare the latencies of producers of RATE (20) MB/s with and without moves of replicas (12 minutes on an idle machine)
+	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -exec $(CURDIR)/scripts/quiet-net.sh -count=1 -timeout 60m -v ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s 2>&1 | scripts/quiet-test.sh
 
 archive: build ## write SIZE (20) GB to an S3-compatible STORE (versitygw, seaweedfs, minio) in MINUTES (20), and read it back while nodes are killed and the store fails
 	CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh $(STORE)

@@ -27,6 +27,7 @@ import (
 var (
 	megabytes = flag.Float64("day", 0, "run TestDay with this many megabytes per second")
 	released  = flag.String("released", node.Released, "commit of the release from which TestDay upgrades the cluster; \"\" to start with this one")
+	rounds    = flag.Int("rounds", 1, "how often TestDay and TestMoves measure; the median counts")
 	calm      = flag.Duration("calm", 20*time.Second, "time in which TestDay measures the latency before and after each change")
 )
 
@@ -47,7 +48,8 @@ const (
 // day is a working day of a cluster: all planned changes and a lost disk, one after the other, while a producer writes with acks=all.
 type day struct {
 	subject
-	released string // binary
+	released string    // binary
+	settings []setting // of all nodes with this release
 	phases   []phase
 	mu       struct {
 		sync.Mutex
@@ -61,24 +63,33 @@ type phase struct {
 	name string
 	verify.Interval
 	restarts []phase // of single nodes
+	stolen   float64 // share of the processors' time that the host of a virtual machine has used otherwise
 }
 
 // TestDay changes a cluster in the ways that docs/operations.md describes. Every record must be acknowledged, stored once and in order, and
 // producers must hardly notice the changes: their p99 latency is at most slowdownMax times that without changes, during each change and over
 // all of them. A change is compared with the time before and after it: the machine's speed drifts, and a fourth node takes processor time from the
-// others even while nothing moves.
+// others even while nothing moves. Each round has a new cluster.
 func TestDay(t *testing.T) {
 	if *megabytes == 0 {
 		t.Skip("run it with `make day`")
 	}
-	d := newDay(t)
-	if *logs != "" {
-		t.Cleanup(d.saveLogs)
+	var all slowdowns
+	for round := range *rounds {
+		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) {
+			d := newDay(t, *released)
+			if *stored > 0 {
+				d.fill(*stored)
+			}
+			d.produce(d.changeAll, &all)
+		})
 	}
-	ctx := testkit.Context(t, 40*time.Minute)
-	if *stored > 0 {
-		d.fill(*stored)
-	}
+	all.judge(t, slowdownMax)
+}
+
+// produce writes records during some changes, and verifies them afterwards.
+func (d *day) produce(changes func(), results *slowdowns) {
+	ctx := testkit.Context(d.t, 40*time.Minute)
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	written := make(chan error, 1)
@@ -88,6 +99,17 @@ func TestDay(t *testing.T) {
 	time.Sleep(aftermath)
 	d.endInterval()
 	d.phase(calmPhase, d.wait)
+	changes()
+	stop()
+	if err := <-written; err != nil {
+		d.t.Error(err)
+	}
+	d.report(results)
+	d.check(ctx)
+	d.stop()
+}
+
+func (d *day) changeAll() {
 	if d.released != "" {
 		d.change("upgrade of all nodes", d.upgrade)
 	}
@@ -96,13 +118,6 @@ func TestDay(t *testing.T) {
 	}
 	d.change("node 2 is killed and gets an empty disk", d.replaceDisk)
 	d.change("restart of all nodes", d.restartAll)
-	stop()
-	if err := <-written; err != nil {
-		t.Error(err)
-	}
-	d.judge()
-	d.check(ctx)
-	d.stop()
 }
 
 // TestEarlierRelease builds the release with which TestDay begins, because `make day` runs that test in a network from which nothing can be downloaded.
@@ -112,16 +127,19 @@ func TestEarlierRelease(t *testing.T) {
 	}
 }
 
-func newDay(t *testing.T) *day {
-	d := &day{subject: subject{t: t, present: map[int]bool{}, cluster: node.NewCluster(t, dayNodes)}}
+// newDay starts three nodes of a release; "" is this one.
+func newDay(t *testing.T, release string, settings ...setting) *day {
+	d := &day{subject: subject{t: t, present: map[int]bool{}, cluster: node.NewCluster(t, dayNodes)}, settings: settings}
+	d.cluster.Pause = 500 * time.Millisecond
 	// The client finds out that a node has restarted when it writes to the old connection. By default it then pauses for 250 ms or more, which
 	// would be most of the measured latency.
 	d.options = []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })}
 	if *logs != "" {
 		d.options = append(d.options, d.clientLog())
+		t.Cleanup(d.saveLogs)
 	}
-	if *released != "" {
-		d.released = node.Release(t, *released)
+	if release != "" {
+		d.released = node.Release(t, release)
 	}
 	for _, m := range d.cluster.Members[:voters] {
 		if d.released != "" {
@@ -146,7 +164,7 @@ func (d *day) launch(m *node.Member) {
 	}
 	var more []setting
 	if m.Bin != d.released { // shorter waits, no other behavior
-		more = []setting{{"log.level", "info"}, {"rebalance.delay.ms", "1000"}, {"leader.imbalance.check.interval.seconds", "5"}}
+		more = append([]setting{{"log.level", "info"}, {"rebalance.delay.ms", "1000"}, {"leader.imbalance.check.interval.seconds", "5"}}, d.settings...)
 	}
 	d.configure(m, addresses, 1, more...)
 	m.Launch()
@@ -183,9 +201,11 @@ func (d *day) phase(name string, run func()) {
 	d.t.Helper()
 	d.logf("begin: %s", name)
 	d.phases = append(d.phases, phase{name: name})
+	stolenBefore, allBefore := processorTicks()
 	run()
+	stolen, all := processorTicks()
 	p := &d.phases[len(d.phases)-1]
-	p.Interval = d.endInterval()
+	p.Interval, p.stolen = d.endInterval(), (stolen-stolenBefore)/max(all-allBefore, 1)
 	d.logf("end: %s: %s", name, summary(&p.Interval))
 }
 
@@ -379,51 +399,4 @@ func (d *day) compare(loads map[int32]*load) error {
 		d.logf("load: %s", strings.Join(said, ", "))
 	}
 	return errors.Join(errs...)
-}
-
-// judge prints the latencies, and compares those of the changes with those without.
-func (d *day) judge() {
-	changes, calm := phase{name: "all changes"}, phase{name: "all times without changes"}
-	for i := range d.phases {
-		switch p := &d.phases[i]; {
-		case i == 0 && d.released != "": // the earlier release is slower
-		case p.name == calmPhase:
-			calm.Merge(&p.Interval)
-		default:
-			changes.Merge(&p.Interval)
-		}
-	}
-	var table strings.Builder
-	limit := func(p, calm *phase) {
-		if slower := p.write(&table, calm); slower > slowdownMax {
-			d.t.Errorf("%s: the p99 latency is %.2f times that without changes, want at most %d", p.name, slower, slowdownMax)
-		}
-	}
-	for i := range d.phases {
-		p := &d.phases[i]
-		if p.name == calmPhase {
-			p.write(&table, &calm)
-			continue
-		}
-		var around phase
-		around.Merge(&d.phases[i-1].Interval)
-		around.Merge(&d.phases[i+1].Interval)
-		limit(p, &around)
-		for j := range p.restarts {
-			p.restarts[j].write(&table, &around)
-		}
-	}
-	calm.write(&table, &calm)
-	limit(&changes, &calm)
-	d.t.Log("\n" + table.String())
-}
-
-// write writes a line about the phase and returns its p99 latency as a multiple of the calm one.
-func (p *phase) write(w io.Writer, calm *phase) (slower float64) {
-	l, seconds := &p.Latency, max(p.Duration.Seconds(), 1e-3)
-	p99 := l.Quantile(.99)
-	slower = float64(p99) / float64(max(calm.Latency.Quantile(.99), 1))
-	fmt.Fprintf(w, "%-42s %5.1f s  %5.1f MB/s  p50 %8v  p99 %8v (%.2f times)  max %8v  longest gap %v\n", p.name, seconds, float64(l.Count()*dayValueBytes)/1e6/seconds,
-		l.Quantile(.5).Round(10*time.Microsecond), p99.Round(10*time.Microsecond), slower, l.Max().Round(time.Millisecond), p.Gap.Duration.Round(time.Millisecond))
-	return slower
 }

@@ -35,10 +35,11 @@ func (d *day) clientLog() kgo.Opt {
 	return kgo.WithLogger(kgo.BasicLogger(f, kgo.LogLevelInfo, func() string { return time.Now().Format("15:04:05.000 ") }))
 }
 
+const storedTopic = "earlier"
+
 // fill writes another topic as fast as possible.
 func (d *day) fill(megabytes int) {
-	const topic = "earlier"
-	if _, err := d.admin.CreateTopic(d.t.Context(), dayPartitions, 3, nil, topic); err != nil {
+	if _, err := d.admin.CreateTopic(d.t.Context(), dayPartitions, 3, nil, storedTopic); err != nil {
 		d.t.Fatal(err)
 	}
 	client, err := d.open(kgo.ProducerBatchMaxBytes(64 << 10)) // like those of the day's producer
@@ -51,7 +52,7 @@ func (d *day) fill(megabytes int) {
 	var failed atomic.Pointer[error]
 	for i := range megabytes * 100 {
 		at := i * 9973 % (len(random) - 10_000) // another part for each record, because clients compress batches
-		r := &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: random[at : at+10_000]}
+		r := &kgo.Record{Topic: storedTopic, Key: fmt.Append(nil, i), Value: random[at : at+10_000]}
 		client.Produce(d.t.Context(), r, func(_ *kgo.Record, err error) {
 			if err != nil {
 				failed.Store(&err)
@@ -176,4 +177,15 @@ func processorTime(pid int) float64 {
 	user, _ := strconv.ParseFloat(fields[11], 64)
 	system, _ := strconv.ParseFloat(fields[12], 64)
 	return (user + system) / 100
+}
+
+// processorTicks returns the time that the host has taken from all processors, and their whole time; 0 where /proc does not exist.
+func processorTicks() (stolen, all float64) {
+	b, _ := os.ReadFile("/proc/stat")
+	fields := strings.Fields(string(b))
+	for i := 1; i <= 8 && i < len(fields); i++ { // the eighth is the stolen time
+		stolen, _ = strconv.ParseFloat(fields[i], 64)
+		all += stolen
+	}
+	return stolen, all
 }

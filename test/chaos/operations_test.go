@@ -60,7 +60,7 @@ func (c *chaos) operate() {
 		if pick -= o.weight; pick >= 0 {
 			continue
 		}
-		if o.change && c.released != "" {
+		if o.change && c.released != "" || o.name == "full disk" && c.full == nil {
 			o = operations[0]
 		}
 		c.logf("%s, node %d", o.name, m.ID)
@@ -189,9 +189,6 @@ func (c *chaos) resetConnections(m *node.Member) {
 
 // fill leaves no space on a disk. Other nodes keep accepting records if they lead the partitions.
 func (c *chaos) fill(*node.Member) {
-	if c.full == nil {
-		return
-	}
 	c.full(true)
 	c.pause(time.Second, 8*time.Second)
 	if c.rng.IntN(2) == 0 {
@@ -203,8 +200,16 @@ func (c *chaos) fill(*node.Member) {
 	c.awaitServing(c.cluster.Member(fullable))
 }
 
-// replaceDisk needs a whole cluster: with another disk lost, records could exist nowhere, or a majority of the voters.
 func (c *chaos) replaceDisk(m *node.Member) {
+	c.awaitDispensable(m)
+	c.kill(m)
+	c.wipe(m)
+	c.start(m)
+	c.whole(false)
+}
+
+// awaitDispensable waits until a node may lose its disk. That needs a whole cluster: with another disk lost, records could exist nowhere, or a majority of the voters.
+func (c *chaos) awaitDispensable(m *node.Member) {
 	c.whole(false)
 	c.cluster.Eventually("the other voters are a majority", func(context.Context) error {
 		out, err := c.command("cluster", "may-stop", fmt.Sprint(m.ID))
@@ -213,10 +218,6 @@ func (c *chaos) replaceDisk(m *node.Member) {
 		}
 		return err
 	})
-	c.kill(m)
-	c.wipe(m)
-	c.start(m)
-	c.whole(false)
 }
 
 func (c *chaos) drain(m *node.Member) {
@@ -253,7 +254,7 @@ func (c *chaos) resize(*node.Member) {
 	_, _ = c.command("topic", "alter", "chaos", "--replicas", fmt.Sprint(2+c.rng.IntN(3)))
 }
 
-// joinOrLeave adds the last node with an empty disk, or drains, stops and removes it.
+// joinOrLeave adds the last node with an empty disk, or removes it: after a drain, or as lost.
 func (c *chaos) joinOrLeave(*node.Member) {
 	last := c.cluster.Member(size)
 	if !c.present[size] {
@@ -267,20 +268,30 @@ func (c *chaos) joinOrLeave(*node.Member) {
 	if c.drain(last); c.draining == 0 {
 		return // the other nodes cannot take its replicas
 	}
-	c.eventually("cluster", "drain", fmt.Sprint(size), "--wait")
-	if err := last.Stop(); err != nil {
-		c.t.Errorf("stop node %d: %v", size, err)
+	remove := [][]string{{"cluster", "unregister"}, {"cluster", "remove"}, {"cluster", "remove", "--lost"}}[c.rng.IntN(3)]
+	lost := slices.Contains(remove, "--lost")
+	if lost {
+		c.awaitDispensable(last)
+		c.kill(last)
+	} else {
+		c.eventually("cluster", "drain", fmt.Sprint(size), "--wait")
+		if err := last.Stop(); err != nil {
+			c.t.Errorf("stop node %d: %v", size, err)
+		}
+		c.network.down(size)
 	}
-	c.network.down(size)
 	c.present[size] = false
-	c.cluster.Eventually("node 5 is unregistered", func(context.Context) error {
-		out, err := c.command("cluster", "unregister", fmt.Sprint(size))
-		if strings.Contains(out, "not currently registered") { // an earlier attempt succeeded without an answer
+	c.counts[strings.Join(remove, " ")]++
+	c.cluster.Eventually("node 5 is removed", func(context.Context) error {
+		out, err := c.command(append(remove, fmt.Sprint(size))...)
+		if strings.Contains(out, "not currently registered") || strings.Contains(out, "it is not in the cluster") { // an earlier attempt succeeded without an answer
 			return nil
 		}
 		return err
 	})
-	c.draining = 0
+	if c.draining = 0; lost {
+		c.whole(false) // its replicas are replaced
+	}
 }
 
 func (c *chaos) elect(*node.Member) {

@@ -34,6 +34,8 @@ type Cluster struct {
 	Lease   time.Duration // broker.lease.ms: after this time without a response, a node loses its leaderships
 
 	t testing.TB
+	// Pause is the least time between two checks of Within. Checks take processor time from the nodes.
+	Pause time.Duration
 }
 
 // Member is one node of a Cluster across its restarts. Its addresses do not change.
@@ -190,7 +192,7 @@ func (c *Cluster) Within(patience time.Duration, what string, check func(context
 		if limit.Over() {
 			c.t.Fatalf("not within %v: %s: %v", patience, what, err)
 		}
-		time.Sleep(min(max(20*time.Millisecond, 3*time.Since(began)), time.Second))
+		time.Sleep(min(max(20*time.Millisecond, c.Pause, 3*time.Since(began)), time.Second))
 	}
 }
 

@@ -39,12 +39,8 @@ func TestRates(t *testing.T) {
 	if _, err := os.Stat(memoryDir); err == nil {
 		t.Setenv("TMPDIR", memoryDir) // of t.TempDir, which the store and the node use
 	}
-	h := &history{t: t, store: s3.Start(t, *server), bytes: min(*gigabytes, ratesMax) * 1e9}
-	h.endpoint = h.store.Endpoint
-	h.cluster = node.NewCluster(t, 1, settings(h.endpoint)...)
-	h.cluster.Start()
 	ctx := testkit.Context(t, time.Hour)
-	h.fill(ctx)
+	h := filled(ctx, t, min(*gigabytes, ratesMax), topic, local)
 	t.Run("near", func(*testing.T) { h.compare(ctx, "store on this machine", partitions) })
 	t.Run("distant", func(t *testing.T) {
 		h.endpoint = distant(t, h.store.Endpoint)
@@ -58,16 +54,40 @@ func TestRates(t *testing.T) {
 // ratesMax limits the history of TestRates, in GB, because it is in memory.
 const ratesMax = 1
 
-// fill writes the same amount to both topics, and waits until the history is only in the bucket.
-func (h *history) fill(ctx context.Context) {
-	h.t.Helper()
+// TestWholeHistory compares the rate of a consumer of -size GB with that of plain downloads of whole objects. The store has them on the disk.
+func TestWholeHistory(t *testing.T) {
+	if *gigabytes == 0 {
+		t.Skip("run it with `make archive`")
+	}
+	ctx := testkit.Context(t, 2*time.Hour)
+	h := filled(ctx, t, *gigabytes, topic)
+	var m measurements
+	var toWhole []float64
+	for range *rounds {
+		whole := m.add(h, "downloads of whole objects", func() (int64, time.Duration, error) { return h.download(ctx, partitions, math.MaxInt64) })
+		toWhole = append(toWhole, m.add(h, "consumer of the history", func() (int64, time.Duration, error) { return h.consume(ctx, topic, partitions) })/whole)
+	}
+	h.row("store on the disk", "%.0f GB, %d connections", *gigabytes, partitions)
+	m.rows(h)
+	h.target("  history to whole objects", toWhole, "at least", rateMin, median(toWhole) >= rateMin)
+	h.row("  memory of the node", "up to %d MB, want at most %d", memory(h.cluster.Members[0])>>20, memoryMax>>20)
+	t.Log("\n" + h.table.String())
+}
+
+// filled starts a store and one node, writes the same amount to all topics, and waits until the history is only in the bucket.
+func filled(ctx context.Context, t *testing.T, gigabytes float64, topics ...string) *history {
+	t.Helper()
+	h := &history{t: t, store: s3.Start(t, *server), bytes: gigabytes * 1e9}
+	h.endpoint = h.store.Endpoint
+	h.cluster = node.NewCluster(t, 1, settings(h.endpoint)...)
+	h.cluster.Start()
 	var err error
 	if h.client, err = h.open(); err != nil {
 		h.t.Fatal(err)
 	}
 	h.t.Cleanup(h.client.Close)
 	h.admin = kadm.NewClient(h.client)
-	for _, name := range []string{topic, local} {
+	for _, name := range topics {
 		config := map[string]*string{"min.insync.replicas": new("1"), "segment.bytes": new(fmt.Sprint(64 << 20)), "remote.storage.enable": new(fmt.Sprint(name == topic))}
 		if _, err := h.admin.CreateTopic(ctx, partitions, 1, config, name); err != nil {
 			h.t.Fatal(err)
@@ -76,7 +96,7 @@ func (h *history) fill(ctx context.Context) {
 			written += h.append(ctx, name, 16, time.Second)
 		}
 	}
-	if out, err := exec.Command(node.Binary(h.t), "tier", "flush", topic, "--bootstrap", strings.Join(h.cluster.Bootstrap(), ",")).CombinedOutput(); err != nil {
+	if out, err := exec.Command(node.Binary(h.t), "tier", "flush", topic, "--timeout", "30m", "--bootstrap", strings.Join(h.cluster.Bootstrap(), ",")).CombinedOutput(); err != nil {
 		h.t.Fatalf("tier flush: %v\n%s", err, out)
 	}
 	if _, err := h.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "local.retention.bytes", Value: new("1")}}, topic); err != nil {
@@ -89,6 +109,7 @@ func (h *history) fill(ctx context.Context) {
 		}
 		return nil
 	})
+	return h
 }
 
 // append writes to all partitions of a topic for some time, and returns the number of bytes.
@@ -107,38 +128,53 @@ func (h *history) append(ctx context.Context, topic string, batch int, d time.Du
 
 // compare measures rounds with a number of connections.
 func (h *history) compare(ctx context.Context, store string, connections int) {
-	var names []string
-	rates, costs := map[string][]float64{}, map[string][]cost{}
-	measure := func(name string, run func() (int64, time.Duration, error)) float64 {
-		before := h.spent()
-		n, elapsed, err := run()
-		if err != nil {
-			h.t.Fatal(err)
-		}
-		if rates[name] == nil {
-			names = append(names, name)
-		}
-		rates[name] = append(rates[name], float64(n)/1e6/elapsed.Seconds())
-		costs[name] = append(costs[name], h.spent().since(before, n))
-		return rates[name][len(rates[name])-1]
-	}
+	var m measurements
 	var toRanges, toWhole, toLocal, toBoth []float64
 	for range *rounds {
-		whole := measure("downloads of whole objects", func() (int64, time.Duration, error) { return h.download(ctx, connections, math.MaxInt64) })
-		ranges := measure("downloads in ranges", func() (int64, time.Duration, error) { return h.download(ctx, connections, bucket.PartSize) })
-		disk := measure("consumer, from the disk", func() (int64, time.Duration, error) { return h.consume(ctx, local, connections) })
-		c := measure("consumer of the history", func() (int64, time.Duration, error) { return h.consume(ctx, topic, connections) })
+		whole := m.add(h, "downloads of whole objects", func() (int64, time.Duration, error) { return h.download(ctx, connections, math.MaxInt64) })
+		ranges := m.add(h, "downloads in ranges", func() (int64, time.Duration, error) { return h.download(ctx, connections, bucket.PartSize) })
+		disk := m.add(h, "consumer, from the disk", func() (int64, time.Duration, error) { return h.consume(ctx, local, connections) })
+		c := m.add(h, "consumer of the history", func() (int64, time.Duration, error) { return h.consume(ctx, topic, connections) })
 		toWhole, toRanges, toLocal, toBoth = append(toWhole, c/whole), append(toRanges, c/ranges), append(toLocal, c/disk), append(toBoth, c/ranges+c/disk)
 	}
 	h.row(store, "%d connections", connections)
-	for _, name := range names {
-		h.row("  "+name, "%s MB/s; CPU %s", spread(rates[name], "%.0f"), medianCost(costs[name]))
-	}
+	m.rows(h)
 	h.target("  history to ranges", toRanges, "at least", rateMin, median(toRanges) >= rateMin)
 	h.target("  history to whole objects", toWhole, "at least", rateMin, median(toWhole) >= rateMin)
 	h.row("  history to the disk", "%s", spread(toLocal, "%.2f"))
 	h.row("  history to one after the other", "%s", spread(toBoth, "%.2f"))
 	h.row("  memory of the node", "up to %d MB, want at most %d", memory(h.cluster.Members[0])>>20, memoryMax>>20)
+}
+
+// measurements are the rates and costs of some ways to read, in all rounds.
+type measurements struct {
+	names []string
+	rates map[string][]float64 // MB/s
+	costs map[string][]cost
+}
+
+// add measures one way to read, and returns its rate.
+func (m *measurements) add(h *history, name string, run func() (int64, time.Duration, error)) float64 {
+	before := h.spent()
+	n, elapsed, err := run()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	if m.rates == nil {
+		m.rates, m.costs = map[string][]float64{}, map[string][]cost{}
+	}
+	if m.rates[name] == nil {
+		m.names = append(m.names, name)
+	}
+	rate := float64(n) / 1e6 / elapsed.Seconds()
+	m.rates[name], m.costs[name] = append(m.rates[name], rate), append(m.costs[name], h.spent().since(before, n))
+	return rate
+}
+
+func (m *measurements) rows(h *history) {
+	for _, name := range m.names {
+		h.row("  "+name, "%s MB/s; CPU %s", spread(m.rates[name], "%.0f"), medianCost(m.costs[name]))
+	}
 }
 
 // target adds a ratio with its target. A missed one is no error, because the clients, the nodes and the store may share few cores.

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/wal"
 )
 
-// Producers wait for syncs of the write-ahead log, and copies delay these. So the automatic rates follow them: if syncs take a third longer than without
+// Producers wait for syncs of the write-ahead log, and copies delay these. So the automatic rates follow them: if syncs take half as long again as without
 // copies, the pace of copies is halved. Otherwise it rises slowly, and the less, the closer syncs are to that. (This is TCP's additive increase and
 // multiplicative decrease with a target for the delay, as in LEDBAT, RFC 6817.) The sending and the receiving node both do it, each for its own disk.
 
@@ -151,9 +151,8 @@ func (p *pacer) slowest() bool {
 	return true
 }
 
-// tolerance returns the delay of syncs from which on copies slow down, in seconds. Producers may wait half as long again; the pace goes beyond the
-// tolerance before it falls, and copies take processor time, too.
-func tolerance(quiet float64) float64 { return max(quiet/3, delayMin.Seconds()) }
+// tolerance returns the delay of syncs from which on copies slow down, in seconds.
+func tolerance(quiet float64) float64 { return max(quiet/2, delayMin.Seconds()) }
 
 // average is a moving average over a number of readings: the older, the less they count.
 type average struct{ sum, weight float64 }

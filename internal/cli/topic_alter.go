@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 func newTopicAlter(c *clientFlags) *cobra.Command {
@@ -47,7 +48,8 @@ func newTopicAlter(c *clientFlags) *cobra.Command {
 				})
 			}
 			if replicas != 0 {
-				if err := change(io.Discard, true); err != nil { // before replicas are removed, which cannot be undone
+				// The removal of replicas cannot be undone, so the other changes are checked first. New partitions may need that removal.
+				if err := change(io.Discard, true); err != nil && !errors.Is(err, kerr.InvalidReplicationFactor) {
 					return err
 				}
 				if err := cluster.resizeTopic(cmd, names[0], replicas, dryRun); err != nil {

@@ -56,3 +56,17 @@ func TestCordonedNode(t *testing.T) {
 		return nil
 	})
 }
+
+// TestFewerReplicasAndMorePartitions: the new partitions are possible only with the new number of replicas.
+func TestFewerReplicasAndMorePartitions(t *testing.T) {
+	t.Parallel()
+	c := started(t, "rebalance.enable=false")
+	chronik(t, c, "topic", "create", "orders", "--partitions", "1", "--replicas", "3")
+	adm := kadm.NewClient(client(t, c.Bootstrap()))
+	results, err := adm.AlterBrokerConfigs(testkit.Context(t, time.Minute), []kadm.AlterConfig{{Name: "cordoned.log.dirs", Value: new("*")}}, 3)
+	if err != nil || results[0].Err != nil {
+		t.Fatal(results, err)
+	}
+	inSync(t, c, "orders")
+	chronik(t, c, "topic", "alter", "orders", "--replicas", "2", "--partitions", "2")
+}

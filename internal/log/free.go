@@ -20,7 +20,7 @@ const (
 	freePauseMax = 100 * time.Millisecond
 	// freeIdle is the length of a pause as a multiple of that of its step, during which syncs wait.
 	freeIdle = 20
-	// freeWithin limits the pauses: together, those for all that is left take no longer.
+	// freeWithin limits the pauses: at the present rate, all that is left would be freed in this time. So the more is deleted, the higher the rate.
 	freeWithin = 10 * time.Second
 	// freeMax is the number of files that can wait for that. Others are deleted at once.
 	freeMax = 128

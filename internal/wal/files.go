@@ -204,7 +204,7 @@ func (l *Log) Release(lsn LSN) {
 	var free []*file
 	fs.mu.Lock()
 	// As many files as lately will be needed again, and a new one costs the disk as much as its records. The calls are irregular while replicas are copied.
-	if used := l.stats.files.Load(); len(fs.mu.live) >= fs.mu.peak || used-fs.mu.peakAt > 2*int64(l.o.FilesMax) {
+	if used := l.stats.files.Load(); len(fs.mu.live) >= fs.mu.peak || used-fs.mu.peakAt > 2*int64(min(l.o.FilesMax, defaultFilesMax)) {
 		fs.mu.peak, fs.mu.peakAt = len(fs.mu.live), used
 	}
 	keep := max(spareFilesMin, fs.mu.peak)
@@ -214,7 +214,7 @@ func (l *Log) Release(lsn LSN) {
 	}
 	fs.mu.Unlock()
 	for _, f := range free {
-		l.reuse(f, keep)
+		l.reuse(f, keep, l.o.Remove)
 	}
 	if len(free) > 0 {
 		signal(fs.released)
@@ -222,7 +222,7 @@ func (l *Log) Release(lsn LSN) {
 }
 
 // reuse keeps a file without needed records as a spare one, or removes it if there are enough.
-func (l *Log) reuse(f *file, enough int) {
+func (l *Log) reuse(f *file, enough int, remove func(name string) error) {
 	fs := &l.files
 	if f.size == l.o.FileSize && f.f == nil {
 		if in, err := l.o.FS.OpenReadWrite(f.name); err == nil {
@@ -236,7 +236,7 @@ func (l *Log) reuse(f *file, enough int) {
 	}
 	fs.mu.Unlock()
 	if !keep {
-		l.remove(f, l.o.Remove)
+		l.remove(f, remove)
 	}
 }
 

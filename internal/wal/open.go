@@ -138,7 +138,7 @@ func (l *Log) openFiles() (LSN, error) {
 	}
 	for _, f := range s.all {
 		if !needed[f.path] {
-			l.reuse(&file{name: f.path, size: f.size}, l.o.FilesMax)
+			l.reuse(&file{name: f.path, size: f.size}, l.o.FilesMax, l.o.FS.Remove)
 		}
 	}
 	return s.end, nil
@@ -170,7 +170,7 @@ func (l *Log) openClean(s *scan) (bool, error) {
 	l.clean = true
 	l.adopt(s)
 	for _, f := range s.all {
-		l.reuse(&file{name: f.path, size: f.size}, l.o.FilesMax)
+		l.reuse(&file{name: f.path, size: f.size}, l.o.FilesMax, l.o.FS.Remove)
 	}
 	return true, l.syncDir()
 }

@@ -19,7 +19,7 @@ var (
 	minutes = flag.Float64("minutes", 0, "how long to run; 0 skips the test")
 	seed    = flag.Uint64("seed", 0, "seed of the operations; 0 for a random one")
 	only    = flag.String("only", "", "run only operations whose name matches this regular expression")
-	logs    = flag.String("logs", "", "save the nodes' logs in this directory")
+	logs    = flag.String("logs", "", "save the nodes' logs in this directory; of TestDay those of the last round")
 )
 
 const (

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -25,23 +26,22 @@ func (s *slowdowns) add(name string, slower float64) {
 	s.of[name] = append(s.of[name], slower)
 }
 
-// judge compares the median of each change with a limit; of an even number of rounds the higher one. One pause of the machine decides the p99 of a round.
+// judge compares the median of each change with a limit.
 func (s *slowdowns) judge(t *testing.T, limit float64) {
 	var table strings.Builder
 	for _, name := range s.names {
-		all := slices.Sorted(slices.Values(s.of[name]))
-		median := all[len(all)/2]
-		fmt.Fprintf(&table, "%-42s %.2f (%.2f-%.2f) times\n", name, median, all[0], all[len(all)-1])
-		if median > limit {
-			t.Errorf("%s: the p99 latency is %.2f times that without changes, want at most %.1f", name, median, limit)
+		all := s.of[name]
+		fmt.Fprintf(&table, "%-60s %.2f (%.2f-%.2f) times\n", name, median(all), slices.Min(all), slices.Max(all))
+		if median(all) > limit {
+			t.Errorf("%s: the p99 latency is %.2f times that without changes, want at most %.1f", name, median(all), limit)
 		}
 	}
 	t.Log("\n" + table.String())
 }
 
-// report prints the latencies, and compares those of the changes with those without.
-func (d *day) report(results *slowdowns) {
-	changes, calm := phase{name: "all changes"}, phase{name: "all times without changes"}
+// totals returns all changes together, and all times without changes.
+func (d *day) totals() (changes, calm *phase) {
+	changes, calm = &phase{name: "all changes"}, &phase{name: "all times without changes"}
 	for i := range d.phases {
 		switch p := &d.phases[i]; {
 		case i == 0 && d.released != "": // the earlier release is slower
@@ -51,25 +51,46 @@ func (d *day) report(results *slowdowns) {
 			changes.Merge(&p.Interval)
 		}
 	}
+	return changes, calm
+}
+
+// missingCalm returns by how much the times without changes are shorter than the changes.
+func (d *day) missingCalm() time.Duration {
+	changes, calm := d.totals()
+	return changes.Duration - calm.Duration
+}
+
+// report prints the latencies, and compares them in two ways:
+//
+//   - The p99 of all changes, with that of an equally long time without changes. That shows pauses. A shorter time would often lack those of the machine.
+//   - For each change, the p99 of its median second, with that of the times before and after it. That shows a lasting slowdown, which the machine's pauses
+//     would hide. These times are near, because the machine's speed drifts, and a fourth node takes processor time even while nothing moves.
+func (d *day) report(results *slowdowns) {
+	changes, calm := d.totals()
 	var table strings.Builder
 	for i := range d.phases {
 		p := &d.phases[i]
-		if p.name == calmPhase {
-			p.write(&table, &calm)
-			continue
-		}
-		var around phase
-		around.Merge(&d.phases[i-1].Interval)
-		around.Merge(&d.phases[i+1].Interval)
-		results.add(p.name, p.write(&table, &around))
+		p.write(&table, calm)
 		for j := range p.restarts {
-			p.restarts[j].write(&table, &around)
+			p.restarts[j].write(&table, calm)
+		}
+		if p.name != calmPhase {
+			around := d.phases[i+1].seconds
+			if i > 1 || d.released == "" {
+				around = slices.Concat(around, d.phases[i-1].seconds)
+			}
+			slower := float64(median(p.seconds)) / float64(max(median(around), 1))
+			fmt.Fprintf(&table, "  its median second: p99 %v (%.2f times)\n", median(p.seconds).Round(10*time.Microsecond), slower)
+			results.add(p.name+", median second", slower)
 		}
 	}
-	calm.write(&table, &calm)
-	results.add(changes.name, changes.write(&table, &calm))
+	calm.write(&table, calm)
+	results.add(changes.name, changes.write(&table, calm))
 	d.t.Log("\n" + table.String())
 }
+
+// median returns the higher one of an even number of values.
+func median[T cmp.Ordered](values []T) T { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // write writes a line about the phase and returns its p99 latency as a multiple of the calm one.
 func (p *phase) write(w io.Writer, calm *phase) (slower float64) {

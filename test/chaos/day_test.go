@@ -28,7 +28,7 @@ var (
 	megabytes = flag.Float64("day", 0, "run TestDay with this many megabytes per second")
 	released  = flag.String("released", node.Released, "commit of the release from which TestDay upgrades the cluster; \"\" to start with this one")
 	rounds    = flag.Int("rounds", 1, "how often TestDay and TestMoves measure; the median counts")
-	calm      = flag.Duration("calm", 20*time.Second, "time in which TestDay measures the latency before and after each change")
+	calm      = flag.Duration("calm", 10*time.Second, "time in which TestDay measures the latency before and after each change")
 )
 
 const (
@@ -55,6 +55,7 @@ type day struct {
 		sync.Mutex
 		current verify.Interval // of the phase
 		restart verify.Interval // of a node
+		seconds []time.Duration // the p99 of each second of the phase
 	}
 }
 
@@ -62,14 +63,13 @@ type day struct {
 type phase struct {
 	name string
 	verify.Interval
-	restarts []phase // of single nodes
-	stolen   float64 // share of the processors' time that the host of a virtual machine has used otherwise
+	seconds  []time.Duration // the p99 of each
+	restarts []phase         // of single nodes
+	stolen   float64         // share of the processors' time that the host of a virtual machine has used otherwise
 }
 
 // TestDay changes a cluster in the ways that docs/operations.md describes. Every record must be acknowledged, stored once and in order, and
-// producers must hardly notice the changes: their p99 latency is at most slowdownMax times that without changes, during each change and over
-// all of them. A change is compared with the time before and after it: the machine's speed drifts, and a fourth node takes processor time from the
-// others even while nothing moves. Each round has a new cluster.
+// producers must hardly notice the changes; see day.report. Each round has a new cluster.
 func TestDay(t *testing.T) {
 	if *megabytes == 0 {
 		t.Skip("run it with `make day`")
@@ -100,6 +100,9 @@ func (d *day) produce(changes func(), results *slowdowns) {
 	d.endInterval()
 	d.phase(calmPhase, d.wait)
 	changes()
+	if missing := d.missingCalm(); missing > 0 {
+		d.phase(calmPhase, func() { time.Sleep(missing) })
+	}
 	stop()
 	if err := <-written; err != nil {
 		d.t.Error(err)
@@ -205,20 +208,21 @@ func (d *day) phase(name string, run func()) {
 	run()
 	stolen, all := processorTicks()
 	p := &d.phases[len(d.phases)-1]
-	p.Interval, p.stolen = d.endInterval(), (stolen-stolenBefore)/max(all-allBefore, 1)
+	p.Interval, p.seconds = d.endInterval()
+	p.stolen = (stolen - stolenBefore) / max(all-allBefore, 1)
 	d.logf("end: %s: %s", name, summary(&p.Interval))
 }
 
 func (d *day) wait() { time.Sleep(*calm) }
 
-// endInterval returns what the producer saw since the last call.
-func (d *day) endInterval() verify.Interval {
+// endInterval returns what the producer saw since the last call, in all and in each second.
+func (d *day) endInterval() (verify.Interval, []time.Duration) {
 	d.collect()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	i := d.mu.current
-	d.mu.current = verify.Interval{}
-	return i
+	i, seconds := d.mu.current, d.mu.seconds
+	d.mu.current, d.mu.seconds = verify.Interval{}, nil
+	return i, seconds
 }
 
 // restart stops a node once the cluster can do without it, and starts it again.
@@ -314,7 +318,7 @@ func (d *day) awaitFreed(m *node.Member) {
 	d.cluster.Eventually("deleted files are closed", func(context.Context) error {
 		descriptors, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", m.Pid()))
 		for _, fd := range descriptors {
-			if name, _ := os.Readlink(fd); strings.HasSuffix(name, ".log (deleted)") {
+			if name, _ := os.Readlink(fd); strings.HasSuffix(name, ".log (deleted)") || strings.HasSuffix(name, ".wal (deleted)") {
 				return errors.New(name)
 			}
 		}

@@ -79,6 +79,9 @@ func (d *day) watch() {
 		case <-tick.C:
 		}
 		second := d.collect()
+		d.mu.Lock()
+		d.mu.seconds = append(d.mu.seconds, second.Latency.Quantile(.99))
+		d.mu.Unlock()
 		if *trace {
 			d.logf("%s%s", summary(second), d.usages(last))
 		}

@@ -271,6 +271,7 @@ func (c *chaos) joinOrLeave(*node.Member) {
 	remove := [][]string{{"cluster", "unregister"}, {"cluster", "remove"}, {"cluster", "remove", "--lost"}}[c.rng.IntN(3)]
 	lost := slices.Contains(remove, "--lost")
 	if lost {
+		c.undrain() // the drain has shown that the other nodes suffice
 		c.awaitDispensable(last)
 		c.kill(last)
 	} else {

@@ -92,10 +92,12 @@ func (r *Reader) olderManifest(key string, wake chan<- struct{}) (*archive.Manif
 
 // loadManifest also returns about how much memory it takes.
 func (r *Reader) loadManifest(ctx context.Context, key string, id archive.ID) (*archive.Manifest, int64, error) {
+	began := r.o.Clock.Now()
 	b, err := bucket.ReadAll(ctx, r.o.Bucket, key, archive.ManifestBytesMax)
 	if err != nil {
 		return nil, 0, err
 	}
+	r.streams.responded(r.o.Clock.Now().Sub(began)) // for a part of a large object, a store may first load megabytes from its disk
 	m, err := archive.DecodeManifest(id, b)
 	if err != nil {
 		return nil, 0, r.damaged(key, err)

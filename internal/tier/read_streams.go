@@ -166,8 +166,8 @@ func (s *streams) close() {
 const (
 	// nearDelay is the time to the first byte of a response up to which a store is near: one connection is as fast as several.
 	nearDelay = 5 * time.Millisecond
-	// nearFor is how long one such response counts. On a busy machine most responses take longer.
-	nearFor = 2 * time.Minute
+	// nearFor is how long one such response counts. While a store is busy, all of them take longer, and parallel ranges would only add to its work.
+	nearFor = time.Hour
 )
 
 // near reports whether the store is near.

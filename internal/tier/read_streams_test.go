@@ -48,6 +48,7 @@ type objectStore struct {
 	bucket.Bucket
 	clock storeClock
 	delay time.Duration
+	load  time.Duration // in addition, for objects with records
 
 	mu     sync.Mutex
 	ranges []string
@@ -62,17 +63,24 @@ func (h *history) from(s *objectStore) *objectStore {
 }
 
 func (s *objectStore) ReadAt(ctx context.Context, key string, p []byte, offset int64) (int, error) {
-	s.clock.now.Add(int64(s.delay))
+	s.wait(key)
 	return s.Bucket.ReadAt(ctx, key, p, offset)
 }
 
 func (s *objectStore) Download(ctx context.Context, key string, offset, length int64) io.ReadCloser {
-	s.clock.now.Add(int64(s.delay))
+	s.wait(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open++
 	s.ranges = append(s.ranges, rangeOf(offset, length))
 	return &body{ReadCloser: bucket.Download(ctx, s.Bucket, key, offset, length), of: s}
+}
+
+func (s *objectStore) wait(key string) {
+	s.clock.now.Add(int64(s.delay))
+	if k, _ := archive.ParseKey(key); !k.Manifest {
+		s.clock.now.Add(int64(s.load))
+	}
 }
 
 func rangeOf(offset, length int64) string { return fmt.Sprintf("%d+%d", offset, length) }
@@ -98,14 +106,12 @@ func (b *body) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// TestWholeObjects checks that a consumer of the whole history gets each object of a near store with one request, and ranges from a distant one.
+// TestWholeObjects checks that a consumer of the whole history gets each object of a near store with one request, and ranges from a distant one. A store
+// that has to load the records from its disk is near nevertheless.
 func TestWholeObjects(t *testing.T) {
-	for _, near := range []bool{true, false} {
+	for s, near := range map[*objectStore]bool{{delay: time.Millisecond}: true, {delay: time.Millisecond, load: 30 * time.Millisecond}: true, {delay: 30 * time.Millisecond}: false} {
 		h := newHistory(t, orders, nil)
-		s := h.from(&objectStore{delay: time.Millisecond})
-		if !near {
-			s.delay = 30 * time.Millisecond
-		}
+		h.from(s)
 		var whole []string
 		for range 3 {
 			h.add(300, 50_000, 0, nil)

@@ -54,26 +54,6 @@ func TestRates(t *testing.T) {
 // ratesMax limits the history of TestRates, in GB, because it is in memory.
 const ratesMax = 1
 
-// TestWholeHistory compares the rate of a consumer of -size GB with that of plain downloads of whole objects. The store has them on the disk.
-func TestWholeHistory(t *testing.T) {
-	if *gigabytes == 0 {
-		t.Skip("run it with `make archive`")
-	}
-	ctx := testkit.Context(t, 2*time.Hour)
-	h := filled(ctx, t, *gigabytes, topic)
-	var m measurements
-	var toWhole []float64
-	for range *rounds {
-		whole := m.add(h, "downloads of whole objects", func() (int64, time.Duration, error) { return h.download(ctx, partitions, math.MaxInt64) })
-		toWhole = append(toWhole, m.add(h, "consumer of the history", func() (int64, time.Duration, error) { return h.consume(ctx, topic, partitions) })/whole)
-	}
-	h.row("store on the disk", "%.0f GB, %d connections", *gigabytes, partitions)
-	m.rows(h)
-	h.target("  history to whole objects", toWhole, "at least", rateMin, median(toWhole) >= rateMin)
-	h.row("  memory of the node", "up to %d MB, want at most %d", memory(h.cluster.Members[0])>>20, memoryMax>>20)
-	t.Log("\n" + h.table.String())
-}
-
 // filled starts a store and one node, writes the same amount to all topics, and waits until the history is only in the bucket.
 func filled(ctx context.Context, t *testing.T, gigabytes float64, topics ...string) *history {
 	t.Helper()

@@ -99,11 +99,11 @@ cluster: build programs ## test three real nodes: replication, restarts, clients
 chaos: build ## change a cluster under faults and load for MINUTES (20), and verify all records; SEED repeats a run
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=1 -timeout 180m -v ./test/chaos -minutes $(MINUTES) -seed $(SEED) 2>&1 | scripts/quiet-test.sh
 
-day: build ## upgrade, add, drain, replace and restart nodes under RATE (20) MB/s, and compare the latencies of producers, in DAYS (3) rounds of 15 minutes on an idle machine
+day: build ## upgrade, add, drain, replace and restart nodes under RATE (20) MB/s, and compare the latencies of producers, in DAYS (3) rounds of 20 minutes on an idle machine with 70 GB of free space
 	$(GO) test -count=1 ./test/chaos -run TestEarlierRelease
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -exec $(CURDIR)/scripts/quiet-net.sh -count=1 -timeout 180m -v ./test/chaos -run TestDay -day $(RATE) -rounds $(DAYS) 2>&1 | scripts/quiet-test.sh
 
-moves: build ## compare the latencies of producers of RATE (20) MB/s with and without moves of replicas (12 minutes on an idle machine)
+moves: build ## compare the latencies of producers of RATE (20) MB/s with and without moves of replicas (15 minutes on an idle machine with 60 GB of free space)
 	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -exec $(CURDIR)/scripts/quiet-net.sh -count=1 -timeout 60m -v ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s 2>&1 | scripts/quiet-test.sh
 
 archive: build ## write SIZE (20) GB to an S3-compatible STORE (versitygw, seaweedfs, minio) in MINUTES (20), and read it back while nodes are killed and the store fails

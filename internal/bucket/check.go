@@ -31,8 +31,10 @@ func Verify(ctx context.Context, b Bucket) error {
 	return deleted
 }
 
+var errOverwrites = errors.New("the store ignores If-None-Match: it would overwrite objects")
+
 func overwrites(b Bucket) error {
-	return &Error{Op: "check", Bucket: b.Name(), Kind: ErrMisconfigured, Err: errors.New("the store ignores If-None-Match: it would overwrite objects"),
+	return &Error{Op: "check", Bucket: b.Name(), Kind: ErrMisconfigured, Err: errOverwrites,
 		Advice: "use a store with conditional writes, or accept this one with bucket.conditional.writes=false"}
 }
 
@@ -50,6 +52,27 @@ func (s *s3Bucket) check(ctx context.Context) error {
 	if s.checked {
 		return nil
 	}
+	google := strings.HasSuffix(s.client.EndpointURL().Hostname(), ".googleapis.com")
+	err := s.probe(ctx, google)
+	// Google Cloud Storage has other names behind proxies and private endpoints.
+	if !google && conditionFails(err) {
+		if other := s.probe(ctx, true); other == nil || errors.Is(other, ErrUnavailable) {
+			err = other
+		}
+	}
+	s.checked = err == nil
+	return err
+}
+
+// conditionFails reports whether a store has ignored or refused the condition of a write.
+func conditionFails(err error) bool {
+	var r *refusal
+	return errors.Is(err, errOverwrites) || errors.As(err, &r) && r.Code == minio.NotImplemented
+}
+
+// probe selects the conditions of Google Cloud Storage or those of S3, and tests them.
+func (s *s3Bucket) probe(ctx context.Context, google bool) error {
+	s.transport.google.Store(google)
 	key := checkPrefix + rand.Text()
 	try := func(run func(*write) error) error {
 		return run(&write{s: s, key: key, full: s.prefix + key, writer: rand.Text()})
@@ -61,12 +84,12 @@ func (s *s3Bucket) check(ctx context.Context) error {
 		}
 		return w.once(ctx, p)
 	}
-	inParts := func(w *write) error { return w.upload(ctx, strings.NewReader("test"), 4) }
+	large := func(w *write) error { return w.large(ctx, strings.NewReader("test"), 4) }
 	if err := try(once); err != nil {
 		return err
 	}
 	var err error
-	for _, run := range []func(*write) error{once, inParts} {
+	for _, run := range []func(*write) error{once, large} {
 		if err = try(run); err == nil {
 			err = overwrites(s)
 		}
@@ -78,6 +101,5 @@ func (s *s3Bucket) check(ctx context.Context) error {
 	if e := s.delete(ctx, []minio.ObjectInfo{{Key: s.prefix + key}}); err == nil {
 		err = e
 	}
-	s.checked = err == nil
 	return err
 }

@@ -77,7 +77,7 @@ func (l *listing) entries(below string) ([]entry, error) {
 		asFile := strings.HasPrefix(key, l.prefix) && key > l.after
 		// The keys below a directory are greater than after, or after is one of them.
 		asDir := (strings.HasPrefix(key+"/", l.prefix) || strings.HasPrefix(l.prefix, key+"/")) && (key+"/" > l.after || strings.HasPrefix(l.after, key+"/"))
-		if name[0] == '.' || !asFile && !asDir { // uploads, and what NFS keeps of deleted files, begin with a dot
+		if foreign(key) || !asFile && !asDir { // uploads, and what NFS keeps of deleted files, begin with a dot
 			continue
 		}
 		info, err := l.dir.fs.Stat(path.Join(l.dir.root, key))

@@ -32,3 +32,18 @@ func CheckKey(key string) error {
 	}
 	return nil
 }
+
+// foreign reports whether a key is one that consoles, file systems and file managers add to a
+// bucket. Listings omit such objects.
+func foreign(key string) bool {
+	if CheckKey(key) != nil {
+		return true
+	}
+	for element := range strings.SplitSeq(key, "/") {
+		switch element {
+		case "lost+found", "Thumbs.db", "desktop.ini", "@eaDir":
+			return true
+		}
+	}
+	return strings.HasSuffix(key, "_$folder$") // Hadoop's folders
+}

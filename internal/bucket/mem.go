@@ -260,7 +260,7 @@ func (m *Mem) List(ctx context.Context, prefix, after string) iter.Seq2[Object, 
 		m.mu.Unlock()
 		for _, key := range slices.Sorted(maps.Keys(objects)) {
 			o := objects[key]
-			if strings.HasPrefix(key, prefix) && key > after && !yield(Object{Key: key, Size: int64(len(o.content)), Modified: o.modified}, nil) {
+			if strings.HasPrefix(key, prefix) && key > after && !foreign(key) && !yield(Object{Key: key, Size: int64(len(o.content)), Modified: o.modified}, nil) {
 				return
 			}
 		}

@@ -65,8 +65,8 @@ func openS3(c Config, name, prefix string) (*s3Bucket, error) {
 	if err != nil {
 		return nil, &Error{Op: "open", Bucket: s.Name(), Kind: ErrMisconfigured, Err: err, Advice: "check bucket.ca"}
 	}
-	s.transport = &transport{under: under, clock: c.Clock, stall: stallMax, stallOfComplete: stallOfCompleteMax}
 	s.credentials = credentials.New(&keys{instance: c.Instance})
+	s.transport = &transport{under: under, credentials: s.credentials, clock: c.Clock, stall: stallMax, stallOfComplete: stallOfCompleteMax}
 	host, secure, lookup := "s3.amazonaws.com", true, minio.BucketLookupAuto
 	if c.Endpoint != "" {
 		u, err := url.Parse(c.Endpoint)
@@ -79,6 +79,8 @@ func openS3(c Config, name, prefix string) (*s3Bucket, error) {
 	if err != nil {
 		return nil, &Error{Op: "open", Bucket: s.Name(), Kind: ErrMisconfigured, Err: err}
 	}
+	// The library's default are dual-stack hosts, which rules for private endpoints do not name.
+	s.client.SetS3EnableDualstack(strings.Contains(host, "dualstack."))
 	s.client.SetAppInfo("chronik", "1")
 	return s, nil
 }

@@ -107,6 +107,10 @@ func (d *download) request() error {
 		_ = body.Close()
 		return &Error{Op: "read", Bucket: d.s.Name(), Key: strings.TrimPrefix(d.key, d.s.prefix), Kind: ErrMisconfigured, Err: err}
 	}
+	if d.size == 0 { // some stores ignore the range of an empty object
+		_ = body.Close()
+		return io.EOF
+	}
 	d.body, d.etag = body, info.ETag
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -85,6 +87,9 @@ func untrusted(err error) bool {
 	return errors.As(err, &certificate) || errors.As(err, &authority) || errors.As(err, &header)
 }
 
+// credentialCodes are the errors for credentials that the store does not know, or not any more.
+var credentialCodes = []string{"InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidSecurity"}
+
 // explain sets the kind and the advice for an error response.
 func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 	e.Err = &refusal{r}
@@ -103,12 +108,12 @@ func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 			e.Advice = "set bucket.region=" + r.Region
 		}
 		return
-	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken":
-		e.Kind, e.Advice = ErrNotPermitted, "check the credentials, and the clock of this machine"
-		return
 	}
 	switch code := r.StatusCode; {
-	case code == http.StatusForbidden || code == http.StatusUnauthorized:
+	case code == http.StatusUnauthorized || slices.Contains(credentialCodes, r.Code):
+		e.Kind, e.Advice = ErrNotPermitted, "check the credentials, and the clock of this machine"
+	case code < http.StatusMultipleChoices: // the response has ended before its result
+	case code == http.StatusForbidden:
 		e.Kind, e.Advice = ErrNotPermitted, fmt.Sprintf("allow %s on %s", permissions[e.Op], s.Name())
 	case code == http.StatusNotFound:
 		e.Kind, e.Err = ErrNotFound, nil
@@ -119,7 +124,10 @@ func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 	case code == http.StatusInsufficientStorage:
 		e.Advice = "free space in the store"
 	case code == http.StatusNotImplemented:
-		e.Kind, e.Advice = ErrMisconfigured, "use a store with conditional writes, or set bucket.conditional.writes=false"
+		e.Kind = ErrMisconfigured
+		if e.Op == "create" {
+			e.Advice = "use a store with conditional writes, or set bucket.conditional.writes=false"
+		}
 	case code < 500:
 		e.Kind = ErrMisconfigured
 	}
@@ -135,11 +143,14 @@ func (s *s3Bucket) renew(e *Error) bool {
 		return false
 	}
 	switch r.Code {
-	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken":
-		s.credentials.Expire()
-		return true
 	case "AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect":
 		return s.region == "" && r.Region != "" // the library has taken the region from the response
 	}
-	return false
+	// The response to HEAD has no body, so the library takes the status for its code.
+	bodiless := r.StatusCode == http.StatusBadRequest && strings.HasPrefix(r.Code, "400")
+	if e.Kind != ErrNotPermitted && !bodiless {
+		return false
+	}
+	s.credentials.Expire()
+	return true
 }

@@ -14,7 +14,7 @@ import (
 // part is a part of an object in memory.
 type part struct {
 	content []byte
-	sum     string        // MD5 in base64, which the store checks; empty if TLS protects the content
+	sum     string        // MD5 in base64, which the store checks
 	took    time.Duration // to read the content
 	release func()
 }
@@ -58,11 +58,7 @@ func (s *s3Bucket) readPart(ctx context.Context, content io.Reader, size int64, 
 	err = s.fill(p, content)
 	p.took = min(s.clock.Now().Sub(began), sendMax)
 	if err == nil && last {
-		if n, e := io.ReadFull(content, make([]byte, 1)); n > 0 {
-			err = errLonger
-		} else if !errors.Is(e, io.EOF) {
-			err = e
-		}
+		err = ended(content)
 	}
 	if err != nil {
 		p.release()
@@ -71,10 +67,21 @@ func (s *s3Bucket) readPart(ctx context.Context, content io.Reader, size int64, 
 	return p, nil
 }
 
+// ended returns an error unless content is at its end.
+func ended(content io.Reader) error {
+	switch n, err := io.ReadFull(content, make([]byte, 1)); {
+	case n > 0:
+		return errLonger
+	case !errors.Is(err, io.EOF):
+		return err
+	}
+	return nil
+}
+
 // fill reads the content of a part. Its checksum is MD5, which is signed like other headers: some stores do not check the SHA-256 of parts, and all compute
-// MD5 anyway, for the ETag.
+// MD5 anyway, for the ETag. A bucket with Object Lock demands a checksum over TLS, too.
 func (s *s3Bucket) fill(p *part, content io.Reader) error {
-	hash, plain := md5.New(), s.client.EndpointURL().Scheme != "https"
+	hash := md5.New()
 	for rest := p.content; len(rest) > 0; {
 		step := rest[:min(len(rest), readStep)]
 		n, err := io.ReadFull(content, step)
@@ -84,14 +91,10 @@ func (s *s3Bucket) fill(p *part, content io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if plain {
-			_, _ = hash.Write(step) // never fails
-		}
+		_, _ = hash.Write(step) // never fails
 		rest = rest[n:]
 	}
-	if plain {
-		p.sum = base64.StdEncoding.EncodeToString(hash.Sum(nil))
-	}
+	p.sum = base64.StdEncoding.EncodeToString(hash.Sum(nil))
 	return nil
 }
 

@@ -2,7 +2,6 @@ package bucket
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"net/http"
@@ -41,25 +40,40 @@ func (s *s3Bucket) stat(ctx context.Context, op, key string) (info minio.ObjectI
 	if err != nil {
 		return info, err
 	}
-	for renewed := false; ; renewed = true {
-		err = s.try(ctx, op, key, func() error {
-			info, err = s.client.StatObject(ctx, s.name, full, minio.StatObjectOptions{})
-			return err
-		})
-		var r *refusal
-		if renewed || !errors.As(err, &r) || !slices.Contains([]int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden}, r.StatusCode) {
-			return info, err
+	err = s.try(ctx, op, key, func() error {
+		info, err = s.client.StatObject(ctx, s.name, full, minio.StatObjectOptions{})
+		return err
+	})
+	return info, err
+}
+
+// List also omits what a store returns although it is not after the key: callers that skip from
+// directory to directory would never end.
+func (s *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		for o, err := range s.list(ctx, prefix, after, s.page) {
+			if err == nil && (foreign(o.Key) || !follows(o.Key, after)) {
+				continue
+			}
+			if !yield(o, err) {
+				return
+			}
 		}
-		s.credentials.Expire() // a response without a body does not say whether they are too old
 	}
 }
 
-// List asks for objects after a key only together with the prefix of a whole directory, because SeaweedFS leaves out objects otherwise. It
-// continues after the last object if a request fails.
-func (s *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
+// follows reports whether a key is after another one in the order of S3 or in that of SeaweedFS.
+func follows(key, after string) bool {
+	return key > after || slices.Compare(strings.Split(key, "/"), strings.Split(after, "/")) > 0
+}
+
+// list yields what the store lists. It asks for objects after a key only together with the prefix of
+// a whole directory, because SeaweedFS leaves out objects otherwise. It continues after the last
+// object if a request fails.
+func (s *s3Bucket) list(ctx context.Context, prefix, after string, page int) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		all := s.prefix + prefix
-		o := minio.ListObjectsOptions{Prefix: all, Recursive: true, FetchOwner: new(bool), MaxKeys: s.page}
+		o := minio.ListObjectsOptions{Prefix: all, Recursive: true, FetchOwner: new(bool), MaxKeys: page}
 		for r := (retries{}); ; {
 			if start := s.prefix + after; after != "" && start >= all {
 				if !strings.HasPrefix(start, all) {
@@ -71,6 +85,9 @@ func (s *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Obj
 			for found := range s.client.ListObjectsIter(ctx, s.name, o) {
 				if failed = found.Err; failed != nil {
 					break
+				}
+				if found.Key < all { // the store ignores start-after, and lists the whole directory
+					continue
 				}
 				after, r = strings.TrimPrefix(found.Key, s.prefix), retries{}
 				if !strings.HasPrefix(found.Key, all) || !yield(Object{Key: after, Size: found.Size, Modified: found.LastModified}, nil) {

@@ -17,8 +17,12 @@ const abortMax = 5 * time.Second
 // errRestart is returned if the store wants an upload to begin again.
 var errRestart = errors.New("the store has dropped the upload")
 
-// inParts creates a large object.
-func (w *write) inParts(ctx context.Context, content io.Reader, size int64) error {
+// large creates an object that does not fit into a part.
+func (w *write) large(ctx context.Context, content io.Reader, size int64) error {
+	send := w.upload
+	if w.s.transport.google.Load() {
+		send = w.stream
+	}
 	seeker, seeks := content.(io.Seeker)
 	start := int64(0)
 	if seeks {
@@ -27,7 +31,7 @@ func (w *write) inParts(ctx context.Context, content io.Reader, size int64) erro
 		seeks = err == nil
 	}
 	for r := (retries{}); ; {
-		err := w.upload(ctx, content, size)
+		err := send(ctx, content, size)
 		if !errors.Is(err, errRestart) {
 			return err
 		}

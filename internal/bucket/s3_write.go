@@ -3,7 +3,9 @@ package bucket
 import (
 	"bytes"
 	"context"
+	"crypto/md5"
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -29,7 +31,7 @@ func (s *s3Bucket) Create(ctx context.Context, key string, content io.Reader, si
 	}
 	w := &write{s: s, key: key, full: full, writer: rand.Text()}
 	if size > onceMax {
-		return w.inParts(ctx, content, size)
+		return w.large(ctx, content, size)
 	}
 	part, err := s.readPart(ctx, content, size, true)
 	if err != nil {
@@ -118,8 +120,10 @@ func (s *s3Bucket) Replace(ctx context.Context, key string, content []byte) erro
 	if err != nil {
 		return err
 	}
+	sum := md5.Sum(content)
 	return s.try(ctx, "replace", key, func() error {
-		_, err := s.client.PutObject(ctx, s.name, full, bytes.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{DisableContentSha256: true})
+		_, err := s.client.PutObject(ctx, s.name, full, bytes.NewReader(content), int64(len(content)), base64.StdEncoding.EncodeToString(sum[:]), "",
+			minio.PutObjectOptions{DisableContentSha256: true})
 		return err
 	})
 }
@@ -149,12 +153,11 @@ func (s *s3Bucket) delete(ctx context.Context, batch []minio.ObjectInfo) error {
 	for r := (retries{}); ; {
 		var left []minio.ObjectInfo
 		failed := ctx.Err() // the iterator does not return it
-		if failed == nil && len(batch) == 1 {
-			if failed = s.client.RemoveObject(ctx, s.name, batch[0].Key, minio.RemoveObjectOptions{}); failed != nil {
-				left = batch
-			}
-		} else if failed == nil {
+		if failed == nil && len(batch) > 1 {
 			left, failed = s.deleteMany(ctx, batch)
+		}
+		if len(batch) == 1 || slices.Contains(withoutDeleteMany, status(failed)) {
+			left, failed = s.deleteEach(ctx, batch)
 		}
 		if failed == nil {
 			return nil
@@ -169,6 +172,23 @@ func (s *s3Bucket) delete(ctx context.Context, batch []minio.ObjectInfo) error {
 	}
 }
 
+// withoutDeleteMany are the responses of stores that delete only one object at a time, such as
+// Google Cloud Storage.
+var withoutDeleteMany = []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}
+
+// absent reports whether an object was not there to be deleted. S3 does not say so, others do.
+func absent(err error) bool { return minio.ToErrorResponse(err).Code == minio.NoSuchKey }
+
+// deleteEach is deleteMany with a request for each object.
+func (s *s3Bucket) deleteEach(ctx context.Context, batch []minio.ObjectInfo) (left []minio.ObjectInfo, failed error) {
+	for i, o := range batch {
+		if err := s.client.RemoveObject(ctx, s.name, o.Key, minio.RemoveObjectOptions{}); err != nil && !absent(err) {
+			return batch[i:], err
+		}
+	}
+	return nil, nil
+}
+
 // deleteMany returns the objects that were not deleted, and the error of the first one.
 func (s *s3Bucket) deleteMany(ctx context.Context, batch []minio.ObjectInfo) (left []minio.ObjectInfo, failed error) {
 	results, err := s.client.RemoveObjectsWithIter(ctx, s.name, slices.Values(batch), minio.RemoveObjectsOptions{})
@@ -176,7 +196,7 @@ func (s *s3Bucket) deleteMany(ctx context.Context, batch []minio.ObjectInfo) (le
 		return batch, err
 	}
 	for r := range results {
-		if r.Err == nil {
+		if r.Err == nil || absent(r.Err) && r.ObjectName != "" {
 			continue
 		}
 		var one minio.ErrorResponse

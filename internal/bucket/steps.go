@@ -2,11 +2,13 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -68,11 +70,80 @@ func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 	if step("upload", size, func() error { return b.Create(ctx, large, io.LimitReader(&repeated{block: randomBlock()}, size), size) }) {
 		step("download", size, func() error { return fetchBlocks(ctx, b, large, size) })
 	}
-	step("delete the objects", 0, func() error { return b.Delete(ctx, small, large) })
+	step("list after a key", 0, func() error { return checkListing(ctx, b) })
+	step("replace an object", 0, func() error { return checkReplace(ctx, b, small) })
+	if step("delete the objects", 0, func() error { return checkDelete(ctx, b, small, large) }) {
+		step("delete a missing object", 0, func() error { return b.Delete(ctx, small) })
+	}
 	step("find unfinished uploads", 0, func() error {
 		_, err := b.Sweep(ctx, checkPrefix, time.Now().Add(-24*time.Hour))
 		return err
 	})
+}
+
+// checkListing checks the listings that find backups: in order, in pages, from a part of a name on,
+// and after a key that may not exist.
+func checkListing(ctx context.Context, b Bucket) (err error) {
+	dir := checkPrefix + rand.Text() + "/"
+	keys := []string{dir + "a/1", dir + "a/3", dir + "b/1", dir + "c1"}
+	defer func() { err = cmp.Or(err, b.Delete(ctx, keys...)) }()
+	for _, i := range []int{2, 0, 3, 1} {
+		if err := b.Create(ctx, keys[i], strings.NewReader("test"), 4); err != nil {
+			return err
+		}
+	}
+	for _, l := range []struct {
+		prefix, after string
+		want          []string
+	}{{dir, "", keys}, {dir + "c", "", keys[3:]}, {dir, keys[0], keys[1:]}, {dir, dir + "a0", keys[2:]}, {dir, keys[3], nil}} {
+		objects := b.List(ctx, l.prefix, l.after)
+		if s, ok := b.(*s3Bucket); ok {
+			objects = s.list(ctx, l.prefix, l.after, 2)
+		}
+		var got []string
+		for o, err := range objects {
+			if err != nil {
+				return err
+			}
+			if !foreign(o.Key) {
+				got = append(got, o.Key)
+			}
+			if len(got) > len(keys) { // the store repeats a page
+				break
+			}
+		}
+		if !slices.Equal(got, l.want) {
+			return &Error{Op: "list", Bucket: b.Name(), Key: l.prefix, Kind: ErrMisconfigured, Err: fmt.Errorf("after %q the store lists %q, want %q", l.after, got, l.want),
+				Advice: "use a store whose ListObjectsV2 sorts keys and supports prefix, start-after and continuation-token"}
+		}
+	}
+	return nil
+}
+
+// checkReplace checks what the version hint of a table needs.
+func checkReplace(ctx context.Context, b Bucket, key string) error {
+	if err := b.Replace(ctx, key, []byte("other")); err != nil {
+		return err
+	}
+	o, err := b.Stat(ctx, key)
+	if err == nil && o.Size != int64(len("other")) {
+		err = &Error{Op: "replace", Bucket: b.Name(), Key: key, Kind: ErrMisconfigured, Err: errors.New("the store returns the former object"),
+			Advice: "turn off the cache in front of the store"}
+	}
+	return err
+}
+
+func checkDelete(ctx context.Context, b Bucket, keys ...string) error {
+	if err := b.Delete(ctx, keys...); err != nil {
+		return err
+	}
+	switch _, err := b.Stat(ctx, keys[0]); {
+	case err == nil:
+		return &Error{Op: "delete", Bucket: b.Name(), Key: keys[0], Kind: ErrMisconfigured, Err: errors.New("the store still has the object")}
+	case !errors.Is(err, ErrNotFound):
+		return err
+	}
+	return nil
 }
 
 func randomBlock() []byte {

@@ -184,7 +184,9 @@ func (c *chain) prune(ctx context.Context, newest, keep int64) error {
 		if o.Key >= c.key(min(newest-kept, keep)) {
 			break
 		}
-		old = append(old, o.Key)
+		if _, err := strconv.ParseInt(strings.TrimPrefix(o.Key, c.prefix()), 10, 64); err == nil {
+			old = append(old, o.Key)
+		}
 	}
 	if len(old) == 0 {
 		return nil

@@ -92,8 +92,10 @@ func directories(ctx context.Context, b bucket.Bucket) func(yield func(string, e
 					yield("", err)
 					return
 				}
-				directory, _, _ = strings.Cut(o.Key, "/")
-				break
+				if first, _, below := strings.Cut(o.Key, "/"); below {
+					directory = first
+					break
+				}
 			}
 			if directory == "" || !yield(directory, nil) {
 				return

@@ -105,7 +105,7 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 			if err != nil {
 				return "", err
 			}
-			if o.Key != key {
+			if o.Key != key && isReport(o.Key) {
 				old = append(old, o.Key)
 			}
 		}
@@ -117,6 +117,12 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 		return key, nil
 	}
 	return key, b.Delete(ctx, old...)
+}
+
+// isReport tells the key of a report from that of an object that somebody has put beside it.
+func isReport(key string) bool {
+	written, ok := strings.CutSuffix(key[strings.LastIndexByte(key, '/')+1:], ".json.gz")
+	return ok && len(written) == 20 && strings.Trim(written, "0123456789") == ""
 }
 
 // reports returns the newest report of each node.
@@ -143,7 +149,9 @@ func newestReports(ctx context.Context, b bucket.Bucket, directory string) (map[
 		if err != nil {
 			return nil, err
 		}
-		newest[o.Key[:strings.LastIndexByte(o.Key, '/')]] = o.Key // in the order of their times
+		if isReport(o.Key) {
+			newest[o.Key[:strings.LastIndexByte(o.Key, '/')]] = o.Key // in the order of their times
+		}
 	}
 	return newest, nil
 }

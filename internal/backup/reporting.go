@@ -82,7 +82,9 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 		if err != nil {
 			return err
 		}
-		newest = o.Key
+		if isReport(o.Key) {
+			newest = o.Key
+		}
 	}
 	var groups []Group
 	if newest != "" {

@@ -21,7 +21,11 @@ import (
 var imports embed.FS
 
 // File is a schema with its messages.
-type File struct{ descriptor protoreflect.FileDescriptor }
+type File struct {
+	descriptor protoreflect.FileDescriptor
+	// implicit are the messages that the compiler derives from maps and groups in a source.
+	implicit map[protoreflect.FullName]bool
+}
 
 // mainFile is the name of a source that has none. No import can mean it.
 const mainFile = "//schema.proto"
@@ -33,20 +37,20 @@ const compileMax = 10 * time.Second
 // imports, by name. Those of google/protobuf, google/type and confluent need not be there.
 func Compile(text string, references map[string]string) (*File, error) {
 	files := map[string]protocompile.SearchResult{}
-	name := mainFile
+	name, implicit := mainFile, map[protoreflect.FullName]bool{}
 	if set := descriptors(text); len(set) > 0 {
 		for _, f := range set {
 			files[f.GetName()] = protocompile.SearchResult{Proto: f}
 		}
 		name = set[len(set)-1].GetName() // protoc writes imports first
 	} else {
-		files[mainFile] = protocompile.SearchResult{Source: strings.NewReader(text)}
+		files[mainFile] = source(mainFile, text, implicit)
 	}
 	for name, text := range references {
 		if set := descriptors(text); len(set) > 0 {
 			files[name] = protocompile.SearchResult{Proto: set[len(set)-1]}
 		} else {
-			files[name] = protocompile.SearchResult{Source: strings.NewReader(text)}
+			files[name] = source(name, text, implicit)
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), compileMax)
@@ -67,7 +71,7 @@ func Compile(text string, references map[string]string) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the Protobuf schema: %s", strings.ReplaceAll(err.Error(), mainFile+":", "line "))
 	}
-	return &File{compiled[0]}, nil
+	return &File{compiled[0], implicit}, nil
 }
 
 // descriptors returns the files of a descriptor set, or of a single descriptor, in base64; nil for a source.
@@ -123,23 +127,6 @@ func (f *File) Decoder(name string) (*Decoder, error) {
 		names = append(names, full)
 	}
 	return nil, fmt.Errorf("the Protobuf schema has no message %s; it has %s", name, strings.Join(names, ", "))
-}
-
-// At returns the decoder of the message that Confluent's message indexes name: each is the position in the file or in the message before.
-func (f *File) At(indexes []int) (*Decoder, error) {
-	in := f.descriptor.Messages()
-	var m protoreflect.MessageDescriptor
-	for _, i := range indexes {
-		if i < 0 || i >= in.Len() {
-			return nil, fmt.Errorf("the Protobuf schema has no message with the indexes %v", indexes)
-		}
-		m = in.Get(i)
-		in = m.Messages()
-	}
-	if m == nil {
-		return nil, errors.New("the value names no message")
-	}
-	return newDecoder(m), nil
 }
 
 // messages appends messages and those in them, except for the entries of maps.

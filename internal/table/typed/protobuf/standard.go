@@ -19,7 +19,7 @@ func isStandard(path string) bool {
 }
 
 // checkPackages returns an error if a schema or one of its imports defines messages of google.protobuf: those with the names of standard ones would be
-// taken for them.
+// taken for them. It also checks the entries of their maps.
 func checkPackages(f protoreflect.FileDescriptor, seen map[string]bool) error {
 	if seen[f.Path()] || isStandard(f.Path()) {
 		return nil
@@ -27,6 +27,9 @@ func checkPackages(f protoreflect.FileDescriptor, seen map[string]bool) error {
 	seen[f.Path()] = true
 	if f.Package() == "google.protobuf" {
 		return errors.New("the package google.protobuf is that of Protobuf's own files: choose another one")
+	}
+	if err := checkEntries(f.Messages()); err != nil {
+		return err
 	}
 	for i := range f.Imports().Len() {
 		if err := checkPackages(f.Imports().Get(i).FileDescriptor, seen); err != nil {

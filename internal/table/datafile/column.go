@@ -21,6 +21,9 @@ type column struct {
 	value *jsonlite.Value // of the object that is being written
 	typed *typed.Value    // the same of a value with a schema,
 	plan  *plan           // and how it is written
+
+	nanos      int64 // of the time in an earlier column of the object that is being written
+	lacksNanos bool  // a column for the nanoseconds of this time was requested
 }
 
 // layout is a schema with the columns of its files.
@@ -87,6 +90,11 @@ func node(f *schema.Field) parquet.Node {
 			group[c.Name] = node(c)
 		}
 		n = group
+	}
+	// The vectorized reader of Iceberg before 1.10 knows only plain and dictionary encodings. It is
+	// not used for fields of a struct, such as these.
+	if f.ID == schema.OffsetID || f.ID == schema.TimestampID {
+		n = parquet.Encoded(n, &parquet.DeltaBinaryPacked)
 	}
 	if f.Required {
 		n = parquet.Required(n)

@@ -73,8 +73,13 @@ func (w *Writer) object(parent *column, children []*column, sources map[string][
 		target.value = value
 	}
 	for _, c := range children {
-		value := c.value
-		c.value = nil
+		value, nanos := c.value, c.nanos
+		c.value, c.nanos = nil, 0
+		if nanos > 0 {
+			w.leaf(c, parquet.Int64Value(nanos), rep, def+1)
+			complete = complete && value == nil
+			continue
+		}
 		complete = w.put(c, value, rep, def) && complete
 	}
 	return complete
@@ -123,6 +128,9 @@ func fits(c *column, v *jsonlite.Value) bool {
 			seen[name] = true
 		}
 		return true
+	case schema.Date, schema.Time, schema.Timestamp, schema.LocalTimestamp:
+		_, ok := timeOf(c.Kind, v)
+		return ok
 	}
 	_, ok := stated(c, v)
 	return ok
@@ -156,6 +164,10 @@ func (w *Writer) put(c *column, v *jsonlite.Value, rep, def int) bool {
 		return w.list(c, v, rep, def)
 	case schema.Map:
 		return w.entries(c, v, rep, def)
+	case schema.Date, schema.Time, schema.Timestamp, schema.LocalTimestamp:
+		t, _ := timeOf(c.Kind, v)
+		w.leaf(c, t.value, rep, def)
+		return (t.nanos == 0 || w.keepNanos(c, t.nanos)) && !t.finer
 	default:
 		value, _ := stated(c, v)
 		w.leaf(c, value, rep, def)

@@ -2,8 +2,6 @@ package datafile
 
 import (
 	"regexp"
-	"strings"
-	"time"
 
 	"github.com/parquet-go/jsonlite"
 	"github.com/parquet-go/parquet-go"
@@ -40,12 +38,9 @@ func (c *column) prefer(stated *schema.Field) {
 	}
 }
 
-var (
-	decimalText = regexp.MustCompile(`^-?[0-9]{1,80}(\.[0-9]{1,80})?$`)
-	belowNanos  = regexp.MustCompile(`[.,][0-9]{10}`) // time.Parse ignores the tenth digit
-)
+var decimalText = regexp.MustCompile(`^-?[0-9]{1,80}(\.[0-9]{1,80})?$`)
 
-// stated returns a JSON value as one of a type that JSON does not have. It reports false if the column cannot hold it without loss.
+// stated returns a JSON value as a decimal or a UUID. It reports false if the column cannot hold it without loss.
 func stated(c *column, v *jsonlite.Value) (parquet.Value, bool) {
 	text := ""
 	switch {
@@ -69,26 +64,6 @@ func stated(c *column, v *jsonlite.Value) (parquet.Value, bool) {
 	case schema.UUID:
 		id, ok := schema.AsUUID(text)
 		return parquet.FixedLenByteArrayValue(id), ok
-	case schema.Date:
-		t, err := time.Parse(time.DateOnly, text)
-		return parquet.Int32Value(int32(t.Unix() / (24 * 3600))), err == nil && t.Year() > 0
-	case schema.Time:
-		t, err := time.Parse("15:04:05", text) // accepts a fraction, too
-		micros := t.Sub(t.Truncate(24*time.Hour)) / time.Microsecond
-		return parquet.Int64Value(int64(micros)), err == nil && t.Nanosecond()%1000 == 0 && !belowNanos.MatchString(text)
-	case schema.Timestamp:
-		return timestamp(time.RFC3339, text)
-	case schema.LocalTimestamp:
-		return timestamp("2006-01-02T15:04:05", text)
 	}
 	return parquet.Value{}, false
-}
-
-func timestamp(layout, text string) (parquet.Value, bool) {
-	t, err := time.Parse(layout, strings.Replace(text, " ", "T", 1))
-	if err != nil || t.Nanosecond()%1000 != 0 || belowNanos.MatchString(text) {
-		return parquet.Value{}, false
-	}
-	millis := t.UnixMilli()
-	return parquet.Int64Value(t.UnixMicro()), millis >= timestampFirst && millis <= timestampLast
 }

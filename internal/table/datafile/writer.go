@@ -54,7 +54,6 @@ func NewWriter(s *schema.Schema, f Format) *Writer {
 		parquet.CreatedBy("chronik", "1", ""),
 		parquet.PageBufferSize(min(pageBytes, max(pagesBytes/len(l.byLeaf), 8<<10))),
 		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.RLEDictionary),
-		parquet.DefaultEncodingFor(parquet.Int64, &parquet.DeltaBinaryPacked),
 		parquet.DictionaryMaxBytes(dictionaryMax),
 		parquet.DataPageVersion(1),
 	)

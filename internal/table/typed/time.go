@@ -32,11 +32,19 @@ func Micros(micros int64) (parquet.Value, bool) {
 	return parquet.Int64Value(micros), micros >= firstDay*dayMicros && micros < (lastDay+1)*dayMicros
 }
 
+// NanosSuffix ends the source of a column with the nanoseconds of a time.
+const NanosSuffix = ".nanos"
+
+// NanosField returns the column for the nanoseconds of the time in another column.
+func NanosField(name, source string) *schema.Field {
+	return &schema.Field{Name: name + "_nanos", Source: source + NanosSuffix, Kind: schema.Long}
+}
+
 // Nanos returns the part of a time with nanoseconds, which tables do not have. A second column, such as created_nanos, has those beyond the
 // microsecond; it is null if there are none. split returns the microseconds since 1970 and the nanoseconds after them.
 func Nanos[V any](b *Budget, name string, kind schema.Kind, split func(v V) (micros, nanos int64)) Part[V] {
 	b.columns += 2
-	columns := []*schema.Field{{Name: name, Source: name, Kind: kind}, {Name: name + "_nanos", Source: name + ".nanos", Kind: schema.Long}}
+	columns := []*schema.Field{{Name: name, Source: name, Kind: kind}, NanosField(name, name)}
 	return Part[V]{Columns: columns, Put: func(_ *Arena, v V, columns []Value) bool {
 		micros, nanos := split(v)
 		scalar, ok := Micros(micros)

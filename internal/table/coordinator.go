@@ -62,6 +62,8 @@ type coordinator struct {
 	next     map[int32]kafka.Offset // of the table, or after records that do not belong into it
 	epochs   epochs
 	swept    time.Time
+	awaited  time.Time // since when files of a copied table are missing; zero if none are
+	strayed  bool      // a sweep has found a path outside of the table's location
 
 	mu struct {
 		sync.Mutex
@@ -269,6 +271,10 @@ func (c *coordinator) load(ctx context.Context) error {
 	if errors.Is(err, bucket.ErrNotFound) {
 		t, err = iceberg.Create(c.s.o.Bucket, c.dir), nil
 		t.Meta.Properties[topicProperty] = c.name
+		t.Meta.Properties[vectorizedProperty] = strconv.FormatBool(c.s.o.Metadata.Image().Level() >= plainLevel)
+	}
+	if err == nil {
+		t, err = c.adopt(ctx, t)
 	}
 	if err != nil {
 		return err
@@ -345,6 +351,9 @@ func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID]
 			q := q
 			q.Partitions = spans
 			a, err := c.s.ask(ctx, leader, &q)
+			if err == nil && a.File != nil {
+				err = c.locate(ctx, a.File)
+			}
 			if err != nil {
 				a = &answer{Partitions: slices.Clone(spans)}
 				for i := range a.Partitions {

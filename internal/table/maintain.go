@@ -39,6 +39,9 @@ func (c *coordinator) maintain(ctx context.Context) {
 	if err != nil {
 		c.log.Warn("old files of the table not deleted; trying again in an hour", "error", err)
 		c.swept = now.Add(sweepRetry - sweepInterval)
+		if errors.Is(err, iceberg.ErrOutside) {
+			c.table, c.strayed = nil, true // the next load rewrites the paths
+		}
 		return
 	}
 	c.swept = now
@@ -111,7 +114,11 @@ func (e *lostFile) Unwrap() error { return e.error }
 
 // copyFile adds the rows of a data file to w, except for those that drop chooses.
 func (c *coordinator) copyFile(ctx context.Context, w *datafile.Writer, path string, drop func(partition int32, offset int64) bool) error {
-	content, err := bucket.ReadAll(ctx, c.s.o.Bucket, c.table.Key(path), fileMaxBytes)
+	key := c.table.Key(path)
+	if key == "" {
+		return &lostFile{fmt.Errorf("%s: %w", path, iceberg.ErrOutside)}
+	}
+	content, err := bucket.ReadAll(ctx, c.s.o.Bucket, key, fileMaxBytes)
 	if unread := (*bucket.Error)(nil); errors.As(err, &unread) && !errors.Is(err, bucket.ErrNotFound) {
 		return err
 	}

@@ -5,5 +5,9 @@
 // outcome the file shows who won. Only version-hint.text is ever overwritten; it helps engines without a catalog to find the last version.
 //
 // [Table] is one version of a table, with the changes that lead to the next: [Table.Append], [Table.Replace]. A table has no partitions:
-// statistics of each file let engines skip it. Start reading at table.go, then metadata.go and manifest.go.
+// statistics of each file let engines skip it.
+//
+// Iceberg's paths are absolute, so a table in a copy of its bucket needs [Table.Relocate].
+//
+// Start reading at table.go, then metadata.go and manifest.go.
 package iceberg

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
@@ -96,6 +98,17 @@ func encodeManifest(s *schema.Schema, entries []entry) ([]byte, error) {
 	return encode(manifestSchema, entries, map[string][]byte{
 		"schema": columns, "schema-id": []byte(strconv.Itoa(s.ID)), "partition-spec": []byte("[]"), "partition-spec-id": []byte("0"), "content": []byte("data"),
 	})
+}
+
+// reencodeManifest returns a manifest with other entries. Its header stays.
+func reencodeManifest(content []byte, entries []entry) ([]byte, error) {
+	r, err := ocf.NewReader(bytes.NewReader(content))
+	if err != nil {
+		return nil, err
+	}
+	meta := maps.Clone(r.Metadata())
+	maps.DeleteFunc(meta, func(name string, _ []byte) bool { return strings.HasPrefix(name, "avro.") })
+	return encode(manifestSchema, entries, meta)
 }
 
 func encodeManifestList(s *Snapshot, list []manifest) ([]byte, error) {

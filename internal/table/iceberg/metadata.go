@@ -128,14 +128,35 @@ func (m *Metadata) expire(now time.Time) {
 		minutes[minute], hours[hour] = true, true
 		return !keep
 	})
-	kept, schemas := map[int64]bool{}, map[int]bool{m.CurrentSchemaID: true}
+	schemas := map[int]bool{m.CurrentSchemaID: true}
 	for _, s := range m.Snapshots {
-		kept[s.SnapshotID], schemas[s.SchemaID] = true, true
+		schemas[s.SchemaID] = true
 	}
-	m.SnapshotLog = slices.DeleteFunc(slices.Clone(m.SnapshotLog), func(s SnapshotLogged) bool { return !kept[s.SnapshotID] })
+	m.SnapshotLog = m.history()
 	m.Schemas = slices.DeleteFunc(slices.Clone(m.Schemas), func(s *schema.Schema) bool { return !schemas[s.ID] })
 	m.MetadataLog = m.MetadataLog[max(0, len(m.MetadataLog)-metadataLogMax):]
 }
+
+// history returns the snapshot log from the last expired snapshot on, as Iceberg's specification
+// demands. Engines take the last entry before a time as the state at that time, so a gap in the log
+// would give them an older state.
+func (m *Metadata) history() []SnapshotLogged {
+	parents := make(map[int64]*int64, len(m.Snapshots))
+	for _, s := range m.Snapshots {
+		parents[s.SnapshotID] = s.ParentSnapshotID
+	}
+	first := len(m.SnapshotLog)
+	for id := &m.CurrentSnapshotID; id != nil && first > 0 && m.SnapshotLog[first-1].SnapshotID == *id; first-- {
+		var kept bool
+		if id, kept = parents[*id]; !kept {
+			break
+		}
+	}
+	return m.SnapshotLog[first:]
+}
+
+// HasGaps reports whether the snapshot log omits snapshots, as older releases wrote it.
+func (m *Metadata) HasGaps() bool { return len(m.history()) < len(m.SnapshotLog) }
 
 // next returns a copy that can be changed.
 func (m *Metadata) next() *Metadata {

@@ -2,6 +2,7 @@ package iceberg
 
 import (
 	"context"
+	"path"
 	"time"
 
 	"chronik/internal/bucket"
@@ -12,6 +13,7 @@ import (
 const sweepAge = 3 * 24 * time.Hour
 
 // Sweep deletes old files that no snapshot of the table names: those of failed commits, merged ones, and old metadata. It returns their number.
+// It deletes nothing, and returns ErrOutside, while the table names a file at another location.
 func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 	needed, err := t.needed(ctx)
 	if err != nil {
@@ -26,9 +28,7 @@ func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 		if o.Modified.After(last) {
 			last = o.Modified
 		}
-		// A slow reader may have found one of the last versions through an old hint.
-		version := versionOf(t.dir, o.Key)
-		if !needed[o.Key] && o.Key != t.dir+hintKey && (version == 0 || version < t.Version-metadataLogMax) {
+		if !needed[o.Key] && t.sweepable(o.Key) {
 			unneeded = append(unneeded, o)
 		}
 	}
@@ -44,27 +44,52 @@ func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 	return len(old), t.bucket.Delete(ctx, old...)
 }
 
+// sweepable reports whether a key is that of a data file, a manifest, a manifest list or an old
+// version. Files of other programs stay.
+func (t *Table) sweepable(key string) bool {
+	if version := versionOf(t.dir, key); version > 0 {
+		// A slow reader may have found one of the last versions through an old hint.
+		return version < t.Version-metadataLogMax
+	}
+	dir, extension := path.Dir(key), path.Ext(key)
+	return dir == t.dir+"/data" && extension == ".parquet" || dir == t.dir+"/metadata" && extension == ".avro"
+}
+
 // needed returns the keys of all files that belong to a snapshot.
 func (t *Table) needed(ctx context.Context) (map[string]bool, error) {
 	keys := map[string]bool{}
+	need := func(location string) error {
+		if !t.Holds(location) {
+			return t.outside(location)
+		}
+		keys[t.Key(location)] = true
+		return nil
+	}
 	for i := range t.Meta.Snapshots {
 		s := &t.Meta.Snapshots[i]
-		keys[t.Key(s.ManifestList)] = true
+		if err := need(s.ManifestList); err != nil {
+			return nil, err
+		}
 		list, err := t.listOf(ctx, s)
 		if err != nil {
 			return nil, err
 		}
 		for _, m := range list {
-			if keys[t.Key(m.Path)] {
+			seen := keys[t.Key(m.Path)]
+			if err := need(m.Path); err != nil {
+				return nil, err
+			}
+			if seen {
 				continue
 			}
-			keys[t.Key(m.Path)] = true
 			entries, err := t.live(ctx, &m)
 			if err != nil {
 				return nil, err
 			}
 			for _, e := range entries {
-				keys[t.Key(e.File.Path)] = true
+				if err := need(e.File.Path); err != nil {
+					return nil, err
+				}
 			}
 		}
 	}

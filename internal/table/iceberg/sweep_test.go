@@ -16,13 +16,13 @@ func TestSweepWithClockAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := testkit.Context(t, 1000*time.Hour)
 		b := bucket.NewMem(clock.System{}, 1)
-		table, err := Create(b, "t").Append(ctx, []DataFile{{Path: "a", Format: "PARQUET", Records: 1, Bytes: 1}}, Change{Now: time.Now()})
+		table, err := Create(b, "t").Append(ctx, []DataFile{{Path: Location(b, "t/data/a.parquet"), Format: "PARQUET", Records: 1, Bytes: 1}}, Change{Now: time.Now()})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for days, want := range []int{0, 0, 0, 0, 1} {
 			if days == 0 {
-				if err := b.Create(ctx, "t/data/uploaded", strings.NewReader("x"), 1); err != nil {
+				if err := b.Create(ctx, "t/data/uploaded.parquet", strings.NewReader("x"), 1); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -142,9 +143,26 @@ func (t *Table) MetadataLocation() string {
 	return t.Meta.Location + strings.TrimPrefix(versionKey(t.dir, t.Version), t.dir)
 }
 
-// Key returns the key of a file that the metadata name.
+// Key returns the key of a file that the metadata name, also under a former location of the table.
+// The key is empty if the path is not in a directory of the table.
 func (t *Table) Key(location string) string {
-	return t.dir + strings.TrimPrefix(location, t.Meta.Location)
+	name, ok := strings.CutPrefix(location, t.Meta.Location+"/")
+	if element := "/" + path.Base(t.dir) + "/"; !ok && strings.Contains(location, element) {
+		name, ok = location[strings.LastIndex(location, element)+len(element):], true
+	}
+	if !ok || bucket.CheckKey(name) != nil {
+		return ""
+	}
+	return t.dir + "/" + name
+}
+
+// read returns a manifest or a manifest list.
+func (t *Table) read(ctx context.Context, location string) ([]byte, error) {
+	key := t.Key(location)
+	if key == "" {
+		return nil, t.outside(location)
+	}
+	return bucket.ReadAll(ctx, t.bucket, key, manifestMaxBytes)
 }
 
 // list returns the manifests of the current snapshot.
@@ -159,7 +177,7 @@ func (t *Table) list(ctx context.Context) ([]manifest, error) {
 }
 
 func (t *Table) listOf(ctx context.Context, s *Snapshot) ([]manifest, error) {
-	content, err := bucket.ReadAll(ctx, t.bucket, t.Key(s.ManifestList), manifestMaxBytes)
+	content, err := t.read(ctx, s.ManifestList)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +204,7 @@ func (t *Table) Files(ctx context.Context, s *Snapshot) ([]DataFile, error) {
 }
 
 func (t *Table) entries(ctx context.Context, m *manifest) ([]entry, error) {
-	content, err := bucket.ReadAll(ctx, t.bucket, t.Key(m.Path), manifestMaxBytes)
+	content, err := t.read(ctx, m.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -237,13 +255,8 @@ func (t *Table) commit(ctx context.Context, operation string, entries []entry, k
 		list = append([]manifest{m}, keep...)
 	}
 	s.Summary = summary(operation, t.Meta, entries)
-	content, err := encodeManifestList(&s, list)
-	if err != nil {
-		return nil, err
-	}
-	key := t.dir + "/metadata/snap-" + strconv.FormatInt(s.SnapshotID, 10) + "-" + uuid() + ".avro"
-	s.ManifestList = next.Location + strings.TrimPrefix(key, t.dir)
-	if err := t.write(ctx, key, content); err != nil {
+	var err error
+	if s.ManifestList, err = t.writeList(ctx, &s, list); err != nil {
 		return nil, err
 	}
 	if t.Version > 0 {
@@ -260,14 +273,36 @@ func (t *Table) commit(ctx context.Context, operation string, entries []entry, k
 	return t.publish(ctx, next, list)
 }
 
+// Amend commits properties and a correct snapshot log, without a new snapshot. The errors are those
+// of Append.
+func (t *Table) Amend(ctx context.Context, properties map[string]string, now time.Time) (*Table, error) {
+	next := t.Meta.next()
+	maps.Copy(next.Properties, properties)
+	next.MetadataLog = append(next.MetadataLog, MetadataLogged{t.MetadataLocation(), next.LastUpdatedMS})
+	next.LastUpdatedMS, next.SnapshotLog = max(now.UnixMilli(), next.LastUpdatedMS), next.history()
+	return t.publish(ctx, next, t.manifests)
+}
+
+// writeList writes the manifest list of a snapshot and returns its path.
+func (t *Table) writeList(ctx context.Context, s *Snapshot, list []manifest) (string, error) {
+	content, err := encodeManifestList(s, list)
+	if err != nil {
+		return "", err
+	}
+	key := t.dir + "/metadata/snap-" + strconv.FormatInt(s.SnapshotID, 10) + "-" + uuid() + ".avro"
+	return Location(t.bucket, key), t.write(ctx, key, content)
+}
+
+func (t *Table) newManifestKey() string { return t.dir + "/metadata/" + uuid() + "-m0.avro" }
+
 func (t *Table) writeManifest(ctx context.Context, columns *schema.Schema, s *Snapshot, entries []entry) (manifest, error) {
 	content, err := encodeManifest(columns, entries)
 	if err != nil {
 		return manifest{}, err
 	}
-	key := t.dir + "/metadata/" + uuid() + "-m0.avro"
+	key := t.newManifestKey()
 	m := manifest{
-		Path: t.Meta.Location + strings.TrimPrefix(key, t.dir), Length: int64(len(content)), SnapshotID: s.SnapshotID,
+		Path: Location(t.bucket, key), Length: int64(len(content)), SnapshotID: s.SnapshotID,
 		SequenceNumber: s.SequenceNumber, MinSequenceNumber: s.SequenceNumber,
 	}
 	for i := range entries {

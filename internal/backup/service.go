@@ -49,8 +49,9 @@ type Service struct {
 		last      *Entry          // the newest backup; nil if there is none
 		confirmed int64           // when Confirm read it, in milliseconds since 1970
 	}
-	reported reported // used only by Run
-	wrote    struct { // the last backup that this node has written; used only by Run
+	turn     chan struct{} // has one slot, which guards the following
+	reported reported
+	wrote    struct { // the last backup that this node has written
 		at   time.Time
 		took time.Duration
 	}
@@ -77,7 +78,7 @@ const (
 )
 
 // New returns a Service; Run starts it.
-func New(o Options) *Service { return &Service{o: o} }
+func New(o Options) *Service { return &Service{o: o, turn: make(chan struct{}, 1)} }
 
 // Fenced returns an error if this cluster must neither write to its directory in the bucket nor delete objects there.
 func (s *Service) Fenced() error {
@@ -134,13 +135,14 @@ func (s *Service) Run(ctx context.Context) {
 		defer cursor.Close()
 		WatchDirectory(ctx, cursor, changed)
 	})
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && s.takeTurn(ctx) {
 		err := s.step(ctx)
 		s.note(ctx, err)
 		pause := s.interval()
 		if err != nil && !errors.Is(err, ErrFenced) || s.reported.postponed {
 			pause = min(pause, retryPause)
 		}
+		s.endTurn()
 		timer := s.o.Clock.NewTimer(pause)
 		select {
 		case <-timer.C():
@@ -323,8 +325,8 @@ func (s *Service) add(ctx context.Context, c *chain, e Entry) error {
 	if err := s.learn(c.directory, written); err != nil {
 		return err
 	}
-	if written.Written != e.Written { // another controller of this cluster was faster
-		return fmt.Errorf("backup %d was written by another node", e.Number)
+	if written.Written != e.Written { // another node of this cluster was faster
+		return fmt.Errorf("backup %d: %w", e.Number, errOvertaken)
 	}
 	if written.Number%pruneEvery != 0 {
 		return nil

@@ -39,6 +39,9 @@ func (b *Broker) startBackups() {
 		},
 		Clock: b.deps.Clock, Logger: b.log.With("component", "backup"),
 	})
+	if b.peers != nil {
+		b.peers.Handle(peer.SaveReport, b.answerSaveReport)
+	}
 	b.done.Go(func() { b.backups.Run(b.ctx) })
 }
 

@@ -18,6 +18,7 @@ var errNoQuorum = errors.New("a majority of the voters has stopped")
 // Close stops the node in the reverse order of its start. It responds to the requests in progress, and writes a checkpoint, so that the
 // next start has nothing to replay. The error says what did not finish before ctx ended; acknowledged records are durable nevertheless.
 func (b *Broker) Close(ctx context.Context) error {
+	saves := b.backups != nil && b.Ready() == nil
 	b.setState("the node is stopping")
 	var errs []error
 	keep := func(err error) {
@@ -25,11 +26,17 @@ func (b *Broker) Close(ctx context.Context) error {
 			errs = append(errs, err)
 		}
 	}
+	if saves && b.agent != nil { // while this node still has its partitions and groups
+		b.saveAtStop(ctx)
+	}
 	if b.agent != nil && b.controller != nil && b.groups != nil { // before the listeners close, so that clients find the new leaders
 		b.handOver(ctx)
 	}
 	if b.server != nil {
 		keep(b.server.Shutdown(ctx))
+	}
+	if saves && b.agent == nil { // after the last request
+		b.saveAtStop(ctx)
 	}
 	b.stop()
 	b.stopUploads()

@@ -18,7 +18,7 @@ const (
 	flushPause = 100 * time.Millisecond // between two attempts, while there is no leader
 )
 
-// flushTier makes the leaders of a topic's partitions upload all records up to now.
+// flushTier makes the leaders of a topic's partitions upload all records up to now, and saves a backup.
 func (b *Broker) flushTier(ctx context.Context, topic *metadata.Topic) error {
 	var mu sync.Mutex
 	var errs []error
@@ -37,7 +37,7 @@ func (b *Broker) flushTier(ctx context.Context, topic *metadata.Topic) error {
 	}
 	group.Wait()
 	if len(errs) == 0 {
-		return nil
+		return b.saveFlushed(ctx)
 	}
 	first := kafka.ErrUnknownServerError
 	errors.As(errs[0], &first)

@@ -35,7 +35,8 @@ func newTierFlush() *cobra.Command {
 		Use:   "flush TOPIC",
 		Short: "Upload all records of a topic now",
 		Long: `Flush closes the active segment of each partition, and returns once all records up to now are in the
-bucket. Without it, records are uploaded when their segment is full or older than segment.ms.
+bucket, with a backup that names them. Without it, records are uploaded when their segment is full or
+older than segment.ms.
 
 It needs the right to change the topic's configuration.`,
 		Example: "  chronik tier flush orders",

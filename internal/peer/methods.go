@@ -31,6 +31,7 @@ const (
 	FollowOffsets      Method = 21 // call: the controller commits the offsets of a group in the followed cluster; from level 5 on
 
 	PartitionBounds Method = 22 // call: to a partition leader, for the lag of groups; at any level, because callers do without a response
+	SaveReport      Method = 23 // call: the node saves its logs' ends and groups' offsets in the bucket; from level 8 on
 )
 
 // methods is the one table of names.
@@ -58,6 +59,7 @@ var methods = map[Method]string{
 	RegionStatus:       "RegionStatus",
 	FollowOffsets:      "FollowOffsets",
 	PartitionBounds:    "PartitionBounds",
+	SaveReport:         "SaveReport",
 }
 
 func (m Method) String() string {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"chronik/internal/archive"
 	"chronik/internal/backup"
 	"chronik/internal/kafka"
 )
@@ -24,8 +25,9 @@ type BackupView struct {
 	Saved      time.Time    `json:"saved"`
 	Topics     int          `json:"topics"`
 	Partitions int          `json:"partitions"`
-	Restoring  bool         `json:"restoring"` // a restore is in progress
-	Restored   *RestoreView `json:"restored"`  // this cluster's restore from the directory; null if there was none, or it is in progress
+	HasObjects bool         `json:"has_objects"` // of topics, which may be newer than the backup
+	Restoring  bool         `json:"restoring"`   // a restore is in progress
+	Restored   *RestoreView `json:"restored"`    // this cluster's restore from the directory; null if there was none, or it is in progress
 }
 
 // RestoreView describes a restore or, with the parameter directory, what it would do.
@@ -38,6 +40,31 @@ type RestoreView struct {
 	Records   int64      `json:"records"` // offsets in the bucket
 	Lost      []LostView `json:"lost"`    // what the cluster had and the bucket has not
 	Failed    []string   `json:"failed"`
+	// Reported is the time up to which lost is complete; null if that is not known.
+	Reported *time.Time `json:"reported"`
+	// EmptyTopics had no remote storage: they exist, but without their records.
+	EmptyTopics    []string             `json:"empty_topics"`
+	DroppedOffsets []DroppedOffsetsView `json:"dropped_offsets"`
+	Skipped        []SkippedView        `json:"skipped"` // records in the bucket that are not restored
+	Notes          []string             `json:"notes"`   // what an operator should check
+	// Saving is true until the cluster's own backups and tiers have all that it took over.
+	Saving bool `json:"saving"`
+}
+
+// DroppedOffsetsView names the topics in which the offsets of a group are not restored.
+type DroppedOffsetsView struct {
+	Group  string   `json:"group"`
+	Topics []string `json:"topics"`
+}
+
+// SkippedView is a range of records whose objects are not used, and may be deleted.
+type SkippedView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from_offset"`
+	To        kafka.Offset `json:"to_offset"` // exclusive
+	Prefix    string       `json:"prefix"`    // of the keys of the objects
+	Reason    string       `json:"reason"`
 }
 
 // LostView is a range of lost records.
@@ -54,7 +81,7 @@ func getBackups(c *Components, r *http.Request) (any, int, error) {
 	if c.Backups == nil {
 		return nil, http.StatusNotFound, errNoBucket
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Minute) // a plan lists the objects of all partitions
 	defer cancel()
 	if directory := r.URL.Query().Get("directory"); directory != "" {
 		plan, err := c.Backups.Plan(ctx, directory)
@@ -72,9 +99,12 @@ func getBackups(c *Components, r *http.Request) (any, int, error) {
 		v.Fenced = o.Fenced.Error()
 	}
 	for _, s := range o.Clusters {
-		e := s.Entry
-		v.Clusters = append(v.Clusters, BackupView{Directory: s.Directory, Cluster: e.Cluster, Saved: time.UnixMilli(e.Written).UTC(), Topics: e.Topics,
-			Partitions: e.Partitions, Restoring: e.Restoring != 0, Restored: restoreView(s.Restored)})
+		e, restored := s.Source, restoreView(s.Restored)
+		if restored != nil {
+			restored.Saving = s.Unsaved
+		}
+		v.Clusters = append(v.Clusters, BackupView{Directory: s.Directory, Cluster: s.Entry.Cluster, Saved: time.UnixMilli(e.Written).UTC(), Topics: e.Topics,
+			Partitions: e.Partitions, HasObjects: s.Objects, Restoring: s.Entry.Restoring != 0, Restored: restored})
 	}
 	return v, http.StatusOK, nil
 }
@@ -91,5 +121,14 @@ func restoreView(r *backup.Result) *RestoreView {
 		v.Lost = append(v.Lost, LostView{l.Topic, l.Partition, l.From, l.To, time.UnixMilli(l.Reported).UTC()})
 	}
 	v.Failed = append(v.Failed, r.Failed...)
+	v.Reported, v.EmptyTopics, v.Notes = millisOrNull(r.Reported), append([]string{}, r.Empty...), append([]string{}, r.Notes...)
+	v.DroppedOffsets, v.Skipped = []DroppedOffsetsView{}, []SkippedView{}
+	for _, d := range r.Dropped {
+		v.DroppedOffsets = append(v.DroppedOffsets, DroppedOffsetsView{string(d.Group), d.Topics})
+	}
+	for _, o := range r.Skipped {
+		prefix := archive.PartitionPrefix(r.Directory, kafka.TopicPartition{Topic: backup.ParseTopicID(o.Topic), Partition: o.Partition})
+		v.Skipped = append(v.Skipped, SkippedView{o.Name, o.Partition, o.From, o.To, prefix, o.Reason})
+	}
 	return v
 }

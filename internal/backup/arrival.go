@@ -80,13 +80,15 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 }
 
 // holdAll keeps the tiers as they were when this cluster took over the directory: the promotion ends transactions according to them.
+// They only grow by what was found then, if all objects before that have arrived.
 func (f *Follower) holdAll(c *copier, img *metadata.Image) {
 	f.awaited = nil
+	found := f.from.continued()
 	for topic := range f.from.topics() {
 		for p := range topic.Partitions.All() {
 			id := topic.TopicPartition(p.Index)
 			own := img.Partition(id)
-			if own == nil || own.Tier == nil && p.Tier.Empty() {
+			if own == nil || own.Tier == nil && p.Tier.Empty() || found[id] && tierOf(own).End < p.Tier.End {
 				continue
 			}
 			if c.held[id] = nil; !p.Tier.Empty() && (own.Tier == nil || own.Tier.End < p.Tier.End) {

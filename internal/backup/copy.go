@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -251,7 +252,7 @@ func tiers(topic *metadata.Topic) bool {
 func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *metadata.Topic) error {
 	cmd := metadata.CreateTopic{
 		Name: topic.Name, ID: topic.ID, Partitions: int32(topic.Partitions.Len()), Config: maps.Clone(topic.Config),
-		ReplicationFactor: int16(min(topic.Partitions.At(0).ReplicationFactor(), img.BrokerCount())), Reason: c.reason(),
+		ReplicationFactor: int16(c.from.replicas(topic, target{img: img, static: c.static})), Reason: c.reason(),
 	}
 	if tiers(topic) {
 		if len(topic.Shares) > 0 { // a fork without records of its source is like any other topic, and the source may not exist
@@ -269,6 +270,10 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 		_, _ = rand.Read(cmd.ID[:]) // never fails
 	}
 	results := c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
+	for errors.Is(results[0].Err, kafka.ErrInvalidReplicationFactor) && int(cmd.ReplicationFactor) > max(1, topic.Partitions.At(0).ReplicationFactor()) {
+		cmd.ReplicationFactor-- // not all nodes take new replicas
+		results = c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
+	}
 	return c.result.fail("topic "+topic.Name, results[0].Err)
 }
 

@@ -8,5 +8,9 @@
 // Each node also writes what only it knows: the ends of the partitions that it leads, and the offsets of the groups that it coordinates (reporting.go).
 // A restore (restore.go) runs on the controller's node, and continues after a change of the controller.
 //
+// The bucket may have uploads that the last backup lacks. A restore adds them to its image
+// (found.go), and accounts for everything else in its result (result.go). The new cluster then saves
+// what it took over (takeover.go).
+//
 // The formats are in docs/format/backup.md.
 package backup

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -26,10 +25,13 @@ type Follower struct {
 	// Lacks returns the key of an object that a tier needs for its records from an offset on, and that is not in the bucket; empty if there is none. It is
 	// called concurrently. nil: all objects count as present.
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
+	// Find compares the objects in the bucket with a backup; nil to trust the backup.
+	Find Finder
 
 	store     metadata.Store
 	chain     *chain
 	from      *source            // nil before the first Read
+	found     *Found             // beyond the backup; nil before a promotion has looked
 	reports   map[string]*Report // by key
 	damaged   []string           // what cannot be read of them
 	copied    int64              // the number of the last backup whose metadata were copied completely
@@ -53,6 +55,9 @@ func (f *Follower) Entry() *Entry {
 	return f.from.entry
 }
 
+// Saved describes the backup whose metadata Image returns. It must not be called before Read.
+func (f *Follower) Saved() *Entry { return f.from.saved }
+
 // Image returns the metadata of the last backup that was read; nil if there is none.
 func (f *Follower) Image() *metadata.Image {
 	if f.from == nil {
@@ -75,16 +80,11 @@ func (f *Follower) Read(ctx context.Context) error {
 	}
 	from := f.from
 	if from == nil || from.entry.Number != newest.Number {
-		from = &source{}
-		number := newest.Number
-		if newest.Restoring != 0 { // its own metadata are not complete
-			number = newest.Restoring
-		}
-		read, img, err := f.chain.read(ctx, number)
-		if err != nil {
+		// The metadata of a cluster that is being restored are not complete.
+		if from, err = f.chain.backup(ctx, cmp.Or(newest.Restoring, newest.Number)); err != nil {
 			return err
 		}
-		from.entry, from.img, from.retention = newest, img, read.Retention
+		from.entry = newest
 		if from.retention == nil && f.from != nil { // a node of an older release has become the controller
 			from.retention = f.from.retention
 		}
@@ -93,9 +93,13 @@ func (f *Follower) Read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	next := &source{entry: from.entry, img: from.img, retention: from.retention}
+	next := *from
 	next.report(all)
-	f.from = next
+	if err := f.find(ctx, &next); err != nil {
+		return err
+	}
+	next.extend(f.found)
+	f.from = &next
 	return nil
 }
 
@@ -156,7 +160,7 @@ func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) 
 	}
 	at := place{id.Topic.Hex(), id.Partition}
 	l, ok = f.from.known.logs[at]
-	return l, f.from.times[at], ok
+	return l, f.from.times[at], ok && l.End > l.Start
 }
 
 // Groups returns the groups whose offsets have changed since the last call, as far as they are of topics that this cluster has from the other one. end returns the end of the records
@@ -219,19 +223,28 @@ func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 	return f.add(ctx, next)
 }
 
-// Finish saves the metadata of this cluster, which owns the directory, and the result of the promotion or restore: of done, the time, what is lost, the number of records that were
-// not in the tier, and what failed.
-func (f *Follower) Finish(ctx context.Context, done Result) error {
+// Outcome is what a promotion has reached.
+type Outcome struct {
+	Logs     map[kafka.TopicPartition]Log      // of this cluster
+	Packs    map[kafka.TopicPartition][]Packed // of the replaced one
+	Failed   []string
+	Finished int64 // milliseconds since 1970
+}
+
+// Finish saves the result of the promotion or restore, and the metadata of this cluster, which owns
+// the directory.
+func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 	last := f.from.entry
 	if last.Restoring == 0 {
 		return nil // an earlier attempt succeeded
 	}
-	r := f.from.plan(f.chain.directory)
+	from := *f.from
+	from.packs = done.Packs
+	r := from.result(f.chain.directory, target{img: f.store.Image(), static: f.Static, logs: done.Logs})
 	if err := (&copier{store: f.store, from: f.from, result: r}).superUsers(ctx); err != nil {
 		return err
 	}
-	r.Backup, r.Lost, r.Failed, r.Finished = last.Restoring, done.Lost, append(r.Failed, done.Failed...), done.Finished
-	r.Records += done.Records
+	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed, f.damaged), done.Finished
 	if err := writeResult(ctx, f.chain, f.store.Image().ClusterID(), r); err != nil {
 		return err
 	}
@@ -274,8 +287,6 @@ func ReadOwnership(ctx context.Context, b bucket.Bucket, directory string) (o Ow
 		}
 	}
 	o.Owner, o.Source, o.Saved = newest.Owner(), from.Owner(), from.Written
-	if id, err := hex.DecodeString(from.Transactions); err == nil && len(id) == len(o.Transactions) {
-		o.Transactions = kafka.TopicID(id)
-	}
+	o.Transactions = ParseTopicID(from.Transactions)
 	return o, nil
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"chronik/internal/bucket"
-	"chronik/internal/metadata"
 )
 
 // resultBytesMax limits the description of a restore.
@@ -26,8 +25,11 @@ type Overview struct {
 type Saved struct {
 	Directory string
 	Entry     *Entry // the newest backup
+	Source    *Entry // the one that a restore uses: an earlier one while a restore is in progress
+	Objects   bool   // of topics exist, which may be newer than the backup
 	// Restored is the result of this cluster's restore from the directory; nil if it has not finished, or there was none.
 	Restored *Result
+	Unsaved  bool // this cluster has not saved what it took over yet
 }
 
 // Overview reads which clusters have backups in the bucket.
@@ -38,18 +40,13 @@ func (s *Service) Overview(ctx context.Context) (*Overview, error) {
 		if err != nil {
 			return nil, err
 		}
-		entry, err := (&chain{s.o.Bucket, directory}).newest(ctx, nil)
+		saved, err := s.describe(ctx, directory, img.ClusterID())
 		if err != nil {
 			return nil, err
 		}
-		if entry == nil {
-			continue
+		if saved != nil {
+			o.Clusters = append(o.Clusters, saved)
 		}
-		saved := &Saved{Directory: directory, Entry: entry}
-		if saved.Restored, err = readResult(ctx, s.o.Bucket, resultKey(directory, img.ClusterID())); err != nil {
-			return nil, err
-		}
-		o.Clusters = append(o.Clusters, saved)
 	}
 	return o, nil
 }
@@ -66,20 +63,42 @@ func (s *Service) Plan(ctx context.Context, directory string) (*Result, error) {
 	case entry.Restoring != 0:
 		entry.Number = entry.Restoring
 	}
-	from, err := c.source(ctx, entry.Number)
+	from, err := s.inspect(ctx, c, entry.Number)
 	if err != nil {
 		return nil, err
 	}
-	if s.o.Published != nil && s.o.Store.Image().Level() >= metadata.RestoreLevel {
-		if from.packs, err = s.o.Published(ctx, directory, from.entry.Owner()); err != nil {
+	img := s.o.Store.Image()
+	r := from.result(directory, target{img: img, static: s.o.Static})
+	for topic := range from.topics() {
+		if img.Follows() == "" || img.Restores() { // a cluster that follows replaces such topics
+			r.Failed = append(r.Failed, nameTaken(img, topic)...)
+		}
+	}
+	return r, nil
+}
+
+// describe returns what a directory has; nil if it has no backup.
+func (s *Service) describe(ctx context.Context, directory, cluster string) (*Saved, error) {
+	c := &chain{s.o.Bucket, directory}
+	entry, err := c.newest(ctx, nil)
+	if entry == nil || err != nil {
+		return nil, err
+	}
+	saved := &Saved{Directory: directory, Entry: entry, Source: entry}
+	if entry.Restoring != 0 {
+		if saved.Source, err = c.entry(ctx, entry.Restoring); err != nil {
 			return nil, err
 		}
 	}
-	r := from.plan(directory)
-	for topic := range from.topics() {
-		r.Failed = append(r.Failed, nameTaken(s.o.Store.Image(), topic)...)
+	for _, err := range s.o.Bucket.List(ctx, directory+"/topics/", "") {
+		if err != nil {
+			return nil, err
+		}
+		saved.Objects = true
+		break
 	}
-	return r, nil
+	saved.Restored, saved.Unsaved, err = Takeover(ctx, s.o.Bucket, directory, cluster)
+	return saved, err
 }
 
 // directories yields the top-level directories of the bucket. It lists one object of each.

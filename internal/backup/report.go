@@ -29,13 +29,14 @@ type Report struct {
 	Node    kafka.BrokerID `json:"node"`
 	Cluster string         `json:"cluster,omitempty"` // of the node
 	Written int64          `json:"written"`           // milliseconds since 1970
-	Logs    []Log          `json:"logs"`              // of the partitions that the node leads
+	Logs    []Log          `json:"logs"`              // of the partitions that the node leads, or did a moment ago
 	Groups  []Group        `json:"groups"`            // that the node coordinates, or did a moment ago
 }
 
 // Log describes the log of a partition at its leader.
 type Log struct {
-	Topic       string            `json:"topic"` // its ID, hexadecimal
+	Topic       string            `json:"topic"`          // its ID, hexadecimal
+	Name        string            `json:"name,omitempty"` // of the topic, which a backup may not have yet
 	Partition   int32             `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
 	Start       kafka.Offset      `json:"start"`
@@ -194,15 +195,17 @@ type place struct {
 // merged is what all nodes together know.
 type merged struct {
 	logs    map[place]Log             // by topic ID
+	names   map[string]string         // of topics, by ID
 	offsets map[Text]map[place]Offset // by group, then topic name
 }
 
 // merge combines reports. Where two nodes know a partition, the later leader counts, and for a group the last commit of each partition.
 func merge(all []*Report) *merged {
-	m := &merged{logs: map[place]Log{}, offsets: map[Text]map[place]Offset{}}
+	m := &merged{logs: map[place]Log{}, names: map[string]string{}, offsets: map[Text]map[place]Offset{}}
 	for _, r := range all {
 		for _, l := range r.Logs {
 			at := place{l.Topic, l.Partition}
+			m.names[l.Topic] = cmp.Or(l.Name, m.names[l.Topic])
 			if known, ok := m.logs[at]; !ok || l.LeaderEpoch >= known.LeaderEpoch {
 				m.logs[at] = l
 			}

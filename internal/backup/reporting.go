@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/bucket"
+	"chronik/internal/kafka"
 )
 
 // Local is what only one node knows.
@@ -28,16 +29,19 @@ type reported struct {
 	took      time.Duration
 	directory string // of groups; empty before the last report was read or written
 	groups    []Group
-	sum       [sha256.Size]byte  // of groups
-	left      map[Text]time.Time // since when other nodes coordinate some of groups
-	key       string             // empty if others of this node may exist
-	postponed bool               // the node could not say what it has
+	sum       [sha256.Size]byte // of groups
+	logs      []Log
+	former    map[place]time.Time // since when other nodes lead some of logs
+	left      map[Text]time.Time  // since when other nodes coordinate some of groups
+	key       string              // empty if others of this node may exist
+	postponed bool                // the node could not say what it has
 }
 
 // handOverMin is the least time for which a node still reports a group that another one coordinates.
 const handOverMin = 5 * time.Minute
 
-// report writes the report of this node, once in backup.interval.ms or when the offsets of groups have changed. It takes at most a tenth of the time.
+// report writes the report of this node, once in backup.interval.ms, when the offsets of groups have changed, or when
+// more logs have records. It takes at most a tenth of the time.
 func (s *Service) report(ctx context.Context, directory string) error {
 	began, last := s.o.Clock.Now(), &s.reported
 	passed := began.Sub(last.at)
@@ -51,7 +55,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	if err := s.recall(ctx, directory); err != nil {
 		return err
 	}
-	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: local.Logs}
+	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: s.withFormer(local.Logs, began)}
 	r.Groups = slices.Concat(local.Groups, s.unreported(&local, began))
 	slices.SortFunc(r.Groups, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
 	groups, err := json.Marshal(r.Groups)
@@ -59,7 +63,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 		return err
 	}
 	sum := sha256.Sum256(groups)
-	if passed < s.o.Config.Load().BackupInterval && sum == last.sum {
+	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) {
 		return nil
 	}
 	earlier := last.key
@@ -69,10 +73,11 @@ func (s *Service) report(ctx context.Context, directory string) error {
 		return err
 	}
 	last.at, last.took, last.groups, last.sum, last.key = began, s.o.Clock.Now().Sub(began), r.Groups, sum, key
+	last.logs = r.Logs
 	return nil
 }
 
-// recall reads the groups of the report that this node wrote before it started.
+// recall reads the groups and logs of the report that this node wrote before it started.
 func (s *Service) recall(ctx context.Context, directory string) error {
 	if s.reported.directory == directory {
 		return nil
@@ -86,7 +91,7 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 			newest = o.Key
 		}
 	}
-	var groups []Group
+	var own Report
 	if newest != "" {
 		r, err := readReport(ctx, s.o.Bucket, newest)
 		switch {
@@ -94,10 +99,10 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 		case err != nil:
 			return err
 		case r.Cluster == s.o.Store.Image().ClusterID(): // not one that this cluster has replaced
-			groups = r.Groups
+			own = *r
 		}
 	}
-	s.reported = reported{directory: directory, groups: groups}
+	s.reported = reported{directory: directory, groups: own.Groups, logs: own.Logs}
 	return nil
 }
 
@@ -123,4 +128,29 @@ func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
 	}
 	s.reported.left = left
 	return kept
+}
+
+// withFormer adds to the logs that this node leads those of its last report that no newer one may
+// have: they have no leader, or the new one may not have written its report yet.
+func (s *Service) withFormer(logs []Log, now time.Time) []Log {
+	img, handOver := s.o.Store.Image(), max(handOverMin, 3*s.o.Config.Load().BackupInterval)
+	led, former := make(map[place]bool, len(logs)), map[place]time.Time{}
+	for _, l := range logs {
+		led[place{l.Topic, l.Partition}] = true
+	}
+	for _, l := range s.reported.logs {
+		at := place{l.Topic, l.Partition}
+		p := img.Partition(kafka.TopicPartition{Topic: ParseTopicID(l.Topic), Partition: l.Partition})
+		if led[at] || p == nil {
+			continue
+		}
+		if p.Leader != kafka.NoLeader {
+			if former[at] = cmp.Or(s.reported.former[at], now); now.Sub(former[at]) > handOver {
+				continue
+			}
+		}
+		logs = append(logs, l)
+	}
+	s.reported.former = former
+	return logs
 }

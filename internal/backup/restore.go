@@ -17,38 +17,19 @@ import (
 	"chronik/internal/metadata"
 )
 
-// Result describes a restore.
-type Result struct {
-	Version   int    `json:"version"`
-	Directory string `json:"directory"`
-	Backup    int64  `json:"backup"` // its number
-	Saved     int64  `json:"saved"`  // when the backup was written, in milliseconds since 1970
-	Topics    int    `json:"topics"`
-	Groups    int    `json:"groups"`
-	Records   int64  `json:"records"` // offsets in the bucket
-	Lost      []Lost `json:"lost"`
-	// Failed are things that could not be restored.
-	Failed   []string `json:"failed"`
-	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while it runs
-}
-
-// Lost are records that the cluster had and the bucket has not: the offsets From up to To.
-type Lost struct {
-	Topic     string       `json:"topic"`
-	Partition int32        `json:"partition"`
-	From      kafka.Offset `json:"from"`
-	To        kafka.Offset `json:"to"`
-	Reported  int64        `json:"reported"` // when the original leader reported To, in milliseconds since 1970
-}
-
 // source is what a cluster is restored from.
 type source struct {
-	entry     *Entry
+	entry     *Entry // the newest backup
+	saved     *Entry // the one with img; another one while a cluster is being restored
 	img       *metadata.Image
 	retention *Retention // that belongs to img
+	taken     *Report    // the logs that the cluster took over, until it has saved them; or nil
 	known     *merged
 	times     map[place]int64                   // of the reports of logs
+	reporters map[kafka.BrokerID]int64          // the times of the reports of the cluster's nodes
 	packs     map[kafka.TopicPartition][]Packed // nil if they are not used
+	found     *Found                            // that img was extended by; nil before that
+	notes     []string                          // about found
 }
 
 // Packed says what packs have of a partition, according to the newest one of a node.
@@ -64,19 +45,43 @@ func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Off
 	end, l, written = tier.End, s.known.logs[at], s.times[at]
 	packs := s.packs[id]
 	slices.SortFunc(packs, func(a, b Packed) int { return cmp.Compare(a.Start, b.Start) })
+	var last Packed // of the last leader; earlier ones only guess what it has
 	for _, p := range packs {
 		if p.Start <= max(end, p.Log.Start) {
 			end = max(end, p.End)
 		}
-		if p.Log.End > l.End && p.Log.LeaderEpoch >= l.LeaderEpoch {
-			l, written = p.Log, p.Written
+		if cmp.Or(cmp.Compare(p.Log.LeaderEpoch, last.Log.LeaderEpoch), cmp.Compare(p.Written, last.Written)) > 0 {
+			last = p
 		}
+	}
+	if last.Log.End > l.End && last.Log.LeaderEpoch >= l.LeaderEpoch {
+		l, written = last.Log, last.Written
+	}
+	if !tier.Empty() && tier.End > l.End {
+		l.Start, l.End, written = max(l.Start, tier.Start), tier.End, s.saved.Written
 	}
 	return end, l, written
 }
 
-func (c *chain) source(ctx context.Context, number int64) (*source, error) {
+// backup reads a backup, without what the nodes know.
+func (c *chain) backup(ctx context.Context, number int64) (*source, error) {
 	entry, img, err := c.read(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	s := &source{entry: entry, saved: entry, img: img, retention: entry.Retention}
+	if len(entry.Owners) == 1 {
+		return s, nil
+	}
+	result, unsaved, err := Takeover(ctx, c.bucket, c.directory, entry.Cluster)
+	if unsaved {
+		s.taken = &Report{Written: result.Finished, Logs: result.Ends}
+	}
+	return s, err
+}
+
+func (c *chain) source(ctx context.Context, number int64) (*source, error) {
+	s, err := c.backup(ctx, number)
 	if err != nil {
 		return nil, err
 	}
@@ -84,44 +89,60 @@ func (c *chain) source(ctx context.Context, number int64) (*source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &source{entry: entry, img: img, retention: entry.Retention}
 	s.report(all)
 	return s, nil
 }
 
-// report sets what the nodes know.
+// report sets what the nodes know. Reports of removed nodes do not count, except those of a replaced
+// cluster whose groups this one may not have saved yet.
 func (s *source) report(all []*Report) {
-	all = slices.DeleteFunc(all, func(r *Report) bool { return r.Written < s.entry.Written && s.img.Broker(r.Node) == nil }) // of removed nodes
+	replaced := func(r *Report) bool { return r.Cluster != "" && r.Cluster != s.saved.Cluster }
+	all = slices.DeleteFunc(all, func(r *Report) bool {
+		return r.Written < s.saved.Written && s.img.Broker(r.Node) == nil && !(replaced(r) && s.taken != nil && s.taken.Logs != nil)
+	})
+	s.reporters = map[kafka.BrokerID]int64{}
+	for _, r := range all {
+		if !replaced(r) {
+			s.reporters[r.Node] = r.Written
+		}
+	}
+	if s.taken != nil {
+		all = slices.Insert(all, 0, s.taken)
+	}
 	s.known, s.times = merge(all), map[place]int64{}
 	for _, r := range all {
 		for _, l := range r.Logs {
-			s.times[place{l.Topic, l.Partition}] = r.Written
+			if at := (place{l.Topic, l.Partition}); s.known.logs[at] == l {
+				s.times[at] = r.Written
+			}
 		}
 	}
 }
 
-// plan returns the result that a restore would have.
-func (s *source) plan(directory string) *Result {
-	r := &Result{Version: version, Directory: directory, Backup: s.entry.Number, Saved: s.entry.Written, Groups: len(s.known.offsets)}
-	for topic := range s.topics() {
-		r.Topics++
-		for p := range topic.Partitions.All() {
-			var tier metadata.Tier
-			if p.Tier != nil {
-				tier = *p.Tier
-			}
-			end, l, written := s.end(topic.TopicPartition(p.Index), tier)
-			start := tier.Start
-			if tier.Empty() {
-				start = max(start, min(l.Start, end))
-			}
-			r.Records += int64(end - start)
-			if l.End > max(end, l.Start) {
-				r.Lost = append(r.Lost, Lost{topic.Name, p.Index, max(end, l.Start), l.End, written})
-			}
+// inspect returns a backup with all that the bucket has beyond it, as far as this cluster takes that.
+func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source, error) {
+	from, err := c.source(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	at := s.o.Store.Image().Level()
+	found, err := from.search(ctx, s.o.Find, c.directory, at >= SaveLevel, false)
+	if err != nil {
+		return nil, err
+	}
+	from.extend(found)
+	if s.o.Published == nil {
+		return from, nil
+	}
+	if from.packs, err = s.o.Published(ctx, c.directory, from.saved.Owner()); err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
+		return from, err
+	}
+	for _, packs := range from.packs { // they only say what is lost
+		for i := range packs {
+			packs[i].Start, packs[i].End = 0, 0
 		}
 	}
-	return r
+	return from, nil
 }
 
 // topics yields the users' topics, each fork after the topic that it was made from.
@@ -160,11 +181,11 @@ func (s *Service) beginRestore(ctx context.Context, c *chain) error {
 
 // restore creates what a backup contains and this cluster lacks. It can be repeated. Below metadata.RestoreLevel, it does without packs.
 func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
-	from, err := c.source(ctx, number)
+	from, err := s.inspect(ctx, c, number)
 	if err != nil {
 		return err
 	}
-	r := from.plan(c.directory)
+	r := from.result(c.directory, target{img: s.o.Store.Image(), static: s.o.Static})
 	s.o.Logger.Warn("restoring the cluster from the bucket", "directory", c.directory, "backup", number, "topics", r.Topics, "groups", r.Groups)
 	to := &copier{store: s.o.Store, from: from, result: r, static: s.o.Static}
 	for _, step := range []func(context.Context) error{to.config, to.access, to.topics, to.droppedTiers, to.producerIDs, func(ctx context.Context) error { return s.restoreGroups(ctx, from, r) }} {

@@ -31,8 +31,10 @@ type Options struct {
 	Commit func(ctx context.Context, g Group) error
 	// Published returns what the packs of a cluster have; nil without packs.
 	Published func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]Packed, error)
-	Clock     clock.Clock
-	Logger    *slog.Logger
+	// Find compares the objects in the bucket with a backup; nil to trust the backup.
+	Find   Finder
+	Clock  clock.Clock
+	Logger *slog.Logger
 }
 
 // Service saves the metadata and the state of the node in the bucket at an interval, and restores a cluster if the metadata ask for it.

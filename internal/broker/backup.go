@@ -35,7 +35,10 @@ func (b *Broker) startBackups() {
 	b.backups = backup.New(backup.Options{
 		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Static: b.cfg, Config: b.live, Report: b.reportForBackup, Commit: b.commitRestored,
 		Published: func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]backup.Packed, error) {
-			return mirror.Published(ctx, b.bucket, directory, cluster)
+			return mirror.Published(ctx, b.bucket, directory, cluster, b.controller.Image().Level())
+		},
+		Find: func(ctx context.Context, q backup.Search) (*backup.Found, error) {
+			return mirror.Find(ctx, b.bucket, q)
 		},
 		Clock: b.deps.Clock, Logger: b.log.With("component", "backup"),
 	})
@@ -48,11 +51,12 @@ func (b *Broker) startBackups() {
 // reportForBackup returns the partitions that this node leads and the groups that it coordinates.
 func (b *Broker) reportForBackup(ctx context.Context) (backup.Local, bool) {
 	leased := b.leaseValid()
+	emptied := b.controller.Image().Level() >= backup.SaveLevel // older releases would report such logs as lost
 	var logs []backup.Log
 	for _, p := range b.replicas.Partitions() {
-		if s, err := p.Bounds(kafka.NoLeaderEpoch); err == nil && s.HighWatermark > s.LogStart {
+		if s, err := p.Bounds(kafka.NoLeaderEpoch); err == nil && (s.HighWatermark > s.LogStart || emptied && s.LogStart > 0) {
 			id := p.ID()
-			logs = append(logs, backup.Log{Topic: id.Topic.Hex(), Partition: id.Partition, LeaderEpoch: s.LeaderEpoch, Start: s.LogStart, End: s.HighWatermark})
+			logs = append(logs, backup.Log{Topic: id.Topic.Hex(), Name: p.Topic(), Partition: id.Partition, LeaderEpoch: s.LeaderEpoch, Start: s.LogStart, End: s.HighWatermark})
 		}
 	}
 	var groups []backup.Group

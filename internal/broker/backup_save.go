@@ -48,6 +48,14 @@ func (b *Broker) saveReports(ctx context.Context) error {
 	return calls.Wait()
 }
 
+// saveAll saves the metadata and the reports of the nodes.
+func (b *Broker) saveAll(ctx context.Context) error {
+	if err := b.saveMetadata(ctx); err != nil {
+		return err
+	}
+	return b.saveReports(ctx)
+}
+
 // answerSaveReport handles such calls of other nodes.
 func (b *Broker) answerSaveReport(ctx context.Context, _ peer.Identity, _ []byte) ([]byte, error) {
 	if err := b.controller.Barrier(ctx); err != nil { // a promotion may just have ended

@@ -347,8 +347,8 @@ func (b *Broker) openTransactions() {
 func (b *Broker) serve(context.Context) error {
 	b.startBalancer()
 	b.startBackups()
-	b.startMirror()
 	b.startUploads()
+	b.startMirror()
 	b.startSearch()
 	if err := b.openTables(); err != nil {
 		return err

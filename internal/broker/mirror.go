@@ -32,6 +32,7 @@ func (b *Broker) startMirror() {
 	}
 	o := mirror.Options{
 		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Static: b.cfg, Partitions: b.replicas.Partitions, Commit: b.followOffsets, Keeps: b.keepsUser,
+		Fenced: b.backups.Fenced, Flush: b.flushPartition, Save: b.saveAll,
 		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.log.With("component", "region"),
 	}
 	if b.peers != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -23,14 +22,15 @@ func newRegion() *cobra.Command {
 		Short: "Follow another cluster through its bucket, and replace it",
 		Long: `A new cluster can follow another one through the bucket: it has the same topics, offsets and groups, some
 seconds behind, and can be read. If the other region fails, one command promotes it.`,
-		Example: `  chronik region follow
+		Example: `  chronik region publish
+  chronik region follow
   chronik region status
   chronik region promote`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c := addClusterFlags(cmd)
-	cmd.AddCommand(newRegionFollow(c), newRegionStatus(c), newRegionPromote(c), newRegionDiscard(c))
+	cmd.AddCommand(newRegionPublish(c), newRegionFollow(c), newRegionStatus(c), newRegionPromote(c), newRegionDiscard(c))
 	return cmd
 }
 
@@ -60,15 +60,15 @@ no writes until it is promoted. Only its super users (chronik acl super) keep th
 		if err != nil {
 			return err
 		}
-		var plan admin.RestoreView
-		if err := c.get(cmd.Context(), "/v1/backups?directory="+url.QueryEscape(chosen.Directory), &plan); err != nil {
+		plan, err := c.planRestore(cmd, chosen.Directory)
+		if err != nil {
 			return err
 		}
 		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "cluster %s, saved at %s: %s with %s in the bucket, and the offsets of %s\n", chosen.Cluster, plan.Saved.Local().Format(time.DateTime),
 			counted(plan.Topics, "topic"), counted(int(plan.Records), "record"), counted(plan.Groups, "group")); err != nil || dryRun {
 			return err
 		}
-		if err := c.setRegion(cmd, metadata.FollowsKey, chosen.Directory); err != nil {
+		if err := c.setBrokers(cmd, metadata.FollowsKey, chosen.Directory); err != nil {
 			return err
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), "this cluster follows it from now on; 'chronik region status' shows the lag")
@@ -77,7 +77,8 @@ no writes until it is promoted. Only its super users (chronik acl super) keep th
 	return cmd
 }
 
-func (c *clusterFlags) setRegion(cmd *cobra.Command, key, value string) error {
+// setBrokers sets a key of all brokers.
+func (c *clusterFlags) setBrokers(cmd *cobra.Command, key, value string) error {
 	return c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
 		return alterBrokers(ctx, adm, kadm.AlterConfig{Op: kadm.SetConfig, Name: key, Value: &value})
 	})
@@ -117,7 +118,7 @@ func printRegion(w io.Writer, v *admin.RegionView) error {
 	if v.Cluster != v.Follows {
 		lines = append(lines, "cluster   "+v.Cluster)
 	}
-	lag := "unknown: the other cluster publishes only closed segments (region.publish.interval.ms)"
+	lag := "unknown: the other cluster publishes only closed segments (region.publish.interval.ms; see 'chronik region publish')"
 	if v.LagSeconds != nil {
 		lag = fmt.Sprintf("%.1f s, %s", *v.LagSeconds, sizeOf(v.LagBytes))
 	} else if v.Published {
@@ -164,7 +165,7 @@ func printMissing(w io.Writer, v *admin.RegionView) error {
 }
 
 func newRegionPromote(c *clusterFlags) *cobra.Command {
-	var dryRun bool
+	var dryRun, noWait bool
 	cmd := &cobra.Command{
 		Use:   "promote",
 		Short: "Replace the followed cluster by this one",
@@ -173,38 +174,60 @@ open transactions, and then accepts writes. The other cluster refuses records as
 has region.publish.interval.ms. Without that key, between two replicated buckets, and with
 bucket.conditional.writes=false, nothing fences it: stop it first.
 
-The command prints what this cluster lacks. It can be interrupted: the promotion continues, and running it again shows
-the result.`,
+The command prints what this cluster lacks as soon as it accepts writes, and returns once its backups and tiers
+have all that it took over. It can be interrupted: the promotion continues, and running it again shows the result.`,
 		Example: `  chronik region promote --dry-run
   chronik region promote`,
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what may be missing and change nothing")
+	c.addJSON(cmd)
+	addNoWait(cmd, &noWait)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var v admin.RegionView
 		if err := c.get(cmd.Context(), "/v1/region", &v); err != nil {
 			return err
 		}
 		if v.Follows == "" {
-			return c.printPromoted(cmd)
+			return c.printPromoted(cmd, !noWait && !dryRun)
 		}
 		if dryRun {
-			if err := printRegion(cmd.OutOrStdout(), &v); err != nil {
-				return err
-			}
-			return printPromotion(cmd.OutOrStdout(), &v)
+			return c.planPromotion(cmd, &v)
 		}
-		if err := printPromotion(cmd.OutOrStdout(), &v); err != nil {
+		out := cmd.OutOrStdout()
+		if c.json {
+			out = cmd.ErrOrStderr()
+		}
+		if err := printPromotion(out, &v); err != nil {
 			return err
 		}
 		if !v.Promotes {
-			if err := c.setRegion(cmd, metadata.PromoteKey, v.Cluster); err != nil {
+			if err := c.setBrokers(cmd, metadata.PromoteKey, v.Cluster); err != nil {
 				return err
 			}
 		}
-		return c.awaitPromotion(cmd)
+		defer interruptible(cmd)()
+		if err := c.awaitPromotion(cmd); err != nil {
+			return err
+		}
+		return c.printPromoted(cmd, !noWait)
 	}
 	return cmd
+}
+
+// planPromotion prints the lag, and what this cluster would have after a promotion.
+func (c *clusterFlags) planPromotion(cmd *cobra.Command, v *admin.RegionView) error {
+	w := cmd.OutOrStdout()
+	if !c.json {
+		if err := errors.Join(printRegion(w, v), printPromotion(w, v)); err != nil {
+			return err
+		}
+	}
+	plan, err := c.planRestore(cmd, v.Follows)
+	if err != nil {
+		return err
+	}
+	return c.printRestore(w, plan, "can be taken over")
 }
 
 // printPromotion says what a promotion would do at this moment.
@@ -222,7 +245,6 @@ func printPromotion(w io.Writer, v *admin.RegionView) error {
 
 // awaitPromotion returns when this cluster accepts writes, or with the reason why it will not.
 func (c *clusterFlags) awaitPromotion(cmd *cobra.Command) error {
-	defer interruptible(cmd)()
 	late := time.After(restorePatience)
 	for polls := 1; ; polls++ {
 		var v admin.RegionView
@@ -230,7 +252,7 @@ func (c *clusterFlags) awaitPromotion(cmd *cobra.Command) error {
 		switch {
 		case err != nil && cmd.Context().Err() != nil:
 		case err == nil && v.Follows == "":
-			return c.printPromoted(cmd)
+			return nil
 		case err == nil && !v.Promotes && polls > restoreSettle:
 			return errors.New(strings.Join(append([]string{"this cluster was not promoted"}, v.Problems...), "\n"))
 		}
@@ -248,7 +270,7 @@ func (c *clusterFlags) awaitPromotion(cmd *cobra.Command) error {
 }
 
 // printPromoted prints the result of the last promotion.
-func (c *clusterFlags) printPromoted(cmd *cobra.Command) error {
+func (c *clusterFlags) printPromoted(cmd *cobra.Command, wait bool) error {
 	var all admin.BackupsView
 	if err := c.get(cmd.Context(), "/v1/backups", &all); err != nil {
 		return err
@@ -258,15 +280,12 @@ func (c *clusterFlags) printPromoted(cmd *cobra.Command) error {
 		if b.Directory != all.Directory || b.Restored == nil {
 			continue
 		}
-		if _, err := fmt.Fprintln(cmd.OutOrStdout(), "this cluster accepts writes; connect the clients to it"); err != nil {
-			return err
-		}
-		for _, f := range b.Restored.Failed {
-			if _, err := fmt.Fprintln(cmd.OutOrStdout(), "failed: "+f); err != nil {
+		if !c.json {
+			if _, err := fmt.Fprintln(cmd.OutOrStdout(), "this cluster accepts writes; connect the clients to it"); err != nil {
 				return err
 			}
 		}
-		return printLost(cmd.OutOrStdout(), b.Restored)
+		return c.reportTakeover(cmd, b.Restored, "taken over", wait)
 	}
 	return errors.New("this cluster follows no other one, and was not promoted")
 }

@@ -39,7 +39,7 @@ partitions continue with the records of the other cluster.`,
 		if err := printDiffering(cmd.OutOrStdout(), differ); err != nil || dryRun {
 			return err
 		}
-		if err := c.setRegion(cmd, metadata.DiscardsKey, "true"); err != nil {
+		if err := c.setBrokers(cmd, metadata.DiscardsKey, "true"); err != nil {
 			return err
 		}
 		defer interruptible(cmd)()

@@ -1,17 +1,13 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/admin"
 	"chronik/internal/metadata"
@@ -24,10 +20,12 @@ const (
 	restoreSettle = 10
 	// restorePatience is the time after which the command says where to find the cause of a failure.
 	restorePatience = 15 * time.Second
+	// planPatience is the least time to wait for a plan, for which a node lists the bucket.
+	planPatience = 5 * time.Minute
 )
 
 func newRestore() *cobra.Command {
-	var dryRun bool
+	var dryRun, noWait bool
 	cmd := &cobra.Command{
 		Use:   "restore [BUCKET] [CLUSTER]",
 		Short: "Restore a lost cluster from its bucket into a new one",
@@ -39,54 +37,61 @@ The records are not copied: this cluster continues with the same objects. If the
 stops using the bucket; stop it first, and connect its clients to the new one.
 
 If BUCKET is given, it must be that of the nodes. Without CLUSTER, the command lists the clusters in the bucket if there
-is more than one. It prints which records were not uploaded before the loss.`,
+is more than one. It prints what is lost, and returns once the backups and the tiers of this cluster have
+all that it took over.`,
 		Example: `  chronik restore --dry-run
   chronik restore s3://history/chronik
   chronik restore mdvjMtjSNFR77lPfMIsvjw -b new-1:9092`,
 		Args: cobra.MaximumNArgs(2),
 	}
 	c := addClusterFlags(cmd)
+	c.addJSON(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what can be restored and change nothing")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var all admin.BackupsView
-		if err := c.get(cmd.Context(), "/v1/backups", &all); err != nil {
-			return err
-		}
-		chosen, err := chooseBackup(&all, args)
-		if err != nil {
-			return err
-		}
-		if chosen.Restored == nil && all.Directory != chosen.Directory {
-			var plan admin.RestoreView
-			if err := c.get(cmd.Context(), "/v1/backups?directory="+url.QueryEscape(chosen.Directory), &plan); err != nil {
-				return err
-			}
-			if dryRun {
-				return printRestore(cmd.OutOrStdout(), &plan)
-			}
-			if len(plan.Failed) > 0 {
-				return fmt.Errorf("nothing was restored:\n%s\nDelete what is in the way, or restore into another new cluster", strings.Join(plan.Failed, "\n"))
-			}
-			err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
-				return alterBrokers(ctx, adm, kadm.AlterConfig{Op: kadm.SetConfig, Name: metadata.BucketDirectoryKey, Value: &chosen.Directory})
-			})
-			if err != nil {
-				return err
-			}
-		}
-		result, err := c.awaitRestore(cmd, chosen.Directory)
-		if err != nil {
-			return err
-		}
-		if err := printRestore(cmd.OutOrStdout(), result); err != nil {
-			return err
-		}
-		if len(result.Failed) > 0 {
-			return fmt.Errorf("%s could not be restored", counted(len(result.Failed), "item"))
-		}
-		return nil
-	}
+	addNoWait(cmd, &noWait)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.restore(cmd, args, dryRun, noWait) }
 	return cmd
+}
+
+func (c *clusterFlags) restore(cmd *cobra.Command, args []string, dryRun, noWait bool) error {
+	var all admin.BackupsView
+	if err := c.get(cmd.Context(), "/v1/backups", &all); err != nil {
+		return err
+	}
+	chosen, err := chooseBackup(&all, args)
+	if err != nil {
+		return err
+	}
+	if chosen.Restored == nil && (all.Directory != chosen.Directory || dryRun) {
+		plan, err := c.planRestore(cmd, chosen.Directory)
+		switch {
+		case err != nil:
+			return err
+		case dryRun:
+			return c.printRestore(cmd.OutOrStdout(), plan, "can be restored")
+		case len(plan.Failed) > 0:
+			return fmt.Errorf("nothing was restored:\n%s\nDelete what is in the way, or restore into another new cluster", strings.Join(plan.Failed, "\n"))
+		}
+		if err := c.setBrokers(cmd, metadata.BucketDirectoryKey, chosen.Directory); err != nil {
+			return err
+		}
+	}
+	defer interruptible(cmd)()
+	result, err := c.awaitRestore(cmd, chosen.Directory)
+	if err == nil {
+		err = c.reportTakeover(cmd, result, "restored", !noWait && !dryRun)
+	}
+	if err == nil && len(result.Failed) > 0 {
+		err = fmt.Errorf("%s could not be restored", counted(len(result.Failed), "item"))
+	}
+	return err
+}
+
+// planRestore returns what a restore from a directory would do.
+func (c *clusterFlags) planRestore(cmd *cobra.Command, directory string) (*admin.RestoreView, error) {
+	defer func(before time.Duration) { c.timeout = before }(c.timeout)
+	c.timeout = max(c.timeout, planPatience)
+	plan := &admin.RestoreView{}
+	return plan, c.get(cmd.Context(), "/v1/backups?directory="+url.QueryEscape(directory), plan)
 }
 
 // chooseBackup returns the cluster that the user named, or the only one beside this cluster.
@@ -109,7 +114,7 @@ func chooseBackup(all *admin.BackupsView, args []string) (*admin.BackupView, err
 			return b, nil
 		case len(args) == 0 && b.Directory == all.Directory && (b.Restored != nil || b.Restoring):
 			return b, nil // the restore that this command has begun
-		case b.Directory != all.Directory && b.Topics > 0:
+		case b.Directory != all.Directory && (b.Topics > 0 || b.HasObjects):
 			others = append(others, b)
 			names = append(names, fmt.Sprintf("  %s  saved at %s, %s", b.Directory, b.Saved.Local().Format(time.DateTime), counted(b.Topics, "topic")))
 		}
@@ -127,7 +132,6 @@ func chooseBackup(all *admin.BackupsView, args []string) (*admin.BackupView, err
 
 // awaitRestore returns the result once the cluster is restored.
 func (c *clusterFlags) awaitRestore(cmd *cobra.Command, directory string) (*admin.RestoreView, error) {
-	defer interruptible(cmd)()
 	ctx, late := cmd.Context(), time.After(restorePatience)
 	for polls := 1; ; polls++ {
 		var all admin.BackupsView
@@ -152,36 +156,4 @@ func (c *clusterFlags) awaitRestore(cmd *cobra.Command, directory string) (*admi
 			return nil, errors.New("the restore continues; run the command again to see its result")
 		}
 	}
-}
-
-func printRestore(w io.Writer, r *admin.RestoreView) error {
-	what := "restored"
-	if r.Finished == nil {
-		what = "can be restored"
-	}
-	lines := []string{fmt.Sprintf("%s with %s and the offsets of %s %s, as saved at %s", counted(r.Topics, "topic"), counted(int(r.Records), "record"), counted(r.Groups, "group"), what,
-		r.Saved.Local().Format(time.DateTime))}
-	for _, f := range r.Failed {
-		lines = append(lines, "failed: "+f)
-	}
-	if _, err := fmt.Fprintln(w, strings.Join(lines, "\n")); err != nil {
-		return err
-	}
-	return printLost(w, r)
-}
-
-// printLost lists the records that only the original cluster had.
-func printLost(w io.Writer, r *admin.RestoreView) error {
-	if len(r.Lost) == 0 {
-		_, err := fmt.Fprintln(w, "no record is known to be lost")
-		return err
-	}
-	if _, err := fmt.Fprintln(w, "not in the bucket, and lost with the original cluster:"); err != nil {
-		return err
-	}
-	var rows [][]string
-	for _, l := range r.Lost {
-		rows = append(rows, []string{l.Topic, strconv.Itoa(int(l.Partition)), fmt.Sprint(l.To - l.From), fmt.Sprintf("%d to %d", l.From, l.To-1), l.Reported.Local().Format(time.DateTime)})
-	}
-	return printTable(w, []string{"TOPIC", "PARTITION", "RECORDS", "OFFSETS", "KNOWN AT"}, rows)
 }

@@ -13,6 +13,7 @@
 //     all that the other cluster counted as published.
 //   - A marker that commits a transaction is appended only when everything that the transaction wrote is published. So a promotion can leave each transaction in all of its
 //     partitions or in none (decisions.go).
+//   - The packs of the replaced cluster stay until this one has uploaded their records (save.go).
 //   - Everything is derived from the metadata, the bucket and the logs. So each step can be repeated after a crash, by any node.
 //
 // A restore is the same: the new cluster takes the directory over, and then follows and replaces the lost one at once (metadata.RestoresKey).

@@ -14,4 +14,5 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Partition](t, "partition with its start")
 	golden.JSON[Status](t, "status")
 	golden.JSON[finalPacks](t, "final packs")
+	golden.JSON[finalPacks](t, "inherited packs")
 }

@@ -39,6 +39,7 @@ func (l *leader) look(ctx context.Context, img *metadata.Image) error {
 		l.from.Lacks = func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {
 			return lacks(ctx, s.o.Bucket, directory, id, tier, from)
 		}
+		l.from.Find = func(ctx context.Context, q backup.Search) (*backup.Found, error) { return Find(ctx, s.o.Bucket, q) }
 	}
 	if err := l.from.Read(ctx); err != nil {
 		return err
@@ -135,7 +136,7 @@ func leaders(nodes []*NodeStatus) map[kafka.TopicPartition]Partition {
 // status compares all partitions with those of the followed cluster.
 func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 	entry := l.from.Entry()
-	status := &Status{Follows: img.Follows(), Cluster: entry.Owner(), Saved: entry.Written, Updated: l.s.o.Clock.Now().UnixMilli(), Promotes: img.Promotes(), Problems: []string{},
+	status := &Status{Follows: img.Follows(), Cluster: entry.Owner(), Saved: l.from.Saved().Written, Updated: l.s.o.Clock.Now().UnixMilli(), Promotes: img.Promotes(), Problems: []string{},
 		Behinds: []Behind{}}
 	status.Applied, status.Published = appliedBy(nodes)
 	for _, n := range nodes {

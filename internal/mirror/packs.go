@@ -38,6 +38,9 @@ func (r *reader) open(ctx context.Context, o archive.PackObject) (*archive.Pack,
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", o.Key, err)
 	}
+	if r.chosen != nil {
+		r.chosen.Inherited.limit(p)
+	}
 	r.packs[o.Key] = p
 	return p, nil
 }

@@ -17,11 +17,14 @@ const promotePoll = 200 * time.Millisecond
 
 // promote replaces the followed cluster by this one. Each step is derived from what the bucket and the metadata contain:
 //
-//  1. This cluster becomes the owner of the directory, which fences the other one.
+//  1. This cluster becomes the owner of the directory, which fences the other one. Its
+//     tiers get the objects that follow those of the last backup (find.go).
 //  2. The leaders list the packs once more, append all records, and end open transactions (records.go, transactions.go).
 //  3. Records that the other cluster has deleted after its last backup are deleted here, too.
 //  4. The result and a complete backup are written.
 //  5. The metadata end following: all partitions begin new leader epochs, and accept writes.
+//
+// Afterwards the cluster uploads what it took from packs (save.go).
 func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
 	s, replaces := l.s, img.Promotes()
 	switch owner := l.from.Entry().Owner(); {
@@ -61,9 +64,7 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	if done, err := l.keepDeletions(ctx, img, nodes); !done {
 		return err
 	}
-	lost, kept := l.lost(img, nodes)
-	failed := slices.Concat(l.failed, damagedPacks(nodes))
-	if err := l.from.Finish(ctx, backup.Result{Finished: s.o.Clock.Now().UnixMilli(), Lost: lost, Records: kept, Failed: failed}); err != nil {
+	if err := l.finish(ctx, img, nodes); err != nil {
 		return err
 	}
 	if err := s.o.Store.Promote(ctx, img.Follows()); err != nil {
@@ -109,24 +110,16 @@ func damagedPacks(nodes []*NodeStatus) (failed []string) {
 	return slices.Compact(failed)
 }
 
-// lost returns what the followed cluster is known to have had and this one has not, and how many records this one has from packs.
-func (l *leader) lost(img *metadata.Image, nodes []*NodeStatus) (lost []backup.Lost, packed int64) {
-	lost = []backup.Lost{}
-	led := leaders(nodes)
-	for _, b := range l.status(img, nodes).Behinds {
-		if b.Missing() > 0 {
-			lost = append(lost, backup.Lost{Topic: b.Topic, Partition: b.Partition, From: b.End, To: b.Known, Reported: b.Reported})
-		}
-		if topic := img.Topic(b.Topic); topic.Tiered() {
-			start := led[topic.TopicPartition(b.Partition)].Start
-			if t := topic.Partitions.At(b.Partition).Tier; t != nil {
-				start = max(start, t.End)
-			}
-			if log, _, ok := l.from.Log(topic.TopicPartition(b.Partition)); ok {
-				start = max(start, log.Start)
-			}
-			packed += int64(max(0, b.End-start))
-		}
+// finish saves the result, and the first complete backup of this cluster.
+func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
+	packs, err := Published(ctx, l.s.o.Bucket, img.Follows(), l.from.Saved().Owner(), img.Level())
+	if err != nil {
+		return err
 	}
-	return lost, packed
+	done := backup.Outcome{Logs: map[kafka.TopicPartition]backup.Log{}, Packs: packs, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
+		Finished: l.s.o.Clock.Now().UnixMilli()}
+	for id, p := range leaders(nodes) {
+		done.Logs[id] = backup.Log{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End}
+	}
+	return l.from.Finish(ctx, done)
 }

@@ -3,32 +3,37 @@ package mirror
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"chronik/internal/archive"
 	"chronik/internal/backup"
 	"chronik/internal/bucket"
 	"chronik/internal/kafka"
+	"chronik/internal/level"
 )
 
-// Published returns what the newest packs of a cluster's nodes say of its partitions, for the plan of a restore.
-func Published(ctx context.Context, b bucket.Bucket, directory, cluster string) (map[kafka.TopicPartition][]backup.Packed, error) {
-	objects, err := archive.ListPacks(ctx, b, directory, cluster)
+// Published returns what the newest packs of a cluster's nodes say of its partitions, for the plan
+// and the result of a restore in a cluster at a level.
+func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at level.Level) (map[kafka.TopicPartition][]backup.Packed, error) {
+	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
 	if err != nil {
 		return nil, err
 	}
-	newest := map[kafka.BrokerID]archive.PackObject{}
-	for _, o := range objects {
-		newest[o.Node] = o
-	}
+	read := map[kafka.BrokerID]bool{}
 	published := map[kafka.TopicPartition][]backup.Packed{}
-	for _, o := range newest {
+	for _, o := range slices.Backward(final.objects()) {
+		if read[o.Node] {
+			continue
+		}
 		pack, err := archive.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
 		switch unread := (*bucket.Error)(nil); {
-		case errors.Is(err, bucket.ErrNotFound), err != nil && !errors.As(err, &unread): // deleted or damaged: others and the tier have to do
+		case errors.Is(err, bucket.ErrNotFound), err != nil && !errors.As(err, &unread): // deleted or damaged: the one before has to do
 			continue
 		case err != nil:
 			return nil, err
 		}
+		read[o.Node] = true
+		final.Inherited.limit(pack)
 		for _, e := range pack.Ends {
 			published[e.Partition] = append(published[e.Partition], backup.Packed{Start: e.Start, End: e.End, Log: backup.Log{
 				LeaderEpoch: e.LeaderEpoch, Start: e.LogStart, End: e.HighWatermark}, Written: pack.Written})

@@ -47,6 +47,7 @@ type reader struct {
 	held     map[kafka.TopicPartition]held                // logs that wait for the other partitions of a transaction
 	starts   map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
 	final    bool                                         // the followed cluster publishes no more, because this one owns the directory
+	chosen   *finalPacks                                  // nil before they are read
 	tiered   bool                                         // learnTiered was called since
 }
 
@@ -71,7 +72,7 @@ func (p *led) behind() bool { return p.claim.End > p.LogEnd() }
 
 func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if img.Follows() == "" || r.packs == nil {
-		r.final, r.tiered = false, false
+		r.final, r.tiered, r.chosen = false, false, nil
 		r.source, r.packs, r.damaged, r.lost = "", map[string]*archive.Pack{}, map[string]bool{}, nil
 		r.wrong, r.compared, r.gap = nil, nil, gap{}
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
@@ -136,7 +137,7 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []archi
 		r.source = own.Source
 	}
 	if r.final && img.Level() >= metadata.RestoreLevel {
-		objects, err = r.s.readFinal(ctx, directory, img.ClusterID())
+		objects, err = r.listFinal(ctx, img)
 	} else {
 		objects, err = archive.ListPacks(ctx, b, directory, r.source)
 	}
@@ -151,6 +152,26 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []archi
 		return nil, errAgain
 	}
 	return objects, err
+}
+
+// listFinal returns the packs that the promotion uses.
+func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]archive.PackObject, error) {
+	if r.chosen == nil {
+		chosen, err := readFinal(ctx, r.s.o.Bucket, img.Follows(), img.ClusterID())
+		if err == nil {
+			err = r.s.o.Store.Barrier(ctx) // the last tiers were copied before the packs were chosen
+		}
+		if err != nil {
+			return nil, err
+		}
+		r.chosen = chosen
+		return nil, errAgain
+	}
+	if in := r.chosen.Inherited; in != nil {
+		r.own.Transactions = backup.ParseTopicID(in.Transactions)
+		r.decided.log = r.own.Transactions
+	}
+	return r.chosen.objects(), nil
 }
 
 // owner also notes whether the packs have the states of transactions. Below metadata.RestoreLevel they do not count: older nodes of this cluster would decide otherwise.

@@ -32,6 +32,12 @@ type Options struct {
 	Commit func(ctx context.Context, g backup.Group) error
 	// Keeps reports whether a user's credentials stay those of this cluster.
 	Keeps func(user string) bool
+	// Fenced returns backup.ErrFenced if another cluster has replaced this one.
+	Fenced func() error
+	// Flush uploads all records of a partition, on any node.
+	Flush func(ctx context.Context, id kafka.TopicPartition) error
+	// Save writes a backup of the metadata, and the reports of all nodes.
+	Save func(ctx context.Context) error
 	// Poll is the longest time between two looks at the bucket; 0 means 5 s.
 	Poll   time.Duration
 	Clock  clock.Clock
@@ -73,6 +79,8 @@ func (s *Service) Run(ctx context.Context) {
 	defer done.Wait()
 	l := &leader{s: s}
 	done.Go(func() { s.repeat(ctx, "metadata", l.look) })
+	v := &saver{s: s}
+	done.Go(func() { s.repeat(ctx, takenOver, v.look) })
 	r := &reader{s: s}
 	s.repeat(ctx, "records", r.look)
 }
@@ -129,6 +137,9 @@ func (s *Service) note(ctx context.Context, what string, err error) {
 	}
 	s.mu.Unlock()
 	switch {
+	case what == takenOver && err != nil && before != err.Error():
+		s.o.Logger.Warn("cannot save what this cluster took over in the bucket; trying again", "error", err)
+	case what == takenOver:
 	case err != nil && before != err.Error():
 		s.o.Logger.Warn("cannot follow the other cluster; trying again", "what", what, "error", err)
 	case err == nil && before != "":

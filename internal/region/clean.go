@@ -3,9 +3,11 @@ package region
 import (
 	"context"
 	"strings"
+	"sync"
 	"time"
 
 	"chronik/internal/archive"
+	"chronik/internal/backup"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 )
@@ -176,7 +178,7 @@ type sighting struct {
 }
 
 // sweep deletes the packs of nodes that do not publish any more, once the tier has their records, and those of clusters that owned the
-// directory before this one.
+// directory before this one, once this one has saved what it took over.
 func (r *Publisher) sweep(ctx context.Context) error {
 	now, img := r.now(), r.o.Metadata.Image()
 	newest := map[string]archive.PackObject{} // by prefix of the node
@@ -190,8 +192,18 @@ func (r *Publisher) sweep(ctx context.Context) error {
 		}
 	}
 	found := map[string]sighting{}
+	needed := sync.OnceValues(func() (bool, error) {
+		_, unsaved, err := backup.Takeover(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
+		return unsaved, err
+	})
 	for prefix, p := range newest {
-		if p.Cluster == r.place.cluster {
+		if p.Cluster != r.place.cluster {
+			if unsaved, err := needed(); err != nil {
+				return err
+			} else if unsaved {
+				continue
+			}
+		} else {
 			if p.Node == r.o.Broker || now.UnixMilli()-p.Time < uploadAge.Milliseconds() {
 				continue
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/archive"
+	"chronik/internal/backup"
 	"chronik/internal/bucket"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
@@ -167,6 +168,29 @@ func TestSweep(t *testing.T) {
 			t.Errorf("%d packs of the node are left, and the tier is %v", gone, w.tier(0))
 		}
 		w.nodes[2].start()
+	})
+}
+
+// The packs of a replaced cluster stay until this one has saved what it took from them.
+func TestSweepAfterTakeover(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ctx, pack := context.Background(), archive.PackKey("cluster", "former", 5, 1)
+		for key, content := range map[string]string{pack: "records", "cluster/restores/cluster.json": `{"version":1}`} {
+			if err := w.bucket.Create(ctx, key, strings.NewReader(content), int64(len(content))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.pass(40 * time.Minute)
+		if _, err := w.bucket.Stat(ctx, pack); err != nil {
+			t.Fatalf("before its records are saved: %v", err)
+		}
+		if err := backup.MarkSaved(ctx, w.bucket, "cluster", "cluster", 1); err != nil {
+			t.Fatal(err)
+		}
+		w.pass(40 * time.Minute)
+		if _, err := w.bucket.Stat(ctx, pack); err == nil {
+			t.Error("the pack stays for ever")
+		}
 	})
 }
 

@@ -48,11 +48,21 @@ func (r *turn) sweep(ctx context.Context) error {
 			return err
 		}
 		if over {
+			r.announce(o.Key)
 			keys = append(keys, o.Key)
 		}
 	}
 	r.deleteAfter(0, keys...)
 	return nil
+}
+
+// announce logs the deletion of records that a replaced cluster has uploaded and this one has not
+// taken. A cluster that still ran may have uploaded them after the restore has named the others.
+func (r *turn) announce(key string) {
+	name, _ := archive.ParseKey(key)
+	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
+		r.m.log.Warn("deleting an object of a replaced cluster that this one does not use", "topic", r.p.Topic(), "partition", r.id.Partition, "object", key)
+	}
 }
 
 // sweeper decides which objects are left over.

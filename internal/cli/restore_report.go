@@ -1,0 +1,137 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/admin"
+)
+
+func addNoWait(cmd *cobra.Command, noWait *bool) {
+	cmd.Flags().BoolVar(noWait, "no-wait", false, "return before this cluster has saved what it took over in the bucket")
+}
+
+// reportTakeover prints the result of a restore or promotion. With wait, it returns once the cluster
+// has saved what it took over.
+func (c *clusterFlags) reportTakeover(cmd *cobra.Command, r *admin.RestoreView, what string, wait bool) (err error) {
+	w := cmd.OutOrStdout()
+	if !c.json {
+		if err := c.printRestore(w, r, what); err != nil {
+			return err
+		}
+	}
+	if wait && r.Saving {
+		err = c.awaitSaved(cmd, r.Directory)
+		r.Saving = err != nil
+	}
+	if c.json {
+		return errors.Join(err, printJSON(w, r))
+	}
+	if r.Saving {
+		note(cmd, "this cluster is still saving what it took over: if it is lost before that, records and offsets may be lost with it")
+	}
+	return err
+}
+
+// awaitSaved returns once the backups and tiers of the cluster have what it took over.
+func (c *clusterFlags) awaitSaved(cmd *cobra.Command, directory string) error {
+	defer interruptible(cmd)()
+	ctx, late, owner := cmd.Context(), time.After(restorePatience), ""
+	for {
+		var all admin.BackupsView
+		if err := c.get(ctx, "/v1/backups", &all); err != nil && ctx.Err() == nil {
+			return err
+		}
+		if i := slices.IndexFunc(all.Clusters, func(b admin.BackupView) bool { return b.Directory == directory }); i >= 0 {
+			b := &all.Clusters[i]
+			if b.Restored != nil && !b.Restored.Saving {
+				return nil
+			}
+			if owner != "" && b.Cluster != owner || strings.Contains(all.Fenced, b.Cluster) {
+				return fmt.Errorf("cluster %s has taken over the directory %s in the bucket", b.Cluster, directory)
+			}
+			owner = b.Cluster
+		}
+		select {
+		case <-time.After(restorePoll):
+		case <-late:
+			note(cmd, "this cluster serves clients, and uploads the records that it took over; 'chronik topic describe' shows how far it is, and why an upload fails")
+		case <-ctx.Done():
+			return errors.New("the upload continues; run the command again to wait for its end")
+		}
+	}
+}
+
+// printRestore prints what a restore or promotion has done, or would do.
+func (c *clusterFlags) printRestore(w io.Writer, r *admin.RestoreView, what string) error {
+	if c.json {
+		return printJSON(w, r)
+	}
+	lines := []string{fmt.Sprintf("%s with %s and the offsets of %s %s, as saved at %s", counted(r.Topics, "topic"), counted(int(r.Records), "record"), counted(r.Groups, "group"), what,
+		r.Saved.Local().Format(time.DateTime))}
+	for _, f := range r.Failed {
+		lines = append(lines, "failed: "+f)
+	}
+	for _, n := range r.Notes {
+		lines = append(lines, "note: "+n)
+	}
+	if len(r.EmptyTopics) > 0 {
+		lines = append(lines, "without remote storage, so all their records are lost: "+strings.Join(r.EmptyTopics, ", "))
+	}
+	for _, d := range r.DroppedOffsets {
+		lines = append(lines, fmt.Sprintf("group %q loses its offsets in topics whose records are lost: %s", d.Group, strings.Join(d.Topics, ", ")))
+	}
+	for _, s := range r.Skipped {
+		lines = append(lines, fmt.Sprintf("not used: the objects of %s/%d with the offsets %d to %d, because %s. This cluster may delete them; to keep them, copy %s now",
+			s.Topic, s.Partition, s.From, s.To-1, s.Reason, s.Prefix))
+	}
+	if _, err := fmt.Fprintln(w, strings.Join(lines, "\n")); err != nil {
+		return err
+	}
+	if err := printLost(w, r); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(w, unknownLoss(r))
+	return err
+}
+
+// printLost lists the records that only the original cluster had.
+func printLost(w io.Writer, r *admin.RestoreView) error {
+	if len(r.Lost) == 0 {
+		return nil
+	}
+	head := "not in the bucket, and lost with the original cluster:"
+	if len(r.Skipped) > 0 {
+		head = "not in the bucket or not used, and lost with the original cluster:"
+	}
+	if _, err := fmt.Fprintln(w, head); err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, l := range r.Lost {
+		rows = append(rows, []string{l.Topic, strconv.Itoa(int(l.Partition)), fmt.Sprint(l.To - l.From), fmt.Sprintf("%d to %d", l.From, l.To-1), l.Reported.Local().Format(time.DateTime)})
+	}
+	return printTable(w, []string{"TOPIC", "PARTITION", "RECORDS", "OFFSETS", "KNOWN AT"}, rows)
+}
+
+// unknownLoss says how far the list of lost records is complete.
+func unknownLoss(r *admin.RestoreView) string {
+	if r.Reported == nil {
+		return "more records may be lost: it is not known where all logs of the original cluster ended"
+	}
+	later := fmt.Sprintf("what the original cluster accepted after %s may be lost without being listed", r.Reported.Local().Format(time.DateTime))
+	switch {
+	case len(r.Lost)+len(r.Skipped)+len(r.Failed) > 0:
+		return later
+	case len(r.EmptyTopics) > 0:
+		return "no record of the other topics is known to be lost; " + later
+	}
+	return "no record is known to be lost; " + later
+}

@@ -156,6 +156,8 @@ func (l *Log) writeBytes(s *segment, buf []byte, at int64) error {
 		return fmt.Errorf("append to %s: %w", s.data.path, err)
 	}
 	defer s.data.releaseDirty()
+	l.beginAppend(s, file, at)
+	defer l.endAppend(s, at)
 	if _, err = file.WriteAt(buf, at); err == nil {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/record"
 )
 
-// Damage is a range of the log whose bytes have changed since they were written, found by a scrub or when the log was opened.
+// Damage is a range of the log whose bytes have changed since they were written, found by a read, a scrub or when the log was opened.
 // It is not served.
 type Damage struct {
 	File     string
@@ -59,6 +59,15 @@ func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 		s.loaded = true
 	}
 	return true
+}
+
+// closeDamaged ends the open interval if it is damaged, so that later appends can be verified.
+func (l *Log) closeDamaged(s *segment, generation uint64, d Damage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.generation == generation && s.index.open.start == d.Position {
+		s.closeIntervalLocked()
+	}
 }
 
 // refuse returns the error of a read from an offset in a damaged range. It is CORRUPT_MESSAGE, because consumers react to

@@ -159,6 +159,20 @@ func (l *Log) writeDamage() error {
 func (l *Log) saveDamage() {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
+	l.writeDamageOrWarn()
+}
+
+// saveDamageIfIdle is saveDamage for a read, which must not wait for a sync or a truncation.
+func (l *Log) saveDamageIfIdle() {
+	select {
+	case l.maintenance <- struct{}{}:
+		defer func() { <-l.maintenance }()
+		l.writeDamageOrWarn()
+	default: // the next sync saves it
+	}
+}
+
+func (l *Log) writeDamageOrWarn() {
 	if l.usable(false) != nil {
 		return
 	}

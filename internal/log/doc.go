@@ -12,7 +12,8 @@
 //   - Bytes below the end never change, except by a truncation, which increments the generation, and when compacted segments
 //     replace others, which increments swaps. Offsets never change. Damaged bytes may get their original values again (mend.go).
 //   - An index is derived from its segment and can always be rebuilt. Its checksums detect bytes that changed on the disk.
-//     These are reported and never served.
+//     Reads compare them, except for bytes that were written or verified lately and are still in the
+//     page cache (trust.go, read_verify.go). Damage is reported and not served.
 //   - Only what the checkpoint declares synced is trusted: opening a log ends there, and replay continues from there.
 //
 // Start reading at log.go (state), then append.go, read.go and recover.go; for compaction at clean.go, then swap.go. The

@@ -53,6 +53,8 @@ func (f *Files) Close() error {
 type handle struct {
 	files *Files
 	path  string
+	// segment is set if the handle is that of a segment's data; see watchedFile.
+	segment *SegmentFile
 
 	// Guarded by Files.mu.
 	file     vfs.File      // nil if not open
@@ -168,6 +170,7 @@ func (h *handle) open(do func() (vfs.File, error)) (vfs.File, error) {
 			err = fmt.Errorf("open %s: %w", h.path, ErrClosed)
 		}
 	} else {
+		file = h.watch(file)
 		h.file = file
 		h.refs++
 	}
@@ -183,7 +186,7 @@ func (h *handle) open(do func() (vfs.File, error)) (vfs.File, error) {
 func (h *handle) adopt(file vfs.File) {
 	f := h.files
 	f.mu.Lock()
-	h.file, h.refs = file, 1
+	h.file, h.refs = h.watch(file), 1
 	f.mu.open++
 	f.mu.Unlock()
 	f.makeRoom()

@@ -87,6 +87,9 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
 	}
+	if o.Found == nil {
+		o.Found = func(Damage) {}
+	}
 	o.Config = o.Config.withDefaults()
 	return o
 }

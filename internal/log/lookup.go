@@ -17,9 +17,13 @@ type place struct {
 
 // locate returns the start of the batch that contains offset target, or of the next one if target is in a gap, or the end of
 // the last segment if there is none. target must be between the log's start and its end.
-func (l *Log) locate(target kafka.Offset) (place, error) {
+func (l *Log) locate(target kafka.Offset) (place, error) { return l.lookUp(target, false) }
+
+// lookUp is locate. For a read it verifies the headers that it uses, or a changed offset could make
+// the reader skip records.
+func (l *Log) lookUp(target kafka.Offset, read bool) (place, error) {
 	l.mu.Lock()
-	segments := l.mu.segments
+	segments, generation := l.mu.segments, l.mu.generation
 	i := max(l.segmentIndexLocked(target), 0)
 	if i >= len(segments) {
 		l.mu.Unlock()
@@ -35,8 +39,15 @@ func (l *Log) locate(target kafka.Offset) (place, error) {
 		size := s.size
 		l.mu.Unlock()
 		if !known {
+			var from int64
 			var err error
-			if p, err = l.locateIn(s, target, size); err != nil {
+			p, from, err = l.locateIn(s, target, size)
+			if read && err != nil {
+				err = l.examine(s, generation, span{from: from}, err)
+			} else if read {
+				err = l.verifyScanned(s, generation, from, p.position)
+			}
+			if err != nil {
 				return place{}, err
 			}
 		}
@@ -46,7 +57,7 @@ func (l *Log) locate(target kafka.Offset) (place, error) {
 		l.mu.Lock() // no batch is left up to the end of the segment
 		if segments = l.mu.segments; i+1 >= len(segments) || segments[i] != s {
 			l.mu.Unlock()
-			return l.locate(target)
+			return l.lookUp(target, read)
 		}
 	}
 }
@@ -69,35 +80,44 @@ func (l *Log) knownLocked(s *segment, target kafka.Offset) (place, bool) {
 }
 
 // locateIn returns the first batch of a segment that ends above target, or the end of the segment if there is none.
-func (l *Log) locateIn(s *segment, target kafka.Offset, size int64) (place, error) {
+// from is the position at which its scan began.
+func (l *Log) locateIn(s *segment, target kafka.Offset, size int64) (p place, from int64, err error) {
 	e, err := l.searchIndex(s, func(e entry) bool { return s.base+kafka.Offset(e.base) <= target })
 	if err != nil {
-		return place{}, err
+		return place{}, size, err
 	}
-	p, err := l.scanTo(s, e, size, false, func(b record.Batch, _ int64) bool { return b.NextOffset() > target })
+	from = int64(e.position)
+	p, err = l.scanTo(s, e, size, false, func(b record.Batch, _ int64) bool { return b.NextOffset() > target })
 	if err != nil {
-		return place{}, err
+		return place{}, from, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, d := range s.damaged { // the gap may end where damage begins
 		if d.Position <= p.position && p.position < d.Position+d.Length {
-			return place{s, d.Position, d.First}, nil
+			return place{s, d.Position, d.First}, from, nil
 		}
 	}
-	return p, nil
+	return p, from, nil
 }
 
 // locatePosition returns the last batch boundary at or before a position in the segment.
 func (l *Log) locatePosition(s *segment, position int64, once bool) (place, error) {
 	l.mu.Lock()
-	size := s.size
+	size, generation := s.size, l.mu.generation
 	l.mu.Unlock()
 	e, err := l.searchIndex(s, func(e entry) bool { return int64(e.position) <= position })
 	if err != nil {
 		return place{}, err
 	}
-	return l.scanTo(s, e, size, once, func(b record.Batch, at int64) bool { return at+int64(b.Size()) > position })
+	p, err := l.scanTo(s, e, size, once, func(b record.Batch, at int64) bool { return at+int64(b.Size()) > position })
+	if err != nil {
+		return place{}, l.examine(s, generation, span{from: int64(e.position)}, err)
+	}
+	if p.position == int64(e.position) && p.position > 0 { // a read that ends here does not verify this header
+		p.offset = s.base + kafka.Offset(e.base)
+	}
+	return p, nil
 }
 
 // scanTo scans the batches from an entry on, and returns the first one for which found returns true.
@@ -133,53 +153,59 @@ func (l *Log) intervalBytes() int64 {
 // searchIndex returns the last entry for which before holds, or the start of the segment if there is none. before must hold for
 // a prefix of the entries. A damaged index is rebuilt first.
 func (l *Log) searchIndex(s *segment, before func(entry) bool) (entry, error) {
-	e, err := l.searchIndexOnce(s, before)
+	e, _, err := l.searchOrdinal(s, before)
+	return e, err
+}
+
+// searchOrdinal is searchIndex, and also returns the number of the entry; -1 if there is none.
+func (l *Log) searchOrdinal(s *segment, before func(entry) bool) (entry, int, error) {
+	e, ordinal, err := l.searchIndexOnce(s, before)
 	if err == nil {
-		return e, nil
+		return e, ordinal, nil
 	}
 	var broken *Corruption
 	if errors.As(err, &broken) && broken.File == s.indexFile.path {
 		if err := l.rebuildIndex(s, broken); err != nil {
-			return entry{}, err
+			return entry{}, -1, err
 		}
 		return l.searchIndexOnce(s, before)
 	}
-	return entry{}, err
+	return entry{}, -1, err
 }
 
-func (l *Log) searchIndexOnce(s *segment, before func(entry) bool) (entry, error) {
+func (l *Log) searchIndexOnce(s *segment, before func(entry) bool) (entry, int, error) {
 	if err := l.load(s); err != nil {
-		return entry{}, err
+		return entry{}, -1, err
 	}
 	l.mu.Lock()
 	x := &s.index
 	if x.open.length > 0 {
 		e := entry{base: uint32(x.open.base - s.base), position: uint32(x.open.start)}
 		if before(e) {
+			ordinal := x.written + len(x.tail)
 			l.mu.Unlock()
-			return e, nil
+			return e, ordinal, nil
 		}
 	}
 	if n := lastBefore(len(x.tail), func(i int) bool { return before(x.tail[i]) }); n >= 0 {
-		e := x.tail[n]
+		e, ordinal := x.tail[n], x.written+n
 		l.mu.Unlock()
-		return e, nil
+		return e, ordinal, nil
 	}
 	written := x.written
 	l.mu.Unlock()
 	if written == 0 {
-		return entry{}, nil
+		return entry{}, -1, nil
 	}
 	file, err := s.indexFile.acquire()
 	if err != nil {
 		if notExist(err) {
-			return entry{}, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: "index missing"}
+			return entry{}, -1, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: "index missing"}
 		}
-		return entry{}, err
+		return entry{}, -1, err
 	}
 	defer s.indexFile.release()
-	found, _, err := searchEntries(s, file, written, before)
-	return found, err
+	return searchEntries(s, file, written, before)
 }
 
 // lastBefore returns the largest i below n for which before holds; -1 if there is none. before must hold for a prefix.

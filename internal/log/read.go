@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"slices"
 
 	"chronik/internal/kafka"
@@ -19,6 +20,7 @@ type Slice struct {
 	Swaps    uint64       // value of Log.Swaps at the time of the read
 
 	handle *handle
+	stop   kafka.Offset // at the end of the part
 }
 
 // Release releases the file. It must be called at most once.
@@ -35,17 +37,54 @@ func (s *Slice) Crowded() bool { return s.handle != nil && s.handle.files.crowde
 // Read returns complete batches for sendfile, from the one that contains offset from, or the next one if from is in a gap. It
 // returns up to maxBytes, below limit (the high watermark or the last stable offset), from one segment. With atLeastOne, the
 // first batch may be larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above its end.
+//
+// The batches are verified, unless they are trusted (trust.go). They end before damage; a read that
+// begins in it gets CORRUPT_MESSAGE.
 func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (Slice, error) {
-	return l.read(from, maxBytes, limit, atLeastOne, false)
+	for suspect := 0; ; {
+		generation := l.Generation()
+		s, err := l.read(from, maxBytes, limit, atLeastOne, false)
+		if err == nil && s.Length > 0 {
+			err = l.verify(s.handle.segment.seg, generation, s.Position, s.Position+s.Length)
+		}
+		if err == nil {
+			l.addHint(&s, generation)
+			return s, nil
+		}
+		s.Release()
+		if !l.repeats(&s, generation, err, &suspect) {
+			return Slice{}, l.unverified(err)
+		}
+	}
 }
 
-// read is Read. With once, the search for the end adds nothing to the page cache: its read-ahead would bring in most of the log.
+// repeats reports whether a read that has failed with err is tried again.
+func (l *Log) repeats(s *Slice, generation uint64, err error, suspect *int) bool {
+	if swaps, now := l.state(); now != generation || s.Length > 0 && swaps != s.Swaps {
+		return true
+	}
+	*suspect++
+	return errors.Is(err, errSuspect) && *suspect < suspectMax
+}
+
+// addHint notes the end of a verified read.
+func (l *Log) addHint(s *Slice, generation uint64) {
+	if s.Length == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.swaps == s.Swaps && l.mu.generation == generation {
+		l.mu.hints.add(batchPlace{offset: s.stop, base: s.handle.segment.seg.base, position: s.Position + s.Length})
+	}
+}
+
+// read is Read without the verification of the batches. With once, the search for the end adds nothing to the page cache: its read-ahead would bring in most of the log.
 func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (Slice, error) {
 	for {
-		swaps, generation := l.state()
+		swaps := l.Swaps()
 		start, stop, full, err := l.find(from, maxBytes, limit, atLeastOne, once)
-		err = l.readError(err)
-		s := Slice{First: start.offset, Next: max(from, min(stop.offset, limit)), Full: full, Swaps: swaps}
+		s := Slice{First: start.offset, Next: max(from, min(stop.offset, limit)), Full: full, Swaps: swaps, stop: stop.offset}
 		if err == nil && start.s != nil {
 			s.handle = &start.s.data.handle
 			s.File, err = s.handle.acquire()
@@ -62,13 +101,6 @@ func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 				err = kafka.ErrOffsetOutOfRange.With("offset %d of %s is below the log's start %d", from, l.o.Name, logStart)
 			}
 			return Slice{}, err
-		}
-		if s.Length > 0 {
-			l.mu.Lock()
-			if l.mu.swaps == swaps && l.mu.generation == generation {
-				l.mu.hints.add(batchPlace{offset: stop.offset, base: start.s.base, position: stop.position})
-			}
-			l.mu.Unlock()
 		}
 		return s, nil
 	}
@@ -88,26 +120,27 @@ const readOnceMin = 64 << 10
 // ReadCopy appends the batches that Read would find to dst, because a truncation may still remove them. next is the offset to
 // continue from: no batch between the returned ones and next remains in the log. It is above from unless from has reached limit.
 func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error) {
-	for {
+	for suspect := 0; ; {
 		generation := l.Generation()
 		s, err := l.read(from, maxBytes, limit, atLeastOne, maxBytes >= readOnceMin)
-		if err == nil && s.Length == 0 && l.Generation() != generation {
-			continue
+		out := dst
+		if err == nil && s.Length > 0 {
+			n := len(dst)
+			out = slices.Grow(dst, int(s.Length))[:n+int(s.Length)]
+			if err = l.readVerified(&s, generation, out[n:]); err == nil {
+				l.addHint(&s, generation)
+			}
+			s.Release()
 		}
-		if err != nil || s.Length == 0 {
-			return dst, max(s.Next, from), err
-		}
-		n := len(dst)
-		out := slices.Grow(dst, int(s.Length))[:n+int(s.Length)]
-		err = readMaybeOnce(s.File, s.handle.path, out[n:], s.Position, s.Length >= readOnceMin)
-		s.Release()
 		if l.Generation() != generation {
 			continue // truncated meanwhile: the bytes may be from two histories
 		}
-		if err != nil {
-			return dst, from, err
+		if err == nil {
+			return out, s.Next, nil
 		}
-		return out, s.Next, nil
+		if !l.repeats(&s, generation, err, &suspect) {
+			return dst, from, l.unverified(err)
+		}
 	}
 }
 
@@ -133,7 +166,7 @@ func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 	if err = l.refuse(from); err != nil {
 		return place{}, place{}, false, err
 	}
-	if start, err = l.locate(from); err != nil {
+	if start, err = l.lookUp(from, true); err != nil {
 		return place{}, place{}, false, err
 	}
 	if start.offset > from {
@@ -151,20 +184,21 @@ func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 		return place{}, place{}, false, err
 	}
 	if stop.position <= start.position {
-		next := l.before(start, from, limit)
-		return nothing, next, full && next.offset < limit, nil
+		next, err := l.before(start, from, limit)
+		return nothing, next, full && next.offset < limit, err
 	}
 	return start, stop, full, nil
 }
 
 // before returns where to continue after a read that found nothing below limit. If the next batch is above limit, only a gap is
 // left below, although a hint may have given a lower offset for the place.
-func (l *Log) before(at place, from, limit kafka.Offset) place {
+func (l *Log) before(at place, from, limit kafka.Offset) (place, error) {
+	generation := l.Generation()
 	var head [record.HeaderSize]byte
 	if err := l.readHeader(at.s, at.position, head[:], false); err == nil && record.Batch(head[:]).BaseOffset() >= limit {
-		return place{offset: limit}
+		return place{offset: limit}, l.verifyScanned(at.s, generation, at.position, at.position)
 	}
-	return place{offset: from}
+	return place{offset: from}, nil
 }
 
 // atLogEnd reports whether a place is the end of the log's last batch.
@@ -180,7 +214,7 @@ func (l *Log) findEnd(start place, maxBytes int64, limit kafka.Offset, atLeastOn
 	stop := soundEndLocked(start)
 	l.mu.Unlock()
 	if limit < stop.offset {
-		at, err := l.locate(limit)
+		at, err := l.lookUp(limit, true)
 		if err != nil {
 			return place{}, false, err
 		}

@@ -95,11 +95,20 @@ func (s *scanner) fill() error {
 	n := min(int64(s.chunk), s.end-s.position)
 	s.buf = s.back[:n]
 	s.at = s.position
-	return readMaybeOnce(s.file, s.path, s.buf, s.at, s.once)
+	err := readMaybeOnce(s.file, s.path, s.buf, s.at, s.once)
+	if errors.Is(err, syscall.EIO) && n > record.HeaderSize { // the bad sector may be after the header
+		s.buf = s.buf[:record.HeaderSize]
+		return readFull(s.file, s.path, s.buf, s.at)
+	}
+	return err
 }
 
 // readMaybeOnce is readFull. With once it adds nothing to the page cache, if the file can be read so.
 func readMaybeOnce(file vfs.File, path string, b []byte, at int64, once bool) error {
+	if w, ok := file.(*watchedFile); ok {
+		w.beforeRead(at, int64(len(b)))
+		file = w.File
+	}
 	n := 0
 	if once {
 		n = vfs.ReadOnce(file, b, at)

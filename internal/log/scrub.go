@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -66,6 +67,7 @@ type scrub struct {
 	found      bool  // new damage
 	forgotten  int64 // position below which cached pages were dropped
 	next       int   // first entry not examined yet
+	most       int   // entries that are read at once; 0 for scrubEntries
 	entries    []entry
 	ends       []kafka.Offset // of the entries
 }
@@ -134,6 +136,7 @@ func (c *scrub) whole(err error) error {
 func (c *scrub) report(d Damage) {
 	if c.l.addDamage(c.s, c.generation, d) {
 		c.found = true
+		c.l.closeDamaged(c.s, c.generation, d)
 		c.o.Found(d)
 	}
 }
@@ -172,7 +175,7 @@ func (c *scrub) gather() error {
 		end = x.open.base
 	}
 	l.mu.Unlock()
-	return c.read(first, min(written-first, scrubEntries), written, end)
+	return c.read(first, min(written-first, cmp.Or(c.most, scrubEntries)), written, end)
 }
 
 // read reads n entries from the file. The one after them, if there is one, shows where the last one ends.

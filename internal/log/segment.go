@@ -66,6 +66,7 @@ type segment struct {
 	changesSynced uint32   // value of changes at the last sync of files and directory
 	uncached      int64    // position below which cached pages were dropped; see DropBehind
 	writtenBack   int64    // position below which WriteBack has begun to write
+	trust         trust
 
 	aborted       []AbortedTransaction // by the offset of their markers
 	abortedLoaded bool
@@ -80,6 +81,7 @@ func (l *Log) newSegment(base kafka.Offset) *segment {
 		indexFile: l.files.handle(l.segmentPath(base, indexSuffix)),
 	}
 	s.data = SegmentFile{handle: l.files.handle(l.segmentPath(base, dataSuffix)), log: l, seg: s}
+	s.data.segment = &s.data
 	return s
 }
 

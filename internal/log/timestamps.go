@@ -11,11 +11,11 @@ import (
 // OffsetForTimestamp returns the first record at or after the log's start and below limit whose timestamp is at least millis;
 // false if there is none.
 func (l *Log) OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
-	for {
-		start, swaps := l.LogStart(), l.Swaps()
+	for suspect := 0; ; {
+		start, swaps, generation := l.LogStart(), l.Swaps(), l.Generation()
 		t, ok, err := l.offsetForTimestamp(millis, limit)
-		if !l.overtaken(start, swaps, err) {
-			return t, ok, err
+		if !l.overtaken(start, swaps, err) && (err == nil || !l.repeats(&Slice{}, generation, err, &suspect)) {
+			return t, ok && err == nil, l.unverified(err)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func (l *Log) offsetForTimestamp(millis int64, limit kafka.Offset) (kafka.Timest
 // whose largest timestamp so far is lower.
 func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafka.TimestampOffset, bool, error) {
 	l.mu.Lock()
-	size := s.size
+	size, generation := s.size, l.mu.generation
 	l.mu.Unlock()
 	// The open interval may contain the current maximum, so it is never skipped.
 	e, err := l.searchIndex(s, func(e entry) bool { return e.length > 0 && e.maxTimestamp < millis })
@@ -73,14 +73,24 @@ func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafk
 	defer s.data.release()
 	r := batchReader{scanner: newScanner(s.data.path, file, e.end(), size, s.base+kafka.Offset(e.base))}
 	defer r.close()
-	for {
+	for unverified := e.end(); ; {
 		b, at, err := r.next()
-		if b == nil || err != nil {
-			return kafka.TimestampOffset{}, false, err
+		if err != nil {
+			return kafka.TimestampOffset{}, false, l.examine(s, generation, span{from: unverified}, err)
+		}
+		if b == nil {
+			return kafka.TimestampOffset{}, false, l.verify(s, generation, unverified, size)
+		}
+		if b.NextOffset() <= from {
+			unverified = r.position // deleted
 		}
 		if b.MaxTimestamp() < millis || b.NextOffset() <= from {
 			continue
 		}
+		if err := l.verify(s, generation, unverified, r.position); err != nil {
+			return kafka.TimestampOffset{}, false, err
+		}
+		unverified = r.position
 		r.rewind(at, b.BaseOffset())
 		if b, _, err = r.nextWhole(); err != nil {
 			return kafka.TimestampOffset{}, false, err
@@ -99,18 +109,18 @@ func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafk
 // MaxTimestamp returns the first record with the largest timestamp (ListOffsets -3, KIP-734); false if no record has a
 // timestamp.
 func (l *Log) MaxTimestamp() (kafka.TimestampOffset, bool, error) {
-	for {
-		start, swaps := l.LogStart(), l.Swaps()
+	for suspect := 0; ; {
+		start, swaps, generation := l.LogStart(), l.Swaps(), l.Generation()
 		t, ok, err := l.findMaxTimestamp()
-		if !l.overtaken(start, swaps, err) {
-			return t, ok, err
+		if !l.overtaken(start, swaps, err) && (err == nil || !l.repeats(&Slice{}, generation, err, &suspect)) {
+			return t, ok && err == nil, l.unverified(err)
 		}
 	}
 }
 
 func (l *Log) findMaxTimestamp() (kafka.TimestampOffset, bool, error) {
 	l.mu.Lock()
-	segments := slices.Clone(l.mu.segments)
+	segments, generation := slices.Clone(l.mu.segments), l.mu.generation
 	l.mu.Unlock()
 	var best *segment
 	bestTimestamp := record.NoTimestamp
@@ -128,7 +138,10 @@ func (l *Log) findMaxTimestamp() (kafka.TimestampOffset, bool, error) {
 	if best == nil {
 		return kafka.TimestampOffset{}, false, nil
 	}
-	p, err := l.locate(bestOffset)
+	p, err := l.lookUp(bestOffset, true)
+	if err == nil {
+		err = l.verify(p.s, generation, p.position, min(p.position+1, p.s.sizeOf(l)))
+	}
 	if err != nil {
 		return kafka.TimestampOffset{}, false, err
 	}

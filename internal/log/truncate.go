@@ -217,11 +217,20 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 		return nil, err
 	}
 	defer s.data.release()
+	intact := true
+	if !l.recovering() { // during recovery the file may have later bytes after the cut
+		if intact, err = l.intactAt(s, file, cut.size); err != nil {
+			return nil, err
+		}
+	}
 	r := batchReader{scanner: newScanner(s.data.path, file, cut.size, at.position, cut.end)}
 	defer r.close()
 	for {
 		b, _, err := r.nextWhole()
 		if err != nil || b == nil {
+			if !intact { // a checksum of damaged bytes would make them look intact
+				cut.index.open.crc++
+			}
 			return cut, err
 		}
 		cut.addLocked(b, checksum(b), at.position+1) // do not close an interval: none ended here
@@ -237,6 +246,7 @@ func (l *Log) truncate(at place, cut *segment) error {
 	s := at.s
 	s.size, s.end = at.position, at.offset
 	s.cutDamageLocked(at.position, at.offset)
+	s.trust.changed()
 	s.index, s.maxTimestamp, s.maxOffset = cut.index, cut.maxTimestamp, cut.maxOffset
 	if n := len(s.aborted); n > 0 {
 		s.aborted = slices.DeleteFunc(slices.Clone(s.aborted), func(a AbortedTransaction) bool { return a.LastOffset >= at.offset })

@@ -37,6 +37,8 @@ type Options struct {
 	Logger    *slog.Logger
 	Files     *Files         // open files, shared by the logs of a node; nil for an own set
 	Codecs    *record.Codecs // shared likewise; nil for an own one
+	// Found is called, without a lock, for damage that a read has found. It may be nil.
+	Found func(Damage)
 
 	// Checkpoint is the last state that is known to be synced. The log opens exactly there. What follows in the files is
 	// ignored until replay accepts it or FinishRecovery truncates it. If nil, the end is found in the files, trusting every

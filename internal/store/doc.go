@@ -22,7 +22,7 @@
 //   - The store does not record the topics' configuration. After a start, it neither deletes nor compacts in a partition before
 //     [Store.CreatePartition] or [Store.Reconfigure] has set it.
 //   - A failed sync is fatal: Options.Fatal.
-//   - Known damaged bytes are not served (scrub.go).
+//   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them alike.
 //
 // Store.mu guards the partitions, Partition.mu a partition's fields, and two slots the order of its changes
 // (partition.go). Start reading at store.go, append.go, then recover.go and late.go. Formats: docs/format/node.md, checkpoint.md, wal.md.

@@ -62,6 +62,8 @@ type cachedPart struct {
 	missed atomic.Bool // it is no longer in cache.unread
 	read   atomic.Bool // to the end
 	filing atomic.Bool // toFile was called
+
+	modified atomic.Int64 // the file's modification time when it was last compared with sum
 }
 
 // place is the start of a batch. A part has at most one in placeStep bytes.

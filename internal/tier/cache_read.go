@@ -102,12 +102,21 @@ func (c *cache) readFile(name string, p *cachedPart, q cut) (replica.Records, fo
 // intactFor is how long the file of a part is read without comparing it with its checksum again.
 const intactFor = time.Minute
 
-// verify compares the file of a part with its checksum.
+// verify compares the file of a part with its checksum, unless it did so lately, and the file has
+// been neither evicted from the page cache nor written to since.
 func (c *cache) verify(f vfs.File, p *cachedPart) error {
 	now := c.clock.Now().UnixNano()
-	if last := p.intact.Load(); last != 0 && now-last < int64(intactFor) {
-		return nil
+	modified, err := f.Modified()
+	if err != nil {
+		return err
 	}
+	// The page cache is asked first: another reader clears intact before it brings pages in.
+	if f.Cached(0, p.size) && p.modified.Load() == modified.UnixNano() {
+		if last := p.intact.Load(); last != 0 && now-last < int64(intactFor) {
+			return nil
+		}
+	}
+	p.intact.Store(0)
 	sum := crc32.New(castagnoli)
 	n, err := io.Copy(sum, io.NewSectionReader(f, 0, p.size))
 	switch {
@@ -118,6 +127,7 @@ func (c *cache) verify(f vfs.File, p *cachedPart) error {
 	case sum.Sum32() != p.sum:
 		return errors.New("wrong checksum")
 	}
+	p.modified.Store(modified.UnixNano())
 	p.intact.Store(now)
 	return nil
 }

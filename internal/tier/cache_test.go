@@ -77,12 +77,6 @@ func TestDamagedCache(t *testing.T) {
 			for _, name := range names {
 				damage(t, h.cached, path.Join("/data/cache", name))
 			}
-			parts := &h.reader.cache.parts
-			parts.mu.Lock()
-			for _, e := range parts.entries {
-				e.Value.(*lruEntry[partKey, *cachedPart]).value.intact.Store(0) // as if it was a while ago
-			}
-			parts.mu.Unlock()
 			h.readAll(0, func() int { return 5000 })
 		})
 	}

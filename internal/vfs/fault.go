@@ -282,6 +282,8 @@ func (f *Fault) Capacity(name string) (int64, error) {
 
 func (f *Fault) Boot() string { return f.under.Boot() }
 
+func (f *Fault) Now() time.Time { return f.under.Now() }
+
 type faultFile struct {
 	File
 	fault *Fault

@@ -135,6 +135,17 @@ func (f *memFile) DropCache(offset, length int64) error {
 	return nil
 }
 
+// Cached returns false: a clean page may be evicted at any time.
+func (f *memFile) Cached(int64, int64) bool { return false }
+
+func (f *memFile) Modified() (time.Time, error) {
+	if err := f.enter("stat"); err != nil {
+		return time.Time{}, err
+	}
+	defer f.m.disk.mu.Unlock()
+	return f.n.modified, nil
+}
+
 func (f *memFile) Size() (int64, error) {
 	if err := f.enter("stat"); err != nil {
 		return 0, err

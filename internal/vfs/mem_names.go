@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+func (m *Mem) Now() time.Time { return time.Now() }
+
 // node is an inode: a directory or a file.
 type node struct {
 	id  int

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -113,6 +114,8 @@ func (OS) Capacity(name string) (int64, error) {
 
 func (OS) Boot() string { return boot() }
 
+func (OS) Now() time.Time { return time.Now() }
+
 func statfs(name string) (unix.Statfs_t, error) {
 	for {
 		var st unix.Statfs_t
@@ -171,6 +174,14 @@ func (f osFile) DropCache(offset, length int64) error {
 		return nil
 	}
 	return dropCache(f.File, offset, length)
+}
+
+func (f osFile) Cached(offset, length int64) bool { return cached(f.File, offset, length) }
+
+func (f osFile) Modified() (time.Time, error) {
+	var st unix.Stat_t
+	err := control(f.File, "fstat", func(fd int) error { return unix.Fstat(fd, &st) })
+	return time.Unix(st.Mtim.Unix()), err
 }
 
 // ReadOnce reads from a file without adding pages to the page cache; those that are there stay. It returns how many bytes it has read, none if the file

@@ -32,3 +32,5 @@ func blockSize(st *unix.Statfs_t) int64 { return int64(st.Bsize) }
 func renameNew(oldName, newName string) error { return linkNew(oldName, newName) }
 
 func readOnce(*os.File, []byte, int64) int { return 0 }
+
+func cached(*os.File, int64, int64) bool { return false }

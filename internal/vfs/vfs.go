@@ -40,6 +40,8 @@ type FS interface {
 	Capacity(name string) (int64, error)
 	// Boot identifies the page cache: it changes when the machine restarts, and unsynced writes may be lost. It is empty if that is unknown.
 	Boot() string
+	// Now returns the time of the clock that modification times are taken from.
+	Now() time.Time
 }
 
 // Info describes a file.
@@ -70,6 +72,11 @@ type File interface {
 	// DropCache drops the clean cached pages of a range (POSIX_FADV_DONTNEED), so that the next read comes from the disk.
 	// length 0 means to the end.
 	DropCache(offset, length int64) error
+	// Cached reports whether a range that is not empty is in the page cache, so that reading it does
+	// not involve the disk. It returns false if that is unknown.
+	Cached(offset, length int64) bool
+	// Modified returns the time of the last write to the content, by any process.
+	Modified() (time.Time, error)
 	// OSFile returns the file for sendfile and splice; nil if there is none.
 	OSFile() *os.File
 }

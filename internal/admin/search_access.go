@@ -42,7 +42,7 @@ func (s *Server) reader(r *http.Request) (principal string, err error) {
 	case ok && s.opts.Passwords == nil:
 		return "", refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the node has no users with passwords"))
 	case ok:
-		if err := s.opts.Passwords.CheckPassword(r.Context(), user, password); err != nil {
+		if _, err := s.opts.Passwords.CheckPassword(r.Context(), user, password); err != nil {
 			s.opts.Logger.Info("authentication over HTTP failed", "remote", r.RemoteAddr, "error", err)
 			return "", refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(wrongPassword))
 		}

@@ -182,6 +182,9 @@ func accessChanges(body kmsg.Request, add func(string, ...any)) {
 			add("%s %s %s on %s %s", f.PermissionType, textOr(f.Principal, "any principal"), f.Operation, f.ResourceType, textOr(f.ResourceName, "of any name"))
 		}
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
+		if endsConnections(req) {
+			add("end connections")
+		}
 		for _, u := range req.Upsertions {
 			add("user %s: %s", u.Name, metadata.ScramMechanism(u.Mechanism))
 		}

@@ -57,12 +57,27 @@ func (h *Handlers) describeUserScramCredentials(_ context.Context, r *Request) R
 	}
 }
 
+// endConnectionsTag is chronik's tagged field of AlterUserScramCredentials. It has no content.
+const endConnectionsTag = 10_000
+
+// EndConnections makes a request replace all credentials of its users at once, which ends their
+// connections. Such a request can set both mechanisms of a user; a broker that does not know the
+// field refuses that with DUPLICATE_RESOURCE.
+func EndConnections(req *kmsg.AlterUserSCRAMCredentialsRequest) {
+	req.UnknownTags.Set(endConnectionsTag, []byte{})
+}
+
+func endsConnections(req *kmsg.AlterUserSCRAMCredentialsRequest) (ends bool) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { ends = ends || tag == endConnectionsTag })
+	return ends
+}
+
 // alterUserScramCredentials (key 51, KIP-554). Clients send the salted password, from which this node derives the keys to store.
 func (h *Handlers) alterUserScramCredentials(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	return func(ctx context.Context) Response {
 		resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
-		cmd := metadata.ChangeScramCredentials{Reason: reason(r, "AlterUserScramCredentials")}
+		cmd := metadata.ChangeScramCredentials{Reason: reason(r, "AlterUserScramCredentials"), EndConnections: endsConnections(req)}
 		for _, d := range req.Deletions {
 			cmd.Changes = append(cmd.Changes, metadata.ScramChange{User: metadata.ScramUser{Name: d.Name, Mechanism: metadata.ScramMechanism(d.Mechanism)}})
 		}
@@ -85,9 +100,15 @@ func (h *Handlers) alterUserScramCredentials(_ context.Context, r *Request) Repl
 // changeCredentials removes repeated users from the command, and returns an error for each remaining change. A user that the request names more than
 // once is not changed.
 func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metadata.ChangeScramCredentials) []error {
-	count := map[string]int{}
+	key := func(c metadata.ScramChange) metadata.ScramUser {
+		if cmd.EndConnections {
+			return c.User
+		}
+		return metadata.ScramUser{Name: c.User.Name}
+	}
+	count := map[metadata.ScramUser]int{}
 	for _, c := range cmd.Changes {
-		count[c.User.Name]++
+		count[key(c)]++
 	}
 	all := cmd.Changes
 	cmd.Changes = nil
@@ -96,7 +117,7 @@ func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metad
 	var at []int // their positions in errs
 	refused := r.access.checkCluster(acl.Alter)
 	for _, c := range all {
-		n := count[c.User.Name]
+		n := count[key(c)]
 		if n == 0 {
 			continue // reported already
 		}
@@ -107,7 +128,7 @@ func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metad
 		if err == nil {
 			valid, at = append(valid, c), append(at, len(errs))
 		}
-		count[c.User.Name] = 0
+		count[key(c)] = 0
 		cmd.Changes, errs = append(cmd.Changes, c), append(errs, err)
 	}
 	if len(valid) == 0 {
@@ -115,7 +136,7 @@ func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metad
 	}
 	ctx, cancel := h.within(ctx, alterConfigsMillis)
 	defer cancel()
-	results, err := h.Store.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: valid, Reason: cmd.Reason})
+	results, err := h.Store.ChangeScramCredentials(ctx, metadata.ChangeScramCredentials{Changes: valid, EndConnections: cmd.EndConnections, Reason: cmd.Reason})
 	err = h.clientError("change credentials", err)
 	for i, position := range at {
 		if errs[position] = err; err == nil {

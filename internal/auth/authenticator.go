@@ -3,7 +3,6 @@ package auth
 import (
 	"context"
 	"fmt"
-	"iter"
 	"runtime"
 	"strings"
 	"time"
@@ -22,10 +21,8 @@ func Principal(user string) string { return "User:" + user }
 // Options configure an Authenticator.
 type Options struct {
 	Security config.Security
-	// Credential returns the SCRAM credential that the cluster stores for a user; nil means that there are no such users.
-	Credential func(user, mechanism string) (metadata.ScramCredential, bool)
-	// Forms yields the forms of the cluster's credentials for a mechanism and their numbers; nil for none. Those of unknown users must look alike.
-	Forms func(mechanism string) iter.Seq2[metadata.ScramForm, int]
+	// Image returns the current metadata, which have the cluster's users; nil means that there are none.
+	Image func() *metadata.Image
 	// Secret determines the salts of unknown users: it is the same on all nodes, and clients cannot know it.
 	Secret func() []byte
 	// Fetch returns the body of a web page, for the keys that verify tokens.
@@ -43,6 +40,10 @@ type Authenticator struct {
 
 // New returns an Authenticator.
 func New(o Options) *Authenticator {
+	if o.Image == nil {
+		empty := metadata.Empty()
+		o.Image = func() *metadata.Image { return empty }
+	}
 	a := &Authenticator{opts: o, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), scram: map[string]*scramMechanism{}}
 	for _, m := range []*scramMechanism{newScram256(a), newScram512(a)} {
 		a.scram[m.name] = m

@@ -2,7 +2,8 @@
 //
 // An Authenticator belongs to a listener. Its sessions, one per connection, decide which requests a client may send before it is
 // authenticated and when it has to authenticate again (KIP-368). They do no I/O; the server reads the requests and writes the answers.
-// Users come from the cluster's metadata, through [Options.Credential], and from the configuration.
+// Users come from the cluster's metadata, through [Options.Image], and from the configuration. A [Grant] tells
+// whether the credential of a login still exists.
 //
 // Errors that reach clients do not tell which part of the credentials is wrong. A [Failure] has the reason for the log, without secrets.
 //

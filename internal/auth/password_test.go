@@ -1,16 +1,12 @@
 package auth
 
 import (
-	"bytes"
 	"context"
 	"crypto/pbkdf2"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base64"
 	"errors"
-	"fmt"
-	"iter"
-	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -20,20 +16,37 @@ import (
 	"chronik/internal/clock"
 	"chronik/internal/config"
 	"chronik/internal/metadata"
+	pb "chronik/internal/metadata/metadatapb"
 )
 
-// withUsers returns an Authenticator with alice in the configuration and bob in the cluster, whose passwords are secret.
-func withUsers(t testing.TB) *Authenticator {
-	t.Helper()
-	o := Options{Clock: clock.System{}, Secret: func() []byte { return []byte("cluster") }, Security: config.Security{
-		Mechanisms: []string{config.OAuthBearer, config.Plain, config.ScramSHA256, config.ScramSHA512}, Users: config.Passwords{"alice": "secret"}}}
-	stored := map[string]metadata.ScramCredential{}
-	a := New(o)
-	for name, m := range a.scram {
-		stored[name] = m.derive("secret", []byte("a salt of the admin client"), 8192)
+// users are the users of a cluster.
+type users struct{ img *metadata.Image }
+
+// set sets a credential; without iterations, it removes it.
+func (u *users) set(user, mechanism, password, salt string, iterations int) {
+	var c metadata.ScramCredential
+	if iterations > 0 {
+		c = New(Options{}).scram[mechanism].derive(password, []byte(salt), iterations)
 	}
-	o.Credential = func(user, mechanism string) (metadata.ScramCredential, bool) { return stored[mechanism], user == "bob" }
-	return New(o)
+	changed := &pb.ScramCredentialChanged{Credential: metadata.ScramMessage(metadata.ScramUser{Name: user, Mechanism: mechanism}, c)}
+	u.img, _ = u.img.Apply(u.img.Offset()+1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ScramCredentialChanged{ScramCredentialChanged: changed}}}})
+}
+
+// authenticator returns one for these users, and for alice in the configuration, whose password is secret.
+func (u *users) authenticator() *Authenticator {
+	return New(Options{Clock: clock.System{}, Secret: func() []byte { return []byte("cluster") }, Image: func() *metadata.Image { return u.img },
+		Security: config.Security{Users: config.Passwords{"alice": "secret"},
+			Mechanisms: []string{config.OAuthBearer, config.Plain, config.ScramSHA256, config.ScramSHA512}}})
+}
+
+const someSalt = "a salt of the admin client"
+
+// withUsers returns an Authenticator with alice in the configuration and bob in the cluster, whose passwords are secret.
+func withUsers(testing.TB) *Authenticator {
+	u := users{metadata.Empty()}
+	u.set("bob", config.ScramSHA256, "secret", someSalt, 8192)
+	u.set("bob", config.ScramSHA512, "secret", someSalt, 8192)
+	return u.authenticator()
 }
 
 // login runs a whole exchange. change can replace each message of the client.
@@ -108,13 +121,12 @@ func TestPasswords(t *testing.T) {
 
 // If a user has two passwords, PLAIN accepts only that for SCRAM-SHA-256, because the other one may be an old one.
 func TestPlainWithTwoPasswords(t *testing.T) {
-	a := withUsers(t)
-	o := a.opts
-	o.Credential = func(user, mechanism string) (metadata.ScramCredential, bool) {
-		return a.scram[mechanism].derive("for "+mechanism, []byte("a salt of the admin client"), 8192), user == "bob"
+	u := users{metadata.Empty()}
+	for _, mechanism := range []string{config.ScramSHA256, config.ScramSHA512} {
+		u.set("bob", mechanism, "for "+mechanism, someSalt, 8192)
 	}
 	for mechanism, valid := range map[string]bool{config.ScramSHA256: true, config.ScramSHA512: false} {
-		if _, err := login(New(o), config.Plain, once("\x00bob\x00for "+mechanism)); (err == nil) != valid {
+		if _, err := login(u.authenticator(), config.Plain, once("\x00bob\x00for "+mechanism)); (err == nil) != valid {
 			t.Errorf("the password for %s: %v", mechanism, err)
 		}
 	}
@@ -155,60 +167,6 @@ func TestReplayedProof(t *testing.T) {
 		if !errors.As(err, &f) {
 			t.Errorf("a replayed proof: %v", err)
 		}
-	}
-}
-
-// Clients cannot find out which users exist: the first answer looks the same, and is the same each time except for the nonce.
-func TestUnknownUsersLookKnown(t *testing.T) {
-	forms := map[metadata.ScramForm]int{{Iterations: 4096}: 700, {Iterations: 8192, SaltBytes: 24}: 300}
-	secret := "of the cluster"
-	start := func() *Authenticator {
-		a := withUsers(t)
-		a.opts.Secret = func() []byte { return []byte(secret) }
-		a.opts.Forms = func(string) iter.Seq2[metadata.ScramForm, int] { return maps.All(forms) }
-		return a
-	}
-	challenge := func(a *Authenticator, user string) string {
-		s := a.NewSession()
-		if err := s.Handshake(1, config.ScramSHA256); err != nil {
-			t.Fatal(err)
-		}
-		answer, _, err := s.Authenticate(t.Context(), []byte("n,,n="+user+",r=nonce"))
-		if err != nil {
-			t.Fatalf("%s: %v", user, err)
-		}
-		_, rest, _ := strings.Cut(string(answer), ",s=")
-		return rest
-	}
-	a, restarted := start(), start()
-	kafkas, seen := 0, map[string]bool{}
-	for n := range 1000 {
-		got := challenge(a, fmt.Sprint("nobody", n))
-		if got != challenge(restarted, fmt.Sprint("nobody", n)) || seen[got] {
-			t.Fatalf("the salt of an unknown user changes, or is that of another: %s", got)
-		}
-		seen[got] = true
-		encoded, iterations, _ := strings.Cut(got, ",i=")
-		salt, err := base64.StdEncoding.DecodeString(encoded)
-		text := !bytes.ContainsFunc(salt, func(r rune) bool { return !strings.ContainsRune("0123456789abcdefghijklmnopqrstuvwxyz", r) })
-		switch {
-		case err == nil && iterations == "4096" && text && len(salt) > 20 && len(salt) < 27:
-			kafkas++
-		case err != nil || iterations != "8192" || text || len(salt) != 24:
-			t.Fatalf("the challenge looks like that of no known user: %q, %s iterations", salt, iterations)
-		}
-	}
-	if kafkas < 600 || kafkas > 800 {
-		t.Errorf("%d of 1000 unknown users look like one created by Kafka's tools, want about 700", kafkas)
-	}
-
-	seen[challenge(a, "alice")] = true
-	secret = "of another cluster"
-	if seen[challenge(a, "alice")] || seen[challenge(a, "nobody1")] {
-		t.Error("the salts do not depend on the secret")
-	}
-	if _, err := login(a, config.ScramSHA256, scramClient(t, config.ScramSHA256, "alice", "secret", "")); err != nil {
-		t.Errorf("alice of the configuration cannot log in after a change of the secret: %v", err)
 	}
 }
 

@@ -18,13 +18,14 @@ func (p *plain) next(ctx context.Context, message []byte) ([]byte, *identity, er
 	if !ok {
 		return nil, nil, refuse("", "invalid message")
 	}
-	if err := p.a.verify(ctx, user, password); err != nil {
+	grant, err := p.a.verify(ctx, user, password)
+	if err != nil {
 		return nil, nil, err
 	}
 	if err := checkAuthorizationID(id, user); err != nil {
 		return nil, nil, err
 	}
-	return []byte{}, &identity{user: user}, nil
+	return []byte{}, &identity{user: user, grant: grant}, nil
 }
 
 func parsePlain(message []byte) (authorizationID, user, password string, ok bool) {
@@ -37,38 +38,37 @@ func parsePlain(message []byte) (authorizationID, user, password string, ok bool
 
 // verify checks a password with the user's SCRAM credential. It takes as long for unknown users. Of two credentials only that for SCRAM-SHA-256 counts:
 // if the other one did, too, a replaced password could stay valid.
-func (a *Authenticator) verify(ctx context.Context, user, password string) error {
-	m, other := a.scram[config.ScramSHA256], a.scram[config.ScramSHA512]
-	stored, known := m.find(user)
-	if !known {
-		if c, ok := other.find(user); ok || !m.used() && other.used() {
-			m, stored, known = other, c, ok
-		}
+func (a *Authenticator) verify(ctx context.Context, user, password string) (*Grant, error) {
+	img := a.opts.Image()
+	m, form := a.scram[config.ScramSHA256], a.formOf(img, user)
+	if form.SHA256.Iterations == 0 {
+		m = a.scram[config.ScramSHA512]
 	}
+	stored := m.find(img, user, form)
 	select {
 	case a.hashing <- struct{}{}:
 		defer func() { <-a.hashing }()
 	case <-ctx.Done():
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
 	derived := m.derive(password, stored.Salt, int(stored.Iterations))
 	switch {
-	case !known:
-		return refuse(user, "unknown user")
+	case !stored.known:
+		return nil, refuse(user, "unknown user")
 	case subtle.ConstantTimeCompare(derived.StoredKey, stored.StoredKey) != 1:
-		return refuse(user, "wrong password")
+		return nil, refuse(user, "wrong password")
 	}
-	return nil
+	return stored.grant, nil
 }
 
 // CheckPassword authenticates a user outside of a Kafka connection. A failure is a *[Failure]; it returns after the listener's failure delay.
-func (a *Authenticator) CheckPassword(ctx context.Context, user, password string) error {
-	err := a.verify(ctx, user, password)
+func (a *Authenticator) CheckPassword(ctx context.Context, user, password string) (*Grant, error) {
+	grant, err := a.verify(ctx, user, password)
 	if err != nil {
 		select {
 		case <-time.After(a.FailureDelay()):
 		case <-ctx.Done():
 		}
 	}
-	return err
+	return grant, err
 }

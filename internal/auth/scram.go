@@ -9,13 +9,8 @@ import (
 	"crypto/sha512"
 	"crypto/subtle"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash"
-	"math"
-	"math/big"
-	"math/rand/v2"
 	"strings"
 	"sync"
 
@@ -46,73 +41,30 @@ func newScram512(a *Authenticator) *scramMechanism {
 	return &scramMechanism{a: a, name: config.ScramSHA512, hash: sha512.New, generator: scram.SHA512}
 }
 
-// find returns the credential of a user. For an unknown user it is invented, so that clients cannot find out who exists.
-func (m *scramMechanism) find(user string) (c metadata.ScramCredential, known bool) {
+// account is a user's credential for one mechanism.
+type account struct {
+	metadata.ScramCredential
+	known bool // otherwise the credential is invented
+	grant *Grant
+}
+
+// find returns the credential of a user. For an unknown user it is invented, so that clients cannot
+// find out who exists. Inventing one for the others, too, makes both take the same time.
+func (m *scramMechanism) find(img *metadata.Image, user string, form metadata.UserForm) account {
+	like := m.invented(user, form)
 	if password, ok := m.a.opts.Security.Users[user]; ok {
-		like := m.invented(user)
-		if c, ok := m.configured.Load(user); ok && bytes.Equal(c.(metadata.ScramCredential).Salt, like.Salt) {
-			return c.(metadata.ScramCredential), true
+		last, _ := m.configured.Load(user)
+		c, _ := last.(metadata.ScramCredential)
+		if !bytes.Equal(c.Salt, like.Salt) || c.Iterations != like.Iterations {
+			c = m.derive(password, like.Salt, int(like.Iterations))
+			m.configured.Store(user, c)
 		}
-		c := m.derive(password, like.Salt, int(like.Iterations))
-		m.configured.Store(user, c)
-		return c, true
+		return account{ScramCredential: c, known: true}
 	}
-	if m.a.opts.Credential != nil {
-		if c, ok := m.a.opts.Credential(user, m.name); ok {
-			return c, true
-		}
+	if c, ok := img.ScramCredential(user, m.name); ok {
+		return account{ScramCredential: c, known: true, grant: m.a.credentialGrant(user, m.name, c.Since)}
 	}
-	return m.invented(user), false
-}
-
-// invented returns a credential that no password matches, in the form of existing ones. It is the same for a user each time, as a stored one would
-// be; if the form changes, so does the salt, as with a new password.
-func (m *scramMechanism) invented(user string) metadata.ScramCredential {
-	form := m.form(user)
-	random := rand.NewChaCha8([32]byte(m.draw("credential", user, form)))
-	read := func(n int) []byte {
-		b := make([]byte, n)
-		_, _ = random.Read(b) // never fails
-		return b
-	}
-	c := metadata.ScramCredential{StoredKey: read(m.hash().Size()), ServerKey: read(m.hash().Size()), Iterations: form.Iterations}
-	if c.Salt = read(form.SaltBytes); form.SaltBytes == 0 {
-		number := read(17)
-		number[0] &= 3 // 130 bits
-		c.Salt = []byte(new(big.Int).SetBytes(number).Text(36))
-	}
-	return c
-}
-
-// form returns the form of an unknown user's credential: each existing one with the probability that a known user has it. A new credential changes
-// the form of few unknown users.
-func (m *scramMechanism) form(user string) metadata.ScramForm {
-	chosen, least := usualForm, math.Inf(1)
-	if m.a.opts.Forms == nil {
-		return chosen
-	}
-	for f, users := range m.a.opts.Forms(m.name) {
-		draw := float64(binary.BigEndian.Uint64(m.draw("form", user, f))>>11) + 0.5
-		if wait := -math.Log(draw/(1<<53)) / float64(users); wait < least {
-			chosen, least = f, wait
-		}
-	}
-	return chosen
-}
-
-// used reports whether users of the cluster have credentials for the mechanism.
-func (m *scramMechanism) used() bool {
-	if m.a.opts.Forms != nil {
-		for range m.a.opts.Forms(m.name) {
-			return true
-		}
-	}
-	return false
-}
-
-// draw returns 32 random bytes that depend only on the cluster's secret and the arguments.
-func (m *scramMechanism) draw(what, user string, f metadata.ScramForm) []byte {
-	return m.sign(m.a.opts.Secret(), fmt.Appendf(nil, "%s\x00%s\x00%d\x00%d\x00%s", m.name, what, f.Iterations, f.SaltBytes, user))[:32]
+	return account{ScramCredential: like}
 }
 
 func (m *scramMechanism) sign(key, text []byte) []byte {
@@ -137,30 +89,30 @@ func (m *scramMechanism) derive(password string, salt []byte, iterations int) me
 type scramExchange struct {
 	mechanism *scramMechanism
 	user      string
-	known     bool
-	stored    metadata.ScramCredential // invented for an unknown user
-	header    string                   // of the client's first message: channel binding and authorization ID
-	first     string                   // the rest of that message
-	challenge string                   // the answer to it: nonce, salt, iterations
+	stored    account
+	header    string // of the client's first message: channel binding and authorization ID
+	first     string // the rest of that message
+	challenge string // the answer to it: nonce, salt, iterations
 }
 
 func (e *scramExchange) next(_ context.Context, message []byte) ([]byte, *identity, error) {
 	if e.challenge == "" {
 		return e.begin(string(message))
 	}
-	signature, err := e.verify(string(message), &e.stored)
+	signature, err := e.verify(string(message), &e.stored.ScramCredential)
 	switch {
-	case !e.known:
+	case !e.stored.known:
 		return nil, nil, refuse(e.user, "unknown user")
 	case err != nil:
 		return nil, nil, refuse(e.user, err.Error())
 	}
-	return []byte("v=" + base64.StdEncoding.EncodeToString(signature)), &identity{user: e.user}, nil
+	return []byte("v=" + base64.StdEncoding.EncodeToString(signature)), &identity{user: e.user, grant: e.stored.grant}, nil
 }
 
 func (e *scramExchange) begin(message string) ([]byte, *identity, error) {
 	server, _ := e.mechanism.generator.NewServer(func(user string) (scram.StoredCredentials, error) { // the error is always nil
-		e.stored, e.known = e.mechanism.find(user)
+		img := e.mechanism.a.opts.Image()
+		e.stored = e.mechanism.find(img, user, e.mechanism.a.formOf(img, user))
 		factors := scram.KeyFactors{Salt: string(e.stored.Salt), Iters: int(e.stored.Iterations)}
 		return scram.StoredCredentials{KeyFactors: factors, StoredKey: e.stored.StoredKey, ServerKey: e.stored.ServerKey}, nil
 	})

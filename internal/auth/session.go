@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/kafka"
@@ -31,7 +32,7 @@ const (
 // reauthenticationPause is the minimum time between two authentications of a connection after its first one (KIP-368).
 const reauthenticationPause = time.Second
 
-// Session is the authentication of one connection. It must not be used concurrently.
+// Session is the authentication of one connection. Only Revoked may be called concurrently.
 type Session struct {
 	a         *Authenticator
 	phase     phase
@@ -39,7 +40,8 @@ type Session struct {
 	exchange  exchange
 	bare      bool // tokens have no request header
 
-	user    string // of the first authentication; it never changes
+	user    string                // of the first authentication; it never changes
+	grant   atomic.Pointer[Grant] // of the last authentication
 	expires time.Time
 	began   time.Time // the last authentication after the first one; zero if there was none
 }
@@ -47,6 +49,7 @@ type Session struct {
 // identity is the result of an exchange.
 type identity struct {
 	user    string
+	grant   *Grant
 	expires time.Time // zero if it does not
 	refresh time.Time // when the client should authenticate again, if it expires
 }
@@ -100,6 +103,10 @@ func (s *Session) Expired() bool {
 	return !s.expires.IsZero() && s.a.opts.Clock.Now().After(s.expires)
 }
 
+// Revoked returns why the connection must be closed, if the credential with which the client has
+// authenticated no longer exists.
+func (s *Session) Revoked() error { return s.grant.Load().Revoked() }
+
 // Handshake chooses the mechanism. After ErrIllegalSASLState an authenticated client can continue; after other errors the connection must be
 // closed.
 func (s *Session) Handshake(version int16, mechanism string) error {
@@ -150,6 +157,9 @@ func (s *Session) Authenticate(ctx context.Context, message []byte) (answer []by
 	if err == nil && who != nil {
 		err = s.check(who.user)
 	}
+	if err == nil && who != nil && who.grant.Revoked() != nil {
+		err = refuse(who.user, "the credential was removed during the authentication")
+	}
 	if err != nil {
 		s.phase, s.exchange = failed, nil
 		return nil, 0, s.name(err)
@@ -158,6 +168,7 @@ func (s *Session) Authenticate(ctx context.Context, message []byte) (answer []by
 		return answer, 0, nil
 	}
 	s.phase, s.exchange, s.user = authenticated, nil, who.user
+	s.grant.Store(who.grant)
 	return answer, s.limit(who), nil
 }
 

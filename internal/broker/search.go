@@ -85,7 +85,7 @@ func (b *Broker) readsAnonymously(client netip.Addr) bool {
 func (b *Broker) passwords() *auth.Authenticator {
 	for i, l := range b.cfg.Kafka {
 		if l.SASL {
-			return auth.New(auth.Options{Security: b.cfg.SecurityOf(i), Credential: b.scramCredential, Secret: b.saltSecret, Fetch: fetchPage, Clock: b.deps.Clock})
+			return b.authenticator(b.cfg.SecurityOf(i))
 		}
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"iter"
 	"net/http"
 	"slices"
 	"strings"
@@ -26,19 +25,17 @@ func (b *Broker) listeners() []server.ListenerOptions {
 			o.TLS = &server.TLSOptions{CertFile: s.TLSCert, KeyFile: s.TLSKey, ClientCAFile: s.TLSClientCA, ClientAuth: s.TLSClientAuth, MinVersion: s.TLSMin, MaxVersion: s.TLSMax}
 		}
 		if l.SASL {
-			o.Auth = auth.New(auth.Options{Security: s, Credential: b.scramCredential, Forms: b.scramForms, Secret: b.saltSecret, Fetch: fetchPage, Clock: b.deps.Clock})
+			o.Auth = b.authenticator(s)
 		}
 		list = append(list, o)
 	}
 	return list
 }
 
-func (b *Broker) scramCredential(user, mechanism string) (metadata.ScramCredential, bool) {
-	return b.controller.Image().ScramCredential(user, mechanism)
-}
-
-func (b *Broker) scramForms(mechanism string) iter.Seq2[metadata.ScramForm, int] {
-	return b.controller.Image().ScramForms(mechanism)
+// authenticator returns what authenticates clients with these settings and the cluster's users.
+func (b *Broker) authenticator(s config.Security) *auth.Authenticator {
+	image := func() *metadata.Image { return b.controller.Image() } // the controller opens later
+	return auth.New(auth.Options{Security: s, Image: image, Secret: b.saltSecret, Fetch: fetchPage, Clock: b.deps.Clock})
 }
 
 // saltSecret returns the cluster's secret. Below the level that has one, the IDs of the data directories serve instead: they never change, and clients

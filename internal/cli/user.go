@@ -2,9 +2,15 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"crypto/pbkdf2"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/sha512"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"os"
 	"slices"
@@ -13,7 +19,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/api"
+	"chronik/internal/config"
 	"chronik/internal/textfile"
 )
 
@@ -22,6 +32,9 @@ const envNewPassword = "CHRONIK_NEW_PASSWORD"
 
 // scramIterations is the cost of guessing a password. Apache Kafka's default is the minimum, 4096.
 const scramIterations = 8192
+
+// scramSaltBytes is the length of the salts of package kadm.
+const scramSaltBytes = 24
 
 var scramMechanisms = []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512}
 
@@ -47,6 +60,7 @@ password. A new user may do nothing until 'chronik acl allow' grants rights.`,
 // newUserSet returns the command that adds a user or, if add is false, changes a password.
 func newUserSet(c *clientFlags, add bool) *cobra.Command {
 	var file string
+	var end bool
 	cmd := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a user",
@@ -57,7 +71,8 @@ standard input, or the value of ` + envNewPassword + `.`,
 	}
 	if !add {
 		cmd.Use, cmd.Short, cmd.Example = "password NAME", "Change a user's password", "  chronik user password alice --new-password-file alice.txt"
-		cmd.Long = strings.Replace(cmd.Long, "Add a user.", "Change a user's password. Open connections stay.", 1)
+		cmd.Long = strings.Replace(cmd.Long, "Add a user. ", "Change a user's password. Open connections stay, unless --end-connections is\nset: use it if the old password has leaked.\n\n", 1)
+		cmd.Flags().BoolVar(&end, "end-connections", false, "close the user's open connections on all nodes")
 	}
 	cmd.Flags().StringVar(&file, "new-password-file", "", "read the user's password from the first line of this `FILE`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -65,7 +80,8 @@ standard input, or the value of ` + envNewPassword + `.`,
 		if err != nil {
 			return usage(err)
 		}
-		return c.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {
+		return c.asking(cmd, func(ctx context.Context, client *kgo.Client) error {
+			admin := kadm.NewClient(client)
 			known, err := userMechanisms(ctx, admin, args[0])
 			switch {
 			case err != nil:
@@ -74,6 +90,13 @@ standard input, or the value of ` + envNewPassword + `.`,
 				return fmt.Errorf("user %s exists: change the password with `chronik user password %s`", args[0], args[0])
 			case !add && len(known) == 0:
 				return fmt.Errorf("unknown user %s: `chronik user list` shows all users", args[0])
+			}
+			if end {
+				if err := replacePassword(ctx, client, args[0], password); err != nil {
+					return err
+				}
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "changed the password of user %s and ended its connections\n", args[0])
+				return err
 			}
 			for _, m := range scramMechanisms { // one request each: a request can change a user only once
 				set := kadm.UpsertSCRAM{User: args[0], Mechanism: m, Iterations: scramIterations, Password: password}
@@ -90,6 +113,39 @@ standard input, or the value of ` + envNewPassword + `.`,
 		})
 	}
 	return cmd
+}
+
+// replacePassword sets the password for all mechanisms in one request, which also ends the user's
+// connections. The command's own connection may be one of them.
+func replacePassword(ctx context.Context, client *kgo.Client, user, password string) error {
+	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+	api.EndConnections(req)
+	for m, digest := range []func() hash.Hash{kadm.ScramSha256: sha256.New, kadm.ScramSha512: sha512.New} {
+		if digest == nil {
+			continue
+		}
+		salt := make([]byte, scramSaltBytes)
+		_, _ = rand.Read(salt) // never fails
+		salted, err := pbkdf2.Key(digest, password, salt, scramIterations, digest().Size())
+		if err != nil {
+			return fmt.Errorf("derive the credential of user %s: %w", user, err)
+		}
+		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			Name: user, Mechanism: int8(m), Iterations: scramIterations, Salt: salt, SaltedPassword: salted})
+	}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	for _, r := range resp.Results {
+		switch err := kerr.ErrorForCode(r.ErrorCode); {
+		case errors.Is(err, kerr.DuplicateResource):
+			return errors.New("the password is unchanged: the broker does not support --end-connections; upgrade all nodes")
+		case err != nil:
+			return fmt.Errorf("user %s: %w", user, withMessage(err, *cmp.Or(r.ErrorMessage, new(""))))
+		}
+	}
+	return nil
 }
 
 // newPassword reads the password to set from the file that an option names, the environment or standard input. It is never an argument, which other
@@ -187,14 +243,14 @@ func newUserRemove(c *clientFlags) *cobra.Command {
 		Use:   "remove NAME...",
 		Short: "Remove users",
 		Long: `Remove users. Their rights stay, for a user with the same name; 'chronik acl
-remove NAME' removes them. Open connections stay until they are closed.`,
+remove NAME' removes them. All nodes close their open connections.`,
 		Example: "  chronik user remove alice",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return c.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {
 				var failed []error
 				for _, name := range names {
-					err := removeUser(ctx, admin, name)
+					err := c.removeUser(ctx, admin, name)
 					if err == nil {
 						_, err = fmt.Fprintf(cmd.OutOrStdout(), "removed user %s\n", name)
 					}
@@ -206,7 +262,7 @@ remove NAME' removes them. Open connections stay until they are closed.`,
 	}
 }
 
-func removeUser(ctx context.Context, admin *kadm.Client, name string) error {
+func (c *clientFlags) removeUser(ctx context.Context, admin *kadm.Client, name string) error {
 	known, err := userMechanisms(ctx, admin, name)
 	if err != nil {
 		return err
@@ -217,6 +273,10 @@ func removeUser(ctx context.Context, admin *kadm.Client, name string) error {
 	// The node refuses only the last credential. Without the right to see the super users, it decides.
 	if super, err := clusterSuperUsers(ctx, admin); err == nil && slices.Contains(super, principalOf(name)) {
 		return fmt.Errorf("%s is a super user: run `chronik acl super remove %s` first", name, name)
+	}
+	// Users that remove themselves lose the connection with the credential that it uses.
+	if slices.Sort(known); !strings.EqualFold(c.mechanism, config.ScramSHA512) {
+		slices.Reverse(known)
 	}
 	for _, m := range known {
 		if err := alterUser(ctx, admin, []kadm.DeleteSCRAM{{User: name, Mechanism: m}}, nil); err != nil {

@@ -15,6 +15,14 @@ func (c *Controller) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) er
 
 // ChangeScramCredentials changes credentials. It returns an error for each change, nil if it is accepted; err means that none is.
 func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) (errs []error, err error) {
+	if cmd.EndConnections { // a controller of an older release would ignore the field
+		if err := c.Barrier(ctx); err != nil {
+			return nil, err
+		}
+		if err := decide.CheckEndConnections(c.Image().Level()); err != nil {
+			return nil, err
+		}
+	}
 	return c.runAccess(ctx, cmd, false)
 }
 

@@ -215,7 +215,7 @@ func changeACLsOf(m *pb.ChangeAcls) (metadata.ChangeACLs, error) {
 }
 
 func changeScramOf(m *pb.ChangeScramCredentials) metadata.ChangeScramCredentials {
-	c := metadata.ChangeScramCredentials{Reason: m.GetReason()}
+	c := metadata.ChangeScramCredentials{Reason: m.GetReason(), EndConnections: m.GetEndConnections()}
 	for _, credential := range m.GetCredentials() {
 		user, value := metadata.ScramOf(credential)
 		c.Changes = append(c.Changes, metadata.ScramChange{User: user, Credential: value})

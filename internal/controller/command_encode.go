@@ -49,7 +49,7 @@ func encodeCommand(c Command) ([]byte, error) {
 		m.Kind = &pb.Command_ChangeAcls{ChangeAcls: &pb.ChangeAcls{Removed: metadata.RuleMessages(k.Remove), Added: metadata.RuleMessages(k.Add),
 			Reason: utf8Text(k.Reason)}}
 	case metadata.ChangeScramCredentials:
-		change := &pb.ChangeScramCredentials{Reason: utf8Text(k.Reason)}
+		change := &pb.ChangeScramCredentials{Reason: utf8Text(k.Reason), EndConnections: k.EndConnections}
 		for _, c := range k.Changes {
 			change.Credentials = append(change.Credentials, metadata.ScramMessage(c.User, c.Credential))
 		}

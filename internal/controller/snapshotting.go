@@ -144,8 +144,8 @@ func (l *loop) installSnapshot(snap *raftpb.Snapshot) {
 			l.fail(err)
 			return
 		}
-		l.image, l.imageTerm, l.confState = img, meta.GetTerm(), meta.GetConfState()
-		l.bus.Reset(img)
+		l.image, l.imageTerm, l.confState = img.Succeeding(l.image), meta.GetTerm(), meta.GetConfState()
+		l.bus.Reset(l.image)
 		l.journal.release(begin)
 	})
 }

@@ -18,7 +18,8 @@
 //	level 7: the broker key cordoned.log.dirs, which the controller of an older release would ignore; a fenced broker that registers again
 //	         keeps the time since which it is down
 //	level 8: restores that take uploads after the last backup and inherited packs, the peer method SaveReport;
-//	         proof that the nodes share one bucket; replicas that an operator placed
+//	         proof that the nodes share one bucket; replicas that an operator placed;
+//	         a new password that ends connections
 //
 // To add a level, raise [Newest], add a line here and in docs/upgrade.md, and check the image's level where the new feature is decided (package
 // controller/decide) or written. New topic keys name their level in the table of package config.

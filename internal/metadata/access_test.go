@@ -38,28 +38,60 @@ func TestCredentialsAreHidden(t *testing.T) {
 	}
 }
 
-// TestScramForms: the forms are those of the credentials that exist.
-func TestScramForms(t *testing.T) {
+// withCredential returns the image after an entry that sets a credential, or removes it.
+func withCredential(img *Image, user, mechanism, salt string, iterations int32) *Image {
+	c := ScramCredential{Salt: []byte(salt), StoredKey: []byte(salt), ServerKey: []byte("x"), Iterations: iterations}
+	changed := &pb.ScramCredentialChanged{Credential: ScramMessage(ScramUser{user, mechanism}, c)}
+	img, _ = img.Apply(img.Offset()+1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ScramCredentialChanged{ScramCredentialChanged: changed}}}})
+	return img
+}
+
+// TestUserForms: the forms are those of the users that exist.
+func TestUserForms(t *testing.T) {
 	img := Empty()
 	set := func(user, mechanism, salt string, iterations int32) {
-		m := ScramMessage(ScramUser{user, mechanism}, ScramCredential{Salt: []byte(salt), StoredKey: []byte("x"), ServerKey: []byte("x"), Iterations: iterations})
-		img, _ = img.Apply(img.Offset()+1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ScramCredentialChanged{ScramCredentialChanged: &pb.ScramCredentialChanged{Credential: m}}}}})
+		img = withCredential(img, user, mechanism, salt, iterations)
 	}
 	set("a", ScramSHA256, "1r3l7cpwzt0p5vx9kd2ummzhcq", 4096)
 	set("b", ScramSHA256, "ukm2d8fvha0r6zq1w9tpc37xs", 4096)
 	set("c", ScramSHA256, "of 8 bytes", 4096)
 	set("c", ScramSHA256, "of 11 bytes", 8192)
+	set("c", ScramSHA512, "of another", 9000)
 	set("d", ScramSHA256, "removed", 5000)
 	set("d", ScramSHA256, "", 0)
-	set("a", ScramSHA512, "of another", 9000)
-	want := map[ScramForm]int{{ScramSHA256, 4096, 0}: 2, {ScramSHA256, 8192, 11}: 1}
+	set("e", ScramSHA256, "00112233445566778899aabb", 4096)
+	set("e", ScramSHA512, "00112233445566778899aabb", 4096)
+	hex := ScramForm{4096, 24, "0123456789abcdef"}
+	want := map[UserForm]int{
+		{SHA256: ScramForm{4096, 0, base36}}:                               2,
+		{SHA256: ScramForm{8192, 11, ""}, SHA512: ScramForm{9000, 10, ""}}: 1,
+		{SHA256: hex, SHA512: hex, OneSalt: true}:                          1,
+	}
 	for range 2 {
-		if got := maps.Collect(img.ScramForms(ScramSHA256)); !maps.Equal(got, want) {
+		if got := maps.Collect(img.UserForms()); !maps.Equal(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}
 		var err error
 		if img, err = DecodeSnapshot(img.EncodeSnapshot()); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+// A node that catches up by a snapshot does not take a user who was created again for the old one.
+func TestSinceAcrossSnapshot(t *testing.T) {
+	before := withCredential(withCredential(Empty(), "kept", ScramSHA256, "a", 4096), "again", ScramSHA256, "b", 4096)
+	leader := withCredential(withCredential(before, "again", ScramSHA256, "", 0), "again", ScramSHA256, "c", 4096)
+	installed, err := DecodeSnapshot(leader.EncodeSnapshot())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, after := range []*Image{leader, installed.Succeeding(before)} {
+		for user, same := range map[string]bool{"kept": true, "again": false} {
+			old, _ := before.ScramCredential(user, ScramSHA256)
+			if c, ok := after.ScramCredential(user, ScramSHA256); !ok || (c.Since == old.Since) != same {
+				t.Errorf("%s: since %d, before since %d", user, c.Since, old.Since)
+			}
 		}
 	}
 }

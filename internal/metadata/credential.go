@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -8,7 +9,6 @@ import (
 	"hash"
 	"iter"
 	"log/slog"
-	"math/big"
 	"slices"
 
 	pb "chronik/internal/metadata/metadatapb"
@@ -48,6 +48,9 @@ type ScramCredential struct {
 	StoredKey  []byte
 	ServerKey  []byte
 	Iterations int32
+	// Since is the offset from which on this node knows that the user has had a credential for the
+	// mechanism. A new password keeps it. It is not stored, and can differ between nodes.
+	Since Offset
 }
 
 // NewScramCredential derives the credential from a salted password, which is not kept. It returns one without keys for an unknown mechanism.
@@ -68,52 +71,33 @@ func NewScramCredential(mechanism string, salt, saltedPassword []byte, iteration
 	return c
 }
 
-// ScramForm is what clients can see of a credential before they have authenticated, apart from the salt's value. It also shows which tool
-// created the credential.
-type ScramForm struct {
-	Mechanism  string
-	Iterations int32
-	SaltBytes  int // 0 for a salt of Kafka's tools: a random number of 130 bits, as text to the base 36
-}
-
-func formOf(u ScramUser, c ScramCredential) ScramForm {
-	f := ScramForm{Mechanism: u.Mechanism, Iterations: c.Iterations, SaltBytes: len(c.Salt)}
-	if _, ok := new(big.Int).SetString(string(c.Salt), 36); ok && len(c.Salt) > 20 {
-		f.SaltBytes = 0
-	}
-	return f
-}
-
-// ScramForms yields the forms of a mechanism's credentials, and how many credentials have each of them.
-func (img *Image) ScramForms(mechanism string) iter.Seq2[ScramForm, int] {
-	return func(yield func(ScramForm, int) bool) {
-		for f, n := range img.scramForms.all() {
-			if f.Mechanism == mechanism && !yield(f, n) {
-				return
-			}
-		}
-	}
-}
-
 // setCredential sets a user's credential, or removes it if it has no iterations.
 func (img *Image) setCredential(u ScramUser, c ScramCredential) {
-	count := func(c ScramCredential, change int) {
-		f := formOf(u, c)
-		if n, _ := img.scramForms.get(f); n+change > 0 {
-			img.scramForms = img.scramForms.with(f, n+change)
-		} else {
-			img.scramForms = img.scramForms.without(f)
-		}
-	}
-	if old, ok := img.credentials.get(u); ok {
-		count(old, -1)
-	}
+	img.countUserForm(u.Name, -1)
+	defer img.countUserForm(u.Name, 1)
 	if c.Iterations == 0 {
 		img.credentials = img.credentials.without(u)
 		return
 	}
-	count(c, 1)
+	c.Since = img.offset
+	if old, ok := img.credentials.get(u); ok {
+		c.Since = old.Since
+	}
 	img.credentials = img.credentials.with(u, c)
+}
+
+// Succeeding returns the image of a snapshot as the successor of an earlier image. Unchanged
+// credentials keep their Since. The others count as new, because the snapshot does not tell whether
+// they were removed meanwhile.
+func (img *Image) Succeeding(earlier *Image) *Image {
+	next := *img
+	for u, old := range earlier.credentials.all() {
+		if c, ok := img.credentials.get(u); ok && bytes.Equal(c.StoredKey, old.StoredKey) {
+			c.Since = old.Since
+			next.credentials = next.credentials.with(u, c)
+		}
+	}
+	return &next
 }
 
 // Secret returns random bytes that are the same on all nodes and never change; nil before the first registration of a broker at level 4. They

@@ -40,7 +40,7 @@ type Image struct {
 
 	acls        *acl.Set
 	credentials tree[ScramUser, ScramCredential]
-	scramForms  tree[ScramForm, int] // the number of credentials of each form
+	userForms   tree[UserForm, int] // the number of users of each form
 	quotas      *Quotas
 
 	dropped tree[kafka.TopicID, DroppedTier]
@@ -68,12 +68,10 @@ func Empty() *Image {
 		credentials: newTree[ScramUser, ScramCredential](func(a, b ScramUser) int {
 			return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Mechanism, b.Mechanism))
 		}),
-		quotas:  noQuotas,
-		dropped: newTree[kafka.TopicID, DroppedTier](byID),
-		forks:   newTree[kafka.TopicID, []kafka.TopicID](byID),
-		scramForms: newTree[ScramForm, int](func(a, b ScramForm) int {
-			return cmp.Or(strings.Compare(a.Mechanism, b.Mechanism), cmp.Compare(a.Iterations, b.Iterations), cmp.Compare(a.SaltBytes, b.SaltBytes))
-		}),
+		quotas:    noQuotas,
+		dropped:   newTree[kafka.TopicID, DroppedTier](byID),
+		forks:     newTree[kafka.TopicID, []kafka.TopicID](byID),
+		userForms: newTree[UserForm, int](compareUserForms),
 	}
 }
 

@@ -190,7 +190,9 @@ type ChangeACLs struct {
 // ChangeScramCredentials sets and removes credentials of users.
 type ChangeScramCredentials struct {
 	Changes []ScramChange
-	Reason  string
+	// EndConnections removes all credentials of the users first, in the same entry.
+	EndConnections bool
+	Reason         string
 }
 
 // ScramChange sets a credential. The zero credential removes the user's.

@@ -98,6 +98,23 @@ func (c *connection) admitted() {
 	}
 }
 
+const alterCredentialsKey = 51
+
+// endIfRevoked closes the connection if the client's credential no longer exists. Both sides call
+// it for each request, so that none is dispatched or answered once the node knows of the removal.
+func (c *connection) endIfRevoked() {
+	if c.session == nil {
+		return
+	}
+	why := c.session.Revoked()
+	if why == nil || c.broken.Swap(true) {
+		return
+	}
+	s := c.server
+	s.opts.Logger.Info("connection closed: "+why.Error(), "remote", c.api.Remote, "listener", c.api.Listener)
+	s.goroutines.Go(c.abort) // closing waits for a sendfile call in progress
+}
+
 func codeOf(err error) int16 {
 	var f *auth.Failure
 	if errors.As(err, &f) {

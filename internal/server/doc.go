@@ -7,7 +7,8 @@
 // of their connection but the read loop. While the queue is full, the read loop does not read, so that the client is throttled by TCP.
 //
 // The Server owns the set of connections and the memory budgets. Only the read loop reads a socket, and only the goroutine that has the turn
-// writes to it. One more goroutine, the sweeper, closes connections that are idle or whose client does not read its responses.
+// writes to it. One more goroutine, the sweeper, closes connections that are idle, whose client does not read its responses, or whose
+// user was removed.
 //
 // Start reading at server.go, then connection.go, read.go, turn.go and write.go.
 package server

@@ -38,6 +38,7 @@ func (c *connection) readLoop() {
 		if len(c.frame.Bytes) <= pausedFrame { // a response may have caused a pause meanwhile
 			c.awaitQuota()
 		}
+		c.endIfRevoked()
 		if c.broken.Load() { // further requests are discarded; see end
 			c.frame.Release()
 			continue

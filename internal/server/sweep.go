@@ -30,6 +30,7 @@ type sweepState struct {
 	requestAt   time.Time
 	requestBase int64 // bytes of the request at requestAt
 	closed      bool  // by the sweeper
+	revoked     bool  // at the previous sweep
 }
 
 // sweep closes connections that are idle, whose client does not read its responses, or that occupy memory for which others wait. While the
@@ -73,6 +74,9 @@ func (s *Server) sweepOne(c *connection, now time.Time, framesWaiting, responses
 		why = "the client sends a request too slowly, and others wait for memory"
 	case c.unauthenticated(now):
 		why, counter = "the client has not authenticated in time", &s.counters.idle
+	case c.revoked():
+		c.endIfRevoked()
+		return
 	case c.idle(now):
 		why, counter = "idle", &s.counters.idle
 	default:
@@ -109,6 +113,14 @@ func (c *connection) silent(now time.Time) bool {
 // unauthenticated reports whether the client of a listener with SASL has not authenticated within the time of a handshake.
 func (c *connection) unauthenticated(now time.Time) bool {
 	return c.session != nil && !c.authenticated.Load() && now.Sub(c.opened) >= c.server.opts.Limits.Handshake
+}
+
+// revoked reports whether the client's credential was already gone at the previous sweep. The delay
+// leaves time for the response to a client that has removed the credential itself.
+func (c *connection) revoked() bool {
+	before := c.sweep.revoked
+	c.sweep.revoked = c.session != nil && c.session.Revoked() != nil
+	return before && c.sweep.revoked
 }
 
 func (c *connection) idle(now time.Time) bool {

@@ -23,6 +23,9 @@ func (c *connection) respond(it *inflight) (last bool) {
 	if it.reply != nil {
 		response = it.reply(c.ctx)
 	}
+	if it.key != alterCredentialsKey { // users that remove their own credential learn the result
+		c.endIfRevoked()
+	}
 	c.throttle(it, &response)
 	began, key := it.began, it.key
 	switch {

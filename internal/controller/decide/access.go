@@ -18,6 +18,9 @@ const AccessLevel = 3
 // SuperUsersLevel is the cluster level from which on the metadata can name super users.
 const SuperUsersLevel = 5
 
+// endConnectionsLevel is the cluster level from which on a new password can end connections.
+const endConnectionsLevel = 8
+
 const (
 	// accessMax limits the rules, the credentials and the entities with quotas of a cluster, each.
 	accessMax = 100_000
@@ -94,15 +97,64 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 			}
 		}
 		if errs[i] == nil {
-			d.Records = append(d.Records, &pb.Record{
-				Reason: reasonOr(c.Reason, "credential changed"),
-				Kind: &pb.Record_ScramCredentialChanged{ScramCredentialChanged: &pb.ScramCredentialChanged{
-					Credential: metadata.ScramMessage(change.User, change.Credential)}},
-			})
+			d.Records = append(d.Records, credentialRecord(change, c.Reason))
 		}
+	}
+	if c.EndConnections {
+		removals, err := s.endConnections(c, errs)
+		if err != nil {
+			return Decision{}, err
+		}
+		d.Records = append(removals, d.Records...)
 	}
 	d.Answer = func(*metadata.Image) any { return errs }
 	return d, nil
+}
+
+// endConnections returns the records that remove the credentials of the users whose passwords a
+// command sets; nodes close the connections of removed credentials. errs are those of the changes.
+// The command is accepted whole or not at all, so that no user is left without a password.
+func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) ([]*pb.Record, error) {
+	if err := CheckEndConnections(s.Image.Level()); err != nil {
+		return nil, err
+	}
+	var records []*pb.Record
+	removed := map[metadata.ScramUser]bool{}
+	for i, change := range c.Changes {
+		if errs[i] != nil {
+			return nil, errs[i]
+		}
+		if change.Credential.Iterations == 0 {
+			return nil, kafka.ErrInvalidRequest.With("a request that ends connections can only set passwords")
+		}
+		for _, mechanism := range []string{metadata.ScramSHA256, metadata.ScramSHA512} {
+			u := metadata.ScramUser{Name: change.User.Name, Mechanism: mechanism}
+			if _, ok := s.Image.ScramCredential(u.Name, mechanism); ok && !removed[u] {
+				removed[u] = true
+				records = append(records, credentialRecord(metadata.ScramChange{User: u}, c.Reason))
+			}
+		}
+	}
+	return records, nil
+}
+
+// CheckEndConnections returns an error if a cluster at this level may have nodes that would keep
+// the connections of a replaced password open.
+func CheckEndConnections(at level.Level) error {
+	if at >= endConnectionsLevel {
+		return nil
+	}
+	return kafka.ErrUnsupportedVersion.With("a new password can end connections from cluster level %d on, "+
+		"and the cluster is at level %d; run `chronik cluster upgrade` once all nodes run this release",
+		endConnectionsLevel, at)
+}
+
+func credentialRecord(c metadata.ScramChange, reason string) *pb.Record {
+	return &pb.Record{
+		Reason: reasonOr(reason, "credential changed"),
+		Kind: &pb.Record_ScramCredentialChanged{ScramCredentialChanged: &pb.ScramCredentialChanged{
+			Credential: metadata.ScramMessage(c.User, c.Credential)}},
+	}
 }
 
 func checkCredential(c metadata.ScramChange, exists bool) error {

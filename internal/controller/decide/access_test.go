@@ -15,7 +15,7 @@ import (
 // parseAccess parses the commands acls (a rule per line, with + or -), users (name, mechanism, iterations) and quotas (entity, key=value or key).
 func parseAccess(t *testing.T, d *datadriven.TestData) any {
 	var acls metadata.ChangeACLs
-	var users metadata.ChangeScramCredentials
+	users := metadata.ChangeScramCredentials{EndConnections: d.HasArg("end-connections")}
 	var quotas metadata.ChangeQuotas
 	for line := range strings.Lines(d.Input) {
 		f := strings.Fields(line)

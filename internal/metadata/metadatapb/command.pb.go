@@ -1481,11 +1481,12 @@ func (x *ChangeAcls) GetReason() string {
 }
 
 type ChangeScramCredentials struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Credentials   []*ScramCredential     `protobuf:"bytes,1,rep,name=credentials,proto3" json:"credentials,omitempty"` // those without iterations are removed
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Credentials    []*ScramCredential     `protobuf:"bytes,1,rep,name=credentials,proto3" json:"credentials,omitempty"` // those without iterations are removed
+	Reason         string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	EndConnections bool                   `protobuf:"varint,3,opt,name=end_connections,json=endConnections,proto3" json:"end_connections,omitempty"` // from level 8 on
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ChangeScramCredentials) Reset() {
@@ -1530,6 +1531,13 @@ func (x *ChangeScramCredentials) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ChangeScramCredentials) GetEndConnections() bool {
+	if x != nil {
+		return x.EndConnections
+	}
+	return false
 }
 
 type ChangeQuotas struct {
@@ -3227,10 +3235,11 @@ const file_internal_metadata_metadatapb_command_proto_rawDesc = "" +
 	"ChangeAcls\x126\n" +
 	"\aremoved\x18\x01 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\aremoved\x122\n" +
 	"\x05added\x18\x02 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\x05added\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"x\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa1\x01\n" +
 	"\x16ChangeScramCredentials\x12F\n" +
 	"\vcredentials\x18\x01 \x03(\v2$.chronik.metadata.v1.ScramCredentialR\vcredentials\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"a\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12'\n" +
+	"\x0fend_connections\x18\x03 \x01(\bR\x0eendConnections\"a\n" +
 	"\fChangeQuotas\x129\n" +
 	"\x06quotas\x18\x01 \x03(\v2!.chronik.metadata.v1.QuotaChangedR\x06quotas\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"e\n" +

@@ -77,7 +77,7 @@ func serverSamples(out samples, s server.Stats) {
 // securitySamples collects the state of certificates and of the connections that they secure.
 func (c *Components) securitySamples(out samples) {
 	for _, source := range c.Certificates {
-		out.gauge("chronik_certificate_expiry_seconds", "Time until a certificate of this node, or its authority's, expires; negative afterwards.",
+		out.gauge("chronik_certificate_expiry_seconds", "Time until a certificate of this node, or one of its chain, expires; negative afterwards.",
 			int64(source.Current().Expires.Sub(c.Now())/time.Second), "use", source.Use())
 	}
 	audit := c.API.Audit.Stats()

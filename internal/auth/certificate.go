@@ -11,7 +11,8 @@ import (
 	"chronik/internal/config"
 )
 
-// FromCertificate returns the principal of a client with a verified certificate.
+// FromCertificate returns the principal of a client with a verified certificate. As in Kafka, all
+// certificates without a subject (RFC 5280, 4.1.2.6) are "User:", unless a rule names them.
 func FromCertificate(c *x509.Certificate, rules config.PrincipalRules) (string, error) {
 	full, err := distinguishedName(c.RawSubject)
 	if err != nil {
@@ -21,7 +22,7 @@ func FromCertificate(c *x509.Certificate, rules config.PrincipalRules) (string, 
 	if !ok {
 		return "", fmt.Errorf("no rule of ssl.principal.mapping.rules matches the name %q", full)
 	}
-	if !printable(user) {
+	if !printable(user) && (user != "" || full != "") {
 		return "", fmt.Errorf("the name %q in the certificate cannot be a principal", full)
 	}
 	return Principal(user), nil

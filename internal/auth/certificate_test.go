@@ -31,8 +31,8 @@ func TestDistinguishedName(t *testing.T) {
 			t.Errorf("got %s, %v, want %s", got, err, tc.want)
 		}
 	}
-	if _, err := FromCertificate(&x509.Certificate{RawSubject: []byte{0x30, 0}}, nil); err == nil {
-		t.Error("a certificate without a name is accepted")
+	if got, err := FromCertificate(&x509.Certificate{RawSubject: []byte{0x30, 0}}, nil); got != "User:" || err != nil {
+		t.Errorf("a certificate without a subject: %q, %v", got, err)
 	}
 }
 

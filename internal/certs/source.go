@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,7 +31,8 @@ type Loaded struct {
 	Authorities *x509.CertPool  // nil without Files.CA
 	Expires     time.Time       // when the certificate, or one that it depends on, expires
 
-	chain []*x509.Certificate // of Certificate
+	chain    []*x509.Certificate // of Certificate
+	expiring *x509.Certificate   // at Expires
 }
 
 // Options of a [Source].
@@ -153,39 +155,17 @@ func (s *Source) parse(cert, key, ca []byte) (*Loaded, error) {
 		}
 		l.chain = append(l.chain, c)
 	}
+	issuers := l.chain[1:]
 	if files.CA != "" {
 		l.Authorities = x509.NewCertPool()
 		if !l.Authorities.AppendCertsFromPEM(ca) {
 			return nil, fmt.Errorf("%s has no certificate", files.CA)
 		}
+		issuers = slices.Concat(issuers, readable(ca))
 	}
-	l.Expires = l.expiry()
+	l.expiring = FirstToExpire(l.chain[0], issuers)
+	l.Expires = l.expiring.NotAfter
 	return l, nil
-}
-
-// expiry returns when the first certificate of the chain expires, including the authority's if that is known.
-func (l *Loaded) expiry() time.Time {
-	expires := l.chain[0].NotAfter
-	if l.Authorities == nil {
-		return expires
-	}
-	verified, err := l.verify(l.chain, x509.ExtKeyUsageAny, l.chain[0].NotBefore)
-	if err != nil {
-		return expires // the authorities are those of others
-	}
-	last := time.Time{} // of the chain that lasts longest
-	for _, v := range verified {
-		first := expires
-		for _, c := range v {
-			if c.NotAfter.Before(first) {
-				first = c.NotAfter
-			}
-		}
-		if first.After(last) {
-			last = first
-		}
-	}
-	return last
 }
 
 const (
@@ -197,14 +177,16 @@ const (
 // they are renewed automatically.
 func (s *Source) warnLocked(l *Loaded) {
 	now := s.opts.Clock.Now()
-	leaf := l.Certificate.Leaf
-	notice := min(expiryNotice, leaf.NotAfter.Sub(leaf.NotBefore)/4)
+	notice := min(expiryNotice, l.Expires.Sub(l.expiring.NotBefore)/4)
 	left := l.Expires.Sub(now)
 	if left > notice || now.Sub(s.mu.warned) < expiryRepeat {
 		return
 	}
 	s.mu.warned = now
 	attributes := []any{"use", s.opts.Use, "file", s.opts.Files.Cert, "expires", l.Expires}
+	if l.expiring != l.chain[0] {
+		attributes = append(attributes, "authority", l.expiring.Subject.String())
+	}
 	if left <= 0 {
 		s.opts.Logger.Error("the certificate has expired: new connections fail; replace the file, no restart is needed", attributes...)
 		return

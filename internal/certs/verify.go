@@ -11,8 +11,20 @@ import (
 // Verify returns an error if the remote side's certificate, the first of the chain, does not come from an authority of l, is not for this
 // usage, or is not valid at this time. The error names the certificate.
 func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, at time.Time) error {
-	_, err := l.verify(chain, usage, at)
-	return err
+	if len(chain) == 0 {
+		return errors.New("no certificate")
+	}
+	intermediates := x509.NewCertPool()
+	for _, c := range chain[1:] {
+		intermediates.AddCert(c)
+	}
+	_, err := chain[0].Verify(x509.VerifyOptions{
+		Roots: l.Authorities, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage},
+	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", Describe(chain[0]), err)
+	}
+	return nil
 }
 
 // LastValid returns now, or the end of the certificate's validity if that is earlier: with it, Verify ignores the expiry.
@@ -21,23 +33,6 @@ func LastValid(c *x509.Certificate, now time.Time) time.Time {
 		return c.NotAfter
 	}
 	return now
-}
-
-func (l *Loaded) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, at time.Time) ([][]*x509.Certificate, error) {
-	if len(chain) == 0 {
-		return nil, errors.New("no certificate")
-	}
-	intermediates := x509.NewCertPool()
-	for _, c := range chain[1:] {
-		intermediates.AddCert(c)
-	}
-	verified, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: l.Authorities, Intermediates: intermediates, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", Describe(chain[0]), err)
-	}
-	return verified, nil
 }
 
 // Describe returns the subject, the names and the issuer of a certificate, for log lines and errors.

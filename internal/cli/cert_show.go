@@ -22,7 +22,9 @@ type certView struct {
 	Issuer    string    `json:"issuer"`
 	NotBefore time.Time `json:"not_before"`
 	NotAfter  time.Time `json:"not_after"`
-	Uses      []string  `json:"uses"` // servers, clients, authority
+	Expires   time.Time `json:"expires"`              // of the certificate, or earlier of an authority in the files
+	ExpiresBy string    `json:"expires_by,omitempty"` // that authority
+	Uses      []string  `json:"uses"`                 // servers, clients, authority
 	SHA256    string    `json:"sha256"`
 }
 
@@ -36,6 +38,7 @@ func newCertShow() *cobra.Command {
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, files []string) error {
 			views := []certView{}
+			var all []*x509.Certificate
 			for _, file := range files {
 				text, err := certs.ReadPEM(file)
 				if err != nil {
@@ -47,6 +50,13 @@ func newCertShow() *cobra.Command {
 				}
 				for _, c := range chain {
 					views = append(views, viewCert(file, c))
+				}
+				all = append(all, chain...)
+			}
+			for i, c := range all {
+				first := certs.FirstToExpire(c, all)
+				if views[i].Expires = first.NotAfter; first != c {
+					views[i].ExpiresBy = first.Subject.String()
 				}
 			}
 			if asJSON {
@@ -91,11 +101,16 @@ func (v *certView) print(w io.Writer, now time.Time) error {
 		p.line("  names    %s", strings.Join(v.Names, ", "))
 	}
 	p.line("  issuer   %s", v.Issuer)
-	left := "expired"
-	if v.NotAfter.After(now) {
-		left = ago(v.NotAfter.Sub(now)) + " left"
+	left := func(end time.Time) string {
+		if end.After(now) {
+			return ago(end.Sub(now)) + " left"
+		}
+		return "expired"
 	}
-	p.line("  valid    from %s to %s (%s)", v.NotBefore.Local().Format(time.DateTime), v.NotAfter.Local().Format(time.DateTime), left)
+	p.line("  valid    from %s to %s (%s)", v.NotBefore.Local().Format(time.DateTime), v.NotAfter.Local().Format(time.DateTime), left(v.NotAfter))
+	if v.ExpiresBy != "" {
+		p.line("  usable   only until %s (%s), when the authority %s expires", v.Expires.Local().Format(time.DateTime), left(v.Expires), v.ExpiresBy)
+	}
 	if len(v.Uses) > 0 {
 		p.line("  for      %s", strings.Join(v.Uses, ", "))
 	}

@@ -91,6 +91,9 @@ func (q *Quotas) Client(key, user, clientID string) (value float64, e QuotaEntit
 		return 0, QuotaEntity{}, false
 	}
 	u, c, all := QuotaPart{Name: user}, QuotaPart{Name: clientID}, QuotaPart{Default: true}
+	if user == "" { // of a certificate without a subject
+		u = all
+	}
 	if clientID == "" { // otherwise c would be absent, and the quota of the user would precede
 		c = all
 	}

@@ -107,7 +107,7 @@ func (s *clientSecurity) applyLogin(value string, settings map[string]string) er
 	if endpoint == "" || s.tokenFile != "" {
 		return nil
 	}
-	if file, ok := strings.CutPrefix(endpoint, "file://"); ok {
+	if file, ok := config.FileOfURL(endpoint); ok {
 		s.tokenFile = file
 		return nil
 	}

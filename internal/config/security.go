@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -37,11 +38,29 @@ func (p Passwords) GoString() string { return p.String() }
 // OAuth is how tokens are verified.
 type OAuth struct {
 	KeysURL      string   // of the issuer's keys
+	CA           string   // PEM file with the authorities of KeysURL; empty for those of the system
 	Issuer       string   // AnyValue accepts all
 	Audience     []string // one of which a token must have; AnyValue accepts all
 	SubjectClaim string
 	Skew         time.Duration // accepted difference of the clocks
 	Refresh      time.Duration // of the keys
+}
+
+// FileOfURL returns the path in file:PATH, file://PATH or file://localhost/PATH.
+func FileOfURL(address string) (path string, ok bool) {
+	scheme, path, _ := strings.Cut(address, ":")
+	if !strings.EqualFold(scheme, "file") {
+		return "", false
+	}
+	if rest, ok := strings.CutPrefix(path, "//"); ok {
+		if path = strings.TrimPrefix(rest, "localhost"); !strings.HasPrefix(path, "/") {
+			return "", false
+		}
+	}
+	if plain, err := url.PathUnescape(path); err == nil {
+		path = plain
+	}
+	return path, path != ""
 }
 
 // AnyValue disables the check of a token's issuer or audience.
@@ -70,6 +89,9 @@ const gssapi = "GSSAPI"
 
 var mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}
 
+// IssuerCAKey names the authorities of the server that has the keys of tokens.
+const IssuerCAKey = "sasl.oauthbearer.jwks.endpoint.ca"
+
 // securityKeys can be set for all listeners, and for one as listener.name.NAME.KEY.
 var securityKeys = []Key{
 	text("tls.cert", "", func(c *Config) *string { return &c.TLSCert }, notEmpty,
@@ -92,8 +114,10 @@ var securityKeys = []Key{
 		"The time after which clients must authenticate again (KIP-368), in milliseconds; 0 or less for no limit. A token's expiry always limits it."),
 	duration("connection.failed.authentication.delay.ms", Int, 100, 0, func(c *Config) *time.Duration { return &c.FailureDelay },
 		"The delay before a failed authentication is answered and the connection closed, in milliseconds."),
-	text("sasl.oauthbearer.jwks.endpoint.url", "", func(c *Config) *string { return &c.OAuth.KeysURL }, webAddress,
-		"The address of the issuer's keys (JWKS), which verify the tokens of OAUTHBEARER clients.").valid("https://..."),
+	text("sasl.oauthbearer.jwks.endpoint.url", "", func(c *Config) *string { return &c.OAuth.KeysURL }, keysAddress,
+		"The address of the issuer's keys (JWKS), which verify the tokens of OAUTHBEARER clients.").valid("https://..., file:/..."),
+	text(IssuerCAKey, "", func(c *Config) *string { return &c.OAuth.CA }, notEmpty,
+		"The PEM file with the authorities that sign the certificate of sasl.oauthbearer.jwks.endpoint.url; by default those of the system. Kafka's option ssl.truststore.location in sasl.jaas.config sets it, too."),
 	text("sasl.oauthbearer.expected.issuer", "", func(c *Config) *string { return &c.OAuth.Issuer }, nil,
 		"The issuer of valid tokens (claim iss). OAUTHBEARER requires it; * accepts every issuer that the keys belong to."),
 	list("sasl.oauthbearer.expected.audience", func(c *Config) *[]string { return &c.OAuth.Audience },
@@ -103,7 +127,7 @@ var securityKeys = []Key{
 	scaled("sasl.oauthbearer.clock.skew.seconds", Int, 30, 0, math.MaxInt32, int64(time.Second), func(c *Config) *time.Duration { return &c.OAuth.Skew },
 		"The accepted difference between the clocks of issuer and broker, in seconds."),
 	duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, hour, 1000, func(c *Config) *time.Duration { return &c.OAuth.Refresh },
-		"The interval at which the issuer's keys are fetched again, in milliseconds. An unknown key is fetched at once."),
+		"The interval at which the issuer's keys are fetched again, in milliseconds. An unknown key is fetched at once. A withdrawn key is refused after this time, and the connections that used it end."),
 	pluginOf("sasl.server.callback.handler.class", "OAuthBearerValidatorCallbackHandler"),
 }
 
@@ -206,13 +230,16 @@ func list(name string, field func(*Config) *[]string, doc string) Key {
 	}}
 }
 
-func webAddress(value string) error {
+func keysAddress(value string) error {
 	for _, scheme := range []string{"https://", "http://"} {
 		if rest, ok := strings.CutPrefix(value, scheme); ok && rest != "" && !strings.HasPrefix(rest, "/") {
 			return nil
 		}
 	}
-	return fmt.Errorf("%q is not an https:// address", value)
+	if _, ok := FileOfURL(value); ok {
+		return nil
+	}
+	return fmt.Errorf("%q is not an https:// address or a file:/PATH", value)
 }
 
 // pluginOf is a key of Kafka for a plug-in class, of which only one has an equivalent here.

@@ -99,7 +99,7 @@ func TestSecurityRejected(t *testing.T) {
 		{[]string{"listener.name.tcp.ssl.client.outh=required"}, "want listener.name.NAME.KEY: unknown key ssl.client.outh, did you mean ssl.client.auth?"},
 		{[]string{"sasl.jaas.config=x.PlainLoginModule required user_a=secret;"}, "list of processes"},
 		{[]string{"listener.name.tcp.plain.sasl.jaas.config=x"}, "list of processes"},
-		{[]string{"kafka=sasl://:1", "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=file:///etc/passwd"}, "not an https:// address"},
+		{[]string{"kafka=sasl://:1", "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=file://host/keys"}, "not an https:// address"},
 		{[]string{"kafka=sasl://:1", "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://a/b"}, "expected.issuer, or *"},
 		{[]string{"kafka=sasl://:1", "sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://a/b", "sasl.oauthbearer.expected.issuer=*"},
 			"expected.audience, or *"},
@@ -204,6 +204,56 @@ func TestFirstUserName(t *testing.T) {
 		c, err := Load(Sources{Set: []string{"first.user=" + name}})
 		if (err == nil) != ok || ok && c.Access.FirstUser != name {
 			t.Errorf("%q: %v", name, err)
+		}
+	}
+}
+
+// As in Kafka, each key of a listener falls back to that of all listeners.
+func TestListenerKeysFallBack(t *testing.T) {
+	const own, pem = "listener.name.ssl.ssl.", " ssl.keystore.type=PEM ssl.truststore.type=PEM"
+	for settings, want := range map[string]string{
+		own + "client.auth=required" + pem:                                                     "/all.pem /ca.pem 2",
+		own + "client.auth=requested " + own + "truststore.location=/own" + pem:                "/all.pem /own 1",
+		"ssl.client.auth=required " + own + "keystore.location=/own" + pem:                     "/own /ca.pem 2",
+		"tls.client.ca=/given " + own + "client.auth=requested" + pem:                          "/all.pem /given 1",
+		own + "keystore.type=PEM":                                                              "/all.pem  0",
+		own + "keystore.type=PEM " + own + "keystore.location=/own":                            "/own  0",
+		own + "keystore.type=PEM ssl.client.auth=required " + own + "client.auth=none":         "/all.pem  0",
+		"ssl.keystore.type=PEM " + own + "client.auth=required " + own + "truststore.type=PEM": "/all.pem /ca.pem 2",
+		"ssl.keystore.type=PEM " + own + "client.auth=required":                                "ssl.truststore.location: only PEM files are supported, not JKS",
+		own + "keystore.type=PKCS12" + pem:                                                     "ssl.keystore.location: only PEM files are supported, not PKCS12",
+	} {
+		c, err := Load(kafkaFileOf("listeners=SSL://127.0.0.1:1\nssl.keystore.location=/all.pem\nssl.truststore.location=/ca.pem\n" +
+			strings.ReplaceAll(settings, " ", "\n")))
+		got := fmt.Sprint(err)
+		if err == nil {
+			s := c.SecurityOf(0)
+			got = fmt.Sprintf("%s %s %d", s.TLSCert, s.TLSClientCA, s.TLSClientAuth)
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s:\n got %s\nwant %s", settings, got, want)
+		}
+	}
+}
+
+// Kafka has the authorities of the issuer in the options of the login module.
+func TestIssuerAuthoritiesOfLoginModule(t *testing.T) {
+	c, err := Load(kafkaFileOf(`listeners=SASL_PLAINTEXT://127.0.0.1:1
+listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+    ssl.truststore.location="/issuer.pem" ssl.truststore.type="PEM";
+`))
+	if err != nil || c.SecurityOf(0).OAuth.CA != "/issuer.pem" {
+		t.Errorf("%v, %+v", err, c)
+	}
+}
+
+func TestFileOfURL(t *testing.T) {
+	for address, want := range map[string]string{
+		"file:/a/b": "/a/b", "file:///a%20b": "/a b", "FILE://localhost/a": "/a", "file:a": "a", "file:///100%": "/100%",
+		"file://host/a": "", "file:": "", "https://a/b": "", "/a": "",
+	} {
+		if got, ok := FileOfURL(address); got != want || ok != (want != "") {
+			t.Errorf("%s: %q, %v", address, got, ok)
 		}
 	}
 }

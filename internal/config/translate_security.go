@@ -42,9 +42,26 @@ func (t *translator) security() {
 		if _, ok := t.own[prefix+"tls.client.ca"]; ok {
 			t.derive(prefix+"ssl.client.auth", "required", prefix+"tls.client.ca")
 		}
-		t.certificate(prefix)
-		t.authorities(prefix)
+		t.issuerAuthorities(prefix, prefix+"sasl.jaas.config", t.own[prefix+"sasl.jaas.config"])
 	}
+	t.stores(list, prefixes[1:])
+}
+
+// issuerAuthorities maps the trust store in the options of an OAUTHBEARER login module, with which
+// Kafka verifies the server that has the issuer's keys. It reports whether there is one.
+func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool {
+	options, err := JAASOptions(module.Value)
+	file := options["ssl.truststore.location"]
+	if err != nil || file == "" || !strings.Contains(module.Value, "OAuthBearerLoginModule") {
+		return false
+	}
+	// Another format is not refused: the issuer may have a certificate of the system's authorities.
+	if !strings.EqualFold(options["ssl.truststore.type"], "PEM") {
+		t.ignored = append(t.ignored, Ignored{Name: from, Place: module.Place, Why: "its trust store is not PEM: set " + IssuerCAKey})
+		return true
+	}
+	t.derive(prefix+IssuerCAKey, file, from)
+	return true
 }
 
 // ofListener moves a setting of a single listener to a name in which the listener is in lower case. Settings that are not about security
@@ -63,7 +80,9 @@ func (t *translator) ofListener(name string, prefixes []string) {
 	key := lower[len(prefixes[i]):]
 	if mechanism, rest, _ := strings.Cut(key, "."); slices.Contains(mechanisms, strings.ToUpper(mechanism)) {
 		if rest == "sasl.jaas.config" && !strings.EqualFold(mechanism, Plain) {
-			t.ignored = append(t.ignored, Ignored{Name: name, Place: setting.Place, Why: "connections between nodes do not use SASL"})
+			if !t.issuerAuthorities(prefixes[i], name, setting) {
+				t.ignored = append(t.ignored, Ignored{Name: name, Place: setting.Place, Why: "connections between nodes do not use SASL"})
+			}
 			return
 		}
 		key = rest
@@ -109,38 +128,73 @@ func (t *translator) unused(list []Listener) {
 	}
 }
 
-// certificate maps a PEM key store, which has certificates and key in one file.
-func (t *translator) certificate(prefix string) {
-	from := prefix + "ssl.keystore.location"
-	if _, ok := t.own[from]; !ok || t.own[prefix+"tls.cert"].Value != "" {
-		return
-	}
-	if kind := t.store(prefix, "ssl.keystore.type"); !strings.EqualFold(kind, "PEM") {
-		t.fail(from, "only PEM files are supported, not %s: convert the file with openssl pkcs12 -in FILE -nodes -out cert.pem (a JKS first with keytool "+
-			"-importkeystore -deststoretype pkcs12), and set tls.cert and tls.key to it", cmp.Or(kind, "JKS"))
-		return
-	}
-	t.derive(prefix+"tls.cert", t.own[from].Value, from)
-	t.derive(prefix+"tls.key", t.own[from].Value, from)
+// pemStore is a key store or trust store of Kafka, and the keys of chronik that its file sets.
+type pemStore struct {
+	name    string // without .location and .type
+	keys    []string
+	convert string // how to get a PEM file
 }
 
-// authorities maps a PEM trust store. Brokers of Kafka also have one for connections to each other, so that it does not matter unless
-// clients need a certificate.
-func (t *translator) authorities(prefix string) {
-	from := prefix + "ssl.truststore.location"
-	auth := cmp.Or(t.own[prefix+"ssl.client.auth"].Value, t.own["ssl.client.auth"].Value, "none")
-	if _, ok := t.own[from]; !ok || t.own[prefix+"tls.client.ca"].Value != "" || auth == "none" {
-		return
+var (
+	keyStore = pemStore{"ssl.keystore", []string{"tls.cert", "tls.key"}, "convert the file with openssl pkcs12 -in FILE -nodes -out cert.pem " +
+		"(a JKS first with keytool -importkeystore -deststoretype pkcs12), and set tls.cert and tls.key to it"}
+	trustStore = pemStore{"ssl.truststore", []string{"tls.client.ca"},
+		"export the certificates of the authorities with keytool -list -rfc, and set tls.client.ca to the file"}
+)
+
+// stores maps the key and trust stores. As in Kafka, each key of a listener falls back to that of
+// all listeners. Brokers of Kafka also have a trust store for connections to each other, so that it
+// does not matter unless clients need a certificate.
+func (t *translator) stores(list []Listener, prefixes []string) {
+	const clientAuth = "ssl.client.auth"
+	asks := func(auth string) bool { return auth != "" && !strings.EqualFold(strings.TrimSpace(auth), "none") }
+	refused := map[string]bool{}
+	for i, l := range list {
+		if !l.TLS {
+			continue
+		}
+		t.store(keyStore, prefixes[i], refused)
+		auth := t.own[prefixes[i]+clientAuth].Value
+		if !l.SASL {
+			auth = cmp.Or(auth, t.own[clientAuth].Value)
+		}
+		if asks(auth) {
+			t.store(trustStore, prefixes[i], refused)
+		}
 	}
-	if kind := t.store(prefix, "ssl.truststore.type"); !strings.EqualFold(kind, "PEM") {
-		t.fail(from, "only PEM files are supported, not %s: export the certificates of the authorities with keytool -list -rfc, and set tls.client.ca to the file",
-			cmp.Or(kind, "JKS"))
-		return
+	if slices.ContainsFunc(list, func(l Listener) bool { return l.TLS }) {
+		// The listeners have reported the stores that they cannot use; the others do not matter.
+		refused[keyStore.name+".location"], refused[trustStore.name+".location"] = true, true
 	}
-	t.derive(prefix+"tls.client.ca", t.own[from].Value, from)
+	t.store(keyStore, "", refused)
+	if asks(t.own[clientAuth].Value) {
+		t.store(trustStore, "", refused)
+	}
 }
 
-// store returns the type of a key or trust store: that of the listener, or else that of all listeners.
-func (t *translator) store(prefix, name string) string {
-	return strings.TrimSpace(cmp.Or(t.own[prefix+name].Value, t.own[name].Value))
+// store maps the store that applies under a prefix, unless chronik's own key is given. It reports
+// one that is not PEM if the setting is not yet in refused.
+func (t *translator) store(s pemStore, prefix string, refused map[string]bool) {
+	for _, p := range []string{prefix, ""} {
+		if t.own[p+s.keys[0]].Value != "" {
+			return
+		}
+		from := p + s.name + ".location"
+		location, ok := t.own[from]
+		if !ok {
+			continue
+		}
+		kind := strings.TrimSpace(cmp.Or(t.own[prefix+s.name+".type"].Value, t.own[s.name+".type"].Value, "JKS"))
+		if strings.EqualFold(kind, "PEM") {
+			for _, key := range s.keys {
+				if t.own[p+key].Value == "" {
+					t.derive(prefix+key, location.Value, from)
+				}
+			}
+		} else if !refused[from] {
+			refused[from] = true
+			t.fail(from, "only PEM files are supported, not %s: %s", kind, s.convert)
+		}
+		return
+	}
 }

@@ -3,7 +3,9 @@ package auth
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,9 +27,10 @@ type Options struct {
 	Image func() *metadata.Image
 	// Secret determines the salts of unknown users: it is the same on all nodes, and clients cannot know it.
 	Secret func() []byte
-	// Fetch returns the body of a web page, for the keys that verify tokens.
-	Fetch func(ctx context.Context, url string) ([]byte, error)
-	Clock clock.Clock
+	// Fetch returns the JWKS with the keys that verify tokens.
+	Fetch  func(ctx context.Context) ([]byte, error)
+	Clock  clock.Clock
+	Logger *slog.Logger // may be nil
 }
 
 // Authenticator authenticates the clients of one listener.
@@ -44,12 +47,25 @@ func New(o Options) *Authenticator {
 		empty := metadata.Empty()
 		o.Image = func() *metadata.Image { return empty }
 	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
 	a := &Authenticator{opts: o, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), scram: map[string]*scramMechanism{}}
 	for _, m := range []*scramMechanism{newScram256(a), newScram512(a)} {
 		a.scram[m.name] = m
 	}
-	a.tokens = newTokenVerifier(&a.opts)
+	if slices.Contains(o.Security.Mechanisms, config.OAuthBearer) {
+		a.tokens = newTokenVerifier(&a.opts)
+	}
 	return a
+}
+
+// Maintain starts an update of the issuer's keys if one is due; ctx ends it. The caller calls it
+// about once a second. It does not block.
+func (a *Authenticator) Maintain(ctx context.Context) {
+	if a.tokens != nil {
+		a.tokens.keys.maintain(ctx)
+	}
 }
 
 // Mechanisms returns the enabled SASL mechanisms, sorted.

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,9 +81,16 @@ type tokenVerifier struct {
 	keys  *keySet
 }
 
+// fileRefresh is the interval at which keys in a file are read again.
+const fileRefresh = 2 * time.Second
+
 func newTokenVerifier(o *Options) *tokenVerifier {
 	conf := o.Security.OAuth
-	return &tokenVerifier{conf: conf, clock: o.Clock, keys: newKeySet(conf.KeysURL, conf.Refresh, o.Fetch, o.Clock)}
+	keys := &keySet{refresh: conf.Refresh, fetch: o.Fetch, clock: o.Clock, logger: o.Logger}
+	if _, ok := config.FileOfURL(conf.KeysURL); ok {
+		keys.refresh = min(keys.refresh, fileRefresh)
+	}
+	return &tokenVerifier{conf: conf, clock: o.Clock, keys: keys}
 }
 
 // verify returns the identity of a valid token. Its errors do not quote the token.
@@ -91,9 +99,14 @@ func (v *tokenVerifier) verify(ctx context.Context, token string) (*identity, er
 	if err != nil {
 		return nil, errors.New("the token is not a JWT with a supported signature")
 	}
-	claims, all, err := v.signed(ctx, parsed)
+	key, err := v.signer(ctx, parsed)
 	if err != nil {
 		return nil, err
+	}
+	var claims jwt.Claims
+	var all map[string]any
+	if err := parsed.UnsafeClaimsWithoutVerification(&claims, &all); err != nil { // signer has verified it
+		return nil, errors.New("the token has a claim of the wrong type")
 	}
 	want := jwt.Expected{Time: v.clock.Now()}
 	if v.conf.Issuer != config.AnyValue {
@@ -115,32 +128,25 @@ func (v *tokenVerifier) verify(ctx context.Context, token string) (*identity, er
 		return nil, fmt.Errorf("the token has no claim %s with a name", v.conf.SubjectClaim)
 	}
 	end := claims.Expiry.Time()
-	return &identity{user: user, expires: end.Add(v.conf.Skew), refresh: end}, nil
+	return &identity{user: user, expires: end.Add(v.conf.Skew), refresh: end, grant: key.grant()}, nil
 }
 
-// signed returns the claims of a token if one of the issuer's keys has signed it.
-func (v *tokenVerifier) signed(ctx context.Context, token *jwt.JSONWebToken) (claims jwt.Claims, all map[string]any, err error) {
+// signer returns the issuer's key that has signed a token.
+func (v *tokenVerifier) signer(ctx context.Context, token *jwt.JSONWebToken) (*signingKey, error) {
 	if len(token.Headers) != 1 {
-		return claims, nil, errors.New("the token does not have one signature")
+		return nil, errors.New("the token does not have one signature")
 	}
-	for again := false; ; again = true {
-		keys, err := v.keys.find(ctx, token.Headers[0].KeyID)
-		if err != nil {
-			return claims, nil, err
-		}
+	header := &token.Headers[0]
+	// The first update may have begun before the issuer published the key.
+	for updates := 0; ; updates++ {
+		keys, err := v.keys.find(ctx, header.KeyID)
 		for _, k := range keys {
-			if k.Algorithm != "" && k.Algorithm != token.Headers[0].Algorithm {
-				continue
-			}
-			if err = token.Claims(k.Key, &claims, &all); err == nil {
-				return claims, all, nil
-			}
-			if !errors.Is(err, jose.ErrCryptoFailure) {
-				return claims, nil, errors.New("the token has a claim of the wrong type")
+			if (k.Algorithm == "" || k.Algorithm == header.Algorithm) && token.Claims(k.Key) == nil {
+				return k, nil
 			}
 		}
-		if again || !v.keys.renew(ctx) {
-			return claims, nil, errors.New("no key of the issuer matches the signature")
+		if updates == 2 || !v.keys.renew(ctx) {
+			return nil, cmp.Or(err, errors.New("no key of the issuer matches the signature"))
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -25,7 +26,7 @@ type issuer struct {
 		sync.Mutex
 		keys    []jose.JSONWebKey // the last one signs
 		fetched int
-		fails   bool
+		fails   int // further requests
 	}
 }
 
@@ -46,17 +47,15 @@ func (i *issuer) rotate(id string) {
 	i.mu.keys = []jose.JSONWebKey{{Key: key, KeyID: id, Algorithm: "ES256", Use: "sig"}}
 }
 
-func (i *issuer) fetch(_ context.Context, url string) ([]byte, error) {
-	if url != "https://issuer/keys" { // no client can choose it (CVE-2025-27817)
-		i.t.Errorf("request to %s", url)
-	}
+func (i *issuer) fetch(context.Context) ([]byte, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.mu.fetched++
-	if i.mu.fails {
+	if i.mu.fails > 0 {
+		i.mu.fails--
 		return nil, errors.New("unreachable")
 	}
-	var set jose.JSONWebKeySet
+	set := jose.JSONWebKeySet{Keys: []jose.JSONWebKey{}}
 	for _, k := range i.mu.keys {
 		set.Keys = append(set.Keys, k.Public())
 	}
@@ -188,7 +187,9 @@ func TestForgedTokens(t *testing.T) {
 }
 
 // New keys are fetched when a token names one, but clients cannot cause more than one request in ten seconds.
-func TestKeyRotation(t *testing.T) {
+func TestKeyRotation(t *testing.T) { synctest.Test(t, testKeyRotation) }
+
+func testKeyRotation(t *testing.T) {
 	now, i := time.Now(), newIssuer(t)
 	a := i.authenticator(&now, nil)
 	ok := func(why string) {
@@ -217,7 +218,7 @@ func TestKeyRotation(t *testing.T) {
 	if i.mu.fetched != before {
 		t.Errorf("%d requests for unknown keys", i.mu.fetched-before)
 	}
-	i.mu.fails = true
+	i.mu.fails = 1000
 	now = now.Add(2 * time.Hour)
 	ok("while the issuer is unreachable")
 	now = now.Add(fetchPause)

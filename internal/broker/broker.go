@@ -176,8 +176,11 @@ func (b *Broker) Start(ctx context.Context) error {
 }
 
 // openListeners is the first step: a port in use is the most likely mistake, and is reported before any data is touched.
-func (b *Broker) openListeners(context.Context) (err error) {
+func (b *Broker) openListeners(ctx context.Context) (err error) {
 	if err := b.shareOpenFiles(); err != nil {
+		return err
+	}
+	if err := b.checkIssuerFiles(ctx); err != nil {
 		return err
 	}
 	audit, err := auditlog.Open(b.cfg.Access.AuditLog, int32(b.cfg.NodeID), b.deps.Clock, b.log.With("component", "audit"))

@@ -1,13 +1,8 @@
 package broker
 
 import (
-	"context"
-	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"chronik/internal/auth"
 	"chronik/internal/config"
@@ -35,7 +30,8 @@ func (b *Broker) listeners() []server.ListenerOptions {
 // authenticator returns what authenticates clients with these settings and the cluster's users.
 func (b *Broker) authenticator(s config.Security) *auth.Authenticator {
 	image := func() *metadata.Image { return b.controller.Image() } // the controller opens later
-	return auth.New(auth.Options{Security: s, Image: image, Secret: b.saltSecret, Fetch: fetchPage, Clock: b.deps.Clock})
+	return auth.New(auth.Options{Security: s, Image: image, Secret: b.saltSecret, Fetch: issuerKeys(s.OAuth).fetch,
+		Clock: b.deps.Clock, Logger: b.log.With("component", "server")})
 }
 
 // saltSecret returns the cluster's secret. Below the level that has one, the IDs of the data directories serve instead: they never change, and clients
@@ -50,35 +46,6 @@ func (b *Broker) saltSecret() []byte {
 		secret = append(secret, v.Directory[:]...)
 	}
 	return secret
-}
-
-const (
-	pageBytesMax = 1 << 20
-	pageTimeout  = 10 * time.Second
-)
-
-// fetchPage returns the body of a web page of the configuration.
-func fetchPage(ctx context.Context, url string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return nil, err
-	}
-	client := http.Client{Timeout: pageTimeout, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}}
-	response, err := client.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = response.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(response.Body, pageBytesMax+1))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("read %s: %w", url, err)
-	case response.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("%s returned %s", url, response.Status)
-	case len(body) > pageBytesMax:
-		return nil, fmt.Errorf("%s is larger than %d bytes", url, pageBytesMax)
-	}
-	return body, nil
 }
 
 // withoutUsers returns the listeners that require a password although nobody has one.

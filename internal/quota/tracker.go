@@ -28,7 +28,8 @@ type Tracker struct {
 	mu   struct {
 		sync.Mutex
 		usages map[identity]*usage
-		limit  int // of usages, before those that are not in use are removed
+		quotas *metadata.Quotas // of the last call of Update
+		limit  int              // of usages, before those that are not in use are removed
 	}
 }
 
@@ -36,6 +37,7 @@ type Tracker struct {
 type identity struct {
 	resource       Resource
 	user, clientID string
+	entity         metadata.QuotaEntity // that has the quota
 }
 
 // New returns a Tracker.
@@ -74,7 +76,7 @@ func (t *Tracker) Client(last *Client, q *metadata.Quotas, user, clientID string
 		if !ok {
 			continue
 		}
-		of := identity{resource: r}
+		of := identity{resource: r, entity: e}
 		if !e.User.Absent() {
 			of.user = user
 		}
@@ -84,6 +86,36 @@ func (t *Tracker) Client(last *Client, q *metadata.Quotas, user, clientID string
 		c.limits[r].rate, c.limits[r].of = rate, of
 	}
 	return c
+}
+
+// Changed reports whether a client has other quotas in q than it had.
+func (t *Tracker) Changed(c *Client, q *metadata.Quotas) bool {
+	now := t.Client(c, q, c.user, c.clientID)
+	if now == nil {
+		return true
+	}
+	for r := range resources {
+		if now.limits[r].rate != c.limits[r].rate {
+			return true
+		}
+	}
+	return false
+}
+
+// Update forgets what clients have used beyond quotas that were removed or changed, so that it does
+// not count if such a quota is set again. It does nothing if q is that of the last call.
+func (t *Tracker) Update(q *metadata.Quotas, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if q == nil || q == t.mu.quotas {
+		return
+	}
+	t.mu.quotas = q
+	for of, u := range t.mu.usages {
+		if of.resource != connections {
+			u.add(0, q.Of(of.entity)[keys[of.resource]], now.Sub(t.base)) // a rate of 0 empties it
+		}
+	}
 }
 
 // Limited reports whether the client has a quota for a resource.
@@ -137,7 +169,7 @@ func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
 	}
 }
 
-// pauseMax bounds pauses: a duration has no room for those of tiny quotas.
+// pauseMax keeps the results for tiny quotas within the range of a duration.
 const pauseMax = 24 * time.Hour
 
 // usage returns the measurement of a client.

@@ -54,16 +54,17 @@ type connection struct {
 	smallFetch bool        // the last Fetch response had few bytes beside records
 	linger     clock.Timer // closes the socket some time after the last response; nil before
 
-	turns         atomic.Int32 // 0 if no goroutine has the turn; else it increases when there may be more to do
-	writes        atomic.Bool  // the write loop was started
-	finished      atomic.Bool  // the last response was written
-	authenticated atomic.Bool  // set once, on a listener with SASL
-	draining      atomic.Bool  // no more requests are read, but those in the queue get their responses
-	broken        atomic.Bool  // no more responses are written
-	pausedUntil   atomic.Int64 // no requests are read before, in nanoseconds since opened; 0 for no pause
-	read          atomic.Int64 // requests
-	done          atomic.Int64 // requests that are completed
-	written       atomic.Int64 // bytes
+	turns         atomic.Int32                 // 0 if no goroutine has the turn; else it increases when there may be more to do
+	writes        atomic.Bool                  // the write loop was started
+	finished      atomic.Bool                  // the last response was written
+	authenticated atomic.Bool                  // set once, on a listener with SASL
+	draining      atomic.Bool                  // no more requests are read, but those in the queue get their responses
+	broken        atomic.Bool                  // no more responses are written
+	pausedUntil   atomic.Int64                 // no requests are read before, in nanoseconds since opened; 0 for no pause
+	pausedBy      atomic.Pointer[quota.Client] // the quotas that caused the pause
+	read          atomic.Int64                 // requests
+	done          atomic.Int64                 // requests that are completed
+	written       atomic.Int64                 // bytes
 	writing       atomic.Bool
 	copied        atomic.Int64 // bytes reserved for responses
 	sweep         sweepState

@@ -146,10 +146,12 @@ func (c *connection) accept() error {
 	if err := c.decode(it, &h, cost); err != nil {
 		return err
 	}
-	c.charge(it, size)
-	if c.session != nil && isSASL(h.Key) {
+	switch err := c.charge(it, size); {
+	case err != nil:
+		it.reply = refuseProduce(&it.produce, err)
+	case c.session != nil && isSASL(h.Key):
 		it.reply = c.authenticate(&it.request)
-	} else {
+	default:
 		it.reply = c.server.opts.Handlers.Dispatch(c.ctx, &it.request)
 		c.chargeTime(it)
 	}

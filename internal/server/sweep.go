@@ -50,6 +50,12 @@ func (s *Server) sweep() {
 		for _, f := range s.tls {
 			f.refresh(now)
 		}
+		for _, l := range s.listeners {
+			if l.Auth != nil {
+				l.Auth.Maintain(s.ctx)
+			}
+		}
+		s.quotas.Update(s.clientQuotas(), now)
 		framesWaiting := s.frames.Waiting()
 		responsesOver := s.responsesOver()
 		open := s.open()
@@ -60,6 +66,7 @@ func (s *Server) sweep() {
 				s.disconnect(c, "no request received, and the limit of connections is reached", &s.counters.idle)
 				continue
 			}
+			c.liftPause() // the read loop may wait for a request, not for the pause
 			s.sweepOne(c, now, framesWaiting, responsesOver)
 		}
 	}

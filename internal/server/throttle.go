@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/binary"
 	"math"
 	"net/netip"
@@ -15,6 +16,17 @@ import (
 	"chronik/internal/quota"
 )
 
+const (
+	// pauseMax bounds the time in which a connection is not read, so that the client's next request
+	// does not time out. While a client is further than this beyond its quota, its requests that
+	// would use more are refused; otherwise the quota would not hold.
+	pauseMax = 30 * time.Second
+	// throttleMax bounds the time to wait in a response, which a removed quota cannot shorten.
+	throttleMax = 15 * time.Second
+	// pauseCheck is the interval at which a paused connection looks for changed quotas.
+	pauseCheck = time.Second
+)
+
 // clientQuotas returns the quotas in the metadata; nil while the node has none.
 func (s *Server) clientQuotas() *metadata.Quotas {
 	if s.opts.Quotas == nil {
@@ -23,10 +35,11 @@ func (s *Server) clientQuotas() *metadata.Quotas {
 	return s.opts.Quotas()
 }
 
-// charge applies the client's quotas to a request of size bytes before it is dispatched.
-func (c *connection) charge(it *inflight, size int) {
+// charge applies the client's quotas to a request of size bytes before it is dispatched. Only a
+// Produce request can get an error, and must not be dispatched then.
+func (c *connection) charge(it *inflight, size int) error {
 	if c.api.Principal == "" { // not authenticated
-		return
+		return nil
 	}
 	s := c.server
 	c.quotas = s.quotas.Client(c.quotas, s.clientQuotas(), strings.TrimPrefix(c.api.Principal, "User:"), c.clientID)
@@ -38,13 +51,42 @@ func (c *connection) charge(it *inflight, size int) {
 	case it.key == metadataKey && c.quotas.Limited(quota.Mutations):
 		it.request.Mutate = c.limitCreations(it)
 	case it.key == produceKey:
-		c.pause(it, quota.Produce, float64(size), it.began)
+		return c.chargeProduce(it, size)
 	case it.key == fetchKey && c.quotas.Limited(quota.Fetch):
 		it.request.Fetchable = c.limitFetch(it)
 	}
 	if it.key == fetchKey && c.quotas.Limited(quota.Requests) {
 		it.request.Worked = &c.work.total
 	}
+	return nil
+}
+
+// chargeProduce charges the client for a Produce request, or refuses it. The error is
+// REQUEST_TIMED_OUT because all producers retry it; librdkafka does not retry
+// THROTTLING_QUOTA_EXCEEDED.
+func (c *connection) chargeProduce(it *inflight, size int) error {
+	if d := c.server.quotas.Use(it.quotas, quota.Produce, 0, it.began); d > pauseMax && it.answered() {
+		c.wait(it, quota.Produce, d, it.began)
+		return kafka.ErrRequestTimedOut.With("the quota producer_byte_rate is exceeded; retry in %v", (d - pauseMax).Round(time.Second))
+	}
+	c.pause(it, quota.Produce, float64(size), it.began)
+	return nil
+}
+
+// refuseProduce returns the reply with an error for each partition of a request.
+func refuseProduce(req *kmsg.ProduceRequest, err error) api.Reply {
+	resp := &kmsg.ProduceResponse{Topics: make([]kmsg.ProduceResponseTopic, len(req.Topics))}
+	p := kmsg.NewProduceResponseTopicPartition()
+	p.ErrorCode, p.ErrorMessage, p.BaseOffset = kafka.CodeOf(err), kafka.Message(err), -1
+	for i, t := range req.Topics {
+		topic := &resp.Topics[i]
+		topic.Topic, topic.TopicID = t.Topic, t.TopicID
+		for _, asked := range t.Partitions {
+			p.Partition = asked.Partition
+			topic.Partitions = append(topic.Partitions, p)
+		}
+	}
+	return func(context.Context) api.Response { return api.Response{Message: resp} }
 }
 
 // limitFetch returns the function that limits the size of a Fetch response to the rest of the quota. A client that has used it up gets an empty response,
@@ -64,11 +106,11 @@ func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 var strictMutations = map[int16]int16{19: 6, 20: 5, 37: 3} // CreateTopics, DeleteTopics, CreatePartitions
 
 // limitMutations returns the function that charges the client for created and deleted partitions. Clients that do not understand the error
-// pause instead. It runs on the write side.
+// pause instead, as long as that is enough. It runs on the write side.
 func (c *connection) limitMutations(it *inflight, strict bool) func(partitions int) error {
 	return func(partitions int) error {
 		now := c.server.opts.Clock.Now()
-		if !strict {
+		if !strict && c.server.quotas.Use(it.quotas, quota.Mutations, 0, now) <= pauseMax {
 			c.pause(it, quota.Mutations, float64(partitions), now)
 			return nil
 		}
@@ -110,8 +152,11 @@ func (c *connection) chargeTime(it *inflight) {
 // timed reports whether the processing time of the request counts for a quota. As in Apache Kafka, that of a Produce with acks=0 does not: without a
 // response, the client cannot learn how long to wait.
 func (it *inflight) timed() bool {
-	return it.quotas.Limited(quota.Requests) && (it.key != produceKey || it.produce.Acks != 0)
+	return it.quotas.Limited(quota.Requests) && it.answered()
 }
+
+// answered reports whether the request gets a response.
+func (it *inflight) answered() bool { return it.key != produceKey || it.produce.Acks != 0 }
 
 func percent(d time.Duration) float64 { return 100 * d.Seconds() }
 
@@ -120,7 +165,9 @@ func (c *connection) pause(it *inflight, r quota.Resource, amount float64, now t
 	return c.wait(it, r, c.server.quotas.Use(it.quotas, r, amount, now), now)
 }
 
-// wait makes the client wait: the response tells it for how long, and no request is read from the connection in that time (KIP-219).
+// wait makes the client wait: the response tells it for how long, and no request is read from the
+// connection in that time (KIP-219). It returns the time without the bounds. The pause after a
+// request without a response has none, because refusing the next one would lose its records.
 func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now time.Time) time.Duration {
 	if r == quota.Requests {
 		d = min(d, time.Second) // KIP-124
@@ -129,8 +176,13 @@ func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now t
 		return 0
 	}
 	c.server.counters.throttled[r].Add(1)
-	it.throttle = max(it.throttle, d)
-	until := int64(now.Add(d).Sub(c.opened))
+	it.throttle = max(it.throttle, min(d, throttleMax))
+	pause := d
+	if it.answered() {
+		pause = min(d, pauseMax)
+	}
+	until := int64(now.Add(pause).Sub(c.opened))
+	c.pausedBy.Store(it.quotas)
 	for {
 		before := c.pausedUntil.Load()
 		if before >= until || c.pausedUntil.CompareAndSwap(before, until) {
@@ -139,15 +191,21 @@ func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now t
 	}
 }
 
-// awaitQuota waits until the client may send requests again.
+// liftPause ends the pause if the quotas that caused it have changed, and reports whether it has.
+func (c *connection) liftPause() bool {
+	until := c.pausedUntil.Load()
+	return until > 0 && c.server.quotas.Changed(c.pausedBy.Load(), c.server.clientQuotas()) && c.pausedUntil.CompareAndSwap(until, 0)
+}
+
+// awaitQuota waits until the client may send requests again, or its quotas have changed.
 func (c *connection) awaitQuota() {
 	for until := c.pausedUntil.Load(); until > 0; until = c.pausedUntil.Load() {
 		left := time.Duration(until) - c.server.opts.Clock.Now().Sub(c.opened)
-		if left <= 0 {
+		if left <= 0 || c.liftPause() {
 			c.pausedUntil.CompareAndSwap(until, 0)
 			continue
 		}
-		timer := c.server.opts.Clock.NewTimer(left)
+		timer := c.server.opts.Clock.NewTimer(min(left, pauseCheck))
 		select {
 		case <-timer.C():
 		case <-c.ctx.Done():
@@ -175,7 +233,7 @@ func (c *connection) throttle(it *inflight, response *api.Response) {
 	if it.throttle == 0 {
 		return
 	}
-	millis := int32(min((it.throttle+time.Millisecond-1)/time.Millisecond, math.MaxInt32))
+	millis := int32((it.throttle + time.Millisecond - 1) / time.Millisecond)
 	switch m := response.Message.(type) {
 	case kmsg.SetThrottleResponse:
 		m.SetThrottle(millis)

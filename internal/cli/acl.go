@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -133,6 +134,9 @@ begin with the rest; * alone for all.`,
 						failed = append(failed, err)
 					}
 				}
+				if len(failed) == 0 {
+					noteUnknownUser(ctx, cmd, client, args[0])
+				}
 				return firstOfEach(failed)
 			})
 		},
@@ -145,6 +149,20 @@ begin with the rest; * alone for all.`,
 	r.add(cmd)
 	r.addLiteral(cmd)
 	return cmd
+}
+
+// noteUnknownUser prints a hint if a rule names a user that the cluster does not have, which may be
+// a typo. It is no error: users of certificates, tokens and the configuration are not listed.
+func noteUnknownUser(ctx context.Context, cmd *cobra.Command, client *kgo.Client, user string) {
+	name := strings.TrimPrefix(user, "User:")
+	if name == "" || name == acl.Any || name == "ANONYMOUS" || strings.Contains(name, "=") { // the subject of a certificate
+		return
+	}
+	if known, err := userMechanisms(ctx, kadm.NewClient(client), name); err != nil || len(known) > 0 {
+		return // the rule is stored, whether or not the users can be listed
+	}
+	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "note: the cluster has no user %s; `chronik user add %s` adds it, and `chronik user list` shows all users. "+
+		"Users of certificates, tokens and sasl.jaas.config need not be added\n", name, shellWord(name))
 }
 
 func creationOf(r acl.Rule) kmsg.CreateACLsRequestCreation {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -19,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/bench"
 	"chronik/internal/config"
@@ -117,10 +117,33 @@ func (c *clientFlags) ping(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, 5*time.Second))
 	defer cancel()
 	if err := client.Ping(ctx); err != nil {
-		return c.explain(err)
+		return c.explain(whyRefused(ctx, client, err))
 	}
 	c.answered = true
 	return nil
+}
+
+// whyRefused returns the most telling error after a failed ping, which returns that of the last
+// seed: a seed that is down must not hide that another one has refused the password.
+func whyRefused(ctx context.Context, client *kgo.Client, last error) error {
+	seeds := client.SeedBrokers()
+	if !unreachable(last) || len(seeds) < 2 {
+		return last
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	for _, seed := range seeds {
+		if _, err := seed.Request(ctx, req); err != nil && !unreachable(err) {
+			return err
+		}
+	}
+	return last
+}
+
+// unreachable reports whether an error means that a broker has not responded at all.
+func unreachable(err error) bool {
+	var op *net.OpError
+	return errors.As(err, &op) && op.Op == "dial" || errors.Is(err, context.DeadlineExceeded)
 }
 
 // explain adds the next step to errors that users can resolve.
@@ -131,10 +154,10 @@ func (c *clientFlags) explain(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case c.answered && (errors.As(err, &op) && op.Op == "dial" || errors.Is(err, context.DeadlineExceeded)):
+	case c.answered && unreachable(err):
 		return fmt.Errorf("not completed within --timeout %v: %w\nSome brokers respond, but a required one may not: `chronik cluster status` shows all nodes and the controller",
 			c.timeout, err)
-	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, context.DeadlineExceeded):
+	case unreachable(err):
 		return fmt.Errorf("no broker responds at %s: %w\nIs a node running? Start one with `chronik start`, or set --bootstrap", strings.Join(c.bootstrap, ", "), err)
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return fmt.Errorf("%w\nCheck --user, the password and --sasl-mechanism", err)
@@ -142,11 +165,12 @@ func (c *clientFlags) explain(err error) error {
 		return fmt.Errorf("%w\nFor a listener without TLS omit --tls and --tls-ca, for one with SASL set --user and --password-file", err)
 	case errors.As(err, &closed):
 		return fmt.Errorf("%w\nFor a listener with TLS set --tls or --tls-ca, for one with SASL --user and --password-file", err)
+	case errors.As(err, &op) && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate"): // an alert of TLS
+		return fmt.Errorf("%w\nSet --tls-cert and --tls-key to a client certificate of an authority that the listener accepts", err)
+	case errors.As(err, new(x509.HostnameError)):
+		return fmt.Errorf("%w\nSet --bootstrap to a name in the broker's certificate", err)
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%w\nSet --tls-ca to the file with the authority of the broker's certificate", err)
-	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.GroupAuthorizationFailed), errors.Is(err, kerr.TransactionalIDAuthorizationFailed),
-		errors.Is(err, kerr.ClusterAuthorizationFailed):
-		return fmt.Errorf("%w\n`chronik acl why %s OPERATION TOPIC` names the rule that decides", err, cmp.Or(c.user, "USER"))
 	case errors.Is(err, kerr.LeaderNotAvailable):
 		return fmt.Errorf("%w\n`chronik explain TOPIC/PARTITION` shows what a partition waits for", err)
 	case errors.Is(err, kerr.UnknownTopicOrPartition):

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -214,7 +213,7 @@ func (d *delivery) explain(err error) error {
 		return fmt.Errorf("%w\nTo raise the limit, run `chronik topic alter %s --config max.message.bytes=BYTES`", err, d.topic)
 	}
 	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) { // the latter without a right to write any topic
-		return fmt.Errorf("%w\n`chronik acl why %s write %s` names the rule that decides", err, cmp.Or(d.flags.user, "USER"), d.topic)
+		return fmt.Errorf("produce to topic %s: %w", d.topic, err)
 	}
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf("%w\nTo create the topic, run `chronik topic create %s`", err, d.topic)

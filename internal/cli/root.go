@@ -32,7 +32,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	out := &checkedOutput{to: stdout}
 	root.SetOut(out)
 	root.SetErr(stderr)
-	err := root.Execute()
+	cmd, err := root.ExecuteC()
 	if err == nil {
 		err = out.failure()
 	}
@@ -44,7 +44,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 		failure = &exitError{exitFailure, err}
 	}
 	if failure.err != nil {
-		_, _ = fmt.Fprintf(stderr, "chronik: %v\n", failure.err)
+		_, _ = fmt.Fprintf(stderr, "chronik: %v\n", explainDenial(cmd, failure.err))
 	}
 	return failure.code
 }

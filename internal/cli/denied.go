@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"chronik/internal/acl"
+)
+
+// needs are the rights that a command needs on each type of resource, as `chronik acl` takes them.
+// Most responses of Kafka's protocol tell only the type of the resource that was refused.
+type needs struct {
+	topic, group, txn, cluster string // describe by default
+
+	args  acl.Resource // what the arguments name
+	first bool         // only the first argument does
+}
+
+// commandNeeds has the needs by command, and by group of commands for those without their own.
+var commandNeeds = map[string]needs{
+	"produce":             {topic: "write", args: acl.Topic, first: true},
+	"consume":             {topic: "read", group: "read", args: acl.Topic},
+	"topic create":        {topic: "create", args: acl.Topic},
+	"topic delete":        {topic: "delete", args: acl.Topic},
+	"topic describe":      {topic: "describe,describe-configs", args: acl.Topic},
+	"topic alter":         {topic: "alter,alter-configs", args: acl.Topic},
+	"topic fork":          {topic: "read,create", args: acl.Topic},
+	"group":               {args: acl.Group},
+	"group delete":        {group: "delete", args: acl.Group},
+	"group reset-offsets": {group: "read", topic: "read", args: acl.Group},
+	"txn describe":        {args: acl.TransactionalID},
+	"txn find-hanging":    {topic: "read", args: acl.Topic},
+	"txn abort":           {topic: "read", txn: "write", cluster: "alter", args: acl.TransactionalID},
+	"user":                {cluster: "describe,alter"},
+	"user list":           {},
+	"acl":                 {cluster: "alter"},
+	"acl list":            {},
+	"acl why":             {cluster: "describe,describe-configs"},
+	"acl super":           {cluster: "alter,alter-configs,describe-configs"},
+	"quota":               {cluster: "alter-configs"},
+	"quota list":          {cluster: "describe-configs"},
+	"cluster":             {cluster: "describe,alter"},
+	"cluster status":      {},
+	"cluster watch":       {},
+	"cluster may-stop":    {},
+	"verify":              {topic: "create,write,read,delete"},
+	"bench":               {topic: "create,write,read,delete", group: "read"},
+}
+
+func needsOf(cmd *cobra.Command) needs {
+	for ; cmd.HasParent(); cmd = cmd.Parent() {
+		if n, ok := commandNeeds[strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")]; ok {
+			return n
+		}
+	}
+	return needs{}
+}
+
+// explainDenial adds to a refusal by access control what the command needs, and the next step.
+func explainDenial(cmd *cobra.Command, err error) error {
+	n := needsOf(cmd)
+	var resource acl.Resource
+	var rights, noun, flag string
+	switch {
+	// A producer that may write to no topic is already refused its producer ID.
+	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed) && n.topic == "write":
+		resource, rights, noun = acl.Topic, n.topic, "topic"
+	case errors.Is(err, kerr.GroupAuthorizationFailed):
+		resource, rights, noun, flag = acl.Group, n.group, "group", "--group "
+	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
+		resource, rights, noun, flag = acl.TransactionalID, n.txn, "transactional ID", "--transactional-id "
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		resource, rights = acl.Cluster, n.cluster
+	default:
+		return err
+	}
+	rights = cmp.Or(rights, "describe")
+	on, asked := "the cluster", "--cluster"
+	if resource != acl.Cluster {
+		on, asked = "each "+noun+" that it uses", flag+"NAME"
+		if names := n.names(cmd, resource, noun); len(names) > 0 {
+			on, asked = noun+" "+strings.Join(names, ", "), ""
+			for _, name := range names {
+				asked += " " + flag + shellWord(name)
+			}
+		}
+	}
+	if !strings.Contains(err.Error(), "lacks the right") { // otherwise the node has said it exactly
+		named := strings.NewReplacer(",", " and ", "-", "_").Replace(strings.ToUpper(rights))
+		err = fmt.Errorf("%w\nThe command needs the right %s on %s", err, named, on)
+	}
+	return fmt.Errorf("%w\n`chronik acl why %s %s %s` names the rule that decides", err,
+		shellWord(cmp.Or(flagText(cmd, "user"), "USER")), rights, strings.TrimSpace(asked))
+}
+
+// names returns the resources of a type that a command has in its arguments or in a flag.
+func (n needs) names(cmd *cobra.Command, resource acl.Resource, flag string) []string {
+	args := cmd.Flags().Args()
+	switch {
+	case n.args == resource && n.first:
+		return args[:min(1, len(args))]
+	case n.args == resource:
+		return args
+	case flagText(cmd, flag) != "":
+		return []string{flagText(cmd, flag)}
+	}
+	return nil
+}
+
+// flagText returns the value of a string flag; "" if the command has none of that name.
+func flagText(cmd *cobra.Command, name string) string {
+	if f := cmd.Flag(name); f != nil && f.Value.Type() == "string" {
+		return f.Value.String()
+	}
+	return ""
+}
+
+var plainWord = regexp.MustCompile(`^[\w.:=/@+,-]+$`)
+
+// shellWord returns text as one word of a command that users can paste.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

@@ -41,6 +41,8 @@ var notCompared = []string{
 	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to, not after the group's last use. A retention time in the commit itself (OffsetCommit 2 to 4) applies as in Kafka.",
 	"**InitProducerId** works from the start; Apache Kafka returns COORDINATOR_LOAD_IN_PROGRESS to the first requests after its start.",
 	"**Access control** applies rules for `*` also to groups and transactional IDs whose names begin with a star; Apache Kafka ignores them there. Host names in rules are rejected, because only addresses match.",
+	"**Quotas** cause pauses of at most 30 seconds, which end with the quota; Produce requests of a client that is further beyond its quota get REQUEST_TIMED_OUT. In Apache Kafka, pauses have no limit.",
+	"**Connections** end when their user is removed or the issuer withdraws the key of their token; in Apache Kafka, they stay until they authenticate again.",
 	"**Quotas** of IP addresses accept no host names, and connections above the rate are closed at once; Apache Kafka resolves names, and closes these connections when the address may connect again.",
 	"**CreateAcls** refuses the operation TWO_PHASE_COMMIT (INVALID_REQUEST), because transactions with two-phase commit are not supported.",
 	"**SASL**: Kerberos (GSSAPI) and delegation tokens are not supported. `sasl.enabled.mechanisms` is SCRAM-SHA-256,SCRAM-SHA-512 by default; in Apache Kafka GSSAPI. Clients that do not authenticate within `connections.handshake.max.ms` are disconnected.",

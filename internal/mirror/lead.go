@@ -111,9 +111,12 @@ func (l *leader) groups(ctx context.Context, nodes []*NodeStatus) error {
 		l.renewed = now
 	}
 	end := func(id kafka.TopicPartition) (kafka.Offset, bool) { p, ok := led[id]; return p.HighWatermark, ok }
-	for _, g := range l.from.Groups(end) {
+	groups := l.from.Groups(end)
+	for i, g := range groups {
 		if err := l.s.o.Commit(ctx, g); err != nil {
-			l.from.Forget(g.ID)
+			for _, left := range groups[i:] {
+				l.from.Forget(left.ID)
+			}
 			return fmt.Errorf("commit the offsets of group %s: %w", g.ID, err)
 		}
 	}

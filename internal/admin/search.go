@@ -29,6 +29,8 @@ type SearchView struct {
 	// WithoutIndex are the topics without chronik.search=true, of which all records were read.
 	WithoutIndex []string `json:"without_index"`
 	Milliseconds float64  `json:"milliseconds"` // duration of the search
+	// Hints are sentences about parts of the query that are probably meant otherwise.
+	Hints []string `json:"hints,omitempty"`
 }
 
 // FoundRecord is a record. Bytes that are not valid UTF-8 are in the fields with base64.
@@ -201,7 +203,7 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 }
 
 func searchView(found *search.Result, without []string) *SearchView {
-	v := &SearchView{Records: []FoundRecord{}, More: found.More, Covered: []CoveredView{}, Missing: []MissingView{}, WithoutIndex: without,
+	v := &SearchView{Records: []FoundRecord{}, More: found.More, Covered: []CoveredView{}, Missing: []MissingView{}, WithoutIndex: without, Hints: found.Hints,
 		Milliseconds: math.Round(float64(found.Time)/float64(time.Microsecond)) / 1000}
 	for i := range found.Records {
 		r := &found.Records[i]

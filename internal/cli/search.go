@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"net/url"
 	"os/signal"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -21,6 +20,7 @@ import (
 
 	"chronik/internal/admin"
 	"chronik/internal/config"
+	searchquery "chronik/internal/search/query"
 )
 
 // searchFlags are the flags of search and trace.
@@ -113,6 +113,9 @@ func (s *searchFlags) add(cmd *cobra.Command, limit int) {
 
 // run sends the search to the nodes, one after another until one responds, and prints the result.
 func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) error {
+	if err := searchquery.CheckLength(query.Get("query")); err != nil { // a request may not hold it
+		return usage(err)
+	}
 	print := printLine
 	if s.format != "line" {
 		var err error
@@ -147,8 +150,8 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 			return err
 		}
 	}
-	if len(v.Records) == 0 && slices.ContainsFunc(strings.Fields(query.Get("query")), func(word string) bool { return word == "and" || word == "or" || word == "not" }) {
-		note(cmd, "to combine conditions, write AND, OR and NOT in capital letters")
+	for _, hint := range v.Hints {
+		note(cmd, "%s", printable(hint))
 	}
 	return summarize(cmd, v)
 }

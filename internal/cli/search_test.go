@@ -56,3 +56,14 @@ func TestSearchSince(t *testing.T) {
 		{args: "trace order --since 2h --format value", want: "=order 1\norder 0\n"},
 	})
 }
+
+// Queries in the habits of other languages get a hint, also if they find something.
+func TestSearchMessages(t *testing.T) {
+	_, addr := startWithBucket(t, t.TempDir())
+	runSteps(t, addr, []step{
+		{stdin: "a b\n", args: "produce orders"},
+		{args: "search orders n!=5", want: "there is no operator !=; write NOT n=5"},
+		{args: "search orders --format value -- -b", want: "write NOT b"},
+		{args: "search orders " + strings.Repeat("x", 1<<20), want: "the query is longer than 8192 bytes", code: 2},
+	})
+}

@@ -20,16 +20,25 @@ type indexFile struct {
 	start, end kafka.Offset
 	epoch      kafka.LeaderEpoch // of the record before end
 	blocks     int
+	older      bool // of an older release; see renew.go
 }
 
-const indexSuffix = ".index"
+// indexSuffix has the version of the rules, so that no release opens the files of another.
+var indexSuffix = fmt.Sprintf("-v%d.index", index.Rules)
+
+const olderSuffix = ".index"
 
 func (f indexFile) name() string {
-	return fmt.Sprintf("%020d-%020d-%d-%d%s", f.start, f.end, f.epoch, f.blocks, indexSuffix)
+	suffix := indexSuffix
+	if f.older {
+		suffix = olderSuffix
+	}
+	return fmt.Sprintf("%020d-%020d-%d-%d%s", f.start, f.end, f.epoch, f.blocks, suffix)
 }
 
 func parseIndexName(name string) (f indexFile, ok bool) {
-	n, err := fmt.Sscanf(strings.TrimSuffix(name, indexSuffix), "%d-%d-%d-%d", &f.start, &f.end, &f.epoch, &f.blocks)
+	f.older = !strings.HasSuffix(name, indexSuffix)
+	n, err := fmt.Sscanf(name, "%d-%d-%d-%d", &f.start, &f.end, &f.epoch, &f.blocks)
 	return f, err == nil && n == 4 && f.name() == name && f.start < f.end
 }
 
@@ -42,7 +51,7 @@ type folder struct {
 		sync.Mutex
 		read  bool
 		files []indexFile // sorted, without overlaps; replaced, never changed
-		older []indexFile // those of an older release, which lack the values of fields; likewise
+		older []indexFile // those of an older release, which are not in files; sorted, replaced
 	}
 }
 
@@ -78,12 +87,10 @@ func (f *folder) files() ([]indexFile, error) {
 	}
 	slices.SortFunc(all, func(a, b indexFile) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.end, a.end)) })
 	for _, file := range all { // a process that ended while it joined files has left both the result and its parts
-		if n := len(found); n > 0 && found[n-1].end > file.start {
-			continue
-		}
-		found = append(found, file)
-		if info, err := f.fs.Stat(path.Join(f.dir, file.name())); err == nil && !index.HasValues(file.blocks, info.Size) {
+		if file.older {
 			older = append(older, file)
+		} else if n := len(found); n == 0 || found[n-1].end <= file.start {
+			found = append(found, file)
 		}
 	}
 	f.mu.Lock()
@@ -94,7 +101,7 @@ func (f *folder) files() ([]indexFile, error) {
 	return f.mu.files, nil
 }
 
-// older returns the files of an older release, which lack the values of fields.
+// older returns the files of an older release.
 func (f *folder) older() []indexFile {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -118,7 +125,6 @@ func (f *folder) replace(file indexFile) (replaced []indexFile) {
 	files = append(files, file)
 	slices.SortFunc(files, func(a, b indexFile) int { return cmp.Compare(a.start, b.start) })
 	f.mu.files = files
-	f.mu.older = without(f.mu.older, append(replaced, file))
 	return replaced
 }
 

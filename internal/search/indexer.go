@@ -37,11 +37,14 @@ type indexer struct {
 	perFile map[kafka.TopicPartition]kafka.Offset // offsets of the last full file
 	small   map[kafka.TopicPartition]kafka.Offset // last stable offsets at which a log had too few records without an index
 	later   map[kafka.TopicPartition]time.Time    // when to try again after an error
+
+	renewLater map[kafka.TopicPartition]time.Time // likewise, for files of older releases
+	renewPause time.Time                          // of all partitions: the bucket may be away
 }
 
 func newIndexer(s *Service) *indexer {
 	return &indexer{s: s, r: reader{codecs: s.o.Codecs, since: NoTime}, pace: pace{s: s}, perFile: map[kafka.TopicPartition]kafka.Offset{},
-		small: map[kafka.TopicPartition]kafka.Offset{}, later: map[kafka.TopicPartition]time.Time{}}
+		small: map[kafka.TopicPartition]kafka.Offset{}, later: map[kafka.TopicPartition]time.Time{}, renewLater: map[kafka.TopicPartition]time.Time{}}
 }
 
 func (s *Service) index() {
@@ -117,21 +120,28 @@ func (x *indexer) partition(ctx context.Context, id kafka.TopicPartition, l Log)
 	if files, err = x.current(ctx, f, files, l, o); err != nil {
 		return false, err
 	}
-	from, to, ok := x.gap(id, files, l, o)
-	if !ok {
-		from, to, ok = outdated(f, o)
-	}
-	if !ok || x.s.o.DiskFull() {
+	if x.s.o.DiskFull() {
 		return false, nil
 	}
+	from, to, ok := x.gap(id, files, l, o)
+	if !ok {
+		return x.renew(ctx, id, l, o)
+	}
+	err = x.extend(ctx, id, l, o, from, to)
+	return err == nil, err
+}
+
+// extend adds a file to the index, for a range or for its first part.
+func (x *indexer) extend(ctx context.Context, id kafka.TopicPartition, l Log, o replica.Snapshot, from, to kafka.Offset) error {
 	file, err := x.build(ctx, id, l, o.LeaderEpoch, from, to)
 	if err != nil {
-		return false, err
+		return err
 	}
+	f := x.s.folder(id)
 	if err := f.remove(f.replace(file)...); err != nil {
-		return false, err
+		return err
 	}
-	return true, x.join(ctx, f, file)
+	return x.join(ctx, f, file)
 }
 
 // current deletes files below the log's start, and those of records that the log lost.
@@ -195,16 +205,6 @@ func (x *indexer) gap(id kafka.TopicPartition, files []indexFile, l Log, o repli
 	return 0, 0, false
 }
 
-// outdated returns the newest range on this node's disk whose index an older release built.
-func outdated(f *folder, o replica.Snapshot) (from, to kafka.Offset, ok bool) {
-	for _, file := range slices.Backward(f.older()) {
-		if from = max(file.start, o.LogStart); o.LocalStart <= from && from < file.end && file.end <= o.LastStable {
-			return from, file.end, true
-		}
-	}
-	return 0, 0, false
-}
-
 // enough reports whether the records at the end of a log are worth an index. It reads no records.
 func (x *indexer) enough(id kafka.TopicPartition, l Log, from, to kafka.Offset) bool {
 	if x.small[id] == to {
@@ -258,7 +258,7 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 	}
 	x.s.stats.records.Add(b.Records)
 	x.s.stats.bytes.Add(b.Bytes)
-	return x.write(id, indexFile{from, to, epoch, b.Blocks()})
+	return x.write(id, indexFile{start: from, end: to, epoch: epoch, blocks: b.Blocks()})
 }
 
 // read is reader.read with waits for the bucket: records may leave the disk while they are indexed.
@@ -337,7 +337,7 @@ func (x *indexer) join(ctx context.Context, f *folder, file indexFile) error {
 			return err
 		}
 		i := slices.Index(files, file)
-		if i < 1 || files[i-1].end != file.start || files[i-1].blocks > 2*file.blocks || files[i-1].blocks+file.blocks > index.BlocksMax || slices.Contains(f.older(), files[i-1]) {
+		if i < 1 || files[i-1].end != file.start || files[i-1].blocks > 2*file.blocks || files[i-1].blocks+file.blocks > index.BlocksMax {
 			return nil
 		}
 		x.builder.Reset(files[i-1].start)
@@ -353,7 +353,7 @@ func (x *indexer) join(ctx context.Context, f *folder, file indexFile) error {
 				return nil
 			}
 		}
-		both, err := x.write(id, indexFile{files[i-1].start, file.end, file.epoch, x.builder.Blocks()})
+		both, err := x.write(id, indexFile{start: files[i-1].start, end: file.end, epoch: file.epoch, blocks: x.builder.Blocks()})
 		if err != nil {
 			return err
 		}

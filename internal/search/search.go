@@ -48,6 +48,7 @@ type Result struct {
 	More    bool // there may be more matching records: a limit was reached
 	Covered []Covered
 	Missing []Missing // ranges that could not be searched
+	Hints   []string  // see query.Query.Hints
 	Time    time.Duration
 }
 
@@ -86,7 +87,8 @@ var ErrBusy = errors.New("too many searches in progress on this node")
 
 // Search searches the topics on all nodes. It returns an error only if the search is invalid, ctx has ended, or there are too many searches.
 func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
-	if _, err := query.Parse(a.Query); err != nil {
+	q, err := query.Parse(a.Query)
+	if err != nil {
 		return nil, err
 	}
 	select {
@@ -126,7 +128,9 @@ func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return r.result(s.o.Clock.Now().Sub(start)), nil
+	result := r.result(s.o.Clock.Now().Sub(start))
+	result.Hints = q.Hints()
+	return result, nil
 }
 
 // round asks the leaders of all partitions that are not done. waits is set if none of them made progress.

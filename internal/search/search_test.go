@@ -474,7 +474,7 @@ func TestLeftFiles(t *testing.T) {
 		return names
 	}
 	before := names()
-	for _, name := range []string{before[0] + vfs.TempSuffix, "00000000000000000000-00000000000000000001-1-1.index"} {
+	for _, name := range []string{before[0] + vfs.TempSuffix, "00000000000000000000-00000000000000000001-1-1" + indexSuffix} {
 		f, err := w.fs[0].Create(path.Join(dir, name))
 		if err != nil {
 			t.Fatal(err)

@@ -47,7 +47,7 @@ func (f *folder) tidy() (size int64) {
 	}
 	names, _ := f.fs.ReadDir(f.dir)
 	for _, name := range names {
-		if file, ok := parseIndexName(name); !ok || !slices.Contains(files, file) {
+		if file, ok := parseIndexName(name); !ok || !file.older && !slices.Contains(files, file) {
 			_ = f.fs.Remove(path.Join(f.dir, name)) // or the next time
 		} else if info, err := f.fs.Stat(path.Join(f.dir, name)); err == nil {
 			size += info.Size
@@ -62,6 +62,7 @@ func (x *indexer) forget(wanted map[string]kafka.TopicPartition) {
 	maps.DeleteFunc(x.perFile, func(id kafka.TopicPartition, _ kafka.Offset) bool { return unwanted(id) })
 	maps.DeleteFunc(x.small, func(id kafka.TopicPartition, _ kafka.Offset) bool { return unwanted(id) })
 	maps.DeleteFunc(x.later, func(id kafka.TopicPartition, _ time.Time) bool { return unwanted(id) })
+	maps.DeleteFunc(x.renewLater, func(id kafka.TopicPartition, _ time.Time) bool { return unwanted(id) })
 	x.s.folders.Lock()
 	defer x.s.folders.Unlock()
 	maps.DeleteFunc(x.s.folders.byID, func(id kafka.TopicPartition, _ *folder) bool { return unwanted(id) })

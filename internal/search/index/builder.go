@@ -29,7 +29,6 @@ type Builder struct {
 	blocks  []Block
 	filters []*[filterWords]uint64 // more than blocks if there was a larger range before
 	values  [][]byte               // as values.appendTo returns them; as many as filters
-	bare    bool                   // some blocks have no values, because an older release wrote them
 
 	open   Filter // of the last block, which has not ended
 	fields values
@@ -41,7 +40,7 @@ type Builder struct {
 
 // Reset begins a range.
 func (b *Builder) Reset(start kafka.Offset) {
-	b.Records, b.Bytes, b.start, b.blocks, b.batch, b.bare = 0, 0, start, b.blocks[:0], 0, false
+	b.Records, b.Bytes, b.start, b.blocks, b.batch = 0, 0, start, b.blocks[:0], 0
 	b.fields.reset()
 	b.next()
 }

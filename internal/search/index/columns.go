@@ -2,12 +2,13 @@ package index
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"chronik/internal/search/text"
 )
 
-// The last pages have what the blocks say about the values of their fields, field by field. Releases that do not know them use the filters alone.
+// The last pages have what the blocks say about the values of their fields, field by field.
 const (
 	columnsVersion = 1
 	columnsHead    = 8
@@ -78,26 +79,17 @@ func filterPages(blocks int) int {
 
 func headPages(blocks int) int { return (headSize + blocks*blockSize + pageContent - 1) / pageContent }
 
-// HasValues reports whether a file of this size has the values of fields. Those of older releases have none.
-func HasValues(blocks int, size int64) bool {
-	return blocks > 0 && blocks <= BlocksMax && size > int64(filterPages(blocks))*pageSize
-}
-
-// openColumns reads what columns there are. r.columns stays nil if there are none.
+// openColumns reads what columns there are.
 func (r *Range) openColumns() error {
 	if r.columns != nil {
 		return nil
-	}
-	size, err := r.file.Size()
-	if err != nil || !HasValues(len(r.Blocks), size) {
-		return err
 	}
 	head, err := r.read(0, columnsHead+r.width)
 	if err != nil {
 		return err
 	}
 	if le.Uint32(head) != columnsVersion {
-		return nil
+		return fmt.Errorf("%w: unknown format of the values", ErrDamaged)
 	}
 	n := int(le.Uint32(head[4:]))
 	names, err := r.read(len(head), n*columnSize)
@@ -130,7 +122,7 @@ func (r *Range) read(from, size int) ([]byte, error) {
 
 // column calls visit for each block that says something about a field.
 func (r *Range) column(name text.FieldName, visit func(block int, content []byte)) error {
-	if err := r.openColumns(); err != nil || r.columns == nil {
+	if err := r.openColumns(); err != nil {
 		return err
 	}
 	i, found := slices.BinarySearch(r.columns.names, name)
@@ -161,9 +153,6 @@ func (r *Range) visit(column int, visit func(block int, content []byte)) error {
 func (b *Builder) appendValues(r *Range, n int) error {
 	if err := r.openColumns(); err != nil {
 		return err
-	}
-	if b.bare = b.bare || r.columns == nil; b.bare {
-		return nil
 	}
 	for i := range r.Blocks {
 		b.values[n+i] = append(b.values[n+i], r.columns.complete[i/8]>>(i%8)&1)

@@ -113,9 +113,10 @@ func PhraseIn(field text.FieldName, words []string, prefix string, test Test) Ex
 	return e
 }
 
-// Exists matches records with a field.
+// Exists matches records with a field, whatever its value.
 func Exists(field text.FieldName) Expression {
-	return Expression{kind: fieldExists, field: field, test: func(*text.Splitter) bool { return true }, of: inFilter(field)}
+	scalar := Expression{kind: fieldExists, field: field, test: func(*text.Splitter) bool { return true }, of: inFilter(field)}
+	return Or(scalar, Some(Expression{kind: has, term: wordTerm(containerOf(field))}))
 }
 
 // Blank matches records with a field whose text has no words, and passes the test.
@@ -123,11 +124,10 @@ func Blank(field text.FieldName, test Test) Expression {
 	return Expression{kind: fieldBlank, field: field, test: test, of: inFilter(field)}
 }
 
-// Between matches records with a field that is a number within bounds, as the test does.
+// Between matches records with a field that is a number within bounds, as the test does. low and
+// high are the first and the last place whose text.Number.Text passes it. With low above high, a
+// rounded number may still pass.
 func Between(field text.FieldName, low, high text.Number, test Test) Expression {
-	if low > high {
-		return None
-	}
 	return Expression{kind: fieldSpan, field: field, test: test, span: span{low, high}, of: inFilter(field)}
 }
 

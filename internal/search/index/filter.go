@@ -31,6 +31,9 @@ func prefixTerm(head uint64, bytes int) Term {
 	return Term{uint16(h >> 48), uint16(h >> 32), uint16(h >> 48), uint16(h >> 32)}
 }
 
+// containerOf returns the hash that says that a field is an object or an array.
+func containerOf(field text.FieldName) uint64 { return field.With(8) }
+
 // hasDigit reports whether the beginning of a word has a digit. The index has no pairs with such words, of which there are too many.
 func hasDigit(head uint64) bool {
 	const ones = 0x0101010101010101
@@ -110,6 +113,9 @@ func (f *Filter) Add(s *text.Splitter) {
 				f.addPrefix(w.Head, prefixLong)
 			}
 		}
+	}
+	for _, name := range s.Containers {
+		f.add(containerOf(name))
 	}
 	for i := range s.Fields {
 		field := &s.Fields[i]

@@ -142,12 +142,13 @@ func (r *Range) field(e *Expression, all bool) (blocks []byte, err error) {
 			blocks[block/8] |= bit
 		}
 	})
-	if r.columns != nil {
-		for i, complete := range r.columns.complete {
-			blocks[i] &= listed[i] | ^complete
-		}
+	if err != nil {
+		return nil, err
 	}
-	return blocks, err
+	for i, complete := range r.columns.complete {
+		blocks[i] &= listed[i] | ^complete
+	}
+	return blocks, nil
 }
 
 // tester tests the texts of a field.
@@ -193,13 +194,23 @@ func (t *tester) matches(e *Expression, content []byte, all bool) bool {
 		}
 		has := span{text.Number(le.Uint64(content)), text.Number(le.Uint64(content[8:]))}
 		if all {
-			return flags&everyNumeric != 0 && e.span.low <= has.low && has.high <= e.span.high
+			sure := e.span.widened(flags, -1)
+			return flags&everyNumeric != 0 && sure.low <= has.low && has.high <= sure.high
 		}
-		return e.span.meets(has, content[16:])
+		return e.span.widened(flags, 1).meets(has, content[16:])
 	case fieldWords:
 		return !all
 	}
 	return false
+}
+
+// widened moves both ends outwards by some places if a block has rounded numbers: at the places
+// next to an end, they may be on either side of it.
+func (s span) widened(flags byte, places int) span {
+	if flags&hasRounded == 0 {
+		return s
+	}
+	return span{s.low - text.Number(places), s.high + text.Number(places)}
 }
 
 // meets reports whether numbers may be in the span. It knows the smallest and the largest, and perhaps their gaps.

@@ -154,7 +154,7 @@ func (r *Range) addPlaces(to []places, e *Expression) error {
 	found := slices.Repeat([]places{everywhere}, len(r.Blocks))
 	err = r.column(placesOf(e.field), func(block int, lists []byte) {
 		if content := contents[block]; !e.once || content[0]&single != 0 {
-			found[block] = placesIn(lists, content[17:], text.Number(le.Uint64(content[1:])), e.span)
+			found[block] = placesIn(lists, content[17:], text.Number(le.Uint64(content[1:])), e.span.widened(content[0], 1))
 		}
 	})
 	for i := range found {

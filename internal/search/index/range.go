@@ -31,8 +31,12 @@ var (
 	le         = binary.LittleEndian
 )
 
-// rules identifies the rules by which texts are split into words. They change with the tables of Unicode.
-var rules = crc32.Checksum([]byte(unicode.Version+" "+norm.Version), castagnoli)
+// Rules is the version of the rules by which records become words, fields and numbers. A file of
+// other rules would exclude records that match.
+const Rules = 2
+
+// rules also identifies the tables of Unicode.
+var rules = crc32.Checksum(fmt.Appendf(nil, "%s %s %d", unicode.Version, norm.Version, Rules), castagnoli)
 
 // ErrDamaged is returned for a file that is not as it was written, or was written by other rules.
 var ErrDamaged = errors.New("damaged index file")
@@ -57,7 +61,7 @@ type Range struct {
 	page  [pageSize]byte
 	at    int // number of the page in memory; -1 for none
 
-	columns *columns // nil until they are needed, and if there are none
+	columns *columns // nil until they are needed
 }
 
 // Open opens a file and reads what it covers. The error is ErrDamaged if it has to be rebuilt.
@@ -114,7 +118,7 @@ func (r *Range) readHead() error {
 	r.Records, r.Bytes = int64(le.Uint64(b[52:])), int64(le.Uint64(b[60:]))
 	n := int(le.Uint32(b[68:]))
 	if n < 1 || n > BlocksMax || int(le.Uint32(b[72:])) != filterBits || le.Uint32(b[76:]) != rules {
-		return fmt.Errorf("%w: it was written by a release with another version of Unicode", ErrDamaged)
+		return fmt.Errorf("%w: it was written by a release with other rules for words", ErrDamaged)
 	}
 	r.width, r.rows = (n+7)/8, headPages(n)
 	table := make([]byte, 0, r.rows*pageContent)
@@ -191,9 +195,7 @@ func (b *Builder) Write(file vfs.File, id kafka.TopicPartition, epoch kafka.Lead
 		}
 	}
 	w.seal()
-	if !b.bare {
-		b.writeColumns(&w)
-	}
+	b.writeColumns(&w)
 	w.flush()
 	return w.err
 }

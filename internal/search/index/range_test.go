@@ -156,10 +156,10 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Files stay valid after an upgrade. So whatever changes the filters of a record has to change the version of the format, unless it only adds terms and
+// Files stay valid after an upgrade. So whatever changes the filters of a record has to raise Rules, unless it only adds terms and
 // blocks say that they have them, as for long prefixes and pairs.
 func TestFormat(t *testing.T) {
-	for pairs, want := range map[int]uint32{0: 0x52cc9a78, pairsMax: 0xf52884c8} { // with pairs and without
+	for pairs, want := range map[int]uint32{0: 0x10f91dd4, pairsMax: 0xb223d0b5} { // with pairs and without
 		f := Filter{pairs: pairs}
 		var words text.Splitter
 		for _, value := range []string{`{"customer":42,"order":{"id":"o-10000017"},"tags":["Größe","東京"]}`, "connection refused by 10.0.0.1", "\x00\x01binary"} {
@@ -168,8 +168,8 @@ func TestFormat(t *testing.T) {
 		}
 		sum := crc32.New(castagnoli)
 		_ = binary.Write(sum, le, f.bits)
-		if got := sum.Sum32(); got != want || version != 1 {
-			t.Errorf("the filter has the checksum %#x, want %#x: raise the version", got, want)
+		if got := sum.Sum32(); got != want || Rules != 2 {
+			t.Errorf("the filter has the checksum %#x, want %#x: raise Rules", got, want)
 		}
 	}
 }

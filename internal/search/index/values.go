@@ -40,6 +40,7 @@ type field struct {
 	many       bool   // there are other texts
 	blank      bool   // one of these has no words
 	twice      bool   // a record has several
+	rounded    bool   // see text.Rounded
 	coarse     bool   // numbers has only the smallest and the largest
 	merged     bool   // numbers lacks some of the records
 	numbers    []placed
@@ -132,6 +133,7 @@ func (f *field) add(value []byte, record int, blank bool) {
 		f.lastNumber = record
 		f.numeric++
 	}
+	f.rounded = f.rounded || text.Rounded(value)
 	f.number(placed{n, int32(record)})
 }
 
@@ -153,6 +155,7 @@ func (f *field) leaveTexts() {
 		value := rest[1 : 1+rest[0]]
 		f.blank = f.blank || len(text.Words(string(value))) == 0
 		if n, ok := text.NumberOf(value); ok {
+			f.rounded = f.rounded || text.Rounded(value)
 			f.number(placed{number: n})
 		} else {
 			f.numeric = 0 // some record has no number
@@ -186,6 +189,7 @@ const (
 	allTexts                 // all its texts follow, each after its length. Otherwise its smallest and largest number follow, if it has any, and their gaps.
 	hasBlank                 // a text has no words
 	single                   // no record has the field more than once
+	hasRounded               // a number may be another one than that which stands for its place
 )
 
 // appendTo appends what the block says.
@@ -238,7 +242,7 @@ func (f *field) appendTo(dst []byte, v *values) []byte {
 		v.room -= len(f.texts)
 		return append(append(dst, flags|allTexts), f.texts...)
 	}
-	dst = append(dst, flags|bit(everyNumeric, f.numeric == v.records)|bit(hasBlank, f.blank))
+	dst = append(dst, flags|bit(everyNumeric, f.numeric == v.records)|bit(hasBlank, f.blank)|bit(hasRounded, f.rounded))
 	if len(f.numbers) == 0 {
 		return dst
 	}

@@ -2,6 +2,9 @@ package query
 
 import (
 	"bytes"
+	"cmp"
+	"math"
+	"strconv"
 
 	"chronik/internal/search/index"
 	"chronik/internal/search/text"
@@ -11,8 +14,42 @@ import (
 type between struct {
 	field     text.FieldName
 	name      []byte // of a field in a JSON document; see endOfName
-	low, high text.Number
+	low, high bound
 }
+
+// bound is an end of a range of numbers.
+type bound struct {
+	place     text.Number
+	number    []byte
+	exclusive bool
+	// unrounded is the result of comparing the number that stands for the place with this one.
+	unrounded int
+}
+
+// boundOf returns false if a text is not a number.
+func boundOf(number string, exclusive bool) (bound, bool) {
+	n, err := strconv.ParseFloat(number, 64)
+	if err != nil || math.IsNaN(n) {
+		return bound{}, false
+	}
+	b := bound{place: text.PlaceOf(n), number: []byte(number), exclusive: exclusive}
+	b.unrounded = text.CompareAt(b.place, b.place.Text(), b.number)
+	return b, true
+}
+
+// compare compares a number that has a place with the bound.
+func (b *bound) compare(place text.Number, number []byte) int {
+	switch {
+	case place != b.place:
+		return cmp.Compare(place, b.place)
+	case text.Rounded(number):
+		return text.CompareAt(place, number, b.number)
+	}
+	return b.unrounded
+}
+
+// admits reports whether a number is within the bound. side is positive if it is on the inner side.
+func (b *bound) admits(side int) bool { return side > 0 || side == 0 && !b.exclusive }
 
 func (b *between) matches(s *text.Splitter, _ int32) bool {
 	for i := range s.Fields {
@@ -25,11 +62,18 @@ func (b *between) matches(s *text.Splitter, _ int32) bool {
 
 func (b *between) has(value []byte) bool {
 	n, ok := text.NumberOf(value)
-	return ok && b.low <= n && n <= b.high
+	return ok && b.low.admits(b.low.compare(n, value)) && b.high.admits(-b.high.compare(n, value))
 }
 
 func (b *between) expression(int32) index.Expression {
-	return index.Between(b.field, b.low, b.high, alone(b))
+	low, high := b.low.place, b.high.place
+	if !b.low.admits(b.low.unrounded) {
+		low++
+	}
+	if !b.high.admits(-b.high.unrounded) {
+		high--
+	}
+	return index.Between(b.field, low, high, alone(b))
 }
 
 func (b *between) fieldsOnly() bool { return true }

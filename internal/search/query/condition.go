@@ -252,7 +252,7 @@ func (e exists) matches(s *text.Splitter, _ int32) bool {
 			return true
 		}
 	}
-	return false
+	return slices.Contains(s.Containers, text.FieldName(e))
 }
 
 func (e exists) expression(int32) index.Expression { return index.Exists(text.FieldName(e)) }

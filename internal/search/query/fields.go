@@ -31,22 +31,26 @@ func (f *fieldOf) on(in func(text.FieldName) condition) condition {
 	return all
 }
 
-// inForms is a condition on a field whose path has several forms.
+// inForms is a condition with several forms, such as those of a field's path.
 type inForms struct{ or }
 
-// needles are those of the form whose names are the shortest. The others end with them.
+// needles are those of the first form, whose names and words are part of the others.
 func (f inForms) needles() []clause { return f.or[0].needles() }
 
-// formsMax is the number of names in a path up to which all forms are sought.
-const formsMax = 4
+// The numbers of names in a path up to which all forms are sought, and up to which the last names
+// may be one with dots.
+const (
+	formsMax  = 4
+	dottedMax = 16
+)
 
 // formsOf returns the fields with a path in an object. Names may have dots: {"log":{"level":1}} and {"log.level":1} have the same path.
 func formsOf(object text.FieldName, path []string) (forms []text.FieldName) {
+	for ; len(path) > dottedMax; path = path[1:] {
+		object = object.Of([]byte(path[0]))
+	}
 	if len(path) > formsMax {
-		for _, name := range path {
-			object = object.Of([]byte(name))
-		}
-		return []text.FieldName{object}
+		return append(formsOf(object.Of([]byte(path[0])), path[1:]), object.Of([]byte(strings.Join(path, "."))))
 	}
 	for i := range path {
 		inner := object.Of([]byte(strings.Join(path[:i+1], ".")))

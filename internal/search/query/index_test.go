@@ -33,7 +33,7 @@ func number(r *rand.Rand) string {
 	case 3:
 		return fmt.Sprint(uint64(1<<53) + r.Uint64N(64))
 	case 4:
-		return []string{"-0", "0", "0.0", "1E2", "-1e-2", "1e400", "-1e400", "00007"}[r.IntN(8)]
+		return []string{"-0", "0", "0.0", "1E2", "-1e-2", "1e400", "-1e400", "00007", "1e-400", "2.00000000000000000001", "1.99999999999999999999"}[r.IntN(11)]
 	}
 	return fmt.Sprintf("%.2f", r.Float64()*100)
 }
@@ -42,7 +42,7 @@ func number(r *rand.Rand) string {
 func phraseOf(r *rand.Rand) string {
 	words := make([]string, 2+r.IntN(2))
 	for i := range words {
-		words[i] = []string{"text", "Connection", "refused", "GRÖSSE", "größe", "東", "京", "v2", "international9"}[r.IntN(9)]
+		words[i] = []string{"text", "Connection", "refused", "GRÖSSE", "größe", "東", "京", "v2", "international9", "gross", "GROẞ", "CONNECTİON", "reﬁt", "refit"}[r.IntN(14)]
 	}
 	return strings.Join(words, " ")
 }
@@ -63,6 +63,9 @@ func document(r *rand.Rand, shape int) []byte {
 	}
 	if r.IntN(8) == 0 {
 		b = fmt.Appendf(b, `,"text":"%s%s%s"`, phraseOf(r), []string{", ", `\n`, `\u0020`}[r.IntN(3)], phraseOf(r))
+	}
+	if shape%4 == 1 && r.IntN(20) == 0 {
+		b = fmt.Appendf(b, `,"f7":%s`, []string{`{}`, `[]`, `{"a":1}`}[r.IntN(3)])
 	}
 	if shape%11 == 0 {
 		for range 30 {

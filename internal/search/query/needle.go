@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// needle is a text that matching records have, in any case, unless JSON escapes hide it. A search for it in the bytes of a batch is several times as
+// needle is a text that matching records have, in any case, unless it is hidden (hidden.go). A search for it in the bytes of a batch is several times as
 // fast as splitting the records.
 type needle struct {
 	text []byte // ASCII, in lower case
@@ -96,21 +96,6 @@ func (n *needle) in(data []byte) int {
 		}
 	}
 	return -1
-}
-
-// beforeEscape returns the number of bytes before the first JSON escape of a printable ASCII character, \u0020 to \u007f.
-func beforeEscape(data []byte) int {
-	for at := 0; ; {
-		i := bytes.Index(data[at:], []byte(`\u00`))
-		digit := at + i + len(`\u00`)
-		switch {
-		case i < 0 || digit == len(data):
-			return len(data)
-		case '2' <= data[digit] && data[digit] <= '7':
-			return at + i
-		}
-		at = digit
-	}
 }
 
 // allIn reports whether data has a needle of each clause.

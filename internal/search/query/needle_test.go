@@ -69,6 +69,10 @@ func TestScannerFindsAllMatches(t *testing.T) {
 				value = bytes.ReplaceAll(value, []byte("e"), []byte([]string{`\u0065`, `\u0045`, `\u00e9`}[r.IntN(3)]))
 			case 2:
 				value = bytes.ReplaceAll(value, []byte(" "), []byte([]string{`\u0009`, `\u00a0`, `\u002d`}[r.IntN(3)]))
+			case 4:
+				value = bytes.ReplaceAll(value, []byte("s"), []byte([]string{"ſ", `\u017F`}[r.IntN(2)]))
+			case 5:
+				value = bytes.ReplaceAll(value, []byte("i"), []byte([]string{"ı", `\u0130`, "I\u0307", `i\u0307`}[r.IntN(4)]))
 			case 3:
 				value = fmt.Appendf(nil, "%s%s text", long, []string{"", "er"}[r.IntN(2)])
 			}

@@ -2,8 +2,6 @@ package query
 
 import (
 	"fmt"
-	"math"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -29,8 +27,8 @@ func (e *Error) Error() string { return fmt.Sprintf("query, character %d: %s", e
 // Parse parses a query. An empty one matches all records. The error is an *Error.
 func Parse(query string) (*Query, error) {
 	p := parser{text: query}
-	if len(query) > LengthMax {
-		return nil, p.fail(LengthMax, "the query is longer than %d bytes", LengthMax)
+	if err := CheckLength(query); err != nil {
+		return nil, err
 	}
 	if i := strings.IndexFunc(query, func(r rune) bool { return r == utf8.RuneError }); i >= 0 {
 		return nil, p.fail(i, "the text is not valid UTF-8")
@@ -45,7 +43,18 @@ func Parse(query string) (*Query, error) {
 	if p.at < len(query) {
 		return nil, p.fail(p.at, "there is no opening parenthesis for this one; quote text with parentheses: \"f(x)\"")
 	}
-	return newQuery(root), nil
+	q := newQuery(root)
+	q.hints = p.hints
+	return q, nil
+}
+
+// CheckLength returns the error of Parse for a query that is too long.
+func CheckLength(query string) error {
+	if len(query) <= LengthMax {
+		return nil
+	}
+	p := parser{text: query}
+	return p.fail(LengthMax, "the query is longer than %d bytes; split it into several searches", LengthMax)
 }
 
 type parser struct {
@@ -55,6 +64,7 @@ type parser struct {
 	terms int
 	field string // before the parentheses around the current position, with its colon
 	name  fieldOf
+	hints []string
 }
 
 func (p *parser) fail(at int, format string, args ...any) error {
@@ -140,7 +150,7 @@ func (p *parser) term() (condition, error) {
 		return nil, p.fail(p.at, "a word or condition is missing at the end")
 	}
 	if p.terms++; p.terms > termsMax {
-		return nil, p.fail(p.at, "more than %d conditions", termsMax)
+		return nil, p.fail(p.at, "more than %d conditions; split the query into several searches", termsMax)
 	}
 	switch p.text[p.at] {
 	case '(':
@@ -149,6 +159,9 @@ func (p *parser) term() (condition, error) {
 		return nil, p.fail(p.at, "a condition is missing before the parenthesis")
 	}
 	start := p.at
+	if word, _, _ := strings.Cut(p.text[start:], " "); operators[word] != "" {
+		return nil, p.fail(start, "there is no operator %s; write %s", word, operators[word])
+	}
 	var path []string
 	if p.text[p.at] == '"' {
 		quoted, err := p.quoted()
@@ -161,6 +174,7 @@ func (p *parser) term() (condition, error) {
 		path = []string{quoted}
 	} else if name := fieldBefore(p.text[p.at:]); name != "" {
 		p.at += len(name)
+		p.doubtField(name)
 		path = strings.Split(name, ".")
 	} else {
 		return p.value()
@@ -238,7 +252,7 @@ func (p *parser) words(start int, given string, prefix bool) (condition, error) 
 	if len(words) == 0 {
 		return nil, p.fail(start, "%q has no letters or digits; only words can be found", given)
 	}
-	return p.name.on(func(field text.FieldName) condition { return newPhrase(field, words, prefix) }), nil
+	return p.name.on(func(field text.FieldName) condition { return phraseOrTime(field, given, words, prefix) }), nil
 }
 
 // value reads a word or what else can follow a field's colon.
@@ -262,6 +276,7 @@ func (p *parser) value() (condition, error) {
 			return p.numbers(start, given)
 		}
 	}
+	p.doubtWord(start, given)
 	word, prefix := strings.CutSuffix(given, "*")
 	if i := strings.IndexByte(word, '*'); i >= 0 {
 		return nil, p.fail(start+i, "an asterisk can only be at the end of a word: time*")
@@ -274,39 +289,30 @@ func (p *parser) value() (condition, error) {
 
 // numbers parses >N, >=N, <N, <=N and N..M.
 func (p *parser) numbers(start int, given string) (condition, error) {
-	b := between{name: p.name.name, low: text.PlaceOf(math.Inf(-1)), high: text.PlaceOf(math.Inf(1))}
-	parse := func(s string, to *text.Number) error {
-		n, err := strconv.ParseFloat(s, 64)
-		if err != nil || math.IsNaN(n) {
-			return p.fail(start, "%q is not a number; want >N, >=N, <N, <=N or N..M", s)
-		}
-		*to = text.PlaceOf(n)
-		return nil
+	low, high, _ := strings.Cut(given, "..")
+	inclusive := true
+	switch given[0] {
+	case '>':
+		low, inclusive = strings.CutPrefix(given[1:], "=")
+		high = "inf"
+	case '<':
+		high, inclusive = strings.CutPrefix(given[1:], "=")
+		low = "-inf"
 	}
-	var err error
-	switch {
-	case given[0] == '>':
-		rest, inclusive := strings.CutPrefix(given[1:], "=")
-		if err = parse(rest, &b.low); !inclusive {
-			b.low++
-		}
-	case given[0] == '<':
-		rest, inclusive := strings.CutPrefix(given[1:], "=")
-		if err = parse(rest, &b.high); !inclusive {
-			b.high--
-		}
-	default:
-		low, high, _ := strings.Cut(given, "..")
-		if err = parse(low, &b.low); err == nil {
-			err = parse(high, &b.high)
-		}
-		if err == nil && b.low > b.high {
-			err = p.fail(start, "%s is more than %s; want N..M with the smaller number first", low, high)
-		}
+	const want = "%q is not a number; want >N, >=N, <N, <=N or N..M"
+	b, ok := between{name: p.name.name}, false
+	if b.low, ok = boundOf(low, !inclusive && given[0] == '>'); !ok {
+		return nil, p.fail(start, want, low)
+	}
+	if b.high, ok = boundOf(high, !inclusive && given[0] == '<'); !ok {
+		return nil, p.fail(start, want, high)
+	}
+	if b.high.compare(b.low.place, b.low.number) > 0 {
+		return nil, p.fail(start, "%s is more than %s; want N..M with the smaller number first", low, high)
 	}
 	return p.name.on(func(field text.FieldName) condition {
 		in := b
 		in.field = field
 		return &in
-	}), err
+	}), nil
 }

@@ -13,6 +13,7 @@ type Query struct {
 	needles []clause
 	// fieldsOnly is set if the words of records are not needed.
 	fieldsOnly bool
+	hints      []string
 }
 
 func newQuery(root condition) *Query {
@@ -41,7 +42,7 @@ type Scanner struct {
 	words  text.Splitter
 	view   record.View
 	next   []int // positions of the needles of the first clause
-	escape int   // position of the next escape that may hide a needle
+	hidden int   // position of the next character that may hide a needle
 }
 
 // Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data are its decompressed records. The record is valid
@@ -60,7 +61,7 @@ func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit
 	}
 	at := first // no record that ends before it matches
 	if len(needles) > 0 {
-		s.next, s.escape = s.next[:0], -1
+		s.next, s.hidden = s.next[:0], -1
 		for range needles[0] {
 			s.next = append(s.next, -1)
 		}
@@ -72,7 +73,7 @@ func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit
 			continue
 		}
 		if at = c.End; len(needles) > 0 {
-			hides := s.escape < c.End
+			hides := s.hidden < c.End
 			if at = s.seek(data[:last], c.End); !hides && !allIn(data[c.Begin:c.End], needles[1:]) {
 				continue
 			}
@@ -87,13 +88,13 @@ func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit
 	return c.Err
 }
 
-// seek returns the position of the first escape or needle of the first clause from a position on, which must not decrease; the length of data if there
+// seek returns the position of the first needle, perhaps hidden, of the first clause from a position on, which must not decrease; the length of data if there
 // is none.
 func (s *Scanner) seek(data []byte, from int) int {
-	if s.escape < from {
-		s.escape = from + beforeEscape(data[from:])
+	if s.hidden < from {
+		s.hidden = from + beforeHidden(data[from:])
 	}
-	first := s.escape
+	first := s.hidden
 	needles := s.Query.needles[0]
 	for i := range needles {
 		if s.next[i] < from {

@@ -6,9 +6,6 @@ import (
 	"unicode/utf8"
 )
 
-// depthMax is the nesting of JSON documents whose fields are found. Deeper ones are plain text.
-const depthMax = 64
-
 // container is an object or array that has not ended.
 type container struct {
 	name  FieldName
@@ -74,11 +71,10 @@ func (d *document) value(name FieldName) (entered bool) {
 			d.scalar(name, start, end, decoded)
 		}
 	case c == '{' || c == '[':
-		if d.depth == depthMax {
-			d.p = -1
-			return false
+		if d.depth > 0 && !d.s.open[d.depth-1].array { // others have the name of their array or part
+			d.s.Containers = append(d.s.Containers, name)
 		}
-		d.s.open[d.depth] = container{name, c == '['}
+		d.s.open = append(d.s.open[:d.depth], container{name, c == '['})
 		d.depth++
 		d.p++
 		return d.space() < len(d.text) && d.text[d.p] != c+2

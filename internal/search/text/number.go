@@ -6,11 +6,13 @@ import (
 	"strconv"
 )
 
-// Number is the place of a number in the order of all numbers. The next number has the next place, with one exception: 0 and -0 share that of 0.
+// Number is the place of a number in the order of all values of a float64, after rounding. The next
+// value has the next place, with one exception: 0 and -0 share that of 0.
 type Number uint64
 
-// NumberMax is the length of the longest text that is compared as a number.
-const NumberMax = 64
+// NumberMax is the length of the longest text that is compared as a number. Integers of 256 bits
+// have 78 digits.
+const NumberMax = 128
 
 // PlaceOf returns the place of a number other than NaN.
 func PlaceOf(n float64) Number {

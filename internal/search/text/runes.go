@@ -1,8 +1,13 @@
 package text
 
 import (
+	"strings"
 	"sync"
 	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/text/cases"
+	"golang.org/x/text/unicode/norm"
 )
 
 // class says what a character is for words.
@@ -15,58 +20,109 @@ const (
 	whole           // a word by itself, because its script has no spaces between words
 )
 
-// tableRunes is the number of characters whose class and folding are in a table: all alphabets.
-const tableRunes = 0x3000
+// The characters whose class and folding are in a table: all alphabets, and ligatures such as ﬁ.
+// No other character folds to several.
+const (
+	tableRunes    = 0x3000
+	ligatureFirst = 0xfb00
+	ligatures     = 0x18
+)
+
+// dotAbove is the mark that İ has in addition to I.
+const dotAbove = '\u0307'
 
 type runeInfo struct {
-	folded uint16
-	class  class
+	folded  rune // 0 if the folding has several characters
+	class   class
+	toASCII bool // see FoldsToASCII
 }
 
-var runeTable = sync.OnceValue(func() *[tableRunes]runeInfo {
-	table := new([tableRunes]runeInfo)
-	for r := range rune(tableRunes) {
-		folded, c := classifySlow(r)
-		table[r] = runeInfo{uint16(folded), c}
+type runeTable struct {
+	info    [tableRunes + ligatures]runeInfo
+	several map[rune]string
+}
+
+var runes = sync.OnceValue(func() *runeTable {
+	t := &runeTable{several: map[rune]string{}}
+	for i := range t.info {
+		r := rune(i)
+		if i >= tableRunes {
+			r += ligatureFirst - tableRunes
+		}
+		info := runeInfo{folded: r, class: classOf(r)}
+		if info.class == letter || info.class == composing {
+			folded := foldFully(r)
+			if info.folded, _ = utf8.DecodeRuneInString(folded); utf8.RuneCountInString(folded) > 1 {
+				info.folded, t.several[r] = 0, folded
+			}
+			info.toASCII = r == dotAbove || r >= utf8.RuneSelf && folded[0] < utf8.RuneSelf
+		}
+		t.info[i] = info
 	}
-	return table
+	return t
 })
 
-// classify returns the character that stands for all its cases, and its class.
-func classify(r rune) (rune, class) {
-	if r >= 0 && r < tableRunes {
-		i := runeTable()[r]
-		return rune(i.folded), i.class
+// of returns the entry of a character, nil if the table has none.
+func (t *runeTable) of(r rune) *runeInfo {
+	switch {
+	case 0 <= r && r < tableRunes:
+		return &t.info[r]
+	case ligatureFirst <= r && r < ligatureFirst+ligatures:
+		return &t.info[r-ligatureFirst+tableRunes]
 	}
-	return classifySlow(r)
+	return nil
 }
 
-func classifySlow(r rune) (rune, class) {
+// classify returns the character that stands for all cases of r, and the class.
+func (t *runeTable) classify(r rune) runeInfo {
+	if info := t.of(r); info != nil {
+		return *info
+	}
+	c := classOf(r)
+	if c == letter {
+		r = foldSimply(r)
+	}
+	return runeInfo{folded: r, class: c}
+}
+
+// appendFolded appends the folding of r to a folded word.
+func (t *runeTable) appendFolded(word []byte, r rune, info runeInfo) []byte {
+	switch {
+	case info.folded == 0 && r != 0:
+		return append(word, t.several[r]...)
+	case r == dotAbove && len(word) > 0 && word[len(word)-1] == 'i':
+		return word
+	}
+	return utf8.AppendRune(word, info.folded)
+}
+
+// FoldsToASCII reports whether a character outside of ASCII may be part of a text that is ASCII
+// when it is folded, as ß is.
+func FoldsToASCII(r rune) bool {
+	info := runes().of(r)
+	return info != nil && info.toASCII
+}
+
+func classOf(r rune) class {
 	switch {
 	case unicode.In(r, unspaced...):
-		return r, whole
+		return whole
 	case unicode.IsMark(r), 0x1100 <= r && r < 0x1200: // Korean letters that compose syllables
-		return r, composing
+		return composing
 	case unicode.IsLetter(r), unicode.IsNumber(r):
-		return foldCase(r), letter
+		return letter
 	}
-	return r, separator
+	return separator
 }
 
 // unspaced are the scripts without spaces between words.
 var unspaced = []*unicode.RangeTable{unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar}
 
-// foldCase returns the same character for all cases of a letter. Only ASCII letters become ASCII letters (the Kelvin sign does not), so that
-// [Fold]ed ASCII words can be sought as bytes.
-func foldCase(r rune) rune {
-	lowest := r
-	for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-		if other >= unicode.MaxASCII || r <= unicode.MaxASCII {
-			lowest = min(lowest, other)
-		}
-	}
-	if folded := unicode.ToLower(lowest); folded > unicode.MaxASCII || r <= unicode.MaxASCII {
-		return folded
-	}
-	return r
+// foldFully returns Unicode's full case folding of a character, normalized. Unlike there, the
+// Turkish İ and ı fold to i: a query does not say its language, and I is the capital of i and ı.
+func foldFully(r rune) string {
+	folded := strings.Map(foldSimply, cases.Fold().String(norm.NFD.String(string(r))))
+	return norm.NFC.String(strings.ReplaceAll(folded, "i"+string(dotAbove), "i"))
 }
+
+func foldSimply(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }

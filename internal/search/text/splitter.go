@@ -27,6 +27,8 @@ type Field struct {
 type Splitter struct {
 	Words  []Word
 	Fields []Field
+	// Containers are the fields of JSON documents whose value is an object or an array.
+	Containers []FieldName
 	// FieldsOnly leaves out the words, which takes less than half of the time.
 	FieldsOnly bool
 
@@ -36,7 +38,7 @@ type Splitter struct {
 	length int32
 	spare  []byte // for decoded strings
 	folded []byte
-	open   [depthMax]container
+	open   []container
 	names  [namesKept]knownName
 }
 
@@ -61,6 +63,7 @@ func (s *Splitter) Split(r *record.View) {
 
 func (s *Splitter) reset() {
 	s.Words, s.Fields, s.texts, s.spare, s.length = s.Words[:0], s.Fields[:0], s.texts[:0], s.spare[:0], 0
+	s.Containers = s.Containers[:0]
 }
 
 // One replaces the words and fields by those of a single field with a text, which is not read as JSON.
@@ -77,7 +80,7 @@ func (s *Splitter) part(name FieldName, text []byte) {
 		s.Words = append(s.Words, Word{})
 	}
 	start := s.add(text)
-	field, words := len(s.Fields), len(s.Words)
+	field, words, containers := len(s.Fields), len(s.Words), len(s.Containers)
 	s.Fields = append(s.Fields, Field{Name: name, From: int32(words), start: start, end: start + int32(len(text))})
 	body := documentOf(text)
 	escapes := body != nil && bytes.IndexByte(body, '\\') >= 0
@@ -85,7 +88,7 @@ func (s *Splitter) part(name FieldName, text []byte) {
 		s.words(text, start)
 	}
 	if body != nil && !s.document(body, start+int32(len(text)-len(body)), rootOf(name), words, escapes) {
-		s.Fields = s.Fields[:field+1]
+		s.Fields, s.Containers = s.Fields[:field+1], s.Containers[:containers]
 		if escapes {
 			s.Words = s.Words[:words]
 			s.words(text, start)

@@ -82,8 +82,8 @@ key = [id x] "{\"id\":\"x\"}"
 key.id = [x] "x"
 value = [y] "y"`},
 		{"scripts", "", "ΣΊΣΥΦΟΣ Straße ПРИВЕТ 東京都 e\u0301te\u0301—ÉTÉ \u212a", `
-σίσυφοσ straße привет 東 京 都 été été ` + "\u212a" + `
-value = [σίσυφοσ straße привет 東 京 都 été été ` + "\u212a" + `] "ΣΊΣΥΦΟΣ Straße ПРИВЕТ 東京都 ` + "e\u0301te\u0301" + `—ÉTÉ ` + "\u212a" + `"`},
+σίσυφοσ strasse привет 東 京 都 été été k
+value = [σίσυφοσ strasse привет 東 京 都 été été k] "ΣΊΣΥΦΟΣ Straße ПРИВЕТ 東京都 ` + "e\u0301te\u0301" + `—ÉTÉ ` + "\u212a" + `"`},
 		{"binary", "", "\xff\xfehello\x00world\x80wide", `
 hello world wide
 value = [hello world wide] "\xff\xfehello\x00world\x80wide"`},

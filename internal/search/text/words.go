@@ -70,7 +70,7 @@ func (s *Splitter) longWord(text []byte, from, to int, at int32) {
 
 // foreignWords appends the words of text[from:to], which has characters outside of ASCII. Invalid UTF-8 separates words.
 func (s *Splitter) foreignWords(text []byte, from, to int, at int32) {
-	word, composed, start := s.folded[:0], true, from
+	table, word, composed, start := runes(), s.folded[:0], true, from
 	end := func(p int) {
 		if len(word) > 0 {
 			if !composed {
@@ -82,7 +82,8 @@ func (s *Splitter) foreignWords(text []byte, from, to int, at int32) {
 	}
 	for p := from; p < to; {
 		r, size := utf8.DecodeRune(text[p:to])
-		folded, class := classify(r)
+		info := table.classify(r)
+		class := info.class
 		if r == utf8.RuneError && size <= 1 {
 			class = separator
 		}
@@ -95,7 +96,7 @@ func (s *Splitter) foreignWords(text []byte, from, to int, at int32) {
 			continue
 		}
 		composed = composed && class != composing
-		word = utf8.AppendRune(word, folded)
+		word = table.appendFolded(word, r, info)
 		if class == whole {
 			end(p)
 		}
@@ -106,11 +107,11 @@ func (s *Splitter) foreignWords(text []byte, from, to int, at int32) {
 
 // Fold returns a text, which has no separators, as its words are compared.
 func Fold(word []byte) []byte {
-	folded, composed := []byte(nil), true
+	table, folded, composed := runes(), []byte(nil), true
 	for _, r := range string(word) {
-		r, class := classify(r)
-		composed = composed && class != composing
-		folded = utf8.AppendRune(folded, r)
+		info := table.classify(r)
+		composed = composed && info.class != composing
+		folded = table.appendFolded(folded, r, info)
 	}
 	if !composed {
 		return norm.NFC.Bytes(folded)

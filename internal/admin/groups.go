@@ -28,7 +28,7 @@ type GroupRow struct {
 	State   string `json:"state"`
 	Epoch   int32  `json:"epoch"` // the generation of a classic group, the group epoch of a consumer group
 	Members int    `json:"members"`
-	Lag     int64  `json:"lag"` // records, of the partitions with a replica on the coordinator
+	Lag     int64  `json:"lag"` // records, of the partitions whose end is known
 }
 
 // GroupView is the response to GET /v1/groups/GROUP: the state of a group, its last rebalances, and what it waits for.
@@ -62,7 +62,7 @@ type GroupOffset struct {
 	Time      time.Time    `json:"committed_at"`
 	Start     kafka.Offset `json:"start"` // log start offset; -1 if the leader does not respond
 	End       kafka.Offset `json:"end"`   // high watermark; likewise
-	Lag       int64        `json:"lag"`   // see Lag; -1 if End is unknown
+	Lag       int64        `json:"lag"`   // Lag, without markers and aborted records; -1 if End is unknown
 }
 
 // Lag is the number of offsets between a group's position and the end of a partition. The position is the committed offset, or the log start
@@ -137,8 +137,9 @@ func (s *Server) getGroup(_ *Components, r *http.Request) (any, int, error) {
 
 func (c *Components) groupView(ctx context.Context, v *group.View) GroupView {
 	offsets := c.groupOffsets(v, c.boundsOf(ctx, *v))
+	waits := slices.Concat(v.WaitsFor, c.transactionWaits(ctx, v, offsets))
 	g := GroupView{
-		Node: c.NodeID, GroupRow: groupRow(v, offsets), Protocol: v.Protocol, WaitsFor: orEmpty(v.WaitsFor), Offsets: offsets,
+		Node: c.NodeID, GroupRow: groupRow(v, offsets), Protocol: v.Protocol, WaitsFor: orEmpty(waits), Offsets: offsets,
 		MemberRows: []GroupMember{}, History: []RebalanceView{},
 	}
 	if !v.StateSince.IsZero() {
@@ -163,30 +164,55 @@ func groupRow(v *group.View, offsets []GroupOffset) GroupRow {
 	return r
 }
 
-// boundsOf returns the bounds of the partitions for which groups have committed offsets.
-func (c *Components) boundsOf(ctx context.Context, views ...group.View) map[kafka.TopicPartition]bounds.Bounds {
+// groupLogs is what the lag of groups needs to know about partitions.
+type groupLogs struct {
+	bounds  map[kafka.TopicPartition]bounds.Bounds
+	skipped map[bounds.Span]int64
+}
+
+// unread returns the offsets after a committed one; none if either is unknown.
+func (l *groupLogs) unread(id kafka.TopicPartition, committed kafka.Offset) bounds.Span {
+	b, ok := l.bounds[id]
+	if !ok || committed < 0 {
+		return bounds.Span{}
+	}
+	return bounds.Span{ID: id, From: max(committed, b.Start), To: b.End}
+}
+
+// boundsOf examines the partitions for which groups have committed offsets.
+func (c *Components) boundsOf(ctx context.Context, views ...group.View) *groupLogs {
 	img := c.Metadata.Image()
-	ids := map[kafka.TopicPartition]bool{}
+	committed := map[kafka.TopicPartition][]kafka.Offset{}
 	for _, v := range views {
 		for _, o := range v.Offsets {
 			if topic := img.Topic(o.Topic); topic != nil {
-				ids[topic.TopicPartition(o.Partition)] = true
+				id := topic.TopicPartition(o.Partition)
+				committed[id] = append(committed[id], o.Offset)
 			}
 		}
 	}
-	return c.Bounds.Find(ctx, slices.Collect(maps.Keys(ids)))
+	found := &groupLogs{bounds: c.Bounds.Find(ctx, slices.Collect(maps.Keys(committed)))}
+	var spans []bounds.Span
+	for id, offsets := range committed {
+		for _, offset := range offsets {
+			spans = append(spans, found.unread(id, offset))
+		}
+	}
+	found.skipped = c.Bounds.Skipped(ctx, spans)
+	return found
 }
 
 // groupOffsets adds the lag to committed offsets.
-func (c *Components) groupOffsets(v *group.View, found map[kafka.TopicPartition]bounds.Bounds) []GroupOffset {
+func (c *Components) groupOffsets(v *group.View, found *groupLogs) []GroupOffset {
 	rows := make([]GroupOffset, 0, len(v.Offsets))
 	img := c.Metadata.Image()
 	for _, o := range v.Offsets {
 		row := GroupOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Time: o.Committed, Start: kafka.NoOffset, End: kafka.NoOffset, Lag: -1}
 		if topic := img.Topic(o.Topic); topic != nil {
-			if b, ok := found[topic.TopicPartition(o.Partition)]; ok {
+			id := topic.TopicPartition(o.Partition)
+			if b, ok := found.bounds[id]; ok {
 				row.Start, row.End = b.Start, b.End
-				row.Lag = Lag(o.Offset, row.Start, row.End)
+				row.Lag = Lag(o.Offset, row.Start, row.End) - found.skipped[found.unread(id, o.Offset)]
 			}
 		}
 		rows = append(rows, row)

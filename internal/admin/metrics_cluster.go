@@ -156,7 +156,7 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 			labels := []string{"group", name, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
 			out.gauge("chronik_group_committed_offset", "Committed offset of a group, by partition.", int64(o.Offset), labels...)
 			if o.Lag >= 0 {
-				out.gauge("chronik_group_lag", "Offsets from a group's committed offset, or the log start offset if that is higher, to the high watermark, by partition; absent while its leader does not respond.",
+				out.gauge("chronik_group_lag", "Offsets from a group's committed offset, or the log start offset if that is higher, to the high watermark, without markers and aborted records, by partition; absent while its leader does not respond.",
 					o.Lag, labels...)
 			}
 		}

@@ -21,8 +21,16 @@ type Options struct {
 	Image func() *metadata.Image
 	// Local returns the bounds of this node's replica; false if it has none, or does not know its high watermark yet.
 	Local func(kafka.TopicPartition) (Bounds, bool)
-	// Call sends a request to Finder.Handle of another node; nil on a node without peers.
-	Call func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
+	// Replica returns this node's replica of a partition.
+	Replica func(kafka.TopicPartition) (Replica, error)
+	// Coordinated returns this node's open transactions that include one of the partitions.
+	Coordinated func(context.Context, []kafka.TopicPartition) []Named
+	// These send a request to Handle, HandleSkipped and HandleTransactions of another node. They are
+	// nil on a node without peers.
+	Call, CallSkipped, CallTransactions func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
+	// SkippedOnOlder returns the skipped offsets of the first spans from a leader that has refused
+	// CallSkipped.
+	SkippedOnOlder func(ctx context.Context, leader kafka.BrokerID, spans []Span) []int64
 	// MaxAge returns how long HasRecord uses the response of another node.
 	MaxAge func() time.Duration
 	Clock  clock.Clock
@@ -34,8 +42,9 @@ type Finder struct {
 	wake chan struct{}
 	mu   struct {
 		sync.Mutex
-		wanted map[kafka.TopicPartition]bool
-		known  map[kafka.TopicPartition]known
+		wanted  map[kafka.TopicPartition]bool
+		known   map[kafka.TopicPartition]known
+		tallies map[Span]Tally // a group that has read everything asks for the same span again
 	}
 }
 
@@ -55,6 +64,7 @@ const (
 func New(o Options) *Finder {
 	f := &Finder{o: o, wake: make(chan struct{}, 1)}
 	f.mu.wanted, f.mu.known = map[kafka.TopicPartition]bool{}, map[kafka.TopicPartition]known{}
+	f.mu.tallies = map[Span]Tally{}
 	return f
 }
 

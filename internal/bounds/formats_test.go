@@ -27,3 +27,21 @@ func TestFormats(t *testing.T) {
 		t.Error("a part of a request is accepted")
 	}
 }
+
+func TestFormatsOfTransactions(t *testing.T) {
+	golden.JSON[Transactions](t, "open transactions")
+	r := &fakeReplica{}
+	r.finish(1, true)
+	r.finish(1, true)
+	f := New(Options{Replica: func(kafka.TopicPartition) (Replica, error) { return r, nil }})
+	id := kafka.TopicPartition{Topic: kafka.TopicID{1, 2, 15: 3}, Partition: 258}
+	request := golden.Check(t, "request for skipped offsets", encodeSpans([]Span{{id, 0, 2}, {id, 1, 2}}))
+	response, err := f.HandleSkipped(t.Context(), request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	golden.Check(t, "skipped offsets", response)
+	if _, err := f.HandleSkipped(t.Context(), request[1:]); err == nil {
+		t.Error("a part of a request is accepted")
+	}
+}

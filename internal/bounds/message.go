@@ -16,9 +16,17 @@ const (
 func encodeRequest(ids []kafka.TopicPartition) []byte {
 	b := make([]byte, 0, len(ids)*requestSize)
 	for _, id := range ids {
-		b = binary.LittleEndian.AppendUint32(append(b, id.Topic[:]...), uint32(id.Partition))
+		b = appendPartition(b, id)
 	}
 	return b
+}
+
+func appendPartition(b []byte, id kafka.TopicPartition) []byte {
+	return binary.LittleEndian.AppendUint32(append(b, id.Topic[:]...), uint32(id.Partition))
+}
+
+func partitionOf(b []byte) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: kafka.TopicID(b), Partition: int32(binary.LittleEndian.Uint32(b[16:]))}
 }
 
 // Handle responds to the request of another node.
@@ -28,7 +36,7 @@ func (f *Finder) Handle(request []byte) ([]byte, error) {
 	}
 	response := make([]byte, 0, len(request)/requestSize*responseSize)
 	for one := range slices.Chunk(request, requestSize) {
-		b, ok := f.o.Local(kafka.TopicPartition{Topic: kafka.TopicID(one), Partition: int32(binary.LittleEndian.Uint32(one[16:]))})
+		b, ok := f.o.Local(partitionOf(one))
 		if !ok {
 			b = Bounds{kafka.NoOffset, kafka.NoOffset}
 		}

@@ -353,6 +353,7 @@ func (b *Broker) serve(context.Context) error {
 	b.startUploads()
 	b.startMirror()
 	b.startSearch()
+	b.answerTransactions()
 	if err := b.openTables(); err != nil {
 		return err
 	}

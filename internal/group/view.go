@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,6 +25,8 @@ type View struct {
 	Offsets    []OffsetView // by topic and partition
 	History    []Rebalance  // oldest first
 	WaitsFor   []string     // sentences
+	// Pending has the partitions, as TOPIC/PARTITION, whose offsets are in an open transaction.
+	Pending map[kafka.ProducerID][]string
 }
 
 // MemberView is a member of a View.
@@ -57,8 +60,26 @@ func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 		return View{}, false
 	}
 	m.viewOffsets(&v)
-	v.History = m.history.of(id)
+	v.History, v.Pending = m.history.of(id), m.txns.pendingOf(id)
 	return v, true
+}
+
+// pendingOf returns View.Pending.
+func (t *transactions) pendingOf(group string) map[kafka.ProducerID][]string {
+	var pending map[kafka.ProducerID][]string
+	for id, p := range t.producers {
+		for at := range p.offsets {
+			if at.group != group {
+				continue
+			}
+			if pending == nil {
+				pending = map[kafka.ProducerID][]string{}
+			}
+			pending[id] = append(pending[id], fmt.Sprintf("%s/%d", at.topic, at.partition))
+		}
+		slices.Sort(pending[id])
+	}
+	return pending
 }
 
 // Views returns the state of all groups, sorted by ID, without history and waits. Members are empty.

@@ -32,6 +32,9 @@ const (
 
 	PartitionBounds Method = 22 // call: to a partition leader, for the lag of groups; at any level, because callers do without a response
 	SaveReport      Method = 23 // call: the node saves its logs' ends and groups' offsets in the bucket; from level 8 on
+
+	SkippedOffsets   Method = 30 // call: to a partition leader, for the offsets that are not lag; at any level, likewise
+	OpenTransactions Method = 31 // call: the open transactions that a group may wait for; at any level, likewise
 )
 
 // methods is the one table of names.
@@ -60,6 +63,8 @@ var methods = map[Method]string{
 	FollowOffsets:      "FollowOffsets",
 	PartitionBounds:    "PartitionBounds",
 	SaveReport:         "SaveReport",
+	SkippedOffsets:     "SkippedOffsets",
+	OpenTransactions:   "OpenTransactions",
 }
 
 func (m Method) String() string {

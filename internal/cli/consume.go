@@ -62,7 +62,7 @@ and the escapes \n and \t.`,
 	cmd.ValidArgsFunction = c.completeTopics()
 	cmd.RunE = func(cmd *cobra.Command, topics []string) error { return runConsume(cmd, c, p, topics) }
 	f := cmd.Flags()
-	f.StringVar(&p.from, "from", "", "start: start, end, an offset, -N for the last N offsets, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
+	f.StringVar(&p.from, "from", "", "start: start, end, an offset, -N for the last N records of each partition, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.Int32SliceVarP(&p.partition, "partition", "p", nil, "read only these `PARTITIONS`")
 	f.Int64VarP(&p.count, "count", "n", 0, "exit after this number of records")
 	f.BoolVarP(&p.follow, "follow", "f", false, "wait for new records at the end")
@@ -136,6 +136,9 @@ func (p *consumeFlags) options(topics []string, parts map[string]map[int32]kgo.O
 	if len(p.partition) > 0 {
 		return nil, usage(fmt.Errorf("--partition and --group exclude each other: the group assigns partitions"))
 	}
+	if p.last() > 0 {
+		opts = append(opts, kgo.AdjustFetchOffsetsFn(startsAt(from, parts)))
+	}
 	return append(opts, kgo.ConsumeTopics(topics...), kgo.ConsumerGroup(p.group), kgo.AutoCommitMarks(), kgo.BlockRebalanceOnPoll()), nil
 }
 
@@ -158,15 +161,7 @@ func runConsume(cmd *cobra.Command, c *clientFlags, p *consumeFlags, topics []st
 	}
 	doubtTime(cmd, "--from", p.from, "@")
 	say := func(format string, args ...any) { note(cmd, format, args...) }
-	var parts map[string]map[int32]kgo.Offset
-	var rest unread
-	err = c.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-		if parts, err = assign(ctx, admin, topics, p.partition, from); err != nil || !p.bounded() {
-			return err
-		}
-		rest, err = p.unread(ctx, admin, parts, say)
-		return err
-	})
+	parts, rest, err := p.starts(cmd, c, topics, from)
 	if err != nil {
 		return err
 	}
@@ -205,6 +200,29 @@ func runConsume(cmd *cobra.Command, c *clientFlags, p *consumeFlags, topics []st
 		client.AllowRebalance()
 	}
 	return err
+}
+
+// starts returns the start of each partition, and the ranges to read if consume exits at their end.
+func (p *consumeFlags) starts(cmd *cobra.Command, c *clientFlags, topics []string, from kgo.Offset) (parts map[string]map[int32]kgo.Offset, rest unread, err error) {
+	err = c.asking(cmd, func(ctx context.Context, client *kgo.Client) error {
+		admin := kadm.NewClient(client)
+		if parts, err = assign(ctx, admin, topics, p.partition, from); err != nil || !p.bounded() && p.last() == 0 {
+			return err
+		}
+		rest, err = p.unread(ctx, admin, parts, func(format string, args ...any) { note(cmd, format, args...) })
+		if err != nil || p.last() == 0 {
+			return err
+		}
+		// --timeout limits a time without progress, not the whole reading.
+		return rest.keepLast(cmd.Context(), client, p.last(), p.isolation == "uncommitted", c.timeout)
+	})
+	if err != nil || p.bounded() {
+		return parts, rest, err
+	}
+	for at, left := range rest {
+		parts[at.topic][at.partition] = kgo.NewOffset().At(left.next)
+	}
+	return parts, nil, nil
 }
 
 // assign returns the start of each partition.

@@ -30,30 +30,43 @@ func (p *consumeFlags) unread(ctx context.Context, admin *kadm.Client, parts map
 	for topic, list := range parts {
 		chosen.Add(topic, slices.Collect(maps.Keys(list))...)
 	}
-	from, err := resetTargets(ctx, admin, chosen, p.from)
+	start := p.from
+	if p.last() > 0 {
+		start = "start" // see keepLast
+	}
+	from, err := resetTargets(ctx, admin, chosen, start)
 	if err != nil {
 		return nil, err
 	}
-	list := admin.ListCommittedOffsets
-	if p.isolation == "uncommitted" {
-		list = admin.ListEndOffsets
-	}
-	ends, err := listed(ctx, list, chosen.Topics()...)
+	ends, err := listed(ctx, admin.ListEndOffsets, chosen.Topics()...)
 	if err != nil {
 		return nil, err
+	}
+	visible := ends
+	if p.isolation != "uncommitted" { // listed later, so that only a transaction keeps it below the end
+		if visible, err = listed(ctx, admin.ListCommittedOffsets, chosen.Topics()...); err != nil {
+			return nil, err
+		}
 	}
 	rest := unread{}
+	var held []string
 	for _, start := range from.Sorted() {
-		end, err := offsetAt(ends, start.Topic, start.Partition)
+		stable, end, err := rangeAt(visible, ends, start.Topic, start.Partition)
 		if err != nil {
 			return nil, err
 		}
-		if start.At < end {
-			rest[topicPartition{start.Topic, start.Partition}] = &stretch{start.At, end}
+		if start.At < stable {
+			rest[topicPartition{start.Topic, start.Partition}] = &stretch{start.At, stable}
+		}
+		if max(start.At, stable) < end {
+			held = append(held, fmt.Sprintf("%s/%d from offset %d on", start.Topic, start.Partition, stable))
 		}
 	}
 	if outside := outsideOf(from, p.from); outside != "" {
 		note("there is no offset %s: %s", p.from, outside)
+	}
+	if len(held) > 0 {
+		note("an open transaction holds back the records of %s; --isolation uncommitted prints them, `chronik txn list --state ongoing` shows the transaction", someOf(held))
 	}
 	return rest, nil
 }

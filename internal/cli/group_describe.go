@@ -85,13 +85,16 @@ func newGroupLag(c *clientFlags) *cobra.Command {
 		Long: `Lag shows the number of records after the committed offsets of a group (LAG) and
 the age of the first of them (BEHIND). A partition without a committed offset has
 no lag ("-"), and what cannot be found out is "?". By default, all groups with
-committed offsets are shown.`,
+committed offsets are shown.
+
+Markers of transactions and aborted records are not lag. To tell them from records,
+lag reads the beginning of what is left, which needs the right READ on the topic.`,
 		Example: `  chronik group lag
   chronik group lag billing --partitions
   chronik group lag billing --json`,
 		RunE: func(cmd *cobra.Command, groups []string) error {
 			return c.asking(cmd, func(ctx context.Context, client *kgo.Client) error {
-				all, err := groupLags(ctx, c, client, groups)
+				all, err := groupLags(ctx, client, groups)
 				if all == nil {
 					return err
 				}
@@ -108,7 +111,7 @@ committed offsets are shown.`,
 }
 
 // groupLags returns the groups, or all if none is named. It also returns an error if something is missing.
-func groupLags(ctx context.Context, c *clientFlags, client *kgo.Client, groups []string) ([]groupDescription, error) {
+func groupLags(ctx context.Context, client *kgo.Client, groups []string) ([]groupDescription, error) {
 	named := len(groups) > 0
 	var missing error
 	if !named {
@@ -132,7 +135,8 @@ func groupLags(ctx context.Context, c *clientFlags, client *kgo.Client, groups [
 			all = append(all, g)
 		}
 	}
-	return all, errors.Join(missing, err, addAges(ctx, c, all, time.Now()))
+	addAges(all, time.Now())
+	return all, errors.Join(missing, err)
 }
 
 func lagHead(byPartition bool) []string {

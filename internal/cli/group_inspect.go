@@ -52,6 +52,8 @@ type committedRow struct {
 	Lag        int64    `json:"lag"` // records after the committed offset; -1 if there is none, or End is unknown
 	LagSeconds *float64 `json:"lag_seconds,omitempty"`
 	Member     string   `json:"member,omitempty"`
+
+	first *time.Time // of the first record after the committed offset; nil if it is unknown
 }
 
 // next returns the next offset that the group reads.
@@ -116,7 +118,9 @@ func inspectGroups(ctx context.Context, client *kgo.Client, names []string) ([]g
 		return nil, missing
 	}
 	slices.SortFunc(all, func(a, b groupDescription) int { return slices.Index(names, a.Group) - slices.Index(names, b.Group) })
-	return all, errors.Join(missing, addOffsets(ctx, adm, all, owners))
+	err := addOffsets(ctx, adm, all, owners)
+	readBacklogs(ctx, client, all)
+	return all, errors.Join(missing, err)
 }
 
 func describeClassic(ctx context.Context, adm *kadm.Client, names []string, all *[]groupDescription, owners map[string]partitionOwners) error {
@@ -255,112 +259,4 @@ func (g *groupDescription) addLag(starts, ends kadm.ListedOffsets, err error, un
 			g.TotalLag += max(p.Lag, 0)
 		}
 	}
-}
-
-// lagAgesMax is the time limit for reading the ages of records.
-const lagAgesMax = 5 * time.Second
-
-// addAges adds the age of the first uncommitted record of each partition, from which it reads one batch. Ages that cannot be read in
-// time stay unknown.
-func addAges(ctx context.Context, c *clientFlags, all []groupDescription, now time.Time) error {
-	ages, err := recordTimes(ctx, c, wantedOffsets(all))
-	if err != nil {
-		return err
-	}
-	for i := range all {
-		g := &all[i]
-		oldest, known := 0.0, true
-		for j := range g.Partitions {
-			p := &g.Partitions[j]
-			seconds := 0.0
-			if p.Lag < 0 {
-				known = known && !p.unknownLag()
-				continue
-			}
-			if p.Lag > 0 {
-				at, ok := ages[recordPlace{p.Topic, p.Partition, p.next()}]
-				if !ok {
-					known = false
-					continue
-				}
-				seconds = max(0, now.Sub(at).Seconds())
-			}
-			p.LagSeconds = &seconds
-			oldest = max(oldest, seconds)
-		}
-		if known && g.committed() {
-			g.LagSeconds = &oldest
-		}
-	}
-	return nil
-}
-
-// recordPlace identifies the first record at or after an offset.
-type recordPlace struct {
-	topic     string
-	partition int32
-	offset    int64
-}
-
-func wantedOffsets(all []groupDescription) map[recordPlace]struct{} {
-	wanted := map[recordPlace]struct{}{}
-	for i := range all {
-		for _, p := range all[i].Partitions {
-			if p.Lag > 0 {
-				wanted[recordPlace{p.Topic, p.Partition, p.next()}] = struct{}{}
-			}
-		}
-	}
-	return wanted
-}
-
-// recordTimes returns the timestamps of the records at the wanted places. Each round reads one place of each partition.
-func recordTimes(ctx context.Context, c *clientFlags, wanted map[recordPlace]struct{}) (map[recordPlace]time.Time, error) {
-	found := map[recordPlace]time.Time{}
-	ctx, cancel := context.WithTimeout(ctx, lagAgesMax)
-	defer cancel()
-	for len(wanted) > 0 && ctx.Err() == nil {
-		round := map[string]map[int32]kgo.Offset{}
-		places := map[topicPartition]recordPlace{}
-		for place := range wanted {
-			at := topicPartition{place.topic, place.partition}
-			if _, taken := places[at]; taken {
-				continue
-			}
-			places[at] = place
-			if round[place.topic] == nil {
-				round[place.topic] = map[int32]kgo.Offset{}
-			}
-			round[place.topic][place.partition] = kgo.NewOffset().At(place.offset)
-			delete(wanted, place)
-		}
-		if err := readRound(ctx, c, round, places, found); err != nil {
-			return nil, err
-		}
-	}
-	return found, nil
-}
-
-// readRound reads one record from each partition. Control records count, because the group has to read past them.
-func readRound(ctx context.Context, c *clientFlags, round map[string]map[int32]kgo.Offset, places map[topicPartition]recordPlace, found map[recordPlace]time.Time) error {
-	client, err := c.open(kgo.ConsumePartitions(round), kgo.FetchMaxPartitionBytes(1), kgo.KeepControlRecords(), kgo.FetchMaxWait(100*time.Millisecond))
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	for len(places) > 0 {
-		fetches := client.PollFetches(ctx)
-		if ctx.Err() != nil {
-			return nil // the other ages stay unknown
-		}
-		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
-			at := topicPartition{p.Topic, p.Partition}
-			if place, ok := places[at]; ok && len(p.Records) > 0 {
-				found[place] = p.Records[0].Timestamp
-				delete(places, at)
-				client.PauseFetchPartitions(map[string][]int32{p.Topic: {p.Partition}})
-			}
-		})
-	}
-	return nil
 }

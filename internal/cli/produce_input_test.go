@@ -196,7 +196,7 @@ func TestJSONOfOtherTools(t *testing.T) {
 // JSON that would lose data is rejected with its line.
 func TestJSONRejected(t *testing.T) {
 	for input, want := range map[string]string{
-		`{"id":1,"name":"x"}`:                            `line 2: unknown field "id"`,
+		`{"id":1,"name":"x"}`:                            "line 2: unknown field \"id\"\n" + plainJSONHint,
 		`{"value":"v","value_size":3}`:                   `line 2: unknown field "value_size"`,
 		`{"value":"v","headers":[{"trace":"1"}]}`:        `line 2: headers: unknown field "trace"`,
 		`{"value":"v","headers":[{"key":"a"}]}`:          `line 2: headers: {"key":"a"}: want a name and a value`,

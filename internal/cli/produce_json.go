@@ -279,7 +279,7 @@ func (j *jsonRecords) next() (*kgo.Record, int, error) {
 	}
 	var input jsonInput
 	if err := j.decoder.Decode(&input); err != nil {
-		return nil, line, explainJSON(err)
+		return nil, line, hintPlainJSON(err)
 	}
 	r, err := input.record()
 	return r, line, err
@@ -324,6 +324,20 @@ func (j *jsonRecords) peek() (next byte, skipped int64) {
 	return 0, 0
 }
 
+// hintPlainJSON is explainJSON with a hint for valid JSON that is probably meant as the value.
+func hintPlainJSON(err error) error {
+	var kind *json.UnmarshalTypeError
+	if errors.As(err, &kind) && kind.Field == "" || strings.HasPrefix(err.Error(), unknownField) {
+		return fmt.Errorf("%w\n%s", explainJSON(err), plainJSONHint)
+	}
+	return explainJSON(err)
+}
+
+const (
+	unknownField  = "json: unknown field "
+	plainJSONHint = `--format json reads records with their parts: {"key": "a", "value": {"id": 1}}. To produce each line as a value, omit --format`
+)
+
 func explainJSON(err error) error {
 	var kind *json.UnmarshalTypeError
 	switch {
@@ -335,7 +349,7 @@ func explainJSON(err error) error {
 		return fmt.Errorf("%s: want text, not %s", kind.Field, kind.Value)
 	case errors.As(err, &kind):
 		return fmt.Errorf("%s: want a whole number, not %s", kind.Field, kind.Value)
-	case strings.HasPrefix(err.Error(), "json: unknown field "):
+	case strings.HasPrefix(err.Error(), unknownField):
 		return errors.New(strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return err

@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// last returns N of --from -N, and 0 for other starts.
+func (p *consumeFlags) last() int64 {
+	n, err := strconv.ParseInt(p.from, 10, 64)
+	if err != nil || n >= 0 {
+		return 0
+	}
+	return -max(n, -math.MaxInt64)
+}
+
+// tail finds where the last records of a partition begin. Markers, aborted records and compaction
+// take offsets too, so it reads ranges of growing size, from the end towards the start.
+type tail struct {
+	cursor
+	start   int64   // of the log
+	from    int64   // of the range that the cursor reads; the result when it is done
+	wanted  int64   // records before the end of that range
+	offsets []int64 // of the last records of the range, at least as many as wanted
+}
+
+const tailBytes = 1 << 20
+
+// extend continues with the offsets before the current range.
+func (t *tail) extend(size int64) {
+	t.end, t.from = t.from, max(t.start, t.from-size)
+	t.next, t.offsets = t.from, t.offsets[:0]
+	t.done = t.end-t.start <= t.wanted // all that the log has are wanted
+}
+
+func (t *tail) add(got *kmsg.FetchResponseTopicPartition, passed int64) error {
+	records, next, err := t.records(got)
+	if err != nil {
+		return err
+	}
+	for _, r := range records {
+		if r.Offset < t.end {
+			t.offsets = append(t.offsets, r.Offset)
+		}
+	}
+	t.offsets = t.offsets[max(0, int64(len(t.offsets))-t.wanted):]
+	if t.next = max(t.next, next, passed); t.next < t.end {
+		return nil
+	}
+	if t.wanted -= int64(len(t.offsets)); t.wanted == 0 {
+		t.from, t.done = t.offsets[0], true
+	} else {
+		t.extend(2 * (t.end - t.from))
+	}
+	return nil
+}
+
+// keepLast moves the start of each range to where its last n records begin.
+func (u unread) keepLast(ctx context.Context, client *kgo.Client, n int64, uncommitted bool, patience time.Duration) error {
+	var tails []*tail
+	var cursors []*cursor
+	for _, p := range u.sorted() {
+		t := &tail{start: u[p].next, from: u[p].end, wanted: n}
+		t.cursor = cursor{topicPartition: p, uncommitted: uncommitted, size: tailBytes, take: t.add}
+		t.extend(n)
+		tails, cursors = append(tails, t), append(cursors, &t.cursor)
+	}
+	runCursors(ctx, client, cursors, patience)
+	for _, t := range tails {
+		// If older records were deleted meanwhile, all that are left are wanted.
+		if !t.done && !errors.Is(t.err, kerr.OffsetOutOfRange) {
+			return fmt.Errorf("find the last %d records of %s/%d: %w", n, t.topic, t.partition, cmp.Or(t.err, ctx.Err(), context.DeadlineExceeded))
+		}
+		u[t.topicPartition].next = t.from
+	}
+	return nil
+}
+
+// startsAt returns a function that replaces the start of a group's member by those of partitions.
+// Committed offsets stay.
+func startsAt(start kgo.Offset, parts map[string]map[int32]kgo.Offset) func(context.Context, map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	return func(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+		for topic, assigned := range offsets {
+			for partition, at := range assigned {
+				if exact, ok := parts[topic][partition]; ok && at == start {
+					assigned[partition] = exact
+				}
+			}
+		}
+		return offsets, nil
+	}
+}

@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/bounds"
+	"chronik/internal/kafka"
+	"chronik/internal/log"
+	"chronik/internal/record"
+)
+
+// lagReadMax is the time limit for reading what groups have not committed.
+const lagReadMax = 5 * time.Second
+
+// backlog is what a group has not committed of a partition.
+type backlog struct {
+	cursor
+	tally bounds.Tally
+	first *time.Time // of the first record; nil if none was read
+}
+
+func newBacklog(p topicPartition, unread stretch) *backlog {
+	b := &backlog{tally: bounds.Tally{Next: kafka.Offset(unread.next), End: kafka.Offset(unread.end)}}
+	b.cursor = cursor{topicPartition: p, stretch: unread, size: int32(b.tally.Wants()), take: b.add}
+	return b
+}
+
+func (b *backlog) add(got *kmsg.FetchResponseTopicPartition, passed int64) error {
+	if b.first == nil {
+		records, _, err := b.records(got)
+		if err != nil {
+			return err
+		}
+		if len(records) > 0 && records[0].Offset < b.end {
+			b.first = new(records[0].Timestamp)
+		} else { // the time may be in a batch that is cut
+			got.RecordBatches = wholeBatches(got.RecordBatches)
+		}
+	}
+	var aborted []log.AbortedTransaction
+	for _, a := range got.AbortedTransactions {
+		aborted = append(aborted, log.AbortedTransaction{ProducerID: kafka.ProducerID(a.ProducerID), FirstOffset: kafka.Offset(a.FirstOffset)})
+	}
+	slices.SortFunc(aborted, func(a, b log.AbortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+	b.tally.Add(got.RecordBatches, aborted)
+	b.tally.Pass(kafka.Offset(passed))
+	b.next, b.done, b.size = int64(b.tally.Next), b.tally.Done(), max(b.size, int32(b.tally.Wants()))
+	b.uncommitted = b.uncommitted || b.next >= got.LastStableOffset // the records of open transactions are lag
+	return nil
+}
+
+// wholeBatches leaves out a last batch of which a response has only a part.
+func wholeBatches(all []byte) []byte {
+	rest := all
+	for len(rest) >= record.HeaderSize {
+		size := record.Batch(rest).Size()
+		if size < record.HeaderSize || size > len(rest) {
+			break
+		}
+		rest = rest[size:]
+	}
+	return all[:len(all)-len(rest)]
+}
+
+// readBacklogs takes markers and aborted records out of the lag, and notes the time of the first
+// record. What the user may not read, or what is not read in time, remains lag.
+func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescription) {
+	type place struct {
+		topicPartition
+		stretch
+	}
+	placeOf := func(p *committedRow) place {
+		return place{topicPartition{p.Topic, p.Partition}, stretch{p.next(), p.End}}
+	}
+	backlogs := map[place]*backlog{}
+	for _, g := range all {
+		for i := range g.Partitions {
+			if at := placeOf(&g.Partitions[i]); g.Partitions[i].Lag > 0 {
+				backlogs[at] = newBacklog(at.topicPartition, at.stretch)
+			}
+		}
+	}
+	var cursors []*cursor
+	for _, at := range slices.SortedFunc(maps.Keys(backlogs), func(a, b place) int { return cmp.Compare(a.end-a.next, b.end-b.next) }) {
+		cursors = append(cursors, &backlogs[at].cursor)
+	}
+	ctx, cancel := context.WithTimeout(ctx, lagReadMax)
+	defer cancel()
+	runCursors(ctx, client, cursors, lagReadMax)
+	for i := range all {
+		for j := range all[i].Partitions {
+			if p := &all[i].Partitions[j]; p.Lag > 0 {
+				b := backlogs[placeOf(p)]
+				p.Lag, p.first = p.Lag-b.tally.Skipped, b.first
+				all[i].TotalLag -= b.tally.Skipped
+			}
+		}
+	}
+}
+
+// addAges adds the age of the first uncommitted record of each partition, if it was read.
+func addAges(all []groupDescription, now time.Time) {
+	for i := range all {
+		g := &all[i]
+		oldest, known := 0.0, true
+		for j := range g.Partitions {
+			p := &g.Partitions[j]
+			seconds := 0.0
+			switch {
+			case p.Lag < 0:
+				known = known && !p.unknownLag()
+				continue
+			case p.Lag > 0 && p.first == nil:
+				known = false
+				continue
+			case p.Lag > 0:
+				seconds = max(0, now.Sub(*p.first).Seconds())
+			}
+			p.LagSeconds = &seconds
+			oldest = max(oldest, seconds)
+		}
+		if known && g.committed() {
+			g.LagSeconds = &oldest
+		}
+	}
+}

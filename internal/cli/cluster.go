@@ -90,6 +90,9 @@ func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
 		}
 	}
 	if len(found) == 0 {
+		if err := addressDenial(ctx, adm); err != nil {
+			return nil, err
+		}
 		return nil, fmt.Errorf("none of the %d brokers has an HTTP address (http=none, or another Kafka broker); give one with --http HOST:PORT", len(meta.Brokers))
 	}
 	return c.loggedIn(found), nil

@@ -2,13 +2,17 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/acl"
 )
@@ -31,6 +35,9 @@ var commandNeeds = map[string]needs{
 	"topic describe":      {topic: "describe,describe-configs", args: acl.Topic},
 	"topic alter":         {topic: "alter,alter-configs", args: acl.Topic},
 	"topic fork":          {topic: "read,create", args: acl.Topic},
+	"tier":                {args: acl.Topic},
+	"table describe":      {args: acl.Topic},
+	"search":              {topic: "read", args: acl.Topic, first: true},
 	"group":               {args: acl.Group},
 	"group delete":        {group: "delete", args: acl.Group},
 	"group reset-offsets": {group: "read", topic: "read", args: acl.Group},
@@ -62,6 +69,9 @@ func needsOf(cmd *cobra.Command) needs {
 	return needs{}
 }
 
+// lackedRight finds the right in the message of a node, which some responses have.
+var lackedRight = regexp.MustCompile(`lacks the right ([A-Z_]+) on `)
+
 // explainDenial adds to a refusal by access control what the command needs, and the next step.
 func explainDenial(cmd *cobra.Command, err error) error {
 	n := needsOf(cmd)
@@ -81,6 +91,10 @@ func explainDenial(cmd *cobra.Command, err error) error {
 		return err
 	}
 	rights = cmp.Or(rights, "describe")
+	said := lackedRight.FindStringSubmatch(err.Error())
+	if said != nil {
+		rights = strings.ReplaceAll(strings.ToLower(said[1]), "_", "-")
+	}
 	on, asked := "the cluster", "--cluster"
 	if resource != acl.Cluster {
 		on, asked = "each "+noun+" that it uses", flag+"NAME"
@@ -91,12 +105,16 @@ func explainDenial(cmd *cobra.Command, err error) error {
 			}
 		}
 	}
-	if !strings.Contains(err.Error(), "lacks the right") { // otherwise the node has said it exactly
-		named := strings.NewReplacer(",", " and ", "-", "_").Replace(strings.ToUpper(rights))
-		err = fmt.Errorf("%w\nThe command needs the right %s on %s", err, named, on)
+	if said == nil {
+		named := strings.NewReplacer(",", ", ", "-", "_").Replace(strings.ToUpper(rights))
+		noun := "right"
+		if strings.Contains(rights, ",") {
+			noun = "rights"
+		}
+		err = fmt.Errorf("%w\nThe command needs the %s %s on %s", err, noun, named, on)
 	}
 	return fmt.Errorf("%w\n`chronik acl why %s %s %s` names the rule that decides", err,
-		shellWord(cmp.Or(flagText(cmd, "user"), "USER")), rights, strings.TrimSpace(asked))
+		shellWord(cmp.Or(loginUser(cmd), "USER")), rights, strings.TrimSpace(asked))
 }
 
 // names returns the resources of a type that a command has in its arguments or in a flag.
@@ -119,6 +137,43 @@ func flagText(cmd *cobra.Command, name string) string {
 		return f.Value.String()
 	}
 	return ""
+}
+
+// loginUser returns the user as whom a command logs in. Commands of quotas have another --user.
+func loginUser(cmd *cobra.Command) string {
+	for ; cmd != nil; cmd = cmd.Parent() {
+		if f := cmd.PersistentFlags().Lookup("user"); f != nil {
+			return f.Value.String()
+		}
+	}
+	return ""
+}
+
+// groupDenial returns the refusal of a group that the user may not describe, and that is therefore
+// missing in the list of groups; nil otherwise.
+func groupDenial(ctx context.Context, client *kgo.Client, group string) error {
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	req.Groups = []string{group}
+	resp, err := req.RequestWith(ctx, client)
+	if err == nil && len(resp.Groups) > 0 {
+		err = kerr.ErrorForCode(resp.Groups[0].ErrorCode)
+	}
+	if errors.Is(err, kerr.GroupAuthorizationFailed) {
+		return fmt.Errorf("describe group %s: %w", group, kerr.GroupAuthorizationFailed)
+	}
+	return nil
+}
+
+// addressDenial returns the refusal of the nodes' configuration, which has their HTTP addresses; nil
+// if the user may read it.
+func addressDenial(ctx context.Context, adm *kadm.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	if _, err := adm.DescribeBrokerConfigs(ctx); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return nil
+	}
+	return fmt.Errorf("find the nodes' HTTP addresses: %w", withMessage(kerr.ClusterAuthorizationFailed,
+		"the user lacks the right DESCRIBE_CONFIGS on the cluster; without it, give an address with --http HOST:PORT"))
 }
 
 var plainWord = regexp.MustCompile(`^[\w.:=/@+,-]+$`)

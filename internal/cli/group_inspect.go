@@ -106,7 +106,8 @@ func inspectGroups(ctx context.Context, client *kgo.Client, names []string) ([]g
 		case !ok && missing != nil:
 			return nil, missing
 		case !ok:
-			return nil, fmt.Errorf("unknown group %s (GROUP_ID_NOT_FOUND); `chronik group list` shows all groups", name)
+			return nil, cmp.Or(groupDenial(ctx, client, name),
+				fmt.Errorf("unknown group %s (GROUP_ID_NOT_FOUND); `chronik group list` shows all groups", name))
 		case row.Type == "consumer":
 			modern = append(modern, name)
 		default:

@@ -26,7 +26,10 @@ func newQuota() *cobra.Command {
   connection_creation_rate  new connections per second of an IP address
 
 The most specific quota applies: that of a user with a client ID, then of the user,
-then of the client ID.`,
+then of the client ID.
+
+In set and delete, --user names whom a quota limits. To log in, set
+CHRONIK_USER or use --command-config.`,
 		Example: `  chronik quota list
   chronik quota set producer_byte_rate=1048576 --user alice
   chronik quota set request_percentage=50 --client '*'

@@ -137,6 +137,8 @@ func (s *Service) Run(ctx context.Context) {
 		defer cursor.Close()
 		WatchDirectory(ctx, cursor, changed)
 	})
+	topics := s.o.Store.Subscribe("backup of topics", s.o.Store.Image().Offset())
+	watch.Go(func() { s.watchTopics(ctx, topics, changed) })
 	for ctx.Err() == nil && s.takeTurn(ctx) {
 		err := s.step(ctx)
 		s.note(ctx, err)

@@ -64,6 +64,20 @@ func TestFlushAndStopSave(t *testing.T) {
 	}
 }
 
+// A new topic is saved long before the next regular backup, so that a restore can name it.
+func TestNewTopicIsSaved(t *testing.T) {
+	t.Parallel()
+	ctx, n := testkit.Context(t, time.Minute), startOn(t, bucket.NewMem(clock.System{}, 1))
+	defer n.stop(t)
+	if _, err := kadm.NewClient(closing(t, n)).CreateTopic(ctx, 1, 1, nil, "local"); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "a plan with the topic", func() bool {
+		plan, err := n.backups.Plan(ctx, n.Image().ClusterID())
+		return err == nil && len(plan.Empty) == 1
+	})
+}
+
 // A bucket that does not answer neither keeps a node from stopping nor uses up its time for that.
 func TestStopWithoutBucket(t *testing.T) {
 	t.Parallel()

@@ -15,7 +15,7 @@ import (
 const Released = "d7faeae"
 
 // Last is the release before this one.
-const Last = "e9071d5"
+const Last = "ce8a998d"
 
 var building sync.Mutex
 

@@ -15,10 +15,17 @@ import (
 	"chronik/test/node"
 )
 
-// This build opens data directories of the released build, killed or stopped cleanly, with all their contents.
+// This build opens data directories of each release, killed or stopped cleanly, with all their
+// contents.
 func TestReleasedDirectories(t *testing.T) {
 	t.Parallel()
-	released, today := node.Release(t, node.Released), node.Binary(t)
+	for _, commit := range []string{node.Released, node.Last} {
+		t.Run(commit, func(t *testing.T) { openDirectoriesOf(t, node.Release(t, commit)) })
+	}
+}
+
+func openDirectoriesOf(t *testing.T, released string) {
+	today := node.Binary(t)
 	settings := []string{"log.retention.ms=1000", "log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=100", "checkpoint.bytes=1048576"}
 	for name, end := range map[string]func(*node.Cluster) error{
 		"killed":  func(c *node.Cluster) error { c.Kill(); return nil },

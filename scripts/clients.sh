@@ -6,8 +6,9 @@
 # All clones of a user share them in ~/.cache/chronik, which can be deleted at any time; .cache/clients has links to them.
 # `clients.sh seaweedfs minio` installs other S3-compatible servers (conda-forge), for `make stores`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
+# `clients.sh shellcheck ruff` installs the linters of `make check`.
 set -u
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/.." || exit
 cache=$PWD/.cache/clients
 mkdir -p "$cache"
 missing=()
@@ -19,15 +20,15 @@ provide() { # name, version
   local name=$1 dir
   dir=$store/$name-$(sha256sum <<<"$2" | cut -c1-16)
   (
-    flock 9 # another clone may be installing it
-    [ -e "$dir/complete" ] && exit
-    rm -rf "$dir" && mkdir -p "$dir" && "install_$name" "$dir" >>"$log" 2>&1 9>&- && touch "$dir/complete"
-  ) 9>"$dir.lock" || return 1
-  [ "$(readlink "$cache/$name")" = "$dir" ] || { rm -rf "${cache:?}/$name" && ln -sfn "$dir" "$cache/$name"; }
+    flock 9 # another suite or clone may be installing it
+    [ -e "$dir/complete" ] ||
+      { rm -rf "$dir" && mkdir -p "$dir" && "install_$name" "$dir" >>"$log" 2>&1 9>&- && touch "$dir/complete"; } || exit
+    [ "$(readlink "$cache/$name")" = "$dir" ] || { rm -rf "${cache:?}/$name" && ln -sfn "$dir" "$cache/$name"; }
+  ) 9>"$dir.lock"
 }
 sum() { cat "$@" | sha256sum | cut -d' ' -f1; }
-log=$cache/install.log
-: >"$log"
+log=$(mktemp) # suites install at the same time
+trap 'cat "$log" >>"$cache/install.log"; rm -f "$log"' EXIT
 
 apt_install() { # package
   [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return 1
@@ -48,15 +49,23 @@ strace() { # counts bytes sent by sendfile
 rpm() { # installs chronik's .rpm
   type -P rpm >/dev/null || apt_install rpm
 }
+shellcheck() {
+  type -P shellcheck >/dev/null || apt_install shellcheck
+}
+ruff() { provide ruff "ruff==$ruff_version"; }
+ruff_version=0.14.0
+install_ruff() { venv "$1" && "$1/bin/python" -m pip install -q --timeout 60 --disable-pip-version-check "ruff==$ruff_version"; }
+
+venv() { python3 -m venv "$1" || { apt_install python3-venv && python3 -m venv "$1"; }; }
 python() { provide python "$(sum test/clients/python/requirements.txt)"; }
 install_python() {
-  python3 -m venv "$1" || { apt_install python3-venv && python3 -m venv "$1"; } || return 1
+  venv "$1" || return 1
   "$1/bin/python" -m pip install -q --timeout 60 --disable-pip-version-check -r test/clients/python/requirements.txt
 }
 
 tables() { provide tables "$(sum test/tables/requirements.txt)"; }
 install_tables() {
-  python3 -m venv "$1" && "$1/bin/python" -m pip install -q --timeout 60 --no-compile --no-cache-dir --disable-pip-version-check -r test/tables/requirements.txt
+  venv "$1" && "$1/bin/python" -m pip install -q --timeout 60 --no-compile --no-cache-dir --disable-pip-version-check -r test/tables/requirements.txt
 }
 
 js() { provide js "$(sum test/clients/js/package.json test/clients/js/package-lock.json)"; }
@@ -76,7 +85,7 @@ install_flink() { maven test/streams/flink "$1"; }
 maven() { # directory of the pom.xml, destination
   command -v javac || apt_install default-jdk-headless || return 1
   command -v mvn || apt_install maven || return 1
-  mvn -q -B -f "$1/pom.xml" dependency:copy-dependencies -DoutputDirectory="$2"
+  flock "$store/maven.lock" mvn -q -B -f "$1/pom.xml" dependency:copy-dependencies -DoutputDirectory="$2"
 }
 
 gomodules() {
@@ -97,6 +106,6 @@ for client; do
   if installed "$client"; then echo "clients: $client is installed"; else missing+=("$client"); fi
 done
 if [ ${#missing[@]} -gt 0 ]; then
-  echo "clients: COULD NOT INSTALL ${missing[*]} (${#missing[@]} of $#; see $log). Their tests are skipped."
+  echo "clients: COULD NOT INSTALL ${missing[*]} (${#missing[@]} of $#; see $cache/install.log). Their tests are skipped."
   if [ "${CHRONIK_REQUIRE_CLIENTS:-0}" = 1 ]; then tail -20 "$log"; exit 1; fi
 fi

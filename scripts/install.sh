@@ -3,6 +3,7 @@
 # if it is missing. $DESTDIR is prepended to every path, for packages.
 set -euo pipefail
 prefix=${PREFIX:-/usr/local} root=${DESTDIR:-}
+# shellcheck disable=SC2088 # a tilde that make did not expand
 case $prefix in
   "~/"*) prefix=$HOME/${prefix#"~/"} ;;
   /*) ;;

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -112,11 +111,12 @@ func runRows(ctx context.Context, o *SuiteOptions, rows []row) error {
 		return err
 	}
 	var bars []bar
+	peer := &warmer{now: time.Now, warmed: map[string]bool{}}
 	for _, r := range rows {
 		if !strings.Contains(r.name, o.Only) {
 			continue
 		}
-		as, bs, err := runRow(ctx, o, r)
+		as, bs, err := runRow(ctx, o, r, peer)
 		if err != nil {
 			return fmt.Errorf("bench suite, row %q: %w", r.name, err)
 		}
@@ -133,28 +133,15 @@ func runRows(ctx context.Context, o *SuiteOptions, rows []row) error {
 	return nil
 }
 
-// warmPeer is how long another product runs a workload before it counts: a Java virtual machine compiles what it runs often.
-const warmPeer = 10 * time.Second
-
-// alone lets a workload begin when the disk has done what the last one left. Otherwise the syncs of one product would wait for the writes of the other.
-func alone(run func(context.Context) (*Report, error)) func(context.Context) (*Report, error) {
-	return func(ctx context.Context) (*Report, error) {
-		if err := sleep(ctx, 200*time.Millisecond); err != nil { // files are deleted in the background
-			return nil, err
-		}
-		syscall.Sync()
-		return run(ctx)
-	}
-}
-
 // runRow measures both workloads in turn and prints the row.
-func runRow(ctx context.Context, o *SuiteOptions, r row) (as, bs []*Report, err error) {
-	first := 0
+func runRow(ctx context.Context, o *SuiteOptions, r row, peer *warmer) (as, bs []*Report, err error) {
 	if r.compares(o) {
-		first = -max(1, int(warmPeer/o.Duration))
-		r.a, r.b = alone(r.a), alone(r.b)
+		r.a, r.b = alone(o.Dir, r.a), alone(o.Dir, r.b)
+		if err := warmRow(ctx, o, r, peer); err != nil {
+			return nil, nil, err
+		}
 	}
-	for round := first; round < o.Rounds; round++ {
+	for round := range o.Rounds {
 		if o.Progress != nil {
 			_, _ = fmt.Fprintf(o.Progress, "\r\x1b[K%s: round %d of %d", r.name, round+1, o.Rounds)
 		}
@@ -166,9 +153,7 @@ func runRow(ctx context.Context, o *SuiteOptions, r row) (as, bs []*Report, err 
 		if err != nil {
 			return nil, nil, err
 		}
-		if round >= 0 {
-			as, bs = append(as, a), append(bs, b)
-		}
+		as, bs = append(as, a), append(bs, b)
 	}
 	if o.Progress != nil {
 		_, _ = fmt.Fprint(o.Progress, "\r\x1b[K")

@@ -29,7 +29,7 @@ func peerRows(o *SuiteOptions, s *subject) []row {
 		}
 		return ">= 1.0, p99 <= 1.5 times"
 	})
-	interval := s.producePeerRows(o, "sync=interval, ", map[string]string{"sync": "interval"}, func(name string) string {
+	interval := s.producePeerRows(o, intervalPrefix, map[string]string{"sync": "interval"}, func(name string) string {
 		if strings.Contains(name, "bulk") {
 			return ">= 1.3"
 		}
@@ -59,6 +59,9 @@ func (s *subject) producePeerRows(o *SuiteOptions, prefix string, config map[str
 	add("franz-go bulk 1 KiB", DriverClient, 1, 1024, 8000, 5, records, "records/s")
 	return rows
 }
+
+// intervalPrefix begins the names of rows in which chronik does not wait for fsync.
+const intervalPrefix = "sync=interval, "
 
 // boundPrefix begins the names of rows in which a reference takes the place of chronik.
 const boundPrefix = "bound: "

@@ -1,5 +1,8 @@
 """Compares the table of a topic with its records: compare.py CATALOG TOPIC FILE, where FILE has a JSON object for each record."""
-import base64, json, sys, tempfile
+import base64
+import json
+import sys
+import tempfile
 from datetime import datetime, timezone
 
 import duckdb

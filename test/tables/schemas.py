@@ -1,8 +1,15 @@
 """Writes values with the serializers of Confluent's client, and compares their tables: schemas.py BOOTSTRAP REGISTRY CATALOG WAIT.
 WAIT is the address at which the test answers once the tables have all records."""
-import datetime, decimal, io, json, sys, urllib.request, uuid
+import datetime
+import decimal
+import io
+import json
+import sys
+import urllib.request
+import uuid
 
-import duckdb, fastavro
+import duckdb
+import fastavro
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroSerializer

@@ -4,7 +4,7 @@ import time
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import NewTopic
-from kafka.errors import KafkaError, MessageSizeTooLargeError, UnknownTopicOrPartitionError
+from kafka.errors import MessageSizeTooLargeError, UnknownTopicOrPartitionError
 
 from steps import PATIENCE, Steps, values
 

@@ -1,0 +1,186 @@
+# The stages of `make test` and `make check`, and the suites of `make integration` and `make soak`
+# (docs/testing.md). Each is also a target. A suite's comment names its kind and describes it.
+
+COUNT ?= 1
+JOBS ?= 4
+# The limit of a stage. Each test has its own limits, which are longer on a busy machine.
+TIMEOUT ?= 180m
+FUZZTIME ?= 10s
+SEEDS ?= 1000
+COMMANDSEEDS ?= 40
+SIMSEEDS ?= 200
+MINUTES ?= 20
+RATE ?= 20
+DAYS ?= 3
+SEED ?= 0
+ROUNDS ?= 10
+KILLS ?= 20
+SIZE ?= 20
+STORE ?= versitygw
+STORES ?= versitygw seaweedfs minio
+
+# The same random histories in each run; the other targets try new ones.
+test check integration: export RAPID_SEED ?= 1
+test check integration: export CHURN_SEED ?= 1
+
+# Some stages compute and others wait, so they run beside each other. Each prints its output when
+# it ends. Most wait for build: with an empty cache, each would compile the same packages.
+TOGETHER = $(MAKE) --no-print-directory --jobs=$(JOBS) --output-sync=target
+
+# $(call named,KIND) returns the suites of a kind; $(call suites,KIND,NAMES) runs or lists them.
+named = $(shell sed -nE 's/^([a-z-]+):.* \#\# $(1): .*/\1/p' test/suites.mk)
+listing = sed -nE 's/^([a-z-]+):.* \#\# $(1): /\1\t/p' test/suites.mk | expand -t 13
+commas := ,
+suites = $(call run-suites,$(1),$(subst $(commas), ,$(2)))
+run-suites = $(if $(filter list,$(2)),$(call listing,$(1)),\
+  $(if $(if $(2),$(filter-out $(call named,$(1)),$(2)),none),\
+    { echo "make $(1): set SUITE to one of these:"; $(call listing,$(1)); exit 2; } >&2,\
+    $(if $(filter soak,$(1)),$(MAKE) --no-print-directory,$(TOGETHER)) $(2)))
+INTEGRATION = $(call named,integration)
+
+.PHONY: unit smoke lint lint-scripts race-concurrent programs $(INTEGRATION) $(call named,soak)
+
+UNITS = $$($(GO) list ./... | grep -v '^chronik/test/')
+RUN_TESTS = CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -v
+QUIETLY = 2>&1 | scripts/quiet-test.sh
+INSTALL = scripts/clients.sh
+REQUIRE = CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh
+# Tests that run an earlier release, which they build from the repository's history.
+UPGRADES = Release|Upgrade
+
+# make test
+
+# TestS3… need a server, and run in buckets.
+unit: build
+	$(GO) test -p 3 -parallel 6 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(UNITS)
+
+smoke: build
+	CHRONIK_BIN=$(CURDIR)/bin/chronik $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) ./test/smoke ./test/oracle
+
+# make check
+
+lint: build
+	@test -z "$$(gofmt -l cmd internal test | tee /dev/stderr)"
+	$(GO) vet ./...
+	$(GO) tool -modfile=tools/go.mod staticcheck ./...
+	$(GO) test -count=1 ./test/mutate
+
+lint-scripts:
+	$(REQUIRE) shellcheck ruff
+	git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity=warning
+	git ls-files -z '*.py' | xargs -0 .cache/clients/ruff/bin/ruff check --quiet --no-cache
+
+# The packages whose code starts goroutines or has locks. `make race` runs all, with all seeds.
+CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' internal | xargs -n 1 dirname | sort -u | sed 's,^,./,')
+race-concurrent:
+	CGO_ENABLED=1 $(GO) test -race -short -p 3 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
+
+# make integration, the longest first
+
+cluster: build ## integration: three real nodes: replication, restarts, clients and groups under kills, power cuts
+	$(INSTALL) kcat python java gomodules
+	$(RUN_TESTS) -timeout $(TIMEOUT) -skip '$(UPGRADES)' ./test/cluster ./test/node $(QUIETLY)
+
+clients: build ## integration: franz-go, sarama, kafka-go, librdkafka, kafka-python, aiokafka, kafkajs, Java and Kafka's tools
+	$(INSTALL) kcat strace python js java gomodules
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/clients $(QUIETLY)
+
+releases: build ## integration: upgrades from earlier releases and back; their data directories and buckets
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run '$(UPGRADES)' ./test/cluster $(QUIETLY)
+
+tables: build ## integration: tables, read by pyiceberg, DuckDB and Iceberg's library after KILLS (20) of nodes
+	$(INSTALL) tables iceberg
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/tables -kills $(KILLS) $(QUIETLY)
+
+buckets: build ## integration: the access to object stores, with a real S3-compatible server
+	$(INSTALL) versitygw
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run S3 ./internal/bucket $(QUIETLY)
+
+installs: build ## integration: installations from a clone and from each package
+	$(INSTALL) rpm
+	MAKEFLAGS= $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/install $(QUIETLY)
+
+powercut: build ## integration: power cuts on ext4 in a loop-mounted image (needs root)
+	$(RUN_TESTS) -p 1 -timeout $(TIMEOUT) ./test/ext4 ./test/powercut $(QUIETLY)
+
+kills: build ## integration: all acknowledged records after kill -9 and power cuts under load
+	$(INSTALL) kcat
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/crash $(QUIETLY)
+
+fake: build ## integration: responses compared with those of franz-go's kfake
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/oracle/fake $(QUIETLY)
+
+programs:
+	$(INSTALL)
+
+# make soak
+
+chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); SEED repeats a run
+	$(RUN_TESTS) -timeout 180m ./test/chaos -minutes $(MINUTES) -seed $(SEED) $(QUIETLY)
+
+sim: ## soak: storage, streams and whole clusters on fake time, with many seeds (docs/simulation.md)
+	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/wal ./internal/store
+	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/controller/... ./internal/stream ./internal/replica ./internal/search ./internal/table
+	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/log ./internal/group ./internal/vfs
+	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -count=1 -timeout 120m ./internal/sim
+
+mutate: ## soak: tests must detect deliberate violations of the design (docs/mutations.md)
+	$(GO) test -count=1 -timeout 120m -v ./test/mutate -mutate $(QUIETLY)
+
+fuzz: ## soak: each fuzz target for FUZZTIME (10s)
+	@for pkg in $$($(GO) list ./internal/...); do \
+	  for f in $$($(GO) test -list '^Fuzz' $$pkg 2>/dev/null | grep '^Fuzz'); do \
+	    echo "== $$pkg $$f"; $(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; \
+	  done; done
+
+race: ## soak: all unit tests with the race detector (needs gcc)
+	CGO_ENABLED=1 $(GO) test -race -timeout 40m $(UNITS)
+
+oracle: build ## soak: every supported API version, compared with Apache Kafka
+	$(REQUIRE) java
+	CHRONIK_ORACLE=1 $(RUN_TESTS) -p 1 -timeout 30m ./test/oracle/... $(QUIETLY)
+
+conformance: build ## soak: franz-go's integration tests against three nodes; RUN selects tests
+	CHRONIK_CONFORMANCE=1 $(RUN_TESTS) -timeout 60m ./test/conformance $(QUIETLY)
+
+streams: build ## soak: exactly-once processing with Kafka Streams, Kafka Connect and Flink under kills
+	$(REQUIRE) streams flink
+	CHRONIK_STREAMS=1 $(RUN_TESTS) -timeout 60m ./test/streams $(QUIETLY)
+
+crash: build ## soak: like kills, with 1 GB of text (power cuts need root)
+	$(INSTALL) kcat
+	$(RUN_TESTS) -timeout 60m ./test/crash -long $(QUIETLY)
+
+groups: build ## soak: groups of real clients in ROUNDS (10) of kills and pauses of members and coordinators
+	$(INSTALL) python java gomodules
+	$(RUN_TESTS) -timeout 120m ./test/cluster -run 'GroupOf' -rounds $(ROUNDS) $(QUIETLY)
+
+upgrades: build ## soak: like releases, ROUNDS (10) times
+	$(RUN_TESTS) -timeout 60m ./test/cluster -run '$(UPGRADES)' -rounds $(ROUNDS) $(QUIETLY)
+
+stores: build ## soak: buckets, tables after KILLS (20) and a second region with each of STORES (versitygw seaweedfs minio; needs micromamba)
+	$(REQUIRE) $(STORES) tables iceberg
+	for store in $(STORES); do \
+	  export CHRONIK_STORE=$$store; \
+	  $(RUN_TESTS) -timeout 20m -run S3 ./internal/bucket $(QUIETLY) && \
+	  $(RUN_TESTS) -timeout 60m ./test/tables -run TestKills -kills $(KILLS) $(QUIETLY) && \
+	  $(RUN_TESTS) -timeout 20m ./test/cluster -run TestSecondRegion $(QUIETLY) || exit 1; done
+
+archive: build ## soak: SIZE (20) GB to a STORE (versitygw, seaweedfs, minio) in MINUTES (20) and back, while nodes and the store fail
+	$(REQUIRE) $(STORE)
+	$(RUN_TESTS) -timeout 180m ./test/archive -size $(SIZE) -minutes $(MINUTES) -store $(STORE) $(QUIETLY)
+
+producers: build ## soak: latencies with and without tiered storage in STORE, in ROUNDS (10) of half a minute, with the data in DATA (memory)
+	$(REQUIRE) $(STORE)
+	$(RUN_TESTS) -timeout 60m ./test/archive -run TestProducers -size 1 -store $(STORE) -rounds $(ROUNDS) -data '$(DATA)' $(QUIETLY)
+
+day: build ## soak: latencies under RATE (20) MB/s while nodes are upgraded, added, drained, replaced and restarted, in DAYS (3) rounds of 20 minutes (70 GB)
+	$(GO) test -count=1 ./test/chaos -run TestEarlierRelease
+	$(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 180m ./test/chaos -run TestDay -day $(RATE) -rounds $(DAYS) $(QUIETLY)
+
+moves: build ## soak: latencies under RATE (20) MB/s with and without moves of replicas (15 minutes, 60 GB)
+	$(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 60m ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s $(QUIETLY)
+
+scale: build ## soak: what many partitions, connections and consumers cost (docs/scaling.md), about 10 minutes
+	@mkdir -p .run
+	bin/chronik bench scale --dir .run

@@ -47,6 +47,7 @@ func serverSamples(out samples, s server.Stats) {
 	out.counter(closed, closedHelp, s.ConnectionsRefused, "reason", "limit")
 	out.counter(closed, closedHelp, s.ConnectionsIdle, "reason", "idle")
 	out.counter(closed, closedHelp, s.ConnectionsStalled, "reason", "stalled")
+	out.counter(closed, closedHelp, s.ConnectionsRevoked, "reason", "revoked")
 	out.counter("chronik_received_bytes_total", "Bytes received from Kafka clients.", s.BytesIn)
 	out.counter("chronik_sent_bytes_total", "Bytes sent to Kafka clients.", s.BytesOut)
 	out.counter("chronik_sendfile_bytes_total", "Bytes sent to Kafka clients with sendfile.", s.BytesSendfile)

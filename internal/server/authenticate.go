@@ -111,6 +111,7 @@ func (c *connection) endIfRevoked() {
 		return
 	}
 	s := c.server
+	s.counters.revoked.Add(1)
 	s.opts.Logger.Info("connection closed: "+why.Error(), "remote", c.api.Remote, "listener", c.api.Listener)
 	s.goroutines.Go(c.abort) // closing waits for a sendfile call in progress
 }

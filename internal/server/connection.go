@@ -54,17 +54,18 @@ type connection struct {
 	smallFetch bool        // the last Fetch response had few bytes beside records
 	linger     clock.Timer // closes the socket some time after the last response; nil before
 
-	turns         atomic.Int32                 // 0 if no goroutine has the turn; else it increases when there may be more to do
-	writes        atomic.Bool                  // the write loop was started
-	finished      atomic.Bool                  // the last response was written
-	authenticated atomic.Bool                  // set once, on a listener with SASL
-	draining      atomic.Bool                  // no more requests are read, but those in the queue get their responses
-	broken        atomic.Bool                  // no more responses are written
-	pausedUntil   atomic.Int64                 // no requests are read before, in nanoseconds since opened; 0 for no pause
-	pausedBy      atomic.Pointer[quota.Client] // the quotas that caused the pause
-	read          atomic.Int64                 // requests
-	done          atomic.Int64                 // requests that are completed
-	written       atomic.Int64                 // bytes
+	turns         atomic.Int32                      // 0 if no goroutine has the turn; else it increases when there may be more to do
+	writes        atomic.Bool                       // the write loop was started
+	finished      atomic.Bool                       // the last response was written
+	authenticated atomic.Bool                       // set once, on a listener with SASL
+	certificate   atomic.Pointer[clientCertificate] // set once; nil without one
+	draining      atomic.Bool                       // no more requests are read, but those in the queue get their responses
+	broken        atomic.Bool                       // no more responses are written
+	pausedUntil   atomic.Int64                      // no requests are read before, in nanoseconds since opened; 0 for no pause
+	pausedBy      atomic.Pointer[quota.Client]      // the quotas that caused the pause
+	read          atomic.Int64                      // requests
+	done          atomic.Int64                      // requests that are completed
+	written       atomic.Int64                      // bytes
 	writing       atomic.Bool
 	copied        atomic.Int64 // bytes reserved for responses
 	sweep         sweepState
@@ -152,6 +153,7 @@ func (c *connection) handshake() bool {
 	if !ok {
 		return true
 	}
+	files := c.listener.files.source.Current()
 	timer := c.server.opts.Clock.AfterFunc(c.server.opts.Limits.Handshake, func() { _ = c.socket.Close() })
 	err := t.HandshakeContext(c.ctx)
 	timer.Stop()
@@ -171,6 +173,9 @@ func (c *connection) handshake() bool {
 	state := t.ConnectionState()
 	if state.ServerName != "" {
 		c.api.Local.Host = state.ServerName
+	}
+	if len(state.PeerCertificates) > 0 {
+		c.certificate.Store(&clientCertificate{state.PeerCertificates, files})
 	}
 	if c.session != nil || len(state.PeerCertificates) == 0 {
 		return true

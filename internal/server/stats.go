@@ -14,6 +14,7 @@ type Stats struct {
 	ConnectionsRefused  int64 // closed at once because of a limit
 	ConnectionsIdle     int64 // closed because they were idle
 	ConnectionsStalled  int64 // closed because the client did not read its responses, or sent a request too slowly
+	ConnectionsRevoked  int64 // closed because the user, the key of the token or the authority of the certificate was removed
 	BytesIn             int64
 	BytesOut            int64
 	BytesSendfile       int64      // the part of BytesOut sent with sendfile
@@ -58,7 +59,7 @@ const maxKeys = 129
 // counters are the counters of a Server.
 type counters struct {
 	accepted, refusedConnections atomic.Int64
-	idle, stalled                atomic.Int64
+	idle, stalled, revoked       atomic.Int64
 	refused, tlsFailures         atomic.Int64
 	sendfile                     atomic.Int64
 	closedIn, closedOut          atomic.Int64 // bytes of closed connections
@@ -110,6 +111,7 @@ func (s *Server) Stats() Stats {
 	st.ConnectionsRefused = c.refusedConnections.Load()
 	st.ConnectionsIdle = c.idle.Load()
 	st.ConnectionsStalled = c.stalled.Load()
+	st.ConnectionsRevoked = c.revoked.Load()
 	st.BytesSendfile = c.sendfile.Load()
 	st.RequestBytesHeld = s.frames.Used()
 	st.DecodedBytesHeld = s.decoded.used()

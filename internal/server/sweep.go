@@ -81,6 +81,8 @@ func (s *Server) sweepOne(c *connection, now time.Time, framesWaiting, responses
 		why = "the client sends a request too slowly, and others wait for memory"
 	case c.unauthenticated(now):
 		why, counter = "the client has not authenticated in time", &s.counters.idle
+	case c.distrusted(now):
+		why, counter = "the authority of the client's certificate was removed", &s.counters.revoked
 	case c.revoked():
 		c.endIfRevoked()
 		return

@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"sync/atomic"
@@ -76,4 +77,26 @@ func (f *tlsFiles) refresh(now time.Time) {
 		f.checked = now
 		f.source.Refresh()
 	}
+}
+
+// clientCertificate is the verified certificate of a connection.
+type clientCertificate struct {
+	chain []*x509.Certificate
+	files *certs.Loaded // whose authorities have accepted it; owned by the sweeper after the handshake
+}
+
+// distrusted reports whether the authority of the client's certificate was removed from the
+// listener's file. A certificate that has only expired since the handshake stays trusted.
+func (c *connection) distrusted(now time.Time) bool {
+	cert := c.certificate.Load()
+	if cert == nil {
+		return false
+	}
+	files := c.listener.files.source.Current()
+	if files == cert.files {
+		return false
+	}
+	cert.files = files
+	return files.Verify(cert.chain, x509.ExtKeyUsageClientAuth, c.opened) != nil &&
+		files.Verify(cert.chain, x509.ExtKeyUsageClientAuth, certs.LastValid(cert.chain[0], now)) != nil
 }

@@ -107,7 +107,7 @@ func TestDeepDocuments(t *testing.T) {
 func TestFullCaseFolding(t *testing.T) {
 	values := []string{"Straße", "STRASSE", `{"STRA\u1e9eE":"stra\u00dfe"}`, "İstanbul", "I\u0307STANBUL", "istanbul", "DİYARBAKIR", "Diyarbakır", "oﬃce", "ΑΊΜΑ αι\u0301μα"}
 	expect(t, values, map[string]string{
-		"strasse": "0 1 2", "STRAẞE": "0 1 2", "stras*": "0 1 2", "strasse:STRASSE": "2", "value=Straße": "0",
+		"strasse": "0 1 2", "STRAẞE": "0 1 2", "stras*": "0 1 2", "off*": "8", "strasse:STRASSE": "2", "value=Straße": "0",
 		"istanbul": "3 4 5", "İSTANBUL": "3 4 5", "diyarbakır": "6 7", "office": "8", `"αίμα αίμα"`: "9",
 	})
 }
@@ -118,11 +118,11 @@ func TestBeforeHidden(t *testing.T) {
 		if folded := text.Fold([]byte(string(r))); folded[0] >= utf8.RuneSelf && r != '\u0307' {
 			continue
 		}
-		for _, at := range []int{0, 7, 31, 32, 2045, 2047, 2048, 5000} {
+		for _, at := range []int{0, 7, 4093, 4095, 4096, 9000} {
 			for _, hider := range []string{string(r), fmt.Sprintf(`\u%04x`, r)} {
 				for _, after := range []int{0, 40} {
 					data := strings.Repeat("é", at/2) + strings.Repeat("x", at%2) + hider + strings.Repeat("x", after)
-					if got := beforeHidden([]byte(data)); got != at {
+					if got := beforeHidden([]byte(data), hidingLeads("i"+string(r))); got != at {
 						t.Fatalf("%+q at %d is found at %d", hider, at, got)
 					}
 				}

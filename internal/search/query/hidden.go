@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
-	"math/bits"
+	"slices"
 	"unicode/utf8"
 
 	"chronik/internal/search/text"
@@ -13,12 +13,31 @@ import (
 // A record can have a word without the bytes of its needle: "gr\u006fss" and groß are both gross.
 // Such records are always compared.
 
+// hidingLeads returns the first bytes in UTF-8 of the characters that may hide a needle of a query.
+func hidingLeads(query string) (leads []byte) {
+	folded := text.Fold([]byte(query))
+	for r, folding := range text.FoldingsToASCII() {
+		hides := bytes.Contains(folded, []byte(folding))
+		for n := 1; n < len(folding); n++ { // gros* finds groß
+			hides = hides || bytes.Contains(folded, []byte(folding[:n]+"*"))
+		}
+		if lead := string(r)[0]; hides && !slices.Contains(leads, lead) {
+			leads = append(leads, lead)
+		}
+	}
+	return leads
+}
+
 // beforeHidden returns the number of bytes before the first character that may hide a needle.
-func beforeHidden(data []byte) int {
-	const step = 2 << 10 // neither search runs far beyond what the other one finds
+func beforeHidden(data, leads []byte) int {
+	const step = 4 << 10 // no search runs far beyond what another one finds
 	for at := 0; at < len(data); at += step {
 		limit := min(step, len(data)-at)
-		if n := beforeFolded(data[at:], beforeEscape(data[at:], limit)); n < limit {
+		n := beforeEscape(data[at:], limit)
+		for _, lead := range leads {
+			n = beforeFolded(data[at:], n, lead)
+		}
+		if n < limit {
 			return at + n
 		}
 	}
@@ -46,34 +65,17 @@ func beforeEscape(data []byte, limit int) int {
 	}
 }
 
-// beforeFolded returns the position of the first character that folds to ASCII; limit if none
-// begins before it.
-func beforeFolded(data []byte, limit int) int {
-	const highBits = 0x8080808080808080
-	le, at := binary.LittleEndian, 0
-	for ; at+32 <= limit; at += 32 {
-		b := data[at : at+32]
-		if (le.Uint64(b)|le.Uint64(b[8:])|le.Uint64(b[16:])|le.Uint64(b[24:]))&highBits == 0 {
-			continue
+// beforeFolded returns the position of the first character that begins with lead and folds to
+// ASCII; limit if none begins before it.
+func beforeFolded(data []byte, limit int, lead byte) int {
+	for at := 0; ; at++ {
+		i := bytes.IndexByte(data[at:limit], lead)
+		if i < 0 {
+			return limit
 		}
-		for i := 0; i < 32; i += 8 {
-			x := le.Uint64(b[i:])
-			for leads := x & (x << 1) & highBits; leads != 0; leads &= leads - 1 {
-				if p := at + i + bits.TrailingZeros64(leads)/8; foldingLeads[data[p]] && foldsAt(data[p:]) {
-					return p
-				}
-			}
+		at += i
+		if r, _ := utf8.DecodeRune(data[at:]); text.FoldsToASCII(r) {
+			return at
 		}
 	}
-	for ; at < limit && !(foldingLeads[data[at]] && foldsAt(data[at:])); at++ {
-	}
-	return at
-}
-
-// foldingLeads has the first bytes in UTF-8 of the characters that fold to ASCII.
-var foldingLeads = [256]bool{0xc3: true, 0xc4: true, 0xc5: true, 0xcc: true, 0xe1: true, 0xe2: true, 0xef: true}
-
-func foldsAt(data []byte) bool {
-	r, _ := utf8.DecodeRune(data)
-	return text.FoldsToASCII(r)
 }

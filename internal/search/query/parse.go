@@ -44,7 +44,7 @@ func Parse(query string) (*Query, error) {
 		return nil, p.fail(p.at, "there is no opening parenthesis for this one; quote text with parentheses: \"f(x)\"")
 	}
 	q := newQuery(root)
-	q.hints = p.hints
+	q.hints, q.leads = p.hints, hidingLeads(query)
 	return q, nil
 }
 

@@ -11,6 +11,7 @@ import (
 type Query struct {
 	root    condition // nil matches all records
 	needles []clause
+	leads   []byte // see hidingLeads
 	// fieldsOnly is set if the words of records are not needed.
 	fieldsOnly bool
 	hints      []string
@@ -92,7 +93,7 @@ func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit
 // is none.
 func (s *Scanner) seek(data []byte, from int) int {
 	if s.hidden < from {
-		s.hidden = from + beforeHidden(data[from:])
+		s.hidden = from + beforeHidden(data[from:], s.Query.leads)
 	}
 	first := s.hidden
 	needles := s.Query.needles[0]

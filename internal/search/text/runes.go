@@ -1,6 +1,8 @@
 package text
 
 import (
+	"iter"
+	"maps"
 	"strings"
 	"sync"
 	"unicode"
@@ -40,10 +42,11 @@ type runeInfo struct {
 type runeTable struct {
 	info    [tableRunes + ligatures]runeInfo
 	several map[rune]string
+	toASCII map[rune]string
 }
 
 var runes = sync.OnceValue(func() *runeTable {
-	t := &runeTable{several: map[rune]string{}}
+	t := &runeTable{several: map[rune]string{}, toASCII: map[rune]string{dotAbove: "i"}}
 	for i := range t.info {
 		r := rune(i)
 		if i >= tableRunes {
@@ -55,7 +58,10 @@ var runes = sync.OnceValue(func() *runeTable {
 			if info.folded, _ = utf8.DecodeRuneInString(folded); utf8.RuneCountInString(folded) > 1 {
 				info.folded, t.several[r] = 0, folded
 			}
-			info.toASCII = r == dotAbove || r >= utf8.RuneSelf && folded[0] < utf8.RuneSelf
+			if r >= utf8.RuneSelf && folded[0] < utf8.RuneSelf {
+				t.toASCII[r] = folded
+			}
+			info.toASCII = t.toASCII[r] != ""
 		}
 		t.info[i] = info
 	}
@@ -102,6 +108,10 @@ func FoldsToASCII(r rune) bool {
 	info := runes().of(r)
 	return info != nil && info.toASCII
 }
+
+// FoldingsToASCII returns the characters of FoldsToASCII, each with the text that it is part of
+// when it is folded.
+func FoldingsToASCII() iter.Seq2[rune, string] { return maps.All(runes().toASCII) }
 
 func classOf(r rune) class {
 	switch {

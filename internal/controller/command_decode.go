@@ -57,18 +57,16 @@ func decodeCommand(data []byte) (Command, error) {
 	case *pb.Command_ChangeScramCredentials:
 		c.Command = changeScramOf(k.ChangeScramCredentials)
 	case *pb.Command_ChangeQuotas:
-		change := metadata.ChangeQuotas{Reason: k.ChangeQuotas.GetReason()}
-		for _, m := range k.ChangeQuotas.GetQuotas() {
-			entity, values := metadata.QuotaOf(m)
-			change.Changes = append(change.Changes, metadata.QuotaChange{Entity: entity, Values: values})
-		}
-		c.Command = change
+		c.Command = changeQuotasOf(k.ChangeQuotas)
 	case *pb.Command_RaiseLevel:
 		c.Command = decide.RaiseLevel{To: level.Level(k.RaiseLevel.GetLevel())}
 	case *pb.Command_ChangeVoter:
 		c.Command, err = changeVoterOf(k.ChangeVoter)
 	case *pb.Command_ChangeTier:
 		c.Command, err = changeTierOf(k.ChangeTier)
+	case *pb.Command_ClaimBucket:
+		claim, invalid := metadata.ClaimOf(k.ClaimBucket.GetClaim())
+		c.Command, err = metadata.ClaimBucket{Claim: claim, Forced: k.ClaimBucket.GetForced()}, invalid
 	case *pb.Command_ForgetTier:
 		id, invalid := topicIDOf(k.ForgetTier.GetTopicId())
 		c.Command, err = decide.ForgetTier{ID: id}, invalid
@@ -85,6 +83,15 @@ func decodeCommand(data []byte) (Command, error) {
 		return Command{}, fmt.Errorf("decode a command: %w", err)
 	}
 	return c, nil
+}
+
+func changeQuotasOf(cmd *pb.ChangeQuotas) metadata.ChangeQuotas {
+	change := metadata.ChangeQuotas{Reason: cmd.GetReason()}
+	for _, m := range cmd.GetQuotas() {
+		entity, values := metadata.QuotaOf(m)
+		change.Changes = append(change.Changes, metadata.QuotaChange{Entity: entity, Values: values})
+	}
+	return change
 }
 
 func topicIDOf(id []byte) (kafka.TopicID, error) {

@@ -67,14 +67,12 @@ func encodeCommand(c Command) ([]byte, error) {
 	case metadata.ChangeTier:
 		m.Kind = &pb.Command_ChangeTier{ChangeTier: &pb.ChangeTier{TopicId: k.Partition.Topic[:], Index: k.Partition.Partition, LeaderEpoch: int32(k.LeaderEpoch),
 			Base: k.Base[:], Tier: metadata.TierMessage(&k.Tier), Reason: utf8Text(k.Reason)}}
+	case metadata.ClaimBucket:
+		m.Kind = &pb.Command_ClaimBucket{ClaimBucket: &pb.ClaimBucket{Claim: metadata.ClaimMessage(k.Claim), Forced: k.Forced}}
 	case decide.ForgetTier:
 		m.Kind = &pb.Command_ForgetTier{ForgetTier: &pb.ForgetTier{TopicId: k.ID[:]}}
 	case metadata.MirrorPartitions:
-		mirror := &pb.MirrorPartitions{TopicId: k.Topic[:], Reason: utf8Text(k.Reason)}
-		for _, p := range k.Partitions {
-			mirror.Partitions = append(mirror.Partitions, &pb.MirrorPartition{Index: p.Index, Tier: metadata.TierMessage(p.Tier), LeaderEpoch: int32(p.LeaderEpoch)})
-		}
-		m.Kind = &pb.Command_MirrorPartitions{MirrorPartitions: mirror}
+		m.Kind = &pb.Command_MirrorPartitions{MirrorPartitions: mirrorMessage(k)}
 	case decide.Promote:
 		m.Kind = &pb.Command_Promote{Promote: &pb.Promote{Directory: k.Directory}}
 	case describeQuorum:
@@ -83,6 +81,14 @@ func encodeCommand(c Command) ([]byte, error) {
 		return nil, fmt.Errorf("commands of type %T cannot be forwarded", k)
 	}
 	return proto.Marshal(m)
+}
+
+func mirrorMessage(k metadata.MirrorPartitions) *pb.MirrorPartitions {
+	mirror := &pb.MirrorPartitions{TopicId: k.Topic[:], Reason: utf8Text(k.Reason)}
+	for _, p := range k.Partitions {
+		mirror.Partitions = append(mirror.Partitions, &pb.MirrorPartition{Index: p.Index, Tier: metadata.TierMessage(p.Tier), LeaderEpoch: int32(p.LeaderEpoch)})
+	}
+	return mirror
 }
 
 // utf8Text makes a text valid for protobuf. It is for texts that people read; names and values that are not UTF-8 fail to encode.

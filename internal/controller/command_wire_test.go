@@ -60,6 +60,7 @@ func wireCommands() []Command {
 		{Command: metadata.ChangeTier{Partition: tp, LeaderEpoch: 6, Base: [16]byte{1}, Reason: "upload",
 			Tier: metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}},
 		{Command: decide.ForgetTier{ID: kafka.TopicID{8}}},
+		{Command: metadata.ClaimBucket{Claim: metadata.Claim{ID: [16]byte{9}, Number: 3}, Forced: true}},
 		{Command: decide.CreateTopics{Topics: []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{5}, Partitions: 2, ReplicationFactor: 1, ForkOf: kafka.TopicID{6},
 			Tiers: []metadata.Tier{{Start: 1, End: 2, Manifest: [16]byte{3}}, {}}, Shares: []metadata.Share{{Topic: kafka.TopicID{6}, Ends: []kafka.Offset{2, 0}}}}}}},
 	}

@@ -139,6 +139,7 @@ func repeatable(command any) bool {
 	case metadata.SetConfig: // then the second run fails, because the resource has changed, and the caller looks again
 		return c.Base > 0
 	case decide.CreateTopics, metadata.RegisterBroker, decide.AllocateProducerIDs, decide.SkipProducerIDs, decide.RaiseLevel, metadata.ChangeTier, decide.ForgetTier,
+		metadata.ClaimBucket,
 		metadata.MirrorPartitions, decide.Promote:
 		return true
 	}

@@ -26,6 +26,12 @@ func (c *Controller) ForgetTier(ctx context.Context, id kafka.TopicID) error {
 	return err
 }
 
+// ClaimBucket adds a claim to the image's claims.
+func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) error {
+	_, err := c.run(ctx, cmd, false)
+	return err
+}
+
 // checkTierLevel is called by the sender, because a controller of an older release would skip the fields of a tier.
 func (c *Controller) checkTierLevel(ctx context.Context) error {
 	if c.Image().Level() < metadata.TierLevel && c.Barrier(ctx) == nil && c.Image().Level() < metadata.TierLevel {

@@ -79,6 +79,8 @@ func (f *fold) record(r *pb.Record) {
 		f.tierChanged(meta, k.TierChanged)
 	case *pb.Record_TierForgotten:
 		f.img.dropped = f.img.dropped.without(kafka.TopicID(k.TierForgotten.GetTopicId()))
+	case *pb.Record_BucketClaimed:
+		f.bucketClaimed(k.BucketClaimed)
 	case *pb.Record_SecretCreated:
 		if f.img.secret == nil {
 			f.img.secret = slices.Clone(k.SecretCreated.GetSecret())

@@ -67,6 +67,8 @@ func check(r *pb.Record) error {
 		return checkScram(k.ScramCredentialChanged.GetCredential())
 	case *pb.Record_QuotaChanged:
 		return checkQuota(k.QuotaChanged)
+	case *pb.Record_BucketClaimed:
+		return id("ID of a claim", k.BucketClaimed.GetId())
 	case *pb.Record_SecretCreated:
 		return checkSecret(k.SecretCreated.GetSecret())
 	case *pb.Record_ConfigChanged, *pb.Record_BrokerFencing, *pb.Record_BrokerRemoved,

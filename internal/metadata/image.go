@@ -46,6 +46,7 @@ type Image struct {
 	dropped tree[kafka.TopicID, DroppedTier]
 	forks   tree[kafka.TopicID, []kafka.TopicID] // the topics with a Share of the key
 	secret  []byte
+	claims  []Claim // oldest first; replaced by each change
 }
 
 type resourceConfig struct {

@@ -120,6 +120,9 @@ func (img *Image) items() iter.Seq[*pb.SnapshotItem] {
 			FormedWithUsers:  img.formedWithUsers,
 		}
 		header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
+		for _, c := range img.claims {
+			header.Claims = append(header.Claims, ClaimMessage(c))
+		}
 		for _, id := range img.deleted {
 			header.DeletedTopics = append(header.DeletedTopics, id[:])
 		}

@@ -188,6 +188,13 @@ func (r *SnapshotReader) start(m *pb.SnapshotHeader) error {
 	r.img.formedWithUsers = m.GetFormedWithUsers()
 	r.img.nextProducerID = kafka.ProducerID(m.GetNextProducerId())
 	r.img.configsEmptied = Offset(m.GetConfigsEmptied())
+	for _, c := range m.GetClaims() {
+		claim, err := ClaimOf(c)
+		if err != nil {
+			return err
+		}
+		r.img.claims = append(r.img.claims, claim)
+	}
 	if m.Secret != nil {
 		if err := checkSecret(m.GetSecret()); err != nil {
 			return err

@@ -60,6 +60,8 @@ type Store interface {
 	SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error
 	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It fails while forks have records in them.
 	ForgetTier(ctx context.Context, id kafka.TopicID) error
+	// ClaimBucket adds a claim to Image.Claims.
+	ClaimBucket(ctx context.Context, cmd ClaimBucket) error
 }
 
 // CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults, and with Assignment, which contains the

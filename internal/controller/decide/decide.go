@@ -119,6 +119,8 @@ func (s State) Decide(command any) (Decision, error) {
 		return s.changeQuotas(c)
 	case metadata.ChangeTier:
 		return s.changeTier(c)
+	case metadata.ClaimBucket:
+		return s.claimBucket(c)
 	case ForgetTier:
 		return s.forgetTier(c)
 	case metadata.MirrorPartitions:

@@ -129,3 +129,21 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 	}
 	return nil
 }
+
+// claimBucket ignores a claim that the image has: an earlier attempt succeeded.
+func (s State) claimBucket(c metadata.ClaimBucket) (Decision, error) {
+	if at := s.Image.Level(); at < metadata.ClaimLevel {
+		return Decision{}, kafka.ErrUnsupportedVersion.With("claims on the bucket exist from cluster level %d on, and the cluster is at level %d", metadata.ClaimLevel, at)
+	}
+	if _, ok := s.Image.Claim(c.Claim.ID); ok {
+		return Decision{}, nil
+	}
+	d := Decision{Records: []*pb.Record{{Reason: "claim on the bucket", Kind: &pb.Record_BucketClaimed{BucketClaimed: metadata.ClaimMessage(c.Claim)}}}}
+	if c.Forced {
+		d.Records = append(d.Records, &pb.Record{
+			Reason: "an operator claimed the bucket",
+			Kind:   &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: metadata.PromotedEpochs}},
+		})
+	}
+	return d, nil
+}

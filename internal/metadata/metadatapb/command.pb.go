@@ -73,7 +73,7 @@ func (x HelloAnswer_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloAnswer_State.Descriptor instead.
 func (HelloAnswer_State) EnumDescriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{30, 0}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{31, 0}
 }
 
 // Command is a forwarded command. Exactly one kind is set.
@@ -107,6 +107,7 @@ type Command struct {
 	//	*Command_ForgetTier
 	//	*Command_MirrorPartitions
 	//	*Command_Promote
+	//	*Command_ClaimBucket
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -359,6 +360,15 @@ func (x *Command) GetPromote() *Promote {
 	return nil
 }
 
+func (x *Command) GetClaimBucket() *ClaimBucket {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ClaimBucket); ok {
+			return x.ClaimBucket
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -447,6 +457,10 @@ type Command_Promote struct {
 	Promote *Promote `protobuf:"bytes,33,opt,name=promote,proto3,oneof"`
 }
 
+type Command_ClaimBucket struct {
+	ClaimBucket *ClaimBucket `protobuf:"bytes,40,opt,name=claim_bucket,json=claimBucket,proto3,oneof"` // from level 8 on
+}
+
 func (*Command_CreateTopics) isCommand_Kind() {}
 
 func (*Command_DeleteTopic) isCommand_Kind() {}
@@ -488,6 +502,8 @@ func (*Command_ForgetTier) isCommand_Kind() {}
 func (*Command_MirrorPartitions) isCommand_Kind() {}
 
 func (*Command_Promote) isCommand_Kind() {}
+
+func (*Command_ClaimBucket) isCommand_Kind() {}
 
 // Answer is the answer to a Command.
 type Answer struct {
@@ -2017,6 +2033,58 @@ func (x *ChangeTier) GetReason() string {
 	return ""
 }
 
+type ClaimBucket struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claim         *BucketClaim           `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
+	Forced        bool                   `protobuf:"varint,2,opt,name=forced,proto3" json:"forced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimBucket) Reset() {
+	*x = ClaimBucket{}
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimBucket) ProtoMessage() {}
+
+func (x *ClaimBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimBucket.ProtoReflect.Descriptor instead.
+func (*ClaimBucket) Descriptor() ([]byte, []int) {
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ClaimBucket) GetClaim() *BucketClaim {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+func (x *ClaimBucket) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
+}
+
 type ForgetTier struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
@@ -2026,7 +2094,7 @@ type ForgetTier struct {
 
 func (x *ForgetTier) Reset() {
 	*x = ForgetTier{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[24]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2106,7 @@ func (x *ForgetTier) String() string {
 func (*ForgetTier) ProtoMessage() {}
 
 func (x *ForgetTier) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[24]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2119,7 @@ func (x *ForgetTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetTier.ProtoReflect.Descriptor instead.
 func (*ForgetTier) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{24}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ForgetTier) GetTopicId() []byte {
@@ -2071,7 +2139,7 @@ type TopicPartition struct {
 
 func (x *TopicPartition) Reset() {
 	*x = TopicPartition{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[25]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2151,7 @@ func (x *TopicPartition) String() string {
 func (*TopicPartition) ProtoMessage() {}
 
 func (x *TopicPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[25]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2164,7 @@ func (x *TopicPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartition.ProtoReflect.Descriptor instead.
 func (*TopicPartition) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{25}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TopicPartition) GetTopicId() []byte {
@@ -2130,7 +2198,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[26]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2210,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[26]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2223,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{26}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Heartbeat) GetBroker() int32 {
@@ -2234,7 +2302,7 @@ type HeartbeatAnswer struct {
 
 func (x *HeartbeatAnswer) Reset() {
 	*x = HeartbeatAnswer{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[27]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2314,7 @@ func (x *HeartbeatAnswer) String() string {
 func (*HeartbeatAnswer) ProtoMessage() {}
 
 func (x *HeartbeatAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[27]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2327,7 @@ func (x *HeartbeatAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAnswer.ProtoReflect.Descriptor instead.
 func (*HeartbeatAnswer) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{27}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HeartbeatAnswer) GetFenced() bool {
@@ -2307,7 +2375,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[28]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2387,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[28]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2400,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{28}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RaiseLevel) GetLevel() int32 {
@@ -2353,7 +2421,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[29]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2365,7 +2433,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[29]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2378,7 +2446,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{29}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Hello) GetVoters() string {
@@ -2409,7 +2477,7 @@ type HelloAnswer struct {
 
 func (x *HelloAnswer) Reset() {
 	*x = HelloAnswer{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[30]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2489,7 @@ func (x *HelloAnswer) String() string {
 func (*HelloAnswer) ProtoMessage() {}
 
 func (x *HelloAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[30]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2502,7 @@ func (x *HelloAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloAnswer.ProtoReflect.Descriptor instead.
 func (*HelloAnswer) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{30}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HelloAnswer) GetState() HelloAnswer_State {
@@ -2511,7 +2579,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[31]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2591,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[31]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2604,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{31}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Form) GetChallenge() []byte {
@@ -2567,7 +2635,7 @@ type RaftPart struct {
 
 func (x *RaftPart) Reset() {
 	*x = RaftPart{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[32]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2579,7 +2647,7 @@ func (x *RaftPart) String() string {
 func (*RaftPart) ProtoMessage() {}
 
 func (x *RaftPart) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[32]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2592,7 +2660,7 @@ func (x *RaftPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftPart.ProtoReflect.Descriptor instead.
 func (*RaftPart) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{32}
+	return file_internal_metadata_metadatapb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RaftPart) GetTransfer() uint64 {
@@ -2650,7 +2718,7 @@ type CreateTopics_Topic struct {
 
 func (x *CreateTopics_Topic) Reset() {
 	*x = CreateTopics_Topic{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[33]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2730,7 @@ func (x *CreateTopics_Topic) String() string {
 func (*CreateTopics_Topic) ProtoMessage() {}
 
 func (x *CreateTopics_Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[33]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2842,7 @@ type CreateTopicsAnswer_Topic struct {
 
 func (x *CreateTopicsAnswer_Topic) Reset() {
 	*x = CreateTopicsAnswer_Topic{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[34]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2854,7 @@ func (x *CreateTopicsAnswer_Topic) String() string {
 func (*CreateTopicsAnswer_Topic) ProtoMessage() {}
 
 func (x *CreateTopicsAnswer_Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[34]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2843,7 +2911,7 @@ type ReassignPartitions_Partition struct {
 
 func (x *ReassignPartitions_Partition) Reset() {
 	*x = ReassignPartitions_Partition{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[35]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +2923,7 @@ func (x *ReassignPartitions_Partition) String() string {
 func (*ReassignPartitions_Partition) ProtoMessage() {}
 
 func (x *ReassignPartitions_Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[35]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2916,7 +2984,7 @@ type ErrorsAnswer_Result struct {
 
 func (x *ErrorsAnswer_Result) Reset() {
 	*x = ErrorsAnswer_Result{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[36]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2928,7 +2996,7 @@ func (x *ErrorsAnswer_Result) String() string {
 func (*ErrorsAnswer_Result) ProtoMessage() {}
 
 func (x *ErrorsAnswer_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[36]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +3039,7 @@ type DescribeQuorumAnswer_Member struct {
 
 func (x *DescribeQuorumAnswer_Member) Reset() {
 	*x = DescribeQuorumAnswer_Member{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[37]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3051,7 @@ func (x *DescribeQuorumAnswer_Member) String() string {
 func (*DescribeQuorumAnswer_Member) ProtoMessage() {}
 
 func (x *DescribeQuorumAnswer_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[37]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3044,7 +3112,7 @@ type UpdateISR_Member struct {
 
 func (x *UpdateISR_Member) Reset() {
 	*x = UpdateISR_Member{}
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[38]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3124,7 @@ func (x *UpdateISR_Member) String() string {
 func (*UpdateISR_Member) ProtoMessage() {}
 
 func (x *UpdateISR_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[38]
+	mi := &file_internal_metadata_metadatapb_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3158,7 @@ var File_internal_metadata_metadatapb_command_proto protoreflect.FileDescriptor
 
 const file_internal_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\n" +
-	"*internal/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a+internal/metadata/metadatapb/metadata.proto\"\xcf\r\n" +
+	"*internal/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a+internal/metadata/metadatapb/metadata.proto\"\x96\x0e\n" +
 	"\aCommand\x12#\n" +
 	"\rvalidate_only\x18\x01 \x01(\bR\fvalidateOnly\x12\x1d\n" +
 	"\n" +
@@ -3123,7 +3191,8 @@ const file_internal_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\vforget_tier\x18\x1f \x01(\v2\x1f.chronik.metadata.v1.ForgetTierH\x00R\n" +
 	"forgetTier\x12T\n" +
 	"\x11mirror_partitions\x18  \x01(\v2%.chronik.metadata.v1.MirrorPartitionsH\x00R\x10mirrorPartitions\x128\n" +
-	"\apromote\x18! \x01(\v2\x1c.chronik.metadata.v1.PromoteH\x00R\apromoteB\x06\n" +
+	"\apromote\x18! \x01(\v2\x1c.chronik.metadata.v1.PromoteH\x00R\apromote\x12E\n" +
+	"\fclaim_bucket\x18( \x01(\v2 .chronik.metadata.v1.ClaimBucketH\x00R\vclaimBucketB\x06\n" +
 	"\x04kindJ\x04\b\x11\x10\x12J\x04\b\x12\x10\x13J\x04\b\x16\x10\x17\"\xa1\x04\n" +
 	"\x06Answer\x12\x1d\n" +
 	"\n" +
@@ -3285,7 +3354,10 @@ const file_internal_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12\x12\n" +
 	"\x04base\x18\x04 \x01(\fR\x04base\x12-\n" +
 	"\x04tier\x18\x05 \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"'\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"]\n" +
+	"\vClaimBucket\x126\n" +
+	"\x05claim\x18\x01 \x01(\v2 .chronik.metadata.v1.BucketClaimR\x05claim\x12\x16\n" +
+	"\x06forced\x18\x02 \x01(\bR\x06forced\"'\n" +
 	"\n" +
 	"ForgetTier\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\"A\n" +
@@ -3352,7 +3424,7 @@ func file_internal_metadata_metadatapb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_metadata_metadatapb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_internal_metadata_metadatapb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_internal_metadata_metadatapb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_internal_metadata_metadatapb_command_proto_goTypes = []any{
 	(HelloAnswer_State)(0),               // 0: chronik.metadata.v1.HelloAnswer.State
 	(*Command)(nil),                      // 1: chronik.metadata.v1.Command
@@ -3379,33 +3451,35 @@ var file_internal_metadata_metadatapb_command_proto_goTypes = []any{
 	(*SetPartitionLeader)(nil),           // 22: chronik.metadata.v1.SetPartitionLeader
 	(*UpdateISR)(nil),                    // 23: chronik.metadata.v1.UpdateISR
 	(*ChangeTier)(nil),                   // 24: chronik.metadata.v1.ChangeTier
-	(*ForgetTier)(nil),                   // 25: chronik.metadata.v1.ForgetTier
-	(*TopicPartition)(nil),               // 26: chronik.metadata.v1.TopicPartition
-	(*Heartbeat)(nil),                    // 27: chronik.metadata.v1.Heartbeat
-	(*HeartbeatAnswer)(nil),              // 28: chronik.metadata.v1.HeartbeatAnswer
-	(*RaiseLevel)(nil),                   // 29: chronik.metadata.v1.RaiseLevel
-	(*Hello)(nil),                        // 30: chronik.metadata.v1.Hello
-	(*HelloAnswer)(nil),                  // 31: chronik.metadata.v1.HelloAnswer
-	(*Form)(nil),                         // 32: chronik.metadata.v1.Form
-	(*RaftPart)(nil),                     // 33: chronik.metadata.v1.RaftPart
-	(*CreateTopics_Topic)(nil),           // 34: chronik.metadata.v1.CreateTopics.Topic
-	(*CreateTopicsAnswer_Topic)(nil),     // 35: chronik.metadata.v1.CreateTopicsAnswer.Topic
-	(*ReassignPartitions_Partition)(nil), // 36: chronik.metadata.v1.ReassignPartitions.Partition
-	(*ErrorsAnswer_Result)(nil),          // 37: chronik.metadata.v1.ErrorsAnswer.Result
-	(*DescribeQuorumAnswer_Member)(nil),  // 38: chronik.metadata.v1.DescribeQuorumAnswer.Member
-	(*UpdateISR_Member)(nil),             // 39: chronik.metadata.v1.UpdateISR.Member
-	(*BrokerList)(nil),                   // 40: chronik.metadata.v1.BrokerList
-	(*ConfigEntry)(nil),                  // 41: chronik.metadata.v1.ConfigEntry
-	(*Tier)(nil),                         // 42: chronik.metadata.v1.Tier
-	(*BrokerRegistered)(nil),             // 43: chronik.metadata.v1.BrokerRegistered
-	(*AclRule)(nil),                      // 44: chronik.metadata.v1.AclRule
-	(*ScramCredential)(nil),              // 45: chronik.metadata.v1.ScramCredential
-	(*QuotaChanged)(nil),                 // 46: chronik.metadata.v1.QuotaChanged
-	(*ClusterFormed)(nil),                // 47: chronik.metadata.v1.ClusterFormed
-	(*Voter)(nil),                        // 48: chronik.metadata.v1.Voter
-	(*Share)(nil),                        // 49: chronik.metadata.v1.Share
-	(*SnapshotTopic)(nil),                // 50: chronik.metadata.v1.SnapshotTopic
-	(*Partition)(nil),                    // 51: chronik.metadata.v1.Partition
+	(*ClaimBucket)(nil),                  // 25: chronik.metadata.v1.ClaimBucket
+	(*ForgetTier)(nil),                   // 26: chronik.metadata.v1.ForgetTier
+	(*TopicPartition)(nil),               // 27: chronik.metadata.v1.TopicPartition
+	(*Heartbeat)(nil),                    // 28: chronik.metadata.v1.Heartbeat
+	(*HeartbeatAnswer)(nil),              // 29: chronik.metadata.v1.HeartbeatAnswer
+	(*RaiseLevel)(nil),                   // 30: chronik.metadata.v1.RaiseLevel
+	(*Hello)(nil),                        // 31: chronik.metadata.v1.Hello
+	(*HelloAnswer)(nil),                  // 32: chronik.metadata.v1.HelloAnswer
+	(*Form)(nil),                         // 33: chronik.metadata.v1.Form
+	(*RaftPart)(nil),                     // 34: chronik.metadata.v1.RaftPart
+	(*CreateTopics_Topic)(nil),           // 35: chronik.metadata.v1.CreateTopics.Topic
+	(*CreateTopicsAnswer_Topic)(nil),     // 36: chronik.metadata.v1.CreateTopicsAnswer.Topic
+	(*ReassignPartitions_Partition)(nil), // 37: chronik.metadata.v1.ReassignPartitions.Partition
+	(*ErrorsAnswer_Result)(nil),          // 38: chronik.metadata.v1.ErrorsAnswer.Result
+	(*DescribeQuorumAnswer_Member)(nil),  // 39: chronik.metadata.v1.DescribeQuorumAnswer.Member
+	(*UpdateISR_Member)(nil),             // 40: chronik.metadata.v1.UpdateISR.Member
+	(*BrokerList)(nil),                   // 41: chronik.metadata.v1.BrokerList
+	(*ConfigEntry)(nil),                  // 42: chronik.metadata.v1.ConfigEntry
+	(*Tier)(nil),                         // 43: chronik.metadata.v1.Tier
+	(*BrokerRegistered)(nil),             // 44: chronik.metadata.v1.BrokerRegistered
+	(*AclRule)(nil),                      // 45: chronik.metadata.v1.AclRule
+	(*ScramCredential)(nil),              // 46: chronik.metadata.v1.ScramCredential
+	(*QuotaChanged)(nil),                 // 47: chronik.metadata.v1.QuotaChanged
+	(*BucketClaim)(nil),                  // 48: chronik.metadata.v1.BucketClaim
+	(*ClusterFormed)(nil),                // 49: chronik.metadata.v1.ClusterFormed
+	(*Voter)(nil),                        // 50: chronik.metadata.v1.Voter
+	(*Share)(nil),                        // 51: chronik.metadata.v1.Share
+	(*SnapshotTopic)(nil),                // 52: chronik.metadata.v1.SnapshotTopic
+	(*Partition)(nil),                    // 53: chronik.metadata.v1.Partition
 }
 var file_internal_metadata_metadatapb_command_proto_depIdxs = []int32{
 	3,  // 0: chronik.metadata.v1.Command.create_topics:type_name -> chronik.metadata.v1.CreateTopics
@@ -3417,8 +3491,8 @@ var file_internal_metadata_metadatapb_command_proto_depIdxs = []int32{
 	13, // 6: chronik.metadata.v1.Command.unregister_broker:type_name -> chronik.metadata.v1.UnregisterBroker
 	22, // 7: chronik.metadata.v1.Command.set_partition_leader:type_name -> chronik.metadata.v1.SetPartitionLeader
 	23, // 8: chronik.metadata.v1.Command.update_isr:type_name -> chronik.metadata.v1.UpdateISR
-	27, // 9: chronik.metadata.v1.Command.heartbeat:type_name -> chronik.metadata.v1.Heartbeat
-	29, // 10: chronik.metadata.v1.Command.raise_level:type_name -> chronik.metadata.v1.RaiseLevel
+	28, // 9: chronik.metadata.v1.Command.heartbeat:type_name -> chronik.metadata.v1.Heartbeat
+	30, // 10: chronik.metadata.v1.Command.raise_level:type_name -> chronik.metadata.v1.RaiseLevel
 	14, // 11: chronik.metadata.v1.Command.reassign_partitions:type_name -> chronik.metadata.v1.ReassignPartitions
 	16, // 12: chronik.metadata.v1.Command.change_acls:type_name -> chronik.metadata.v1.ChangeAcls
 	17, // 13: chronik.metadata.v1.Command.change_scram_credentials:type_name -> chronik.metadata.v1.ChangeScramCredentials
@@ -3426,47 +3500,49 @@ var file_internal_metadata_metadatapb_command_proto_depIdxs = []int32{
 	19, // 15: chronik.metadata.v1.Command.change_voter:type_name -> chronik.metadata.v1.ChangeVoter
 	20, // 16: chronik.metadata.v1.Command.describe_quorum:type_name -> chronik.metadata.v1.DescribeQuorum
 	24, // 17: chronik.metadata.v1.Command.change_tier:type_name -> chronik.metadata.v1.ChangeTier
-	25, // 18: chronik.metadata.v1.Command.forget_tier:type_name -> chronik.metadata.v1.ForgetTier
+	26, // 18: chronik.metadata.v1.Command.forget_tier:type_name -> chronik.metadata.v1.ForgetTier
 	9,  // 19: chronik.metadata.v1.Command.mirror_partitions:type_name -> chronik.metadata.v1.MirrorPartitions
 	10, // 20: chronik.metadata.v1.Command.promote:type_name -> chronik.metadata.v1.Promote
-	4,  // 21: chronik.metadata.v1.Answer.create_topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer
-	28, // 22: chronik.metadata.v1.Answer.heartbeat:type_name -> chronik.metadata.v1.HeartbeatAnswer
-	15, // 23: chronik.metadata.v1.Answer.errors:type_name -> chronik.metadata.v1.ErrorsAnswer
-	21, // 24: chronik.metadata.v1.Answer.describe_quorum:type_name -> chronik.metadata.v1.DescribeQuorumAnswer
-	34, // 25: chronik.metadata.v1.CreateTopics.topics:type_name -> chronik.metadata.v1.CreateTopics.Topic
-	35, // 26: chronik.metadata.v1.CreateTopicsAnswer.topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer.Topic
-	40, // 27: chronik.metadata.v1.CreatePartitions.assignment:type_name -> chronik.metadata.v1.BrokerList
-	41, // 28: chronik.metadata.v1.SetConfig.set:type_name -> chronik.metadata.v1.ConfigEntry
-	11, // 29: chronik.metadata.v1.MirrorPartitions.partitions:type_name -> chronik.metadata.v1.MirrorPartition
-	42, // 30: chronik.metadata.v1.MirrorPartition.tier:type_name -> chronik.metadata.v1.Tier
-	43, // 31: chronik.metadata.v1.RegisterBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	36, // 32: chronik.metadata.v1.ReassignPartitions.partitions:type_name -> chronik.metadata.v1.ReassignPartitions.Partition
-	37, // 33: chronik.metadata.v1.ErrorsAnswer.results:type_name -> chronik.metadata.v1.ErrorsAnswer.Result
-	44, // 34: chronik.metadata.v1.ChangeAcls.removed:type_name -> chronik.metadata.v1.AclRule
-	44, // 35: chronik.metadata.v1.ChangeAcls.added:type_name -> chronik.metadata.v1.AclRule
-	45, // 36: chronik.metadata.v1.ChangeScramCredentials.credentials:type_name -> chronik.metadata.v1.ScramCredential
-	46, // 37: chronik.metadata.v1.ChangeQuotas.quotas:type_name -> chronik.metadata.v1.QuotaChanged
-	38, // 38: chronik.metadata.v1.DescribeQuorumAnswer.members:type_name -> chronik.metadata.v1.DescribeQuorumAnswer.Member
-	39, // 39: chronik.metadata.v1.UpdateISR.isr:type_name -> chronik.metadata.v1.UpdateISR.Member
-	42, // 40: chronik.metadata.v1.ChangeTier.tier:type_name -> chronik.metadata.v1.Tier
-	26, // 41: chronik.metadata.v1.Heartbeat.damaged:type_name -> chronik.metadata.v1.TopicPartition
-	0,  // 42: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
-	47, // 43: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	48, // 44: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
-	48, // 45: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
-	47, // 46: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	40, // 47: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
-	41, // 48: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	42, // 49: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
-	49, // 50: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
-	50, // 51: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	51, // 52: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
-	48, // 53: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	25, // 21: chronik.metadata.v1.Command.claim_bucket:type_name -> chronik.metadata.v1.ClaimBucket
+	4,  // 22: chronik.metadata.v1.Answer.create_topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer
+	29, // 23: chronik.metadata.v1.Answer.heartbeat:type_name -> chronik.metadata.v1.HeartbeatAnswer
+	15, // 24: chronik.metadata.v1.Answer.errors:type_name -> chronik.metadata.v1.ErrorsAnswer
+	21, // 25: chronik.metadata.v1.Answer.describe_quorum:type_name -> chronik.metadata.v1.DescribeQuorumAnswer
+	35, // 26: chronik.metadata.v1.CreateTopics.topics:type_name -> chronik.metadata.v1.CreateTopics.Topic
+	36, // 27: chronik.metadata.v1.CreateTopicsAnswer.topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer.Topic
+	41, // 28: chronik.metadata.v1.CreatePartitions.assignment:type_name -> chronik.metadata.v1.BrokerList
+	42, // 29: chronik.metadata.v1.SetConfig.set:type_name -> chronik.metadata.v1.ConfigEntry
+	11, // 30: chronik.metadata.v1.MirrorPartitions.partitions:type_name -> chronik.metadata.v1.MirrorPartition
+	43, // 31: chronik.metadata.v1.MirrorPartition.tier:type_name -> chronik.metadata.v1.Tier
+	44, // 32: chronik.metadata.v1.RegisterBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	37, // 33: chronik.metadata.v1.ReassignPartitions.partitions:type_name -> chronik.metadata.v1.ReassignPartitions.Partition
+	38, // 34: chronik.metadata.v1.ErrorsAnswer.results:type_name -> chronik.metadata.v1.ErrorsAnswer.Result
+	45, // 35: chronik.metadata.v1.ChangeAcls.removed:type_name -> chronik.metadata.v1.AclRule
+	45, // 36: chronik.metadata.v1.ChangeAcls.added:type_name -> chronik.metadata.v1.AclRule
+	46, // 37: chronik.metadata.v1.ChangeScramCredentials.credentials:type_name -> chronik.metadata.v1.ScramCredential
+	47, // 38: chronik.metadata.v1.ChangeQuotas.quotas:type_name -> chronik.metadata.v1.QuotaChanged
+	39, // 39: chronik.metadata.v1.DescribeQuorumAnswer.members:type_name -> chronik.metadata.v1.DescribeQuorumAnswer.Member
+	40, // 40: chronik.metadata.v1.UpdateISR.isr:type_name -> chronik.metadata.v1.UpdateISR.Member
+	43, // 41: chronik.metadata.v1.ChangeTier.tier:type_name -> chronik.metadata.v1.Tier
+	48, // 42: chronik.metadata.v1.ClaimBucket.claim:type_name -> chronik.metadata.v1.BucketClaim
+	27, // 43: chronik.metadata.v1.Heartbeat.damaged:type_name -> chronik.metadata.v1.TopicPartition
+	0,  // 44: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
+	49, // 45: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	50, // 46: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
+	50, // 47: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
+	49, // 48: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	41, // 49: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
+	42, // 50: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	43, // 51: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
+	51, // 52: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
+	52, // 53: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	53, // 54: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
+	50, // 55: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_internal_metadata_metadatapb_command_proto_init() }
@@ -3497,6 +3573,7 @@ func file_internal_metadata_metadatapb_command_proto_init() {
 		(*Command_ForgetTier)(nil),
 		(*Command_MirrorPartitions)(nil),
 		(*Command_Promote)(nil),
+		(*Command_ClaimBucket)(nil),
 	}
 	file_internal_metadata_metadatapb_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*Answer_CreateTopics)(nil),
@@ -3514,7 +3591,7 @@ func file_internal_metadata_metadatapb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_metadata_metadatapb_command_proto_rawDesc), len(file_internal_metadata_metadatapb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

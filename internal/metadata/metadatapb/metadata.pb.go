@@ -116,6 +116,7 @@ type Record struct {
 	//	*Record_TierChanged
 	//	*Record_TierForgotten
 	//	*Record_SecretCreated
+	//	*Record_BucketClaimed
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -327,6 +328,15 @@ func (x *Record) GetSecretCreated() *SecretCreated {
 	return nil
 }
 
+func (x *Record) GetBucketClaimed() *BucketClaim {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_BucketClaimed); ok {
+			return x.BucketClaimed
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -403,6 +413,10 @@ type Record_SecretCreated struct {
 	SecretCreated *SecretCreated `protobuf:"bytes,19,opt,name=secret_created,json=secretCreated,proto3,oneof"` // from level 4 on
 }
 
+type Record_BucketClaimed struct {
+	BucketClaimed *BucketClaim `protobuf:"bytes,25,opt,name=bucket_claimed,json=bucketClaimed,proto3,oneof"` // from level 8 on
+}
+
 func (*Record_ClusterFormed) isRecord_Kind() {}
 
 func (*Record_TopicCreated) isRecord_Kind() {}
@@ -438,6 +452,8 @@ func (*Record_TierChanged) isRecord_Kind() {}
 func (*Record_TierForgotten) isRecord_Kind() {}
 
 func (*Record_SecretCreated) isRecord_Kind() {}
+
+func (*Record_BucketClaimed) isRecord_Kind() {}
 
 // ClusterFormed is the first record of a cluster. From then on each voter is a fenced broker with epoch 0, until its process registers.
 type ClusterFormed struct {
@@ -1137,6 +1153,67 @@ func (x *TierForgotten) GetTopicId() []byte {
 	return nil
 }
 
+// BucketClaim announces a claim that a node is about to write to the bucket.
+type BucketClaim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Number        int64                  `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	Offset        int64                  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // of the record; only in snapshots
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BucketClaim) Reset() {
+	*x = BucketClaim{}
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BucketClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BucketClaim) ProtoMessage() {}
+
+func (x *BucketClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BucketClaim.ProtoReflect.Descriptor instead.
+func (*BucketClaim) Descriptor() ([]byte, []int) {
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *BucketClaim) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *BucketClaim) GetNumber() int64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *BucketClaim) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 // DroppedTier is the tier of a deleted topic whose objects still exist.
 type DroppedTier struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1149,7 +1226,7 @@ type DroppedTier struct {
 
 func (x *DroppedTier) Reset() {
 	*x = DroppedTier{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[13]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1238,7 @@ func (x *DroppedTier) String() string {
 func (*DroppedTier) ProtoMessage() {}
 
 func (x *DroppedTier) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[13]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1251,7 @@ func (x *DroppedTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedTier.ProtoReflect.Descriptor instead.
 func (*DroppedTier) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{13}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DroppedTier) GetTopicId() []byte {
@@ -1218,7 +1295,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[14]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1307,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[14]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1320,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{14}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Partition) GetReplicas() []int32 {
@@ -1320,7 +1397,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[15]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1409,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[15]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1422,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{15}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Reassignment) GetOriginal() []int32 {
@@ -1377,7 +1454,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[16]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1466,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[16]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1479,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{16}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Change) GetOffset() int64 {
@@ -1457,7 +1534,7 @@ type TopicDeleted struct {
 
 func (x *TopicDeleted) Reset() {
 	*x = TopicDeleted{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[17]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1469,7 +1546,7 @@ func (x *TopicDeleted) String() string {
 func (*TopicDeleted) ProtoMessage() {}
 
 func (x *TopicDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[17]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1482,7 +1559,7 @@ func (x *TopicDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicDeleted.ProtoReflect.Descriptor instead.
 func (*TopicDeleted) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{17}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TopicDeleted) GetId() []byte {
@@ -1516,7 +1593,7 @@ type PartitionChanged struct {
 
 func (x *PartitionChanged) Reset() {
 	*x = PartitionChanged{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[18]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1605,7 @@ func (x *PartitionChanged) String() string {
 func (*PartitionChanged) ProtoMessage() {}
 
 func (x *PartitionChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[18]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1618,7 @@ func (x *PartitionChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChanged.ProtoReflect.Descriptor instead.
 func (*PartitionChanged) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{18}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PartitionChanged) GetTopicId() []byte {
@@ -1627,7 +1704,7 @@ type LeaderEpochsRaised struct {
 
 func (x *LeaderEpochsRaised) Reset() {
 	*x = LeaderEpochsRaised{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[19]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1716,7 @@ func (x *LeaderEpochsRaised) String() string {
 func (*LeaderEpochsRaised) ProtoMessage() {}
 
 func (x *LeaderEpochsRaised) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[19]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1729,7 @@ func (x *LeaderEpochsRaised) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderEpochsRaised.ProtoReflect.Descriptor instead.
 func (*LeaderEpochsRaised) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{19}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LeaderEpochsRaised) GetBroker() int32 {
@@ -1679,7 +1756,7 @@ type BrokerList struct {
 
 func (x *BrokerList) Reset() {
 	*x = BrokerList{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[20]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1768,7 @@ func (x *BrokerList) String() string {
 func (*BrokerList) ProtoMessage() {}
 
 func (x *BrokerList) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[20]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1781,7 @@ func (x *BrokerList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerList.ProtoReflect.Descriptor instead.
 func (*BrokerList) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{20}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BrokerList) GetIds() []int32 {
@@ -1725,7 +1802,7 @@ type ConfigEntry struct {
 
 func (x *ConfigEntry) Reset() {
 	*x = ConfigEntry{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[21]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1814,7 @@ func (x *ConfigEntry) String() string {
 func (*ConfigEntry) ProtoMessage() {}
 
 func (x *ConfigEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[21]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1827,7 @@ func (x *ConfigEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigEntry.ProtoReflect.Descriptor instead.
 func (*ConfigEntry) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{21}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ConfigEntry) GetKey() string {
@@ -1780,7 +1857,7 @@ type ConfigChanged struct {
 
 func (x *ConfigChanged) Reset() {
 	*x = ConfigChanged{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[22]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1869,7 @@ func (x *ConfigChanged) String() string {
 func (*ConfigChanged) ProtoMessage() {}
 
 func (x *ConfigChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[22]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1882,7 @@ func (x *ConfigChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigChanged.ProtoReflect.Descriptor instead.
 func (*ConfigChanged) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{22}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ConfigChanged) GetResourceType() int32 {
@@ -1853,7 +1930,7 @@ type BrokerRegistered struct {
 
 func (x *BrokerRegistered) Reset() {
 	*x = BrokerRegistered{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[23]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +1942,7 @@ func (x *BrokerRegistered) String() string {
 func (*BrokerRegistered) ProtoMessage() {}
 
 func (x *BrokerRegistered) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[23]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +1955,7 @@ func (x *BrokerRegistered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerRegistered.ProtoReflect.Descriptor instead.
 func (*BrokerRegistered) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{23}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BrokerRegistered) GetId() int32 {
@@ -1950,7 +2027,7 @@ type Endpoint struct {
 
 func (x *Endpoint) Reset() {
 	*x = Endpoint{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[24]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2039,7 @@ func (x *Endpoint) String() string {
 func (*Endpoint) ProtoMessage() {}
 
 func (x *Endpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[24]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2052,7 @@ func (x *Endpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
 func (*Endpoint) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{24}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Endpoint) GetListener() string {
@@ -2021,7 +2098,7 @@ type BrokerFencing struct {
 
 func (x *BrokerFencing) Reset() {
 	*x = BrokerFencing{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[25]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2110,7 @@ func (x *BrokerFencing) String() string {
 func (*BrokerFencing) ProtoMessage() {}
 
 func (x *BrokerFencing) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[25]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2123,7 @@ func (x *BrokerFencing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerFencing.ProtoReflect.Descriptor instead.
 func (*BrokerFencing) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{25}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BrokerFencing) GetId() int32 {
@@ -2087,7 +2164,7 @@ type BrokerRemoved struct {
 
 func (x *BrokerRemoved) Reset() {
 	*x = BrokerRemoved{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[26]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2099,7 +2176,7 @@ func (x *BrokerRemoved) String() string {
 func (*BrokerRemoved) ProtoMessage() {}
 
 func (x *BrokerRemoved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[26]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2112,7 +2189,7 @@ func (x *BrokerRemoved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerRemoved.ProtoReflect.Descriptor instead.
 func (*BrokerRemoved) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{26}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BrokerRemoved) GetId() int32 {
@@ -2132,7 +2209,7 @@ type ProducerIDsAllocated struct {
 
 func (x *ProducerIDsAllocated) Reset() {
 	*x = ProducerIDsAllocated{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[27]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2221,7 @@ func (x *ProducerIDsAllocated) String() string {
 func (*ProducerIDsAllocated) ProtoMessage() {}
 
 func (x *ProducerIDsAllocated) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[27]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2234,7 @@ func (x *ProducerIDsAllocated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProducerIDsAllocated.ProtoReflect.Descriptor instead.
 func (*ProducerIDsAllocated) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{27}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProducerIDsAllocated) GetNext() int64 {
@@ -2183,7 +2260,7 @@ type AclRule struct {
 
 func (x *AclRule) Reset() {
 	*x = AclRule{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[28]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2272,7 @@ func (x *AclRule) String() string {
 func (*AclRule) ProtoMessage() {}
 
 func (x *AclRule) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[28]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2285,7 @@ func (x *AclRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclRule.ProtoReflect.Descriptor instead.
 func (*AclRule) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{28}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AclRule) GetResourceType() int32 {
@@ -2271,7 +2348,7 @@ type AclsChanged struct {
 
 func (x *AclsChanged) Reset() {
 	*x = AclsChanged{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[29]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2360,7 @@ func (x *AclsChanged) String() string {
 func (*AclsChanged) ProtoMessage() {}
 
 func (x *AclsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[29]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2373,7 @@ func (x *AclsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclsChanged.ProtoReflect.Descriptor instead.
 func (*AclsChanged) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{29}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AclsChanged) GetRemoved() []*AclRule {
@@ -2328,7 +2405,7 @@ type ScramCredential struct {
 
 func (x *ScramCredential) Reset() {
 	*x = ScramCredential{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[30]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2340,7 +2417,7 @@ func (x *ScramCredential) String() string {
 func (*ScramCredential) ProtoMessage() {}
 
 func (x *ScramCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[30]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2353,7 +2430,7 @@ func (x *ScramCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScramCredential.ProtoReflect.Descriptor instead.
 func (*ScramCredential) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{30}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ScramCredential) GetUser() string {
@@ -2408,7 +2485,7 @@ type ScramCredentialChanged struct {
 
 func (x *ScramCredentialChanged) Reset() {
 	*x = ScramCredentialChanged{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[31]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2420,7 +2497,7 @@ func (x *ScramCredentialChanged) String() string {
 func (*ScramCredentialChanged) ProtoMessage() {}
 
 func (x *ScramCredentialChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[31]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2433,7 +2510,7 @@ func (x *ScramCredentialChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScramCredentialChanged.ProtoReflect.Descriptor instead.
 func (*ScramCredentialChanged) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{31}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ScramCredentialChanged) GetCredential() *ScramCredential {
@@ -2458,7 +2535,7 @@ type QuotaEntity struct {
 
 func (x *QuotaEntity) Reset() {
 	*x = QuotaEntity{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[32]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2470,7 +2547,7 @@ func (x *QuotaEntity) String() string {
 func (*QuotaEntity) ProtoMessage() {}
 
 func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[32]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2483,7 +2560,7 @@ func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaEntity.ProtoReflect.Descriptor instead.
 func (*QuotaEntity) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{32}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *QuotaEntity) GetUser() string {
@@ -2539,7 +2616,7 @@ type QuotaValue struct {
 
 func (x *QuotaValue) Reset() {
 	*x = QuotaValue{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[33]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2628,7 @@ func (x *QuotaValue) String() string {
 func (*QuotaValue) ProtoMessage() {}
 
 func (x *QuotaValue) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[33]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2641,7 @@ func (x *QuotaValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaValue.ProtoReflect.Descriptor instead.
 func (*QuotaValue) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{33}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *QuotaValue) GetKey() string {
@@ -2593,7 +2670,7 @@ type QuotaChanged struct {
 
 func (x *QuotaChanged) Reset() {
 	*x = QuotaChanged{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[34]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2682,7 @@ func (x *QuotaChanged) String() string {
 func (*QuotaChanged) ProtoMessage() {}
 
 func (x *QuotaChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[34]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2695,7 @@ func (x *QuotaChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaChanged.ProtoReflect.Descriptor instead.
 func (*QuotaChanged) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{34}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *QuotaChanged) GetEntity() *QuotaEntity {
@@ -2652,7 +2729,7 @@ type SecretCreated struct {
 
 func (x *SecretCreated) Reset() {
 	*x = SecretCreated{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[35]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2664,7 +2741,7 @@ func (x *SecretCreated) String() string {
 func (*SecretCreated) ProtoMessage() {}
 
 func (x *SecretCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[35]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2677,7 +2754,7 @@ func (x *SecretCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretCreated.ProtoReflect.Descriptor instead.
 func (*SecretCreated) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{35}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SecretCreated) GetSecret() []byte {
@@ -2705,19 +2782,20 @@ type SnapshotHeader struct {
 	Level          int32    `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`
 	FormationLevel int32    `protobuf:"varint,12,opt,name=formation_level,json=formationLevel,proto3" json:"formation_level,omitempty"` // the level at formation
 	// From level 3 on: the numbers of these items.
-	Acls             int64  `protobuf:"varint,13,opt,name=acls,proto3" json:"acls,omitempty"`
-	ScramCredentials int64  `protobuf:"varint,14,opt,name=scram_credentials,json=scramCredentials,proto3" json:"scram_credentials,omitempty"`
-	Quotas           int64  `protobuf:"varint,15,opt,name=quotas,proto3" json:"quotas,omitempty"`
-	DroppedTiers     int64  `protobuf:"varint,16,opt,name=dropped_tiers,json=droppedTiers,proto3" json:"dropped_tiers,omitempty"`            // likewise, from level 4 on
-	Secret           []byte `protobuf:"bytes,17,opt,name=secret,proto3" json:"secret,omitempty"`                                             // from level 4 on
-	FormedWithUsers  bool   `protobuf:"varint,20,opt,name=formed_with_users,json=formedWithUsers,proto3" json:"formed_with_users,omitempty"` // from level 5 on: ClusterFormed had users
+	Acls             int64          `protobuf:"varint,13,opt,name=acls,proto3" json:"acls,omitempty"`
+	ScramCredentials int64          `protobuf:"varint,14,opt,name=scram_credentials,json=scramCredentials,proto3" json:"scram_credentials,omitempty"`
+	Quotas           int64          `protobuf:"varint,15,opt,name=quotas,proto3" json:"quotas,omitempty"`
+	DroppedTiers     int64          `protobuf:"varint,16,opt,name=dropped_tiers,json=droppedTiers,proto3" json:"dropped_tiers,omitempty"`            // likewise, from level 4 on
+	Secret           []byte         `protobuf:"bytes,17,opt,name=secret,proto3" json:"secret,omitempty"`                                             // from level 4 on
+	FormedWithUsers  bool           `protobuf:"varint,20,opt,name=formed_with_users,json=formedWithUsers,proto3" json:"formed_with_users,omitempty"` // from level 5 on: ClusterFormed had users
+	Claims           []*BucketClaim `protobuf:"bytes,25,rep,name=claims,proto3" json:"claims,omitempty"`                                             // from level 8 on; oldest first
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[36]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +2807,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[36]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +2820,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{36}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SnapshotHeader) GetOffset() int64 {
@@ -2871,6 +2949,13 @@ func (x *SnapshotHeader) GetFormedWithUsers() bool {
 	return false
 }
 
+func (x *SnapshotHeader) GetClaims() []*BucketClaim {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
 // SnapshotTopic is a topic of the image. Its partitions follow as separate items, by index.
 type SnapshotTopic struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -2889,7 +2974,7 @@ type SnapshotTopic struct {
 
 func (x *SnapshotTopic) Reset() {
 	*x = SnapshotTopic{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[37]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2901,7 +2986,7 @@ func (x *SnapshotTopic) String() string {
 func (*SnapshotTopic) ProtoMessage() {}
 
 func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[37]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2914,7 +2999,7 @@ func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTopic.ProtoReflect.Descriptor instead.
 func (*SnapshotTopic) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{37}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SnapshotTopic) GetName() string {
@@ -2990,7 +3075,7 @@ type SnapshotBroker struct {
 
 func (x *SnapshotBroker) Reset() {
 	*x = SnapshotBroker{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[38]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3087,7 @@ func (x *SnapshotBroker) String() string {
 func (*SnapshotBroker) ProtoMessage() {}
 
 func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[38]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3100,7 @@ func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBroker.ProtoReflect.Descriptor instead.
 func (*SnapshotBroker) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{38}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SnapshotBroker) GetRegistration() *BrokerRegistered {
@@ -3080,7 +3165,7 @@ type SnapshotConfig struct {
 
 func (x *SnapshotConfig) Reset() {
 	*x = SnapshotConfig{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[39]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3177,7 @@ func (x *SnapshotConfig) String() string {
 func (*SnapshotConfig) ProtoMessage() {}
 
 func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[39]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3190,7 @@ func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotConfig.ProtoReflect.Descriptor instead.
 func (*SnapshotConfig) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{39}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SnapshotConfig) GetResourceType() int32 {
@@ -3158,7 +3243,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[40]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3170,7 +3255,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[40]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3183,7 +3268,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{40}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -3342,7 +3427,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3439,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_metadata_metadatapb_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3452,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
+	return file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SnapshotChunk) GetItems() []*SnapshotItem {
@@ -3385,7 +3470,7 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x05Entry\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x125\n" +
-	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\xcb\v\n" +
+	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\x96\f\n" +
 	"\x06Record\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12K\n" +
 	"\x0ecluster_formed\x18\x02 \x01(\v2\".chronik.metadata.v1.ClusterFormedH\x00R\rclusterFormed\x12H\n" +
@@ -3406,7 +3491,8 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\rquota_changed\x18\x10 \x01(\v2!.chronik.metadata.v1.QuotaChangedH\x00R\fquotaChanged\x12E\n" +
 	"\ftier_changed\x18\x11 \x01(\v2 .chronik.metadata.v1.TierChangedH\x00R\vtierChanged\x12K\n" +
 	"\x0etier_forgotten\x18\x12 \x01(\v2\".chronik.metadata.v1.TierForgottenH\x00R\rtierForgotten\x12K\n" +
-	"\x0esecret_created\x18\x13 \x01(\v2\".chronik.metadata.v1.SecretCreatedH\x00R\rsecretCreatedB\x06\n" +
+	"\x0esecret_created\x18\x13 \x01(\v2\".chronik.metadata.v1.SecretCreatedH\x00R\rsecretCreated\x12I\n" +
+	"\x0ebucket_claimed\x18\x19 \x01(\v2 .chronik.metadata.v1.BucketClaimH\x00R\rbucketClaimedB\x06\n" +
 	"\x04kind\"\xd5\x01\n" +
 	"\rClusterFormed\x12\x1d\n" +
 	"\n" +
@@ -3460,7 +3546,11 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x05R\x05index\x12-\n" +
 	"\x04tier\x18\x03 \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\"*\n" +
 	"\rTierForgotten\x12\x19\n" +
-	"\btopic_id\x18\x01 \x01(\fR\atopicId\"W\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\"M\n" +
+	"\vBucketClaim\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"W\n" +
 	"\vDroppedTier\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -3580,7 +3670,7 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x03set\x18\x02 \x03(\v2\x1f.chronik.metadata.v1.QuotaValueR\x03set\x12\x18\n" +
 	"\aremoved\x18\x03 \x03(\tR\aremoved\"'\n" +
 	"\rSecretCreated\x12\x16\n" +
-	"\x06secret\x18\x01 \x01(\fR\x06secret\"\xfc\x04\n" +
+	"\x06secret\x18\x01 \x01(\fR\x06secret\"\xb6\x05\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -3601,7 +3691,8 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x06quotas\x18\x0f \x01(\x03R\x06quotas\x12#\n" +
 	"\rdropped_tiers\x18\x10 \x01(\x03R\fdroppedTiers\x12\x16\n" +
 	"\x06secret\x18\x11 \x01(\fR\x06secret\x12*\n" +
-	"\x11formed_with_users\x18\x14 \x01(\bR\x0fformedWithUsers\"\x9b\x02\n" +
+	"\x11formed_with_users\x18\x14 \x01(\bR\x0fformedWithUsers\x128\n" +
+	"\x06claims\x18\x19 \x03(\v2 .chronik.metadata.v1.BucketClaimR\x06claims\"\x9b\x02\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -3652,7 +3743,7 @@ func file_internal_metadata_metadatapb_metadata_proto_rawDescGZIP() []byte {
 	return file_internal_metadata_metadatapb_metadata_proto_rawDescData
 }
 
-var file_internal_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_internal_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_internal_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Entry)(nil),                  // 0: chronik.metadata.v1.Entry
 	(*Record)(nil),                 // 1: chronik.metadata.v1.Record
@@ -3667,102 +3758,105 @@ var file_internal_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Tier)(nil),                   // 10: chronik.metadata.v1.Tier
 	(*TierChanged)(nil),            // 11: chronik.metadata.v1.TierChanged
 	(*TierForgotten)(nil),          // 12: chronik.metadata.v1.TierForgotten
-	(*DroppedTier)(nil),            // 13: chronik.metadata.v1.DroppedTier
-	(*Partition)(nil),              // 14: chronik.metadata.v1.Partition
-	(*Reassignment)(nil),           // 15: chronik.metadata.v1.Reassignment
-	(*Change)(nil),                 // 16: chronik.metadata.v1.Change
-	(*TopicDeleted)(nil),           // 17: chronik.metadata.v1.TopicDeleted
-	(*PartitionChanged)(nil),       // 18: chronik.metadata.v1.PartitionChanged
-	(*LeaderEpochsRaised)(nil),     // 19: chronik.metadata.v1.LeaderEpochsRaised
-	(*BrokerList)(nil),             // 20: chronik.metadata.v1.BrokerList
-	(*ConfigEntry)(nil),            // 21: chronik.metadata.v1.ConfigEntry
-	(*ConfigChanged)(nil),          // 22: chronik.metadata.v1.ConfigChanged
-	(*BrokerRegistered)(nil),       // 23: chronik.metadata.v1.BrokerRegistered
-	(*Endpoint)(nil),               // 24: chronik.metadata.v1.Endpoint
-	(*BrokerFencing)(nil),          // 25: chronik.metadata.v1.BrokerFencing
-	(*BrokerRemoved)(nil),          // 26: chronik.metadata.v1.BrokerRemoved
-	(*ProducerIDsAllocated)(nil),   // 27: chronik.metadata.v1.ProducerIDsAllocated
-	(*AclRule)(nil),                // 28: chronik.metadata.v1.AclRule
-	(*AclsChanged)(nil),            // 29: chronik.metadata.v1.AclsChanged
-	(*ScramCredential)(nil),        // 30: chronik.metadata.v1.ScramCredential
-	(*ScramCredentialChanged)(nil), // 31: chronik.metadata.v1.ScramCredentialChanged
-	(*QuotaEntity)(nil),            // 32: chronik.metadata.v1.QuotaEntity
-	(*QuotaValue)(nil),             // 33: chronik.metadata.v1.QuotaValue
-	(*QuotaChanged)(nil),           // 34: chronik.metadata.v1.QuotaChanged
-	(*SecretCreated)(nil),          // 35: chronik.metadata.v1.SecretCreated
-	(*SnapshotHeader)(nil),         // 36: chronik.metadata.v1.SnapshotHeader
-	(*SnapshotTopic)(nil),          // 37: chronik.metadata.v1.SnapshotTopic
-	(*SnapshotBroker)(nil),         // 38: chronik.metadata.v1.SnapshotBroker
-	(*SnapshotConfig)(nil),         // 39: chronik.metadata.v1.SnapshotConfig
-	(*SnapshotItem)(nil),           // 40: chronik.metadata.v1.SnapshotItem
-	(*SnapshotChunk)(nil),          // 41: chronik.metadata.v1.SnapshotChunk
+	(*BucketClaim)(nil),            // 13: chronik.metadata.v1.BucketClaim
+	(*DroppedTier)(nil),            // 14: chronik.metadata.v1.DroppedTier
+	(*Partition)(nil),              // 15: chronik.metadata.v1.Partition
+	(*Reassignment)(nil),           // 16: chronik.metadata.v1.Reassignment
+	(*Change)(nil),                 // 17: chronik.metadata.v1.Change
+	(*TopicDeleted)(nil),           // 18: chronik.metadata.v1.TopicDeleted
+	(*PartitionChanged)(nil),       // 19: chronik.metadata.v1.PartitionChanged
+	(*LeaderEpochsRaised)(nil),     // 20: chronik.metadata.v1.LeaderEpochsRaised
+	(*BrokerList)(nil),             // 21: chronik.metadata.v1.BrokerList
+	(*ConfigEntry)(nil),            // 22: chronik.metadata.v1.ConfigEntry
+	(*ConfigChanged)(nil),          // 23: chronik.metadata.v1.ConfigChanged
+	(*BrokerRegistered)(nil),       // 24: chronik.metadata.v1.BrokerRegistered
+	(*Endpoint)(nil),               // 25: chronik.metadata.v1.Endpoint
+	(*BrokerFencing)(nil),          // 26: chronik.metadata.v1.BrokerFencing
+	(*BrokerRemoved)(nil),          // 27: chronik.metadata.v1.BrokerRemoved
+	(*ProducerIDsAllocated)(nil),   // 28: chronik.metadata.v1.ProducerIDsAllocated
+	(*AclRule)(nil),                // 29: chronik.metadata.v1.AclRule
+	(*AclsChanged)(nil),            // 30: chronik.metadata.v1.AclsChanged
+	(*ScramCredential)(nil),        // 31: chronik.metadata.v1.ScramCredential
+	(*ScramCredentialChanged)(nil), // 32: chronik.metadata.v1.ScramCredentialChanged
+	(*QuotaEntity)(nil),            // 33: chronik.metadata.v1.QuotaEntity
+	(*QuotaValue)(nil),             // 34: chronik.metadata.v1.QuotaValue
+	(*QuotaChanged)(nil),           // 35: chronik.metadata.v1.QuotaChanged
+	(*SecretCreated)(nil),          // 36: chronik.metadata.v1.SecretCreated
+	(*SnapshotHeader)(nil),         // 37: chronik.metadata.v1.SnapshotHeader
+	(*SnapshotTopic)(nil),          // 38: chronik.metadata.v1.SnapshotTopic
+	(*SnapshotBroker)(nil),         // 39: chronik.metadata.v1.SnapshotBroker
+	(*SnapshotConfig)(nil),         // 40: chronik.metadata.v1.SnapshotConfig
+	(*SnapshotItem)(nil),           // 41: chronik.metadata.v1.SnapshotItem
+	(*SnapshotChunk)(nil),          // 42: chronik.metadata.v1.SnapshotChunk
 }
 var file_internal_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	1,  // 0: chronik.metadata.v1.Entry.records:type_name -> chronik.metadata.v1.Record
 	2,  // 1: chronik.metadata.v1.Record.cluster_formed:type_name -> chronik.metadata.v1.ClusterFormed
 	8,  // 2: chronik.metadata.v1.Record.topic_created:type_name -> chronik.metadata.v1.TopicCreated
-	17, // 3: chronik.metadata.v1.Record.topic_deleted:type_name -> chronik.metadata.v1.TopicDeleted
-	18, // 4: chronik.metadata.v1.Record.partition_changed:type_name -> chronik.metadata.v1.PartitionChanged
-	22, // 5: chronik.metadata.v1.Record.config_changed:type_name -> chronik.metadata.v1.ConfigChanged
-	23, // 6: chronik.metadata.v1.Record.broker_registered:type_name -> chronik.metadata.v1.BrokerRegistered
-	25, // 7: chronik.metadata.v1.Record.broker_fencing:type_name -> chronik.metadata.v1.BrokerFencing
-	26, // 8: chronik.metadata.v1.Record.broker_removed:type_name -> chronik.metadata.v1.BrokerRemoved
-	27, // 9: chronik.metadata.v1.Record.producer_ids_allocated:type_name -> chronik.metadata.v1.ProducerIDsAllocated
-	19, // 10: chronik.metadata.v1.Record.leader_epochs_raised:type_name -> chronik.metadata.v1.LeaderEpochsRaised
+	18, // 3: chronik.metadata.v1.Record.topic_deleted:type_name -> chronik.metadata.v1.TopicDeleted
+	19, // 4: chronik.metadata.v1.Record.partition_changed:type_name -> chronik.metadata.v1.PartitionChanged
+	23, // 5: chronik.metadata.v1.Record.config_changed:type_name -> chronik.metadata.v1.ConfigChanged
+	24, // 6: chronik.metadata.v1.Record.broker_registered:type_name -> chronik.metadata.v1.BrokerRegistered
+	26, // 7: chronik.metadata.v1.Record.broker_fencing:type_name -> chronik.metadata.v1.BrokerFencing
+	27, // 8: chronik.metadata.v1.Record.broker_removed:type_name -> chronik.metadata.v1.BrokerRemoved
+	28, // 9: chronik.metadata.v1.Record.producer_ids_allocated:type_name -> chronik.metadata.v1.ProducerIDsAllocated
+	20, // 10: chronik.metadata.v1.Record.leader_epochs_raised:type_name -> chronik.metadata.v1.LeaderEpochsRaised
 	7,  // 11: chronik.metadata.v1.Record.voters_changed:type_name -> chronik.metadata.v1.VotersChanged
 	3,  // 12: chronik.metadata.v1.Record.level_raised:type_name -> chronik.metadata.v1.LevelRaised
-	29, // 13: chronik.metadata.v1.Record.acls_changed:type_name -> chronik.metadata.v1.AclsChanged
-	31, // 14: chronik.metadata.v1.Record.scram_credential_changed:type_name -> chronik.metadata.v1.ScramCredentialChanged
-	34, // 15: chronik.metadata.v1.Record.quota_changed:type_name -> chronik.metadata.v1.QuotaChanged
+	30, // 13: chronik.metadata.v1.Record.acls_changed:type_name -> chronik.metadata.v1.AclsChanged
+	32, // 14: chronik.metadata.v1.Record.scram_credential_changed:type_name -> chronik.metadata.v1.ScramCredentialChanged
+	35, // 15: chronik.metadata.v1.Record.quota_changed:type_name -> chronik.metadata.v1.QuotaChanged
 	11, // 16: chronik.metadata.v1.Record.tier_changed:type_name -> chronik.metadata.v1.TierChanged
 	12, // 17: chronik.metadata.v1.Record.tier_forgotten:type_name -> chronik.metadata.v1.TierForgotten
-	35, // 18: chronik.metadata.v1.Record.secret_created:type_name -> chronik.metadata.v1.SecretCreated
-	6,  // 19: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
-	30, // 20: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
-	4,  // 21: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
-	5,  // 22: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
-	6,  // 23: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
-	21, // 24: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
-	14, // 25: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
-	9,  // 26: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
-	10, // 27: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
-	16, // 28: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
-	15, // 29: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	10, // 30: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
-	14, // 31: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
-	20, // 32: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
-	20, // 33: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
-	20, // 34: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
-	15, // 35: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	21, // 36: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
-	24, // 37: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
-	5,  // 38: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
-	28, // 39: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
-	28, // 40: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
-	30, // 41: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
-	32, // 42: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
-	33, // 43: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
-	6,  // 44: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
-	6,  // 45: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
-	21, // 46: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,  // 47: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	23, // 48: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	21, // 49: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	36, // 50: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	38, // 51: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	39, // 52: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	37, // 53: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	14, // 54: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	28, // 55: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	30, // 56: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	34, // 57: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	13, // 58: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	40, // 59: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	36, // 18: chronik.metadata.v1.Record.secret_created:type_name -> chronik.metadata.v1.SecretCreated
+	13, // 19: chronik.metadata.v1.Record.bucket_claimed:type_name -> chronik.metadata.v1.BucketClaim
+	6,  // 20: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
+	31, // 21: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
+	4,  // 22: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
+	5,  // 23: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
+	6,  // 24: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
+	22, // 25: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
+	15, // 26: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
+	9,  // 27: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
+	10, // 28: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
+	17, // 29: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
+	16, // 30: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	10, // 31: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
+	15, // 32: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
+	21, // 33: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
+	21, // 34: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
+	21, // 35: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
+	16, // 36: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	22, // 37: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
+	25, // 38: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
+	5,  // 39: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
+	29, // 40: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
+	29, // 41: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
+	31, // 42: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
+	33, // 43: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
+	34, // 44: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
+	6,  // 45: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
+	6,  // 46: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
+	13, // 47: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
+	22, // 48: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,  // 49: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	24, // 50: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	22, // 51: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	37, // 52: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	39, // 53: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	40, // 54: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	38, // 55: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	15, // 56: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	29, // 57: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	31, // 58: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	35, // 59: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	14, // 60: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	41, // 61: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_internal_metadata_metadatapb_metadata_proto_init() }
@@ -3789,9 +3883,10 @@ func file_internal_metadata_metadatapb_metadata_proto_init() {
 		(*Record_TierChanged)(nil),
 		(*Record_TierForgotten)(nil),
 		(*Record_SecretCreated)(nil),
+		(*Record_BucketClaimed)(nil),
 	}
-	file_internal_metadata_metadatapb_metadata_proto_msgTypes[18].OneofWrappers = []any{}
-	file_internal_metadata_metadatapb_metadata_proto_msgTypes[40].OneofWrappers = []any{
+	file_internal_metadata_metadatapb_metadata_proto_msgTypes[19].OneofWrappers = []any{}
+	file_internal_metadata_metadatapb_metadata_proto_msgTypes[41].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
 		(*SnapshotItem_Broker)(nil),
 		(*SnapshotItem_Config)(nil),
@@ -3808,7 +3903,7 @@ func file_internal_metadata_metadatapb_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_metadata_metadatapb_metadata_proto_rawDesc), len(file_internal_metadata_metadatapb_metadata_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -22,6 +22,8 @@ type ClusterView struct {
 	Learners   []kafka.BrokerID `json:"learners"`
 	Brokers    []BrokerView     `json:"brokers"`
 	Topics     int              `json:"topics"`
+	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as Node knows.
+	BucketProblems []string `json:"bucket_problems,omitempty"`
 	Health
 }
 
@@ -84,6 +86,9 @@ func clusterView(c *Components) ClusterView {
 	v := ClusterView{
 		ClusterID: img.ClusterID(), Node: c.NodeID, Controller: status.Leader, Term: status.Term, Offset: img.Offset(), Level: img.Level(),
 		Voters: voters, Learners: orEmpty(learners), Brokers: []BrokerView{}, Topics: img.TopicCount(), Health: health,
+	}
+	if c.BucketProblems != nil {
+		v.BucketProblems = c.BucketProblems()
 	}
 	for b := range img.Brokers() {
 		n := counts[b.ID]

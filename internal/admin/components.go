@@ -53,6 +53,8 @@ type Components struct {
 	TierReader   *tier.Reader        // likewise
 	Search       *search.Service
 	Now          func() time.Time
+
+	BucketProblems func() []string // why nodes cannot use the bucket, as far as this one knows
 }
 
 // Metadata is a *[controller.Controller]. Its methods do not block.

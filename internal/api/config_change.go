@@ -63,6 +63,9 @@ func (c *configChange) run(ctx context.Context, duplicate bool) error {
 	if c.key.kind == kmsg.ConfigResourceTypeBrokerLogger {
 		return c.changeLoggers()
 	}
+	if c.claims() {
+		return c.h.clientError("claim the bucket", c.claim(ctx))
+	}
 	if c.flushes() {
 		return c.h.clientError("flush "+c.key.name, c.flush(ctx))
 	}

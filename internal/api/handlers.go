@@ -40,6 +40,8 @@ type Handlers struct {
 	// FlushTier uploads all records of a topic to the bucket, FlushPartition those of one partition; nil without a bucket.
 	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
 	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
+	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a bucket.
+	ClaimBucket func(ctx context.Context) error
 	// Authorizer decides what clients may do; nil for everything. See NewAuthorizer.
 	Authorizer *acl.Authorizer
 	Audit      *auditlog.Log // nil for none

@@ -40,6 +40,8 @@ type Entry struct {
 	Transactions string `json:"transactions,omitempty"`
 	// Retention is that of topics without keys of their own; nil if it is unknown.
 	Retention *Retention `json:"retention,omitempty"`
+	// Claim is the ID of the claim whose record is the last one of the image; empty if there is none.
+	Claim string `json:"claim,omitempty"`
 	// Restoring is the number of the backup from which the cluster is being restored; 0 if it is complete.
 	Restoring int64  `json:"restoring,omitempty"`
 	Bytes     int    `json:"bytes"`  // of the snapshot

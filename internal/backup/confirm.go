@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -11,15 +12,13 @@ import (
 // is there when another cluster takes the directory over later.
 func (s *Service) Confirm(ctx context.Context) error {
 	c := &chain{s.o.Bucket, s.o.Store.Image().BucketDirectory()}
-	last, err := c.newest(ctx, s.known(c.directory))
-	if err != nil {
+	if _, err := s.look(ctx, c, 0); err != nil {
 		return err
 	}
-	_ = s.learn(c.directory, last) // lostLocked returns it
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.confirmed = s.mu.learned
-	return s.lostLocked()
+	return cmp.Or(s.lostLocked(), s.mu.history.err)
 }
 
 // known returns the newest backup in a directory that this node has seen; nil if there is none.
@@ -52,8 +51,10 @@ func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err
 	if recent {
 		return last, owned, nil
 	}
-	if last, err = c.newest(ctx, s.known(c.directory)); err != nil {
+	if last, err = s.look(ctx, c, 0); err != nil {
 		return nil, nil, err
 	}
-	return last, s.learn(c.directory, last), nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return last, s.ownedLocked(), nil
 }

@@ -5,6 +5,9 @@
 // the clusters that have owned the directory. So a cluster that is restored takes the directory over by writing the next number, and the original
 // cluster, if it still runs, notices it and stops using the bucket ([Service.Fenced]).
 //
+// Copies of one cluster's disks have the same ID. Claims tell their histories apart (claim.go, history.go), and probes show which nodes have the
+// same bucket (sharing.go). All other writers of the node use the bucket through [Service.Guarded], which needs both proofs.
+//
 // Each node also writes what only it knows: the ends of the partitions that it leads, and the offsets of the groups that it coordinates (reporting.go).
 // A restore (restore.go) runs on the controller's node, and continues after a change of the controller.
 //

@@ -18,3 +18,10 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Found](t, "found")
 	golden.JSON[Group](t, "group that is not UTF-8", Text("\xff"))
 }
+
+func TestFormatsOfClaims(t *testing.T) {
+	golden.JSON[Entry](t, "backup with claim")
+	golden.JSON[claim](t, "claim")
+	golden.JSON[probeRequest](t, "probe")
+	golden.JSON[probeAnswer](t, "answer to a probe")
+}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/bucket"
@@ -32,9 +33,21 @@ type Options struct {
 	// Published returns what the packs of a cluster have; nil without packs.
 	Published func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]Packed, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
-	Find   Finder
-	Clock  clock.Clock
-	Logger *slog.Logger
+	Find Finder
+	// HasUpload reports whether the bucket has the last upload of a tier; nil: it has all.
+	HasUpload func(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error)
+	// Shared returns an error unless most voters have the same bucket; nil: they do.
+	Shared func() error
+	// Unclean means that the last process of this data directory did not stop in order.
+	Unclean bool
+	// Differed means that the newest backup was of another history when a process of this data
+	// directory last looked; SetDiffered stores it. Later changes of the metadata may hide that.
+	Differed    bool
+	SetDiffered func(bool) error
+	// Changed is called when Proven or Problem may have another result; it may be nil.
+	Changed func()
+	Clock   clock.Clock
+	Logger  *slog.Logger
 }
 
 // Service saves the metadata and the state of the node in the bucket at an interval, and restores a cluster if the metadata ask for it.
@@ -42,18 +55,24 @@ type Service struct {
 	o  Options
 	mu struct {
 		sync.Mutex
-		directory string          // that the following is known of; empty for none
-		learned   int64           // when it became known, in milliseconds since 1970
-		owner     string          // the cluster that owns the directory; empty if there is no backup
-		restoring bool            // its topics are being restored
-		saved     metadata.Offset // of this cluster's newest backup
-		failed    error           // of the last attempt
-		last      *Entry          // the newest backup; nil if there is none
-		confirmed int64           // when Confirm read it, in milliseconds since 1970
+		directory string // that the following is known of; empty for none
+		learned   int64  // when it became known, in milliseconds since 1970
+		owner     string // the cluster that owns the directory; empty if there is no backup
+		restoring bool   // its topics are being restored
+		failed    error  // of the last attempt
+		last      *Entry // the newest backup; nil if there is none
+		confirmed int64  // when Confirm read it, in milliseconds since 1970
+		history   history
+		looked    time.Time // when the last complete look began
 	}
-	turn     chan struct{} // has one slot, which guards the following
-	reported reported
-	wrote    struct { // the last backup that this node has written
+	looking        chan struct{} // has one slot, which a look takes
+	differed       bool          // see Options; guarded by looking
+	changed, renew chan struct{} // wake Run and keepClaim
+	urgent         atomic.Int64  // offset of the metadata that the next claim has to include soon
+	unclaimed      atomic.Bool   // objects were written since the last claim
+	turn           chan struct{} // has one slot, which guards the following
+	reported       reported
+	wrote          struct { // the last backup that this node has written
 		at   time.Time
 		took time.Duration
 	}
@@ -80,15 +99,18 @@ const (
 )
 
 // New returns a Service; Run starts it.
-func New(o Options) *Service { return &Service{o: o, turn: make(chan struct{}, 1)} }
+func New(o Options) *Service {
+	slot := func() chan struct{} { return make(chan struct{}, 1) }
+	return &Service{o: o, turn: slot(), looking: slot(), changed: slot(), renew: slot(), differed: o.Differed}
+}
 
 // Fenced returns an error if this cluster must neither write to its directory in the bucket nor delete objects there.
 func (s *Service) Fenced() error {
-	directory := s.o.Store.Image().BucketDirectory()
+	directory, unshared := s.o.Store.Image().BucketDirectory(), s.shared()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	age := time.Duration(s.o.Clock.Now().UnixMilli()-s.mu.learned) * time.Millisecond
-	if s.mu.directory != directory || age.Abs() > max(knownFor, 2*s.o.Config.Load().BackupInterval) { // negative if the clock was set back
+	if s.mu.directory != directory || s.mu.history.directory != directory || age.Abs() > max(knownFor, 2*s.o.Config.Load().BackupInterval) { // negative if the clock was set back
 		if s.mu.failed != nil {
 			return fmt.Errorf("%w: %w", errOwnerUnknown, s.mu.failed)
 		}
@@ -100,7 +122,7 @@ func (s *Service) Fenced() error {
 	if s.mu.restoring {
 		return errRestoring
 	}
-	return nil
+	return cmp.Or(s.mu.history.err, unshared)
 }
 
 // ownedLocked returns ErrFenced if another cluster owns the directory.
@@ -124,21 +146,26 @@ func (s *Service) lostLocked() error {
 func (s *Service) Saved() metadata.Offset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.saved
+	return s.mu.history.saved()
 }
 
 // Run works until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	cursor := s.o.Store.Subscribe("backup", s.o.Store.Image().Offset())
-	changed := make(chan struct{}, 1)
+	uploads := s.o.Store.Subscribe("claim", s.o.Store.Image().Offset())
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	watch.Go(func() {
 		defer cursor.Close()
-		WatchDirectory(ctx, cursor, changed)
+		WatchDirectory(ctx, cursor, s.changed)
 	})
 	topics := s.o.Store.Subscribe("backup of topics", s.o.Store.Image().Offset())
-	watch.Go(func() { s.watchTopics(ctx, topics, changed) })
+	watch.Go(func() { s.watchTopics(ctx, topics, s.changed) })
+	watch.Go(func() {
+		defer uploads.Close()
+		s.watchUploads(ctx, uploads)
+	})
+	watch.Go(func() { s.keepClaim(ctx) })
 	for ctx.Err() == nil && s.takeTurn(ctx) {
 		err := s.step(ctx)
 		s.note(ctx, err)
@@ -150,7 +177,7 @@ func (s *Service) Run(ctx context.Context) {
 		timer := s.o.Clock.NewTimer(pause)
 		select {
 		case <-timer.C():
-		case <-changed:
+		case <-s.changed:
 		case <-ctx.Done():
 		}
 		timer.Stop()
@@ -183,7 +210,7 @@ func (s *Service) note(ctx context.Context, err error) {
 	s.mu.failed = err
 	s.mu.Unlock()
 	switch {
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, needsOperator(err): // logged by announce
 	case err != nil && (before == nil || before.Error() != err.Error()):
 		s.o.Logger.Warn("backup or restore failed; trying again", "error", err)
 	case err == nil && before != nil:
@@ -204,6 +231,13 @@ func (s *Service) step(ctx context.Context) error {
 	if owned != nil && slices.Contains(last.Owners, img.ClusterID()) {
 		return owned
 	}
+	if owned == nil && (last == nil || last.Restoring == 0) && img.Follows() == "" {
+		if err := s.Fenced(); errors.Is(err, errNotCompared) { // Wake follows
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
 	if s.o.Store.Controller() == s.o.NodeID && img.Follows() == "" {
 		if err := s.lead(ctx, c, last); err != nil {
 			return err
@@ -219,16 +253,16 @@ func (s *Service) step(ctx context.Context) error {
 func (s *Service) learn(directory string, last *Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.directory, s.mu.learned = directory, s.o.Clock.Now().UnixMilli()
-	s.mu.owner, s.mu.restoring, s.mu.saved, s.mu.last = "", false, 0, last
-	if last == nil {
-		return nil
-	}
-	s.mu.owner, s.mu.restoring = last.Owner(), last.Restoring != 0
-	if last.Cluster == s.o.Store.Image().ClusterID() && last.Restoring == 0 {
-		s.mu.saved = last.Offset
-	}
+	s.learnLocked(directory, last)
 	return s.ownedLocked()
+}
+
+func (s *Service) learnLocked(directory string, last *Entry) {
+	s.mu.directory, s.mu.learned = directory, s.o.Clock.Now().UnixMilli()
+	s.mu.owner, s.mu.restoring, s.mu.last = "", false, last
+	if last != nil {
+		s.mu.owner, s.mu.restoring = last.Owner(), last.Restoring != 0
+	}
 }
 
 // lead does the controller's part: it takes over the directory of another cluster, restores from it, and saves the metadata.
@@ -263,8 +297,10 @@ func (s *Service) lead(ctx context.Context, c *chain, last *Entry) error {
 			return fmt.Errorf("restore backup %d of %s: %w", next.Restoring, c.directory, err)
 		}
 		next.Restoring, next.Written = 0, s.o.Clock.Now().UnixMilli()
-	} else if last != nil && last.Offset >= img.Offset() || s.wrote.took > slowBackup && s.o.Clock.Now().Sub(s.wrote.at) < 10*s.wrote.took {
+	} else if last != nil && s.Saved() >= img.Offset() || s.wrote.took > slowBackup && s.o.Clock.Now().Sub(s.wrote.at) < 10*s.wrote.took {
 		return nil
+	} else if err := s.claimForBackup(ctx, c); err != nil {
+		return err
 	}
 	began := s.o.Clock.Now()
 	err := s.add(ctx, c, next)
@@ -322,11 +358,15 @@ func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entr
 // add writes the next backup. It fails if another cluster has written it.
 func (s *Service) add(ctx context.Context, c *chain, e Entry) error {
 	e.Retention = retentionOf(s.o.Config.Load())
-	written, err := c.add(ctx, e, s.o.Store.Image())
+	img := s.o.Store.Image()
+	if h := s.history(); h.claim != nil && h.claimed == img.Offset() {
+		e.Claim = h.claim.ID
+	}
+	written, err := c.add(ctx, e, img)
 	if err != nil {
 		return err
 	}
-	if err := s.learn(c.directory, written); err != nil {
+	if err := s.added(ctx, c, written, written.Written == e.Written && written.Offset == img.Offset()); err != nil {
 		return err
 	}
 	if written.Written != e.Written { // another node of this cluster was faster

@@ -40,8 +40,11 @@ func (b *Broker) startBackups() {
 		Find: func(ctx context.Context, q backup.Search) (*backup.Found, error) {
 			return mirror.Find(ctx, b.bucket, q)
 		},
+		HasUpload: b.hasUpload, Shared: b.sharing.Majority, Unclean: b.store.Unclean(), Changed: b.bucketChanged,
+		Differed: b.differed(), SetDiffered: b.setDiffered,
 		Clock: b.deps.Clock, Logger: b.log.With("component", "backup"),
 	})
+	b.watchOwner()
 	if b.peers != nil {
 		b.peers.Handle(peer.SaveReport, b.answerSaveReport)
 	}

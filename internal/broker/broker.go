@@ -92,24 +92,26 @@ type Broker struct {
 	files   openFiles
 	newData bool // this process created the data directory
 
-	handlers   *api.Handlers
-	server     *server.Server
-	admin      *admin.Server
-	store      *store.Store
-	controller *controller.Controller
-	replicas   *replica.Manager
-	bounds     *bounds.Finder
-	groups     *group.Service
-	txns       *txn.Service
-	balancer   *rebalance.Balancer // nil on a node without a cluster listener
-	bucket     bucket.Bucket       // nil without one, like remote and tables
-	remote     *tier.Reader
-	uploads    *tier.Manager     // nil without a bucket
-	backups    *backup.Service   // nil without a bucket
-	publisher  *region.Publisher // nil without a bucket
-	mirror     *mirror.Service   // nil without a bucket
-	search     *search.Service
-	tables     *table.Service
+	handlers    *api.Handlers
+	server      *server.Server
+	admin       *admin.Server
+	store       *store.Store
+	controller  *controller.Controller
+	replicas    *replica.Manager
+	bounds      *bounds.Finder
+	groups      *group.Service
+	txns        *txn.Service
+	balancer    *rebalance.Balancer // nil on a node without a cluster listener
+	bucket      bucket.Bucket       // nil without one, like remote and tables
+	remote      *tier.Reader
+	uploads     *tier.Manager   // nil without a bucket
+	backups     *backup.Service // nil without a bucket
+	sharing     *backup.Sharing
+	bucketState bucketState
+	publisher   *region.Publisher // nil without a bucket
+	mirror      *mirror.Service   // nil without a bucket
+	search      *search.Service
+	tables      *table.Service
 
 	// The following are nil on a node without a cluster listener.
 	clusterListener net.Listener
@@ -308,6 +310,9 @@ func (b *Broker) openPartitions(ctx context.Context) error {
 	if err := b.openBucket(); err != nil {
 		return err
 	}
+	if err := b.admitBucket(ctx); err != nil {
+		return err
+	}
 	b.answerComparisons()
 	if b.streams != nil {
 		b.replicas.SetStreams(b.streams)
@@ -362,6 +367,7 @@ func (b *Broker) serve(context.Context) error {
 			NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
 			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams, Tier: b.uploads, TierReader: b.remote, Search: b.search, LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
+			BucketProblems: b.BucketProblems,
 		})
 	}
 	cursor := b.controller.Subscribe("configuration", b.controller.Image().Offset())

@@ -15,7 +15,7 @@ func (b *Broker) startUploads() {
 		return
 	}
 	b.uploads = tier.NewManager(tier.ManagerOptions{
-		Bucket: b.bucket, Metadata: b.controller, Broker: kafka.BrokerID(b.cfg.NodeID), Config: b.live,
+		Bucket: b.backups.Guarded(), Metadata: b.controller, Broker: kafka.BrokerID(b.cfg.NodeID), Config: b.live,
 		Partitions: func(yield func(tier.Partition) bool) {
 			for _, p := range b.replicas.Partitions() {
 				if !p.Mirrors() && !yield(p) { // the tier of a mirrored partition belongs to another cluster
@@ -23,7 +23,7 @@ func (b *Broker) startUploads() {
 				}
 			}
 		},
-		Written: b.store.Written, Fenced: b.backups.Fenced, Saved: b.backups.Saved, Clock: b.deps.Clock, Logger: b.log.With("component", "tier"),
+		Written: b.store.Written, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Saved: b.backups.Deletable, Clock: b.deps.Clock, Logger: b.log.With("component", "tier"),
 	})
 	b.uploads.Start()
 	b.handlers.Tier, b.handlers.FlushTier, b.handlers.FlushPartition = b.uploads, b.flushTier, b.flushPartition

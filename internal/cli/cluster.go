@@ -213,8 +213,8 @@ func newClusterStatus(c *clusterFlags) *cobra.Command {
 		Long: `Status sends a request to every node, and shows the response of the node with the highest metadata offset, together with the
 metadata offset of each node.
 
-With --check, the exit code is 1 unless there is a controller, every broker is live and responds, over HTTP or to Kafka clients, and
-every partition has a leader and all replicas in sync.`,
+With --check, the exit code is 1 unless there is a controller, every broker is live and responds, over HTTP or to Kafka clients,
+every partition has a leader and all replicas in sync, and no node has a wrong bucket or is fenced from it.`,
 		Example: `  chronik cluster status
   chronik cluster status --json
   until chronik cluster status --check >/dev/null; do sleep 1; done`,
@@ -262,6 +262,7 @@ func clusterStatus(ctx context.Context, found []httpNode) (*admin.ClusterView, [
 		}
 		own[v.Node] = v
 		best.Level = max(best.Level, v.Level)
+		best.BucketProblems = mergeProblems(best.BucketProblems, v.BucketProblems)
 		for _, b := range v.Brokers { // nodes of older releases report none
 			if b.Release != nil {
 				releases[b.ID] = b.Release
@@ -322,6 +323,9 @@ func printStatus(cmd *cobra.Command, v *admin.ClusterView, errs []error) error {
 			len(v.Voters)/2+1, idsOf(v.Voters)); err != nil {
 			return err
 		}
+	}
+	if err := printBucketProblems(w, v.BucketProblems); err != nil {
+		return err
 	}
 	var local []kafka.BrokerID
 	for _, err := range errs {
@@ -388,7 +392,7 @@ func checkStatus(v *admin.ClusterView, reached map[kafka.BrokerID]bool) error {
 	if v.Offline > 0 || v.UnderReplicated > 0 {
 		problems = append(problems, fmt.Sprintf("%d partitions without a leader, %d under-replicated", v.Offline, v.UnderReplicated))
 	}
-	if len(problems) == 0 {
+	if problems = append(problems, v.BucketProblems...); len(problems) == 0 {
 		return nil
 	}
 	return errors.New(strings.Join(problems, "; "))

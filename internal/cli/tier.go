@@ -25,7 +25,7 @@ func newTier() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newTierCheck(), newTierFlush(), newTierVerify())
+	cmd.AddCommand(newTierCheck(), newTierClaim(), newTierFlush(), newTierVerify())
 	return cmd
 }
 

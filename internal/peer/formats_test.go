@@ -63,5 +63,6 @@ func TestFormats(t *testing.T) {
 		byte(Campaign), byte(ClusterStatus), byte(RaftPart), frameNotify})
 	golden.Check(t, "methods from level 1 on", []byte{byte(AddPartitionsToTxn), byte(WriteTxnMarkers), byte(DescribeLogDirs), byte(CompareReplica),
 		byte(SearchRecords), byte(Table), byte(FlushTier), byte(CommitOffsets), byte(RegionStatus), byte(FollowOffsets)})
+	golden.Check(t, "probe of the bucket", []byte{byte(ProbeBucket)})
 	golden.Check(t, "optional methods", []byte{byte(PartitionBounds)})
 }

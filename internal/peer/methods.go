@@ -35,6 +35,7 @@ const (
 
 	SkippedOffsets   Method = 30 // call: to a partition leader, for the offsets that are not lag; at any level, likewise
 	OpenTransactions Method = 31 // call: the open transactions that a group may wait for; at any level, likewise
+	ProbeBucket      Method = 32 // call: whether the node finds an object in its bucket; at any level, like PartitionBounds
 )
 
 // methods is the one table of names.
@@ -65,6 +66,7 @@ var methods = map[Method]string{
 	SaveReport:         "SaveReport",
 	SkippedOffsets:     "SkippedOffsets",
 	OpenTransactions:   "OpenTransactions",
+	ProbeBucket:        "ProbeBucket",
 }
 
 func (m Method) String() string {

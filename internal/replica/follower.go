@@ -160,7 +160,7 @@ func (p *Partition) advanceFollowerLocked() {
 		p.disk.SetHighWatermark(to)
 		p.signalLocked()
 	}
-	if min(p.mu.followed.logStart, p.mu.progress.highWatermark) > p.disk.LogStart() {
+	if min(p.mu.followed.logStart, p.mu.progress.highWatermark, p.releasable()) > p.disk.LogStart() {
 		p.node.background.add(p, jobLogStart)
 	}
 }
@@ -176,6 +176,9 @@ func (p *Partition) followLogStart(ctx context.Context) {
 		return
 	}
 	err := p.awaitTier(ctx, to)
+	if to = min(to, p.releasable()); err == nil && to <= p.disk.LogStart() {
+		return
+	}
 	if err == nil {
 		err = p.disk.SetLogStart(ctx, to)
 	}

@@ -25,6 +25,8 @@ type node struct {
 	metadata    metadata.Store
 	remote      Remote                                       // nil without a bucket
 	refusal     atomic.Pointer[error]                        // see Manager.RefuseTiered
+	superseded  atomic.Pointer[error]                        // see Manager.RefuseSuperseded
+	holdsTiered atomic.Bool                                  // see Manager.HoldTiered
 	applied     func(context.Context, metadata.Offset) error // Manager.WaitApplied
 	again       func(p kafka.TopicPartition, now bool)       // Manager.applyAgain
 	lagMax      time.Duration

@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"cmp"
+	"math"
+
 	"chronik/internal/kafka"
 	"chronik/internal/store"
 )
@@ -45,9 +48,38 @@ func (m *Manager) RefuseTiered(err error) {
 	m.node.refusal.Store(&err)
 }
 
+// RefuseSuperseded is RefuseTiered for another reason, which begins and ends independently: the
+// bucket has other records at the next offsets.
+func (m *Manager) RefuseSuperseded(err error) {
+	if err == nil {
+		m.node.superseded.Store(nil)
+		return
+	}
+	m.node.superseded.Store(&err)
+}
+
+// HoldTiered says whether followers keep the records that their leaders have only in the bucket.
+func (m *Manager) HoldTiered(hold bool) {
+	if m.node.holdsTiered.Swap(hold) && !hold {
+		for _, p := range m.Partitions() {
+			if !p.tier.Load().Empty() {
+				m.node.background.add(p, jobLogStart)
+			}
+		}
+	}
+}
+
+// releasable returns the offset from which on a follower keeps its records, whatever its leader does.
+func (p *Partition) releasable() kafka.Offset {
+	if t := p.tier.Load(); !t.Empty() && p.node.holdsTiered.Load() {
+		return t.Start
+	}
+	return math.MaxInt64
+}
+
 // refusal returns why clients cannot write to the partition; nil if they can.
 func (p *Partition) refusal() error {
-	if err := p.node.refusal.Load(); err != nil && p.config.Load().RemoteStorage {
+	if err := cmp.Or(p.node.refusal.Load(), p.node.superseded.Load()); err != nil && p.config.Load().RemoteStorage {
 		return *err
 	}
 	return nil

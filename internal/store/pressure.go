@@ -219,7 +219,7 @@ func (p *Partition) shorten(wanted, floor int64, tier *metadata.Tier) (freed int
 	before, now := l.Size(), p.s.o.Clock.Now()
 	limit := min(kafka.Offset(p.highWatermark.Load()), l.LogEnd()-1) // keeps the active segment
 	if !tier.Empty() {
-		limit = min(limit, tier.End)
+		limit = min(limit, p.s.releasable(tier))
 	}
 	young, err := l.RetentionStart(now, floor, -1, limit)
 	if err != nil {

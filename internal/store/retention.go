@@ -141,7 +141,28 @@ func (p *Partition) retentionLimits(c *config.Topic, tier *metadata.Tier) (milli
 	if c.RemoteStorage {
 		millis, bytes = c.LocalRetention()
 	}
-	return millis, bytes, min(highWatermark, tier.End)
+	return millis, bytes, min(highWatermark, p.s.releasable(tier))
+}
+
+// HoldTiered says whether the disk must keep records that are in the bucket: there is no proof that
+// all nodes can read them there.
+func (s *Store) HoldTiered(hold bool) {
+	if s.holdsTiered.Swap(hold) && !hold {
+		for _, p := range s.Partitions() {
+			if !p.tier.Load().Empty() {
+				p.retainSoon()
+			}
+		}
+	}
+}
+
+// releasable returns the offset below which the disk need not keep the records of a partition whose
+// tier is not empty.
+func (s *Store) releasable(tier *metadata.Tier) kafka.Offset {
+	if s.holdsTiered.Load() {
+		return tier.Start
+	}
+	return tier.End
 }
 
 // retained says until when retention deletes nothing from a closed log, with its configuration and what the bucket had.

@@ -62,6 +62,7 @@ type Store struct {
 	walFull         atomic.Bool
 	closing         atomic.Bool // Close syncs the logs
 	syncDeferred    atomic.Bool // the last background sync found no space
+	holdsTiered     atomic.Bool // see HoldTiered
 }
 
 // Unclean reports whether the last process did not shut down cleanly: with sync=interval, records that a follower acknowledged may be

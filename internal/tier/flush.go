@@ -25,6 +25,11 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 		if meta := m.o.Metadata.Image().Partition(id); meta == nil || meta.Tier != nil && meta.Tier.End >= end {
 			break
 		}
+		if m.o.Barred != nil {
+			if err := m.o.Barred(); err != nil {
+				return 0, kafka.ErrPolicyViolation.With("%s-%d cannot be uploaded: %v", p.Topic(), id.Partition, err)
+			}
+		}
 		status := m.hurry(id)
 		if _, now, led := p.Leader(); !led || now != epoch {
 			return 0, kafka.ErrNotLeaderOrFollower.With("the leader of %s-%d has changed", p.Topic(), id.Partition)

@@ -56,9 +56,9 @@ type ManagerOptions struct {
 	Broker     kafka.BrokerID
 	Config     *config.Live
 	Written    func() int64 // bytes that producers and leaders have written to this node so far; nil if it does not matter
-	// Fenced returns an error once another cluster has taken over this one's directory in the bucket: nothing may be written or deleted there any
-	// more. nil: never.
-	Fenced func() error
+	// Fenced returns an error unless the node has proof that its cluster owns the directory in the
+	// bucket: nothing may be written or deleted there. Barred returns it if it lasts. nil: never.
+	Fenced, Barred func() error
 	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted that these metadata may name, because the
 	// cluster could be restored from them. nil: there are no backups.
 	Saved  func() metadata.Offset

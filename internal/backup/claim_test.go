@@ -1,0 +1,205 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/bucket"
+	"chronik/internal/clock"
+	"chronik/internal/config"
+	"chronik/internal/kafka"
+	"chronik/internal/level"
+	"chronik/internal/metadata"
+	pb "chronik/internal/metadata/metadatapb"
+)
+
+// loneNode is a cluster of one node whose disk is its image.
+type loneNode struct {
+	*testCluster
+	*Service
+	bucket bucket.Bucket
+	noted  bool // on its disk: the bucket has another history
+}
+
+// loneStore adds what claims need to a testCluster.
+type loneStore struct{ *testCluster }
+
+func (loneStore) Barrier(context.Context) error { return nil }
+
+func (s loneStore) ClaimBucket(_ context.Context, cmd metadata.ClaimBucket) error {
+	_, err := s.run(cmd)
+	return err
+}
+
+func newLoneNode(t *testing.T, b bucket.Bucket, at level.Level) *loneNode {
+	n := &loneNode{testCluster: newCluster(t, b, "cluster"), bucket: b}
+	n.apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(at)}}})
+	return n.restarted(false)
+}
+
+// restarted returns a new process on a copy of the node's disk.
+func (n *loneNode) restarted(unclean bool) *loneNode {
+	next := &loneNode{testCluster: &testCluster{t: n.t, image: n.image}, bucket: n.bucket, noted: n.noted}
+	incarnation := fmt.Appendf(nil, "%016x", rand.Uint64())
+	next.apply(&pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: &pb.BrokerRegistered{Id: 1, Incarnation: incarnation, Directory: make([]byte, 16)}}})
+	next.Service = New(Options{
+		NodeID: 1, Store: loneStore{next.testCluster}, Bucket: n.bucket, Config: config.NewLive(config.Default()), Unclean: unclean, Clock: clock.System{},
+		Logger: slog.New(slog.DiscardHandler), Report: func(context.Context) (Local, bool) { return Local{}, false },
+		Differed: next.noted, SetDiffered: func(differed bool) error { next.noted = differed; return nil },
+		HasUpload: func(context.Context, string, kafka.TopicPartition, metadata.Tier) (bool, error) { return false, nil },
+	})
+	return next
+}
+
+func (n *loneNode) change() {
+	n.apply(&pb.Record{Kind: &pb.Record_ProducerIdsAllocated{ProducerIdsAllocated: &pb.ProducerIDsAllocated{Next: int64(n.image.Offset())}}})
+}
+
+// work does what Run does in an interval.
+func (n *loneNode) work() error {
+	err := n.Service.step(n.t.Context())
+	if n.claimDue() {
+		err = errors.Join(err, n.renewClaim(n.t.Context()))
+	}
+	return err
+}
+
+func (n *loneNode) want(when string, fenced error) {
+	n.t.Helper()
+	_ = n.work() // Fenced has the error
+	if err := n.Fenced(); !errors.Is(err, fenced) {
+		n.t.Errorf("%s: %v, want %v", when, err, fenced)
+	}
+	if n.Proven() != (fenced == nil) || fenced != nil && n.Deletable() != 0 {
+		n.t.Errorf("%s: proven %v, deletable up to %d", when, n.Proven(), n.Deletable())
+	}
+}
+
+// Neither kills nor lost responses nor an upgrade fence the only history.
+func TestOwnerIsNeverFenced(t *testing.T) {
+	for seed := range uint64(8) {
+		synctest.Test(t, func(t *testing.T) {
+			b, rng := bucket.NewMem(clock.System{}, seed), rand.New(rand.NewPCG(seed, 0))
+			n := newLoneNode(t, b, metadata.ClaimLevel-1)
+			b.SetFaults(bucket.Faults{Lost: 0.2, Timeout: 0.1})
+			for round := range 150 {
+				if round == 30 {
+					n.apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.ClaimLevel)}}})
+				}
+				if n.change(); rng.IntN(3) == 0 {
+					n = n.restarted(true)
+				}
+				time.Sleep(time.Duration(rng.IntN(60_000)) * time.Millisecond)
+				if err := n.work(); needsOperator(err) || errors.Is(err, errContested) {
+					t.Fatalf("seed %d, round %d: %v", seed, round, err)
+				}
+			}
+			b.SetFaults(bucket.Faults{})
+			n.want("after the faults", nil)
+		})
+	}
+}
+
+func TestOlderHistoryIsFenced(t *testing.T) {
+	for _, at := range []struct{ original, copied level.Level }{{8, 8}, {7, 8}, {7, 7}} {
+		t.Run(fmt.Sprint(at), func(t *testing.T) {
+			b := mem()
+			original := newLoneNode(t, b, at.original)
+			original.want("the original", nil)
+			older := original.restarted(true)
+			older.apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(at.copied)}}})
+			original.change()
+			original.want("the original after a change", nil)
+
+			changes := b.Calls("create") + b.Calls("delete")
+			older.want("the copy", ErrSuperseded)
+			for range 5 { // its registrations overtake the backup
+				older = older.restarted(false)
+				older.want("the restarted copy", ErrSuperseded)
+			}
+			guarded, ctx := older.Guarded(), t.Context()
+			_, swept := guarded.Sweep(ctx, "cluster/", time.Now())
+			for _, err := range []error{guarded.Create(ctx, "cluster/a", strings.NewReader("a"), 1), guarded.Replace(ctx, "cluster/a", nil), guarded.Delete(ctx, "cluster/a"), swept} {
+				if !errors.Is(err, ErrSuperseded) {
+					t.Errorf("a change by the copy: %v", err)
+				}
+			}
+			if more := b.Calls("create") + b.Calls("delete") + b.Calls("replace") + b.Calls("sweep") - changes; more != 0 {
+				t.Errorf("the copy has made %d changes", more)
+			}
+
+			if err := older.Claim(ctx); err != nil {
+				t.Fatal(err)
+			}
+			older.restarted(false).want("the copy after its claim", nil)
+			original.want("the replaced original", ErrSuperseded)
+		})
+	}
+}
+
+// A snapshot of a running node deletes nothing before the original has had time to object.
+func TestRunningOriginalObjects(t *testing.T) {
+	for _, runs := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			original := newLoneNode(t, mem(), metadata.ClaimLevel)
+			original.want("the original", nil)
+			snapshot := original.restarted(true)
+			snapshot.want("the snapshot", nil)
+			time.Sleep(config.Default().BackupInterval)
+			if snapshot.want("the snapshot after an interval", nil); snapshot.Deletable() != 0 {
+				t.Error("the snapshot may delete before the original has looked at the bucket")
+			}
+			var fenced error
+			if runs {
+				original.want("the running original", nil)
+				fenced = ErrSuperseded
+			}
+			time.Sleep(config.Default().BackupInterval)
+			if snapshot.want("the snapshot in the end", fenced); !runs && snapshot.Deletable() == 0 {
+				t.Error("the only history never deletes")
+			}
+		})
+	}
+}
+
+func TestDamagedClaim(t *testing.T) {
+	for _, content := range []string{"", "{", `{"version":2}`, `{"version":1,"number":1,"id":"12"}`, strings.Repeat(" ", 2*claimBytesMax)} {
+		b := mem()
+		n := newLoneNode(t, b, metadata.ClaimLevel)
+		n.want("before", nil)
+		if err := b.Replace(t.Context(), (&chain{b, "cluster"}).claims("cluster").key(1), []byte(content)); err != nil {
+			t.Fatal(err)
+		}
+		n = n.restarted(false)
+		n.want("with a damaged claim", errClaimDamaged)
+		if err := n.Claim(t.Context()); err != nil {
+			t.Errorf("claim after %.20q: %v", content, err)
+		}
+	}
+}
+
+// A bucket without the last upload is not the cluster's, unless an operator says so.
+func TestBucketWithoutTheLastUpload(t *testing.T) {
+	for _, at := range []level.Level{7, 8} {
+		n := newLoneNode(t, mem(), at)
+		id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
+		n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)
+		n.want("before the upload", nil)
+		if _, err := n.run(metadata.ChangeTier{Partition: id, LeaderEpoch: n.image.Partition(id).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}}); err != nil {
+			t.Fatal(err)
+		}
+		n = n.restarted(false)
+		n.want("without the upload", ErrIncomplete)
+		if err := n.Claim(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		n.restarted(false).want("after the claim", nil)
+	}
+}

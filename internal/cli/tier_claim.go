@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"chronik/internal/admin"
+	"chronik/internal/api"
+)
+
+func newTierClaim() *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use:   "claim",
+		Short: "Continue with the bucket after a rollback, or with a bucket that has lost objects",
+		Long: `A cluster is fenced from the bucket if it runs on a copy or an old snapshot of its data and the bucket has a
+newer history, or if the bucket lacks its objects. Claim makes this cluster the owner again.
+
+The other history is given up: if it still runs, it is fenced, and the records that only it has are deleted from
+the bucket. To keep them, run chronik restore on empty nodes instead, or claim a copy of the bucket.
+
+It needs the right to change the configuration of the cluster.`,
+		Example: `  chronik tier claim --dry-run
+  chronik tier claim`,
+		Args: cobra.NoArgs,
+	}
+	c := addClusterFlags(cmd)
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print why the cluster is fenced and change nothing")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if dryRun {
+			var v admin.BackupsView
+			if err := c.get(cmd.Context(), "/v1/backups", &v); err != nil {
+				return err
+			}
+			text := fmt.Sprintf("this cluster owns %s/%s: there is nothing to claim", v.Bucket, v.Directory)
+			if v.Fenced != "" {
+				text = v.Fenced
+			}
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
+			return err
+		}
+		err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
+			return alterBrokers(ctx, adm, kadm.AlterConfig{Op: kadm.SetConfig, Name: api.ClaimKey, Value: new("true")})
+		})
+		if err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), "this cluster owns its directory in the bucket; `chronik tier verify` shows whether objects are missing")
+		return err
+	}
+	return cmd
+}
+
+// mergeProblems returns the problems of two nodes, each once.
+func mergeProblems(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+func printBucketProblems(w io.Writer, problems []string) (err error) {
+	for _, problem := range problems {
+		_, failed := fmt.Fprintf(w, "\nbucket: %s\n", problem)
+		err = errors.Join(err, failed)
+	}
+	return err
+}

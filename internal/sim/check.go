@@ -50,6 +50,9 @@ func (w *imageWatch) sample() {
 	defer w.mu.Unlock()
 	w.sampleStalls()
 	for _, n := range w.nodes {
+		if problems := n.bucketProblems(); len(problems) > 0 {
+			w.fail("invariant 31: node %d is fenced from its own bucket: %q", n.id, problems)
+		}
 		image := n.image()
 		if image == nil || image.Offset() == 0 || image == w.last[n.id] {
 			continue

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"chronik/internal/broker"
+	"chronik/internal/bucket"
 	"chronik/internal/clock"
 	"chronik/internal/config"
 	"chronik/internal/metadata"
@@ -32,6 +33,7 @@ type node struct {
 	id      int
 	ip      string
 	cfg     *config.Config
+	bucket  bucket.Bucket // replaces that of the cluster; nil for none
 	gate    *gate
 	clock   *nodeClock
 	absent  atomic.Bool // it has not been added yet
@@ -88,10 +90,12 @@ func (n *node) start() {
 		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
 		RecoverySyncs: -(inc.number % 2), // every other process leaves the logs that it recovers closed
 	}
-	if n.old.Load() {
+	if deps.Highest = n.cluster.plan.highest; n.old.Load() {
 		deps.Highest = oldLevel
 	}
-	if b := n.cluster.bucket; b != nil {
+	if n.bucket != nil {
+		deps.Bucket = n.bucket
+	} else if b := n.cluster.bucket; b != nil {
 		deps.Bucket = b
 	}
 	inc.broker = broker.New(n.cfg, deps)

@@ -1,0 +1,93 @@
+package sim
+
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// superseded is a part of the problem that the older history reports.
+const superseded = "the bucket has a newer history"
+
+// olderCopy returns a copy of the running or stopped original, which has continued since.
+func (m *mistakes) olderCopy() *site {
+	if !m.begin() {
+		return nil
+	}
+	if m.rng.IntN(2) == 0 {
+		m.original.stop()
+	}
+	older := m.snapshot()
+	older.barred.Store(true)
+	if !m.original.start() || !m.work(m.original, m.rng.IntN(3)) {
+		return nil
+	}
+	return older
+}
+
+// startFenced starts a cluster, and checks that it knows of the newer history.
+func (m *mistakes) startFenced(s *site) bool {
+	if !s.start() {
+		return false
+	}
+	time.Sleep(3 * time.Second)
+	return s.wantProblem(superseded)
+}
+
+// copyBeside deletes the topic in a copy. Its restarts raise its metadata offset and leader epochs
+// above those of the original.
+func (m *mistakes) copyBeside() {
+	older := m.olderCopy()
+	if older == nil || !m.startFenced(older) || !older.deleteTopic() {
+		return
+	}
+	for range 3 {
+		if older.kill(); !m.startFenced(older) {
+			return
+		}
+	}
+	m.finish(m.original)
+}
+
+// rollback replaces the original by a copy, which continues once the operator has claimed the bucket.
+func (m *mistakes) rollback() {
+	older := m.olderCopy()
+	if older == nil {
+		return
+	}
+	if m.original.kill(); !m.startFenced(older) {
+		return
+	}
+	if err := m.produce(older); !errors.Is(err, kerr.PolicyViolation) {
+		older.fail("invariant 31: a record at an offset that the bucket has: %v, want a refusal", err)
+	}
+	older.wantRecords()
+	m.owner.Store(older)
+	older.barred.Store(false)
+	m.original.barred.Store(true)
+	if !older.claim() {
+		return
+	}
+	time.Sleep(settleTime)
+	if m.work(older, 1) && m.startFenced(m.original) {
+		m.finish(older)
+	}
+}
+
+// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill.
+func (m *mistakes) freshSnapshot() {
+	if !m.begin() {
+		return
+	}
+	time.Sleep(settleTime)
+	fresh := m.snapshot()
+	if !fresh.start() || !fresh.deleteTopic() {
+		return
+	}
+	time.Sleep(settleTime)
+	fresh.barred.Store(true)
+	if fresh.wantProblem(superseded) {
+		m.finish(m.original)
+	}
+}

@@ -1,0 +1,6 @@
+package sim
+
+import "testing"
+
+// TestMistakes starts copies of a cluster, and nodes with wrong buckets.
+func TestMistakes(t *testing.T) { runSeeds(t, "mistakes", max(seeds(), 10), RunMistakes) }

@@ -30,6 +30,9 @@ func TestS3(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := openTest(t, s3.Start(t, name).Endpoint)
 			b.page = 2
+			if failed := failedSteps(t, b, 1); failed != nil {
+				t.Errorf("the steps %q of the check fail", failed)
+			}
 			if name == "seaweedfs" {
 				// On a busy machine a request can wait for a new volume, and take effect after it was repeated.
 				b.transport.stall = 2 * time.Minute

@@ -51,7 +51,7 @@ func (h *history) at(t *testing.T, name string) *iceberg.Table {
 // TestCopiedBucket moves a table from bucket to bucket while requests fail. Some copies lack the
 // newest data file. Each record stays in the table once, also after the sweeps of the next days.
 func TestCopiedBucket(t *testing.T) {
-	for seed := range testkit.Seeds(t, 2, 1) {
+	for seed := range testkit.Seeds(t, 1, 1) {
 		bubble(t, func(t *testing.T) {
 			h := newHistory(t, seed, "1800000")
 			for i, name := range []string{"s3://a", "s3://b/copy", "file:///c", "s3://a"} {

@@ -8,8 +8,8 @@ import (
 	"chronik/internal/clock"
 )
 
-// TestObjectsOfOthers: files that somebody has put into the bucket hide no cluster and no report, and
-// are not deleted.
+// TestObjectsOfOthers: files that somebody has put into the bucket hide no cluster and no report,
+// and are not deleted.
 func TestObjectsOfOthers(t *testing.T) {
 	ctx, b := t.Context(), bucket.NewMem(clock.System{}, 1)
 	c := &chain{b, "a-1"}

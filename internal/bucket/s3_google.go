@@ -24,9 +24,10 @@ const (
 	googlePrefix = "X-Goog-"
 )
 
-// toGoogle translates a conditional PUT for Google Cloud Storage, which ignores If-None-Match there.
-// The store refuses a request that has its own condition beside headers of S3, and S3's signature
-// needs such headers. So the request gets Google's form of the signature, with the same HMAC key.
+// toGoogle translates a conditional PUT for Google Cloud Storage, which ignores If-None-Match
+// there. The store refuses a request that has its own condition beside headers of S3, and S3's
+// signature needs such headers. So the request gets Google's form of the signature, with the same
+// HMAC key.
 func toGoogle(r *http.Request, keys credentials.Value, now time.Time) {
 	date := now.UTC().Format("20060102T150405Z")
 	const payload = "UNSIGNED-PAYLOAD"
@@ -67,8 +68,8 @@ func toGoogle(r *http.Request, keys credentials.Value, now time.Time) {
 	r.Header = header
 }
 
-// stream creates a large object with one request, because Google Cloud Storage ignores conditions at
-// the end of an upload in parts. The error is errRestart if another try may succeed.
+// stream creates a large object with one request, because Google Cloud Storage ignores conditions
+// at the end of an upload in parts. The error is errRestart if another try may succeed.
 func (w *write) stream(ctx context.Context, content io.Reader, size int64) error {
 	body := &streamed{content: content, left: size}
 	_, err := w.s.client.PutObject(ctx, w.s.name, w.full, body, size, "", "", w.options())
@@ -93,8 +94,8 @@ func (w *write) stream(ctx context.Context, content io.Reader, size int64) error
 	return e
 }
 
-// streamed is the body of a request. It withholds its last bytes until the content has ended without
-// an error, so that the store creates no object otherwise.
+// streamed is the body of a request. It withholds its last bytes until the content has ended
+// without an error, so that the store creates no object otherwise.
 type streamed struct {
 	mu      sync.Mutex // the transport may still read after the response
 	content io.Reader  // nil after end

@@ -67,8 +67,8 @@ func follows(key, after string) bool {
 	return key > after || slices.Compare(strings.Split(key, "/"), strings.Split(after, "/")) > 0
 }
 
-// list yields what the store lists. It asks for objects after a key only together with the prefix of
-// a whole directory, because SeaweedFS leaves out objects otherwise. It continues after the last
+// list yields what the store lists. It asks for objects after a key only together with the prefix
+// of a whole directory, because SeaweedFS leaves out objects otherwise. It continues after the last
 // object if a request fails.
 func (s *s3Bucket) list(ctx context.Context, prefix, after string, page int) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {

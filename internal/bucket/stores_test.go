@@ -245,7 +245,8 @@ func TestGoogleRetriesLargeObjects(t *testing.T) {
 	}
 }
 
-// TestGoogleSignature compares with the signature that curl's --aws-sigv4 goog:goog:auto:storage gives.
+// TestGoogleSignature compares with the signature that curl's --aws-sigv4 goog:goog:auto:storage
+// gives.
 func TestGoogleSignature(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPut, "https://store.test/history/a/b%20c", nil)
 	r.Header = http.Header{"If-None-Match": {"*"}, "X-Amz-Date": {"1"}, "X-Amz-Meta-Chronik-Writer": {"W"}, "Content-Type": {"text/plain"}}

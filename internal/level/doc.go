@@ -17,7 +17,8 @@
 //	level 6: restores that use packs, promotions that keep transactions whole, a followed cluster's lost records are discarded
 //	level 7: the broker key cordoned.log.dirs, which the controller of an older release would ignore; a fenced broker that registers again
 //	         keeps the time since which it is down
-//	level 8: restores that take uploads after the last backup and inherited packs, the peer method SaveReport;
+//	level 8: new tables allow vectorized reads, because no node delta-encodes their columns;
+//	         restores that take uploads after the last backup and inherited packs, the peer method SaveReport;
 //	         proof that the nodes share one bucket; replicas that an operator placed;
 //	         a new password that ends connections
 //

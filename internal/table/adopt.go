@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// vectorizedProperty tells Spark whether to use Iceberg's vectorized reader. Before Iceberg 1.10,
-	// that reader fails on the delta-encoded columns that older releases write. Their tables lack the
-	// property.
+	// vectorizedProperty tells Spark whether to use Iceberg's vectorized reader. Before Iceberg
+	// 1.10, that reader fails on the delta-encoded columns that older releases write. Their tables
+	// lack the property.
 	vectorizedProperty = "read.parquet.vectorization.enabled"
 	// plainLevel is the cluster level from which no node writes such columns.
 	plainLevel = 8

@@ -40,7 +40,8 @@ func (c *column) prefer(stated *schema.Field) {
 
 var decimalText = regexp.MustCompile(`^-?[0-9]{1,80}(\.[0-9]{1,80})?$`)
 
-// stated returns a JSON value as a decimal or a UUID. It reports false if the column cannot hold it without loss.
+// stated returns a JSON value as a decimal or a UUID. It reports false if the column cannot hold it
+// without loss.
 func stated(c *column, v *jsonlite.Value) (parquet.Value, bool) {
 	text := ""
 	switch {

@@ -138,7 +138,8 @@ func (s *isoScanner) offset() time.Duration {
 }
 
 // keepNanos gives the nanoseconds of the time in c to the column beside it, as typed.Nanos does. It
-// reports false if there is no such column, and requests one unless c is an element of a list or map.
+// reports false if there is no such column, and requests one unless c is an element of a list or
+// map.
 func (w *Writer) keepNanos(c *column, nanos int64) bool {
 	sources := w.layout.fields
 	if c.parent != nil {

@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -34,6 +35,11 @@ func TestTimeTravel(t *testing.T) {
 		for i, was := range all {
 			if got := asOf(table.Meta, was.TimestampMS+1); got != was.SnapshotID && (got != 0 || i >= len(all)-7) {
 				t.Errorf("the time of commit %d gives snapshot %d, want %d", i, got, was.SnapshotID)
+			}
+		}
+		for _, logged := range table.Meta.SnapshotLog {
+			if !slices.ContainsFunc(table.Meta.Snapshots, func(s Snapshot) bool { return s.SnapshotID == logged.SnapshotID }) {
+				t.Errorf("the log has the expired snapshot %d", logged.SnapshotID)
 			}
 		}
 		if table.Meta.HasGaps() || len(table.Meta.Snapshots) < 10 {

@@ -50,8 +50,9 @@ func (f *File) at(indexes []int, skipped map[protoreflect.FullName]bool) (m prot
 }
 
 // source prepares the source of a file for the compiler, and adds the messages that it does not
-// declare to implicit. The compiler refuses `option map_entry = true` in a source, which Confluent's
-// registry writes for each map of a descriptor, so such a source is passed as a descriptor.
+// declare to implicit. The compiler refuses `option map_entry = true` in a source, which
+// Confluent's registry writes for each map of a descriptor, so such a source is passed as a
+// descriptor.
 func source(name, text string, implicit map[protoreflect.FullName]bool) protocompile.SearchResult {
 	unchanged := protocompile.SearchResult{Source: strings.NewReader(text)}
 	tree, err := parser.Parse(name, strings.NewReader(text), reporter.NewHandler(nil))

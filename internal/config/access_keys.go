@@ -18,6 +18,12 @@ type Access struct {
 	FirstPassword  string   // the file with its password; empty for other sources
 }
 
+// OmitsACL reports whether access control is off because no setting mentions it.
+func (c *Config) OmitsACL() bool {
+	_, given := c.set["acl"]
+	return !given && !c.Access.Control
+}
+
 func userName(name string) error {
 	if strings.ContainsFunc(name, unicode.IsControl) || !utf8.ValidString(name) || len(name) > 1024 || strings.HasPrefix(name, "User:") {
 		return fmt.Errorf("%.100q is not a user name: want up to 1024 bytes, without the prefix User", name)
@@ -39,7 +45,7 @@ var formerAuthorizers = []string{"kafka.security.authorizer.AclAuthorizer", "kaf
 // accessKeys configure access control.
 var accessKeys = []Key{
 	boolean("acl", false, func(c *Config) *bool { return &c.Access.Control },
-		"Whether clients need rights, which chronik acl and kafka-acls grant. If false, every client has full access."),
+		"Whether clients need rights, which chronik acl and kafka-acls grant. If false, every client has full access. A node that ran with access control, or whose cluster has rules, starts only if this key is set."),
 	{Name: "authorizer.class.name", Type: String, Valid: standardAuthorizer, Doc: "Apache Kafka's key for acl=true.", set: func(c *Config, value string) error {
 		if value != "" && value != standardAuthorizer && !slices.Contains(formerAuthorizers, value) {
 			return fmt.Errorf("%s is not supported: there are no plug-ins; use acl=true or %s", value, standardAuthorizer)

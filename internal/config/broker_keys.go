@@ -28,7 +28,7 @@ var nodeKeys = []Key{
 	text("http.admin.ca", "", func(c *Config) *string { return &c.HTTPClientCA }, nil,
 		"The PEM file with the authorities whose client certificates allow changes of the cluster through /v1. It requires https:// in http.").own(),
 	boolean(AuthorizeReadsKey, false, func(c *Config) *bool { return &c.HTTPAuthorizeReads },
-		"Whether clients on other hosts need a password, a token or a client certificate to read over HTTP, and with access control the right to describe the cluster. /healthz and /readyz need none. The default is the value of acl.").own().unset(),
+		"Whether clients need a password, a token or a client certificate to read over HTTP, and with access control the right to describe the cluster. /healthz and /readyz need none. By default, clients on other hosts need them if acl is true; true also holds for clients on the node's host, such as proxies.").own().unset(),
 	advertise("advertise",
 		"The address that clients connect to: host or host:port, one for all listeners or one for each. By default it is the name in the listener's address or, if that is an IP address, the address that the client connected to (with TLS, the name). Set a name if the address can change, as in containers. Behind address translation, such as a published container port, set the address that clients use.").flag("advertise"),
 	words("log.level", []string{"warn", "debug", "info", "error"}, func(c *Config) *string { return &c.LogLevel },

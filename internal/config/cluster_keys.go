@@ -27,7 +27,7 @@ var clusterKeys = []Key{
 	text("cluster.join", "", func(c *Config) *string { return &c.ClusterJoin }, hostPortOrEmpty,
 		"The cluster.listen address of any member, host:port, for a node that is added to a cluster. It is needed until the node has joined. Later it helps the nodes to find each other if the addresses of all have changed.").own().valid("host:port"),
 	words("cluster.tls", []string{TLSOff, TLSPrefer, TLSRequired}, func(c *Config) *string { return &c.ClusterTLS.Mode },
-		"TLS between nodes. With required, nodes connect only with TLS, and their certificates identify them. To enable it in a running cluster, restart all nodes with prefer, then all with required: with prefer, a node uses TLS where the other node supports it, and logs what required would refuse.").own(),
+		"TLS between nodes. With required, nodes connect only with TLS, and their certificates identify them. To enable it in a running cluster, restart all nodes with prefer, then all with required: with prefer, a node uses TLS where the other node supports it, and logs what required would refuse. A new node with authentication or access control, whose cluster port other hosts reach, starts only if this key is set.").own(),
 	text("cluster.tls.ca", "", func(c *Config) *string { return &c.ClusterTLS.CA }, notEmpty,
 		"The PEM file with the authorities that issue the certificates of the cluster's nodes. It is reloaded when it changes, as are the following two.").own(),
 	text("cluster.tls.cert", "", func(c *Config) *string { return &c.ClusterTLS.Cert }, notEmpty,
@@ -195,7 +195,8 @@ const defaultClusterPort = 9291
 // ClusterAddr returns the host:port on which the node listens for other nodes, or "" if it is a cluster of one.
 func (c *Config) ClusterAddr() string {
 	switch own := c.ownVoter(); {
-	case c.ClusterListen != "" && c.ClusterListen != "none":
+	case c.ClusterListen == "none":
+	case c.ClusterListen != "":
 		return c.ClusterListen
 	case own != "":
 		return own
@@ -203,6 +204,12 @@ func (c *Config) ClusterAddr() string {
 		return fmt.Sprintf(":%d", defaultClusterPort)
 	}
 	return ""
+}
+
+// OmitsClusterTLS reports whether the node has a cluster port, and no setting for its protection.
+func (c *Config) OmitsClusterTLS() bool {
+	_, given := c.set["cluster.tls"]
+	return !given && c.ClusterTLS.Mode == TLSOff && c.ClusterAddr() != ""
 }
 
 // ClusterAdvertised returns the configured address of this node for other nodes. The host is "" if none is configured, the port 0 for

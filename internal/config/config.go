@@ -16,7 +16,8 @@ type Config struct {
 	HTTPS        bool       // HTTP uses TLS with TLSCert and TLSKey
 	HTTPTokens   string     // file with tokens that allow changes
 	HTTPClientCA string     // PEM file; its client certificates allow changes
-	// HTTPAuthorizeReads: clients on other hosts need rights to read. It follows Access.Control unless AuthorizeReadsKey is given.
+	// HTTPAuthorizeReads: clients on other hosts need rights to read. It follows Access.Control unless AuthorizeReadsKey is given;
+	// then it holds for all clients.
 	HTTPAuthorizeReads bool
 	Advertise          []string // host[:port] for clients, one per listener or one for all; empty for the address that they connected to
 	NodeID             int32

@@ -14,10 +14,10 @@ var kafkaKeys = []Key{
 	endpoints("advertised.listeners", "The addresses that clients connect to, one for each listener. Sets advertise."),
 	endpoints("listeners", "The listeners for Kafka clients. Sets kafka; a listener in controller.listener.names sets cluster.listen."),
 	inert("listener.security.protocol.map", String, "", "").doc("The protocol of each listener: NAME:PROTOCOL, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
-	inert("controller.listener.names", List, "", "").doc("The listeners for other nodes. See listeners."),
-	inert("inter.broker.listener.name", String, "", "").doc("The listener whose protocol is used between brokers. With TLS, cluster.tls must be set: only that key encrypts connections between nodes."),
+	inert("controller.listener.names", List, "", "").doc("The listeners for other nodes. See listeners. If they have TLS or SASL, cluster.tls must be set."),
+	inert("inter.broker.listener.name", String, "", "").doc("The listener whose protocol is used between brokers. With TLS or SASL, cluster.tls must be set: only that key protects connections between nodes."),
 	inert("security.inter.broker.protocol", String, "PLAINTEXT", "PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL").
-		doc("The protocol between brokers. With TLS, cluster.tls must be set: only that key encrypts connections between nodes."),
+		doc("The protocol between brokers. With TLS or SASL, cluster.tls must be set: only that key protects connections between nodes."),
 	reported(inert("broker.id", Int, "-1", "-1..")).doc("The node's ID in its cluster. Sets node.id."),
 	reported(inert("log.dirs", List, "", "")).doc("The data directory; only one is supported. Sets data."),
 	inert("log.dir", List, "", "").doc("The data directory, if log.dirs is not set. Sets data."),

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -70,7 +71,11 @@ func (k *Key) HasDefault() bool { return k.Default != "" || k.Type == List }
 // Check returns an error if the value is invalid.
 func (k *Key) Check(value string) error {
 	var scratch Config
-	return k.set(&scratch, strings.TrimSpace(value))
+	err := k.set(&scratch, strings.TrimSpace(value))
+	if err != nil && WithoutCredentials(k.Name, value) != value { // the error may quote the value
+		return errors.New(URLWithoutCredentials(err.Error()))
+	}
+	return err
 }
 
 type integer interface {

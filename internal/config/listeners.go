@@ -125,6 +125,32 @@ func (c *Config) Authenticates(i int) bool {
 	return c.Kafka[i].SASL || c.Kafka[i].TLS && c.SecurityOf(i).TLSClientAuth == CertificateRequired
 }
 
+// AuthenticatingListeners returns the number of listeners that accept only authenticated clients.
+func (c *Config) AuthenticatingListeners() (n int) {
+	for i := range c.Kafka {
+		if c.Authenticates(i) {
+			n++
+		}
+	}
+	return n
+}
+
+// OpenByOmission returns the listeners without authentication of which no setting says so: those
+// without a protocol, and those with TLS and without ssl.client.auth.
+func (c *Config) OpenByOmission() []string {
+	_, named := c.set["listeners"] // Kafka's key, which names the protocols
+	named = named && strings.HasSuffix(c.set["kafka"].Place, "(listeners)")
+	var open []string
+	for i, l := range c.Kafka {
+		_, global := c.set["ssl.client.auth"]
+		_, own := c.ofListener[strings.ToLower(KafkaListener(l.Name))]["ssl.client.auth"]
+		if !c.Authenticates(i) && (l.TLS && !global && !own || !named && !strings.Contains(l.Given, "://")) {
+			open = append(open, l.Given)
+		}
+	}
+	return open
+}
+
 // OpenToNetwork returns the listeners that other hosts can use without authentication.
 func (c *Config) OpenToNetwork() []string {
 	var open []string

@@ -36,9 +36,6 @@ type loading struct {
 // [Config.Ignored].
 func Load(src Sources) (*Config, error) {
 	l := &loading{settings: map[string]Setting{}}
-	for name, value := range src.Base {
-		l.add(name, value, "--secure")
-	}
 	if src.FileName != "" {
 		read := l.toml
 		if isProperties(src.FileName, src.File) {
@@ -48,14 +45,20 @@ func Load(src Sources) (*Config, error) {
 			l.errs = append(l.errs, err)
 		}
 	}
+	for name, value := range src.Base { // after the file, which must not set a key twice
+		if _, ok := l.settings[name]; !ok {
+			l.add(name, value, "--secure")
+		}
+	}
 	l.environ(src.Environ)
 	for _, s := range src.Set {
 		name, value, ok := strings.Cut(s, "=")
 		if !ok {
-			l.errs = append(l.errs, fmt.Errorf("--set %s: want KEY=VALUE", s))
+			key, _, _ := strings.Cut(strings.Replace(s, ":", " ", 1), " ") // the rest may be a password
+			l.errs = append(l.errs, fmt.Errorf("--set %s: want KEY=VALUE", key))
 			continue
 		}
-		if name = strings.TrimSpace(name); isSecret(name) {
+		if name = strings.TrimSpace(name); hasUsers(name) {
 			l.errs = append(l.errs, fmt.Errorf("--set %s: other users of this machine could see the value in the list of processes: set it in a file or the environment", name))
 			continue
 		}
@@ -83,8 +86,8 @@ func Load(src Sources) (*Config, error) {
 	return c, nil
 }
 
-// isSecret reports whether the value of a key, which may be that of a single listener, has passwords that take effect.
-func isSecret(name string) bool {
+// hasUsers reports whether the value of a key, which may be that of a single listener, has passwords that take effect.
+func hasUsers(name string) bool {
 	return strings.HasSuffix(name, "sasl.jaas.config")
 }
 

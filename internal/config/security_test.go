@@ -257,3 +257,11 @@ func TestFileOfURL(t *testing.T) {
 		}
 	}
 }
+
+// A file overrides the settings of --secure.
+func TestFileOverridesBase(t *testing.T) {
+	c, err := Load(Sources{Base: map[string]string{"acl": "true", "tls.cert": "/base"}, FileName: "node.toml", File: []byte(`"tls.cert" = "/own"`)})
+	if err != nil || c.TLSCert != "/own" || !c.Access.Control {
+		t.Errorf("%+v, %v", c, err)
+	}
+}

@@ -48,6 +48,7 @@ func translate(given map[string]Setting) (map[string]Setting, []Ignored, error) 
 	t.security()
 	t.advertised()
 	t.cluster()
+	t.checkAmongNodes()
 	return t.own, t.ignored, errors.Join(t.errs...)
 }
 
@@ -113,7 +114,7 @@ func (t *translator) listeners() {
 	}
 	controllers := SplitList(strings.ToUpper(t.value("controller.listener.names")))
 	for _, name := range controllers {
-		t.protocols[name] = "PLAINTEXT"
+		t.protocols[name] = cmp.Or(t.protocols[name], "PLAINTEXT")
 	}
 	for _, e := range SplitList(strings.ToUpper(t.value("listener.security.protocol.map"))) {
 		name, protocol, _ := strings.Cut(e, ":")

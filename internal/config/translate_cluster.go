@@ -19,9 +19,6 @@ func (t *translator) cluster() {
 		if t.others != nil {
 			t.derive("cluster.listen", t.others.addr, "listeners")
 		}
-		if strings.Contains(t.value(voters), ",") {
-			t.checkAmongNodes()
-		}
 	case t.value(servers) != "" && !t.alone(SplitList(t.value(servers))):
 		t.fail(servers, "it lacks the nodes' IDs: set cluster.voters=ID@host:port,… to all nodes that form the "+
 			"cluster, the same on each, or cluster.join=host:port to join an existing cluster")
@@ -49,13 +46,35 @@ func (t *translator) alone(addrs []string) bool {
 	return len(addrs) == 1
 }
 
-// checkAmongNodes rejects a file that asks for encryption between nodes and would not get it.
+// checkAmongNodes rejects a file that asks for encryption or authentication between nodes, if the
+// node would open a cluster port without either.
 func (t *translator) checkAmongNodes() {
-	protocol, from := t.value("security.inter.broker.protocol"), "security.inter.broker.protocol"
-	if name := t.value("inter.broker.listener.name"); name != "" {
-		protocol, from = t.protocols[strings.ToUpper(name)], "inter.broker.listener.name"
+	listen := strings.TrimSpace(t.own["cluster.listen"].Value)
+	listens := listen != "none" && listen+t.own["cluster.voters"].Value+t.own["cluster.join"].Value != ""
+	if !listens || t.value("cluster.tls") != "" {
+		return
 	}
-	if strings.HasSuffix(protocol, "SSL") && t.value("cluster.tls") == "" {
-		t.fail(from, "connections between nodes are not encrypted by this key (%s): set cluster.tls=required and its certificates, or cluster.tls=off", protocol)
+	asks := func(from, protocol string) bool {
+		lacks := "encrypted"
+		switch protocol {
+		case "SSL", "SASL_SSL":
+		case "SASL_PLAINTEXT":
+			lacks = "authenticated"
+		default:
+			return false
+		}
+		t.fail(from, "connections between nodes are not %s by this key (%s): set cluster.tls=required with the certificates of `chronik cert cluster`, "+
+			"or cluster.tls=off to leave the cluster port open, or cluster.listen=none for a single node", lacks, protocol)
+		return true
+	}
+	if asks("security.inter.broker.protocol", strings.ToUpper(t.value("security.inter.broker.protocol"))) {
+		return
+	}
+	for _, from := range []string{"inter.broker.listener.name", "controller.listener.names"} {
+		for _, name := range SplitList(strings.ToUpper(t.value(from))) {
+			if asks(from, t.protocols[name]) {
+				return
+			}
+		}
 	}
 }

@@ -25,21 +25,22 @@ func (s *Server) allowed(r *http.Request) (principal string, err error) {
 	if s.opts.Tokens == "" && !s.opts.ClientCertificates {
 		what := "changes over HTTP are disabled on this node"
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
-			what = "clients on other hosts cannot read over HTTP from this node"
+			what = "the node has neither users with passwords nor tokens"
 		}
 		return "", refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/admin.md", what))
 	}
-	if err := s.origins.Check(r); err != nil {
-		return "", refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("the request comes from another site: %v", err))
+	if err := s.foreignOrigin(r); err != nil {
+		return "", err
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		if principal, err = auth.FromCertificate(r.TLS.PeerCertificates[0], s.opts.PrincipalRules); err != nil {
-			return "", refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%v", err))
+			return "", s.refuseLogin(failedLogin{remote: remote(r), by: byCertificate}, http.StatusForbidden, err.Error())
 		}
+		s.logins.succeeded[byCertificate].Add(1)
 		return principal, nil
 	}
-	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if s.opts.Tokens == "" || !strings.EqualFold(scheme, "Bearer") {
+	given := bearer(r)
+	if s.opts.Tokens == "" || given == "" {
 		need := "a client certificate"
 		if s.opts.Tokens != "" {
 			need = "the header 'Authorization: Bearer TOKEN'"
@@ -52,11 +53,30 @@ func (s *Server) allowed(r *http.Request) (principal string, err error) {
 		s.opts.Logger.Error("tokens cannot be read; changes over HTTP are refused", "error", err)
 		return "", refuse(http.StatusInternalServerError, kafka.ErrUnknownServerError.With("the node cannot read its tokens; its log has the reason"))
 	}
-	name := tokens.owner(strings.TrimSpace(given))
+	name := tokens.owner(given)
 	if name == "" {
-		return "", refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(unknownToken))
+		return "", s.refuseLogin(failedLogin{remote: remote(r), by: byToken}, http.StatusUnauthorized, unknownToken)
 	}
+	s.logins.succeeded[byToken].Add(1)
 	return auth.Principal(name), nil
+}
+
+// bearer returns the token of a request, "" if it has none.
+func bearer(r *http.Request) string {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return strings.TrimSpace(token)
+}
+
+// inTokenFile reports whether a token is known to be one of http.admin.tokens.
+func (s *Server) inTokenFile(token string) bool {
+	if s.opts.Tokens == "" {
+		return false
+	}
+	tokens, err := readTokens(s.opts.Tokens)
+	return err == nil && tokens.owner(token) != ""
 }
 
 // tokens are the hashes of valid tokens with the names of their owners.

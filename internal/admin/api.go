@@ -74,6 +74,9 @@ func findTopic(img *metadata.Image, name string) (*metadata.Topic, error) {
 	return nil, fmt.Errorf("there is no topic %s", name)
 }
 
+// statusRefused is the status that a function of respond returns with a refusal, which has its own.
+const statusRefused = -1
+
 // respond returns a handler that writes the result of get, or its error with the status, as JSON. The number of concurrent calls is limited.
 func (s *Server) respond(get func(*Components, *http.Request) (result any, status int, err error)) http.HandlerFunc {
 	return s.limited(s.slots, func(w http.ResponseWriter, r *http.Request) {
@@ -82,13 +85,15 @@ func (s *Server) respond(get func(*Components, *http.Request) (result any, statu
 			return
 		}
 		result, status, err := get(c, r)
-		if err != nil {
-			result = Problem{Error: err.Error()}
-		} else {
-			status = http.StatusOK
-		}
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(s.answerMax)) // get may have taken a while
-		reply(w, status, result)
+		switch {
+		case err == nil:
+			reply(w, http.StatusOK, result)
+		case status == statusRefused:
+			s.refuseClient(w, r, err)
+		default:
+			fail(w, status, "%v", err)
+		}
 	})
 }
 
@@ -129,11 +134,13 @@ func reply(w http.ResponseWriter, status int, v any) {
 	}
 	body, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
-		panic(err) // plain structs
+		fail(w, http.StatusInternalServerError, "encode the response: %v", err)
+		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
 	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	_, _ = w.Write(append(body, '\n')) // an error means that the client has disconnected
 }

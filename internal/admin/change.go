@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/api"
+	"chronik/internal/auditlog"
 	"chronik/internal/kafka"
 	"chronik/internal/metadata"
 )
@@ -61,17 +62,22 @@ type changeRequest struct {
 type refusal struct {
 	status  int
 	problem Problem
+
+	// Of refusals with status 401 or 403:
+	foreign bool           // the request may be from a web page
+	audited bool           // as a failed login
+	event   auditlog.Event // has the principal and the right that it lacks, if any
 }
 
 func (r *refusal) Error() string { return r.problem.Error }
 
 func refuse(status int, err *kafka.Error) *refusal {
-	return &refusal{status, Problem{Error: err.Msg, Code: err.Name}}
+	return &refusal{status: status, problem: Problem{Error: err.Msg, Code: err.Name}}
 }
 
 // refuseField refuses a parameter or a field of the body.
 func refuseField(field, format string, args ...any) *refusal {
-	return &refusal{http.StatusBadRequest, Problem{Error: field + ": " + fmt.Sprintf(format, args...), Code: kafka.ErrInvalidRequest.Name, Field: field}}
+	return &refusal{status: http.StatusBadRequest, problem: Problem{Error: field + ": " + fmt.Sprintf(format, args...), Code: kafka.ErrInvalidRequest.Name, Field: field}}
 }
 
 // statusOf is the status of Kafka's errors. That of others is 400.
@@ -106,7 +112,7 @@ func refusalOf(err error) *refusal {
 	if !ok {
 		status = http.StatusBadRequest
 	}
-	return &refusal{status, Problem{Error: *kafka.Message(err), Code: code.Name}}
+	return &refusal{status: status, problem: Problem{Error: *kafka.Message(err), Code: code.Name}}
 }
 
 // kafkaError returns the error of a response, nil for code 0.
@@ -136,7 +142,7 @@ func change[Body any](run func(ctx context.Context, c *changeRequest, body *Body
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(s.answerMax))
 			if err != nil {
 				s.opts.Logger.Info("change over HTTP refused", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "error", err)
-				s.refuseClient(w, r, components, refusalOf(err))
+				s.refuseClient(w, r, err)
 				return
 			}
 			s.opts.Logger.Info("changed over HTTP", "method", r.Method, "path", r.URL.Path, "principal", c.client.Principal, "dry_run", c.dryRun)
@@ -167,7 +173,7 @@ func (s *Server) accept(w http.ResponseWriter, r *http.Request, components *Comp
 	if err != nil {
 		return nil, err
 	}
-	c := &changeRequest{Components: components, http: r, client: &api.Conn{Listener: "http", TLS: r.TLS != nil, Principal: principal, Remote: remote(r)}}
+	c := &changeRequest{Components: components, http: r, client: clientOf(r, principal)}
 	flags := map[string]*bool{"dry_run": &c.dryRun}
 	if r.Method == http.MethodDelete && r.PathValue("node") != "" && !strings.HasSuffix(r.URL.Path, "/drain") {
 		flags["lost"] = &c.lost

@@ -184,7 +184,7 @@ func unregister(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView,
 		return v, refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("node %d cannot be removed: %v", id, err))
 	}
 	if c.dryRun {
-		return v, c.API.CheckAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName)
+		return v, c.checkAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName)
 	}
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = int32(id)

@@ -78,7 +78,7 @@ func deleteTopic(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView
 		if !c.API.Config.Load().DeleteTopics {
 			return v, kafka.ErrTopicDeletionDisabled.With("delete.topic.enable is false on this broker")
 		}
-		return v, c.API.CheckAccess(c.client, acl.Delete, acl.Topic, name)
+		return v, c.checkAccess(c.client, acl.Delete, acl.Topic, name)
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	topic := kmsg.NewDeleteTopicsRequestTopic()
@@ -202,7 +202,7 @@ func (c *changeRequest) move(ctx context.Context, to []kafka.BrokerID) (v Result
 
 // planMove returns the plan of a move, and refuses one that would fill a disk. The controller cannot: it does not know the sizes.
 func (c *changeRequest) planMove(ctx context.Context, move metadata.Reassign) ([]MoveView, error) {
-	if err := c.API.CheckAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
+	if err := c.checkAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
 		return nil, err
 	}
 	cluster, err := c.cluster(ctx)
@@ -248,7 +248,7 @@ func (c *changeRequest) reassign(ctx context.Context, img *metadata.Image, moves
 	var errs []error
 	if c.dryRun {
 		// The request has no dry run. The rules are those of the controller, applied to this node's metadata.
-		if err := c.API.CheckAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
+		if err := c.checkAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
 			return nil, err
 		}
 		d, err := decide.State{Image: img}.Decide(metadata.ReassignPartitions{Partitions: moves})

@@ -23,12 +23,14 @@ type GroupList struct {
 
 // GroupRow is one group of a GroupList.
 type GroupRow struct {
-	Group   string `json:"group"`
-	Type    string `json:"type"` // classic or consumer
-	State   string `json:"state"`
-	Epoch   int32  `json:"epoch"` // the generation of a classic group, the group epoch of a consumer group
-	Members int    `json:"members"`
-	Lag     int64  `json:"lag"` // records, of the partitions whose end is known
+	Group string `json:"group"`
+	// GroupBase64 is the ID of a group that is not UTF-8, which group cannot hold exactly.
+	GroupBase64 string `json:"group_base64,omitempty"`
+	Type        string `json:"type"` // classic or consumer
+	State       string `json:"state"`
+	Epoch       int32  `json:"epoch"` // the generation of a classic group, the group epoch of a consumer group
+	Members     int    `json:"members"`
+	Lag         int64  `json:"lag"` // records, of the partitions whose end is known
 }
 
 // GroupView is the response to GET /v1/groups/GROUP: the state of a group, its last rebalances, and what it waits for.
@@ -158,6 +160,7 @@ func (c *Components) groupView(ctx context.Context, v *group.View) GroupView {
 
 func groupRow(v *group.View, offsets []GroupOffset) GroupRow {
 	r := GroupRow{Group: v.Group, Type: v.Type, State: v.State, Epoch: v.Epoch, Members: len(v.Members)}
+	_, r.GroupBase64 = textOf([]byte(v.Group))
 	for _, o := range offsets {
 		r.Lag += max(o.Lag, 0)
 	}

@@ -74,6 +74,10 @@ func catalog(get func(*Components, *http.Request) (any, int, error)) func(*Serve
 				return
 			}
 			result, status, err := get(c, r)
+			if status == statusRefused {
+				s.refuseClient(w, r, err)
+				return
+			}
 			if err != nil {
 				problem := catalogProblem(status, err.Error())
 				if errors.Is(err, errNoNamespace) {
@@ -156,7 +160,7 @@ func getCatalogTables(c *Components, r *http.Request) (any, int, error) {
 // levelSeparator separates the levels of a namespace in a path.
 const levelSeparator = "\x1f"
 
-func getCatalogTable(c *Components, r *http.Request) (any, int, error) {
+func (s *Server) getCatalogTable(c *Components, r *http.Request) (any, int, error) {
 	levels := strings.Split(r.PathValue("namespace"), levelSeparator)
 	if levels[0] != catalogNamespace {
 		return nil, http.StatusNotFound, errNoNamespace
@@ -165,6 +169,9 @@ func getCatalogTable(c *Components, r *http.Request) (any, int, error) {
 	t, err := c.tableOf(strings.Join(append(levels[1:], r.PathValue("table")), "."))
 	if err != nil {
 		return nil, http.StatusNotFound, err
+	}
+	if err := s.mayReadColumns(c, r, t.Name); err != nil {
+		return nil, statusRefused, err
 	}
 	last, err := c.Tables.Load(r.Context(), t)
 	switch {

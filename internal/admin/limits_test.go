@@ -55,10 +55,10 @@ func TestStalledClientsAreDisconnected(t *testing.T) {
 	for name, text := range map[string]string{
 		"no request":               "",
 		"incomplete header":        "GET /metrics HT",
-		"no body":                  "GET /healthz HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n",
-		"incomplete large body":    "POST /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000000\r\n\r\nabc",
-		"no body of a /v1 request": "GET /v1/cluster HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n",
-		"unread response":          "GET /metrics HTTP/1.1\r\nHost: x\r\nAccept-Encoding: identity\r\n\r\n",
+		"no body":                  "GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\n",
+		"incomplete large body":    "POST /metrics HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000000\r\n\r\nabc",
+		"no body of a /v1 request": "GET /v1/cluster HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\n",
+		"unread response":          "GET /metrics HTTP/1.1\r\nHost: localhost\r\nAccept-Encoding: identity\r\n\r\n",
 		"not HTTP":                 "\x00\x00\x00\x10\x00\x12\x00\x00\x00\x00\x00\x01\x00\x01x\n\n",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -89,7 +89,7 @@ func TestConnectionLimit(t *testing.T) {
 	for range connectionsMax {
 		<-slots
 	}
-	conns = append(conns, connect(t, s, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n"))
+	conns = append(conns, connect(t, s, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 	if line, err := bufio.NewReader(conns[0]).ReadString('\n'); err != nil || !strings.Contains(line, "200") {
 		t.Errorf("response after the connections were closed: %q, %v", line, err)
 	}

@@ -1,8 +1,13 @@
 package admin
 
 import (
+	"crypto/sha256"
+	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -20,8 +25,14 @@ func (s *Server) newMetrics() http.Handler {
 		ConstLabels: prometheus.Labels{"version": s.opts.Version}})
 	info.Set(1)
 	registry.MustRegister(info)
-	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
+	// An invalid sample is left out, logged and counted in promhttp_metric_handler_errors_total.
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+		MaxRequestsInFlight: 4, ErrorHandling: promhttp.ContinueOnError, Registry: registry,
+		ErrorLog: slog.NewLogLogger(s.opts.Logger.Handler(), slog.LevelWarn),
+	})
 }
+
+func (s *Server) getMetrics(w http.ResponseWriter, r *http.Request) { s.metrics().ServeHTTP(w, r) }
 
 // collector describes no metrics in advance: labels change with topics and connections.
 type collector func(samples)
@@ -76,7 +87,35 @@ func (s samples) send(desc *prometheus.Desc, m prometheus.Metric, err error) {
 func describe(name, help string, labels []string) (desc *prometheus.Desc, values []string) {
 	var names []string
 	for pair := range slices.Chunk(labels, 2) {
-		names, values = append(names, pair[0]), append(values, pair[1])
+		names, values = append(names, pair[0]), append(values, labelValue(pair[1]))
 	}
 	return prometheus.NewDesc(name, help, names, nil), values
+}
+
+// labelMax is the length in bytes from which on the value of a label is shortened. A group ID can
+// have 32 KiB, and occurs in two series for each of its partitions.
+const labelMax = 512
+
+// labelValue returns a name that a client chose, which is any bytes, as the value of a label.
+// Different names have different values: a byte that is not UTF-8 becomes U+FFFD and its number, as
+// do the bytes of U+FFFD itself, and the end of a long name becomes U+FFFD, a tilde and a hash.
+func labelValue(name string) string {
+	if len(name) <= labelMax && !strings.ContainsRune(name, utf8.RuneError) {
+		return name
+	}
+	var value []byte
+	for rest := name; rest != ""; {
+		if len(value) >= labelMax {
+			hash := sha256.Sum256([]byte(name))
+			return fmt.Sprintf("%s%c~%x", value, utf8.RuneError, hash[:16])
+		}
+		r, size := utf8.DecodeRuneInString(rest)
+		if r == utf8.RuneError {
+			value, size = fmt.Appendf(value, "%c%02X", r, rest[0]), 1
+		} else {
+			value = append(value, rest[:size]...)
+		}
+		rest = rest[size:]
+	}
+	return string(value)
 }

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -143,9 +142,8 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 	for _, v := range views {
 		states[kind{v.Type, v.State}]++
 		members += int64(len(v.Members))
-		name := strings.ToValidUTF8(v.Group, "\uFFFD") // group IDs are arbitrary bytes, label values are not
 		if len(v.Members) > 0 {
-			out.gauge("chronik_group_members", "Members of a group, for groups with members.", int64(len(v.Members)), "group", name, "type", v.Type)
+			out.gauge("chronik_group_members", "Members of a group, for groups with members.", int64(len(v.Members)), "group", v.Group, "type", v.Type)
 		}
 		if series+len(v.Offsets) > lagSeriesMax {
 			omitted += int64(len(v.Offsets))
@@ -153,7 +151,7 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 		}
 		series += len(v.Offsets)
 		for _, o := range c.groupOffsets(&v, found) {
-			labels := []string{"group", name, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
+			labels := []string{"group", v.Group, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
 			out.gauge("chronik_group_committed_offset", "Committed offset of a group, by partition.", int64(o.Offset), labels...)
 			if o.Lag >= 0 {
 				out.gauge("chronik_group_lag", "Offsets from a group's committed offset, or the log start offset if that is higher, to the high watermark, without markers and aborted records, by partition; absent while its leader does not respond.",

@@ -23,6 +23,8 @@ func (s *Server) nodeSamples(out samples) {
 		streamSamples(out, c.Streams.Stats())
 	}
 	searchSamples(out, c.Search.Stats())
+	s.logins.samples(out)
+	s.refusals.samples(out)
 	c.securitySamples(out)
 	c.clusterSamples(out)
 	c.tableSamples(out)
@@ -58,9 +60,7 @@ func serverSamples(out samples, s server.Stats) {
 	out.counter("chronik_requests_refused_total", "Requests that were malformed or exceeded a limit.", s.Refused)
 	out.counter("chronik_tls_handshakes_failed_total", "Failed TLS handshakes.", s.TLSFailures)
 	for _, l := range s.Logins {
-		labels := []string{"listener", l.Listener, "mechanism", l.Mechanism}
-		out.counter("chronik_authentications_total", "Successful SASL authentications.", l.Succeeded, labels...)
-		out.counter("chronik_authentications_failed_total", "Failed SASL authentications.", l.Failed, labels...)
+		loginSamples(out, l.Listener, l.Mechanism, l.Succeeded, l.Failed)
 	}
 	const throttled, throttledHelp = "chronik_requests_throttled_total", "Requests after which the client had to pause because of a quota, by quota."
 	for r, quota := range [...]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"} {
@@ -73,6 +73,12 @@ func serverSamples(out samples, s server.Stats) {
 		out.histogram("chronik_request_seconds", "Time from the last byte of a request to the last byte of its response, by API.",
 			server.LatencyBounds[:], a.Latency[:], a.LatencySum, labels...)
 	}
+}
+
+func loginSamples(out samples, listener, mechanism string, succeeded, failed int64) {
+	labels := []string{"listener", listener, "mechanism", mechanism}
+	out.counter("chronik_authentications_total", "Successful authentications, with SASL or over HTTP.", succeeded, labels...)
+	out.counter("chronik_authentications_failed_total", "Failed authentications, with SASL or over HTTP.", failed, labels...)
 }
 
 // securitySamples collects the state of certificates and of the connections that they secure.

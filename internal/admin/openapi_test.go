@@ -108,8 +108,8 @@ var operations = map[string]operation{
 var statusText = map[int]string{
 	204: "The stream has ended: the client must not reconnect.",
 	400: "The request is invalid.",
-	401: "The token is missing or unknown.",
-	403: "Changes are disabled on this node, or the client lacks the right.",
+	401: "The credentials are missing or wrong.",
+	403: "Changes are disabled on this node, the client lacks the right, or the request comes from another site.",
 	404: "The topic, partition, node or group does not exist.",
 	409: "The state of the cluster does not allow it.",
 	413: "The body is too large.",

@@ -6,21 +6,20 @@ import (
 	"strings"
 
 	"chronik/internal/acl"
-	"chronik/internal/api"
-	"chronik/internal/auditlog"
-	"chronik/internal/auth"
 	"chronik/internal/config"
+	"chronik/internal/kafka"
 )
 
-// guarded refuses reads of other hosts without the right to describe the cluster, unless http.reads.authorize is false. Changes and searches check their
-// rights themselves, and health checks need none.
+// guarded applies the checks that all routes share: that of the site, and the right to describe
+// the cluster for reads. Changes and reads of records check their own rights.
 func (s *Server) guarded(next http.Handler) http.Handler {
-	if !s.opts.AuthorizeReads {
-		return next
-	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		read := r.Method == http.MethodGet || r.Method == http.MethodHead
-		if !read || r.URL.Path == "/" || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" || readsRecords(r) || remote(r).IsLoopback() {
+		foreign, describes := s.foreignSite(r), s.needsDescribe(r)
+		if foreign != nil && !hasCredentials(r) {
+			s.refuseClient(w, r, foreign)
+			return
+		}
+		if foreign == nil && !describes {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -28,55 +27,60 @@ func (s *Server) guarded(next http.Handler) http.Handler {
 		if c == nil {
 			return
 		}
-		if err := s.mayRead(c, r); err != nil {
-			refused := *refusalOf(err)
-			refused.problem.Error += readsNeed
-			s.warnScraper.Do(func() {
-				s.opts.Logger.Warn("a client on another host was refused"+readsNeed, "remote", r.RemoteAddr, "path", r.URL.Path, "error", err)
-			})
-			s.refuseClient(w, r, c, &refused)
+		principal, err := s.reader(r)
+		if err == nil && describes {
+			err = c.checkAccess(clientOf(r, principal), acl.Describe, acl.Cluster, acl.ClusterName)
+		}
+		if err == nil {
+			next.ServeHTTP(w, r)
 			return
 		}
-		next.ServeHTTP(w, r)
+		if describes {
+			s.warnScraper.Do(func() {
+				s.opts.Logger.Warn("a client was refused"+readsNeed, "remote", r.RemoteAddr, "path", clip(r.URL.Path), "error", err)
+			})
+			refused := refusalOf(err)
+			refused.problem.Error += readsNeed
+			err = refused
+		}
+		s.refuseClient(w, r, err)
 	})
 }
 
 // readsNeed is added to refusals of clients that could read before the node had access control.
-const readsNeed = "; to read over HTTP, clients on other hosts need a user with the right DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
+const readsNeed = "; to read over HTTP, clients need a user with the right DESCRIBE on the cluster, or " + config.AuthorizeReadsKey + "=false on this node"
 
-func (s *Server) mayRead(c *Components, r *http.Request) error {
-	principal, err := s.reader(r)
-	if err != nil {
-		return err
+// needsDescribe reports whether a request needs a login and the right to describe the cluster.
+func (s *Server) needsDescribe(r *http.Request) bool {
+	switch path := r.URL.Path; {
+	case !s.opts.AuthorizeReads, r.Method != http.MethodGet && r.Method != http.MethodHead:
+		return false
+	case path == "/", path == "/healthz", path == "/readyz", path == "/v1/search", path == "/v1/trace":
+		return false
 	}
-	client := &api.Conn{Listener: "http", TLS: r.TLS != nil, Principal: principal, Remote: remote(r)}
-	return c.API.CheckAccess(client, acl.Describe, acl.Cluster, acl.ClusterName)
+	return s.opts.AuthorizeLoopback || !remote(r).IsLoopback()
 }
 
-// refuseClient responds with a refusal. The audit log records unknown clients.
-func (s *Server) refuseClient(w http.ResponseWriter, r *http.Request, c *Components, refused *refusal) {
-	if refused.status == http.StatusUnauthorized {
-		w.Header().Set("WWW-Authenticate", "Bearer")
-		if s.opts.Passwords != nil {
-			w.Header().Add("WWW-Authenticate", `Basic realm="chronik"`)
-		}
-		for _, why := range []string{unknownToken, wrongPassword} {
-			if strings.Contains(refused.problem.Error, why) {
-				event := auditlog.Event{Kind: auditlog.FailedLogin, Remote: acl.HostOf(remote(r)), API: "HTTP", Errors: []string{why}}
-				if user, _, ok := r.BasicAuth(); ok {
-					event.Principal = auth.Principal(user)
-				}
-				c.API.Audit.Add(event)
-			}
-		}
+// reader returns the principal of a client of Kafka with a password or an OAuth token, which allow
+// reading only, or else that of [Server.allowed].
+func (s *Server) reader(r *http.Request) (principal string, err error) {
+	if user, password, ok := r.BasicAuth(); ok {
+		return s.checkPassword(r, user, password)
 	}
-	reply(w, refused.status, refused.problem)
+	if token := bearer(r); len(s.opts.Issuers) > 0 && strings.Count(token, ".") == 2 && !s.inTokenFile(token) {
+		return s.checkOAuth(r, token)
+	}
+	if len(s.opts.Passwords) > 0 && !hasCredentials(r) {
+		return "", refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
+			"the request has neither a user name and password, a token nor a client certificate"))
+	}
+	return s.allowed(r)
 }
 
-const (
-	unknownToken  = "unknown token"
-	wrongPassword = "wrong user name or password"
-)
+// hasCredentials reports whether a request claims an identity, rightly or not.
+func hasCredentials(r *http.Request) bool {
+	return strings.TrimSpace(r.Header.Get("Authorization")) != "" || r.TLS != nil && len(r.TLS.VerifiedChains) > 0
+}
 
 // remote returns the client's address.
 func remote(r *http.Request) netip.Addr {

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,7 +35,7 @@ func guardedServer(t testing.TB) *Server {
 	}
 	passwords := auth.New(auth.Options{Clock: clock.System{}, Secret: func() []byte { return nil },
 		Security: config.Security{Users: config.Passwords{"alice": "password of alice", "eve": "password of eve"}}})
-	s, err := New(Options{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), Tokens: file, AuthorizeReads: true, Passwords: passwords})
+	s, err := New(Options{Addr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), Tokens: file, AuthorizeReads: true, Passwords: []*auth.Authenticator{passwords}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +50,7 @@ func guardedServer(t testing.TB) *Server {
 func TestAuthorizedReads(t *testing.T) {
 	s := guardedServer(t)
 	get := func(path, remote, token string) int {
-		r := httptest.NewRequest(http.MethodGet, path, nil)
+		r := httptest.NewRequest(http.MethodGet, "http://localhost"+path, nil)
 		r.RemoteAddr = remote
 		if token != "" {
 			r.Header.Set("Authorization", "Bearer "+token)
@@ -69,7 +68,7 @@ func TestAuthorizedReads(t *testing.T) {
 	const other, local = "10.0.0.7:1234", "[::1]:1234"
 	paths := []string{"/metrics", "/debug/pprof/cmdline", "/v1/nothing"}
 	for _, r := range routes {
-		if r.method == http.MethodGet && !readsRecords(&http.Request{URL: &url.URL{Path: r.path}}) { // searches need the right to read topics
+		if r.method == http.MethodGet && r.path != "/v1/search" && r.path != "/v1/trace" { // searches need the right to read topics
 			paths = append(paths, strings.NewReplacer("{topic}", "orders", "{partition}", "0", "{group...}", "orders", "{node}", "1").Replace(r.path))
 		}
 	}
@@ -135,7 +134,7 @@ func FuzzRequest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		r.RemoteAddr, r.Host = "10.0.0.7:1234", "node"
+		r.RemoteAddr, r.Host = "10.0.0.7:1234", "10.0.0.1"
 		r.Header.Set("Content-Type", "application/json")
 		r.Header.Set("Authorization", authorization)
 		w := httptest.NewRecorder()

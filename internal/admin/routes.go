@@ -2,6 +2,7 @@ package admin
 
 import (
 	"net/http"
+	"net/http/pprof"
 	"slices"
 	"strings"
 )
@@ -10,6 +11,21 @@ import (
 type route struct {
 	method, path string
 	handler      func(*Server) http.HandlerFunc
+}
+
+// nodeRoutes are the routes outside of /v1 and /iceberg/v1. These and the following ones each have
+// a row in the table of docs/security.md, which a test in package broker compares with responses.
+var nodeRoutes = []route{
+	{"GET", "/{$}", func(s *Server) http.HandlerFunc { return s.inTime(s.getIndex) }},
+	{"GET", "/healthz", func(s *Server) http.HandlerFunc { return s.inTime(state(s.opts.Healthy, "healthy")) }},
+	{"GET", "/readyz", func(s *Server) http.HandlerFunc { return s.inTime(state(s.opts.Ready, "ready")) }},
+	{"GET", "/metrics", func(s *Server) http.HandlerFunc { return s.inTime(s.getMetrics) }},
+	{"GET", "/debug/pprof/", profile(pprof.Index)},
+	{"GET", "/debug/pprof/cmdline", profile(getProgram)},
+	{"GET", "/debug/pprof/goroutine", profile(getGoroutines)},
+	{"GET", "/debug/pprof/profile", profile(pprof.Profile)},
+	{"GET", "/debug/pprof/symbol", profile(pprof.Symbol)},
+	{"GET", "/debug/pprof/trace", profile(pprof.Trace)},
 }
 
 // routes are all of /v1 and /iceberg/v1. TestOpenAPI compares them with the document in openapi.json.
@@ -42,14 +58,14 @@ var routes = []route{
 	{"GET", "/v1/search", getSearch(false)},
 	{"GET", "/v1/trace", getSearch(true)},
 	{"GET", "/v1/tables", read(getTables)},
-	{"GET", "/v1/tables/{topic}", read(getTable)},
+	{"GET", "/v1/tables/{topic}", func(s *Server) http.HandlerFunc { return s.respond(s.getTable) }},
 	{"GET", "/v1/events", func(s *Server) http.HandlerFunc { return s.getEvents }},
 
 	{"GET", "/iceberg/v1/config", catalog(getCatalogConfig)},
 	{"GET", "/iceberg/v1/namespaces", catalog(getNamespaces)},
 	{"GET", "/iceberg/v1/namespaces/{namespace}", catalog(getNamespace)},
 	{"GET", "/iceberg/v1/namespaces/{namespace}/tables", catalog(getCatalogTables)},
-	{"GET", "/iceberg/v1/namespaces/{namespace}/tables/{table}", catalog(getCatalogTable)},
+	{"GET", "/iceberg/v1/namespaces/{namespace}/tables/{table}", func(s *Server) http.HandlerFunc { return catalog(s.getCatalogTable)(s) }},
 }
 
 // read is the handler of a route that changes nothing.
@@ -57,12 +73,28 @@ func read(get func(*Components, *http.Request) (any, int, error)) func(*Server) 
 	return func(s *Server) http.HandlerFunc { return s.respond(get) }
 }
 
-func (s *Server) apiRoutes(mux *http.ServeMux) {
-	for _, r := range routes {
+// profile is the handler of a route below /debug/pprof.
+func profile(h http.HandlerFunc) func(*Server) http.HandlerFunc {
+	return func(s *Server) http.HandlerFunc { return s.profile(h) }
+}
+
+// Routes returns the method and the path pattern of each route, such as "GET /v1/topics/{topic}".
+func Routes() []string {
+	var all []string
+	for _, r := range slices.Concat(nodeRoutes, routes) {
+		all = append(all, r.method+" "+strings.NewReplacer("{$}", "", "...}", "}").Replace(r.path))
+	}
+	return all
+}
+
+func (s *Server) mux() http.Handler {
+	mux := http.NewServeMux()
+	for _, r := range slices.Concat(nodeRoutes, routes) {
 		mux.HandleFunc(r.method+" "+r.path, r.handler(s))
 	}
 	mux.HandleFunc("/iceberg/", s.inTime(noCatalogRoute))
 	mux.HandleFunc("/v1/", s.inTime(func(w http.ResponseWriter, r *http.Request) { noRoute(w, r, mux) }))
+	return mux
 }
 
 // noRoute responds to a request without a route: 405 if the path has other methods, else 404.

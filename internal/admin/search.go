@@ -100,11 +100,7 @@ func getSearch(trace bool) func(*Server) http.HandlerFunc {
 				w.Header().Set("Retry-After", "1")
 				fail(w, http.StatusServiceUnavailable, "%v", err)
 			default:
-				refused := refusalOf(err)
-				if refused.status == http.StatusUnauthorized {
-					w.Header().Set("WWW-Authenticate", `Basic realm="chronik"`)
-				}
-				reply(w, refused.status, refused.problem)
+				s.refuseClient(w, r, err)
 			}
 		})
 	}
@@ -114,7 +110,7 @@ func (s *Server) search(c *Components, r *http.Request, trace bool) (*SearchView
 	if c.Search == nil {
 		return nil, refuse(http.StatusServiceUnavailable, kafka.ErrCoordinatorLoadInProgress.With("%v", errStarting))
 	}
-	who, err := s.reads(c, r)
+	who, err := s.searcher(r)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +129,7 @@ func (s *Server) search(c *Components, r *http.Request, trace bool) (*SearchView
 	names := r.URL.Query()["topic"]
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if err := c.API.CheckAccess(who, acl.Read, acl.Topic, name); err != nil {
+		if err := c.checkAccess(who, acl.Read, acl.Topic, name); err != nil {
 			return nil, err
 		}
 		t, err := findTopic(img, name)

@@ -8,12 +8,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/auditlog"
 	"chronik/internal/auth"
 	"chronik/internal/config"
 )
@@ -34,10 +34,18 @@ type Options struct {
 	PrincipalRules     config.PrincipalRules // of client certificates
 	// AuthorizeReads: clients on other hosts need the right to describe the cluster to read more than the node's health.
 	AuthorizeReads bool
+	// AuthorizeLoopback extends AuthorizeReads to clients on this machine, which may be proxies.
+	AuthorizeLoopback bool
+	// Names are the names of this machine that requests without credentials may have as their host.
+	Names []string
 	// ReadsAnonymously reports whether clients at an address may read records without authentication; nil for none.
 	ReadsAnonymously func(client netip.Addr) bool
-	// Passwords checks those of Kafka's users, for reading records; nil if there are none.
-	Passwords *auth.Authenticator
+	// Passwords check those of the users of Kafka's listeners, for reading.
+	Passwords []*auth.Authenticator
+	// Issuers check the OAuth tokens of the clients of Kafka's listeners, for reading.
+	Issuers []*auth.Authenticator
+	// Audit records failed logins and refusals; nil for no audit log.
+	Audit *auditlog.Log
 	// TLS is the configuration for HTTPS; nil for plain HTTP.
 	TLS *tls.Config
 	// Ready returns why the node does not serve Kafka clients; nil while it does.
@@ -50,6 +58,7 @@ type Options struct {
 type Server struct {
 	opts     Options
 	listener net.Listener
+	loopback bool // only this machine reaches the listener
 	http     *http.Server
 	done     sync.WaitGroup
 	closing  context.Context // ends with Close, and event streams with it
@@ -61,6 +70,8 @@ type Server struct {
 	progress progress
 	streams  atomic.Int32 // open event streams
 
+	logins      logins
+	refusals    refusalCounts
 	warnScraper sync.Once // about the first refused read
 	// answerMax is the time in which a client must have read its response.
 	answerMax time.Duration
@@ -93,11 +104,15 @@ func New(opts Options) (*Server, error) {
 		opts: opts, listener: l, slots: make(chan struct{}, requestsMax), changes: make(chan struct{}, changesMax),
 		profiles: make(chan struct{}, profilesMax), origins: http.NewCrossOriginProtection(), progress: newProgress(), answerMax: answerMax,
 	}
+	if addr, err := netip.ParseAddrPort(l.Addr().String()); err == nil {
+		s.loopback = addr.Addr().Unmap().IsLoopback()
+	}
 	s.closing, s.close = context.WithCancel(context.Background())
 	s.collect = s.nodeSamples
 	s.metrics = sync.OnceValue(s.newMetrics)
 	s.http = &http.Server{
-		Handler:           forCatalog(s.guarded(s.routes())),
+		Handler:           forCatalog(s.guarded(s.mux())),
+		ConnState:         s.watchHandshake,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       requestMax,
 		IdleTimeout:       time.Minute,
@@ -135,22 +150,9 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
-func (s *Server) routes() http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /metrics", s.inTime(func(w http.ResponseWriter, r *http.Request) { s.metrics().ServeHTTP(w, r) }))
-	mux.HandleFunc("GET /healthz", s.inTime(state(s.opts.Healthy, "healthy")))
-	mux.HandleFunc("GET /readyz", s.inTime(state(s.opts.Ready, "ready")))
-	s.apiRoutes(mux)
-	mux.HandleFunc("GET /debug/pprof/", s.profile(pprof.Index))
-	mux.HandleFunc("GET /debug/pprof/cmdline", s.profile(pprof.Cmdline))
-	mux.HandleFunc("GET /debug/pprof/profile", s.profile(pprof.Profile))
-	mux.HandleFunc("GET /debug/pprof/symbol", s.profile(pprof.Symbol))
-	mux.HandleFunc("GET /debug/pprof/trace", s.profile(pprof.Trace))
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = fmt.Fprintf(w, "chronik %s\n\n/metrics      Prometheus metrics\n/healthz      200 unless the node has failed\n"+
-			"/readyz       200 while the node serves Kafka clients\n/v1/          JSON: cluster, topics, explain/TOPIC/PARTITION, groups, events; all of it is in /v1/openapi.json\n/debug/pprof/ profiles\n", s.opts.Version)
-	})
-	return mux
+func (s *Server) getIndex(w http.ResponseWriter, _ *http.Request) {
+	_, _ = fmt.Fprintf(w, "chronik %s\n\n/metrics      Prometheus metrics\n/healthz      200 unless the node has failed\n"+
+		"/readyz       200 while the node serves Kafka clients\n/v1/          JSON: cluster, topics, explain/TOPIC/PARTITION, groups, events; all of it is in /v1/openapi.json\n/debug/pprof/ profiles\n", s.opts.Version)
 }
 
 func state(check func() error, fine string) http.HandlerFunc {

@@ -48,6 +48,8 @@ type TableDetail struct {
 	Committed        *time.Time   `json:"committed"`
 	Snapshots        int          `json:"snapshots"`
 	Columns          []ColumnView `json:"columns"`
+	// ColumnsWithheld is why columns is empty for this client: names of columns need the right to read the topic.
+	ColumnsWithheld string `json:"columns_withheld,omitempty"`
 }
 
 // ColumnView is a column of a table, or a field of a struct: then its name has that of the column before a dot.
@@ -73,10 +75,14 @@ func getTables(c *Components, r *http.Request) (any, int, error) {
 	return view, 0, nil
 }
 
-func getTable(c *Components, r *http.Request) (any, int, error) {
+func (s *Server) getTable(c *Components, r *http.Request) (any, int, error) {
 	t, err := c.tableOf(r.PathValue("topic"))
 	if err != nil {
 		return nil, http.StatusNotFound, err
+	}
+	withheld := s.mayReadColumns(c, r, t.Name)
+	if withheld != nil && refusalOf(withheld).audited { // wrong credentials
+		return nil, statusRefused, withheld
 	}
 	view := TableDetail{TableView: c.tableStatus(r.Context(), t), Columns: []ColumnView{}}
 	last, err := c.Tables.Load(r.Context(), t)
@@ -88,6 +94,10 @@ func getTable(c *Components, r *http.Request) (any, int, error) {
 	}
 	committed := time.UnixMilli(last.Meta.LastUpdatedMS)
 	view.Location, view.MetadataLocation, view.Committed, view.Snapshots = last.Meta.Location, last.MetadataLocation(), &committed, len(last.Meta.Snapshots)
+	if withheld != nil {
+		view.ColumnsWithheld = withheld.Error()
+		return view, 0, nil
+	}
 	view.Columns = columnsOf(last.Meta.Schema().Fields, "", view.Columns)
 	return view, 0, nil
 }

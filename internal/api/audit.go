@@ -26,10 +26,10 @@ type denial struct {
 func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 	denied := &denial{}
 	r.access.denied = denied
+	changes := changesOf(r.Body) // before the handler, which rewrites the request for a fork
 	reply := k.handle(h, ctx, r)
 	return func(ctx context.Context) Response {
 		resp := reply(ctx)
-		changes := changesOf(r.Body)
 		for _, name := range r.created {
 			changes = append(changes, "topic "+name)
 		}
@@ -56,7 +56,7 @@ func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 		refused := resp.Message == nil || slices.ContainsFunc([]int16{kafka.ErrTopicAuthorizationFailed.Code, kafka.ErrGroupAuthorizationFailed.Code,
 			kafka.ErrClusterAuthorizationFailed.Code, kafka.ErrTransactionalIDAuthorizationFailed.Code}, func(code int16) bool { return codes[code] })
 		if denied.any && refused {
-			event.Kind, event.Right, event.Resource = auditlog.Refusal, denied.Operation.String(), resourceText(denied.Resource, denied.Name)
+			event.Kind, event.Right, event.Resource = auditlog.Refusal, denied.Operation.String(), ResourceText(denied.Resource, denied.Name)
 		} else if len(changes) == 0 {
 			return resp
 		}
@@ -65,7 +65,8 @@ func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 	}
 }
 
-func resourceText(kind acl.Resource, name string) string {
+// ResourceText returns a resource as the audit log names it.
+func ResourceText(kind acl.Resource, name string) string {
 	text := strings.ToLower(strings.ReplaceAll(kind.String(), "_", " "))
 	if kind == acl.Cluster {
 		return text
@@ -127,7 +128,7 @@ func topicChanges(body kmsg.Request, add func(string, ...any)) {
 	case *kmsg.CreateTopicsRequest:
 		for _, t := range req.Topics {
 			if !req.ValidateOnly {
-				add("topic %s", t.Topic)
+				add("topic %s%s", t.Topic, forkText(t.Configs))
 			}
 		}
 	case *kmsg.DeleteTopicsRequest:
@@ -245,6 +246,24 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 			add("transaction of producer %d", m.ProducerID)
 		}
 	}
+}
+
+// forkText describes the source of a new topic that is a fork; it is empty for others.
+func forkText(configs []kmsg.CreateTopicsRequestTopicConfig) string {
+	var of, at string
+	for _, c := range configs {
+		switch {
+		case c.Value == nil:
+		case c.Name == ForkOfKey:
+			of = ": fork of " + *c.Value
+		case c.Name == ForkAtKey:
+			at = " at " + *c.Value
+		}
+	}
+	if of == "" {
+		return ""
+	}
+	return of + at
 }
 
 func textOr(s *string, other string) string {

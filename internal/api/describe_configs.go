@@ -29,7 +29,9 @@ func (h *Handlers) describeConfigs(_ context.Context, r *Request) Reply {
 		var barrier barrierOnce
 		refused := make([]error, len(req.Resources))
 		for i := range req.Resources {
-			refused[i] = r.access.checkConfig(acl.DescribeConfigs, req.Resources[i].ResourceType, req.Resources[i].ResourceName)
+			if t := &req.Resources[i]; !asksForHTTPAddress(t) {
+				refused[i] = r.access.checkConfig(acl.DescribeConfigs, t.ResourceType, t.ResourceName)
+			}
 		}
 		for i := range req.Resources {
 			if t := &req.Resources[i]; refused[i] == nil && t.ResourceType == kmsg.ConfigResourceTypeTopic && img.Topic(t.ResourceName) == nil {
@@ -63,6 +65,12 @@ func (h *Handlers) describeConfigs(_ context.Context, r *Request) Reply {
 		}
 		return Response{Message: resp}
 	}
+}
+
+// asksForHTTPAddress reports whether a client requests only the HTTP address of a broker. Like the
+// addresses in Metadata it needs no right: a user who may only read topics finds the search by it.
+func asksForHTTPAddress(r *kmsg.DescribeConfigsRequestResource) bool {
+	return r.ResourceType == kmsg.ConfigResourceTypeBroker && slices.Equal(r.ConfigNames, []string{"http"})
 }
 
 // layers returns the sources of configuration values as of img.
@@ -220,7 +228,7 @@ func configEntry(resource kmsg.ConfigResourceType, e config.Entry, req *kmsg.Des
 	c.Name = e.Key.Name
 	c.IsSensitive = e.Key.Type == config.Password
 	if e.Set && !c.IsSensitive {
-		c.Value = &e.Value
+		c.Value = new(config.WithoutCredentials(e.Key.Name, e.Value))
 	}
 	c.Source, c.IsDefault = kmsg.ConfigSource(e.Source), e.Source == config.FromDefault
 	c.ReadOnly = resource == kmsg.ConfigResourceTypeBroker && !e.Key.Dynamic
@@ -231,7 +239,7 @@ func configEntry(resource kmsg.ConfigResourceType, e config.Entry, req *kmsg.Des
 			cs := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
 			cs.Name, cs.Source = s.Name, kmsg.ConfigSource(s.Source)
 			if !c.IsSensitive {
-				cs.Value = &s.Value
+				cs.Value = new(config.WithoutCredentials(s.Name, s.Value))
 			}
 			c.ConfigSynonyms = append(c.ConfigSynonyms, cs)
 		}

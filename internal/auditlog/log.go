@@ -30,6 +30,7 @@ type Event struct {
 	Remote    string    `json:"remote,omitempty"`    // IP address of the client
 	ClientID  string    `json:"client_id,omitempty"`
 	API       string    `json:"api,omitempty"`      // Kafka's name of the request
+	Request   string    `json:"request,omitempty"`  // Refusal over HTTP: method and path
 	Right     string    `json:"right,omitempty"`    // Refusal: the missing right, such as WRITE
 	Resource  string    `json:"resource,omitempty"` // Refusal: such as "topic orders"
 	Changes   []string  `json:"changes,omitempty"`

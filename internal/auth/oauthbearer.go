@@ -44,6 +44,16 @@ func (b *bearer) next(ctx context.Context, message []byte) ([]byte, *identity, e
 	return []byte{}, who, nil
 }
 
+// CheckToken returns the user of a token outside of a Kafka connection. OAUTHBEARER must be enabled.
+// The error is for the log.
+func (a *Authenticator) CheckToken(ctx context.Context, token string) (user string, err error) {
+	who, err := a.tokens.verify(ctx, token)
+	if err != nil {
+		return "", err
+	}
+	return who.user, nil
+}
+
 // parseBearer parses a client's message: n,a=ID,^Aauth=Bearer TOKEN^A^A, in which other pairs may stand beside auth.
 func parseBearer(message string) (authorizationID, token string, ok bool) {
 	header, pairs, ok := strings.Cut(message, "\x01")

@@ -179,6 +179,9 @@ func (b *Broker) Start(ctx context.Context) error {
 
 // openListeners is the first step: a port in use is the most likely mistake, and is reported before any data is touched.
 func (b *Broker) openListeners(ctx context.Context) (err error) {
+	if err := b.checkProtection(); err != nil {
+		return err
+	}
 	if err := b.shareOpenFiles(); err != nil {
 		return err
 	}
@@ -210,7 +213,7 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 	if err := b.openCluster(); err != nil {
 		return err
 	}
-	return b.openHTTP()
+	return b.openHTTP(opts.Listeners)
 }
 
 func (b *Broker) openStorage(ctx context.Context) (err error) {
@@ -250,6 +253,11 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 	if err := b.store.SetClusterID(b.controller.Image().ClusterID()); err != nil {
 		return err
 	}
+	if err := b.checkRules(); err != nil {
+		return err
+	}
+	b.recordProtection()
+	b.warnClusterPort()
 	if err := b.handlers.RefreshConfig(); err != nil {
 		return fmt.Errorf("the dynamic broker configuration contradicts the configuration given at start: %w", err)
 	}

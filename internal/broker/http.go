@@ -3,6 +3,8 @@ package broker
 import (
 	"fmt"
 	"net/netip"
+	"os"
+	"slices"
 
 	"chronik/internal/admin"
 	"chronik/internal/config"
@@ -10,15 +12,21 @@ import (
 )
 
 // openHTTP opens the HTTP server, which reports the state of the node while it starts.
-func (b *Broker) openHTTP() (err error) {
+func (b *Broker) openHTTP(listeners []server.ListenerOptions) (err error) {
 	if b.cfg.HTTP == "" {
 		return nil
 	}
+	_, given := b.cfg.Given()[config.AuthorizeReadsKey]
 	o := admin.Options{
 		Addr: b.cfg.HTTP, Version: b.deps.Version, Logger: b.log.With("component", "http"), Listen: b.deps.Listen,
 		Ready: b.Ready, Healthy: b.healthy, Connections: b.files.http, Tokens: b.cfg.HTTPTokens, ClientCertificates: b.cfg.HTTPClientCA != "",
-		PrincipalRules: b.cfg.PrincipalRules, AuthorizeReads: b.cfg.HTTPAuthorizeReads,
-		ReadsAnonymously: b.readsAnonymously, Passwords: b.passwords(),
+		PrincipalRules: b.cfg.PrincipalRules, AuthorizeReads: b.cfg.HTTPAuthorizeReads, AuthorizeLoopback: b.cfg.HTTPAuthorizeReads && given,
+		ReadsAnonymously: b.readsAnonymously, Passwords: b.passwords(), Names: b.ownNames(), Audit: b.handlers.Audit,
+	}
+	for _, l := range listeners {
+		if l.Auth != nil && slices.Contains(l.Auth.Mechanisms(), config.OAuthBearer) {
+			o.Issuers = append(o.Issuers, l.Auth) // the listener keeps the issuer's keys up to date
+		}
 	}
 	if b.cfg.HTTPS {
 		files := server.TLSOptions{CertFile: b.cfg.TLSCert, KeyFile: b.cfg.TLSKey, MinVersion: b.cfg.TLSMin, MaxVersion: b.cfg.TLSMax, ClientCAFile: b.cfg.HTTPClientCA}
@@ -28,12 +36,12 @@ func (b *Broker) openHTTP() (err error) {
 		if o.TLS, err = server.CertificateConfig(files, o.Logger); err != nil {
 			return fmt.Errorf("http: %w", err)
 		}
-	} else if (o.Tokens != "" || o.AuthorizeReads && o.Passwords != nil) && !loopback(b.cfg.HTTP) {
+	} else if (o.Tokens != "" || o.AuthorizeReads && len(o.Passwords) > 0) && !loopback(b.cfg.HTTP) {
 		o.Logger.Warn("clients send their tokens and passwords unencrypted; set http=https://host:port unless the network encrypts them", "address", b.cfg.HTTP)
 	}
-	if _, given := b.cfg.Given()[config.AuthorizeReadsKey]; !given && o.AuthorizeReads && !loopback(b.cfg.HTTP) {
+	if !given && o.AuthorizeReads && !loopback(b.cfg.HTTP) {
 		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the right to describe the cluster to read over HTTP; "+
-			"set http.reads.authorize=true to confirm this, or false to let everyone read metrics and the names of topics and groups (docs/security.md)", "address", b.cfg.HTTP)
+			"set http.reads.authorize=true to require it on this host, too (behind a proxy), or false to let everyone read metrics and the names of topics and groups (docs/security.md)", "address", b.cfg.HTTP)
 	}
 	if b.admin, err = admin.New(o); err != nil {
 		return inUse(err, "http")
@@ -41,6 +49,18 @@ func (b *Broker) openHTTP() (err error) {
 	_, b.handlers.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())
 	b.admin.Start()
 	return nil
+}
+
+// ownNames returns the names by which programs on this machine may address the HTTP listener.
+func (b *Broker) ownNames() []string {
+	listens, _, _ := config.SplitHostPort(b.cfg.HTTP) // checked with the configuration
+	machine, _ := os.Hostname()                       // without it, clients use another name
+	names := []string{listens, machine}
+	for i := range b.cfg.Kafka {
+		advertised, _ := b.cfg.Advertised(i)
+		names = append(names, advertised)
+	}
+	return names
 }
 
 // loopback reports whether only processes on this machine reach the address.

@@ -332,6 +332,20 @@ func TestHTTPSAndClientCertificates(t *testing.T) {
 	if cause := n.Image().Topic("orders").Partitions.At(0).Creation().Reason; !strings.Contains(cause, "CN=alice") {
 		t.Errorf("the cause %q does not name the client", cause)
 	}
+
+	// The same name with another key. TLS refuses it before a handler sees the request.
+	clientFile, clientKey, _ = cert.Write(t, t.TempDir(), "alice", 3)
+	if certificate, err = tls.LoadX509KeyPair(clientFile, clientKey); err != nil {
+		t.Fatal(err)
+	}
+	forged := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{certificate}}}
+	if resp, err := (&http.Client{Transport: forged}).Get(base + "/v1/cluster"); err == nil {
+		_ = resp.Body.Close()
+		t.Errorf("a certificate of another authority: %s", resp.Status)
+	}
+	testkit.Eventually(t, "the log has the failed login", func() bool {
+		return strings.Contains(n.log.String(), `mechanism=certificate principal="User:CN=alice"`)
+	})
 }
 
 // With access control, the owner of a token needs the same rights as over Kafka, also for a dry run.

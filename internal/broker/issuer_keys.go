@@ -39,10 +39,13 @@ func (k issuerKeys) fetch(ctx context.Context) ([]byte, error) {
 		text, err = textfile.Decode(text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", k.KeysURL, err)
+		return nil, fmt.Errorf("read %s: %w", k.shown(), err)
 	}
 	return text, nil
 }
+
+// shown returns the URL for logs.
+func (k issuerKeys) shown() string { return config.URLWithoutCredentials(k.KeysURL) }
 
 func (k issuerKeys) open(ctx context.Context) (io.ReadCloser, error) {
 	if path, ok := config.FileOfURL(k.KeysURL); ok {
@@ -67,7 +70,7 @@ func (k issuerKeys) open(ctx context.Context) (io.ReadCloser, error) {
 	}
 	if response.StatusCode != http.StatusOK {
 		_ = response.Body.Close()
-		return nil, fmt.Errorf("%s returned %s", k.KeysURL, response.Status)
+		return nil, fmt.Errorf("%s returned %s", k.shown(), response.Status)
 	}
 	return response.Body, nil
 }

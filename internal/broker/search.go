@@ -2,11 +2,14 @@ package broker
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"path"
+	"slices"
 	"strings"
 
 	"chronik/internal/auth"
+	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/peer"
 	"chronik/internal/search"
@@ -81,12 +84,16 @@ func (b *Broker) readsAnonymously(client netip.Addr) bool {
 	return client.IsLoopback() || len(b.cfg.OpenToNetwork()) > 0
 }
 
-// passwords returns what checks the passwords of Kafka's users for requests over HTTP, nil if no listener has passwords.
-func (b *Broker) passwords() *auth.Authenticator {
+// passwords returns what checks passwords over HTTP: one authenticator for each set of users that
+// a listener has.
+func (b *Broker) passwords() []*auth.Authenticator {
+	var all []*auth.Authenticator
+	var seen []config.Passwords
 	for i, l := range b.cfg.Kafka {
-		if l.SASL {
-			return b.authenticator(b.cfg.SecurityOf(i))
+		s := b.cfg.SecurityOf(i)
+		if l.SASL && !slices.ContainsFunc(seen, func(users config.Passwords) bool { return maps.Equal(users, s.Users) }) {
+			seen, all = append(seen, s.Users), append(all, b.authenticator(s))
 		}
 	}
-	return nil
+	return all
 }

@@ -68,6 +68,10 @@ func (b *Broker) warnOpen() {
 		b.log.Warn("clients cannot log in, because there are no users; set sasl.jaas.config, or add users through another listener (docs/security.md)",
 			"listeners", strings.Join(closed, ", "))
 	}
+	if open := b.cfg.OpenByOmission(); len(open) > 0 && !b.restrictsClients() && b.controller.Image().ScramCredentialCount() > 0 {
+		b.log.Warn("the cluster has users, but no listener of this node authenticates clients; use sasl+tls:// or sasl://, or confirm it with tcp:// (docs/security.md)",
+			"listeners", strings.Join(open, ", "))
+	}
 	if open := b.cfg.OpenToNetwork(); len(open) > 0 {
 		b.log.Warn("clients on other hosts have full access without authentication; to require it, use sasl:// or sasl+tls:// (docs/security.md)",
 			"listeners", strings.Join(open, ", "))

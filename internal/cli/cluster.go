@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/admin"
 	"chronik/internal/config"
@@ -57,6 +59,9 @@ func newCluster() *cobra.Command {
 
 // find returns the HTTP addresses given by --http, or those in the brokers' configuration.
 func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
+	if err := c.readCommandConfig(c.flags); err != nil { // HTTP needs its authorities and its user, too
+		return nil, usage(err)
+	}
 	conf, err := c.tlsConfig()
 	if err != nil {
 		return nil, usage(err)
@@ -81,7 +86,7 @@ func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
 	if err != nil {
 		return nil, c.explain(err)
 	}
-	addrs := httpOfAll(ctx, adm, meta.Brokers)
+	addrs := httpOfAll(ctx, client, meta.Brokers)
 	c.reached = map[kafka.BrokerID]bool{}
 	for i, b := range meta.Brokers {
 		c.reached[kafka.BrokerID(b.NodeID)] = addrs[i] != ""
@@ -90,7 +95,7 @@ func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
 		}
 	}
 	if len(found) == 0 {
-		if err := addressDenial(ctx, adm); err != nil {
+		if err := addressDenial(ctx, adm); err != nil && slices.Contains(addrs, "") { // of older releases
 			return nil, err
 		}
 		return nil, fmt.Errorf("none of the %d brokers has an HTTP address (http=none, or another Kafka broker); give one with --http HOST:PORT", len(meta.Brokers))
@@ -100,7 +105,7 @@ func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
 
 // httpOfAll returns the HTTP address of each broker, "" for those that do not respond within nodeTimeout. Requests that are left then end
 // when the client is closed, because the client does not cancel a connection that is being opened.
-func httpOfAll(ctx context.Context, adm *kadm.Client, brokers []kadm.BrokerDetail) []string {
+func httpOfAll(ctx context.Context, client *kgo.Client, brokers []kadm.BrokerDetail) []string {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	type answer struct {
@@ -109,7 +114,7 @@ func httpOfAll(ctx context.Context, adm *kadm.Client, brokers []kadm.BrokerDetai
 	}
 	answers, addrs := make(chan answer, len(brokers)), make([]string, len(brokers))
 	for i, b := range brokers {
-		go func() { answers <- answer{i, httpOf(ctx, adm, b)} }()
+		go func() { answers <- answer{i, httpOf(ctx, client, b)} }()
 	}
 	for range brokers {
 		select {
@@ -126,20 +131,21 @@ func httpOfAll(ctx context.Context, adm *kadm.Client, brokers []kadm.BrokerDetai
 const httpOff = "none"
 
 // httpOf returns the HTTP address in a broker's configuration, "" if the broker does not respond.
-func httpOf(ctx context.Context, adm *kadm.Client, b kadm.BrokerDetail) string {
-	configs, err := adm.DescribeBrokerConfigs(ctx, b.NodeID)
-	if err != nil {
+func httpOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail) string {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	resource := kmsg.NewDescribeConfigsRequestResource()
+	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID))
+	resource.ConfigNames = []string{"http"} // alone, this key needs no right
+	req.Resources = append(req.Resources, resource)
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
 		return ""
 	}
-	resource, err := configs.On(strconv.Itoa(int(b.NodeID)), nil)
-	if err != nil || resource.Err != nil {
-		return ""
-	}
-	for _, c := range resource.Configs {
-		if c.Key != "http" {
+	for _, c := range resp.Resources[0].Configs {
+		if c.Name != "http" || c.Value == nil {
 			continue
 		}
-		addr, secure := strings.CutPrefix(c.MaybeValue(), httpsPrefix)
+		addr, secure := strings.CutPrefix(*c.Value, httpsPrefix)
 		host, port, err := config.SplitHostPort(addr)
 		switch {
 		case err != nil || port == 0:

@@ -36,19 +36,6 @@ func flagUsage(doc string) string {
 	return strings.TrimSuffix(sentence, ".")
 }
 
-// loadConfig loads the configuration from the command's flags, the environment and the file.
-func loadConfig(cmd *cobra.Command) (*config.Config, error) {
-	src, err := configSources(cmd)
-	if err != nil {
-		return nil, err
-	}
-	cfg, err := config.Load(src)
-	if err != nil {
-		return nil, usage(err)
-	}
-	return cfg, nil
-}
-
 // configSources reads the sources of the configuration.
 func configSources(cmd *cobra.Command) (config.Sources, error) {
 	src := config.Sources{Flags: map[string]string{}, Environ: os.Environ()}
@@ -87,6 +74,7 @@ func configSources(cmd *cobra.Command) (config.Sources, error) {
 }
 
 // warnIgnored logs settings without effect: keys that never have one, and others with the reason.
+// It also logs secrets among the arguments.
 func warnIgnored(cfg *config.Config, logger *slog.Logger) {
 	var keys, others []string
 	for _, i := range cfg.Ignored() {
@@ -95,6 +83,10 @@ func warnIgnored(cfg *config.Config, logger *slog.Logger) {
 		} else {
 			others = append(others, fmt.Sprintf("%s (%s: %s)", i.Name, i.Place, i.Why))
 		}
+	}
+	if secrets := cfg.SecretArguments(); len(secrets) > 0 {
+		logger.Warn("other users of this machine can see secrets from --set in the list of processes; set them in a file or the environment",
+			"keys", strings.Join(secrets, ", "))
 	}
 	if len(keys) > 0 {
 		logger.Warn("settings have no effect; see chronik help configuration", "keys", strings.Join(keys, ", "))

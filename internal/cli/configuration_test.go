@@ -35,7 +35,7 @@ func TestConfigurationFilesAsTheyAreSaved(t *testing.T) {
 			if err := cmd.ParseFlags([]string{"--config", file}); err != nil {
 				t.Fatal(err)
 			}
-			cfg, err := loadConfig(cmd)
+			cfg, _, err := startConfig(cmd)
 			if err != nil {
 				t.Errorf("%s %s: %v", name, form, err)
 			} else if cfg.NodeID != 3 || cfg.DataDir != "/größe" || len(cfg.Kafka) != 1 || cfg.Kafka[0].Addr != "127.0.0.1:7" {
@@ -55,7 +55,7 @@ func TestIgnoredSettingsAreLogged(t *testing.T) {
 	if err := cmd.ParseFlags([]string{"--config", file}); err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := loadConfig(cmd)
+	cfg, _, err := startConfig(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,7 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 		{args: "group delete it's" + alice, code: 1, want: "DELETE on group it's\n`chronik acl why alice delete --group 'it'\\''s'`"},
 		{args: "group describe billing" + alice, code: 1, want: "DESCRIBE on group billing\n"},
 		{args: "group describe billing" + admin, code: 1, want: "unknown group billing"},
-		{args: "cluster status" + alice, code: 1, want: "`chronik acl why alice describe-configs --cluster`"},
+		{args: "cluster status" + alice, want: "1 of 1 brokers live"}, // on the node's host
 		{args: "quota list" + alice, code: 1, want: "DESCRIBE_CONFIGS on the cluster"},
 		{args: "topic delete orders" + alice, code: 1, want: "lacks the right DELETE on the topic\n`chronik acl why alice delete orders`"},
 	})

@@ -54,7 +54,7 @@ Ctrl-C or SIGTERM stops all nodes cleanly; a second signal stops them immediatel
 	f.StringVar(&d.plan.Dir, "data", "./chronik-dev", "store data in `DIR`, created if missing")
 	f.BoolVar(&d.ephemeral, "ephemeral", false, "use a temporary data directory and remove it at the end")
 	f.StringArrayVar(&d.plan.Set, "set", nil, "set a configuration `KEY=VALUE` on all nodes; repeatable")
-	f.BoolVar(&d.secure, "secure", false, "set up authentication, TLS and access control, also between the nodes")
+	f.BoolVar(&d.secure, "secure", false, "set up authentication, TLS and access control, also between the nodes; DIR stays secure until --secure=false")
 	f.BoolVar(&d.noRestart, "no-restart", false, "do not restart nodes that exit")
 	f.IntVar(&d.plan.KafkaPort, "kafka-port", 9092, "Kafka port of node 1; other nodes use the next ports; 0 selects free ports")
 	f.IntVar(&d.plan.ClusterPort, "cluster-port", 9291, "port of node 1 for other nodes, likewise")
@@ -79,10 +79,13 @@ func runDev(cmd *cobra.Command, d *devFlags) error {
 	if err := d.plan.Check(); err != nil {
 		return usage(err)
 	}
-	if d.secure {
+	switch secured := wasSecured(d.plan.Dir); {
+	case d.secure || secured && !cmd.Flags().Changed("secure"):
 		if d.files, err = secureCluster(&d.plan); err != nil {
 			return err
 		}
+	case secured:
+		openCluster(&d.plan)
 	}
 	laid, err := nodes.Lay(d.plan)
 	if err != nil {
@@ -113,6 +116,9 @@ func runDev(cmd *cobra.Command, d *devFlags) error {
 
 func (d *devFlags) supervise(ctx context.Context, cmd *cobra.Command, self string, laid []nodes.Node, kill <-chan struct{}) error {
 	screen := newDevScreen(unchecked(cmd.OutOrStdout()), laid, d.greeting(laid))
+	if d.files != nil {
+		screen.user, screen.password = firstUser, d.files.password
+	}
 	sup := &nodes.Supervisor{Binary: self, Nodes: laid, NoRestart: d.noRestart, Changed: screen.changed, Line: screen.line}
 	watching, done := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -173,7 +179,8 @@ func (d *devFlags) greeting(laid []nodes.Node) []string {
 	}
 	first := fmt.Sprintf("  kcat -b %s -L", laid[0].Kafka)
 	if d.files != nil {
-		first = fmt.Sprintf("  export CHRONIK_COMMAND_CONFIG=%s    # the settings of the super user %s, also for Kafka's tools", d.files.clientSettings(), firstUser)
+		first = fmt.Sprintf("  export CHRONIK_COMMAND_CONFIG=%s    # the settings of the super user %s, also for Kafka's tools\n  kcat -b %s -F %s -L",
+			shellWord(d.files.clientSettings()), firstUser, laid[0].Kafka, shellWord(d.files.kcatSettings()))
 	}
 	return []string{
 		fmt.Sprintf("%s ready. Kafka clients connect to %s", counted(len(laid), "node"), strings.Join(addrs, ",")),

@@ -30,6 +30,8 @@ type devScreen struct {
 	laid     []nodes.Node
 	greeting []string
 	now      func() time.Time
+	// user and password are for nodes with http.reads.authorize=true; empty without --secure.
+	user, password string
 
 	mu struct {
 		sync.Mutex
@@ -183,7 +185,7 @@ func (s *devScreen) look(ctx context.Context) {
 		}
 		group.Go(func() {
 			var v admin.ClusterView
-			if getNode(ctx, httpNode{Addr: n.HTTP}, "/v1/cluster", &v) == nil {
+			if getNode(ctx, httpNode{Addr: n.HTTP, user: s.user, password: s.password}, "/v1/cluster", &v) == nil {
 				views[i] = &v
 			}
 		})

@@ -267,6 +267,16 @@ func TestDevSecure(t *testing.T) {
 			t.Errorf("node %d: %v, %v, mode %v:\n%s", id, err, statErr, info.Mode(), text)
 		}
 	}
+
+	if err := d.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	d.end()
+	startDev(t, "--data", dir, "--set", "http.reads.authorize=true").await("3 of 3 brokers live", 1) // without the flag
+	if !strings.HasPrefix(kafkaAddr(t, dir, 2), "sasl+tls://") {
+		t.Errorf("without --secure, node 2 listens on %s", kafkaAddr(t, dir, 2))
+	}
+	runSteps(t, addr, []step{{args: "cluster status", want: "3 of 3 brokers live"}})
 }
 
 func TestDevWithoutRestart(t *testing.T) {

@@ -12,7 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
+
 	"chronik/internal/admin"
+	"chronik/internal/config"
 )
 
 // httpAnswerMax is the largest response of /v1 that is read, in bytes.
@@ -35,22 +38,29 @@ type httpNode struct {
 	patience time.Duration
 	// user and password authenticate reads; they are empty for none.
 	user, password string
+	// token returns the client's OAuth token, which authenticates reads, too; nil for none.
+	token func(context.Context) (oauth.Auth, error)
 }
 
 // nodePatience is the time within which a node responds to most requests.
 const nodePatience = 10 * time.Second
 
-// envHTTPToken has the token for nodes that require one from other hosts (http.reads.authorize).
+// envHTTPToken has the token for nodes that require one (http.reads.authorize).
 const envHTTPToken = "CHRONIK_HTTP_TOKEN"
 
-// loggedIn adds the client's user and password to the nodes to which they can be sent without others reading them. Nodes with access control require them
-// from other hosts.
+// loggedIn adds the client's password or token to the nodes to which they can be sent without others reading them. Nodes with access control require them
+// from other hosts, and for records.
 func (s *clientSecurity) loggedIn(nodes []httpNode) []httpNode {
-	if _, err := s.login(); err != nil || s.password == "" { // the node says what is missing, if it needs anything
+	mechanism, err := s.login()
+	if err != nil || mechanism == nil { // the node says what is missing, if it needs anything
 		return nodes
 	}
 	for i := range nodes {
-		if nodes[i].private() {
+		switch {
+		case !nodes[i].private():
+		case mechanism.Name() == config.OAuthBearer:
+			nodes[i].token = s.readToken
+		default:
 			nodes[i].user, nodes[i].password = s.user, s.password
 		}
 	}
@@ -71,7 +81,15 @@ func (n httpNode) do(req *http.Request) (*http.Response, error) {
 	if n.user != "" {
 		req.SetBasicAuth(n.user, n.password)
 	}
-	if token := os.Getenv(envHTTPToken); token != "" {
+	token := os.Getenv(envHTTPToken)
+	if token == "" && n.token != nil {
+		own, err := n.token(req.Context())
+		if err != nil {
+			return nil, err
+		}
+		token = own.Token
+	}
+	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, ResponseHeaderTimeout: max(nodePatience, n.patience), TLSClientConfig: n.tls}}

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -37,15 +36,69 @@ type secureNode struct {
 	first    bool   // the files were just created
 	password string // of the first user
 	changed  bool   // since the last start
+	implied  bool   // by the directory, without the flag
 }
 
 // clientSettings is the file with the settings of the first user's clients.
 func (n *secureNode) clientSettings() string { return filepath.Join(n.dir, firstUser+".properties") }
 
-// secure adds authentication, encryption and access control to the command's configuration, cfg. It creates the certificates and the first super
-// user if they do not exist. What the user has configured takes precedence.
-func secure(cmd *cobra.Command, cfg *config.Config) (*config.Config, *secureNode, error) {
-	if len(cfg.ClusterVoters) > 0 || cfg.ClusterJoin != "" {
+// startConfig returns the configuration of `chronik start`, and the files of a secure node or nil.
+// A data directory that --secure has set up stays secure, unless the flag is false.
+func startConfig(cmd *cobra.Command) (*config.Config, *secureNode, error) {
+	src, err := configSources(cmd)
+	if err != nil {
+		return nil, nil, err
+	}
+	// The data directory is part of the configuration, which may need the certificate in it.
+	src.Base = map[string]string{"tls.cert": "unknown", "tls.key": "unknown"}
+	draft, err := config.Load(src)
+	if err != nil {
+		return nil, nil, usage(err)
+	}
+	src.Base = nil
+	with, _ := cmd.Flags().GetBool("secure")
+	given, secured := cmd.Flags().Changed("secure"), wasSecured(draft.DataDir)
+	if with {
+		return secure(src, draft)
+	}
+	if given && secured {
+		src.Base = map[string]string{"acl": "false"}
+		if listeners, changed := withScheme(draft, "tcp://"); changed {
+			src.Flags["kafka"] = listeners
+		}
+	}
+	cfg, err := config.Load(src)
+	// A complete configuration of the user's own replaces the flag. A cluster needs one.
+	complete := err == nil && !cfg.OmitsACL() && len(cfg.OpenByOmission()) == 0
+	if secured && !given && !complete && !inCluster(draft) {
+		cfg, n, err := secure(src, draft)
+		if err == nil {
+			n.implied = true
+		}
+		return cfg, n, err
+	}
+	if err != nil {
+		return nil, nil, usage(err)
+	}
+	return cfg, nil, nil
+}
+
+// wasSecured reports whether --secure has set up a directory. If that cannot be told, it has.
+func wasSecured(dir string) bool {
+	files, err := os.ReadDir(filepath.Join(dir, secureDir))
+	if errors.Is(err, fs.ErrPermission) {
+		_, err := os.Lstat(filepath.Join(dir, secureDir))
+		return err == nil
+	}
+	return slices.ContainsFunc(files, func(f fs.DirEntry) bool { return strings.HasPrefix(f.Name(), firstUser+".") })
+}
+
+func inCluster(cfg *config.Config) bool { return len(cfg.ClusterVoters) > 0 || cfg.ClusterJoin != "" }
+
+// secure adds authentication, encryption and access control to the sources, which result in cfg without them. It creates the certificates and the
+// first super user if they do not exist. What the user has configured takes precedence.
+func secure(src config.Sources, cfg *config.Config) (*config.Config, *secureNode, error) {
+	if inCluster(cfg) {
 		return nil, nil, usage(errors.New("--secure sets up a single node: the nodes of a cluster need certificates of one authority, see chronik cert --help"))
 	}
 	dir, err := filepath.Abs(filepath.Join(cfg.DataDir, secureDir))
@@ -59,12 +112,8 @@ func secure(cmd *cobra.Command, cfg *config.Config) (*config.Config, *secureNode
 	if err := n.readPassword(); err != nil {
 		return nil, nil, fmt.Errorf("--secure: %w", err)
 	}
-	src, err := configSources(cmd)
-	if err != nil {
-		return nil, nil, err
-	}
 	src.Base = n.keys(int32(cfg.NodeID))
-	if listeners, changed := secureListeners(cfg); changed {
+	if listeners, changed := withScheme(cfg, "sasl+tls://"); changed {
 		src.Flags["kafka"] = listeners
 	}
 	if cfg, err = config.Load(src); err != nil {
@@ -110,6 +159,12 @@ func secureCluster(p *nodes.Plan) (*secureNode, error) {
 	return n, nil
 }
 
+// openCluster makes the plan of a cluster that --secure has set up say that it is open.
+func openCluster(p *nodes.Plan) {
+	p.Scheme = "tcp://"
+	p.Own = func(int) map[string]string { return map[string]string{"acl": "false", "cluster.tls": config.TLSOff} }
+}
+
 // formedWithoutFirstUser reports whether the directory has a cluster that was formed by a release whose nodes had the first user in their configuration.
 func formedWithoutFirstUser(dir string) bool {
 	node := nodes.Node{Dir: filepath.Join(dir, "node-1")}
@@ -117,12 +172,12 @@ func formedWithoutFirstUser(dir string) bool {
 	return err == nil && strings.Contains(string(text), "sasl.jaas.config")
 }
 
-// secureListeners returns the listeners with TLS and SASL for those that name no protocol.
-func secureListeners(cfg *config.Config) (value string, changed bool) {
+// withScheme returns the listeners, with the scheme for those that name no protocol.
+func withScheme(cfg *config.Config, scheme string) (value string, changed bool) {
 	var list []string
 	for _, l := range cfg.Kafka {
 		if l.Scheme() == "" && !strings.Contains(l.Given, "://") {
-			l.Given = strings.TrimSuffix(l.Given, l.Addr) + "sasl+tls://" + l.Addr
+			l.Given = strings.TrimSuffix(l.Given, l.Addr) + scheme + l.Addr
 			changed = true
 		}
 		list = append(list, l.Given)
@@ -248,7 +303,8 @@ func property(value string) string {
 // writeSettings writes the settings of the first user's clients. They also tell the next start which password the user was given: it may have another
 // one since then.
 func (n *secureNode) writeSettings() error {
-	return vfs.ReplaceFile(vfs.OS{}, n.clientSettings(), []byte(n.settings()))
+	return errors.Join(vfs.ReplaceFile(vfs.OS{}, n.kcatSettings(), []byte(n.kcatText())),
+		vfs.ReplaceFile(vfs.OS{}, n.clientSettings(), []byte(n.settings())))
 }
 
 // settings returns the properties for clients of the first user.
@@ -258,24 +314,5 @@ sasl.mechanism=SCRAM-SHA-256
 sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" %s
 ssl.truststore.type=PEM
 ssl.truststore.location=%s
-`, firstUser, passwordOption(n.password), property(filepath.Join(n.dir, "ca.crt")))
-}
-
-// announce prints how clients connect. The password is only printed to a terminal, because other output is often stored.
-func (n *secureNode) announce(stdout io.Writer, addrs []string) {
-	at := ""
-	for _, addr := range addrs {
-		if rest, ok := strings.CutPrefix(addr, "sasl+tls://"); ok {
-			if at = localAddr([]string{rest}); at != "" {
-				break
-			}
-		}
-	}
-	_, _ = fmt.Fprintf(stdout, "Clients authenticate as %s with the settings in %s. Try:\n\n  export CHRONIK_COMMAND_CONFIG=%s\n  chronik topic list -b %s\n  chronik user add alice -b %s\n\n",
-		firstUser, n.clientSettings(), n.clientSettings(), at, at)
-	if n.first && isTerminal(stdout) {
-		if text, err := os.ReadFile(n.clientSettings()); err == nil {
-			_, _ = fmt.Fprintf(stdout, "Settings for Kafka's tools and Java clients:\n\n%s\n", text)
-		}
-	}
+`, firstUser, passwordOption(n.password), property(n.authority()))
 }

@@ -1,11 +1,17 @@
 package cli
 
 import (
+	"crypto/ed25519"
+	"encoding/base64"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // startSecure starts a node with --secure and returns the address of its listener.
@@ -80,4 +86,115 @@ func TestStartSecure(t *testing.T) {
 	if code := p.wait(t); code != exitUsage || !strings.Contains(p.stderr.String(), "chronik cert") {
 		t.Errorf("in a cluster: exit code %d: %s", code, &p.stderr)
 	}
+}
+
+// startUntilHints starts a node, and returns the address of its listener and its first line.
+func startUntilHints(t *testing.T, args ...string) (p *process, addr, line string) {
+	t.Helper()
+	p = startProcess(t, args...)
+	line, err := p.stdout.ReadString('\n')
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, &p.stderr)
+	}
+	return p, regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(line), line
+}
+
+// stop ends a node, and returns the rest of its output.
+func (p *process) stop(t *testing.T) string {
+	t.Helper()
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	rest, err := io.ReadAll(p.stdout)
+	if code := p.wait(t); code != exitOK || err != nil {
+		t.Errorf("exit code %d, %v: %s", code, err, &p.stderr)
+	}
+	return string(rest)
+}
+
+func TestSecureWithoutTheFlag(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	p, _, _ := startUntilHints(t, "--data", dir, "--secure")
+	hints := p.stop(t)
+	password, err := os.ReadFile(filepath.Join(dir, secureDir, "admin.password"))
+	if err != nil || strings.Contains(hints, strings.TrimSpace(string(password))) {
+		t.Errorf("the password is not in its file, or in output that is no terminal: %v\n%s", err, hints)
+	}
+	for _, want := range []string{"Java", "kcat -b 127.0.0.1:", "admin.kcat.conf", `"ssl.ca.location"`, "kgo.SASL("} {
+		if !strings.Contains(hints, want) {
+			t.Errorf("the settings for clients lack %s:\n%s", want, hints)
+		}
+	}
+	for _, name := range []string{"protected.acl", "protected.listeners"} { // as earlier releases leave it
+		if err := os.Remove(filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, tc := range []struct {
+		args string
+		open bool
+	}{{"", false}, {"--set acl=true", false}, {"--kafka sasl+tls://127.0.0.1:0", false}, {"--secure=false", true}, {"", false}} {
+		p, addr, line := startUntilHints(t, append([]string{"--data", dir}, strings.Fields(tc.args)...)...)
+		if secure := strings.Contains(line, "on sasl+tls://"); secure == tc.open {
+			t.Errorf("with %q: %s", tc.args, line)
+		}
+		if tc.open {
+			runSteps(t, addr, []step{{args: "topic create orders", want: "created orders"}})
+		}
+		p.stop(t)
+	}
+}
+
+// A user who may only read a topic can search it, also where HTTP has TLS and needs a login for all.
+func TestSearchWithReadRight(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	p, addr, line := startUntilHints(t, "--data", dir, "--secure", "--http", "https://127.0.0.1:0", "--set", "http.reads.authorize=true")
+	defer p.stop(t)
+	t.Setenv(envCommandConfig, filepath.Join(dir, secureDir, "admin.properties"))
+	t.Setenv(envPassword, "of alice")
+	runSteps(t, addr, []step{
+		{stdin: "of alice\n", args: "user add alice"},
+		{args: "acl allow alice read orders"},
+		{stdin: "needle 1\n", args: "produce orders"},
+		{stdin: "needle 2\n", args: "produce payroll"},
+		{args: "search orders needle --user alice --format value", want: "needle 1\n"},
+		{args: "trace needle --user alice --format value", want: "1 record;"},
+		{args: "search payroll needle --user alice", code: 1, want: "User:alice lacks the right READ on topic payroll"},
+		{args: "cluster status --user alice", code: 1, want: "User:alice lacks the right DESCRIBE on the cluster"},
+		{args: "cluster status --check", want: "1 of 1 brokers live"},
+		{args: "explain orders/0 --http " + regexp.MustCompile(`https://[\d.:]+`).FindString(line), want: "orders/0"},
+	})
+}
+
+// A user whose listener takes OAuth tokens searches with the same token.
+func TestSearchWithOAuthToken(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name string, text []byte) string {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	encode := base64.RawURLEncoding.EncodeToString
+	keys := write("keys", fmt.Appendf(nil, `{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": %q}]}`, encode(key.Public().(ed25519.PublicKey))))
+	token := func(user string, lifetime int64) string {
+		now := time.Now().Unix()
+		text := encode([]byte(`{"alg": "EdDSA", "kid": "k"}`)) + "." + encode(fmt.Appendf(nil, `{"sub": %q, "iat": %d, "exp": %d}`, user, now-7200, now+lifetime))
+		return write(fmt.Sprint(user, lifetime), []byte(text+"."+encode(ed25519.Sign(key, []byte(text)))))
+	}
+	p, addr, line := startUntilHints(t, "--data", filepath.Join(dir, "data"), "--secure", "--set", "super.users=User:root",
+		"--set", "sasl.enabled.mechanisms=OAUTHBEARER", "--set", "sasl.oauthbearer.jwks.endpoint.url=file://"+keys,
+		"--set", "sasl.oauthbearer.expected.issuer=*", "--set", "sasl.oauthbearer.expected.audience=*")
+	defer p.stop(t)
+	as := " --tls-ca " + filepath.Join(dir, "data", secureDir, "ca.crt") + " --token-file "
+	http := regexp.MustCompile(`HTTP ([\d.:]+)`).FindStringSubmatch(line)[1]
+	runSteps(t, addr, []step{
+		{args: "acl allow alice read orders" + as + token("root", 3600)},
+		{stdin: "needle\n", args: "produce orders" + as + token("root", 3600)},
+		{args: "search orders needle --format value" + as + token("alice", 3600), want: "needle\n"},
+		{args: "search orders needle" + as + token("bob", 3600), code: 1, want: "User:bob lacks the right READ"},
+		{args: "search orders needle --http " + http + as + token("alice", -3600), code: 1, want: "invalid token"},
+	})
 }

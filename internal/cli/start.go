@@ -43,6 +43,7 @@ Flags take precedence over --set, then the environment, then the file.
 With --secure, listeners without a protocol use TLS, clients authenticate, and
 access control is on. The first start creates an authority, a certificate and the
 super user admin, and prints the settings for clients, which are in DATA/secure.
+The directory then stays secure without the flag; --secure=false opens it.
 
 A new cluster gets its first super user with --first-user on all voters. The
 password is the first line of --first-user-password-file or of standard input, or
@@ -57,11 +58,7 @@ the value of ` + envNewPassword + `.`,
   chronik start --config /opt/kafka/config/server.properties --data /var/lib/chronik`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var files *secureNode
-			cfg, err := loadConfig(cmd)
-			if with, _ := cmd.Flags().GetBool("secure"); with && err == nil {
-				cfg, files, err = secure(cmd, cfg)
-			}
+			cfg, files, err := startConfig(cmd)
 			if err != nil {
 				return err
 			}
@@ -110,6 +107,9 @@ func runNode(cfg *config.Config, files *secureNode, first *controller.FirstUser,
 	for serving := false; stop == nil; {
 		select {
 		case err := <-started:
+			if errors.Is(err, broker.ErrUnprotected) {
+				return usage(err)
+			}
 			if err != nil {
 				return err
 			}

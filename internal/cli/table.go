@@ -115,6 +115,10 @@ func printTableDetail(w io.Writer, v *admin.TableDetail) error {
 	if p.err != nil {
 		return p.err
 	}
+	if v.ColumnsWithheld != "" {
+		p.line("no columns shown: %s", v.ColumnsWithheld)
+		return p.err
+	}
 	var rows [][]string
 	for _, c := range v.Columns {
 		field := "-"

@@ -115,10 +115,17 @@ func Lay(p Plan) ([]Node, error) {
 
 // write replaces the node's node.toml.
 func (p *Plan) write(n *Node, all []Node) error {
-	if p.Own == nil {
+	secret := slices.ContainsFunc(p.Set, func(s string) bool {
+		name, value, _ := strings.Cut(s, "=")
+		return config.IsSecret(strings.TrimSpace(name), value)
+	})
+	if p.Own == nil && !secret {
 		return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, p.Set), 0o644)
 	}
-	set, own := slices.Clone(p.Set), p.Own(n.ID)
+	set, own := slices.Clone(p.Set), map[string]string{}
+	if p.Own != nil {
+		own = p.Own(n.ID)
+	}
 	for _, key := range slices.Sorted(maps.Keys(own)) {
 		if !slices.ContainsFunc(p.Set, func(s string) bool { name, _, _ := strings.Cut(s, "="); return strings.TrimSpace(name) == key }) {
 			set = append(set, key+"="+own[key])
@@ -150,7 +157,7 @@ func (p *Plan) Check() error {
 			return fmt.Errorf("--set %s: each node gets its own %s", s, key)
 		}
 		if err := config.CheckBroker(key, value); err != nil {
-			return fmt.Errorf("--set %s: %w", s, err)
+			return fmt.Errorf("--set %s: %w", key, err) // the value may be a password
 		}
 	}
 	if _, err := os.Stat(filepath.Join(p.Dir, "node")); err == nil {

@@ -50,6 +50,9 @@ func (c *Components) clusterSamples(out samples) {
 	c.tierSamples(out)
 	c.regionSamples(out)
 	c.publisherSamples(out)
+	if c.BucketProblems != nil {
+		out.gauge("chronik_bucket_problems", "The reasons that this node knows why nodes cannot use the bucket until an operator acts.", int64(len(c.BucketProblems())))
+	}
 }
 
 func (c *Components) followerSamples(out samples) {

@@ -206,7 +206,7 @@ func (s *site) stop() {
 
 func (s *site) createTopics() bool {
 	config := s.plan.remote(true)
-	config["retention.ms"] = new("-1")
+	config["retention.ms"], config["segment.ms"] = new("-1"), new("3000")
 	return s.alter("create the topic", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
 		_, err := adm.CreateTopic(ctx, 1, int16(s.plan.nodes), config, topic)
 		return nil, err

@@ -22,7 +22,7 @@ func (m *mistakes) oneWrongBucket() {
 	right, cfg := n.bucket, *n.cfg
 	wrong := &watchedBucket{bucket.NewMem(clock.System{}, 0), m, &site{cluster: s.cluster}}
 	wrong.site.barred.Store(true)
-	late := m.rng.IntN(2) == 0
+	late := s.plan.seed%2 == 0
 	if late && !m.begin() {
 		return
 	}

@@ -1,10 +1,13 @@
 package sim
 
 import (
+	"context"
 	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"chronik/internal/archive"
 )
 
 // superseded is a part of the problem that the older history reports.
@@ -63,15 +66,31 @@ func (m *mistakes) rollback() {
 		older.fail("invariant 31: a record at an offset that the bucket has: %v, want a refusal", err)
 	}
 	older.wantRecords()
+	pause := settleTime
+	if m.rng.IntN(2) == 0 { // minutes after an upload, the original has deleted the manifest before it
+		m.deleteManifest(older)
+		if older.kill(); !older.start() { // without its cache
+			return
+		}
+		pause += time.Minute
+	}
 	m.owner.Store(older)
 	older.barred.Store(false)
 	m.original.barred.Store(true)
 	if !older.claim() {
 		return
 	}
-	time.Sleep(settleTime)
+	time.Sleep(pause)
 	if m.work(older, 1) && m.startFenced(m.original) {
 		m.finish(older)
+	}
+}
+
+func (m *mistakes) deleteManifest(s *site) {
+	image := s.nodes[0].image()
+	id := image.Topic(topic).TopicPartition(0)
+	if err := m.original.bucket.Delete(context.Background(), archive.ManifestKey(image.BucketDirectory(), id, image.Partition(id).Tier.Manifest)); err != nil {
+		s.fail("delete the manifest: %v", err)
 	}
 }
 

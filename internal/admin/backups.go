@@ -42,6 +42,9 @@ type RestoreView struct {
 	Failed    []string   `json:"failed"`
 	// Reported is the time up to which lost is complete; null if that is not known.
 	Reported *time.Time `json:"reported"`
+	// AbortedIn are the topics with committed transactions that are aborted, because they were not
+	// published completely. A plan has none.
+	AbortedIn []string `json:"aborted_in"`
 	// EmptyTopics had no remote storage: they exist, but without their records.
 	EmptyTopics    []string             `json:"empty_topics"`
 	DroppedOffsets []DroppedOffsetsView `json:"dropped_offsets"`
@@ -122,7 +125,7 @@ func restoreView(r *backup.Result) *RestoreView {
 	}
 	v.Failed = append(v.Failed, r.Failed...)
 	v.Reported, v.EmptyTopics, v.Notes = millisOrNull(r.Reported), append([]string{}, r.Empty...), append([]string{}, r.Notes...)
-	v.DroppedOffsets, v.Skipped = []DroppedOffsetsView{}, []SkippedView{}
+	v.DroppedOffsets, v.Skipped, v.AbortedIn = []DroppedOffsetsView{}, []SkippedView{}, append([]string{}, r.Aborted...)
 	for _, d := range r.Dropped {
 		v.DroppedOffsets = append(v.DroppedOffsets, DroppedOffsetsView{string(d.Group), d.Topics})
 	}

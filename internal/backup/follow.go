@@ -227,6 +227,7 @@ func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 type Outcome struct {
 	Logs     map[kafka.TopicPartition]Log      // of this cluster
 	Packs    map[kafka.TopicPartition][]Packed // of the replaced one
+	Aborted  []string                          // see Result
 	Failed   []string
 	Finished int64 // milliseconds since 1970
 }
@@ -245,6 +246,7 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 		return err
 	}
 	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed, f.damaged), done.Finished
+	r.Aborted = slices.Compact(slices.Sorted(slices.Values(done.Aborted)))
 	if err := writeResult(ctx, f.chain, f.store.Image().ClusterID(), r); err != nil {
 		return err
 	}

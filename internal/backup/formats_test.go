@@ -14,6 +14,7 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Report](t, "report with cluster")
 	golden.JSON[Result](t, "result")
 	golden.JSON[Result](t, "result with ends")
+	golden.JSON[Result](t, "result with aborted transactions")
 	golden.JSON[Log](t, "log with its name")
 	golden.JSON[Found](t, "found")
 	golden.JSON[Group](t, "group that is not UTF-8", Text("\xff"))

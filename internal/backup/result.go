@@ -32,6 +32,8 @@ type Result struct {
 	Dropped  []Dropped `json:"dropped,omitempty"` // by group
 	Skipped  []Objects `json:"skipped,omitempty"` // in the bucket, but not restored
 	Notes    []string  `json:"notes,omitempty"`   // what an operator should check
+	// Aborted are the topics with committed transactions that were not published completely.
+	Aborted []string `json:"aborted,omitempty"`
 	// Ends are those of the tiered logs that the cluster has taken over; nil in a plan, and in the
 	// results of releases without level 8.
 	Ends []Log `json:"ends,omitzero"`
@@ -88,6 +90,9 @@ func (s *source) result(directory string, to target) *Result {
 	s.accountGroups(r, ends)
 	s.accountNodes(r)
 	r.Notes = append(r.Notes, s.replicaNotes(to)...)
+	if to.logs == nil && len(s.packs) > 0 && s.saved.Transactions != "" {
+		r.Notes = append(r.Notes, "transactions that were committed in the last seconds are aborted unless they are published completely; the result names their topics")
+	}
 	slices.Sort(r.Empty)
 	slices.SortStableFunc(r.Lost, func(a, b Lost) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.From, b.From))

@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -83,11 +85,17 @@ func (d *doomed) segments(topic string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return !strings.HasSuffix(key, ".segment") })
 }
 
+// another starts a new cluster with the same bucket.
+func (d *doomed) another(set ...string) *doomed {
+	next := &doomed{t: d.t, ctx: d.ctx, store: d.store, testNode: startOn(d.t, d.store, set...)}
+	next.client = closing(d.t, next.testNode)
+	return next
+}
+
 // successor restores another cluster from the bucket.
 func (d *doomed) successor(set ...string) (next *doomed, plan, result *backup.Result) {
 	d.t.Helper()
-	next = &doomed{t: d.t, ctx: d.ctx, store: d.store, testNode: startOn(d.t, d.store, set...)}
-	next.client = closing(d.t, next.testNode)
+	next = d.another(set...)
 	plan, err := next.backups.Plan(d.ctx, d.directory())
 	d.must(err)
 	result = restore(d.ctx, d.t, next.testNode, d.directory())
@@ -281,6 +289,49 @@ func TestRestoreAfterRestore(t *testing.T) {
 		t.Errorf("result %+v, want %d records and a group", result, records)
 	}
 	fourth.wantRecords("orders", records)
+}
+
+// Packs that are used a second time leave the same transactions committed, and the result names
+// those that are aborted although they were committed.
+func TestInheritedTransactions(t *testing.T) {
+	t.Parallel()
+	d := newDoomed(t, "region.publish.interval.ms=1000")
+	tieredTopic(t, d.client, "orders", 1)
+	writer := closing(t, d.testNode, kgo.TransactionalID("writer"))
+	d.must(writer.BeginTransaction())
+	produceAll(t, writer, "orders", 0, 5)
+	d.must(writer.EndTransaction(d.ctx, kgo.TryCommit))
+	committed := time.Now().UnixMilli()
+	testkit.Eventually(t, "a pack after which the clocks leave no doubt", func() bool {
+		packs, err := archive.ListPacks(d.ctx, d.store, d.directory(), d.directory())
+		return err == nil && len(packs) > 0 && packs[len(packs)-1].Time > committed+1000
+	})
+	d.must(writer.BeginTransaction())
+	produceAll(t, writer, "orders", 5, 8)
+	d.must(writer.EndTransaction(d.ctx, kgo.TryCommit))
+	produceAll(t, d.client, "orders", 8, 9)
+	d.must(d.saveAll(d.ctx))
+	testkit.Eventually(t, "all records and markers published", func() bool {
+		plan, err := d.backups.Plan(d.ctx, d.directory())
+		return err == nil && plan.Records == 11
+	})
+	d.kill()
+	want := "" // the second transaction is aborted unless a pack was written a second after it
+	for _, rate := range []int{1, 1 << 30} {
+		next := d.another(fmt.Sprint("remote.log.manager.copy.max.bytes.per.second=", rate))
+		result := restore(d.ctx, t, next.testNode, d.directory())
+		reader := next.testNode.client(t, kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		seen := map[string]int{}
+		for seen["8"] == 0 {
+			maps.Copy(seen, consumeSet(t, reader, 1))
+		}
+		got, named := strings.Join(slices.Sorted(maps.Keys(seen)), ""), strings.Join(result.Aborted, "")
+		if want = cmp.Or(want, got); got != want || got != "012345678" && got != "012348" || (got == "012348") != (named == "orders") {
+			t.Errorf("with uploads at %d bytes per second, the committed records are %s, want %s; aborted in %q", rate, got, want, named)
+		}
+		reader.Close()
+		next.kill()
+	}
 }
 
 // The topics of a single node get three replicas on three nodes.

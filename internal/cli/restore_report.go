@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/admin"
+	"chronik/internal/backup"
 )
 
 func addNoWait(cmd *cobra.Command, noWait *bool) {
@@ -54,7 +55,7 @@ func (c *clusterFlags) awaitSaved(cmd *cobra.Command, directory string) error {
 			if b.Restored != nil && !b.Restored.Saving {
 				return nil
 			}
-			if owner != "" && b.Cluster != owner || strings.Contains(all.Fenced, b.Cluster) {
+			if owner != "" && b.Cluster != owner || strings.HasPrefix(all.Fenced, backup.ErrFenced.Error()) {
 				return fmt.Errorf("cluster %s has taken over the directory %s in the bucket", b.Cluster, directory)
 			}
 			owner = b.Cluster
@@ -63,6 +64,9 @@ func (c *clusterFlags) awaitSaved(cmd *cobra.Command, directory string) error {
 		case <-time.After(restorePoll):
 		case <-late:
 			note(cmd, "this cluster serves clients, and uploads the records that it took over; 'chronik topic describe' shows how far it is, and why an upload fails")
+			if all.Fenced != "" {
+				note(cmd, "it does not use the bucket at the moment: %s", all.Fenced)
+			}
 		case <-ctx.Done():
 			return errors.New("the upload continues; run the command again to wait for its end")
 		}
@@ -84,6 +88,9 @@ func (c *clusterFlags) printRestore(w io.Writer, r *admin.RestoreView, what stri
 	}
 	if len(r.EmptyTopics) > 0 {
 		lines = append(lines, "without remote storage, so all their records are lost: "+strings.Join(r.EmptyTopics, ", "))
+	}
+	if len(r.AbortedIn) > 0 {
+		lines = append(lines, "the last committed transactions were not published completely, and are aborted, in: "+strings.Join(r.AbortedIn, ", "))
 	}
 	for _, d := range r.DroppedOffsets {
 		lines = append(lines, fmt.Sprintf("group %q loses its offsets in topics whose records are lost: %s", d.Group, strings.Join(d.Topics, ", ")))
@@ -128,7 +135,7 @@ func unknownLoss(r *admin.RestoreView) string {
 	}
 	later := fmt.Sprintf("what the original cluster accepted after %s may be lost without being listed", r.Reported.Local().Format(time.DateTime))
 	switch {
-	case len(r.Lost)+len(r.Skipped)+len(r.Failed) > 0:
+	case len(r.Lost)+len(r.Skipped)+len(r.Failed)+len(r.AbortedIn) > 0:
 		return later
 	case len(r.EmptyTopics) > 0:
 		return "no record of the other topics is known to be lost; " + later

@@ -11,6 +11,7 @@ func TestFormats(t *testing.T) {
 	golden.Check(t, "requests", []byte(askNode+" "+askCluster))
 	golden.JSON[NodeStatus](t, "status of a node")
 	golden.JSON[NodeStatus](t, "status of a node with a gap")
+	golden.JSON[NodeStatus](t, "status of a node with aborted transactions")
 	golden.JSON[Partition](t, "partition with its start")
 	golden.JSON[Status](t, "status")
 	golden.JSON[finalPacks](t, "final packs")

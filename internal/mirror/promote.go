@@ -121,5 +121,8 @@ func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeS
 	for id, p := range leaders(nodes) {
 		done.Logs[id] = backup.Log{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End}
 	}
+	for _, n := range nodes {
+		done.Aborted = append(done.Aborted, n.Aborted...)
+	}
 	return l.from.Finish(ctx, done)
 }

@@ -47,6 +47,7 @@ type reader struct {
 	held     map[kafka.TopicPartition]held                // logs that wait for the other partitions of a transaction
 	starts   map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
 	final    bool                                         // the followed cluster publishes no more, because this one owns the directory
+	aborted  map[string]bool                              // topics in which this node has replaced a marker that commits
 	chosen   *finalPacks                                  // nil before they are read
 	tiered   bool                                         // learnTiered was called since
 }
@@ -72,7 +73,7 @@ func (p *led) behind() bool { return p.claim.End > p.LogEnd() }
 
 func (r *reader) look(ctx context.Context, img *metadata.Image) error {
 	if img.Follows() == "" || r.packs == nil {
-		r.final, r.tiered, r.chosen = false, false, nil
+		r.final, r.tiered, r.chosen, r.aborted = false, false, nil, map[string]bool{}
 		r.source, r.packs, r.damaged, r.lost = "", map[string]*archive.Pack{}, map[string]bool{}, nil
 		r.wrong, r.compared, r.gap = nil, nil, gap{}
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
@@ -259,7 +260,7 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 		n.Gap = r.gap.text
 	}
 	if r.final {
-		n.Damaged = slices.Clone(r.lost)
+		n.Damaged, n.Aborted = slices.Clone(r.lost), r.abortedTopics()
 	}
 	for id, p := range all {
 		row := Partition{Topic: id.Topic[:], Index: id.Partition, LeaderEpoch: p.epoch, End: p.LogEnd(), HighWatermark: p.HighWatermark(), Known: p.claim.HighWatermark,

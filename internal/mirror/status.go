@@ -25,6 +25,8 @@ type NodeStatus struct {
 	Error      string      `json:"error,omitempty"`
 	// Damaged are the keys of packs that a promotion has to do without.
 	Damaged []string `json:"damaged,omitempty"`
+	// Aborted are the topics in which a promotion aborts transactions that were committed.
+	Aborted []string `json:"aborted,omitempty"`
 	// Gap names a partition because of which Applied has not advanced for long.
 	Gap string `json:"gap,omitempty"`
 }

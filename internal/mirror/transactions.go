@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -145,7 +146,7 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 			r.held[p.ID()] = held{producer, millis}
 			return batches[:at], b.BaseOffset(), nil
 		}
-		m.Type = record.ControlAbort
+		m.Type, r.aborted[p.Topic()] = record.ControlAbort, true
 		marker := record.Batch(record.AppendEndTransaction(nil, producer.ID, producer.Epoch, m, millis))
 		marker.SetBaseOffset(b.BaseOffset())
 		marker.SetLeaderEpoch(b.LeaderEpoch())
@@ -154,4 +155,21 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		r.s.o.Logger.Warn("aborted a transaction that the replaced cluster has not published completely", "topic", p.Topic(), "partition", p.ID().Partition, "producer", producer)
 	}
 	return batches, end, nil
+}
+
+// abortedTopics returns the topics with committed transactions that are not published completely.
+// Every node finds those whose states the packs have, also after a change of the leaders.
+func (r *reader) abortedTopics() []string {
+	topics := slices.Collect(maps.Keys(r.aborted))
+	for _, list := range r.decided.all {
+		for _, x := range list {
+			for _, at := range x.places {
+				if !x.settled && at.topic != kafka.OffsetsTopic {
+					topics = append(topics, at.topic)
+				}
+			}
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
 }

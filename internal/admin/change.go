@@ -36,6 +36,8 @@ type ResultView struct {
 	Moves []MoveView `json:"moves,omitempty"`
 	// Cancelled are the partitions whose move was cancelled, as TOPIC/PARTITION.
 	Cancelled []string `json:"cancelled,omitempty"`
+	// Released are the placed partitions and emptied nodes that were released.
+	Released *PlacedView `json:"released,omitempty"`
 }
 
 // CreatedView is a new topic.

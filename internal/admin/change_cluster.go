@@ -42,12 +42,19 @@ func changeCluster(ctx context.Context, c *changeRequest, body *ClusterChange) (
 // RebalanceChange is the body of PATCH /v1/rebalance.
 type RebalanceChange struct {
 	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in progress. Drains and removals continue.
-	Enabled *bool `json:"enabled"`
+	Enabled *bool `json:"enabled,omitempty"`
+	// Release lets the cluster move again what operators have placed. A request has either this field or enabled.
+	Release *Release `json:"release,omitempty"`
 }
 
 func changeRebalance(ctx context.Context, c *changeRequest, body *RebalanceChange) (v ResultView, err error) {
-	if body.Enabled == nil {
-		return v, refuseField("enabled", "required")
+	switch {
+	case body.Enabled == nil && body.Release == nil:
+		return v, refuseField("enabled", "required, unless there is release")
+	case body.Enabled == nil:
+		return c.release(ctx, body.Release)
+	case body.Release != nil:
+		return v, refuseField("release", "want either this field or enabled")
 	}
 	if err := c.setConfig(ctx, kmsg.ConfigResourceTypeBroker, "", map[string]*string{"rebalance.enable": new(strconv.FormatBool(*body.Enabled))}); err != nil || *body.Enabled {
 		return v, err

@@ -189,7 +189,7 @@ func (c *changeRequest) move(ctx context.Context, to []kafka.BrokerID) (v Result
 	if err != nil || topic.Partitions.At(int32(index)) == nil {
 		return v, kafka.ErrUnknownTopicOrPartition.With("topic %s has no partition %s, only 0 to %d", topic.Name, c.http.PathValue("partition"), topic.Partitions.Len()-1)
 	}
-	move := metadata.Reassign{Partition: topic.TopicPartition(int32(index)), Replicas: to, Base: metadata.AnyPartitionEpoch}
+	move := metadata.Reassign{Partition: topic.TopicPartition(int32(index)), Replicas: to, Base: metadata.AnyPartitionEpoch, Placement: metadata.Place}
 	img := c.Metadata.Image()
 	if to != nil && c.Balancer != nil { // a single node has no other disk
 		if v.Moves, err = c.planMove(ctx, move); err != nil {
@@ -297,6 +297,9 @@ func (c *changeRequest) requestMoves(ctx context.Context, img *metadata.Image, m
 		p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 		p.Partition = m.Partition.Partition
 		api.SetBase(&p, m.Base)
+		if m.Placement == metadata.Release {
+			api.SetRelease(&p)
+		}
 		for _, id := range m.Replicas {
 			p.Replicas = append(p.Replicas, int32(id))
 		}

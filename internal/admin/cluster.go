@@ -49,6 +49,7 @@ type BrokerView struct {
 	Voter     bool              `json:"voter"`
 	Draining  bool              `json:"draining"`                  // its replicas move to other brokers, or have moved
 	Cordoned  bool              `json:"cordoned"`                  // it keeps its replicas and gets no new ones
+	Emptied   bool              `json:"emptied,omitempty"`         // by an operator; it gets replicas only if no other broker can take them
 	Offset    *metadata.Offset  `json:"metadata_offset,omitempty"` // applied; only of the node that responded
 	Level     *level.Level      `json:"level,omitempty"`           // likewise
 	Leads     int               `json:"leads"`                     // partitions
@@ -94,7 +95,7 @@ func clusterView(c *Components) ClusterView {
 		n := counts[b.ID]
 		view := BrokerView{
 			ID: b.ID, State: StateLive, Why: b.Reason, Since: b.Since, Epoch: b.Epoch, Rack: b.Rack, Endpoints: []EndpointView{},
-			Cluster: b.ClusterAddress, Voter: slices.Contains(voters, b.ID), Draining: img.Draining(b.ID), Cordoned: img.Cordoned(b.ID),
+			Cluster: b.ClusterAddress, Voter: slices.Contains(voters, b.ID), Draining: img.Draining(b.ID), Cordoned: img.Cordoned(b.ID), Emptied: img.Emptied(b.ID),
 			Leads: n.led.Partitions, Replicas: n.replicas, InSync: n.inSync, OnlyCopies: n.alone,
 		}
 		if b.Fenced {
@@ -219,6 +220,7 @@ type PartitionView struct {
 	ELR            []kafka.BrokerID     `json:"elr"`
 	Target         []kafka.BrokerID     `json:"target,omitempty"` // the replicas after the reassignment in progress
 	Bucket         *BucketView          `json:"bucket,omitempty"` // absent if nothing was uploaded
+	Placed         bool                 `json:"placed,omitempty"` // an operator has chosen the replicas, and they stay
 }
 
 // BucketView is the part of a partition that is in the bucket.
@@ -268,7 +270,7 @@ func topicDetail(img *metadata.Image, t *metadata.Topic) TopicDetail {
 }
 
 func partitionView(p *metadata.Partition) PartitionView {
-	v := PartitionView{p.Index, p.Leader, p.LeaderEpoch, p.PartitionEpoch, orEmpty(p.Replicas), orEmpty(p.ISR), orEmpty(p.ELR), nil, nil}
+	v := PartitionView{p.Index, p.Leader, p.LeaderEpoch, p.PartitionEpoch, orEmpty(p.Replicas), orEmpty(p.ISR), orEmpty(p.ELR), nil, nil, p.Placed()}
 	if p.Tier != nil {
 		v.Bucket = &BucketView{p.Tier.Start, p.Tier.End, p.Tier.Objects, p.Tier.Bytes}
 	}

@@ -112,6 +112,9 @@ func explain(c *Components, img *metadata.Image, t *metadata.Topic, p *metadata.
 	if x.leader != nil {
 		e.WaitsFor = append(e.WaitsFor, leaderWaits(x.leader)...)
 	}
+	if p.Placed() {
+		e.Notes = append(e.Notes, placedNote(t, p))
+	}
 	if img.Mirrors(t) {
 		e.Notes = append(e.Notes, fmt.Sprintf("its records come from cluster %s, which this cluster follows: clients cannot write them here; see chronik region status", img.Follows()))
 		if c.Mirror != nil {

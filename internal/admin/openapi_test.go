@@ -77,11 +77,15 @@ var operations = map[string]operation{
 	"DELETE /v1/nodes/{node}": {summary: "Remove a stopped node from the cluster", query: []parameter{
 		{"lost", "boolean", "The node has failed permanently: remove it although it has replicas."}}},
 	"GET /v1/may-stop/{node}": {summary: "Whether a node can be stopped without an interruption", response: MayStopView{}, errors: []int{404}},
-	"PATCH /v1/rebalance":     {summary: "Switch automatic moves of replicas on or off", body: RebalanceChange{}},
+	"PATCH /v1/rebalance":     {summary: "Switch automatic moves of replicas on or off, or release what operators have placed", body: RebalanceChange{}},
 	"GET /v1/rebalance": {summary: "The moves of replicas in progress and planned", response: BalanceView{}, errors: []int{400, 404, 409}, query: []parameter{
 		{"drain", "integer", "Plan as if this node were draining; repeatable."},
 		{"to", "string", "The node that takes the replicas of the draining one, where possible; with partition, the nodes that get its replicas, as in 1,2,4."},
 		{"undrain", "integer", "Plan as if this node did not drain; repeatable."},
+		{"lost", "integer", "Plan as if this node had failed permanently; repeatable."},
+		{"release", "string", "Plan as if this topic, or TOPIC/PARTITION, were released; repeatable."},
+		{"release_node", "integer", "Plan as if this node, and the partitions that were moved off it, were released; repeatable."},
+		{"release_all", "boolean", "Plan as if everything that operators have placed were released."},
 		{"topic", "string", "Plan another number of replicas for this topic, or the move of one of its partitions."},
 		{"replicas", "integer", "The number of replicas of the parameter topic."},
 		{"partition", "integer", "The partition of the parameter topic that moves."},

@@ -15,7 +15,7 @@ import (
 )
 
 // planFor returns the plan that the parameters of GET /v1/rebalance describe, and the cluster that it is for: as it is, or as it would be with a drain, its
-// end, another replication factor or the move of a partition.
+// end, a lost node, another replication factor or the move of a partition.
 func planFor(c rebalance.Cluster, q url.Values) (rebalance.Cluster, rebalance.Plan, error) {
 	if name := q.Get("topic"); name != "" {
 		topic, err := findTopic(c.Image, name)
@@ -37,15 +37,18 @@ func planFor(c rebalance.Cluster, q url.Values) (rebalance.Cluster, rebalance.Pl
 		return c, plan, nil
 	}
 	offset, to := c.Image.Offset(), kafka.NoLeader
-	for _, change := range []string{"to", "drain", "undrain"} {
+	for _, change := range []string{"to", "drain", "undrain", "lost"} {
 		for _, text := range q[change] {
 			id, err := brokerNamed(c.Image, text)
 			if err != nil {
 				return c, rebalance.Plan{}, refuse(http.StatusBadRequest, kafka.ErrBrokerIDNotRegistered.With("%v", err))
 			}
-			if change == "to" {
+			switch change {
+			case "to":
 				to = id
-			} else {
+			case "lost":
+				c.Lost[id] = true
+			default:
 				c = withDrain(c, id, change == "drain", to)
 			}
 		}
@@ -73,7 +76,7 @@ func planMove(c rebalance.Cluster, topic *metadata.Topic, q url.Values) (plan re
 	if err != nil {
 		return plan, refuseField("partition", "want a number, not %q", q.Get("partition"))
 	}
-	move := metadata.Reassign{Partition: topic.TopicPartition(int32(index)), Base: metadata.AnyPartitionEpoch}
+	move := metadata.Reassign{Partition: topic.TopicPartition(int32(index)), Base: metadata.AnyPartitionEpoch, Placement: metadata.Place}
 	for text := range strings.SplitSeq(q.Get("to"), ",") {
 		if q.Get("cancel") == "true" {
 			break

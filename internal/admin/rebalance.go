@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"time"
 
 	"chronik/internal/kafka"
@@ -20,6 +21,10 @@ type BalanceView struct {
 	Seconds int64           `json:"planned_seconds"` // that the planned moves take at the limits of the nodes
 	Unmet   []UnmetView     `json:"unmet"`
 	Brokers []LoadView      `json:"brokers"`
+	// Placed is what the plan leaves as operators have placed it, and Released what the parameters
+	// of the request release. Both are absent in older releases.
+	Placed   *PlacedView `json:"placed,omitempty"`
+	Released *PlacedView `json:"released,omitempty"`
 }
 
 // MovingView is a reassignment that is in progress.
@@ -77,6 +82,8 @@ type LoadView struct {
 	Disk            int64          `json:"disk_bytes"`
 	DiskPeak        int64          `json:"disk_bytes_peak"`
 	DiskCapacity    int64          `json:"disk_bytes_capacity"` // 0 if unknown
+	// Vacated is how many more replicas operators have moved off it than onto it. While there are any, it is not filled up.
+	Vacated int `json:"replicas_vacated"`
 }
 
 // planBarrier limits how long a plan waits for changes that the client may have made at other nodes.
@@ -98,12 +105,29 @@ func getRebalance(c *Components, r *http.Request) (any, int, error) {
 	if err != nil {
 		return nil, http.StatusServiceUnavailable, err
 	}
-	cluster, plan, err := planFor(cluster, r.URL.Query())
+	v, err := plannedView(c.Balancer, cluster, r.URL.Query())
 	if err != nil {
 		refused := refusalOf(err)
 		return nil, refused.status, errors.New(refused.problem.Error)
 	}
-	return balanceView(c.Balancer, cluster, plan), 0, nil
+	return v, 0, nil
+}
+
+// plannedView returns the plan that the parameters of GET /v1/rebalance describe.
+func plannedView(b *rebalance.Balancer, c rebalance.Cluster, q url.Values) (v BalanceView, err error) {
+	offset := c.Image.Offset()
+	c, released, err := withRelease(c, q)
+	if err != nil {
+		return v, err
+	}
+	c, plan, err := planFor(c, q)
+	if err != nil {
+		return v, err
+	}
+	v = balanceView(b, c, plan)
+	placed, err := (&Release{All: true}).placed(c.Image)
+	v.Offset, v.Placed, v.Released = offset, &placed, released
+	return v, err
 }
 
 func balanceView(b *rebalance.Balancer, c rebalance.Cluster, plan rebalance.Plan) BalanceView {
@@ -127,7 +151,7 @@ func balanceView(b *rebalance.Balancer, c rebalance.Cluster, plan rebalance.Plan
 		v.Unmet = append(v.Unmet, view)
 	}
 	for _, b := range plan.Brokers {
-		v.Brokers = append(v.Brokers, LoadView{b.ID, b.Leaves, b.ReplicasBefore, b.Replicas, b.PreferredBefore, b.Preferred, b.DiskBefore, b.Disk, b.DiskPeak, b.DiskCapacity})
+		v.Brokers = append(v.Brokers, LoadView{b.ID, b.Leaves, b.ReplicasBefore, b.Replicas, b.PreferredBefore, b.Preferred, b.DiskBefore, b.Disk, b.DiskPeak, b.DiskCapacity, b.Vacated})
 	}
 	return v
 }

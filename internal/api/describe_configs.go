@@ -51,6 +51,9 @@ func (h *Handlers) describeConfigs(_ context.Context, r *Request) Reply {
 			if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic && slices.Contains(resource.ConfigNames, TierStatusKey) {
 				entries = append(entries, h.tierStatus(img, img.Topic(resource.ResourceName)))
 			}
+			if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic && slices.Contains(resource.ConfigNames, PlacedKey) {
+				entries = append(entries, placedPartitions(img.Topic(resource.ResourceName)))
+			}
 			if barrier.err != nil && unknown(kafka.CodeOf(err)) {
 				err = barrier.err
 			}

@@ -11,6 +11,7 @@ import (
 )
 
 // alterPartitionReassignments (key 45, KIP-455). The response does not wait for the moves; listPartitionReassignments reports them.
+// The replicas count as placed by an operator (metadata.Partition.Placed).
 //
 //	1   AllowReplicationFactorChange (KIP-860)
 func (h *Handlers) alterPartitionReassignments(_ context.Context, r *Request) Reply {
@@ -57,7 +58,7 @@ func (h *Handlers) doAlterPartitionReassignments(ctx context.Context, r *Request
 				row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
 				continue
 			}
-			move := metadata.Reassign{Partition: topic.TopicPartition(p.Partition), Base: base}
+			move := metadata.Reassign{Partition: topic.TopicPartition(p.Partition), Base: base, Placement: placementOf(&p, base)}
 			if p.Replicas != nil {
 				move.Replicas = make([]kafka.BrokerID, len(p.Replicas))
 				for k, id := range p.Replicas {

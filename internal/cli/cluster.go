@@ -52,7 +52,7 @@ func newCluster() *cobra.Command {
 	}
 	c := addClusterFlags(cmd)
 	cmd.AddCommand(newClusterStatus(c), newClusterWatch(c), newClusterElect(c), newClusterUpgrade(c), newClusterUnregister(c), newClusterDrain(c), newClusterUndrain(c),
-		newClusterRebalance(c), newClusterMove(c), newClusterMayStop(c), newClusterRemove(c), newClusterReplace(c))
+		newClusterRebalance(c), newClusterMove(c), newClusterRelease(c), newClusterMayStop(c), newClusterRemove(c), newClusterReplace(c))
 	completeArguments(cmd, c.completePartitions(), "elect")
 	return cmd
 }
@@ -313,6 +313,9 @@ func printStatus(cmd *cobra.Command, v *admin.ClusterView, errs []error) error {
 		}
 		if b.Cordoned {
 			state += ", cordoned"
+		}
+		if b.Emptied {
+			state += ", emptied"
 		}
 		offset := "no answer"
 		if b.Offset != nil {

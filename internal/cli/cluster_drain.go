@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,7 +40,7 @@ some of them are down, replicas that they have to take move once they return.`,
 				return err
 			}
 			if dryRun {
-				return c.printPlan(cmd, plan)
+				return c.printDrain(cmd, plan, id)
 			}
 			if err := c.setDrain(cmd, id, true); err != nil {
 				return err
@@ -97,15 +98,28 @@ func newClusterUndrain(c *clusterFlags) *cobra.Command {
 				}
 				return c.printPlan(cmd, plan)
 			}
-			if err := c.setDrain(cmd, id, false); err != nil {
-				return err
-			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "node %d may have replicas\n", id)
-			return err
+			return c.undrain(cmd, id)
 		},
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the planned moves and change nothing")
 	return cmd
+}
+
+// undrain needs no HTTP. With it, it also tells if the node stays empty.
+func (c *clusterFlags) undrain(cmd *cobra.Command, id int32) error {
+	if err := c.setDrain(cmd, id, false); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, stopStatusMax))
+	defer cancel()
+	said := fmt.Sprintf("node %d may have replicas", id)
+	if v, err := c.status(ctx); err == nil {
+		if node := (&observed{ClusterView: v}).of(id); node != nil && node.Emptied {
+			said = fmt.Sprintf("node %d does not drain%s", id, metadata.EmptiedAdvice(node.ID))
+		}
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), said)
+	return err
 }
 
 func (c *clusterFlags) setDrain(cmd *cobra.Command, id int32, drain bool) error {

@@ -25,8 +25,8 @@ func newClusterMove(c *clusterFlags) *cobra.Command {
 present ones stay. A move that would fill a disk to more than 95 % is refused. To
 change the number of replicas of a whole topic, use 'chronik topic alter --replicas'.
 
-If the move makes the load uneven, automatic moves may undo it. Run
-'chronik cluster rebalance --stop' first to keep it.`,
+The replicas and their order stay until you run 'chronik cluster release', or until
+one of their nodes drains or is lost. That needs cluster level 8.`,
 		Example: `  chronik cluster move orders/0 --to 1,2,4 --dry-run
   chronik cluster move orders/0 --to 1,2,4 --wait
   chronik cluster move orders/0 --cancel`,

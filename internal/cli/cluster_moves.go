@@ -87,10 +87,12 @@ func tellBalance(w io.Writer, v *admin.BalanceView) error {
 	p := &lines{w: w}
 	if len(v.Unmet) == 0 {
 		p.line("the cluster is balanced")
+		printPlaced(p, v)
 		return p.err
 	}
 	p.line("nothing more can move")
 	printUnmet(p, v.Unmet)
+	printPlaced(p, v)
 	var nodes []kafka.BrokerID
 	for _, u := range v.Unmet {
 		if u.Goal == rebalance.Evacuate.String() && u.Broker != nil {
@@ -235,7 +237,7 @@ func (c *clusterFlags) printPlan(cmd *cobra.Command, v *admin.BalanceView) error
 		rows = append(rows, []string{fmt.Sprintf("%s/%d", m.Topic, m.Partition), idsOf(m.From), idsOf(m.To), sizeOf(m.Bytes), state})
 	}
 	if len(rows) == 0 {
-		p.line("nothing to move")
+		p.line("%s", noMoves(v.Unmet))
 	} else if err := printTable(p.w, []string{"PARTITION", "FROM", "TO", "BYTES", "STATE"}, rows); err != nil {
 		return err
 	}
@@ -247,6 +249,7 @@ func (c *clusterFlags) printPlan(cmd *cobra.Command, v *admin.BalanceView) error
 		return err
 	}
 	printUnmet(p, v.Unmet)
+	printPlaced(p, v)
 	if len(v.Planned) == 0 {
 		return p.err
 	}
@@ -258,6 +261,47 @@ func (c *clusterFlags) printPlan(cmd *cobra.Command, v *admin.BalanceView) error
 		p.line("coordinators change for %d groups: %s", len(groups), strings.Join(groups[:min(len(groups), 10)], ", "))
 	}
 	p.line("planned at metadata offset %d; with the limits of the nodes, the planned moves take about %v", v.Offset, time.Duration(v.Seconds)*time.Second)
+	return p.err
+}
+
+// noMoves describes a plan without moves.
+func noMoves(unmet []admin.UnmetView) string {
+	if len(unmet) == 0 {
+		return "nothing to move"
+	}
+	if names := blocked(unmet, func(admin.UnmetView) bool { return true }); len(names) > 0 {
+		return fmt.Sprintf("%s should move and cannot: %s", counted(len(names), "partition"), someOf(names))
+	}
+	return "a disk is too full, and no replica can move off it"
+}
+
+// blocked returns the partitions with a matching goal that is not met, each once.
+func blocked(unmet []admin.UnmetView, match func(admin.UnmetView) bool) (names []string) {
+	seen := map[string]bool{}
+	for _, u := range unmet {
+		if name := fmt.Sprintf("%s/%d", u.Topic, u.Partition); u.Topic != "" && match(u) && !seen[name] {
+			names, seen[name] = append(names, name), true
+		}
+	}
+	return names
+}
+
+// staysOn returns a condition for blocked: the replica cannot leave the node now.
+func staysOn(id int32) func(admin.UnmetView) bool {
+	return func(u admin.UnmetView) bool {
+		return u.Goal == rebalance.Evacuate.String() && (u.Broker == nil || *u.Broker == kafka.BrokerID(id))
+	}
+}
+
+// printDrain prints the plan of a drain, and whether it would empty the node.
+func (c *clusterFlags) printDrain(cmd *cobra.Command, v *admin.BalanceView, id int32) error {
+	if err := c.printPlan(cmd, v); err != nil {
+		return err
+	}
+	p := &lines{w: cmd.OutOrStdout()}
+	if names := blocked(v.Unmet, staysOn(id)); len(names) > 0 {
+		p.line("node %d would keep %s until other nodes return: %s; nothing was changed", id, counted(len(names), "replica"), someOf(names))
+	}
 	return p.err
 }
 

@@ -127,16 +127,20 @@ func (r *removal) run(cmd *cobra.Command) error {
 
 // preview prints what the removal of an empty or lost node leads to.
 func (r *removal) preview(cmd *cobra.Command, node *admin.BrokerView) error {
+	but := ""
 	if node.Replicas > 0 {
-		plan, err := r.c.plan(cmd.Context(), fmt.Sprintf("?drain=%d", r.node))
+		plan, err := r.c.plan(cmd.Context(), fmt.Sprintf("?drain=%d&lost=%[1]d", r.node)) // older releases know only drain
 		if err == nil {
 			err = r.c.printPlan(cmd, plan)
 		}
 		if err != nil {
 			return err
 		}
+		if names := blocked(plan.Unmet, staysOn(r.node)); len(names) > 0 {
+			but = fmt.Sprintf(", but %s would lack a replica until another node can take it: %s", counted(len(names), "partition"), someOf(names))
+		}
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "node %d can be removed; nothing was changed\n", r.node)
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), "node %d can be removed%s; nothing was changed\n", r.node, but)
 	return err
 }
 
@@ -250,7 +254,7 @@ func (r *removal) drain(cmd *cobra.Command) error {
 		return err
 	}
 	if r.dryRun {
-		return r.c.printPlan(cmd, plan)
+		return r.c.printDrain(cmd, plan, r.node)
 	}
 	if err := r.c.alterMember(cmd, r.node, map[string]string{metadata.DrainKey: "true", metadata.DrainToKey: fmt.Sprint(r.to)}); err != nil {
 		return err

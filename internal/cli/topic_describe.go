@@ -39,6 +39,7 @@ type partitionRow struct {
 	Start       int64   `json:"start_offset"` // -1 like End if they are not known, because there is no leader
 	End         int64   `json:"end_offset"`
 	Target      []int32 `json:"target,omitempty"` // the replicas after the reassignment in progress
+	Placed      bool    `json:"placed,omitempty"` // an operator has chosen the replicas
 }
 
 func newTopicDescribe(c *clientFlags) *cobra.Command {
@@ -53,6 +54,7 @@ func newTopicDescribe(c *clientFlags) *cobra.Command {
 				if all == nil {
 					return err
 				}
+				err = errors.Join(err, addPlaced(ctx, client, all))
 				addStorage(ctx, client, all)
 				if c.json {
 					return errors.Join(printJSON(cmd.OutOrStdout(), all), err)
@@ -107,7 +109,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 			if m, ok := moving[t.Topic][p.Partition]; ok {
 				target = slices.DeleteFunc(slices.Clone(m.Replicas), func(id int32) bool { return slices.Contains(m.RemovingReplicas, id) })
 			}
-			d.Partitions = append(d.Partitions, partitionRow{p.Partition, p.Leader, p.LeaderEpoch, notNull(p.Replicas), notNull(p.ISR), start, end, target})
+			d.Partitions = append(d.Partitions, partitionRow{p.Partition, p.Leader, p.LeaderEpoch, notNull(p.Replicas), notNull(p.ISR), start, end, target, false})
 		}
 		if err := brokerError(configs[t.Topic].ErrorCode, configs[t.Topic].ErrorMessage); err != nil {
 			d.ConfigErr = err.Error()
@@ -191,5 +193,14 @@ func printTopic(cmd *cobra.Command, t topicDescription) error {
 	if err := printTable(p.w, head, rows); err != nil {
 		return err
 	}
-	return printStorage(p.w, t)
+	var placed []int32
+	for _, row := range t.Partitions {
+		if row.Placed {
+			placed = append(placed, row.Partition)
+		}
+	}
+	if len(placed) > 0 {
+		p.line("placed by an operator, until 'chronik cluster release %s': partitions %s", t.Name, ids(placed))
+	}
+	return errors.Join(p.err, printStorage(p.w, t))
 }

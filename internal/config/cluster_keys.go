@@ -54,6 +54,8 @@ var rebalanceKeys = []Key{
 		"Whether the replicas of this broker move to other brokers. It gets no new ones. `chronik cluster drain` sets it.").member().level(2, "false"),
 	number("broker.drain.to", Int, -1, -1, math.MaxInt32, func(c *Config) *int32 { return &c.DrainTo },
 		"The broker that takes the replicas of this one while it drains, where possible; -1 for any. `chronik cluster replace` sets it.").member().level(2, "-1"),
+	boolean("broker.emptied", false, discard[bool],
+		"Whether this broker gets replicas only if no other one can take them. The controller sets it when an operator moves the last replica away, and `chronik cluster release` removes it.").member().level(8),
 	words("broker.voter", []string{"auto", "always", "never"}, func(c *Config) *string { return &c.Voter },
 		"Whether this broker votes on metadata. With auto, the controller chooses the voters. `kafka-metadata-quorum.sh` sets it when it adds or removes a controller.").member().level(2, "auto"),
 	cordonedDirs(cordonKey,

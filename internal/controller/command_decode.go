@@ -203,7 +203,7 @@ func reassignOf(m *pb.ReassignPartitions) (metadata.ReassignPartitions, error) {
 		if err != nil {
 			return c, err
 		}
-		r := metadata.Reassign{Partition: tp, Base: kafka.PartitionEpoch(p.GetBase())}
+		r := metadata.Reassign{Partition: tp, Base: kafka.PartitionEpoch(p.GetBase()), Placement: metadata.Placement(p.GetPlacement())}
 		if !p.GetCancel() {
 			r.Replicas = append([]kafka.BrokerID{}, metadata.BrokerIDs(p.GetReplicas())...)
 		}

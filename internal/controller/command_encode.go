@@ -165,7 +165,7 @@ func reassignMessage(c metadata.ReassignPartitions) *pb.ReassignPartitions {
 	m := &pb.ReassignPartitions{KeepReplicationFactor: c.KeepReplicationFactor, Reason: utf8Text(c.Reason)}
 	for _, r := range c.Partitions {
 		m.Partitions = append(m.Partitions, &pb.ReassignPartitions_Partition{TopicId: r.Partition.Topic[:], Index: r.Partition.Partition,
-			Replicas: metadata.BrokerNumbers(r.Replicas), Cancel: r.Replicas == nil, Base: int32(r.Base)})
+			Replicas: metadata.BrokerNumbers(r.Replicas), Cancel: r.Replicas == nil, Base: int32(r.Base), Placement: int32(r.Placement)})
 	}
 	return m
 }

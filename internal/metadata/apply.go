@@ -191,7 +191,7 @@ func (f *fold) partitionChanged(meta EventMeta, m *pb.PartitionChanged) {
 	case old != nil && m.GetWhole() == nil:
 		p := f.recorded(meta, f.changed(old, m), old.History)
 		topic = f.replace(topic, p)
-		if m.GetReplicas() != nil || m.GetReassignment() != nil {
+		if m.GetReplicas() != nil || m.GetReassignment() != nil || m.GetPlacedFrom() != nil {
 			f.events = append(f.events, PartitionAssigned{meta, topic, p})
 		}
 		if p.Leader != old.Leader || p.LeaderEpoch != old.LeaderEpoch {
@@ -216,6 +216,9 @@ func (f *fold) changed(old *Partition, m *pb.PartitionChanged) *Partition {
 	}
 	if m.GetReassignment() != nil {
 		p.Reassignment = reassignmentOf(m.GetReassignment())
+	}
+	if m.GetPlacedFrom() != nil {
+		p.PlacedFrom = f.common.brokerIDs(m.GetPlacedFrom().GetIds())
 	}
 	if m.LeaderPlusOne != nil {
 		p.Leader = kafka.BrokerID(m.GetLeaderPlusOne() - 1)

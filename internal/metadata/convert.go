@@ -69,6 +69,7 @@ func PartitionMessage(p *Partition) *pb.Partition {
 		PartitionEpoch: int32(p.PartitionEpoch),
 		Reassignment:   ReassignmentMessage(p.Reassignment),
 		Tier:           TierMessage(p.Tier),
+		PlacedFrom:     BrokerNumbers(p.PlacedFrom),
 	}
 }
 

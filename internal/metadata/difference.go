@@ -116,7 +116,7 @@ func (d *difference) partition(topic *Topic, old, p *Partition) bool {
 	if old == nil {
 		return d.yield(PartitionAssigned{d.meta, topic, p})
 	}
-	assigned := !slices.Equal(old.Replicas, p.Replicas) || !old.Reassignment.Equal(p.Reassignment)
+	assigned := !slices.Equal(old.Replicas, p.Replicas) || !old.Reassignment.Equal(p.Reassignment) || !slices.Equal(old.PlacedFrom, p.PlacedFrom)
 	if assigned && !d.yield(PartitionAssigned{d.meta, topic, p}) {
 		return false
 	}

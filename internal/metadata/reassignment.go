@@ -14,6 +14,8 @@ import (
 type Reassignment struct {
 	Original []kafka.BrokerID // the replicas before the move; a cancellation returns to them
 	Target   []kafka.BrokerID // the replicas after it
+	// PlacedFrom is that of the partition before the move; a cancellation returns to it.
+	PlacedFrom []kafka.BrokerID
 }
 
 // Adding returns the replicas that the reassignment adds, in order of preference; nil for a nil Reassignment.
@@ -37,7 +39,7 @@ func (r *Reassignment) Equal(other *Reassignment) bool {
 	if r == nil || other == nil {
 		return r == other
 	}
-	return slices.Equal(r.Original, other.Original) && slices.Equal(r.Target, other.Target)
+	return slices.Equal(r.Original, other.Original) && slices.Equal(r.Target, other.Target) && slices.Equal(r.PlacedFrom, other.PlacedFrom)
 }
 
 // without returns the brokers of a that are not in b.
@@ -62,12 +64,7 @@ func (p *Partition) Settled(ids []kafka.BrokerID) []kafka.BrokerID {
 }
 
 // ReplicationFactor returns the number of replicas that the partition has when its reassignment is complete.
-func (p *Partition) ReplicationFactor() int {
-	if p.Reassignment != nil {
-		return len(p.Reassignment.Target)
-	}
-	return len(p.Replicas)
-}
+func (p *Partition) ReplicationFactor() int { return len(p.Target()) }
 
 // UnderMinInsync reports whether the partition's in-sync set is too small to commit records with acks=all. Replicas that a
 // reassignment adds do not count.
@@ -110,12 +107,12 @@ func ReassignmentMessage(r *Reassignment) *pb.Reassignment {
 	if r == nil {
 		return nil
 	}
-	return &pb.Reassignment{Original: BrokerNumbers(r.Original), Target: BrokerNumbers(r.Target)}
+	return &pb.Reassignment{Original: BrokerNumbers(r.Original), Target: BrokerNumbers(r.Target), PlacedFrom: BrokerNumbers(r.PlacedFrom)}
 }
 
 func reassignmentOf(m *pb.Reassignment) *Reassignment {
 	if len(m.GetTarget()) == 0 {
 		return nil
 	}
-	return &Reassignment{Original: BrokerIDs(m.GetOriginal()), Target: BrokerIDs(m.GetTarget())}
+	return &Reassignment{Original: BrokerIDs(m.GetOriginal()), Target: BrokerIDs(m.GetTarget()), PlacedFrom: BrokerIDs(m.GetPlacedFrom())}
 }

@@ -69,6 +69,7 @@ func (c *common) partition(index int32, m *pb.Partition) *Partition {
 		PartitionEpoch: kafka.PartitionEpoch(m.GetPartitionEpoch()),
 		Reassignment:   reassignmentOf(m.GetReassignment()),
 		Tier:           tierOf(m.GetTier()),
+		PlacedFrom:     c.brokerIDs(m.GetPlacedFrom()),
 	}
 	if n := len(m.GetHistory()); n > 0 {
 		p.History = make([]Change, 0, n)

@@ -159,8 +159,9 @@ type ReassignPartitions struct {
 type Reassign struct {
 	Partition kafka.TopicPartition
 	// Replicas are the replicas after the move, in order of preference. Nil cancels the reassignment that is in progress.
-	Replicas []kafka.BrokerID
-	Base     kafka.PartitionEpoch // AnyPartitionEpoch, or the one that the move is based on
+	Replicas  []kafka.BrokerID
+	Base      kafka.PartitionEpoch // AnyPartitionEpoch, or the one that the move is based on
+	Placement Placement
 }
 
 // SetPartitionLeader elects a leader from the ISR, else from the ELR, or any replica if Unclean. With NoLeader the controller chooses. Base must

@@ -60,6 +60,9 @@ type Partition struct {
 	Reassignment   *Reassignment // nil while the replicas do not move
 	Tier           *Tier         // nil if nothing was uploaded
 	History        []Change      // the last changes, oldest first
+	// PlacedFrom is nil unless an operator has placed the replicas. It has those that the partition
+	// would have without the operator's moves.
+	PlacedFrom []kafka.BrokerID
 }
 
 // Creation returns the first change of the partition, nil if the history no longer has it.

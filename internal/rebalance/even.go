@@ -52,9 +52,9 @@ func (p *planner) evenRound(e *evening) (moved bool) {
 	}
 	ascending := func(a, b *broker) int { return cmp.Or(e.compare(a, b), cmp.Compare(a.id, b.id)) }
 	givers := slices.DeleteFunc(slices.Clone(p.brokers), func(b *broker) bool { return !b.takes })
-	receivers := slices.SortedFunc(slices.Values(givers), ascending)
+	receivers := slices.DeleteFunc(slices.SortedFunc(slices.Values(givers), ascending), func(b *broker) bool { return !b.fills() })
 	donors := make([]donor, len(p.brokers))
-	for len(givers) > 0 {
+	for len(givers) > 0 && len(receivers) > 0 {
 		from := slices.MaxFunc(givers, e.compare)
 		if !e.differ(from, receivers[0]) {
 			break
@@ -67,8 +67,10 @@ func (p *planner) evenRound(e *evening) (moved bool) {
 		moved, e.begun = true, true
 		receivers = slices.DeleteFunc(receivers, func(b *broker) bool { return b == from || b == to })
 		for _, b := range []*broker{from, to} {
-			i, _ := slices.BinarySearchFunc(receivers, b, ascending)
-			receivers = slices.Insert(receivers, i, b)
+			if b.fills() {
+				i, _ := slices.BinarySearchFunc(receivers, b, ascending)
+				receivers = slices.Insert(receivers, i, b)
+			}
 		}
 	}
 	return moved

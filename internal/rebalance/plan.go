@@ -8,7 +8,7 @@ import (
 )
 
 // Goal is what a move serves. Goals are met in this order, and none undoes an earlier one. The first four are hard: where one
-// cannot be met, the plan says so.
+// cannot be met, the plan says so. Only Evacuate applies to partitions that an operator has placed.
 type Goal int
 
 const (
@@ -114,4 +114,7 @@ type Load struct {
 	DiskBefore, Disk, DiskPeak int64 // bytes used; the peak is before any source has deleted its replica
 	DiskCapacity               int64 // 0 if unknown
 	Leaves                     bool  // it drains, is lost or is not registered
+	// Vacated is how many more replicas operators have moved off it than onto it. While there are
+	// any, it gets none for an even spread.
+	Vacated int
 }

@@ -26,9 +26,13 @@ type broker struct {
 	leaves bool // nothing may stay on it
 	gone   bool // it leaves because it is lost or not registered
 	serves bool // it stays, and is neither fenced, slow nor shutting down
-	takes  bool // new replicas may be placed on it: it serves and is not cordoned
+	takes  bool // new replicas may be placed on it: it serves, and is neither cordoned nor emptied
 
 	cordoned bool
+	emptied  bool // by an operator
+	// vacated is how many more replicas operators have moved off it than onto it, and placed how
+	// many of its replicas they have placed.
+	vacated, placed int
 	// successor takes its replicas where possible; kafka.NoLeader for any broker.
 	successor kafka.BrokerID
 
@@ -43,7 +47,8 @@ type partition struct {
 	index int32
 	// from are the replicas, or the target of the reassignment that is in progress.
 	from, to []kafka.BrokerID
-	// moving partitions, and those without a leader to copy from, are left as they are, except for their evacuation.
+	// moving partitions, those without a leader to copy from, and those that an operator has placed
+	// are left as they are, except for their evacuation.
 	moving bool
 	bytes  int64
 	goal   Goal
@@ -78,26 +83,24 @@ func newPlanner(c Cluster) *planner {
 	racks := map[string]bool{}
 	for b := range c.Image.Brokers() {
 		add(&broker{id: b.ID, rack: b.Rack, leaves: c.leaves(b.ID), gone: c.Lost[b.ID], serves: c.serves(b), takes: c.takes(b),
-			cordoned: c.Image.Cordoned(b.ID), successor: c.Image.DrainTo(b.ID)})
-		if c.serves(b) {
+			cordoned: c.Image.Cordoned(b.ID), emptied: c.Image.Emptied(b.ID), successor: c.Image.DrainTo(b.ID)})
+		if c.serves(b) && !c.Image.Emptied(b.ID) {
 			racks[b.Rack] = true
 		}
 	}
 	p.racks = len(racks)
 	for topic := range c.Image.Topics() {
 		for m := range topic.Partitions.All() {
-			replicas := m.Replicas
-			if m.Reassignment != nil {
-				replicas = m.Reassignment.Target
-			}
+			replicas := m.Target()
 			for _, id := range replicas {
 				if p.byID[id] == nil { // removed from the cluster
 					add(&broker{id: id, leaves: true, gone: true, successor: kafka.NoLeader})
 				}
 			}
 			p.partitions = append(p.partitions, &partition{topic: topic, index: m.Index, from: replicas, to: replicas,
-				moving: m.Reassignment != nil || m.Leader == kafka.NoLeader, bytes: c.Sizes[topic.TopicPartition(m.Index)]})
+				moving: m.Reassignment != nil || m.Leader == kafka.NoLeader || m.Placed(), bytes: c.Sizes[topic.TopicPartition(m.Index)]})
 			p.count(c, topic.TopicPartition(m.Index), m)
+			p.countPlaced(m)
 		}
 	}
 	slices.SortFunc(p.brokers, func(a, b *broker) int { return cmp.Compare(a.id, b.id) })
@@ -120,7 +123,8 @@ func newPlanner(c Cluster) *planner {
 		}
 	}
 	for _, b := range p.brokers {
-		b.before = Load{ID: b.id, ReplicasBefore: b.replicas, PreferredBefore: b.preferred, DiskBefore: c.Disks[b.id].Used, DiskCapacity: b.capacity, Leaves: b.leaves}
+		b.before = Load{ID: b.id, ReplicasBefore: b.replicas, PreferredBefore: b.preferred, DiskBefore: c.Disks[b.id].Used, DiskCapacity: b.capacity, Leaves: b.leaves,
+			Vacated: max(b.vacated, 0)}
 	}
 	return p
 }
@@ -160,8 +164,10 @@ func (p *planner) replace(part *partition, from, to *broker, goal Goal) {
 }
 
 // fits reports whether the broker takes another replica of the partition.
-func (p *planner) fits(part *partition, to *broker) bool {
-	return to.takes && !slices.Contains(part.to, to.id) && (to.capacity == 0 || to.peak+part.bytes <= to.capacity/100*diskMaxPercent)
+func (p *planner) fits(part *partition, to *broker) bool { return to.takes && hasRoom(part, to) }
+
+func hasRoom(part *partition, to *broker) bool {
+	return !slices.Contains(part.to, to.id) && (to.capacity == 0 || to.peak+part.bytes <= to.capacity/100*diskMaxPercent)
 }
 
 // crowded reports whether the disk would be above a settled level with that many more bytes.
@@ -215,7 +221,7 @@ func (p *planner) best(part *partition, from *broker) *broker {
 		}
 		racks := p.racksOf(part, from, b)
 		if best == nil || cmp.Or(cmp.Compare(bestRacks, racks), compareBool(b.crowded(part.bytes), best.crowded(part.bytes)),
-			cmp.Compare(part.spread[b.index], part.spread[best.index]), cmp.Compare(b.replicas, best.replicas)) < 0 {
+			compareBool(best.fills(), b.fills()), cmp.Compare(part.spread[b.index], part.spread[best.index]), cmp.Compare(b.replicas, best.replicas)) < 0 {
 			best, bestRacks = b, racks
 		}
 	}
@@ -252,7 +258,7 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 			if successor := p.byID[from.successor]; successor != nil && p.fits(part, successor) {
 				to = successor
 			}
-			if to != nil {
+			if to = cmp.Or(p.reserve(part, from, to), to); to != nil {
 				p.replace(part, from, to, Evacuate)
 				part.moving = true // later goals would delay the move, and run although an operator has stopped them
 				continue
@@ -291,7 +297,7 @@ func complete(m *metadata.Partition) []kafka.BrokerID {
 // later returns the brokers that will take a replica of the partition once they are live and their disks are not slow.
 func (p *planner) later(part *partition) (ids []kafka.BrokerID) {
 	for _, b := range p.brokers {
-		if !b.leaves && !b.serves && !b.cordoned && !slices.Contains(part.to, b.id) {
+		if !b.leaves && !b.serves && !b.cordoned && !b.emptied && !slices.Contains(part.to, b.id) {
 			ids = append(ids, b.id)
 		}
 	}
@@ -306,7 +312,7 @@ func (p *planner) why(part *partition) string {
 		case b.leaves:
 		case slices.Contains(part.to, b.id):
 			has++
-		case b.cordoned:
+		case b.cordoned, b.emptied:
 		case !b.takes:
 			closed++
 		default:
@@ -314,7 +320,7 @@ func (p *planner) why(part *partition) string {
 		}
 	}
 	return fmt.Sprintf("of the brokers that stay, %d have one already, %d have too little disk space, %d are fenced, slow or shutting down%s",
-		has, full, closed, metadata.CordonAdvice(p.cordonedBesides(part.to...)...))
+		has, full, closed, metadata.CordonAdvice(p.cordonedBesides(part.to...)...)+metadata.EmptiedAdvice(p.emptiedBesides(part.to...)...))
 }
 
 func (p *planner) fail(part *partition, goal Goal, reason string) {
@@ -370,8 +376,9 @@ func (p *planner) relieveDisks() {
 		}
 		if from.above(diskTargetPercent, 0) {
 			p.unmet = append(p.unmet, Unmet{Partition: -1, Goal: Disks, Broker: from.id,
-				Reason: fmt.Sprintf("the disk of broker %d stays more than %d %% full: no other broker has space%s",
-					from.id, diskTargetPercent, metadata.CordonAdvice(p.cordonedBesides(from.id)...))})
+				Reason: fmt.Sprintf("the disk of broker %d stays more than %d %% full: no other broker has space%s%s%s",
+					from.id, diskTargetPercent, metadata.CordonAdvice(p.cordonedBesides(from.id)...),
+					metadata.EmptiedAdvice(p.emptiedBesides(from.id)...), placedAdvice(from))})
 		}
 	}
 }

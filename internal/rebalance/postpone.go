@@ -110,7 +110,7 @@ func (c *Cluster) serves(b *metadata.Broker) bool {
 
 // takes reports whether new replicas may be placed on a broker.
 func (c *Cluster) takes(b *metadata.Broker) bool {
-	return c.serves(b) && !c.Image.Cordoned(b.ID)
+	return c.serves(b) && !c.Image.Cordoned(b.ID) && !c.Image.Emptied(b.ID)
 }
 
 // gone reports whether a broker is lost or was removed.
@@ -148,9 +148,9 @@ func (b *Balancer) unsettled(c Cluster, cfg *config.Config) string {
 	return ""
 }
 
-// drained reports whether a broker drains and has no replicas left.
+// drained reports whether a broker drains or was emptied, and has no replicas left.
 func drained(img *metadata.Image, id kafka.BrokerID) bool {
-	if !img.Draining(id) {
+	if !img.Draining(id) && !img.Emptied(id) {
 		return false
 	}
 	for topic := range img.Topics() {

@@ -38,7 +38,7 @@ func (p *planner) grow(part *partition) bool {
 		}
 		racks := p.racksOf(&partition{to: append(slices.Clone(part.to), b.id)}, nil, nil)
 		if best == nil || cmp.Or(cmp.Compare(bestRacks, racks), compareBool(b.crowded(part.bytes), best.crowded(part.bytes)),
-			cmp.Compare(part.spread[b.index], part.spread[best.index]), cmp.Compare(b.replicas, best.replicas)) < 0 {
+			compareBool(best.fills(), b.fills()), cmp.Compare(part.spread[b.index], part.spread[best.index]), cmp.Compare(b.replicas, best.replicas)) < 0 {
 			best, bestRacks = b, racks
 		}
 	}
@@ -56,13 +56,14 @@ func (p *planner) grow(part *partition) bool {
 
 func (p *planner) shrink(part *partition, isr []kafka.BrokerID) {
 	worst, worstRacks := -1, 0
-	for i, id := range slices.Backward(part.to) { // the preferred leader last
+	placed := part.topic.Partitions.At(part.index).Placed() // it keeps its preferred leader
+	for i, id := range slices.Backward(part.to) {           // the preferred leader last
 		b := p.byID[id]
 		racks := p.racksOf(&partition{to: slices.Delete(slices.Clone(part.to), i, i+1)}, nil, nil)
 		if worst >= 0 {
 			w := p.byID[part.to[worst]]
 			if cmp.Or(compareBool(b.leaves, w.leaves), compareBool(!slices.Contains(isr, b.id), !slices.Contains(isr, w.id)),
-				cmp.Compare(racks, worstRacks), cmp.Compare(b.replicas, w.replicas)) <= 0 {
+				compareBool(false, i == 0 && placed), cmp.Compare(racks, worstRacks), cmp.Compare(b.replicas, w.replicas)) <= 0 {
 				continue
 			}
 		}

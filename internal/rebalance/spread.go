@@ -130,7 +130,7 @@ func (p *planner) spreadDisks() {
 func (p *planner) rangeAfter(from, to *broker, count func(*broker) int) (least, most int) {
 	least, most = count(from)-1, count(to)+1
 	for _, b := range p.brokers {
-		if b.takes && b != from && b != to {
+		if b.fills() && b != from && b != to {
 			least, most = min(least, count(b)), max(most, count(b))
 		}
 	}

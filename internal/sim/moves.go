@@ -12,7 +12,7 @@ import (
 	"chronik/internal/metadata"
 )
 
-// moveReplicas moves partitions to random brokers, which also changes their replication factor, cancels moves, and drains brokers, some of them to a
+// moveReplicas moves partitions to random brokers, which also changes their replication factor, cancels moves, releases partitions, and drains brokers, some of them to a
 // successor, until the faults end. Then it ends the drain, so that the cluster can converge.
 func (w *workload) moveReplicas(_ int, rng *rand.Rand) {
 	client, err := w.client()
@@ -27,7 +27,12 @@ func (w *workload) moveReplicas(_ int, rng *rand.Rand) {
 	for !w.calmWithin(between(rng, 50*time.Millisecond, 3*time.Second)) {
 		var moves kadm.AlterPartitionAssignmentsReq
 		topic, partition := w.anyPartition(rng)
-		switch rng.IntN(6) {
+		switch rng.IntN(7) {
+		case 6: // otherwise few partitions would be left for automatic moves
+			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+			w.trace.note("mover: release of %s-%d: %v", topic, partition, releasePartition(ctx, client, topic, partition))
+			cancel()
+			continue
 		case 0:
 			if draining == 0 {
 				draining = 1 + rng.Int32N(int32(w.plan.nodes))

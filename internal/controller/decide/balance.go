@@ -99,6 +99,8 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 		return nil
 	case p.Reassignment != nil:
 		return s.withoutLost(topic, p)
+	case p.Placed(): // package rebalance replaces its lost replicas
+		return nil
 	case s.Image.MovesStopped(): // if brokers are started with that, their first internal topics must grow nevertheless
 		return nil
 	}
@@ -161,7 +163,7 @@ func (s State) extended(topic *metadata.Topic, index int32, kept, settled []kafk
 		}
 	}
 	for _, id := range candidates {
-		if len(next) < want && !slices.Contains(next, id) && slices.Contains(settled, id) && s.fitness(id) == fit && !s.Image.Draining(id) {
+		if len(next) < want && !slices.Contains(next, id) && slices.Contains(settled, id) && s.fitness(id) == fit && !s.Image.Draining(id) && !s.Image.Emptied(id) {
 			next = append(next, id)
 		}
 	}

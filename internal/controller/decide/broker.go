@@ -157,7 +157,7 @@ func (s State) checkRegistration(c metadata.RegisterBroker) error {
 
 // unregisterBroker removes the broker from the in-sync sets, except as the last member, and moves its leaderships. With fewer
 // brokers the default of min.insync.replicas may fall, which clears eligible leaders of other partitions. A later broker with the
-// same ID is a new one, which does not drain, and is neither cordoned nor excluded from the voters.
+// same ID is a new one, which does not drain, and is neither cordoned, emptied nor excluded from the voters.
 func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	if s.Image.Broker(c.ID) == nil {
 		return Decision{}, kafka.ErrBrokerIDNotRegistered.With("Broker ID %d is not currently registered", c.ID)
@@ -171,12 +171,13 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	records := append([]*pb.Record{removed}, s.forgetMembership(c.ID, reason)...)
 	for topic := range s.Image.Topics() {
 		for p := range topic.Partitions.All() {
-			if len(p.ELR) == 0 && !slices.Contains(p.ISR, c.ID) {
+			if len(p.ELR) == 0 && !slices.Contains(p.ISR, c.ID) && !slices.Contains(p.PlacedFrom, c.ID) {
 				continue
 			}
 			ch := change(topic, p, reason)
 			ch.ineligible = []kafka.BrokerID{c.ID}
 			ch.leave(c.ID)
+			ch.forgetVacated(c.ID)
 			if p.Leader == c.ID || p.Leader == kafka.NoLeader {
 				ch.elect(s)
 			}
@@ -192,7 +193,7 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
 	r := metadata.BrokerConfig(id)
 	m := &pb.ConfigChanged{ResourceType: int32(r.Type), ResourceName: r.Name}
-	for _, key := range []string{metadata.DrainKey, metadata.DrainToKey, metadata.VoterKey, metadata.CordonKey} {
+	for _, key := range []string{metadata.DrainKey, metadata.DrainToKey, metadata.VoterKey, metadata.CordonKey, metadata.EmptiedKey} {
 		if _, set := s.Image.Config(r)[key]; set {
 			m.Removed = append(m.Removed, key)
 		}

@@ -38,6 +38,7 @@ func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 	m.Replicas = list(c.old.Replicas, c.next.Replicas)
 	m.Isr = list(c.old.ISR, c.next.ISR)
 	m.Elr = list(c.old.ELR, c.next.ELR)
+	m.PlacedFrom = list(c.old.PlacedFrom, c.next.PlacedFrom)
 	if c.next.Leader != c.old.Leader {
 		plusOne := int32(c.next.Leader) + 1
 		m.LeaderPlusOne = &plusOne

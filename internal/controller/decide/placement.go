@@ -74,8 +74,11 @@ func (s State) ring() []*metadata.Broker {
 }
 
 // reluctance ranks brokers for new partitions, the best first: those that are slow or shut down, then draining, then fenced ones.
+// Those that an operator has emptied are the last.
 func (s State) reluctance(b *metadata.Broker) int {
 	switch {
+	case s.spared(b.ID):
+		return 4
 	case b.Fenced:
 		return 3
 	case s.Image.Draining(b.ID):

@@ -21,6 +21,7 @@ func (s State) reassignPartitions(c metadata.ReassignPartitions) (Decision, erro
 	}
 	errs := make([]error, len(c.Partitions))
 	var d Decision
+	var accepted []metadata.Reassign
 	seen := map[kafka.TopicPartition]bool{}
 	for i, r := range c.Partitions {
 		if seen[r.Partition] {
@@ -30,9 +31,10 @@ func (s State) reassignPartitions(c metadata.ReassignPartitions) (Decision, erro
 		seen[r.Partition] = true
 		record, err := s.reassign(r, c.KeepReplicationFactor, c.Reason)
 		if errs[i] = err; record != nil {
-			d.Records = append(d.Records, record)
+			d.Records, accepted = append(d.Records, record), append(accepted, r)
 		}
 	}
+	d.Records = append(d.Records, s.emptiedBy(accepted, d.Records)...)
 	d.Answer = func(*metadata.Image) any { return errs }
 	return d, nil
 }
@@ -42,6 +44,9 @@ func (s State) reassign(r metadata.Reassign, keepReplicationFactor bool, reason 
 	topic, p, err := s.find(r.Partition)
 	if err != nil {
 		return nil, err
+	}
+	if r.Placement == metadata.Release {
+		return s.release(topic, p, reason), nil
 	}
 	if r.Base != metadata.AnyPartitionEpoch {
 		if err := checkBase(topic, p, r.Base); err != nil {
@@ -68,9 +73,12 @@ func (s State) reassign(r metadata.Reassign, keepReplicationFactor bool, reason 
 		return nil, err
 	} else if keepReplicationFactor && len(target) != len(current) {
 		return nil, kafka.ErrInvalidReplicationFactor.With("The replication factor is changed from %d to %d", len(current), len(target))
+	} else if err := s.checkEmptied(p, r); err != nil {
+		return nil, err
 	}
 	ch := change(topic, p, reasonOr(reason, "replicas reassigned"))
 	ch.moveTo(original, target)
+	ch.next.PlacedFrom = s.placedFrom(p, r)
 	if len(ch.next.ISR) == 0 {
 		return nil, kafka.ErrInvalidReplicaAssignment.With("partition %s-%d: none of the replicas %v is in the in-sync set %v; "+
 			"wait until one of them has caught up", topic.Name, p.Index, ch.next.Replicas, p.ISR)
@@ -83,7 +91,10 @@ func (s State) reassign(r metadata.Reassign, keepReplicationFactor bool, reason 
 // more leave at once; those of original stay until the target is in sync.
 func (c *partitionChange) moveTo(original, target []kafka.BrokerID) {
 	c.next.Replicas = slices.Clone(target)
-	c.next.Reassignment = &metadata.Reassignment{Original: original, Target: slices.Clone(target)}
+	c.next.Reassignment = &metadata.Reassignment{Original: original, Target: slices.Clone(target), PlacedFrom: c.old.PlacedFrom}
+	if c.old.Reassignment != nil {
+		c.next.Reassignment.PlacedFrom = c.old.Reassignment.PlacedFrom
+	}
 	c.next.Replicas = append(c.next.Replicas, c.next.Reassignment.Removing()...)
 	c.next.ISR = intersection(c.next.ISR, c.next.Replicas)
 	c.completeReassignment()

@@ -35,9 +35,10 @@ func (s State) createTopics(c CreateTopics) Decision {
 		default:
 			var record *pb.Record
 			if record, err = s.createTopic(t); record != nil {
-				d.Records = append(d.Records, record)
+				records := append([]*pb.Record{record}, s.endEmptied(t.Assignment...)...)
+				d.Records = append(d.Records, records...)
 				if i+1 < len(c.Topics) { // the next topics are checked against this one, too
-					s.Image, _ = s.Image.Apply(offset, &pb.Entry{Records: []*pb.Record{record}})
+					s.Image, _ = s.Image.Apply(offset, &pb.Entry{Records: records})
 				}
 			}
 		}
@@ -108,7 +109,7 @@ func (s State) createTopic(t metadata.CreateTopic) (*pb.Record, error) {
 		Config:   metadata.ConfigEntries(t.Config),
 	}
 	for _, replicas := range assignment {
-		record.Partitions = append(record.Partitions, s.newPartition(replicas))
+		record.Partitions = append(record.Partitions, s.newPartition(replicas, t.Assignment != nil))
 	}
 	if err := s.startWithTiers(t, record); err != nil {
 		return nil, err
@@ -252,17 +253,21 @@ func (s State) createPartitions(c metadata.CreatePartitions) (Decision, error) {
 			Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
 				TopicId: topic.ID[:],
 				Index:   int32(count + i),
-				Whole:   s.newPartition(replicas),
+				Whole:   s.newPartition(replicas, c.Assignment != nil),
 			}},
 		})
 	}
+	d.Records = append(d.Records, s.endEmptied(c.Assignment...)...)
 	return d, nil
 }
 
 // newPartition returns a partition without records. Its ISR consists of the live replicas; slow ones and those that shut down
-// are left out if there are better ones.
-func (s State) newPartition(replicas []kafka.BrokerID) *pb.Partition {
+// are left out if there are better ones. placed says that an operator has chosen the replicas.
+func (s State) newPartition(replicas []kafka.BrokerID, placed bool) *pb.Partition {
 	p := &metadata.Partition{Replicas: replicas, Leader: kafka.NoLeader}
+	if placed && s.marksPlaced() {
+		p.PlacedFrom = replicas
+	}
 	best := unfit
 	for _, id := range replicas {
 		best = min(best, s.fitness(id))

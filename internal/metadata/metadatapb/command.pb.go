@@ -2904,7 +2904,8 @@ type ReassignPartitions_Partition struct {
 	Index         int32                  `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Replicas      []int32                `protobuf:"varint,3,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
 	Cancel        bool                   `protobuf:"varint,4,opt,name=cancel,proto3" json:"cancel,omitempty"`
-	Base          int32                  `protobuf:"varint,5,opt,name=base,proto3" json:"base,omitempty"` // -1 for any partition epoch
+	Base          int32                  `protobuf:"varint,5,opt,name=base,proto3" json:"base,omitempty"`           // -1 for any partition epoch
+	Placement     int32                  `protobuf:"varint,6,opt,name=placement,proto3" json:"placement,omitempty"` // a metadata.Placement; older releases ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2970,6 +2971,13 @@ func (x *ReassignPartitions_Partition) GetCancel() bool {
 func (x *ReassignPartitions_Partition) GetBase() int32 {
 	if x != nil {
 		return x.Base
+	}
+	return 0
+}
+
+func (x *ReassignPartitions_Partition) GetPlacement() int32 {
+	if x != nil {
+		return x.Placement
 	}
 	return 0
 }
@@ -3280,19 +3288,20 @@ const file_internal_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\fregistration\x18\x01 \x01(\v2%.chronik.metadata.v1.BrokerRegisteredR\fregistration\x12\x18\n" +
 	"\aunclean\x18\x02 \x01(\bR\aunclean\"\"\n" +
 	"\x10UnregisterBroker\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\x05R\x02id\"\xbe\x02\n" +
+	"\x02id\x18\x01 \x01(\x05R\x02id\"\xdc\x02\n" +
 	"\x12ReassignPartitions\x12Q\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v21.chronik.metadata.v1.ReassignPartitions.PartitionR\n" +
 	"partitions\x126\n" +
 	"\x17keep_replication_factor\x18\x02 \x01(\bR\x15keepReplicationFactor\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\x1a\x84\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x1a\xa2\x01\n" +
 	"\tPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x05R\x05index\x12\x1a\n" +
 	"\breplicas\x18\x03 \x03(\x05R\breplicas\x12\x16\n" +
 	"\x06cancel\x18\x04 \x01(\bR\x06cancel\x12\x12\n" +
-	"\x04base\x18\x05 \x01(\x05R\x04base\"\x9a\x01\n" +
+	"\x04base\x18\x05 \x01(\x05R\x04base\x12\x1c\n" +
+	"\tplacement\x18\x06 \x01(\x05R\tplacement\"\x9a\x01\n" +
 	"\fErrorsAnswer\x12B\n" +
 	"\aresults\x18\x01 \x03(\v2(.chronik.metadata.v1.ErrorsAnswer.ResultR\aresults\x1aF\n" +
 	"\x06Result\x12\x1d\n" +

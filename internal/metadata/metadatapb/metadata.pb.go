@@ -1286,9 +1286,11 @@ type Partition struct {
 	LeaderEpoch    int32 `protobuf:"varint,5,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	PartitionEpoch int32 `protobuf:"varint,6,opt,name=partition_epoch,json=partitionEpoch,proto3" json:"partition_epoch,omitempty"`
 	// Only in a snapshot: the last changes, oldest first.
-	History       []*Change     `protobuf:"bytes,7,rep,name=history,proto3" json:"history,omitempty"`
-	Reassignment  *Reassignment `protobuf:"bytes,8,opt,name=reassignment,proto3" json:"reassignment,omitempty"` // from level 2 on; absent while the replicas do not move
-	Tier          *Tier         `protobuf:"bytes,9,opt,name=tier,proto3" json:"tier,omitempty"`                 // from level 4 on; absent if nothing was uploaded
+	History      []*Change     `protobuf:"bytes,7,rep,name=history,proto3" json:"history,omitempty"`
+	Reassignment *Reassignment `protobuf:"bytes,8,opt,name=reassignment,proto3" json:"reassignment,omitempty"` // from level 2 on; absent while the replicas do not move
+	Tier         *Tier         `protobuf:"bytes,9,opt,name=tier,proto3" json:"tier,omitempty"`                 // from level 4 on; absent if nothing was uploaded
+	// From level 8 on, if an operator has placed the replicas: those that it had before.
+	PlacedFrom    []int32 `protobuf:"varint,10,rep,packed,name=placed_from,json=placedFrom,proto3" json:"placed_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,11 +1388,20 @@ func (x *Partition) GetTier() *Tier {
 	return nil
 }
 
+func (x *Partition) GetPlacedFrom() []int32 {
+	if x != nil {
+		return x.PlacedFrom
+	}
+	return nil
+}
+
 // Reassignment is a move of a partition's replicas that is not complete. One without brokers, in PartitionChanged, ends it.
 type Reassignment struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Original      []int32                `protobuf:"varint,1,rep,packed,name=original,proto3" json:"original,omitempty"` // in order of preference
-	Target        []int32                `protobuf:"varint,2,rep,packed,name=target,proto3" json:"target,omitempty"`     // in order of preference
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Original []int32                `protobuf:"varint,1,rep,packed,name=original,proto3" json:"original,omitempty"` // in order of preference
+	Target   []int32                `protobuf:"varint,2,rep,packed,name=target,proto3" json:"target,omitempty"`     // in order of preference
+	// From level 8 on: Partition.placed_from before the move.
+	PlacedFrom    []int32 `protobuf:"varint,3,rep,packed,name=placed_from,json=placedFrom,proto3" json:"placed_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1435,6 +1446,13 @@ func (x *Reassignment) GetOriginal() []int32 {
 func (x *Reassignment) GetTarget() []int32 {
 	if x != nil {
 		return x.Target
+	}
+	return nil
+}
+
+func (x *Reassignment) GetPlacedFrom() []int32 {
+	if x != nil {
+		return x.PlacedFrom
 	}
 	return nil
 }
@@ -1586,7 +1604,9 @@ type PartitionChanged struct {
 	// From level 2 on. Absent: the reassignment stays as it is.
 	Reassignment *Reassignment `protobuf:"bytes,9,opt,name=reassignment,proto3" json:"reassignment,omitempty"`
 	// From level 5 on: the new leader epoch if it is higher, in a cluster that follows another one.
-	LeaderEpoch   int32 `protobuf:"varint,10,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	LeaderEpoch int32 `protobuf:"varint,10,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	// From level 8 on. An empty list releases the partition.
+	PlacedFrom    *BrokerList `protobuf:"bytes,11,opt,name=placed_from,json=placedFrom,proto3" json:"placed_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1689,6 +1709,13 @@ func (x *PartitionChanged) GetLeaderEpoch() int32 {
 		return x.LeaderEpoch
 	}
 	return 0
+}
+
+func (x *PartitionChanged) GetPlacedFrom() *BrokerList {
+	if x != nil {
+		return x.PlacedFrom
+	}
+	return nil
 }
 
 // LeaderEpochsRaised increments leader and partition epoch of every partition that the broker leads, because its process has changed. It is
@@ -3554,7 +3581,7 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\vDroppedTier\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
-	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\xec\x02\n" +
+	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\"\x8d\x03\n" +
 	"\tPartition\x12\x1a\n" +
 	"\breplicas\x18\x01 \x03(\x05R\breplicas\x12\x10\n" +
 	"\x03isr\x18\x02 \x03(\x05R\x03isr\x12\x10\n" +
@@ -3564,10 +3591,15 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x0fpartition_epoch\x18\x06 \x01(\x05R\x0epartitionEpoch\x125\n" +
 	"\ahistory\x18\a \x03(\v2\x1b.chronik.metadata.v1.ChangeR\ahistory\x12E\n" +
 	"\freassignment\x18\b \x01(\v2!.chronik.metadata.v1.ReassignmentR\freassignment\x12-\n" +
-	"\x04tier\x18\t \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\"B\n" +
+	"\x04tier\x18\t \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\x12\x1f\n" +
+	"\vplaced_from\x18\n" +
+	" \x03(\x05R\n" +
+	"placedFrom\"c\n" +
 	"\fReassignment\x12\x1a\n" +
 	"\boriginal\x18\x01 \x03(\x05R\boriginal\x12\x16\n" +
-	"\x06target\x18\x02 \x03(\x05R\x06target\"\xae\x01\n" +
+	"\x06target\x18\x02 \x03(\x05R\x06target\x12\x1f\n" +
+	"\vplaced_from\x18\x03 \x03(\x05R\n" +
+	"placedFrom\"\xae\x01\n" +
 	"\x06Change\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
@@ -3576,7 +3608,7 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x05 \x01(\x05R\vleaderEpoch\x12\x10\n" +
 	"\x03isr\x18\x06 \x03(\x05R\x03isr\"\x1e\n" +
 	"\fTopicDeleted\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\"\xf3\x03\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\"\xb5\x04\n" +
 	"\x10PartitionChanged\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x05R\x05index\x124\n" +
@@ -3588,7 +3620,9 @@ const file_internal_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x11next_leader_epoch\x18\b \x01(\bR\x0fnextLeaderEpoch\x12E\n" +
 	"\freassignment\x18\t \x01(\v2!.chronik.metadata.v1.ReassignmentR\freassignment\x12!\n" +
 	"\fleader_epoch\x18\n" +
-	" \x01(\x05R\vleaderEpochB\x12\n" +
+	" \x01(\x05R\vleaderEpoch\x12@\n" +
+	"\vplaced_from\x18\v \x01(\v2\x1f.chronik.metadata.v1.BrokerListR\n" +
+	"placedFromB\x12\n" +
 	"\x10_leader_plus_one\"H\n" +
 	"\x12LeaderEpochsRaised\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x1a\n" +
@@ -3827,36 +3861,37 @@ var file_internal_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	21, // 34: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
 	21, // 35: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
 	16, // 36: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	22, // 37: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
-	25, // 38: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
-	5,  // 39: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
-	29, // 40: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
-	29, // 41: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
-	31, // 42: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
-	33, // 43: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
-	34, // 44: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
-	6,  // 45: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
-	6,  // 46: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
-	13, // 47: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
-	22, // 48: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,  // 49: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	24, // 50: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	22, // 51: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	37, // 52: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	39, // 53: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	40, // 54: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	38, // 55: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	15, // 56: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	29, // 57: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	31, // 58: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	35, // 59: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	14, // 60: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	41, // 61: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	21, // 37: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
+	22, // 38: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
+	25, // 39: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
+	5,  // 40: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
+	29, // 41: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
+	29, // 42: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
+	31, // 43: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
+	33, // 44: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
+	34, // 45: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
+	6,  // 46: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
+	6,  // 47: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
+	13, // 48: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
+	22, // 49: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,  // 50: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	24, // 51: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	22, // 52: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	37, // 53: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	39, // 54: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	40, // 55: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	38, // 56: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	15, // 57: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	29, // 58: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	31, // 59: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	35, // 60: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	14, // 61: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	41, // 62: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_internal_metadata_metadatapb_metadata_proto_init() }

@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/admin"
+	"chronik/internal/kafka"
+)
+
+// TestPlanWithoutMoves: "nothing to move" is said only if nothing has to.
+func TestPlanWithoutMoves(t *testing.T) {
+	stays := func(partition int32, on kafka.BrokerID) admin.UnmetView {
+		return admin.UnmetView{Topic: "orders", Partition: partition, Goal: "evacuate", Broker: &on, WaitsFor: []kafka.BrokerID{5}}
+	}
+	for _, tc := range []struct {
+		unmet       []admin.UnmetView
+		first, last string
+	}{
+		{nil, "nothing to move", "NODE"},
+		{[]admin.UnmetView{{Partition: -1, Goal: "disks"}}, "a disk is too full, and no replica can move off it", "not possible"},
+		{[]admin.UnmetView{stays(0, 4), stays(0, 3), stays(1, 3)}, "2 partitions should move and cannot: orders/0, orders/1",
+			"node 4 would keep 1 replica until other nodes return: orders/0;"},
+	} {
+		var out strings.Builder
+		cmd := &cobra.Command{}
+		cmd.SetOut(&out)
+		err := new(clusterFlags).printDrain(cmd, &admin.BalanceView{Unmet: tc.unmet}, 4)
+		if lines := strings.Split(strings.TrimSpace(out.String()), "\n"); err != nil || lines[0] != tc.first || !strings.HasPrefix(lines[len(lines)-1], tc.last) {
+			t.Errorf("want %q and %q: %v\n%s", tc.first, tc.last, err, &out)
+		}
+	}
+}

@@ -1,0 +1,188 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/admin"
+	"chronik/internal/api"
+	"chronik/internal/metadata"
+)
+
+func newClusterRelease(c *clusterFlags) *cobra.Command {
+	var nodes []int32
+	var all, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "release [TOPIC | TOPIC/PARTITION]...",
+		Short: "Let the cluster move replicas again that you have placed, and fill emptied nodes",
+		Long: `Replicas stay where you have placed them with 'chronik cluster move', with
+kafka-reassign-partitions.sh or when you created the topic, and a node that you have
+emptied so stays empty. Release lets the cluster spread them evenly again.
+
+With --node, the node gets its share of the replicas again, and the partitions that
+you have moved off it are released. 'chronik cluster rebalance' shows what is placed.`,
+		Example: `  chronik cluster release orders/0
+  chronik cluster release --node 4 --dry-run
+  chronik cluster release --all`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if all == (len(args)+len(nodes) > 0) {
+				return usage(errors.New("want topics, partitions or --node, or else --all"))
+			}
+			query := url.Values{"release": args}
+			for _, id := range nodes {
+				query.Add("release_node", fmt.Sprint(id))
+			}
+			if all {
+				query.Set("release_all", "true")
+			}
+			plan, err := c.plan(cmd.Context(), "?"+query.Encode())
+			if err != nil {
+				return err
+			}
+			return c.release(cmd, plan, dryRun)
+		},
+	}
+	cmd.Flags().Int32SliceVar(&nodes, "node", nil, "IDs of nodes that get their share of the replicas again")
+	cmd.Flags().BoolVar(&all, "all", false, "release all partitions and nodes")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the moves that would follow and change nothing")
+	return cmd
+}
+
+func (c *clusterFlags) release(cmd *cobra.Command, plan *admin.BalanceView, dryRun bool) error {
+	p := &lines{w: cmd.OutOrStdout()}
+	what := placedText(plan.Released)
+	switch {
+	case what == "":
+		p.line("nothing to release: no operator has placed that")
+		return p.err
+	case dryRun:
+		if err := c.printPlan(cmd, plan); err != nil {
+			return err
+		}
+		p.line("would release %s; nothing was changed", what)
+		return p.err
+	}
+	if len(plan.Released.Topics) > 0 {
+		err := c.asking(cmd, func(ctx context.Context, client *kgo.Client) error {
+			return releasePartitions(ctx, client, plan.Released.Topics)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, id := range plan.Released.Emptied {
+		if err := c.alterMember(cmd, int32(id), map[string]string{metadata.EmptiedKey: ""}); err != nil {
+			return err
+		}
+	}
+	p.line("released %s; %s planned", what, counted(len(plan.Planned), "move"))
+	return p.err
+}
+
+func releasePartitions(ctx context.Context, client *kgo.Client, topics []admin.PlacedTopicView) error {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	for _, t := range topics {
+		topic := kmsg.NewAlterPartitionAssignmentsRequestTopic()
+		topic.Topic = t.Name
+		for _, index := range t.Partitions {
+			p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
+			p.Partition = index
+			api.SetRelease(&p)
+			topic.Partitions = append(topic.Partitions, p)
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	resp, err := req.RequestWith(ctx, client)
+	if err == nil {
+		err = refusedBy(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := refusedBy(p.ErrorCode, p.ErrorMessage); err != nil {
+				errs = append(errs, fmt.Errorf("release %s/%d: %w", t.Topic, p.Partition, err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// placedText names placed partitions and emptied nodes; "" if there are none.
+func placedText(v *admin.PlacedView) string {
+	if v == nil {
+		return ""
+	}
+	var parts, names []string
+	partitions := 0
+	for _, t := range v.Topics {
+		names, partitions = append(names, t.Name), partitions+len(t.Partitions)
+	}
+	if partitions > 0 {
+		parts = append(parts, counted(partitions, "partition")+" of "+someOf(names))
+	}
+	for _, id := range v.Emptied {
+		parts = append(parts, fmt.Sprintf("the emptied node %d", id))
+	}
+	return strings.Join(parts, ", and ")
+}
+
+// printPlaced tells what the plan leaves as it is.
+func printPlaced(p *lines, v *admin.BalanceView) {
+	if v.Placed == nil { // from an older release
+		return
+	}
+	if what := placedText(v.Placed); what != "" {
+		p.line("kept as an operator has placed them, until 'chronik cluster release': %s", what)
+	}
+	for _, b := range v.Brokers {
+		if b.Vacated > 0 && !b.Leaves && !slices.Contains(v.Placed.Emptied, b.ID) {
+			p.line("node %d is not filled up: an operator has moved %s off it", b.ID, counted(b.Vacated, "replica"))
+		}
+	}
+}
+
+// addPlaced marks the partitions that an operator has placed. Other brokers do not know the key,
+// and the description already has the error of a topic whose configuration may not be read.
+func addPlaced(ctx context.Context, client *kgo.Client, topics []topicDescription) error {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, t := range topics {
+		r := kmsg.NewDescribeConfigsRequestResource()
+		r.ResourceType, r.ResourceName, r.ConfigNames = kmsg.ConfigResourceTypeTopic, t.Name, []string{api.PlacedKey}
+		req.Resources = append(req.Resources, r)
+	}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return fmt.Errorf("ask for the placed partitions: %w", err)
+	}
+	placed := map[string][]int32{}
+	for _, r := range resp.Resources {
+		for _, c := range r.Configs {
+			if c.Name != api.PlacedKey || c.Value == nil {
+				continue
+			}
+			var partitions []int32
+			if err := json.Unmarshal([]byte(*c.Value), &partitions); err != nil {
+				return fmt.Errorf("placed partitions of %s: %w", r.ResourceName, err)
+			}
+			placed[r.ResourceName] = partitions
+		}
+	}
+	for _, t := range topics {
+		for i, p := range t.Partitions {
+			_, t.Partitions[i].Placed = slices.BinarySearch(placed[t.Name], p.Partition)
+		}
+	}
+	return nil
+}

@@ -65,7 +65,7 @@ func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 func (l *Log) closeDamaged(s *segment, generation uint64, d Damage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.generation == generation && s.index.open.start == d.Position {
+	if l.mu.generation == generation && s.index.open.start <= d.Position {
 		s.closeIntervalLocked()
 	}
 }

@@ -61,11 +61,14 @@ func (l *Log) notMended(first, end kafka.Offset) error {
 
 // overwrite writes the batches if they restore the checksum of their interval, which may have grown since the damage was found.
 func (l *Log) overwrite(s *segment, d Damage, batches []byte) error {
-	e, err := l.entryFrom(s, d.Position)
+	e, err := l.searchIndex(s, func(e entry) bool { return int64(e.position) <= d.Position })
+	if err == nil {
+		e, err = l.entryFrom(s, int64(e.position)) // with the checksum of the open interval
+	}
 	if err != nil {
 		return err
 	}
-	if int64(e.position) != d.Position || int64(e.length) < d.Length {
+	if int64(e.position) > d.Position || e.end() < d.Position+d.Length {
 		return l.notMended(d.First, d.End)
 	}
 	file, err := s.data.acquire()
@@ -73,11 +76,11 @@ func (l *Log) overwrite(s *segment, d Damage, batches []byte) error {
 		return err
 	}
 	defer s.data.releaseDirty()
-	rest := make([]byte, int64(e.length)-d.Length)
-	if err := readFull(file, s.data.path, rest, d.Position+d.Length); err != nil {
+	before, rest := make([]byte, d.Position-int64(e.position)), make([]byte, e.end()-d.Position-d.Length)
+	if err := errors.Join(readFull(file, s.data.path, before, int64(e.position)), readFull(file, s.data.path, rest, d.Position+d.Length)); err != nil {
 		return err
 	}
-	if checksum(slices.Concat(batches, rest)) != e.crc {
+	if checksum(slices.Concat(before, batches, rest)) != e.crc {
 		return l.notMended(d.First, d.End)
 	}
 	l.mu.Lock()

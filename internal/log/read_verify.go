@@ -7,7 +7,6 @@ import (
 
 	"chronik/internal/kafka"
 	"chronik/internal/record"
-	"chronik/internal/vfs"
 )
 
 // errSuspect means that a read has used bytes that it could not verify, and has to be repeated.
@@ -142,8 +141,12 @@ func (v *verification) run() (done span, err error) {
 		n := lastBefore(len(v.entries), func(i int) bool { return int64(v.entries[i].position) < v.wanted.to })
 		done.to = v.entries[n].end()
 		for i := range v.entries[:n+1] {
-			if !v.matches(&v.entries[i], done.to) {
-				return span{}, v.mismatch(&v.entries[i], v.ends[i])
+			switch e := &v.entries[i]; {
+			case v.matches(e, done.to):
+			case v.endsBeforeDamage(e):
+				return span{done.from, int64(e.position)}, nil
+			default:
+				return span{}, v.mismatch(e, v.ends[i])
 			}
 		}
 	}
@@ -220,17 +223,4 @@ func (v *verification) mismatch(e *entry, end kafka.Offset) error {
 		l.saveDamageIfIdle()
 	}
 	return errSuspect
-}
-
-// intactAt reports whether the interval that begins at a position matches its checksum.
-func (l *Log) intactAt(s *segment, file vfs.File, position int64) (bool, error) {
-	e, err := l.entryFrom(s, position)
-	if err != nil {
-		return false, err
-	}
-	var broken *Corruption
-	if _, err = l.verifyInterval(s, file, &e, nil); errors.As(err, &broken) {
-		return false, nil
-	}
-	return err == nil, err
 }

@@ -174,6 +174,9 @@ func TestReadsVerify(t *testing.T) {
 		if !slices.Equal(p.found, p.Damaged()) || position < d.Position || position >= d.Position+d.Length || d.Length > 1400 {
 			t.Fatalf("seed %d: byte %d has changed; found %+v, known %+v", seed, position, p.found, p.Damaged())
 		}
+		if position >= int64(at)+8 && d.First != victim { // a higher base offset may be a gap
+			t.Fatalf("seed %d: offset %d has changed, and the damage begins at %d", seed, victim, d.First)
+		}
 		p.add(10) // it must not share the damaged interval
 		if refused, err := p.consume(copied, d.End, maxBytes, 202); err != nil || refused != 0 {
 			t.Fatalf("seed %d: after the damage: %d refusals, %v", seed, refused, err)
@@ -278,5 +281,37 @@ func TestTruncationKeepsDamage(t *testing.T) {
 	}
 	if refused := p.mustConsume(false); refused != 1 {
 		t.Errorf("%d refusals", refused)
+	}
+}
+
+func TestTruncationAtDamageEndsIt(t *testing.T) {
+	p := newPagedLog(t, 10, 10, 10)
+	p.flip(int64(sizeBelow(p.written, 2))+70, 1)
+	p.fs.evicted = true
+	p.mustConsume(false)
+	if end, err := p.TruncateTo(p.found[0].First); err != nil || end != 2 || len(scrubbed(t, p.Log)) > 0 {
+		t.Errorf("the log ends at %d: %v; damage %+v", end, err, p.Damaged())
+	}
+}
+
+// TestChangedOffsetClosesAGap: the batch then looks like the next one, and must not prove itself.
+func TestChangedOffsetClosesAGap(t *testing.T) {
+	p := newPagedLog(t, 10)
+	for _, base := range []kafka.Offset{6, 8} {
+		b := plain(2, 10, 1000)
+		record.Batch(b).SetBaseOffset(base)
+		record.Batch(b).SetLeaderEpoch(3)
+		if err := p.split(b); err != nil {
+			t.Fatal(err)
+		}
+		p.w.crcs = append(p.w.crcs, checksum(b))
+		if _, err := p.write(b, writeAtEnd); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.flip(int64(len(p.written))+7, 6^2)
+	p.fs.evicted = true
+	if b, _, err := p.fetch(true, 2, 1000, 10); !errors.Is(err, kafka.ErrCorruptMessage) {
+		t.Errorf("%d bytes, %v; damage %+v", len(b), err, p.found)
 	}
 }

@@ -270,7 +270,8 @@ func (c *scrub) again(e *entry, end kafka.Offset) error {
 	if !errors.As(err, &broken) {
 		return err
 	}
-	c.report(Damage{File: c.s.data.path, Position: int64(e.position), Length: int64(e.length), First: c.s.base + kafka.Offset(e.base), End: end,
+	start := c.l.damageStart(c.s, c.file, e)
+	c.report(Damage{File: c.s.data.path, Position: start.position, Length: e.end() - start.position, First: start.offset, End: end,
 		Mendable: true, Reason: fmt.Sprintf("at byte %d: %s", broken.Position, broken.Reason)})
 	return nil
 }

@@ -219,7 +219,7 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 	defer s.data.release()
 	intact := true
 	if !l.recovering() { // during recovery the file may have later bytes after the cut
-		if intact, err = l.intactAt(s, file, cut.size); err != nil {
+		if intact, err = l.intactBelow(s, file, cut.size, at.position); err != nil {
 			return nil, err
 		}
 	}

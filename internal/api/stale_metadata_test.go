@@ -300,8 +300,8 @@ func theDeadAreNotNamed(t *testing.T) {
 	c.assign("led-by-1", []kafka.BrokerID{1, 2})
 	c.assign("led-by-2", []kafka.BrokerID{2, 1})
 	offsets := c.assign(kafka.OffsetsTopic, []kafka.BrokerID{2, 1})
-	lost := false
-	c.Unreachable = func(id kafka.BrokerID) bool { return lost && id == 2 }
+	var lost atomic.Bool
+	c.Unreachable = func(id kafka.BrokerID) bool { return lost.Load() && id == 2 }
 	describe := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	describe.ResponsePartitionLimit = 10
 	find := kmsg.NewPtrFindCoordinatorRequest()
@@ -331,20 +331,20 @@ func theDeadAreNotNamed(t *testing.T) {
 		}
 	}
 	within("all reachable", 2, 0, 0)
-	lost = true
+	lost.Store(true)
 	within("no election", 2, electionMillis*time.Millisecond, electionMillis*time.Millisecond)
 	began := time.Now()
 	call[*kmsg.MetadataResponse](c, 12, metadataRequest(12, "led-by-1"))
 	if took := time.Since(began); took != 0 {
 		t.Errorf("another leader's topic took %v", took)
 	}
-	time.AfterFunc(100*time.Millisecond, func() { lost = false })
+	time.AfterFunc(100*time.Millisecond, func() { lost.Store(false) })
 	began = time.Now()
 	call[*kmsg.MetadataResponse](c, 12, metadataRequest(12, "led-by-2"))
 	if took := time.Since(began); took > 100*time.Millisecond+electionPoll {
 		t.Errorf("waited for a reachable broker: %v", took)
 	}
-	lost = true
+	lost.Store(true)
 	time.AfterFunc(100*time.Millisecond, func() { c.fence(2, true) })
 	within("decided", 1, 0, 100*time.Millisecond)
 	if p := c.Store.Image().Partition(offsets.TopicPartition(0)); p.Leader != 1 {

@@ -17,6 +17,7 @@ func keysTest(t *testing.T, f func(t *testing.T, i *issuer, a *Authenticator, no
 			now = now.Add(d)
 			a.Maintain(t.Context())
 			time.Sleep(fetchTimeout)
+			synctest.Wait() // the race detector does not order goroutines by the time
 		})
 		time.Sleep(fetchTimeout) // for an update in progress
 	})

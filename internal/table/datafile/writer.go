@@ -178,6 +178,9 @@ func (w *Writer) nulls(c *column, rep, def int) {
 // Flush copies what Add has kept of the caller's records.
 func (w *Writer) Flush() error {
 	for i, values := range w.values {
+		if len(values) == 0 { // parquet-go derives an invalid pointer from a nil slice
+			continue
+		}
 		if _, err := w.leaves[i].WriteRowValues(values); err != nil {
 			return err
 		}

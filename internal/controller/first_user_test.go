@@ -86,7 +86,8 @@ func TestFirstUserMissing(t *testing.T) {
 		f := newFleet(t, 6, 2)
 		defer f.close()
 		f.machines[0].start()
-		time.Sleep(time.Millisecond) // it has read its configuration
+		time.Sleep(time.Millisecond)
+		synctest.Wait() // it has read its configuration
 		f.firstUser = firstAdmin()
 		f.machines[1].start()
 		time.Sleep(10 * time.Second)

@@ -84,20 +84,28 @@ func (s *Service) renewClaim(ctx context.Context) error {
 	if _, err := s.look(ctx, c, freshFor); err != nil || !s.claimDue() {
 		return err
 	}
-	if errors.Is(s.history().err, errContested) {
+	if h := s.history(); errors.Is(h.err, errContested) {
 		s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
 		defer signal(s.changed) // the newest backup may be that of the copy
-		return s.claim(ctx, c, true, false)
+		// The start of the copy has raised its leader epochs. Unless those here rise above them, its
+		// uploads, packs and commits of tables count as the later ones.
+		err := s.claim(ctx, c, true, s.contested != h.claim.Number)
+		if !errors.Is(err, errNoQuorum) {
+			s.contested = h.claim.Number
+		}
+		return err
 	}
 	return s.claim(ctx, c, s.settles(), false)
 }
 
 // settles reports whether this node's next claim is final. A snapshot of a running node looks like
-// the disk of a killed one, so after such a start the original gets time to object.
+// the disk of a killed one, so after such a start the original gets time to object. An orderly
+// restart does not end that time.
 func (s *Service) settles() bool {
 	h := s.history()
 	probation := s.o.Config.Load().BackupInterval*3/2 + probationMargin
-	return !s.o.Unclean || h.settled || h.owned && s.o.Clock.Now().Sub(h.ownedAt) >= probation
+	doubtful := s.o.Unclean || h.claim != nil && !h.claim.Settled
+	return !doubtful || h.settled || h.owned && s.o.Clock.Now().Sub(h.ownedAt) >= probation
 }
 
 // signal never blocks: signals collapse.

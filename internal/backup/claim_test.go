@@ -18,6 +18,7 @@ import (
 	"chronik/internal/level"
 	"chronik/internal/metadata"
 	pb "chronik/internal/metadata/metadatapb"
+	"chronik/internal/vfs"
 )
 
 // loneNode is a cluster of one node whose disk is its image.
@@ -166,6 +167,64 @@ func TestRunningOriginalObjects(t *testing.T) {
 				t.Error("the only history never deletes")
 			}
 		})
+	}
+}
+
+// An orderly restart of a snapshot does not end the time in which the original can object.
+func TestRestartedSnapshotWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		original := newLoneNode(t, mem(), metadata.ClaimLevel)
+		original.want("the original", nil)
+		snapshot := original.restarted(true)
+		snapshot.want("the snapshot", nil)
+		snapshot = snapshot.restarted(false)
+		if snapshot.want("the restarted snapshot", nil); snapshot.Deletable() != 0 {
+			t.Error("the snapshot may delete before the original has looked at the bucket")
+		}
+		original.want("the original", nil)
+		snapshot.want("the snapshot in the end", ErrSuperseded)
+	})
+}
+
+// The records of the history that has won a bucket are of later leader epochs than those of the
+// other, so that restores, sweeps and tables prefer them.
+func TestWinnerHasLaterEpochs(t *testing.T) {
+	original := newLoneNode(t, mem(), metadata.ClaimLevel)
+	id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
+	original.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)
+	original.want("the original", nil)
+	snapshot := original.restarted(true)
+	wantAbove := func(when string, winner, loser *loneNode) {
+		t.Helper()
+		if won, lost := winner.image.Partition(id).LeaderEpoch, loser.image.Partition(id).LeaderEpoch; won < lost+metadata.PromotedEpochs/2 {
+			t.Errorf("%s: leader epoch %d, and the other history has %d", when, won, lost)
+		}
+	}
+	snapshot.want("the snapshot", nil)
+	original.want("the running original", nil)
+	wantAbove("after the objection", original, snapshot)
+	for _, n := range [][2]*loneNode{{snapshot, original}, {original, snapshot}} {
+		n[1].change()
+		n[1].want("the owner", nil)
+		if err := n[0].Claim(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		wantAbove("after a claim", n[0], n[1])
+	}
+}
+
+// A directory that is missing, after a typo or without its mount, is no passing failure.
+func TestMissingDirectoryIsAProblem(t *testing.T) {
+	b, err := bucket.Open(bucket.Config{URL: "file://" + t.TempDir() + "/typo", FS: vfs.OS{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := newLoneNode(t, b, metadata.ClaimLevel)
+	n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
+		Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
+	n.note(t.Context(), n.work())
+	if err := n.Problem(); !errors.Is(err, bucket.ErrNoDirectory) {
+		t.Errorf("problem: %v", err)
 	}
 }
 

@@ -101,21 +101,28 @@ func (s *Service) Proven() bool {
 }
 
 // Problem returns why this cluster cannot use the bucket until an operator acts; nil if there is no
-// such reason. A failure of the store is none, and neither is a restore or promotion elsewhere.
+// such reason. A failure of the store is none.
 func (s *Service) Problem() error {
 	img := s.o.Store.Image()
 	s.mu.Lock()
-	h, last, failed := s.mu.history, s.mu.last, s.mu.failed
+	h, last, failed, lost := s.mu.history, s.mu.last, s.mu.failed, s.lostLocked()
 	s.mu.Unlock()
 	switch current := h.directory == img.BucketDirectory(); {
 	case current && needsOperator(h.err):
 		return h.err
+	case current && errors.Is(lost, ErrFenced):
+		return lost
 	case current && last == nil && img.Follows() != "":
 		return fmt.Errorf("%s has no backup of the followed cluster %s: correct the key bucket", s.o.Bucket.Name(), img.Follows())
-	case (errors.Is(failed, bucket.ErrMisconfigured) || errors.Is(failed, bucket.ErrNotPermitted)) && UsesBucket(img) != "":
-		return failed
+	case misconfigured(failed) && UsesBucket(img) != "":
+		return fmt.Errorf("broker %d cannot use its bucket: %w", s.o.NodeID, failed)
 	}
 	return nil
+}
+
+func misconfigured(err error) bool {
+	return errors.Is(err, bucket.ErrMisconfigured) || errors.Is(err, bucket.ErrNotPermitted) ||
+		errors.Is(err, bucket.ErrNoDirectory)
 }
 
 // Barred returns the error of Fenced if waiting does not help; otherwise nil.

@@ -27,6 +27,8 @@ const (
 		"To continue the newer history, use its nodes, or run `chronik restore` on empty ones. " +
 		"To give it up, stop its nodes and run `chronik tier claim`. " +
 		"To keep both, set bucket to a copy of the bucket and run `chronik tier claim`"
+	replacedAdvice = "This cluster neither writes nor deletes there: connect its clients to that one. " +
+		"To give that one up with the records that only it has, stop its nodes and run `chronik tier claim` here"
 	incompleteAdvice = "This cluster neither writes nor deletes there. Correct the key bucket, or complete the copy. " +
 		"If the objects are lost, run `chronik tier claim`"
 )

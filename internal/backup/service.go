@@ -72,6 +72,7 @@ type Service struct {
 	unclaimed      atomic.Bool   // objects were written since the last claim
 	turn           chan struct{} // has one slot, which guards the following
 	reported       reported
+	contested      int64    // the number of the last claim of a copy for which the leader epochs rose
 	wrote          struct { // the last backup that this node has written
 		at   time.Time
 		took time.Duration
@@ -139,7 +140,10 @@ func (s *Service) lostLocked() error {
 	if err != nil && s.mu.last != nil && !slices.Contains(s.mu.last.Owners, s.o.Store.Image().ClusterID()) {
 		return errRestoring
 	}
-	return err
+	if err != nil {
+		return fmt.Errorf("%w. %s", err, replacedAdvice)
+	}
+	return nil
 }
 
 // Saved returns the offset of the metadata in this cluster's newest backup, as far as this node knows; 0 if there is none.
@@ -211,9 +215,12 @@ func (s *Service) note(ctx context.Context, err error) {
 	s.mu.Unlock()
 	switch {
 	case ctx.Err() != nil, needsOperator(err): // logged by announce
-	case err != nil && (before == nil || before.Error() != err.Error()):
+	case err != nil && before != nil && before.Error() == err.Error():
+	case err != nil && errors.Is(s.Problem(), ErrFenced):
+		s.o.Logger.Error("this cluster is fenced from the bucket", "error", err)
+	case err != nil:
 		s.o.Logger.Warn("backup or restore failed; trying again", "error", err)
-	case err == nil && before != nil:
+	case before != nil:
 		s.o.Logger.Info("backups work again")
 	}
 }
@@ -229,7 +236,7 @@ func (s *Service) step(ctx context.Context) error {
 		return err
 	}
 	if owned != nil && slices.Contains(last.Owners, img.ClusterID()) {
-		return owned
+		return fmt.Errorf("%w. %s", owned, replacedAdvice)
 	}
 	if owned == nil && (last == nil || last.Restoring == 0) && img.Follows() == "" {
 		if err := s.Fenced(); errors.Is(err, errNotCompared) { // Wake follows

@@ -80,7 +80,8 @@ var (
 )
 
 const (
-	probePrefix   = "check/"
+	// probePrefix names no directory: NFS remembers for a minute that one did not exist.
+	probePrefix   = "check-"
 	probeMax      = 10 * time.Second // for a round of questions
 	probePauseMin = 100 * time.Millisecond
 	probePauseMax = 30 * time.Second
@@ -231,9 +232,9 @@ func (s *Sharing) ask(ctx context.Context, b *metadata.Broker, key string) error
 		return err
 	}
 	v := sight{incarnation: b.Incarnation, shares: a.Found, uses: a.Uses, final: a.Error == ""}
-	switch {
+	switch before := s.sights()[b.ID]; {
 	case a.Found:
-	case a.Passing && s.sights()[b.ID].shares:
+	case a.Passing && before.shares && before.incarnation == b.Incarnation: // it has asked meanwhile
 		return errors.New(a.Error)
 	case a.Error != "":
 		v.problem = fmt.Sprintf("broker %d cannot read its bucket: %s", b.ID, a.Error)
@@ -297,6 +298,8 @@ func (s *Sharing) Answer(ctx context.Context, from kafka.BrokerID, incarnation [
 	case !strings.HasPrefix(r.Key, probePrefix):
 		return nil, fmt.Errorf("%.100q is not the key of a probe", r.Key)
 	case s.o.Bucket != nil:
+		ctx, cancel := context.WithTimeout(ctx, probeMax/2) // the sender has to learn of a failure
+		defer cancel()
 		_, err := s.o.Bucket.Stat(ctx, r.Key)
 		a = probeAnswer{Bucket: s.o.Bucket.Name(), Found: err == nil, Uses: s.o.Uses() && s.Majority() == nil}
 		if err != nil && !errors.Is(err, bucket.ErrNotFound) {

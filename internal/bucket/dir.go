@@ -25,14 +25,15 @@ type dir struct {
 	root string
 }
 
-// errNoRoot is returned while the bucket's directory is missing. It is not created, because it may be on a file system that is not mounted.
-var errNoRoot = errors.New("the directory does not exist")
+// ErrNoDirectory is the cause of errors while the bucket's directory is missing. It is not created,
+// because it may be on a file system that is not mounted.
+var ErrNoDirectory = errors.New("the directory does not exist")
 
 func (d *dir) present() error {
 	info, err := d.fs.Stat(d.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return errNoRoot
+		return ErrNoDirectory
 	case err == nil && !info.Dir:
 		return syscall.ENOTDIR
 	}
@@ -257,7 +258,7 @@ func (d *dir) error(op, key string, err error) error {
 		e.Kind = ErrMisconfigured
 	case errors.As(err, &content):
 		e.Kind = ErrContent
-	case errors.Is(err, errNoRoot):
+	case errors.Is(err, ErrNoDirectory):
 		e.Advice = "create it, or mount its file system"
 	case errors.Is(err, fs.ErrExist):
 		e.Kind, e.Err = ErrExists, nil

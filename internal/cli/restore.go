@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/admin"
+	"chronik/internal/backup"
 	"chronik/internal/metadata"
 )
 
@@ -59,7 +60,14 @@ func (c *clusterFlags) restore(cmd *cobra.Command, args []string, dryRun, noWait
 	}
 	chosen, err := chooseBackup(&all, args)
 	if err != nil {
+		var region admin.RegionView
+		if len(args) == 0 && c.get(cmd.Context(), "/v1/region", &region) == nil && region.Follows != "" {
+			return fmt.Errorf("this cluster follows %s: to replace that cluster, run 'chronik region promote'", region.Follows)
+		}
 		return err
+	}
+	if r := chosen.Restored; r != nil && r.Finished != nil && !c.json {
+		note(cmd, "this cluster was restored at %s; nothing is restored again", r.Finished.Local().Format(time.DateTime))
 	}
 	if chosen.Restored == nil && (all.Directory != chosen.Directory || dryRun) {
 		plan, err := c.planRestore(cmd, chosen.Directory)
@@ -104,6 +112,9 @@ func chooseBackup(all *admin.BackupsView, args []string) (*admin.BackupView, err
 	}
 	if len(args) > 1 {
 		return nil, usage(fmt.Errorf("%q is not the URL of a bucket, such as s3://NAME/PREFIX", args[0]))
+	}
+	if strings.HasPrefix(all.Fenced, backup.ErrFenced.Error()) {
+		return nil, errors.New("another cluster has replaced this one: to follow or restore that one, start these nodes with empty data directories")
 	}
 	var others []*admin.BackupView
 	var names []string

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"chronik/internal/admin"
+	"chronik/internal/backup"
 )
 
 func TestChooseBackup(t *testing.T) {
@@ -32,5 +33,9 @@ func TestChooseBackup(t *testing.T) {
 		if err != nil && !strings.Contains(err.Error(), tc.want) || err == nil && got.Directory != tc.want {
 			t.Errorf("%v of %+v: %+v, %v, want %s", tc.args, tc.clusters, got, err, tc.want)
 		}
+	}
+	replaced := &admin.BackupsView{Directory: "own", Fenced: backup.ErrFenced.Error(), Clusters: []admin.BackupView{begun}}
+	if _, err := chooseBackup(replaced, nil); err == nil || !strings.Contains(err.Error(), "empty data directories") {
+		t.Errorf("in a cluster that was replaced: %v", err)
 	}
 }

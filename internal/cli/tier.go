@@ -102,6 +102,9 @@ day.`,
 			} else {
 				err = printTierVerification(cmd, all)
 			}
+			if len(all.Findings) > 0 {
+				noteBucketProblems(cmd, nodes)
+			}
 			return errors.Join(err, tierProblems(all))
 		},
 	}

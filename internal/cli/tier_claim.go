@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -18,9 +19,10 @@ func newTierClaim() *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "claim",
-		Short: "Continue with the bucket after a rollback, or with a bucket that has lost objects",
+		Short: "Continue with the bucket after a rollback or a mistaken restore, or with a bucket that has lost objects",
 		Long: `A cluster is fenced from the bucket if it runs on a copy or an old snapshot of its data and the bucket has a
-newer history, or if the bucket lacks its objects. Claim makes this cluster the owner again.
+newer history, if the bucket lacks its objects, or if another cluster was restored from it or promoted. Claim makes
+this cluster the owner again. A restored or promoted cluster must have been stopped for twice backup.interval.ms.
 
 The other history is given up: if it still runs, it is fenced, and the records that only it has are deleted from
 the bucket. To keep them, run chronik restore on empty nodes instead, or claim a copy of the bucket.
@@ -55,6 +57,17 @@ It needs the right to change the configuration of the cluster.`,
 		return err
 	}
 	return cmd
+}
+
+// noteBucketProblems warns that the findings of a fenced node are no reason to delete objects.
+func noteBucketProblems(cmd *cobra.Command, nodes []httpNode) {
+	for _, node := range nodes {
+		var v admin.ClusterView
+		if getNode(cmd.Context(), node, "/v1/cluster", &v) == nil && len(v.BucketProblems) > 0 {
+			note(cmd, "delete no objects by hand: unreferenced ones may be records of another cluster or history. %s", strings.Join(v.BucketProblems, "; "))
+			return
+		}
+	}
 }
 
 // mergeProblems returns the problems of two nodes, each once.

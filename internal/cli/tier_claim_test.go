@@ -41,6 +41,7 @@ func TestCopyOfANode(t *testing.T) {
 	runSteps(t, other, []step{
 		{args: "cluster status --check", code: 1, want: "the bucket has a newer history"},
 		{args: "tier claim --dry-run", want: "run `chronik tier claim`"},
+		{args: "tier verify", want: "delete no objects by hand"},
 		{stdin: "other\n", args: "produce orders", code: 1},
 	})
 	older.signalUntilEnd(t, syscall.SIGTERM)

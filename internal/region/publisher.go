@@ -220,7 +220,7 @@ func (r *Publisher) fence(publish bool, err error) {
 	r.refused = fenced
 	var refusal error
 	if fenced {
-		refusal = kafka.ErrPolicyViolation.With("%v; it accepts the records for topics with remote storage. Produce there, or set region.publish.interval.ms=0 to accept them here as well", err)
+		refusal = kafka.ErrPolicyViolation.With("%v. To accept records here as well, run `chronik region publish off` (region.publish.interval.ms=0)", err)
 		r.log.Error("refusing records for topics with remote storage", "error", refusal)
 	} else {
 		r.log.Warn("accepting records for topics with remote storage again")

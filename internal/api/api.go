@@ -43,6 +43,9 @@ type Request struct {
 	// response must be empty.
 	Fetchable func(maxBytes int) int
 
+	// OverQuota may be set by the server. A Produce then appends nothing, and returns this error.
+	OverQuota error
+
 	// Worked may be set by the server. The reply of a Fetch adds the time in which it has not waited.
 	Worked *time.Duration
 

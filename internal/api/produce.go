@@ -199,6 +199,10 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 	if err != nil {
 		return err
 	}
+	if p.r.OverQuota != nil {
+		partition.NoteRefused(in.Records) // the producer's next request may be within the quota
+		return p.r.OverQuota
+	}
 	acks := replica.Acks(p.req.Acks)
 	if transactional(in.Records) {
 		if err := p.begin(partition, in.Records); err != nil {

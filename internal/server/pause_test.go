@@ -39,8 +39,11 @@ func heavyRequests() map[string]kmsg.Request {
 // serveHeavy handles heavyRequests, and counts those that it has served.
 func serveHeavy(served *atomic.Int32) fake {
 	return func(ctx context.Context, r *api.Request) api.Reply {
+		if r.OverQuota != nil && kafka.CodeOf(r.OverQuota) != kafka.ErrRequestTimedOut.Code {
+			panic(r.OverQuota) // producers would not retry it
+		}
 		return func(context.Context) api.Response {
-			if r.Fetchable != nil && r.Fetchable(1<<20) == 0 || r.Mutate != nil && r.Mutate(heavy) != nil {
+			if r.OverQuota != nil || r.Fetchable != nil && r.Fetchable(1<<20) == 0 || r.Mutate != nil && r.Mutate(heavy) != nil {
 				return empty(ctx, r)(ctx)
 			}
 			served.Add(1)
@@ -59,7 +62,7 @@ func TestBoundedPauses(t *testing.T) {
 		onPipes(t, serveHeavy(&served), quotasOf(map[string]float64{key: 3}, false), func(t *testing.T, _ *Server, dial func() *client) {
 			c := dial()
 			for began := time.Now(); time.Since(began) < 1000*time.Second; {
-				asked, before := time.Now(), served.Load()
+				asked := time.Now()
 				c.send(1, r)
 				_, body := c.receive()
 				if waited := time.Since(asked); waited > pauseMax {
@@ -71,9 +74,6 @@ func TestBoundedPauses(t *testing.T) {
 				resp := decode(t, r, body).(*kmsg.ProduceResponse)
 				if told := time.Duration(resp.ThrottleMillis) * time.Millisecond; told != throttleMax {
 					t.Fatalf("told to wait for %v", told)
-				}
-				if served.Load() == before && (resp.Topics[0].Topic != "t" || resp.Topics[0].Partitions[0].ErrorCode != kafka.ErrRequestTimedOut.Code) {
-					t.Fatalf("a request that was not served: %+v", resp)
 				}
 			}
 			if n := served.Load(); n != 4 {

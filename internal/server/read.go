@@ -146,12 +146,10 @@ func (c *connection) accept() error {
 	if err := c.decode(it, &h, cost); err != nil {
 		return err
 	}
-	switch err := c.charge(it, size); {
-	case err != nil:
-		it.reply = refuseProduce(&it.produce, err)
-	case c.session != nil && isSASL(h.Key):
+	c.charge(it, size)
+	if c.session != nil && isSASL(h.Key) {
 		it.reply = c.authenticate(&it.request)
-	default:
+	} else {
 		it.reply = c.server.opts.Handlers.Dispatch(c.ctx, &it.request)
 		c.chargeTime(it)
 	}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"encoding/binary"
 	"math"
 	"net/netip"
@@ -35,11 +34,10 @@ func (s *Server) clientQuotas() *metadata.Quotas {
 	return s.opts.Quotas()
 }
 
-// charge applies the client's quotas to a request of size bytes before it is dispatched. Only a
-// Produce request can get an error, and must not be dispatched then.
-func (c *connection) charge(it *inflight, size int) error {
+// charge applies the client's quotas to a request of size bytes before it is dispatched.
+func (c *connection) charge(it *inflight, size int) {
 	if c.api.Principal == "" { // not authenticated
-		return nil
+		return
 	}
 	s := c.server
 	c.quotas = s.quotas.Client(c.quotas, s.clientQuotas(), strings.TrimPrefix(c.api.Principal, "User:"), c.clientID)
@@ -51,14 +49,13 @@ func (c *connection) charge(it *inflight, size int) error {
 	case it.key == metadataKey && c.quotas.Limited(quota.Mutations):
 		it.request.Mutate = c.limitCreations(it)
 	case it.key == produceKey:
-		return c.chargeProduce(it, size)
+		it.request.OverQuota = c.chargeProduce(it, size)
 	case it.key == fetchKey && c.quotas.Limited(quota.Fetch):
 		it.request.Fetchable = c.limitFetch(it)
 	}
 	if it.key == fetchKey && c.quotas.Limited(quota.Requests) {
 		it.request.Worked = &c.work.total
 	}
-	return nil
 }
 
 // chargeProduce charges the client for a Produce request, or refuses it. The error is
@@ -71,22 +68,6 @@ func (c *connection) chargeProduce(it *inflight, size int) error {
 	}
 	c.pause(it, quota.Produce, float64(size), it.began)
 	return nil
-}
-
-// refuseProduce returns the reply with an error for each partition of a request.
-func refuseProduce(req *kmsg.ProduceRequest, err error) api.Reply {
-	resp := &kmsg.ProduceResponse{Topics: make([]kmsg.ProduceResponseTopic, len(req.Topics))}
-	p := kmsg.NewProduceResponseTopicPartition()
-	p.ErrorCode, p.ErrorMessage, p.BaseOffset = kafka.CodeOf(err), kafka.Message(err), -1
-	for i, t := range req.Topics {
-		topic := &resp.Topics[i]
-		topic.Topic, topic.TopicID = t.Topic, t.TopicID
-		for _, asked := range t.Partitions {
-			p.Partition = asked.Partition
-			topic.Partitions = append(topic.Partitions, p)
-		}
-	}
-	return func(context.Context) api.Response { return api.Response{Message: resp} }
 }
 
 // limitFetch returns the function that limits the size of a Fetch response to the rest of the quota. A client that has used it up gets an empty response,

@@ -213,6 +213,10 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 	case *kmsg.AlterPartitionAssignmentsRequest:
 		for _, t := range req.Topics {
 			for _, p := range t.Partitions {
+				if placementOf(&p, metadata.AnyPartitionEpoch) == metadata.Release {
+					add("replicas of %s/%d: released", t.Topic, p.Partition)
+					continue
+				}
 				add("replicas of %s/%d: %v", t.Topic, p.Partition, p.Replicas)
 			}
 		}

@@ -59,3 +59,12 @@ func TestAuditOfAutoCreation(t *testing.T) {
 		t.Errorf("%v\n%s", err, log)
 	}
 }
+
+func TestAuditOfRelease(t *testing.T) {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "orders", Partitions: make([]kmsg.AlterPartitionAssignmentsRequestTopicPartition, 1)}}
+	SetRelease(&req.Topics[0].Partitions[0])
+	if got := changesOf(req); !slices.Equal(got, []string{"replicas of orders/0: released"}) {
+		t.Errorf("%q", got)
+	}
+}

@@ -19,25 +19,21 @@ import (
 // tokenMin is the minimum length of a token: a shorter one could be guessed.
 const tokenMin = 20
 
-// allowed returns the principal of a request that needs rights, or a refusal. A browser must not be able to change the cluster for another site. It adds no
+// allowed returns the login of a request that needs rights, or a refusal. A browser must not be able to change the cluster for another site. It adds no
 // Authorization header by itself, but sends client certificates; the check of the origin refuses such requests.
-func (s *Server) allowed(r *http.Request) (principal string, err error) {
+func (s *Server) allowed(r *http.Request) (*login, error) {
 	if s.opts.Tokens == "" && !s.opts.ClientCertificates {
 		what := "changes over HTTP are disabled on this node"
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
 			what = "the node has neither users with passwords nor tokens"
 		}
-		return "", refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/admin.md", what))
+		return nil, refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/admin.md", what))
 	}
 	if err := s.foreignOrigin(r); err != nil {
-		return "", err
+		return nil, err
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
-		if principal, err = auth.FromCertificate(r.TLS.PeerCertificates[0], s.opts.PrincipalRules); err != nil {
-			return "", s.refuseLogin(failedLogin{remote: remote(r), by: byCertificate}, http.StatusForbidden, err.Error())
-		}
-		s.logins.succeeded[byCertificate].Add(1)
-		return principal, nil
+		return s.checkCertificate(r)
 	}
 	given := bearer(r)
 	if s.opts.Tokens == "" || given == "" {
@@ -45,20 +41,20 @@ func (s *Server) allowed(r *http.Request) (principal string, err error) {
 		if s.opts.Tokens != "" {
 			need = "the header 'Authorization: Bearer TOKEN'"
 		}
-		return "", refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the request needs %s", need))
+		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the request needs %s", need))
 	}
 	// The file is small and changes are rare: reading it each time makes a removed token invalid at once.
 	tokens, err := readTokens(s.opts.Tokens)
 	if err != nil {
 		s.opts.Logger.Error("tokens cannot be read; changes over HTTP are refused", "error", err)
-		return "", refuse(http.StatusInternalServerError, kafka.ErrUnknownServerError.With("the node cannot read its tokens; its log has the reason"))
+		return nil, refuse(http.StatusInternalServerError, kafka.ErrUnknownServerError.With("the node cannot read its tokens; its log has the reason"))
 	}
 	name := tokens.owner(given)
 	if name == "" {
-		return "", s.refuseLogin(failedLogin{remote: remote(r), by: byToken}, http.StatusUnauthorized, unknownToken)
+		return nil, s.refuseLogin(failedLogin{remote: remote(r), by: byToken}, http.StatusUnauthorized, unknownToken)
 	}
 	s.logins.succeeded[byToken].Add(1)
-	return auth.Principal(name), nil
+	return &login{auth.Principal(name), func() bool { return s.inTokenFile(given) }}, nil
 }
 
 // bearer returns the token of a request, "" if it has none.

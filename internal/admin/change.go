@@ -171,11 +171,11 @@ func (s *Server) runs(w http.ResponseWriter) *Components {
 
 // accept returns the request if the client may change the cluster, and every parameter and field is valid.
 func (s *Server) accept(w http.ResponseWriter, r *http.Request, components *Components, body any) (*changeRequest, error) {
-	principal, err := s.allowed(r)
+	who, err := s.allowed(r)
 	if err != nil {
 		return nil, err
 	}
-	c := &changeRequest{Components: components, http: r, client: clientOf(r, principal)}
+	c := &changeRequest{Components: components, http: r, client: clientOf(r, who.principal)}
 	flags := map[string]*bool{"dry_run": &c.dryRun}
 	if r.Method == http.MethodDelete && r.PathValue("node") != "" && !strings.HasSuffix(r.URL.Path, "/drain") {
 		flags["lost"] = &c.lost

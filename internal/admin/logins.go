@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +34,16 @@ const (
 
 var mechanismNames = [mechanisms]string{"password", "token", "oauth", "certificate"}
 
+// login is an authenticated client.
+type login struct {
+	principal string
+	valid     func() bool // whether its credential still exists, for streams
+}
+
+func granted(user string, grant *auth.Grant) *login {
+	return &login{auth.Principal(user), func() bool { return grant.Revoked() == nil }}
+}
+
 // logins counts the authentications over HTTP.
 type logins struct {
 	succeeded, failed [mechanisms]atomic.Int64
@@ -50,51 +62,68 @@ const (
 	wrongPassword = "wrong user name or password"
 )
 
-// checkPassword returns the principal of a user whose password any Kafka listener accepts.
-func (s *Server) checkPassword(r *http.Request, user, password string) (principal string, err error) {
-	login := failedLogin{remote(r), byPassword, auth.Principal(clip(user))}
+// checkPassword returns the login of a user whose password any Kafka listener accepts.
+func (s *Server) checkPassword(r *http.Request, user, password string) (*login, error) {
+	failed := failedLogin{remote(r), byPassword, auth.Principal(clip(user))}
 	if len(s.opts.Passwords) == 0 {
-		return "", s.refuseLogin(login, http.StatusUnauthorized, "the node has no users with passwords")
+		return nil, s.refuseLogin(failed, http.StatusUnauthorized, "the node has no users with passwords")
 	}
 	// Concurrently, because a failure returns after a delay.
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	var accepted atomic.Bool
+	var accepted atomic.Pointer[login]
 	var checks sync.WaitGroup
 	for _, users := range s.opts.Passwords {
 		checks.Go(func() {
-			if _, err := users.CheckPassword(ctx, user, password); err == nil {
-				accepted.Store(true)
+			if grant, err := users.CheckPassword(ctx, user, password); err == nil {
+				accepted.Store(granted(user, grant))
 				cancel()
 			}
 		})
 	}
 	checks.Wait()
-	if !accepted.Load() {
-		return "", s.refuseLogin(login, http.StatusUnauthorized, wrongPassword)
+	if accepted.Load() == nil {
+		return nil, s.refuseLogin(failed, http.StatusUnauthorized, wrongPassword)
 	}
 	s.logins.succeeded[byPassword].Add(1)
-	return auth.Principal(user), nil
+	return accepted.Load(), nil
 }
 
-// checkOAuth returns the principal of a token that any Kafka listener accepts, or why none does.
-func (s *Server) checkOAuth(r *http.Request, token string) (principal string, err error) {
+// checkOAuth returns the login of a token that any Kafka listener accepts.
+func (s *Server) checkOAuth(r *http.Request, token string) (*login, error) {
+	var reasons []string
 	for _, issuer := range s.opts.Issuers {
-		var user string
-		if user, err = issuer.CheckToken(r.Context(), token); err == nil {
+		user, grant, err := issuer.CheckToken(r.Context(), token)
+		if err == nil {
 			s.logins.succeeded[byOAuth].Add(1)
-			return auth.Principal(user), nil
+			return granted(user, grant), nil
 		}
+		reasons = append(reasons, err.Error())
 	}
-	s.loginFailed(failedLogin{remote: remote(r), by: byOAuth}, err.Error())
+	s.loginFailed(failedLogin{remote: remote(r), by: byOAuth}, strings.Join(slices.Compact(reasons), "; "))
 	refused := refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("invalid token; the node's log has the reason"))
 	refused.audited = true
-	return "", refused
+	return nil, refused
+}
+
+// checkCertificate returns the login of a client certificate. It verifies the certificate again,
+// because the connection may be older than the file of the authorities.
+func (s *Server) checkCertificate(r *http.Request) (*login, error) {
+	chain := r.TLS.PeerCertificates
+	principal, err := auth.FromCertificate(chain[0], s.opts.PrincipalRules)
+	if err == nil {
+		err = s.opts.VerifyClient(chain)
+	}
+	if err != nil {
+		return nil, s.refuseLogin(failedLogin{remote(r), byCertificate, clip(principal)}, http.StatusForbidden, err.Error())
+	}
+	s.logins.succeeded[byCertificate].Add(1)
+	return &login{principal, func() bool { return s.opts.VerifyClient(chain) == nil }}, nil
 }
 
 // refuseLogin records a failed login, and returns its refusal.
-func (s *Server) refuseLogin(login failedLogin, status int, why string) *refusal {
-	s.loginFailed(login, why)
+func (s *Server) refuseLogin(failed failedLogin, status int, why string) *refusal {
+	s.loginFailed(failed, why)
 	code := kafka.ErrSASLAuthenticationFailed
 	if status == http.StatusForbidden {
 		code = kafka.ErrClusterAuthorizationFailed
@@ -105,19 +134,19 @@ func (s *Server) refuseLogin(login failedLogin, status int, why string) *refusal
 }
 
 // loginFailed adds a failed login to the metrics, the node's log and the audit log.
-func (s *Server) loginFailed(login failedLogin, why string) {
-	s.logins.failed[login.by].Add(1)
+func (s *Server) loginFailed(failed failedLogin, why string) {
+	s.logins.failed[failed.by].Add(1)
 	level := slog.LevelDebug
-	suppressed, ok := s.logins.warned.Allow(login, time.Now())
+	suppressed, ok := s.logins.warned.Allow(failed, time.Now())
 	if ok {
 		level = slog.LevelWarn
 	}
-	attributes := []any{"remote", login.remote, "listener", "http", "mechanism", mechanismNames[login.by], "principal", login.principal, "error", why}
+	attributes := []any{"remote", failed.remote, "listener", "http", "mechanism", mechanismNames[failed.by], "principal", failed.principal, "error", why}
 	if suppressed > 0 {
 		attributes = append(attributes, "suppressed", suppressed)
 	}
 	s.opts.Logger.Log(s.closing, level, "authentication failed", attributes...)
-	s.opts.Audit.Add(auditlog.Event{Kind: auditlog.FailedLogin, Principal: login.principal, Remote: acl.HostOf(login.remote), API: "HTTP", Errors: []string{why}})
+	s.opts.Audit.Add(auditlog.Event{Kind: auditlog.FailedLogin, Principal: failed.principal, Remote: acl.HostOf(failed.remote), API: "HTTP", Errors: []string{why}})
 }
 
 // watchHandshake records a client certificate that TLS has refused; no handler sees such a client.
@@ -131,12 +160,12 @@ func (s *Server) watchHandshake(conn net.Conn, state http.ConnState) {
 		return
 	}
 	addr, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
-	login := failedLogin{remote: addr.Addr().Unmap(), by: byCertificate}
+	failed := failedLogin{remote: addr.Addr().Unmap(), by: byCertificate}
 	if claimed := unverified.UnverifiedCertificates; len(claimed) > 0 {
 		principal, _ := auth.FromCertificate(claimed[0], s.opts.PrincipalRules) // empty if it has none
-		login.principal = clip(principal)
+		failed.principal = clip(principal)
 	}
-	s.loginFailed(login, unverified.Error())
+	s.loginFailed(failed, unverified.Error())
 }
 
 func (l *logins) samples(out samples) {

@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"context"
 	"net/http"
 	"net/netip"
 	"strings"
+	"time"
 
 	"chronik/internal/acl"
 	"chronik/internal/config"
@@ -27,11 +29,22 @@ func (s *Server) guarded(next http.Handler) http.Handler {
 		if c == nil {
 			return
 		}
-		principal, err := s.reader(r)
-		if err == nil && describes {
-			err = c.checkAccess(clientOf(r, principal), acl.Describe, acl.Cluster, acl.ClusterName)
+		who, err := s.reader(r)
+		mayDescribe := func() error {
+			if !describes {
+				return nil
+			}
+			return c.checkAccess(clientOf(r, who.principal), acl.Describe, acl.Cluster, acl.ClusterName)
 		}
 		if err == nil {
+			err = mayDescribe()
+		}
+		if err == nil {
+			if r.URL.Path == "/v1/events" || r.URL.Path == "/v1/rebalance/progress" {
+				ctx, cancel := while(r.Context(), func() bool { return who.valid() && mayDescribe() == nil })
+				defer cancel()
+				r = r.WithContext(ctx)
+			}
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -45,6 +58,30 @@ func (s *Server) guarded(next http.Handler) http.Handler {
 		}
 		s.refuseClient(w, r, err)
 	})
+}
+
+// accessCheck is the interval at which the access of the client of a stream is checked again.
+const accessCheck = time.Second
+
+// while returns a context that ends soon after a client has lost its access.
+func while(parent context.Context, permitted func() bool) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(parent)
+	go func() {
+		defer cancel()
+		ticker := time.NewTicker(accessCheck)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+				if !permitted() {
+					return
+				}
+			}
+		}
+	}()
+	return ctx, cancel
 }
 
 // readsNeed is added to refusals of clients that could read before the node had access control.
@@ -61,9 +98,9 @@ func (s *Server) needsDescribe(r *http.Request) bool {
 	return s.opts.AuthorizeLoopback || !remote(r).IsLoopback()
 }
 
-// reader returns the principal of a client of Kafka with a password or an OAuth token, which allow
+// reader returns the login of a client of Kafka with a password or an OAuth token, which allow
 // reading only, or else that of [Server.allowed].
-func (s *Server) reader(r *http.Request) (principal string, err error) {
+func (s *Server) reader(r *http.Request) (*login, error) {
 	if user, password, ok := r.BasicAuth(); ok {
 		return s.checkPassword(r, user, password)
 	}
@@ -71,7 +108,7 @@ func (s *Server) reader(r *http.Request) (principal string, err error) {
 		return s.checkOAuth(r, token)
 	}
 	if len(s.opts.Passwords) > 0 && !hasCredentials(r) {
-		return "", refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
+		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
 			"the request has neither a user name and password, a token nor a client certificate"))
 	}
 	return s.allowed(r)

@@ -24,8 +24,11 @@ func (s *Server) loggedIn(r *http.Request) (*api.Conn, error) {
 		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
 			"reading records, or the names of their fields, needs a user name and password, a token or a client certificate; see docs/security.md"))
 	}
-	principal, err := s.reader(r)
-	return clientOf(r, principal), err
+	who, err := s.reader(r)
+	if err != nil {
+		return nil, err
+	}
+	return clientOf(r, who.principal), nil
 }
 
 // searcher returns the client of a search.

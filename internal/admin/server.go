@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -48,6 +49,9 @@ type Options struct {
 	Audit *auditlog.Log
 	// TLS is the configuration for HTTPS; nil for plain HTTP.
 	TLS *tls.Config
+	// VerifyClient checks the certificate of an open connection with the present authorities. TLS
+	// with client certificates requires it.
+	VerifyClient func(chain []*x509.Certificate) error
 	// Ready returns why the node does not serve Kafka clients; nil while it does.
 	Ready func() error
 	// Healthy returns the error that stops the node; nil if there is none.

@@ -100,3 +100,24 @@ func TestFailingIssuer(t *testing.T) {
 		bearerSession(t, a, token)
 	})
 }
+
+// The grant of a token outside of a connection ends with the token, and with its key.
+func TestGrantOfCheckedToken(t *testing.T) {
+	keysTest(t, func(t *testing.T, i *issuer, a *Authenticator, now *time.Time, pass func(time.Duration)) {
+		_, short, _ := a.CheckToken(t.Context(), i.token(claims(*now, nil)))
+		user, long, err := a.CheckToken(t.Context(), i.token(lasting(*now)))
+		if user != "alice" || err != nil || short.Revoked() != nil {
+			t.Fatalf("user %q: %v, %v", user, err, short.Revoked())
+		}
+		if _, _, err := a.CheckToken(t.Context(), i.token(claims(*now, map[string]any{"sub": "a\nb"}))); err == nil {
+			t.Error("a name that Kafka's listeners refuse is accepted")
+		}
+		if pass(2 * time.Hour); short.Revoked() == nil || long.Revoked() != nil {
+			t.Errorf("after the expiry of one token: %v, %v", short.Revoked(), long.Revoked())
+		}
+		i.rotate("second")
+		if pass(time.Hour); long.Revoked() == nil {
+			t.Error("the grant has outlived its key")
+		}
+	})
+}

@@ -45,13 +45,18 @@ func (b *bearer) next(ctx context.Context, message []byte) ([]byte, *identity, e
 }
 
 // CheckToken returns the user of a token outside of a Kafka connection. OAUTHBEARER must be enabled.
-// The error is for the log.
-func (a *Authenticator) CheckToken(ctx context.Context, token string) (user string, err error) {
+// The grant also ends with the token. The error is for the log.
+func (a *Authenticator) CheckToken(ctx context.Context, token string) (user string, _ *Grant, _ error) {
 	who, err := a.tokens.verify(ctx, token)
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
-	return who.user, nil
+	if !printable(who.user) {
+		return "", nil, errors.New("the user name is too long or has control characters")
+	}
+	return who.user, &Grant{what: "the token", exists: func() bool {
+		return who.grant.exists() && !a.opts.Clock.Now().After(who.expires)
+	}}, nil
 }
 
 // parseBearer parses a client's message: n,a=ID,^Aauth=Bearer TOKEN^A^A, in which other pairs may stand beside auth.

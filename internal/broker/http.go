@@ -33,9 +33,11 @@ func (b *Broker) openHTTP(listeners []server.ListenerOptions) (err error) {
 		if o.ClientCertificates {
 			files.ClientAuth = config.CertificateRequested // reads need none
 		}
-		if o.TLS, err = server.CertificateConfig(files, o.Logger); err != nil {
+		certificates, err := server.OpenCertificates(files, o.Logger)
+		if err != nil {
 			return fmt.Errorf("http: %w", err)
 		}
+		o.TLS, o.VerifyClient = certificates.Config(), certificates.VerifyClient
 	} else if (o.Tokens != "" || o.AuthorizeReads && len(o.Passwords) > 0) && !loopback(b.cfg.HTTP) {
 		o.Logger.Warn("clients send their tokens and passwords unencrypted; set http=https://host:port unless the network encrypts them", "address", b.cfg.HTTP)
 	}

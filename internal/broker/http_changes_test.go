@@ -333,6 +333,9 @@ func TestHTTPSAndClientCertificates(t *testing.T) {
 		t.Errorf("the cause %q does not name the client", cause)
 	}
 
+	open := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{certificate}}}
+	defer open.CloseIdleConnections()
+
 	// The same name with another key. TLS refuses it before a handler sees the request.
 	clientFile, clientKey, _ = cert.Write(t, t.TempDir(), "alice", 3)
 	if certificate, err = tls.LoadX509KeyPair(clientFile, clientKey); err != nil {
@@ -346,6 +349,19 @@ func TestHTTPSAndClientCertificates(t *testing.T) {
 	testkit.Eventually(t, "the log has the failed login", func() bool {
 		return strings.Contains(n.log.String(), `mechanism=certificate principal="User:CN=alice"`)
 	})
+
+	// An open connection does not outlive its authority.
+	for _, want := range []int{200, 403} {
+		resp, err := (&http.Client{Transport: open}).Get(base + "/v1/search")
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _ := io.ReadAll(resp.Body)
+		if _ = resp.Body.Close(); resp.StatusCode != want {
+			t.Errorf("on an open connection: status %d, want %d: %s", resp.StatusCode, want, text)
+		}
+		cert.Write(t, filepath.Dir(n.cfg.HTTPClientCA), "other", 4)
+	}
 }
 
 // With access control, the owner of a token needs the same rights as over Kafka, also for a dry run.

@@ -90,10 +90,13 @@ func TestPendingRepliesNeedNoWriteLoop(t *testing.T) {
 			defer mu.Unlock()
 			return len(events) == n
 		})
-		for _, e := range events {
+		mu.Lock()
+		waiting := events
+		events = nil
+		mu.Unlock()
+		for _, e := range waiting {
 			e.end()
 		}
-		events = nil
 		for _, c := range clients {
 			if id, _ := c.receive(); id != round {
 				t.Fatalf("response to request %d, want %d", id, round)
@@ -240,9 +243,12 @@ func TestPendingRepliesAreCanceled(t *testing.T) {
 				c.send(i, produce(9, "t", []byte("records")))
 			}
 			for range 3 {
-				if e := <-events; e.over {
+				e := <-events
+				e.mu.Lock()
+				if e.over {
 					t.Error("a reply is over")
 				}
+				e.mu.Unlock()
 			}
 			if shutdown {
 				if err := s.Shutdown(testkit.Context(t, time.Minute)); err != nil {

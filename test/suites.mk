@@ -70,8 +70,9 @@ lint-scripts:
 	git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity=warning
 	git ls-files -z '*.py' | xargs -0 .cache/clients/ruff/bin/ruff check --quiet --no-cache
 
-# The packages whose code starts goroutines or has locks. `make race` runs all, with all seeds.
-CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' internal | xargs -n 1 dirname | sort -u | sed 's,^,./,')
+# The packages whose code starts goroutines or has locks, but for the simulation of whole clusters,
+# which would take as long as all others. `make race` runs all packages, with all seeds.
+CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' internal | xargs -n 1 dirname | sort -u | sed '/\/sim$$/d; s,^,./,')
 race-concurrent:
 	CGO_ENABLED=1 $(GO) test -race -short -p 3 -skip '^TestS3' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
 

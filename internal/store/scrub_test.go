@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
+	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -169,20 +171,24 @@ func TestScrubRaisesNoFalseAlarm(t *testing.T) {
 	var lines bytes.Buffer
 	s := openStore(t, fs, func(o *Options) {
 		o.Config.Topic.SegmentBytes, o.Config.Topic.IndexIntervalBytes = 16<<10, 1024
-		o.Config.ScrubBytesPerSecond, o.Config.ScrubInterval = 0, time.Nanosecond // only the test's goroutine scrubs
+		o.Config.ScrubBytesPerSecond, o.Config.ScrubInterval = 1<<50, time.Hour
 		o.Logger = slog.New(slog.NewTextHandler(lockedWriter{&mu, &lines}, &slog.HandlerOptions{Level: slog.LevelError}))
 	})
-	s.o.Config.ScrubBytesPerSecond = 1 << 50
 	parts := []*Partition{create(t, s, 1), create(t, s, 2)}
 	stop := make(chan struct{})
 	var wait, writers sync.WaitGroup
 	wait.Go(func() {
-		for {
+		for pass := 0; ; pass++ {
 			select {
 			case <-stop:
-				return
+				if pass >= 3 {
+					return
+				}
 			default:
-				s.scrubPass(nil)
+			}
+			request := strconv.Itoa(pass)
+			for s.ScrubNow(request, nil); s.ScrubState().Request != request && s.failed() == nil; {
+				runtime.Gosched()
 			}
 		}
 	})

@@ -23,9 +23,8 @@ func (d slowReference) Sync() error {
 func TestSlowReferenceDelaysNoOtherStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, vfs.NewMem(1<<30), func(o *Options) { o.FileSize, o.ReferenceBytes = 64<<20, 1000 })
-		var copied, reported int64
-		bulk := Stream{OnDurable: func(end int64) { copied = end }}
-		other := Stream{OnDurable: func(end int64) { reported = end }}
+		var copied, reported atomic.Int64
+		bulk, other := Stream{OnDurable: copied.Store}, Stream{OnDurable: reported.Store}
 		began := time.Now()
 		if _, err := l.Submit(&Entry{Head: []byte("bulk"), Body: make([]byte, 1000), Reference: slowReference(time.Second), Stream: &bulk, End: 1}); err != nil {
 			t.Fatal(err)
@@ -36,16 +35,16 @@ func TestSlowReferenceDelaysNoOtherStream(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			if reported != i+1 || copied != 0 {
-				t.Fatalf("after %v: entry %d: durable up to %d; the bulk up to %d", time.Since(began), i+1, reported, copied)
+			if reported.Load() != i+1 || copied.Load() != 0 {
+				t.Fatalf("after %v: entry %d: durable up to %d; the bulk up to %d", time.Since(began), i+1, reported.Load(), copied.Load())
 			}
 		}
 		if waits := l.Stats().FullWaits; waits != 0 {
 			t.Errorf("%d calls waited for space", waits)
 		}
 		time.Sleep(200 * time.Millisecond)
-		if synctest.Wait(); copied != 1 {
-			t.Errorf("the bulk is durable up to %d", copied)
+		if synctest.Wait(); copied.Load() != 1 {
+			t.Errorf("the bulk is durable up to %d", copied.Load())
 		}
 		if err := l.Close(); err != nil {
 			t.Error(err)

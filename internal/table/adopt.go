@@ -54,7 +54,7 @@ func (c *coordinator) relocate(ctx context.Context, t *iceberg.Table) (*iceberg.
 	}
 	c.log.Info("rewrote the paths of the table", "from", t.Meta.Location, "to", r.Table.Meta.Location)
 	if r.Version < t.Version || r.Dropped > 0 {
-		c.log.Warn("dropped snapshots whose files the bucket lacks; newer records are read from the topic again",
+		c.log.Warn("dropped snapshots whose files the bucket lacks; newer records are read from the topic again, and their data files stay",
 			"lastVersion", t.Version, "usedVersion", r.Version, "olderSnapshots", r.Dropped)
 	}
 	if r.Missing != "" {

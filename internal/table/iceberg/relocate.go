@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,6 +18,11 @@ var (
 	// ErrIncomplete is returned by Relocate if the bucket lacks a file of the table.
 	ErrIncomplete = errors.New("the copy of the table is incomplete")
 )
+
+// keptProperty is the time, in milliseconds since 1970, of the newest data file that Sweep must
+// keep although no snapshot names it. Versions that Relocate has abandoned may be the only ones
+// with records that the topic no longer has, and their manifests may be lost.
+const keptProperty = "chronik.data-kept-until"
 
 // Moved reports whether the table was written at another location: in the bucket of which this one
 // is a copy, or under another name of this bucket.
@@ -46,14 +52,16 @@ type Relocation struct {
 //
 // A store replicates objects in any order. If the current snapshot lacks a file, the error is
 // ErrIncomplete. With partial, a moved table instead continues from the newest version that has all
-// its files or, if there is none, all its manifests. The other errors are those of Append.
+// its files or, if there is none, all its manifests. Sweep then keeps the data files that
+// exist now. The other errors are those of Append.
 func (t *Table) Relocate(ctx context.Context, now time.Time, partial bool) (Relocation, error) {
 	r := &relocator{t: t, present: map[string]bool{}, manifests: map[string]*moved{}}
+	newest := now.UnixMilli() // the store's clock may be ahead
 	for o, err := range t.bucket.List(ctx, t.dir+"/", "") {
 		if err != nil {
 			return Relocation{}, err
 		}
-		r.present[o.Key] = true
+		r.present[o.Key], newest = true, max(newest, o.Modified.UnixMilli())
 	}
 	base, missing, err := r.choose(ctx, partial)
 	if err != nil {
@@ -66,6 +74,9 @@ func (t *Table) Relocate(ctx context.Context, now time.Time, partial bool) (Relo
 	done := Relocation{Table: t, Version: base.Version, Missing: missing, Dropped: len(base.Meta.Snapshots) - len(next.Snapshots)}
 	if !t.Moved() && slices.EqualFunc(next.Snapshots, t.Meta.Snapshots, func(a, b Snapshot) bool { return a.ManifestList == b.ManifestList }) {
 		return done, nil
+	}
+	if base.Version < t.Version || t.Moved() && t.Meta.Properties[keptProperty] != "" { // copies have new times
+		next.Properties[keptProperty] = strconv.FormatInt(newest, 10)
 	}
 	next.LastUpdatedMS = max(now.UnixMilli(), t.Meta.LastUpdatedMS)
 	done.Table, err = t.publish(ctx, next, nil)

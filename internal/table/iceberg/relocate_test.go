@@ -206,6 +206,31 @@ func TestIncompleteCopy(t *testing.T) {
 	}
 }
 
+// TestAbandonedVersionsKeepTheirFiles: the topic may no longer have their records. That also holds
+// in a copy of the copy, whose objects have new times.
+func TestAbandonedVersionsKeepTheirFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, b := copied(t)
+		must(0, b.Delete(t.Context(), dataKey(10)))
+		table := must(Load(t.Context(), b, copiedDir))
+		for _, name := range []string{"file:///c", "file:///d"} {
+			table = must(table.Relocate(t.Context(), time.Now(), true)).Table
+			time.Sleep(time.Second)
+			dataFile(t, b, 200) // of a commit that has failed
+			must(sweepLater(t, table))
+			if _, err := b.Stat(t.Context(), dataKey(11)); err != nil || table.Meta.Properties["last"] != "9" {
+				t.Fatalf("in %s, after file %s, the last intact file: %v", b.name, table.Meta.Properties["last"], err)
+			}
+			if _, err := b.Stat(t.Context(), dataKey(200)); !errors.Is(err, bucket.ErrNotFound) {
+				t.Errorf("a later file that no snapshot names: %v", err)
+			}
+			b = &named{b.Bucket, name, -1}
+			dataFile(t, b, 11)
+			table = must(Load(t.Context(), b, copiedDir))
+		}
+	})
+}
+
 // TestTagWithoutManifests: a tag is not dropped, and its files are not swept.
 func TestTagWithoutManifests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -3,6 +3,7 @@ package iceberg
 import (
 	"context"
 	"path"
+	"strconv"
 	"time"
 
 	"chronik/internal/bucket"
@@ -28,7 +29,7 @@ func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 		if o.Modified.After(last) {
 			last = o.Modified
 		}
-		if !needed[o.Key] && t.sweepable(o.Key) {
+		if !needed[o.Key] && t.sweepable(o.Key) && !t.keeps(o) {
 			unneeded = append(unneeded, o)
 		}
 	}
@@ -53,6 +54,12 @@ func (t *Table) sweepable(key string) bool {
 	}
 	dir, extension := path.Dir(key), path.Ext(key)
 	return dir == t.dir+"/data" && extension == ".parquet" || dir == t.dir+"/metadata" && extension == ".avro"
+}
+
+// keeps reports whether an object may be a data file of an abandoned version; see keptProperty.
+func (t *Table) keeps(o bucket.Object) bool {
+	until, err := strconv.ParseInt(t.Meta.Properties[keptProperty], 10, 64)
+	return err == nil && path.Ext(o.Key) == ".parquet" && o.Modified.UnixMilli() <= until
 }
 
 // needed returns the keys of all files that belong to a snapshot.

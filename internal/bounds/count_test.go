@@ -52,7 +52,11 @@ func (r *fakeReplica) finish(producer kafka.ProducerID, commit bool) {
 		r.aborted = append(r.aborted, log.AbortedTransaction{ProducerID: producer, FirstOffset: first, LastOffset: r.end})
 	}
 	delete(r.open, producer)
-	r.append(record.AppendEndTransaction(nil, producer, 0, record.EndTransaction{}, 1))
+	marker := record.EndTransaction{Type: record.ControlAbort}
+	if commit {
+		marker.Type = record.ControlCommit
+	}
+	r.append(record.AppendEndTransaction(nil, producer, 0, marker, 1))
 }
 
 func (r *fakeReplica) LocalStart() kafka.Offset { return r.local }
@@ -147,6 +151,10 @@ func TestLagWithOpenTransaction(t *testing.T) {
 		r.produce(1, 2, 10)
 		r.produce(2, 3, 10)
 		r.finish(2, true)
+		for range 3 { // more than one read
+			r.produce(2, 2, tallyStep/3)
+		}
+		r.finish(2, false)
 		if got := lag(0); got != 5 {
 			t.Errorf("the lag is %d, want the 5 records", got)
 		}

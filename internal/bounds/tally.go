@@ -1,6 +1,8 @@
 package bounds
 
 import (
+	"maps"
+
 	"chronik/internal/kafka"
 	"chronik/internal/log"
 	"chronik/internal/record"
@@ -14,7 +16,7 @@ const (
 )
 
 // Tally counts the offsets of a range that are not lag: markers, aborted records, and gaps before
-// the first record. It looks only at the headers of batches.
+// the first record. It looks only at markers and at the headers of other batches.
 //
 // A tally reads until it finds a record, so that a range without records has no lag. Then it goes
 // on for a limited size, and only in a log with transactions. All later offsets are lag.
@@ -25,6 +27,9 @@ type Tally struct {
 
 	transactions bool
 	bytes        int
+	// undecided is the lag in each transaction whose marker is still to come. After an open
+	// transaction, fetches do not say which ones are aborted.
+	undecided map[kafka.ProducerID]int64
 }
 
 // Done reports whether the tally needs no more batches.
@@ -53,6 +58,9 @@ func (t *Tally) Pass(to kafka.Offset) {
 // the transactions that the fetch returned, sorted by their first offsets.
 func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
 	open := map[kafka.ProducerID]bool{} // aborted transactions whose marker is still to come
+	undecided := map[kafka.ProducerID]int64{}
+	maps.Copy(undecided, t.undecided) // other requests may use a copy of the tally
+	t.undecided = undecided
 	for len(batches) >= record.HeaderSize && t.Next < t.End {
 		b := record.Batch(batches)
 		if b.Magic() != 2 || b.Size() < record.HeaderSize { // Kafka's older formats have no transactions
@@ -64,7 +72,11 @@ func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
 			open[aborted[0].ProducerID] = true
 		}
 		if b.Control() {
+			if n := undecided[b.ProducerID()]; n > 0 && aborts(b) {
+				t.Skipped += n
+			}
 			delete(open, b.ProducerID())
+			delete(undecided, b.ProducerID())
 		}
 		t.transactions = t.transactions || b.Transactional()
 		t.Pass(b.BaseOffset())
@@ -72,8 +84,19 @@ func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
 		if b.Control() || b.Count() == 0 || b.Transactional() && open[b.ProducerID()] {
 			t.Skipped += int64(next - t.Next)
 		} else if next > t.Next {
-			t.Found = true
+			if t.Found = true; b.Transactional() {
+				undecided[b.ProducerID()] += int64(next - t.Next)
+			}
 		}
 		t.Next = next
 	}
+}
+
+// aborts reports whether b begins with a whole marker that aborts a transaction.
+func aborts(b record.Batch) bool {
+	if b.Size() > len(b) || b.Codec() != record.None {
+		return false
+	}
+	m, _, ok, err := new(record.Codecs).ReadEndTransaction(b[:b.Size()])
+	return err == nil && ok && m.Type == record.ControlAbort
 }

@@ -29,7 +29,8 @@ type SearchView struct {
 	// WithoutIndex are the topics without chronik.search=true, of which all records were read.
 	WithoutIndex []string `json:"without_index"`
 	Milliseconds float64  `json:"milliseconds"` // duration of the search
-	// Hints are sentences about parts of the query that are probably meant otherwise.
+	// Hints are sentences about parts of the query that are probably meant otherwise, and about
+	// records that an open transaction holds back.
 	Hints []string `json:"hints,omitempty"`
 }
 

@@ -144,6 +144,8 @@ func (c *scan) begin(ctx context.Context) (err error) {
 	p.To = max(min(p.To, o.LastStable), p.From)
 	if c.q.Expression(p.Partition).IsNone() {
 		p.From, p.To = max(asked.From, 0), max(asked.From, 0)
+	} else {
+		c.answer.Held = asked.To < 0 && o.LastStable < o.HighWatermark
 	}
 	c.answer.From, c.answer.To, c.local = p.From, p.To, o.LocalStart
 	if c.wide = asked.From < 0 && c.ask.Since != NoTime && p.From < p.To; !c.wide {

@@ -19,6 +19,7 @@ type fakeLog struct {
 	leader  kafka.BrokerID
 	start   kafka.Offset
 	end     kafka.Offset // also the last stable offset
+	held    kafka.Offset // number of offsets after end, in and after an open transaction
 	batches []record.Batch
 	epochs  []kafka.EpochOffset // with their starts
 	aborted []log.AbortedTransaction
@@ -181,7 +182,7 @@ func (v view) Snapshot(epoch kafka.LeaderEpoch) (replica.Snapshot, error) {
 	if epoch != kafka.NoLeaderEpoch && epoch < v.epoch() {
 		return replica.Snapshot{}, kafka.ErrFencedLeaderEpoch
 	}
-	return replica.Snapshot{LogStart: v.start, LocalStart: v.localStart(), LastStable: v.end, HighWatermark: v.end, LogEnd: v.end, LeaderEpoch: v.epoch()}, nil
+	return replica.Snapshot{LogStart: v.start, LocalStart: v.localStart(), LastStable: v.end, HighWatermark: v.end + v.held, LogEnd: v.end + v.held, LeaderEpoch: v.epoch()}, nil
 }
 
 func (v view) Fetch(r replica.FetchRequest) (res replica.FetchResult, err error) {

@@ -55,6 +55,8 @@ type PartAnswer struct {
 	Read     int64        `json:"read"` // offsets whose records were compared; the index excluded the others
 	Missing  []Missing    `json:"missing"`
 	Error    string       `json:"error"` // why the search did not start or continue
+	// Held says that an open transaction begins at To, and hides all later records.
+	Held bool `json:"held,omitempty"`
 }
 
 // Missing is a range of offsets that could not be searched.

@@ -48,7 +48,7 @@ type Result struct {
 	More    bool // there may be more matching records: a limit was reached
 	Covered []Covered
 	Missing []Missing // ranges that could not be searched
-	Hints   []string  // see query.Query.Hints
+	Hints   []string  // about the query (query.Query.Hints), and about open transactions
 	Time    time.Duration
 }
 
@@ -78,6 +78,7 @@ type partition struct {
 	read     int64
 	missing  []Missing
 	done     bool
+	held     bool      // an open transaction begins at to
 	heard    time.Time // of the last answer without an error
 	stalls   int       // calls in which it was the first, and in which nothing advanced
 }
@@ -129,8 +130,22 @@ func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 		return nil, err
 	}
 	result := r.result(s.o.Clock.Now().Sub(start))
-	result.Hints = q.Hints()
+	result.Hints = slices.Concat(q.Hints(), r.heldHints())
 	return result, nil
+}
+
+// heldHints names the partitions whose last records an open transaction has kept from the search.
+func (r *running) heldHints() []string {
+	held := slices.DeleteFunc(slices.Clone(r.parts), func(p *partition) bool { return !p.held })
+	if len(held) == 0 || r.Oldest && r.more {
+		return nil
+	}
+	p := held[0]
+	hint := fmt.Sprintf("an open transaction holds back the records of %s/%d from offset %d on", p.topic, p.left.Partition, p.to)
+	if len(held) > 1 {
+		hint += fmt.Sprintf(", one of %d such partitions", len(held))
+	}
+	return []string{hint + "; they were not searched"}
 }
 
 // round asks the leaders of all partitions that are not done. waits is set if none of them made progress.
@@ -220,7 +235,7 @@ func (s *Service) call(ctx context.Context, to kafka.BrokerID, q *Request) (*Ans
 // take adds an answer.
 func (p *partition) take(a *PartAnswer) {
 	if p.to < 0 { // -1 again if the leader had no time for it
-		p.to = a.To
+		p.to, p.held = a.To, a.Held
 	}
 	if p.left.From < 0 && a.From >= 0 { // the log's start, until the leader knows where the time range begins
 		p.from = a.From

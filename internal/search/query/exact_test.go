@@ -145,6 +145,7 @@ func TestHints(t *testing.T) {
 		"a -b": "write NOT b", "a !b": "write NOT b", "a -level:info": "write NOT level:info",
 		"n!=5": "write NOT n=5", "n !=5": "write NOT FIELD=5", "n<>5": "write NOT n=5", "n==5": "write n=5",
 		"n>5": "write n:>5", "n<=5": "write n:<=5", "n:[1 TO 5]": "amount:5..9",
+		"n:!=5": "write NOT n:5", "o.level:-info": "write NOT o.level:info", "n:-5": "write n:-5..-5", "n:-5..-5": "",
 		`a OR b`: "", `a "or" b`: "", `a "-b"`: "", "gateway-7 -5": "", "state:or": "", "n:>=5": "", `"n!"=5`: "", "a->b": "", "id=YQ==": "",
 	} {
 		q, err := Parse(query)
@@ -154,6 +155,14 @@ func TestHints(t *testing.T) {
 		found := slices.ContainsFunc(q.Hints(), func(h string) bool { return strings.Contains(h, want) })
 		if found != (want != "") {
 			t.Errorf("%s has the hints %q, want %q", query, q.Hints(), want)
+		}
+	}
+}
+
+func TestMinusBeforeGroup(t *testing.T) {
+	for _, query := range []string{`a -"b c"`, "a -(b OR c)", "!(a)"} {
+		if _, err := Parse(query); err == nil || !strings.Contains(err.Error(), "write NOT") {
+			t.Errorf("%s: %v", query, err)
 		}
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"chronik/internal/search/text"
 )
 
 // hintsMax is the number of hints for one query.
@@ -25,9 +27,8 @@ func (p *parser) hint(format string, args ...any) {
 // doubtWord adds hints for a word without quotes, which begins at start.
 func (p *parser) doubtWord(start int, given string) {
 	if start > 0 && p.text[start-1] == ':' { // the value of a field
-		if strings.HasPrefix(given, "[") {
-			p.hint("brackets are ignored; a range of numbers is written amount:5..9")
-		}
+		name := p.text[strings.LastIndexAny(p.text[:start], " \t\r\n()\"")+1 : start-1]
+		p.doubtValue(cmp.Or(name, "FIELD"), given)
 		return
 	}
 	if upper := strings.ToUpper(given); upper == "AND" || upper == "OR" || upper == "NOT" {
@@ -36,6 +37,20 @@ func (p *parser) doubtWord(start int, given string) {
 		p.hint("%q finds records with %s; to exclude them, write NOT %s", given, rest, rest)
 	} else if i := strings.IndexAny(given, "<>"); i > 0 && i+1 < len(given) && !p.name.known() {
 		p.doubtComparison(given[:i], given[i:])
+	}
+}
+
+// doubtValue adds hints for a word without quotes that follows the colon of a field.
+func (p *parser) doubtValue(name, given string) {
+	_, isNumber := text.NumberOf([]byte(given))
+	_, isNegated := negated(given)
+	switch rest := strings.TrimLeft(given, "!=-"); {
+	case strings.HasPrefix(given, "["):
+		p.hint("brackets are ignored; a range of numbers is written amount:5..9")
+	case isNumber && given[0] == '-':
+		p.hint("%q also finds %s; for this number, write %s:%[1]s..%[1]s", given, rest, name)
+	case isNegated || strings.HasPrefix(given, "!"):
+		p.hint("%q finds records with %s; to exclude them, write NOT %s:%[2]s", given, rest, name)
 	}
 }
 

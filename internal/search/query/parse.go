@@ -159,9 +159,10 @@ func (p *parser) term() (condition, error) {
 		return nil, p.fail(p.at, "a condition is missing before the parenthesis")
 	}
 	start := p.at
-	if word, _, _ := strings.Cut(p.text[start:], " "); operators[word] != "" {
+	if word := p.run(); operators[word] != "" {
 		return nil, p.fail(start, "there is no operator %s; write %s", word, operators[word])
 	}
+	p.at = start
 	var path []string
 	if p.text[p.at] == '"' {
 		quoted, err := p.quoted()

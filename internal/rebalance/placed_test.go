@@ -99,3 +99,11 @@ func TestResizeOfPlacedReplicas(t *testing.T) {
 		t.Errorf("3 replicas: %v", err)
 	}
 }
+
+// An emptied broker that is down needs no release to take a lost replica: it only has to return.
+func TestLostReplicaWaitsForEmptiedBroker(t *testing.T) {
+	c := parseCluster(t, "broker 1\nbroker 2 lost\nbroker 4 fenced\ntopic orders assignment=1,2")
+	if got := describe(Make(withRecords(c, emptied(4)))); !strings.Contains(got, "waits for one of the brokers [4]") {
+		t.Errorf("the plan is %q", got)
+	}
+}

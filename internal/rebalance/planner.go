@@ -263,7 +263,7 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 				part.moving = true // later goals would delay the move, and run although an operator has stopped them
 				continue
 			}
-			if later := p.later(part); len(later) > 0 {
+			if later := p.later(part, from); len(later) > 0 {
 				p.stay(part, from, later, "the replica of broker %d waits for one of the brokers %v, which are fenced, slow or shutting down", id, later)
 				continue
 			}
@@ -295,9 +295,10 @@ func complete(m *metadata.Partition) []kafka.BrokerID {
 }
 
 // later returns the brokers that will take a replica of the partition once they are live and their disks are not slow.
-func (p *planner) later(part *partition) (ids []kafka.BrokerID) {
+func (p *planner) later(part *partition, from *broker) (ids []kafka.BrokerID) {
 	for _, b := range p.brokers {
-		if !b.leaves && !b.serves && !b.cordoned && !b.emptied && !slices.Contains(part.to, b.id) {
+		wanted := !b.emptied || from.gone || from.successor == b.id // see reserve
+		if !b.leaves && !b.serves && !b.cordoned && wanted && !slices.Contains(part.to, b.id) {
 			ids = append(ids, b.id)
 		}
 	}

@@ -46,6 +46,7 @@ one of their nodes drains or is lost. That needs cluster level 8.`,
 				if err := c.checkMove(cmd, topic, partition, to); err != nil {
 					return err
 				}
+				c.notePlacedLevel(cmd)
 			}
 			if err := c.startMove(cmd, topic, partition, to); err != nil || !wait {
 				return err

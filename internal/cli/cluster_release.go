@@ -186,3 +186,12 @@ func addPlaced(ctx context.Context, client *kgo.Client, topics []topicDescriptio
 	}
 	return nil
 }
+
+// notePlacedLevel warns if the cluster's level is too low to keep what an operator places.
+func (c *clusterFlags) notePlacedLevel(cmd *cobra.Command) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, stopStatusMax))
+	defer cancel()
+	if v, err := c.status(ctx); err == nil && v.Level > 0 && v.Level < metadata.PlacedLevel { // a move needs no HTTP
+		note(cmd, "at level %d, the cluster may undo this move; to keep it, first run 'chronik cluster upgrade', or 'chronik cluster rebalance --stop'", v.Level)
+	}
+}

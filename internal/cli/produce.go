@@ -176,7 +176,11 @@ func runProduce(cmd *cobra.Command, c *clientFlags, p *produceFlags, topic strin
 	if errors.Is(err, errStopped) {
 		err = nil // flush returns the cause
 	}
-	err = errors.Join(err, d.flush())
+	unflushed := d.flush()
+	if n := d.acked(); err != nil && unflushed == nil && n > 0 { // the user is about to repeat the command
+		err = fmt.Errorf("%w\nproduced %s before this error", err, counted(int(n), "record"))
+	}
+	err = errors.Join(err, unflushed)
 	stop()
 	if interrupted {
 		err = errors.Join(fmt.Errorf("interrupted before the end of the input, after %s", counted(int(d.acked()), "record")), err)

@@ -179,7 +179,7 @@ func isBlank(line []byte) bool { return len(bytes.TrimSpace(line)) == 0 }
 // readJSON sends each JSON object as a record.
 func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name string, send sender) error {
 	records := newJSONRecords(text, p.maxRecord)
-	doubted := false
+	doubted, hinted := false, false
 	for {
 		r, line, err := records.next()
 		at := place{name, line}
@@ -192,6 +192,10 @@ func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name 
 		if ms := r.Timestamp.UnixMilli(); !doubted && !r.Timestamp.IsZero() && maybeSeconds(ms) {
 			doubted = true
 			note(cmd, "%v: timestamp %d is in %s; use milliseconds, not seconds", at, ms, r.Timestamp.UTC().Format("January 2006"))
+		}
+		if records.empty && !hinted {
+			hinted = true
+			note(cmd, "%v has no key and no value, so its record is empty. %s", at, plainJSONHint)
 		}
 		if err := send(r, at); err != nil {
 			return err

@@ -165,7 +165,7 @@ func TestJSONOfOtherTools(t *testing.T) {
 			{Key: []byte{}, Value: []byte("v"), Partition: 1, Timestamp: at, Headers: []kgo.RecordHeader{header("a", "1"), {Key: "b"}, header("a", "3")}},
 			{Partition: 1, Timestamp: at, Headers: []kgo.RecordHeader{header("a", "1"), header("a", "3"), {Key: "b"}}},
 		}},
-		"plain": {`{"key": "k", "value": {"b": 1, "a": [1.0, "x"]}, "headers": {"z": "1", "a": 2, "z": null}} {"value": 3} {} {"headers": []} {"headers": null}`, []*kgo.Record{
+		"plain": {`{"key": "k", "value": {"b": 1, "a": [1.0, "x"]}, "headers": {"z": "1", "a": 2, "z": null}} {"value": 3} {"key": null} {"key": null, "headers": []} {"value": null, "headers": null}`, []*kgo.Record{
 			{Key: []byte("k"), Value: []byte(`{"b":1,"a":[1.0,"x"]}`), Partition: -1, Headers: []kgo.RecordHeader{header("z", "1"), header("a", "2"), {Key: "z"}}},
 			{Value: []byte("3"), Partition: -1}, {Partition: -1}, {Partition: -1}, {Partition: -1},
 		}},

@@ -42,6 +42,8 @@ type jsonInput struct {
 // wholeNumber is a number that some programs write as text or with a fraction of zero: 3, "3" or 3.0. Null is the same as no number.
 type wholeNumber struct{ json.RawMessage }
 
+var errNotWhole = errors.New("want a whole number")
+
 // value returns the number, up to highest. given is false if there is none.
 func (w wholeNumber) value(field string, highest int64) (n int64, given bool, err error) {
 	text := string(bytes.Trim(w.RawMessage, `"`))
@@ -51,7 +53,7 @@ func (w wholeNumber) value(field string, highest int64) (n int64, given bool, er
 	if n, err = strconv.ParseInt(text, 10, 64); err != nil {
 		f, _, err := big.ParseFloat(text, 10, 128, big.ToNearestEven)
 		if err != nil || !f.IsInt() {
-			return 0, false, fmt.Errorf("%s: want a whole number, not %s", field, w.RawMessage)
+			return 0, false, fmt.Errorf("%s: %w, not %s", field, errNotWhole, w.RawMessage)
 		}
 		var exact big.Accuracy
 		if n, exact = f.Int64(); exact != big.Exact {
@@ -262,6 +264,7 @@ type jsonRecords struct {
 	decoder *json.Decoder
 	text    *countedLines
 	inArray bool
+	empty   bool // the last object has no key, value or headers
 }
 
 func newJSONRecords(in io.Reader, maxBytes int) *jsonRecords {
@@ -278,10 +281,15 @@ func (j *jsonRecords) next() (*kgo.Record, int, error) {
 		return nil, line, explainJSON(err)
 	}
 	var input jsonInput
+	first, _ := j.peek()
 	if err := j.decoder.Decode(&input); err != nil {
-		return nil, line, hintPlainJSON(err)
+		return nil, line, hintPlainJSON(err, first)
 	}
 	r, err := input.record()
+	if errors.Is(err, errNotWhole) {
+		err = fmt.Errorf("%w\n%s", err, plainJSONHint)
+	}
+	j.empty = err == nil && r.Key == nil && r.Value == nil && len(r.Headers) == 0 && !input.Key.given && !input.Value.given
 	return r, line, err
 }
 
@@ -324,10 +332,12 @@ func (j *jsonRecords) peek() (next byte, skipped int64) {
 	return 0, 0
 }
 
-// hintPlainJSON is explainJSON with a hint for valid JSON that is probably meant as the value.
-func hintPlainJSON(err error) error {
+// hintPlainJSON is explainJSON with a hint for input that is probably meant as the value. first is
+// its first character.
+func hintPlainJSON(err error, first byte) error {
 	var kind *json.UnmarshalTypeError
-	if errors.As(err, &kind) && kind.Field == "" || strings.HasPrefix(err.Error(), unknownField) {
+	var syntax *json.SyntaxError
+	if errors.As(err, &kind) && kind.Field == "" || errors.As(err, &syntax) && first != '{' || strings.HasPrefix(err.Error(), unknownField) {
 		return fmt.Errorf("%w\n%s", explainJSON(err), plainJSONHint)
 	}
 	return explainJSON(err)

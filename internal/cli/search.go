@@ -44,6 +44,17 @@ const queryHelp = `
 
 Letters match in any case. Put the query in single quotes, so that the shell does not change it.`
 
+// quotedQuery adds a hint to the error for too many arguments.
+func quotedQuery(check cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		err := check(cmd, args)
+		if err != nil && len(args) > 1 {
+			return fmt.Errorf("%w; put the query in single quotes: 'a OR b'", err)
+		}
+		return err
+	}
+}
+
 func newSearch() *cobra.Command {
 	s := &searchFlags{}
 	cmd := &cobra.Command{
@@ -56,7 +67,7 @@ With the topic configuration chronik.search=true, an index makes searches fast. 
 are read. The exit code is 1 if something could not be searched.`,
 		Example: `  chronik search orders 'timeout AND customer:42' --since 2h
   chronik search orders 'level:error NOT retry' --limit 10 --format json`,
-		Args: cobra.RangeArgs(1, 2),
+		Args: quotedQuery(cobra.RangeArgs(1, 2)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			query := url.Values{"topic": {args[0]}}
 			if len(args) > 1 {
@@ -91,7 +102,7 @@ begin with __ are left out.
 ` + queryHelp,
 		Example: `  chronik trace key=4711
   chronik trace 'header.trace-id=0af7651916cd43dd' --since 1h --topic orders,payments`,
-		Args: cobra.ExactArgs(1),
+		Args: quotedQuery(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return s.run(cmd, "/v1/trace", url.Values{"query": args, "topic": topics})
 		},

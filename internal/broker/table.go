@@ -16,7 +16,7 @@ func (b *Broker) openTables() error {
 		return nil
 	}
 	o := table.Options{
-		NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, Config: b.live, Bucket: b.backups.Guarded(),
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, Barrier: b.controller.Barrier, Config: b.live, Bucket: b.backups.Guarded(),
 		Log: table.Replicas{Manager: b.replicas}, Fenced: b.backups.Fenced, Clock: b.deps.Clock, Logger: b.log.With("component", "table"),
 	}
 	if strings.HasPrefix(b.cfg.Bucket, "s3:") {

@@ -32,8 +32,9 @@ type cluster struct {
 	bus    *metadata.Bus
 	mu     *state
 
-	schemas registry.Schemas
-	view    func(kafka.BrokerID) bucket.Bucket // what a new process of a node sees; nil for the bucket itself
+	isolated error // of barriers, if bus has old metadata
+	schemas  registry.Schemas
+	view     func(kafka.BrokerID) bucket.Bucket // what a new process of a node sees; nil for the bucket itself
 }
 
 type state struct {
@@ -84,7 +85,7 @@ func (c *cluster) start(id kafka.BrokerID) *Service {
 	}
 	s := New(Options{
 		NodeID: id, Metadata: c.bus, Config: config.NewLive(config.Default()), Bucket: b, Log: &nodeLog{c, id}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
-		Schemas: c.schemas,
+		Schemas: c.schemas, Barrier: func(context.Context) error { return c.isolated },
 		Fenced: func() error {
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -264,7 +264,7 @@ func (c *coordinator) fresh(now time.Time) bool {
 // load reads the table's last version, unless this coordinator has written it.
 func (c *coordinator) load(ctx context.Context) error {
 	now := c.s.o.Clock.Now()
-	if c.table != nil && c.fresh(now) {
+	if c.table != nil && c.fresh(now) && !c.superseded(ctx) {
 		return nil
 	}
 	t, err := iceberg.Load(ctx, c.s.o.Bucket, c.dir)
@@ -279,11 +279,15 @@ func (c *coordinator) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	next, err := decodeOffsets(t.Meta.Properties[offsetsProperty])
+	next, epochs, err := progress(t)
 	if err != nil {
-		return fmt.Errorf("property %s of %s: %w", offsetsProperty, t.MetadataLocation(), err)
+		return err
 	}
-	c.table, c.next, c.epochs, c.loadedAt, c.hinted = t, next, decodeEpochs(t.Meta.Properties[epochsProperty], next), now, 0
+	c.table, c.next, c.epochs, c.loadedAt, c.hinted = t, next, epochs, now, 0
+	if err := c.undoForeign(ctx); err != nil {
+		c.table = nil
+		return err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.Version > 0 && c.mu.status.Rows == 0 {

@@ -107,6 +107,7 @@ type history struct {
 func (h *history) run(t *testing.T) {
 	frozen := *h.cluster
 	frozen.bus = metadata.NewBus(h.bus.Image(), 0) // broker 1 leads for ever
+	frozen.isolated = errors.New("no controller")
 	zombie := frozen.start(1)
 	for id := range kafka.BrokerID(3) {
 		h.start(id + 1)

@@ -41,9 +41,11 @@ type Options struct {
 		Image() *metadata.Image
 		Subscribe(name string, after metadata.Offset) *metadata.Cursor
 	}
-	Config *config.Live
-	Bucket bucket.Bucket
-	Log    Log
+	// Barrier is metadata.Store.Barrier.
+	Barrier func(context.Context) error
+	Config  *config.Live
+	Bucket  bucket.Bucket
+	Log     Log
 	// Call calls the method Table of another node.
 	Call func(ctx context.Context, to kafka.BrokerID, body []byte) ([]byte, error)
 	// ClientConfig is what query engines need to read the bucket, apart from credentials, with the names of Iceberg's properties.

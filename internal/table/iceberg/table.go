@@ -138,6 +138,20 @@ func load(ctx context.Context, b bucket.Bucket, dir string, version int) (*Table
 	return t, nil
 }
 
+// Previous returns the version before this one. The error is bucket.ErrNotFound if it was deleted.
+func (t *Table) Previous(ctx context.Context) (*Table, error) {
+	return load(ctx, t.bucket, t.dir, t.Version-1)
+}
+
+// Superseded reports whether the next version exists.
+func (t *Table) Superseded(ctx context.Context) (bool, error) {
+	_, err := t.bucket.Stat(ctx, versionKey(t.dir, t.Version+1))
+	if errors.Is(err, bucket.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // MetadataLocation returns the address of the version's metadata.
 func (t *Table) MetadataLocation() string {
 	return t.Meta.Location + strings.TrimPrefix(versionKey(t.dir, t.Version), t.dir)

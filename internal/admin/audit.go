@@ -37,7 +37,8 @@ type ReplicaView struct {
 	Verified  *time.Time     `json:"verified"` // when all checksums were last compared; null if not since the start
 	Damaged   []DamageView   `json:"damaged"`  // not served
 	Repairing bool           `json:"repairing"`
-	Repaired  *time.Time     `json:"repaired"` // the last repair; null if there was none
+	Alone     bool           `json:"only_replica,omitempty"` // nothing can repair it
+	Repaired  *time.Time     `json:"repaired"`               // the last repair; null if there was none
 	Repairs   int            `json:"repairs"`
 	Compared  []ComparedView `json:"compared"` // only of the leader: the other replicas
 	SetAside  bool           `json:"set_aside"`
@@ -120,7 +121,7 @@ func startAudit(ctx context.Context, c *changeRequest, body *AuditScope) (v Resu
 func replicaView(p *replica.Partition) ReplicaView {
 	a := p.Audit()
 	v := ReplicaView{Topic: p.Topic(), Partition: p.ID().Partition, Leader: a.Leads, Verified: timeOrNull(a.Verified), Damaged: []DamageView{}, Repairing: a.Repairing,
-		Repaired: timeOrNull(a.Repaired), Repairs: a.Repairs, Compared: []ComparedView{}, SetAside: a.SetAside}
+		Alone: a.Alone, Repaired: timeOrNull(a.Repaired), Repairs: a.Repairs, Compared: []ComparedView{}, SetAside: a.SetAside}
 	for _, d := range a.Damaged {
 		v.Damaged = append(v.Damaged, DamageView{d.First, d.End, d.File, d.Reason})
 	}

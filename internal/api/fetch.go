@@ -246,7 +246,9 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 				e.pending = true // most clients ask again at once
 				return
 			}
-			f.h.Logger.Error("fetch failed", "topic", e.topic, "partition", e.key.partition, "offset", e.from, "error", err)
+			if suppressed, ok := f.h.fetchFailures.Allow(e.partition.ID(), f.h.Clock.Now()); ok { // consumers retry for ever
+				f.h.Logger.Error("fetch failed", "topic", e.topic, "partition", e.key.partition, "offset", e.from, "error", err, "suppressed", suppressed)
+			}
 		}
 		return
 	}

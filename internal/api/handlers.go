@@ -48,6 +48,7 @@ type Handlers struct {
 
 	fetchSessions fetchSessions
 	fetchEntries  fetchEntries
+	fetchFailures clock.LogLimit[kafka.TopicPartition]
 	barriers      barriers
 	asked         func(Ask) // for tests
 }

@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"path"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -45,5 +48,34 @@ func TestFetchFindsDamage(t *testing.T) {
 	testkit.Eventually(t, "the repair", func() bool { return position() > 0 })
 	if _, metrics := c.nodes[leader].get(t, "/metrics"); !strings.Contains(metrics, "chronik_store_damaged_ranges_total 1") {
 		t.Error("the damage is not counted")
+	}
+}
+
+// TestDamageInTieredTopic: the only replica cannot be repaired, but the bucket has the records.
+func TestDamageInTieredTopic(t *testing.T) {
+	t.Parallel()
+	d := newDoomed(t, "log.scrub.bytes.per.second=0")
+	set := map[string]*string{"remote.storage.enable": new("true")}
+	_, err := kadm.NewClient(d.client).CreateTopic(d.ctx, 1, 1, set, "payments")
+	d.must(err)
+	produceAll(t, closing(t, d.testNode, kgo.ProducerBatchCompression(kgo.NoCompression())), "payments", 100_000, 100_003)
+	id := d.Image().Topic("payments").TopicPartition(0)
+	d.must(d.flushPartition(d.ctx, id))
+	name := path.Join(d.cfg.DataDir, "partitions", id.String(), fmt.Sprintf("%020d.log", 0))
+	content, err := os.ReadFile(name)
+	d.must(err)
+	d.must(os.WriteFile(name, bytes.Replace(content, []byte("100001"), []byte("900001"), 1), 0o600))
+	later := time.Now().Add(time.Second) // than the append, however quickly the test has got here
+	d.must(os.Chtimes(name, later, later))
+	testkit.Eventually(t, "the damage", func() bool {
+		consumer := closing(t, d.testNode, kgo.ConsumeTopics("payments"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		defer consumer.Close()
+		consumer.PollFetches(d.ctx)
+		_, audit := d.get(t, "/v1/audit")
+		return strings.Contains(audit, `"repairing": true`) && strings.Contains(audit, `"only_replica": true`)
+	})
+	consumer := closing(t, d.testNode, kgo.ConsumeTopics("payments"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableFetchCRCValidation())
+	if seen := consumeSet(t, consumer, 3); seen["100001"] != 1 {
+		t.Errorf("consumed %v", seen)
 	}
 }

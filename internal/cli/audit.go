@@ -104,7 +104,9 @@ func damageOf(r *admin.ReplicaView) string {
 	for _, d := range r.Damaged {
 		all = append(all, fmt.Sprintf("%d-%d", d.First, d.End-1))
 	}
-	if r.Repairing {
+	if r.Repairing && r.Alone {
+		all = append(all, "no other replica can repair it")
+	} else if r.Repairing {
 		all = append(all, "being repaired")
 	}
 	if len(all) == 0 {

@@ -69,6 +69,7 @@ type Audit struct {
 	Verified  time.Time // when all checksums were last compared; zero if not yet
 	Damaged   []log.Damage
 	Repairing bool      // it is damaged, or does not have all its former records again
+	Alone     bool      // there is no other replica to repair it from
 	Repaired  time.Time // the last repair; zero if there was none
 	Repairs   int
 	SetAside  bool // damaged files are kept until the replica is in sync
@@ -80,6 +81,9 @@ type Audit struct {
 func (p *Partition) Audit() Audit {
 	a := Audit{Verified: p.disk.Scrubbed(), Damaged: p.disk.Damaged(), Repairing: p.damaged.Load(), SetAside: p.disk.Aside()}
 	_, _, a.Leads = p.Leader()
+	p.mu.Lock()
+	a.Alone = p.mu.meta != nil && len(p.mu.meta.Replicas) == 1
+	p.mu.Unlock()
 	if found := p.audit.Load(); found != nil {
 		found.Lock()
 		defer found.Unlock()

@@ -58,7 +58,13 @@ func (p *Partition) fetch(r FetchRequest) (FetchResult, error) {
 	if r.From < s.LocalStart {
 		return p.fetchRemote(r, res, limit)
 	}
-	return p.fetchSlice(r, res, limit)
+	local, err := p.fetchSlice(r, res, limit)
+	if errors.Is(err, kafka.ErrCorruptMessage) { // the bucket may have an intact copy
+		if remote, failed := p.fetchRemote(r, res, limit); failed == nil {
+			return remote, nil
+		}
+	}
+	return local, err
 }
 
 // fetchSlice reads below the high watermark. The records and the aborted transactions must be of the same state of the log:

@@ -79,7 +79,7 @@ func logStart(t *metadata.Tier, local kafka.Offset) kafka.Offset {
 	return t.Start
 }
 
-// fetchRemote reads below the local start.
+// fetchRemote reads below the local start, or what is damaged in the files.
 func (p *Partition) fetchRemote(r FetchRequest, res FetchResult, limit kafka.Offset) (FetchResult, error) {
 	t := p.tier.Load()
 	if t.Empty() || r.From >= t.End {

@@ -36,11 +36,11 @@ some of them are down, replicas that they have to take move once they return.`,
 			if err != nil {
 				return err
 			}
-			if err := plan.CheckDrain(kafka.BrokerID(id)); err != nil {
-				return err
-			}
 			if dryRun {
 				return c.printDrain(cmd, plan, id)
+			}
+			if err := plan.CheckDrain(kafka.BrokerID(id)); err != nil {
+				return err
 			}
 			if err := c.setDrain(cmd, id, true); err != nil {
 				return err

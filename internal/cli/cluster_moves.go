@@ -293,9 +293,10 @@ func staysOn(id int32) func(admin.UnmetView) bool {
 	}
 }
 
-// printDrain prints the plan of a drain, and whether it would empty the node.
+// printDrain prints the plan of a drain, and whether it would empty the node. It fails if the drain
+// would be refused.
 func (c *clusterFlags) printDrain(cmd *cobra.Command, v *admin.BalanceView, id int32) error {
-	if err := c.printPlan(cmd, v); err != nil {
+	if err := errors.Join(c.printPlan(cmd, v), v.CheckDrain(kafka.BrokerID(id))); err != nil {
 		return err
 	}
 	p := &lines{w: cmd.OutOrStdout()}

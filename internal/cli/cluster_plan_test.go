@@ -33,3 +33,17 @@ func TestPlanWithoutMoves(t *testing.T) {
 		}
 	}
 }
+
+// TestPlanOfRefusedDrain: a dry run names every partition that blocks the drain, and fails.
+func TestPlanOfRefusedDrain(t *testing.T) {
+	plan := &admin.BalanceView{Brokers: []admin.LoadView{{ID: 4, Replicas: 9}}}
+	for partition := range int32(9) {
+		plan.Unmet = append(plan.Unmet, admin.UnmetView{Topic: "orders", Partition: partition, Goal: "evacuate", Broker: new(kafka.BrokerID(4))})
+	}
+	var out strings.Builder
+	cmd := &cobra.Command{}
+	cmd.SetOut(&out)
+	if err := new(clusterFlags).printDrain(cmd, plan, 4); err == nil || !strings.Contains(out.String(), "orders/8") {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}

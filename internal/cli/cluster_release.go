@@ -132,8 +132,10 @@ func placedText(v *admin.PlacedView) string {
 	if partitions > 0 {
 		parts = append(parts, counted(partitions, "partition")+" of "+someOf(names))
 	}
-	for _, id := range v.Emptied {
-		parts = append(parts, fmt.Sprintf("the emptied node %d", id))
+	if len(v.Emptied) == 1 {
+		parts = append(parts, "the emptied node "+idsOf(v.Emptied))
+	} else if len(v.Emptied) > 1 {
+		parts = append(parts, "the emptied nodes "+idsOf(v.Emptied))
 	}
 	return strings.Join(parts, ", and ")
 }

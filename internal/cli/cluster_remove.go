@@ -250,11 +250,11 @@ func (r *removal) drain(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if err := plan.CheckDrain(kafka.BrokerID(r.node)); err != nil {
-		return err
-	}
 	if r.dryRun {
 		return r.c.printDrain(cmd, plan, r.node)
+	}
+	if err := plan.CheckDrain(kafka.BrokerID(r.node)); err != nil {
+		return err
 	}
 	if err := r.c.alterMember(cmd, r.node, map[string]string{metadata.DrainKey: "true", metadata.DrainToKey: fmt.Sprint(r.to)}); err != nil {
 		return err

@@ -88,7 +88,8 @@ no lag ("-"), and what cannot be found out is "?". By default, all groups with
 committed offsets are shown.
 
 Markers of transactions and aborted records are not lag. To tell them from records,
-lag reads the beginning of what is left, which needs the right READ on the topic.`,
+lag reads the beginning of what is left, which needs the right READ on the topic.
+What follows 4 MiB after a record counts as lag, whatever it is.`,
 		Example: `  chronik group lag
   chronik group lag billing --partitions
   chronik group lag billing --json`,

@@ -55,6 +55,7 @@ func TestFetchFindsDamage(t *testing.T) {
 func TestDamageInTieredTopic(t *testing.T) {
 	t.Parallel()
 	d := newDoomed(t, "log.scrub.bytes.per.second=0")
+	defer d.kill()
 	set := map[string]*string{"remote.storage.enable": new("true")}
 	_, err := kadm.NewClient(d.client).CreateTopic(d.ctx, 1, 1, set, "payments")
 	d.must(err)

@@ -84,18 +84,27 @@ func (s *Service) renewClaim(ctx context.Context) error {
 	if _, err := s.look(ctx, c, freshFor); err != nil || !s.claimDue() {
 		return err
 	}
-	if h := s.history(); errors.Is(h.err, errContested) {
-		s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
-		defer signal(s.changed) // the newest backup may be that of the copy
-		// The start of the copy has raised its leader epochs. Unless those here rise above them, its
-		// uploads, packs and commits of tables count as the later ones.
-		err := s.claim(ctx, c, true, s.contested != h.claim.Number)
-		if !errors.Is(err, errNoQuorum) {
-			s.contested = h.claim.Number
-		}
-		return err
+	if errors.Is(s.history().err, errContested) {
+		return s.object(ctx, c)
 	}
 	return s.claim(ctx, c, s.settles(), false)
+}
+
+// object takes the directory back from a copy whose claim is not settled.
+func (s *Service) object(ctx context.Context, c *chain) error {
+	h := s.history()
+	if !errors.Is(h.err, errContested) { // another look has ended meanwhile
+		return s.Fenced()
+	}
+	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
+	defer signal(s.changed) // the newest backup may be that of the copy
+	// The start of the copy has raised its leader epochs. Unless those here rise above them, its
+	// uploads, packs and commits of tables count as the later ones.
+	err := s.claim(ctx, c, true, s.contested != h.claim.Number)
+	if !errors.Is(err, errNoQuorum) {
+		s.contested = h.claim.Number
+	}
+	return err
 }
 
 // settles reports whether this node's next claim is final. A snapshot of a running node looks like

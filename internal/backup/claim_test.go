@@ -186,6 +186,48 @@ func TestRestartedSnapshotWaits(t *testing.T) {
 	})
 }
 
+// A flush does not postpone the next look of the original, and a stop does not wait for it.
+func TestOriginalObjectsInTime(t *testing.T) {
+	for _, stops := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			original := newLoneNode(t, mem(), metadata.ClaimLevel)
+			original.want("the original", nil)
+			mustDo(t, original.SaveMetadata(t.Context()))
+			snapshot := original.restarted(true)
+			snapshot.want("the snapshot", nil)
+			if stops {
+				mustDo(t, original.SaveMetadata(t.Context()))
+				original = original.restarted(false)
+			} else {
+				time.Sleep(config.Default().BackupInterval - time.Second)
+			}
+			original.want("the original", nil)
+			time.Sleep(config.Default().BackupInterval)
+			snapshot.want("the snapshot in the end", ErrSuperseded)
+		})
+	}
+}
+
+// A claim that was written just after a mount had vanished does not make the empty directory the
+// bucket, nor does a restart.
+func TestClaimInEmptiedBucket(t *testing.T) {
+	b := mem()
+	n := newLoneNode(t, b, metadata.ClaimLevel)
+	n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
+		Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
+	n.want("before", nil)
+	for o, err := range b.List(t.Context(), "", "") {
+		mustDo(t, err, b.Delete(t.Context(), o.Key))
+	}
+	if err := n.claim(t.Context(), &chain{b, "cluster"}, true, false); !errors.Is(err, ErrIncomplete) {
+		t.Errorf("the claim: %v", err)
+	}
+	n = n.restarted(false)
+	n.want("after a restart", ErrIncomplete)
+	mustDo(t, n.Claim(t.Context()))
+	n.restarted(false).want("after the operator's claim", nil)
+}
+
 // The records of the history that has won a bucket are of later leader epochs than those of the
 // other, so that restores, sweeps and tables prefer them.
 func TestWinnerHasLaterEpochs(t *testing.T) {

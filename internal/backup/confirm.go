@@ -46,7 +46,9 @@ func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err
 	s.mu.Lock()
 	last, owned = s.mu.last, s.ownedLocked()
 	age := s.o.Clock.Now().UnixMilli() - s.mu.confirmed
-	recent := s.mu.failed == nil && s.mu.directory == c.directory && age >= 0 && age < s.interval().Milliseconds()
+	// Copies rely on a look within one and a half intervals.
+	limit := min(s.interval(), s.o.Config.Load().BackupInterval/4)
+	recent := s.mu.failed == nil && s.mu.directory == c.directory && age >= 0 && age < limit.Milliseconds()
 	s.mu.Unlock()
 	if recent {
 		return last, owned, nil

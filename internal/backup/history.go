@@ -14,7 +14,7 @@ import (
 var (
 	// ErrSuperseded means that a copy of this cluster's disks, or their original, has written to the
 	// directory in the bucket since the copy was made.
-	ErrSuperseded = errors.New("this cluster runs on a copy of its data, or on data that were rolled back, and the bucket has a newer history")
+	ErrSuperseded = errors.New("the bucket has a newer history of this cluster: these nodes run on a copy or on data that were rolled back, or a copy of them has used the bucket")
 	// ErrIncomplete means that the bucket lacks what this cluster has written.
 	ErrIncomplete = errors.New("the bucket is not the one that this cluster has used, or an incomplete copy of it")
 
@@ -25,7 +25,7 @@ var (
 const (
 	supersededAdvice = "This cluster neither writes nor deletes there, and refuses records for tiered topics. " +
 		"To continue the newer history, use its nodes, or run `chronik restore` on empty ones. " +
-		"To give it up, stop its nodes and run `chronik tier claim`. " +
+		"To keep this one instead, as after a trial with a copy, stop the nodes of the other and run `chronik tier claim`. " +
 		"To keep both, set bucket to a copy of the bucket and run `chronik tier claim`"
 	replacedAdvice = "This cluster neither writes nor deletes there: connect its clients to that one. " +
 		"To give that one up with the records that only it has, stop its nodes and run `chronik tier claim` here"
@@ -45,6 +45,7 @@ type history struct {
 	foreign  string          // why it is not of this history; empty if it is
 	certain  bool            // it is of this history, whatever was found before
 	complete bool            // the bucket was seen to have the last uploads
+	emptied  bool            // it had backups, and has none any more
 
 	// Whether this process has seen a claim that was made after its start, since when, and whether a
 	// settled one.
@@ -67,20 +68,21 @@ func (s *Service) history() history {
 	return s.mu.history
 }
 
-// look reads the newest backup and the newest claim, unless that was done less than maxAge ago, and
-// returns the backup. Fenced has the conclusion.
+// look reads the newest backup and the newest claim, unless a look has begun less than maxAge before
+// the call, and returns the backup. Fenced has the conclusion.
 func (s *Service) look(ctx context.Context, c *chain, maxAge time.Duration) (*Entry, error) {
+	since := s.o.Clock.Now().Add(-maxAge)
 	if !s.takeLook(ctx) {
 		return nil, ctx.Err()
 	}
 	defer func() { <-s.looking }()
 	began := s.o.Clock.Now()
 	s.mu.Lock()
-	h, age := s.mu.history, began.Sub(s.mu.looked)
+	h, looked := s.mu.history, s.mu.looked
 	s.mu.Unlock()
 	if h.directory != c.directory {
 		h = history{directory: c.directory}
-	} else if age >= 0 && age < maxAge {
+	} else if looked.After(since) && !looked.After(began) {
 		return s.known(c.directory), nil
 	}
 	last, err := c.newest(ctx, s.known(c.directory))
@@ -160,6 +162,7 @@ func (s *Service) judge(ctx context.Context, c *chain, h *history, last *Entry) 
 	if h.claim != nil && (newest == nil || newest.Number < h.claim.Number) || h.backup != nil && (last == nil || last.Number < h.backup.Number) {
 		h.complete = false // a mount has vanished, or the bucket was rolled back
 	}
+	h.emptied = last == nil && (h.emptied || h.backup != nil)
 	if err := s.judgeClaim(ctx, h, newest); err != nil {
 		return err
 	}
@@ -171,7 +174,7 @@ func (s *Service) judge(ctx context.Context, c *chain, h *history, last *Entry) 
 		return err
 	}
 	missing, err := s.missing(ctx, c, h)
-	if h.complete = err == nil && missing == ""; missing != "" {
+	if h.complete = err == nil && missing == ""; err == nil && missing != "" {
 		h.err = fmt.Errorf("%w: %s %s. %s", ErrIncomplete, s.o.Bucket.Name(), missing, incompleteAdvice)
 	}
 	return err

@@ -65,13 +65,18 @@ const uploadsChecked = 32
 func (s *Service) missing(ctx context.Context, c *chain, h *history) (string, error) {
 	img := s.o.Store.Image()
 	claims := img.Claims()
-	if img.Follows() != "" {
+	if img.Follows() != "" || UsesBucket(img) == "" {
 		return "", nil
 	}
-	if h.claim == nil && h.backup == nil && len(claims) > 0 && claims[len(claims)-1].Number > 1 && UsesBucket(img) != "" {
+	if h.emptied || h.claim == nil && h.backup == nil && len(claims) > 0 && claims[len(claims)-1].Number > 1 {
 		return "has no backup of cluster " + img.ClusterID(), nil
 	}
-	if s.o.HasUpload == nil || UsesBucket(img) == "" {
+	if h.backup == nil && h.claim != nil && h.claim.Backup > 0 { // a mount vanished just before the claim
+		if last, err := c.newest(ctx, nil); last == nil {
+			return "has no backup of cluster " + img.ClusterID(), err
+		}
+	}
+	if s.o.HasUpload == nil {
 		return "", nil
 	}
 	saved := metadata.Empty()

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,14 +66,15 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 		return fmt.Errorf("wait for the bucket: %w", ctx.Err())
 	}
 	defer s.endTurn()
+	c := &chain{s.o.Bucket, img.BucketDirectory()}
 	for range saveAttempts {
-		if err := s.Confirm(ctx); err != nil {
+		if err = s.Confirm(ctx); errors.Is(err, errContested) { // after a stop, it would be too late
+			err = s.object(ctx, c)
+		}
+		if err = cmp.Or(err, s.Fenced()); err != nil {
 			return err
 		}
-		if err := s.Fenced(); err != nil {
-			return err
-		}
-		if err = write(&chain{s.o.Bucket, img.BucketDirectory()}); !errors.Is(err, again) {
+		if err = write(c); !errors.Is(err, again) {
 			break
 		}
 		<-s.o.Clock.NewTimer(savePause).C()

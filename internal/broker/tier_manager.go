@@ -23,7 +23,8 @@ func (b *Broker) startUploads() {
 				}
 			}
 		},
-		Written: b.store.Written, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Saved: b.backups.Deletable, Clock: b.deps.Clock, Logger: b.log.With("component", "tier"),
+		Written: b.store.Written, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Confirm: b.backups.Confirm,
+		Saved: b.backups.Deletable, Clock: b.deps.Clock, Logger: b.log.With("component", "tier"),
 	})
 	b.uploads.Start()
 	b.handlers.Tier, b.handlers.FlushTier, b.handlers.FlushPartition = b.uploads, b.flushTier, b.flushPartition

@@ -59,6 +59,9 @@ type ManagerOptions struct {
 	// Fenced returns an error unless the node has proof that its cluster owns the directory in the
 	// bucket: nothing may be written or deleted there. Barred returns it if it lasts. nil: never.
 	Fenced, Barred func() error
+	// Confirm asks the bucket: nil means that it was the cluster's when what was written before
+	// arrived. The field may be nil.
+	Confirm func(context.Context) error
 	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted that these metadata may name, because the
 	// cluster could be restored from them. nil: there are no backups.
 	Saved  func() metadata.Offset

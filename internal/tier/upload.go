@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/archive"
+	"chronik/internal/bucket"
 	"chronik/internal/kafka"
 	"chronik/internal/log"
 	"chronik/internal/metadata"
@@ -38,6 +39,13 @@ func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 	if !r.uploads() {
 		r.report(0)
 		return false, false, nil
+	}
+	if r.written != nil { // the last turn may have failed because it wrote to a vanished mount
+		if _, err := r.m.o.Bucket.Stat(ctx, r.written.Key); errors.Is(err, bucket.ErrNotFound) {
+			r.written = nil
+		} else if err != nil {
+			return false, false, err
+		}
 	}
 	if r.written == nil {
 		s, ok, err := r.next()
@@ -152,6 +160,9 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 			return false, nil
 		}
 		old, next, err := r.extend(ctx, tier, o.Object)
+		if err == nil && r.m.o.Confirm != nil { // the commit lets replicas delete the records
+			err = r.m.o.Confirm(ctx)
+		}
 		if err != nil {
 			return false, err // the object stays for the next turn
 		}

@@ -146,7 +146,8 @@ func (s *Server) loginFailed(failed failedLogin, why string) {
 		attributes = append(attributes, "suppressed", suppressed)
 	}
 	s.opts.Logger.Log(s.closing, level, "authentication failed", attributes...)
-	s.opts.Audit.Add(auditlog.Event{Kind: auditlog.FailedLogin, Principal: failed.principal, Remote: acl.HostOf(failed.remote), API: "HTTP", Errors: []string{why}})
+	s.opts.Audit.Add(auditlog.Event{Kind: auditlog.FailedLogin, Principal: failed.principal, Remote: acl.HostOf(failed.remote), API: "HTTP",
+		Errors: []string{why}, Mechanism: mechanismNames[failed.by]})
 }
 
 // watchHandshake records a client certificate that TLS has refused; no handler sees such a client.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -111,7 +112,7 @@ func errorCodes(v reflect.Value, codes map[int16]bool) {
 	}
 }
 
-// changesOf describes what a request changes; nil if it changes nothing. Passwords are left out, and the values of all keys but those of topics.
+// changesOf describes what a request changes; nil if it changes nothing. Passwords are left out, and the values of all keys but those of topics and super.users.
 func changesOf(body kmsg.Request) []string {
 	for _, describe := range []func(kmsg.Request, func(string, ...any)){topicChanges, accessChanges, clusterChanges} {
 		var list []string
@@ -199,8 +200,12 @@ func accessChanges(body kmsg.Request, add func(string, ...any)) {
 				entity = append(entity, part.Type+" "+textOr(part.Name, "(default)"))
 			}
 			for _, op := range e.Ops {
+				value := "=" + strconv.FormatFloat(op.Value, 'f', -1, 64)
+				if op.Remove {
+					value = " deleted"
+				}
 				if !req.ValidateOnly {
-					add("quota of %s: %s", strings.Join(entity, ", "), op.Key)
+					add("quota of %s: %s%s", strings.Join(entity, ", "), op.Key, value)
 				}
 			}
 		}
@@ -280,7 +285,8 @@ func textOr(s *string, other string) string {
 // configText has the value only of topic keys, none of which is a secret: a client may set a password by mistake.
 func configText(kind kmsg.ConfigResourceType, resource, key string, value *string) string {
 	text := fmt.Sprintf("%s %s: %s", strings.ToLower(kind.String()), resource, key)
-	if value != nil && kind == kmsg.ConfigResourceTypeTopic && config.TopicKey(key) != nil {
+	ofTopic := kind == kmsg.ConfigResourceTypeTopic && config.TopicKey(key) != nil
+	if value != nil && (ofTopic || key == metadata.SuperUsersKey) {
 		text += "=" + *value
 	}
 	return text

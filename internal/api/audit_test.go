@@ -60,6 +60,23 @@ func TestAuditOfAutoCreation(t *testing.T) {
 	}
 }
 
+func TestAuditOfValues(t *testing.T) {
+	quotas := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
+		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new("bob")}},
+		Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "a", Value: 1 << 20}, {Key: "b", Remove: true}},
+	}}}
+	configs := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1",
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "super.users", Value: new("User:bob")}, {Name: "ssl.key.password", Value: new("secret")}},
+	}}}
+	want := []string{"quota of user bob: a=1048576", "quota of user bob: b deleted",
+		"set broker 1: super.users=User:bob", "set broker 1: ssl.key.password"}
+	if got := append(changesOf(quotas), changesOf(configs)...); !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
 func TestAuditOfRelease(t *testing.T) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "orders", Partitions: make([]kmsg.AlterPartitionAssignmentsRequestTopicPartition, 1)}}

@@ -34,7 +34,9 @@ type Event struct {
 	Right     string    `json:"right,omitempty"`    // Refusal: the missing right, such as WRITE
 	Resource  string    `json:"resource,omitempty"` // Refusal: such as "topic orders"
 	Changes   []string  `json:"changes,omitempty"`
-	Errors    []string  `json:"errors,omitempty"` // names of the errors in the response
+	Errors    []string  `json:"errors,omitempty"`    // names of the errors in the response
+	Listener  string    `json:"listener,omitempty"`  // FailedLogin over Kafka
+	Mechanism string    `json:"mechanism,omitempty"` // FailedLogin
 	Left      int       `json:"left_out,omitempty"`
 }
 

@@ -155,7 +155,8 @@ func (c *connection) logFailure(err error) {
 		attributes = append(attributes, "suppressed", suppressed)
 	}
 	c.server.opts.Logger.Log(c.ctx, level, "authentication failed", attributes...)
-	event := auditlog.Event{Kind: auditlog.FailedLogin, Remote: acl.HostOf(c.api.Remote), Errors: []string{f.Reason}}
+	event := auditlog.Event{Kind: auditlog.FailedLogin, Remote: acl.HostOf(c.api.Remote), Errors: []string{f.Reason},
+		Listener: c.api.Listener, Mechanism: f.Mechanism}
 	if user != "" {
 		event.Principal = auth.Principal(user)
 	}
@@ -164,7 +165,8 @@ func (c *connection) logFailure(err error) {
 
 // auditCertificate records a refused client certificate as a failed login of the principal that it claims, if any.
 func (c *connection) auditCertificate(claimed []*x509.Certificate, why error) {
-	event := auditlog.Event{Kind: auditlog.FailedLogin, Remote: acl.HostOf(c.api.Remote), Errors: []string{why.Error()}}
+	event := auditlog.Event{Kind: auditlog.FailedLogin, Remote: acl.HostOf(c.api.Remote), Errors: []string{why.Error()},
+		Listener: c.api.Listener, Mechanism: "certificate"}
 	if len(claimed) > 0 {
 		event.Principal, _ = auth.FromCertificate(claimed[0], c.listener.PrincipalRules)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/acl"
 	"chronik/internal/api"
 	"chronik/internal/auditlog"
 	"chronik/internal/kafka"
@@ -202,8 +203,17 @@ func (c *changeRequest) call(ctx context.Context, req kmsg.Request) kmsg.Respons
 	return c.API.Call(ctx, c.client, "HTTP: "+c.client.Principal, req)
 }
 
-// node returns the broker in the path.
-func (c *changeRequest) node() (kafka.BrokerID, error) {
+// needs returns a refusal if the client lacks a right on the cluster. Changes check it before
+// anything whose error would describe the cluster.
+func (c *changeRequest) needs(o acl.Operation) error {
+	return c.checkAccess(c.client, o, acl.Cluster, acl.ClusterName)
+}
+
+// node returns the broker in the path to a client with a right on the cluster.
+func (c *changeRequest) node(right acl.Operation) (kafka.BrokerID, error) {
+	if err := c.needs(right); err != nil {
+		return 0, err
+	}
 	id, err := brokerNamed(c.Metadata.Image(), c.http.PathValue("node"))
 	if err != nil {
 		return 0, kafka.ErrBrokerIDNotRegistered.With("%v", err)

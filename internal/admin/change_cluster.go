@@ -96,7 +96,7 @@ type DrainTarget struct {
 }
 
 func drain(ctx context.Context, c *changeRequest, body *DrainTarget) (v ResultView, err error) {
-	id, err := c.node()
+	id, err := c.node(acl.AlterConfigs)
 	if err != nil {
 		return v, err
 	}
@@ -133,7 +133,7 @@ func drain(ctx context.Context, c *changeRequest, body *DrainTarget) (v ResultVi
 }
 
 func undrain(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView, err error) {
-	id, err := c.node()
+	id, err := c.node(acl.AlterConfigs)
 	if err != nil {
 		return v, err
 	}
@@ -180,7 +180,7 @@ func (v *BalanceView) ReplicasOn(id kafka.BrokerID) int {
 
 // unregister removes a stopped node. Unless it is lost, it must have no replicas.
 func unregister(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView, err error) {
-	id, err := c.node()
+	id, err := c.node(acl.Alter)
 	if err != nil {
 		return v, err
 	}
@@ -191,7 +191,7 @@ func unregister(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView,
 		return v, refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("node %d cannot be removed: %v", id, err))
 	}
 	if c.dryRun {
-		return v, c.checkAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName)
+		return v, nil
 	}
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = int32(id)

@@ -72,13 +72,16 @@ func createTopic(ctx context.Context, c *changeRequest, body *NewTopic) (v Resul
 func deleteTopic(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView, err error) {
 	name := c.http.PathValue("topic")
 	if c.dryRun {
+		if err := c.checkAccess(c.client, acl.Delete, acl.Topic, name); err != nil {
+			return v, err
+		}
 		if _, err := c.topic(); err != nil {
 			return v, err
 		}
 		if !c.API.Config.Load().DeleteTopics {
 			return v, kafka.ErrTopicDeletionDisabled.With("delete.topic.enable is false on this broker")
 		}
-		return v, c.checkAccess(c.client, acl.Delete, acl.Topic, name)
+		return v, nil
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	topic := kmsg.NewDeleteTopicsRequestTopic()
@@ -108,6 +111,17 @@ func changeTopic(ctx context.Context, c *changeRequest, body *TopicChange) (v Re
 	}
 	if given != 1 {
 		return v, refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("want exactly one of partitions, replicas and config: each is a change of its own"))
+	}
+	switch name := c.http.PathValue("topic"); {
+	case body.Replicas != nil:
+		err = c.needs(acl.Alter)
+	case body.Config != nil:
+		err = c.checkAccess(c.client, acl.AlterConfigs, acl.Topic, name)
+	default:
+		err = c.checkAccess(c.client, acl.Alter, acl.Topic, name)
+	}
+	if err != nil {
+		return v, err
 	}
 	topic, err := c.topic()
 	switch {
@@ -181,6 +195,9 @@ func cancelMove(ctx context.Context, c *changeRequest, _ *noBody) (ResultView, e
 
 // move starts the move of the partition in the path, or cancels it if to is nil.
 func (c *changeRequest) move(ctx context.Context, to []kafka.BrokerID) (v ResultView, err error) {
+	if err := c.needs(acl.Alter); err != nil {
+		return v, err
+	}
 	topic, err := c.topic()
 	if err != nil {
 		return v, err
@@ -202,9 +219,6 @@ func (c *changeRequest) move(ctx context.Context, to []kafka.BrokerID) (v Result
 
 // planMove returns the plan of a move, and refuses one that would fill a disk. The controller cannot: it does not know the sizes.
 func (c *changeRequest) planMove(ctx context.Context, move metadata.Reassign) ([]MoveView, error) {
-	if err := c.checkAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
-		return nil, err
-	}
 	cluster, err := c.cluster(ctx)
 	if err != nil {
 		return nil, err
@@ -248,7 +262,7 @@ func (c *changeRequest) reassign(ctx context.Context, img *metadata.Image, moves
 	var errs []error
 	if c.dryRun {
 		// The request has no dry run. The rules are those of the controller, applied to this node's metadata.
-		if err := c.checkAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
+		if err := c.needs(acl.Alter); err != nil {
 			return nil, err
 		}
 		d, err := decide.State{Image: img}.Decide(metadata.ReassignPartitions{Partitions: moves})

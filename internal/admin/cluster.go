@@ -55,6 +55,9 @@ type BrokerView struct {
 	Leads     int               `json:"leads"`                     // partitions
 	Replicas  int               `json:"replicas"`
 	InSync    int               `json:"in_sync"`
+	// IgnoresRules is set, only for the node that responded, if it runs without access control
+	// although the cluster has rules.
+	IgnoresRules bool `json:"ignores_rules,omitempty"`
 	// OnlyCopies is the number of partitions whose acknowledged records are known to be complete only on this broker.
 	OnlyCopies int `json:"only_copies"`
 }
@@ -109,6 +112,7 @@ func clusterView(c *Components) ClusterView {
 		}
 		if b.ID == c.NodeID {
 			view.Offset, view.Level = &v.Offset, &v.Level
+			view.IgnoresRules = c.API != nil && c.API.Authorizer == nil && img.ACLs().Len() > 0
 		}
 		v.Brokers = append(v.Brokers, view)
 	}

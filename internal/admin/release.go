@@ -149,7 +149,7 @@ func withRelease(c rebalance.Cluster, q url.Values) (rebalance.Cluster, *PlacedV
 }
 
 func (c *changeRequest) release(ctx context.Context, r *Release) (v ResultView, err error) {
-	if err := c.checkAccess(c.client, acl.Alter, acl.Cluster, acl.ClusterName); err != nil {
+	if err := c.needs(acl.Alter); err != nil {
 		return v, err
 	}
 	c.catchUp(ctx)

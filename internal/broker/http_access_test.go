@@ -261,8 +261,6 @@ func (n *securedNode) walk(t *testing.T, name string, c caller) {
 			admitted = false
 		case !admitted && slices.Contains(needs, "read") && strings.Contains(text, `"records": []`): // of the topics that it may read
 			refused = true
-		case !admitted && method != http.MethodGet && c.token == nobodyToken: // the request may be invalid here, too
-			refused = status >= 400
 		}
 		if admitted == refused {
 			t.Errorf("%s, %s, which needs %v: status %d: %.300s", name, route, needs, status, text)

@@ -84,8 +84,11 @@ func TestRulesAreNotIgnored(t *testing.T) {
 		t.Fatal(err)
 	}
 	tryStart(t, fs, "", "the cluster has access rules")
-	tryStart(t, fs, "acl=false", "")
-	tryStart(t, fs, "acl=true", "")
+	for set, want := range map[string]bool{"acl=false": true, "acl=true": false} {
+		if log := tryStart(t, fs, set, ""); strings.Contains(log, "ignores the cluster's access rules") != want {
+			t.Errorf("with %s:\n%s", set, log)
+		}
+	}
 }
 
 // A new node with restricted clients opens no unprotected cluster port to other hosts. A member

@@ -73,8 +73,15 @@ func (b *Broker) warnOpen() {
 			"listeners", strings.Join(open, ", "))
 	}
 	if open := b.cfg.OpenToNetwork(); len(open) > 0 {
-		b.log.Warn("clients on other hosts have full access without authentication; to require it, use sasl:// or sasl+tls:// (docs/security.md)",
+		access := "full access"
+		if b.cfg.Access.Control {
+			access = "the rights of " + auth.Anonymous
+		}
+		b.log.Warn("clients on other hosts have "+access+" without authentication; to require it, use sasl:// or sasl+tls:// (docs/security.md)",
 			"listeners", strings.Join(open, ", "))
+	}
+	if !b.cfg.Access.Control && b.controller.Image().ACLs().Len() > 0 {
+		b.log.Warn("this node ignores the cluster's access rules: its clients have full access to all data; set acl=true (docs/security.md)")
 	}
 	if rules := b.controller.Image().ACLs(); b.cfg.Access.Control && len(b.cfg.Access.SuperUsers)+len(rules.SuperUsers())+rules.Len() == 0 {
 		if b.cfg.Access.AllowUncovered {

@@ -65,6 +65,22 @@ func TestStreamsEndWithAccess(t *testing.T) {
 	}
 }
 
+// A client without the right does not learn from a change which topics and nodes exist.
+func TestChangesCheckRightsFirst(t *testing.T) {
+	t.Parallel()
+	n := startSecured(t)
+	for _, request := range []string{
+		`PATCH /v1/topics/none {"partitions":2}`, `PATCH /v1/topics/none {"replicas":2}`, `PATCH /v1/topics/none {"config":{"retention.ms":"1"}}`,
+		"DELETE /v1/topics/none ", "DELETE /v1/topics/none?dry_run=true ", `PUT /v1/moves/none/0 {"to":[1]}`, "DELETE /v1/moves/payroll/9 ",
+		"PUT /v1/nodes/9/drain {}", "DELETE /v1/nodes/9/drain ", "DELETE /v1/nodes/9 ",
+	} {
+		part := strings.Split(request, " ")
+		if status, text := n.send(t, caller{token: nobodyToken}, part[0], part[1], part[2]); status != 403 {
+			t.Errorf("%s: status %d: %s", request, status, text)
+		}
+	}
+}
+
 // The refusal of a release is audited, although no request of Kafka's API has run.
 func TestRefusedReleaseIsAudited(t *testing.T) {
 	t.Parallel()

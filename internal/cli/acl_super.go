@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/acl"
@@ -66,7 +67,8 @@ do. One that can log in always remains.`
 		op, did = kadm.SubtractConfig, "is no super user of the cluster any more"
 	}
 	cmd.RunE = func(cmd *cobra.Command, users []string) error {
-		return c.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {
+		return c.asking(cmd, func(ctx context.Context, client *kgo.Client) error {
+			admin := kadm.NewClient(client)
 			known, err := clusterSuperUsers(ctx, admin)
 			if err != nil {
 				return err
@@ -86,6 +88,9 @@ do. One that can log in always remains.`
 			for _, principal := range principals {
 				if _, err := fmt.Fprintln(cmd.OutOrStdout(), principal, did); err != nil {
 					return err
+				}
+				if add {
+					noteUnknownUser(ctx, cmd, client, principal)
 				}
 			}
 			return nil

@@ -164,7 +164,7 @@ func (s *clientSecurity) login() (sasl.Mechanism, error) {
 	}
 	if s.user == "" {
 		if mechanism != "" || s.passwordFile != "" {
-			return nil, errors.New("authentication needs --user")
+			return nil, errors.New("authentication needs --user or " + envUser + "; quota set and quota delete take only the latter")
 		}
 		return nil, nil
 	}

@@ -281,6 +281,7 @@ func clusterStatus(ctx context.Context, found []httpNode) (*admin.ClusterView, [
 		b.Offset, b.Level = nil, nil
 		if v := own[b.ID]; v != nil {
 			b.Offset, b.Level = new(v.Offset), new(v.Level)
+			b.IgnoresRules = slices.ContainsFunc(v.Brokers, func(self admin.BrokerView) bool { return self.IgnoresRules })
 		}
 	}
 	return best, slices.DeleteFunc(errs, func(err error) bool { return err == nil })
@@ -335,6 +336,11 @@ func printStatus(cmd *cobra.Command, v *admin.ClusterView, errs []error) error {
 	}
 	if err := printBucketProblems(w, v.BucketProblems); err != nil {
 		return err
+	}
+	for _, b := range v.Brokers {
+		if b.IgnoresRules {
+			note(cmd, "node %d ignores the cluster's access rules: its clients have full access to all data; set acl=true on it", b.ID)
+		}
 	}
 	var local []kafka.BrokerID
 	for _, err := range errs {

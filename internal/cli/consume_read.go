@@ -289,6 +289,9 @@ func (r *reading) ask(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(r.timeout, 5*time.Second))
 	defer cancel()
 	topics, err := kadm.NewClient(r.client).ListTopicsWithInternal(ctx, r.topics...)
+	if errors.Is(err, kerr.SaslAuthenticationFailed) { // the user was removed, or has another password
+		return err
+	}
 	if err != nil {
 		r.wait(err)
 		return nil

@@ -49,7 +49,9 @@ var commandNeeds = map[string]needs{
 	"acl":                 {cluster: "alter"},
 	"acl list":            {},
 	"acl why":             {cluster: "describe,describe-configs"},
-	"acl super":           {cluster: "alter,alter-configs,describe-configs"},
+	"acl super":           {cluster: "describe-configs"},
+	"acl super add":       {cluster: "alter,alter-configs"},
+	"acl super remove":    {cluster: "alter,alter-configs"},
 	"quota":               {cluster: "alter-configs"},
 	"quota list":          {cluster: "describe-configs"},
 	"cluster":             {cluster: "describe,alter"},
@@ -113,7 +115,10 @@ func explainDenial(cmd *cobra.Command, err error) error {
 		}
 		err = fmt.Errorf("%w\nThe command needs the %s %s on %s", err, noun, named, on)
 	}
-	return fmt.Errorf("%w\n`chronik acl why %s %s %s` names the rule that decides", err,
+	if cmd.Name() == "why" {
+		return err
+	}
+	return fmt.Errorf("%w\n`chronik acl why %s %s %s` shows an administrator the rule that decides", err,
 		shellWord(cmp.Or(loginUser(cmd), "USER")), rights, strings.TrimSpace(asked))
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -177,20 +178,23 @@ func (d *devFlags) greeting(laid []nodes.Node) []string {
 	if rel, err := filepath.Rel(".", dir); err == nil && !strings.HasPrefix(rel, "..") {
 		dir = rel
 	}
-	first := fmt.Sprintf("  kcat -b %s -L", laid[0].Kafka)
+	first := []string{fmt.Sprintf("  kcat -b %s -L", laid[0].Kafka)}
 	if d.files != nil {
-		first = fmt.Sprintf("  export CHRONIK_COMMAND_CONFIG=%s    # the settings of the super user %s, also for Kafka's tools\n  kcat -b %s -F %s -L",
-			shellWord(d.files.clientSettings()), firstUser, laid[0].Kafka, shellWord(d.files.kcatSettings()))
+		first = []string{
+			fmt.Sprintf("  export CHRONIK_COMMAND_CONFIG=%s    # the settings of the super user %s, also for Kafka's tools",
+				shellWord(d.files.clientSettings()), firstUser),
+			fmt.Sprintf("  kcat -b %s -F %s -L", laid[0].Kafka, shellWord(d.files.kcatSettings())),
+		}
 	}
-	return []string{
+	return slices.Concat([]string{
 		fmt.Sprintf("%s ready. Kafka clients connect to %s", counted(len(laid), "node"), strings.Join(addrs, ",")),
 		"Try, in another terminal:",
-		first,
+	}, first, []string{
 		fmt.Sprintf("  echo hello | %s produce greetings%s", self, at),
 		fmt.Sprintf("  %s consume greetings --from start%s", self, at),
 		fmt.Sprintf("  %s cluster status%s", self, at),
 		fmt.Sprintf("  %s explain greetings/0%s", self, at),
 		fmt.Sprintf("  kill -9 $(cat %s)", filepath.Join(dir, "node-1", "chronik.pid")),
 		"Press Ctrl-C to stop all nodes.",
-	}
+	})
 }

@@ -40,6 +40,8 @@ type httpNode struct {
 	user, password string
 	// token returns the client's OAuth token, which authenticates reads, too; nil for none.
 	token func(context.Context) (oauth.Auth, error)
+	// withheld is set if the client has credentials that others could read on the way to the node.
+	withheld bool
 }
 
 // nodePatience is the time within which a node responds to most requests.
@@ -58,6 +60,7 @@ func (s *clientSecurity) loggedIn(nodes []httpNode) []httpNode {
 	for i := range nodes {
 		switch {
 		case !nodes[i].private():
+			nodes[i].withheld = true
 		case mechanism.Name() == config.OAuthBearer:
 			nodes[i].token = s.readToken
 		default:
@@ -120,6 +123,10 @@ func refusal(resp *http.Response, n httpNode) error {
 	var p admin.Problem
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&p); err != nil || p.Error == "" {
 		return &refusedError{resp.StatusCode, fmt.Sprintf("%s responded with %s; is it a chronik node of this release?", n.url(""), resp.Status)}
+	}
+	if resp.StatusCode == http.StatusUnauthorized && n.withheld && os.Getenv(envHTTPToken) == "" {
+		p.Error = fmt.Sprintf("%s needs a login, but the password or token would be sent unencrypted; configure the node with "+
+			"http=https://HOST:PORT, run the command on its host with --http 127.0.0.1:PORT, or set %s (docs/admin.md)", n.url(""), envHTTPToken)
 	}
 	return &refusedError{resp.StatusCode, p.Error}
 }

@@ -45,3 +45,14 @@ func TestWatchLogsIn(t *testing.T) {
 		t.Errorf("%v, user %q, password %q", err, user, password)
 	}
 }
+
+// A refusal says that the command has kept its password from an unencrypted connection.
+func TestWithheldPassword(t *testing.T) {
+	t.Setenv(envPassword, "of alice")
+	node := (&clientSecurity{user: "alice"}).loggedIn([]httpNode{{Addr: "node.example:6092"}})[0]
+	w := httptest.NewRecorder()
+	http.Error(w, `{"error": "no login"}`, http.StatusUnauthorized)
+	if err := refusal(w.Result(), node); node.password != "" || !strings.Contains(err.Error(), "http=https://") {
+		t.Errorf("password %q: %v", node.password, err)
+	}
+}

@@ -75,7 +75,7 @@ func TestStartSecure(t *testing.T) {
 	for _, want := range []string{
 		`"event":"change","principal":"User:admin","remote":"127.0.0.1","client_id":"chronik-cli","api":"AlterUserSCRAMCredentials","changes":["user alice: SCRAM-SHA-`,
 		`"event":"refusal","principal":"User:alice","remote":"127.0.0.1","client_id":"chronik-cli","api":"CreateTopics","right":"CREATE","resource":"topic orders","changes":["topic orders"],"errors":["TOPIC_AUTHORIZATION_FAILED"]`,
-		`"event":"failed_login","principal":"User:alice"`,
+		`"event":"failed_login","principal":"User:alice"`, `"mechanism":"SCRAM-SHA-256"`,
 	} {
 		if !strings.Contains(string(log), want) {
 			t.Errorf("the audit log lacks %s:\n%s", want, log)
@@ -197,4 +197,27 @@ func TestSearchWithOAuthToken(t *testing.T) {
 		{args: "search orders needle" + as + token("bob", 3600), code: 1, want: "User:bob lacks the right READ"},
 		{args: "search orders needle --http " + http + as + token("alice", -3600), code: 1, want: "invalid token"},
 	})
+}
+
+// A directory of --secure that is started otherwise says what holds, and no command that fails.
+func TestSecureNodeStartedOtherwise(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	p, addr, _ := startUntilHints(t, "--data", dir, "--secure")
+	admin := " --command-config " + filepath.Join(dir, secureDir, "admin.properties")
+	runSteps(t, addr, []step{
+		{args: "acl allow admin read orders" + admin},
+		{stdin: "new\n", args: "user password admin --end-connections" + admin, want: "write it to admin.password"},
+	})
+	p.stop(t)
+	p, _, _ = startUntilHints(t, "--data", dir, "--kafka", "tcp://127.0.0.1:0")
+	if hints := p.stop(t); strings.Contains(hints, "produce greetings") {
+		t.Errorf("a hint for clients without rights:\n%s", hints)
+	}
+	var hints strings.Builder
+	if new(secureNode).announce(&hints, []string{"127.0.0.1:1"}); !strings.HasPrefix(hints.String(), "No listener is sasl+tls://") {
+		t.Errorf("without a listener for admin:\n%s", &hints)
+	}
+	p, addr, _ = startUntilHints(t, "--data", dir, "--secure=false")
+	defer p.stop(t)
+	runSteps(t, addr, []step{{args: "cluster status --check", want: "node 1 ignores the cluster's access rules"}})
 }

@@ -158,7 +158,7 @@ func announce(stdout io.Writer, cfg *config.Config, node *broker.Broker) {
 		http = "off"
 	}
 	_, _ = fmt.Fprintf(stdout, "chronik %s serves Kafka on %s (HTTP %s, data %s)\n", Version, strings.Join(addrs, ", "), http, cfg.DataDir)
-	if addr := localAddr(addrs); addr != "" {
+	if addr := localAddr(addrs); addr != "" && !cfg.Access.Control { // otherwise these commands need rights
 		at := ""
 		if addr != defaultBootstrap {
 			at = " -b " + addr

@@ -91,6 +91,9 @@ standard input, or the value of ` + envNewPassword + `.`,
 			case !add && len(known) == 0:
 				return fmt.Errorf("unknown user %s: `chronik user list` shows all users", args[0])
 			}
+			if settings := cmp.Or(c.commandConfig, os.Getenv(envCommandConfig)); !add && args[0] == c.user && settings != "" && !cmd.Flags().Changed("user") {
+				note(cmd, "%s needs the new password, too; for a file of --secure, write it to %s.password and restart the node", settings, firstUser)
+			}
 			if end {
 				if err := replacePassword(ctx, client, args[0], password); err != nil {
 					return err

@@ -30,7 +30,7 @@ type UntrustedError struct{ Text string }
 func (e *UntrustedError) Error() string { return "not trusted: " + e.Text }
 
 var (
-	errNoTLS = errors.New("TLS handshake interrupted: the remote side may run without TLS (cluster.tls=off)")
+	errNoTLS = errors.New("TLS handshake interrupted: the remote side may run without TLS (cluster.tls=off), or has just stopped")
 	// errOnlyTLS: this node has no TLS.
 	errOnlyTLS = errors.New("the remote side uses TLS, but this node does not: set cluster.tls")
 )

@@ -119,9 +119,9 @@ func TestRepairFromOlderRelease(t *testing.T) {
 	c.parts[1].node.compare = func(context.Context, kafka.BrokerID, []byte) ([]byte, error) {
 		return nil, errors.New("broker 1: invalid message about a comparison of replicas")
 	}
-	c.flip(1, 0, 100)
+	c.flip(1, 0, 100) // in the second batch
 	c.scrub(1)
-	if c.jobs(1); c.disks[1].LogEnd() != 0 {
+	if c.jobs(1); c.disks[1].LogEnd() != 1 {
 		t.Errorf("the follower ends at %d:\n%s", c.disks[1].LogEnd(), &c.lines)
 	}
 }

@@ -303,7 +303,8 @@ func (s *Sharing) Answer(ctx context.Context, from kafka.BrokerID, incarnation [
 		_, err := s.o.Bucket.Stat(ctx, r.Key)
 		a = probeAnswer{Bucket: s.o.Bucket.Name(), Found: err == nil, Uses: s.o.Uses() && s.Majority() == nil}
 		if err != nil && !errors.Is(err, bucket.ErrNotFound) {
-			a.Error, a.Passing = err.Error(), errors.Is(err, bucket.ErrUnavailable) || ctx.Err() != nil
+			a.Error = strings.ReplaceAll(err.Error(), r.Key, probePrefix+"*") // the same for all who ask
+			a.Passing = errors.Is(err, bucket.ErrUnavailable) || ctx.Err() != nil
 		}
 		if a.Found {
 			s.note(from, sight{incarnation: incarnation, shares: true})

@@ -280,6 +280,9 @@ func (c *clusterFlags) printPromoted(cmd *cobra.Command, wait bool) error {
 		if b.Directory != all.Directory || b.Restored == nil {
 			continue
 		}
+		if err := outdated(&all); err != nil {
+			return err
+		}
 		if !c.json {
 			if _, err := fmt.Fprintln(cmd.OutOrStdout(), "this cluster accepts writes; connect the clients to it"); err != nil {
 				return err

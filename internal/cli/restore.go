@@ -154,7 +154,7 @@ func (c *clusterFlags) awaitRestore(cmd *cobra.Command, directory string) (*admi
 			switch {
 			case b.Directory != directory:
 			case b.Restored != nil:
-				return b.Restored, nil
+				return b.Restored, outdated(&all)
 			case all.Directory != directory && polls > restoreSettle:
 				return nil, fmt.Errorf("cluster %s is being restored from %s, not this one; if that has failed, run the command again in a few minutes", b.Cluster, directory)
 			}

@@ -41,6 +41,16 @@ func (c *clusterFlags) reportTakeover(cmd *cobra.Command, r *admin.RestoreView, 
 	return err
 }
 
+// outdated returns an error if the result of a restore or promotion does not describe this cluster.
+func outdated(all *admin.BackupsView) error {
+	for _, reason := range []error{backup.ErrSuperseded, backup.ErrFenced} {
+		if strings.HasPrefix(all.Fenced, reason.Error()) {
+			return errors.New(all.Fenced)
+		}
+	}
+	return nil
+}
+
 // awaitSaved returns once the backups and tiers of the cluster have what it took over.
 func (c *clusterFlags) awaitSaved(cmd *cobra.Command, directory string) error {
 	defer interruptible(cmd)()

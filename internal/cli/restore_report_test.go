@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"chronik/internal/admin"
+	"chronik/internal/backup"
 )
 
 // No record is said not to be lost unless the nodes have reported, and nothing else is missing.
@@ -20,6 +21,16 @@ func TestUnknownLoss(t *testing.T) {
 	} {
 		if got := unknownLoss(&r); !strings.HasPrefix(got, want) {
 			t.Errorf("%+v: %q, want %q", r, got, want)
+		}
+	}
+}
+
+// The result of an earlier promotion is not that of a cluster that was rolled back to before it.
+func TestOutdatedResult(t *testing.T) {
+	for fenced, want := range map[string]bool{"": false, "the cluster is being restored from the bucket": false,
+		backup.ErrSuperseded.Error() + ": claim 3": true, backup.ErrFenced.Error(): true} {
+		if err := outdated(&admin.BackupsView{Fenced: fenced}); (err != nil) != want {
+			t.Errorf("fenced by %q: %v", fenced, err)
 		}
 	}
 }

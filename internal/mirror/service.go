@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -105,6 +106,9 @@ func (s *Service) repeat(ctx context.Context, what string, look func(context.Con
 		if every := time.Duration(s.every.Load()); every > 0 {
 			pause = min(pause, max(every, pollMin))
 		}
+		if every := publishInterval(img); every > 0 {
+			pause = min(pause, max(every, pollMin))
+		}
 		switch {
 		case errors.Is(err, errAgain):
 			continue
@@ -122,6 +126,17 @@ func (s *Service) repeat(ctx context.Context, what string, look func(context.Con
 		}
 		timer.Stop()
 	}
+}
+
+// publishInterval returns that of the followed cluster; 0 unless its metadata have it. The times of
+// packs overstate it, because each pack replaces the one before if that has no records.
+func publishInterval(img *metadata.Image) time.Duration {
+	all := img.Config(metadata.Resource{Type: metadata.BrokerResource})
+	millis, err := strconv.ParseInt(all["region.publish.interval.ms"], 10, 32)
+	if err != nil || img.Follows() == "" {
+		return 0
+	}
+	return time.Duration(millis) * time.Millisecond
 }
 
 // note logs an error once, and its end.

@@ -46,6 +46,7 @@ var mistakeKinds = []struct {
 	{name: "a snapshot starts beside the idle original", run: (*mistakes).freshSnapshot, claims: true},
 	{name: "one node has another bucket or none", run: (*mistakes).oneWrongBucket, several: true},
 	{name: "all nodes get another bucket", run: (*mistakes).allWrongBuckets},
+	{name: "the mount of the bucket vanishes", run: (*mistakes).vanishedMount},
 }
 
 // RunMistakes runs a seed with an operator's mistake, while nodes are killed and the bucket fails.
@@ -56,6 +57,9 @@ func RunMistakes(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 3, partitions: 1, tiered: true, syncTime: slices.Repeat([]time.Duration{time.Millisecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: time.Millisecond,
 		set: []string{"bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=1000", "backup.interval.ms=2000"}}
+	if kind.claims { // much longer than a start, as in production
+		p.set[len(p.set)-1] = fmt.Sprint("backup.interval.ms=", rareBackups.Milliseconds())
+	}
 	if round%2 == 0 && !kind.several {
 		p.nodes = 1
 	}
@@ -149,6 +153,10 @@ func (m *mistakes) write(s *site) bool {
 		s.fail("produce: %v", err)
 		return false
 	}
+	return s.flush()
+}
+
+func (s *site) flush() bool {
 	return s.alter("flush", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
 		return adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: api.FlushKey, Value: new("true")}}, topic)
 	})

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -91,12 +92,48 @@ func (m *mistakes) allWrongBuckets() {
 	}
 }
 
+// vanishedMount empties the bucket of the running cluster just before an upload, and later brings
+// its objects back without those that were written meanwhile.
+func (m *mistakes) vanishedMount() {
+	s, ctx := m.original, context.Background()
+	if !m.begin() {
+		return
+	}
+	mount := func(b *bucket.Mem) {
+		for o, err := range s.bucket.List(ctx, "", "") {
+			if err = cmp.Or(err, s.bucket.Delete(ctx, o.Key)); err != nil {
+				s.fail("unmount: %v", err)
+			}
+		}
+		s.copyObjects(s.bucket, b)
+	}
+	if err := m.produce(s); err != nil {
+		s.fail("produce: %v", err)
+	}
+	mounted := s.copyBucket()
+	mount(bucket.NewMem(clock.System{}, 0))
+	s.background.Go(func() { s.flush() })
+	time.Sleep(settleTime)
+	if !s.wantProblem("not the one that this cluster has used") {
+		return
+	}
+	mount(mounted)
+	time.Sleep(settleTime)
+	m.finish(s)
+}
+
 func (s *site) copyBucket() *bucket.Mem {
-	ctx, to := context.Background(), bucket.NewMem(clock.System{}, 0)
-	for o, err := range s.bucket.List(ctx, "", "") {
+	to := bucket.NewMem(clock.System{}, 0)
+	s.copyObjects(to, s.bucket)
+	return to
+}
+
+func (s *site) copyObjects(to, from *bucket.Mem) {
+	ctx := context.Background()
+	for o, err := range from.List(ctx, "", "") {
 		var content []byte
 		if err == nil {
-			content, err = bucket.ReadAll(ctx, s.bucket, o.Key, int(o.Size))
+			content, err = bucket.ReadAll(ctx, from, o.Key, int(o.Size))
 		}
 		if err == nil {
 			err = to.Create(ctx, o.Key, bytes.NewReader(content), o.Size)
@@ -105,7 +142,6 @@ func (s *site) copyBucket() *bucket.Mem {
 			s.trace.note("copy the bucket: %v", err)
 		}
 	}
-	return to
 }
 
 // watchedBucket checks the changes that the nodes of a site make.

@@ -94,17 +94,35 @@ func (m *mistakes) deleteManifest(s *site) {
 	}
 }
 
-// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill.
+// rareBackups is the interval of backups in freshSnapshot.
+const rareBackups = 20 * time.Second
+
+// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill. The
+// original is idle; its last look at the bucket is that of a flush, soon after a regular one.
 func (m *mistakes) freshSnapshot() {
 	if !m.begin() {
 		return
 	}
-	time.Sleep(settleTime)
-	fresh := m.snapshot()
-	if !fresh.start() || !fresh.deleteTopic() {
+	time.Sleep(2 * rareBackups)
+	for looks := m.original.bucket.Calls("list"); m.original.bucket.Calls("list") == looks; {
+		time.Sleep(100 * time.Millisecond)
+	}
+	if time.Sleep(time.Second); !m.original.flush() {
 		return
 	}
-	time.Sleep(settleTime)
+	fresh := m.snapshot()
+	if !fresh.start() {
+		return
+	}
+	if m.rng.IntN(2) == 0 {
+		if fresh.stop(); !fresh.start() {
+			return
+		}
+	}
+	if !fresh.deleteTopic() {
+		return
+	}
+	time.Sleep(3 * rareBackups)
 	fresh.barred.Store(true)
 	if fresh.wantProblem(superseded) {
 		m.finish(m.original)

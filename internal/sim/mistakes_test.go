@@ -3,4 +3,4 @@ package sim
 import "testing"
 
 // TestMistakes starts copies of a cluster, and nodes with wrong buckets.
-func TestMistakes(t *testing.T) { runSeeds(t, "mistakes", max(seeds(), 10), RunMistakes) }
+func TestMistakes(t *testing.T) { runSeeds(t, "mistakes", max(seeds(), 12), RunMistakes) }

@@ -185,14 +185,14 @@ func (c *coordinator) cycle() (more bool, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
 	defer cancel()
 	began := c.s.o.Clock.Now()
-	if err := c.s.fenced(); err != nil {
+	if err := c.fenced(); err != nil {
 		return false, err
 	}
 	if err := c.load(ctx); err != nil {
 		return false, err
 	}
 	answers, columns, err := c.collect(ctx)
-	if err = cmp.Or(err, ctx.Err(), c.s.fenced()); err != nil { // files may take minutes
+	if err = cmp.Or(err, ctx.Err(), c.fenced()); err != nil { // files may take minutes
 		return false, err
 	}
 	var files []iceberg.DataFile
@@ -246,6 +246,16 @@ func (c *coordinator) cycle() (more bool, err error) {
 	c.maintain(ctx)
 	c.hint(ctx)
 	return lag > 0 && (moved || len(files)+len(lost) > 0), errors.Join(problems...)
+}
+
+// fenced also forgets the table: another cluster may change it, or its last commit may have gone to
+// the directory below a vanished mount.
+func (c *coordinator) fenced() error {
+	err := c.s.fenced()
+	if err != nil {
+		c.table = nil
+	}
+	return err
 }
 
 // advance copies offsets, and reports whether any has changed.

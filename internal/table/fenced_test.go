@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"errors"
 	"testing"
 	"time"
@@ -33,6 +34,32 @@ func TestFenced(t *testing.T) {
 		if n, status := writes()-before, s.Statuses()[0]; n > 0 || status.Error != promoted.Error() {
 			t.Errorf("%d objects were written or deleted; status %+v", n, status)
 		}
+		fence(nil)
+		time.Sleep(2 * time.Minute)
+		h.check(t)
+	})
+}
+
+// A commit that the bucket does not have when the fence ends is repeated.
+func TestCommitLostBeforeFence(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := backlog(t, 100, 0)
+		h.start(1)
+		defer h.kill(1)
+		fence := func(err error) {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.mu.fenced = err
+		}
+		time.Sleep(time.Minute)
+		fence(errors.New("the mount has vanished"))
+		for o, err := range h.bucket.List(t.Context(), "", "") {
+			if err = cmp.Or(err, h.bucket.Delete(t.Context(), o.Key)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h.produce(0, json1(`{"id":0}`))
+		time.Sleep(time.Hour)
 		fence(nil)
 		time.Sleep(2 * time.Minute)
 		h.check(t)

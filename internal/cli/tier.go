@@ -172,6 +172,6 @@ func tierProblems(v admin.TierVerification) error {
 	if missing+damaged == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s missing, %d damaged. Put them back from a copy of the bucket; if they are lost, delete the records up to "+
+	return fmt.Errorf("%s missing, %d damaged\nPut them back from a copy of the bucket; if they are lost, delete the records up to "+
 		"their end (DeleteRecords, as with kafka-delete-records.sh)", counted(missing, "object"), damaged)
 }

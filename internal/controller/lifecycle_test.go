@@ -245,14 +245,19 @@ func TestDuplicateBrokerID(t *testing.T) {
 		if !l.agent(victim).LeaseValid() || l.fatal[victim.id] != nil {
 			t.Fatal("the first process lost its lease or stopped")
 		}
-		// A process with the same data directory replaces the first one, which must stop: the directory is locked, so it should be dead.
-		reg.Directory = victim.p.directory
+		reg.Directory = victim.p.directory // a copy
 		third := lifecycle.New(lifecycle.Options{Controller: l.machines[0].controller(), Registration: reg, Lease: l.lease})
 		defer third.Close()
+		if err := third.Register(t.Context()); !errors.Is(err, kafka.ErrDuplicateBrokerRegistration) || !l.agent(victim).LeaseValid() {
+			t.Fatalf("a copy beside the original: %v", err)
+		}
+		// It replaces a process that the controller does not hear, and that process must stop.
+		l.net.set(func() { l.net.cut[victim.id] = true })
 		if err := third.Register(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		l.net.set(func() { clear(l.net.cut) })
+		time.Sleep(5 * time.Second)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.fatal[victim.id] == nil || l.agents[victim.id].LeaseValid() {

@@ -77,7 +77,7 @@ func (a *Agent) answered(number uint64, sent time.Time, hb metadata.Heartbeat, a
 			s.answered = number
 			a.take(s, sent, hb, answer)
 		case errors.Is(err, kafka.ErrStaleBrokerEpoch) && s.over == nil:
-			fatal = fmt.Errorf("another process has taken over broker %d: %w", a.id, err)
+			fatal = fmt.Errorf("another process has taken over broker %d, or the other nodes run on old copies of their data: %w", a.id, err)
 			s.over, s.fenced = fatal, true
 			a.leaseEnd.Store(0)
 		case errors.Is(err, kafka.ErrBrokerIDNotRegistered):

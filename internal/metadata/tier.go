@@ -30,6 +30,14 @@ func (t Tier) String() string {
 // Empty reports whether the tier, which may be nil, has no records.
 func (t *Tier) Empty() bool { return t == nil || t.Start == t.End }
 
+// Range returns the offsets of the tier, which may be nil.
+func (t *Tier) Range() (start, end kafka.Offset) {
+	if t == nil {
+		return 0, 0
+	}
+	return t.Start, t.End
+}
+
 // Equal reports whether both are the same tier; both may be nil.
 func (t *Tier) Equal(other *Tier) bool {
 	return t == other || t != nil && other != nil && *t == *other

@@ -8,7 +8,6 @@ import (
 	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/log"
-	"chronik/internal/metadata"
 	"chronik/internal/record"
 	"chronik/internal/store"
 )
@@ -49,7 +48,7 @@ type disk interface {
 	Aside() bool
 	DropAside() error
 	Seal() (kafka.Offset, error)
-	SetTier(t *metadata.Tier)
+	SetTier(start, end kafka.Offset)
 
 	LogStart() kafka.Offset
 	LogEnd() kafka.Offset

@@ -7,7 +7,6 @@ import (
 
 	"chronik/internal/kafka"
 	"chronik/internal/log"
-	"chronik/internal/metadata"
 	"chronik/internal/record"
 	"chronik/internal/store"
 )
@@ -66,7 +65,7 @@ func (d *testDisk) sync(to kafka.Offset) {
 
 func (d *testDisk) OnDurable(f func(kafka.Offset))   { d.heard = f }
 func (d *testDisk) SetHighWatermark(hw kafka.Offset) { d.high = hw }
-func (d *testDisk) SetTier(*metadata.Tier)           {}
+func (d *testDisk) SetTier(_, _ kafka.Offset)        {}
 func (d *testDisk) FirstUnstable() kafka.Offset      { return kafka.NoOffset }
 func (d *testDisk) LogStart() kafka.Offset           { d.mu.Lock(); defer d.mu.Unlock(); return d.start }
 func (d *testDisk) LogEnd() kafka.Offset             { d.mu.Lock(); defer d.mu.Unlock(); return d.end }

@@ -9,7 +9,6 @@ import (
 
 	"chronik/internal/kafka"
 	"chronik/internal/log"
-	"chronik/internal/metadata"
 	"chronik/internal/record"
 	"chronik/internal/store"
 )
@@ -90,7 +89,7 @@ func (d *memDisk) AppendHeld(b []byte, epoch kafka.LeaderEpoch, origin Origin) (
 func (d *memDisk) Commit()        {}
 func (d *memDisk) RequestCommit() {}
 
-func (d *memDisk) SetTier(*metadata.Tier) {}
+func (d *memDisk) SetTier(_, _ kafka.Offset) {}
 
 func (d *memDisk) Mirror(kafka.LeaderEpoch) {}
 

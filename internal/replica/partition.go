@@ -328,7 +328,7 @@ func (p *Partition) describeLocked(m *metadata.Partition) {
 	p.mu.progress.follows = m.Leader != p.node.broker
 	p.settled.Store(unsettled)
 	p.tier.Store(m.Tier) // first: readers must know where the records are before the files are deleted
-	p.disk.SetTier(m.Tier)
+	p.disk.SetTier(m.Tier.Range())
 	p.mu.progress.assign(m.Replicas, m.Reassignment.Adding(), m.ISR)
 	p.endRemovedSessionsLocked()
 	if pr := p.mu.proposal; pr != nil && m.PartitionEpoch > pr.command.Base {

@@ -13,7 +13,6 @@ import (
 	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/log"
-	"chronik/internal/metadata"
 	"chronik/internal/vfs"
 	"chronik/internal/wal"
 )
@@ -52,7 +51,7 @@ type Partition struct {
 	sinceCacheDrop atomic.Int64                    // bytes replicated since the partition was last queued for dropCache
 	retentionDue   atomic.Bool                     // it has a new segment since the last retention
 	fetched        atomic.Bool                     // read since the last dropCache
-	tier           atomic.Pointer[metadata.Tier]   // what the bucket has; nil for nothing
+	tier           atomic.Pointer[tierRange]       // what the bucket has; nil for nothing
 	onDurable      atomic.Pointer[func(end kafka.Offset)]
 	onDamaged      atomic.Pointer[func()]
 	onScrubbed     atomic.Pointer[func(pace func(bytes int64) error)]

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"chronik/internal/kafka"
-	"chronik/internal/metadata"
 )
 
 // A node takes these steps as its disk fills up. The limits are multiples of disk.free.min.bytes:
@@ -211,7 +210,7 @@ func (p *Partition) mayShorten() bool {
 
 // shorten deletes about the given number of bytes, at least one segment, but nothing younger than floor milliseconds, and nothing after the tier if
 // that has records.
-func (p *Partition) shorten(wanted, floor int64, tier *metadata.Tier) (freed int64, err error) {
+func (p *Partition) shorten(wanted, floor int64, tier *tierRange) (freed int64, err error) {
 	l, err := p.opened()
 	if err != nil {
 		return 0, err

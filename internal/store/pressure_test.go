@@ -12,7 +12,6 @@ import (
 
 	"chronik/internal/clock"
 	"chronik/internal/kafka"
-	"chronik/internal/metadata"
 	"chronik/internal/testkit"
 	"chronik/internal/vfs"
 )
@@ -147,8 +146,8 @@ func TestShortenWhileTheTierExpires(t *testing.T) {
 	}
 	waitDurable(t, p)
 	p.SetHighWatermark(p.LogEnd())
-	p.SetTier(&metadata.Tier{Start: 20, End: 20})
-	freed, err := p.shorten(1<<20, 0, &metadata.Tier{End: 20})
+	p.SetTier(20, 20)
+	freed, err := p.shorten(1<<20, 0, &tierRange{End: 20})
 	if err != nil || freed == 0 || p.LogStart() > 20 {
 		t.Errorf("freed %d bytes, %v; the log starts at offset %d", freed, err, p.LogStart())
 	}

@@ -10,7 +10,6 @@ import (
 	"chronik/internal/config"
 	"chronik/internal/kafka"
 	"chronik/internal/log"
-	"chronik/internal/metadata"
 )
 
 func (s *Store) retentionInterval() time.Duration {
@@ -132,7 +131,7 @@ func (p *Partition) applyRetention() error {
 
 // retentionLimits returns the retention of what is on the disk, and the offset from which on nothing is deleted. While the bucket has records of the
 // partition, nothing is deleted that would leave a gap after them: what is not uploaded stays here until all of them have expired.
-func (p *Partition) retentionLimits(c *config.Topic, tier *metadata.Tier) (millis, bytes int64, limit kafka.Offset) {
+func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, bytes int64, limit kafka.Offset) {
 	highWatermark := kafka.Offset(p.highWatermark.Load())
 	if tier.Empty() {
 		return c.RetentionMillis, c.RetentionBytes, highWatermark
@@ -158,7 +157,7 @@ func (s *Store) HoldTiered(hold bool) {
 
 // releasable returns the offset below which the disk need not keep the records of a partition whose
 // tier is not empty.
-func (s *Store) releasable(tier *metadata.Tier) kafka.Offset {
+func (s *Store) releasable(tier *tierRange) kafka.Offset {
 	if s.holdsTiered.Load() {
 		return tier.Start
 	}
@@ -168,7 +167,7 @@ func (s *Store) releasable(tier *metadata.Tier) kafka.Offset {
 // retained says until when retention deletes nothing from a closed log, with its configuration and what the bucket had.
 type retained struct {
 	config *config.Topic
-	tier   *metadata.Tier
+	tier   *tierRange
 	until  int64 // milliseconds since 1970
 }
 
@@ -212,8 +211,21 @@ func (p *Partition) mayExpire(c *config.Topic) bool {
 	return false
 }
 
-// SetTier sets the part of the log that is in the bucket; nil for none. It never blocks.
-func (p *Partition) SetTier(t *metadata.Tier) {
+// tierRange is the part of a log that is in the bucket. It is immutable.
+type tierRange struct{ Start, End kafka.Offset }
+
+// Empty reports whether the range, which may be nil, has no records.
+func (t *tierRange) Empty() bool { return t == nil || t.Start == t.End }
+
+// SetTier says that the bucket has the offsets from start up to end. It never blocks.
+func (p *Partition) SetTier(start, end kafka.Offset) {
+	var t *tierRange
+	if start < end {
+		t = &tierRange{start, end}
+	}
+	if old := p.tier.Load(); old != nil && t != nil && *old == *t {
+		return // retention compares the pointers
+	}
 	if old := p.tier.Swap(t); !t.Empty() && (old.Empty() || old.End < t.End) {
 		p.retainSoon() // the disk no longer needs what was uploaded
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"chronik/internal/kafka"
-	"chronik/internal/metadata"
 	"chronik/internal/record"
 	"chronik/internal/vfs"
 )
@@ -85,17 +84,17 @@ func TestLocalRetention(t *testing.T) {
 	waitDurable(t, p)
 	p.SetHighWatermark(p.LogEnd())
 	for _, step := range []struct {
-		tier                       *metadata.Tier
+		tier                       tierRange
 		retention, atLeast, atMost kafka.Offset
 	}{
-		{nil, -1, 0, 0},
-		{&metadata.Tier{End: 25}, -1, 10, 25},
-		{&metadata.Tier{End: 25}, 1, 10, 25}, // what was not uploaded stays
-		{&metadata.Tier{Start: 25, End: 25}, 1, 30, 40},
+		{tierRange{}, -1, 0, 0},
+		{tierRange{End: 25}, -1, 10, 25},
+		{tierRange{End: 25}, 1, 10, 25}, // what was not uploaded stays
+		{tierRange{Start: 25, End: 25}, 1, 30, 40},
 	} {
 		c.RetentionBytes = int64(step.retention)
 		s.Reconfigure(id(1), c)
-		p.SetTier(step.tier)
+		p.SetTier(step.tier.Start, step.tier.End)
 		s.ApplyRetention()
 		if start := p.LogStart(); start < step.atLeast || start > step.atMost {
 			t.Errorf("with tier %+v and retention.bytes=%d the log starts at offset %d, want %d to %d", step.tier, step.retention, start, step.atLeast, step.atMost)

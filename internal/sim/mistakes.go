@@ -20,6 +20,7 @@ import (
 // mistakes is a run in which an operator starts copies of a cluster, or gives nodes wrong buckets.
 type mistakes struct {
 	rng      *rand.Rand
+	round    uint64 // counts the seeds with this kind of mistake
 	original *site
 	sites    []*site
 	owner    atomic.Pointer[site] // whose objects are live
@@ -66,7 +67,7 @@ func RunMistakes(seed uint64) Report {
 	if round%4 >= 2 && !kind.claims {
 		p.highest = metadata.ClaimLevel - 1
 	}
-	m := &mistakes{rng: rand.New(rand.NewPCG(seed, 0x6d6973))}
+	m := &mistakes{rng: rand.New(rand.NewPCG(seed, 0x6d6973)), round: round}
 	p.tables = m.rng.IntN(2) == 0
 	if m.rng.IntN(3) == 0 {
 		p.set = append(p.set, "region.publish.interval.ms=1000")

@@ -23,7 +23,7 @@ func (m *mistakes) oneWrongBucket() {
 	right, cfg := n.bucket, *n.cfg
 	wrong := &watchedBucket{bucket.NewMem(clock.System{}, 0), m, &site{cluster: s.cluster}}
 	wrong.site.barred.Store(true)
-	late := s.plan.seed%2 == 0
+	late := m.round%2 == 1
 	if late && !m.begin() {
 		return
 	}

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"chronik/internal/bucket"
+	"chronik/internal/clock"
 )
 
 // TestFenced: once another cluster has the directory in the bucket, nothing is committed or deleted, not even the file that was being written.
@@ -43,7 +46,9 @@ func TestFenced(t *testing.T) {
 // A commit that the bucket does not have when the fence ends is repeated.
 func TestCommitLostBeforeFence(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		h := backlog(t, 100, 0)
+		h := &history{bucket: bucket.NewMem(clock.System{}, 1)}
+		h.cluster = newCluster(t, h.bucket, 1, map[string]string{"chronik.table.interval.ms": "10000"})
+		h.produce(0, json1(`{"id":1}`))
 		h.start(1)
 		defer h.kill(1)
 		fence := func(err error) {
@@ -59,7 +64,7 @@ func TestCommitLostBeforeFence(t *testing.T) {
 			}
 		}
 		h.produce(0, json1(`{"id":0}`))
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		fence(nil)
 		time.Sleep(2 * time.Minute)
 		h.check(t)

@@ -1,5 +1,5 @@
 # The stages of `make test` and `make check`, and the suites of `make integration` and `make soak`
-# (docs/testing.md). Each is also a target. A suite's comment names its kind and describes it.
+# (docs/internals/testing.md). Each is also a target. A suite's comment names its kind and describes it.
 
 COUNT ?= 1
 JOBS ?= 4
@@ -119,13 +119,13 @@ programs:
 chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); SEED repeats a run
 	$(RUN_TESTS) -timeout 180m ./test/chaos -minutes $(MINUTES) -seed $(SEED) $(QUIETLY)
 
-sim: ## soak: storage, streams and whole clusters on fake time, with many seeds (docs/simulation.md)
+sim: ## soak: storage, streams and whole clusters on fake time, with many seeds (docs/internals/simulation.md)
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/wal ./internal/store
 	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/controller/... ./internal/stream ./internal/replica ./internal/search ./internal/table
 	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/log ./internal/group ./internal/vfs
 	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -count=1 -timeout 120m ./internal/sim
 
-mutate: ## soak: tests must detect deliberate violations of the design (docs/mutations.md)
+mutate: ## soak: tests must detect deliberate violations of the design (docs/internals/mutations.md)
 	$(GO) test -count=1 -timeout 120m -v ./test/mutate -mutate $(QUIETLY)
 
 fuzz: ## soak: each fuzz target for FUZZTIME (10s)
@@ -182,6 +182,6 @@ day: build ## soak: latencies under RATE (20) MB/s while nodes are upgraded, add
 moves: build ## soak: latencies under RATE (20) MB/s with and without moves of replicas (15 minutes, 60 GB)
 	$(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 60m ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s $(QUIETLY)
 
-scale: build ## soak: what many partitions, connections and consumers cost (docs/scaling.md), about 10 minutes
+scale: build ## soak: what many partitions, connections and consumers cost (docs/deploy/sizing.md), about 10 minutes
 	@mkdir -p .run
 	bin/chronik bench scale --dir .run

@@ -27,7 +27,7 @@ func (s *Server) allowed(r *http.Request) (*login, error) {
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
 			what = "the node has neither users with passwords nor tokens"
 		}
-		return nil, refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/admin.md", what))
+		return nil, refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/reference/http.md", what))
 	}
 	if err := s.foreignOrigin(r); err != nil {
 		return nil, err

@@ -191,7 +191,7 @@ func TestInvalidRequests(t *testing.T) {
 		"/v1/explain/orders/x":  `400 "x" is not a partition number`,
 		"/v1/topics?limit=0":    "400 limit=0: want 1 to 10000",
 		"/v1/events?after=x":    "400 after=x is not a metadata offset",
-		"/v1/nothing":           "404 there is no GET /v1/nothing; see docs/admin.md",
+		"/v1/nothing":           "404 there is no GET /v1/nothing; see docs/reference/http.md",
 		"/v1/explain/a%2Fb/0":   `404 "a/b" is not a valid topic name`,
 	} {
 		var p Problem
@@ -200,7 +200,7 @@ func TestInvalidRequests(t *testing.T) {
 		}
 	}
 	var catalog CatalogProblem
-	if code := getJSON(t, base+"/iceberg/v1/views", &catalog); code != 404 || catalog.Error.Message != "there is no /iceberg/v1/views; see docs/tables.md" {
+	if code := getJSON(t, base+"/iceberg/v1/views", &catalog); code != 404 || catalog.Error.Message != "there is no /iceberg/v1/views; see docs/features/tables.md" {
 		t.Errorf("a path that the catalog does not have: %d %+v", code, catalog)
 	}
 	starting, _ := serve(t, nil)

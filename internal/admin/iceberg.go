@@ -116,7 +116,7 @@ func forCatalog(next http.Handler) http.Handler {
 
 // noCatalogRoute responds to requests that the catalog does not support.
 func noCatalogRoute(w http.ResponseWriter, r *http.Request) {
-	status, message := http.StatusNotFound, "there is no "+r.URL.Path+"; see docs/tables.md"
+	status, message := http.StatusNotFound, "there is no "+r.URL.Path+"; see docs/features/tables.md"
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		status, message = http.StatusNotAcceptable, "the catalog is read-only: chronik writes the tables"
 	}

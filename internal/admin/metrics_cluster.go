@@ -18,7 +18,7 @@ import (
 func (c *Components) clusterSamples(out samples) {
 	img, status := c.Metadata.Image(), c.Metadata.Status()
 	out.gauge("chronik_metadata_offset", "Offset of the last applied metadata record.", int64(img.Offset()))
-	out.gauge("chronik_cluster_level", "Level of the cluster: which formats its nodes may write; see docs/upgrade.md.", int64(img.Level()))
+	out.gauge("chronik_cluster_level", "Level of the cluster: which formats its nodes may write; see docs/operate/upgrade.md.", int64(img.Level()))
 	out.gauge("chronik_topics", "Topics in the cluster.", int64(img.TopicCount()))
 	out.gauge("chronik_partitions", "Partitions in the cluster.", int64(img.PartitionCount()))
 	health, counts := survey(img)

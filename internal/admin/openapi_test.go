@@ -36,7 +36,7 @@ type object map[string]any
 var lastEventID = parameter{"Last-Event-ID", "header", "The id of the last event that the client received."}
 
 var searchParameters = []parameter{
-	{"query", "string", "The query, such as timeout AND customer:42; see docs/search.md."},
+	{"query", "string", "The query, such as timeout AND customer:42; see docs/features/search.md."},
 	{"topic", "string", "A topic to search; repeatable. By default, all that the client may read, except internal ones."},
 	{"since", "string", "Only records since this time: a duration before now (2h), RFC 3339, or milliseconds since 1970."},
 	{"until", "string", "Only records before this time."},

@@ -22,7 +22,7 @@ func (s *Server) anonymous(r *http.Request) *api.Conn {
 func (s *Server) loggedIn(r *http.Request) (*api.Conn, error) {
 	if !hasCredentials(r) {
 		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
-			"reading records, or the names of their fields, needs a user name and password, a token or a client certificate; see docs/security.md"))
+			"reading records, or the names of their fields, needs a user name and password, a token or a client certificate; see docs/operate/security.md"))
 	}
 	who, err := s.reader(r)
 	if err != nil {

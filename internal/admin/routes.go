@@ -14,7 +14,7 @@ type route struct {
 }
 
 // nodeRoutes are the routes outside of /v1 and /iceberg/v1. These and the following ones each have
-// a row in the table of docs/security.md, which a test in package broker compares with responses.
+// a row in the table of docs/operate/security.md, which a test in package broker compares with responses.
 var nodeRoutes = []route{
 	{"GET", "/{$}", func(s *Server) http.HandlerFunc { return s.inTime(s.getIndex) }},
 	{"GET", "/healthz", func(s *Server) http.HandlerFunc { return s.inTime(state(s.opts.Healthy, "healthy")) }},
@@ -108,7 +108,7 @@ func noRoute(w http.ResponseWriter, r *http.Request, mux *http.ServeMux) {
 		}
 	}
 	if len(methods) == 0 || slices.Contains(methods, r.Method) {
-		fail(w, http.StatusNotFound, "there is no %s %s; see docs/admin.md", r.Method, r.URL.Path)
+		fail(w, http.StatusNotFound, "there is no %s %s; see docs/reference/http.md", r.Method, r.URL.Path)
 		return
 	}
 	allow := strings.Join(methods, ", ")

@@ -1,5 +1,5 @@
 // Package archive defines what tiered partitions have in the bucket: segment objects with record batches, and manifests that list them
-// (docs/format/archive.md); and packs with the newest batches of many partitions, for a second region (docs/format/pack.md).
+// (docs/internals/format/archive.md); and packs with the newest batches of many partitions, for a second region (docs/internals/format/pack.md).
 //
 //   - An object is written once and never changes. Each attempt to write one has a new key.
 //   - [Writer] produces a segment object as a stream, verifies every batch, and keeps one read of the log in memory.

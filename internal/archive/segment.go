@@ -174,7 +174,7 @@ func (s *Segment) Object(key string, size int64) Object {
 	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp, Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true, Untimed: true}
 }
 
-// ReadProducers returns the state of the producers at the object's end (docs/format/producer-snapshot.md), without open transactions;
+// ReadProducers returns the state of the producers at the object's end (docs/internals/format/producer-snapshot.md), without open transactions;
 // empty if there are none.
 func (s *Segment) ReadProducers(r io.ReaderAt) ([]byte, error) {
 	b := make([]byte, s.sections[sectionProducers].length)

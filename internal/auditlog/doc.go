@@ -4,5 +4,5 @@
 // with the number of those that were left out; changes are never left out unless the queue is full, which the log itself reports. It contains no
 // passwords and no values of configuration keys that may have some.
 //
-// Start reading at log.go. docs/security.md describes the fields.
+// Start reading at log.go. docs/operate/security.md describes the fields.
 package auditlog

@@ -15,5 +15,5 @@
 // (found.go), and accounts for everything else in its result (result.go). The new cluster then saves
 // what it took over (takeover.go).
 //
-// The formats are in docs/format/backup.md.
+// The formats are in docs/internals/format/backup.md.
 package backup

@@ -4,5 +4,5 @@
 // open transactions a group waits for (transactions.go).
 //
 // State: the bounds that [Finder.HasRecord] has asked for, for a while, and the tallies that were
-// expensive. The messages between nodes are described in docs/format/peer.md.
+// expensive. The messages between nodes are described in docs/internals/format/peer.md.
 package bounds

@@ -43,7 +43,7 @@ func (b *Broker) openHTTP(listeners []server.ListenerOptions) (err error) {
 	}
 	if !given && o.AuthorizeReads && !loopback(b.cfg.HTTP) {
 		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the right to describe the cluster to read over HTTP; "+
-			"set http.reads.authorize=true to require it on this host, too (behind a proxy), or false to let everyone read metrics and the names of topics and groups (docs/security.md)", "address", b.cfg.HTTP)
+			"set http.reads.authorize=true to require it on this host, too (behind a proxy), or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)", "address", b.cfg.HTTP)
 	}
 	if b.admin, err = admin.New(o); err != nil {
 		return inUse(err, "http")

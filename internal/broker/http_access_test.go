@@ -158,10 +158,10 @@ func (n *securedNode) send(t *testing.T, c caller, method, path, body string) (i
 	return resp.StatusCode, string(text)
 }
 
-// documentedNeeds returns what each route needs according to the table in docs/security.md.
+// documentedNeeds returns what each route needs according to the table in docs/operate/security.md.
 func documentedNeeds(t *testing.T) map[string][]string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/security.md")
+	text, err := os.ReadFile("../../docs/operate/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,12 +180,12 @@ func TestEveryRouteIsDocumented(t *testing.T) {
 	needs := documentedNeeds(t)
 	for _, route := range admin.Routes() {
 		if needs[route] == nil {
-			t.Errorf("the table in docs/security.md does not say what %s reveals", route)
+			t.Errorf("the table in docs/operate/security.md does not say what %s reveals", route)
 		}
 		delete(needs, route)
 	}
 	if len(needs) > 0 {
-		t.Errorf("docs/security.md has routes that do not exist: %v", needs)
+		t.Errorf("docs/operate/security.md has routes that do not exist: %v", needs)
 	}
 }
 
@@ -206,7 +206,7 @@ func requestOf(route string) (method, path, body string) {
 }
 
 // TestRoutesForEachCaller requests each route as each kind of caller, and compares the responses
-// with the table in docs/security.md.
+// with the table in docs/operate/security.md.
 func TestRoutesForEachCaller(t *testing.T) {
 	t.Parallel()
 	callers := map[string]caller{

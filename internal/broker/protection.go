@@ -14,7 +14,7 @@ import (
 
 // ErrUnprotected is the cause of a start that would open a secured node or cluster because a
 // setting is missing. The error names the settings that protect it, and those that open it.
-var ErrUnprotected = errors.New("see docs/security.md")
+var ErrUnprotected = errors.New("see docs/operate/security.md")
 
 // protectionPrefix begins the names of empty files in the data directory, one for each protection
 // that the node last ran with. The metadata cannot tell that: many open clusters have users.
@@ -125,6 +125,6 @@ func (b *Broker) warnClusterPort() {
 	img := b.controller.Image()
 	restricted := b.restrictsClients() || img.ScramCredentialCount() > 0 || img.ACLs().Len() > 0
 	if restricted && b.cfg.OmitsClusterTLS() && !loopback(b.cfg.ClusterAddr()) {
-		b.log.Error("the cluster has users or access control, but " + b.openClusterPort() + " (docs/security.md)")
+		b.log.Error("the cluster has users or access control, but " + b.openClusterPort() + " (docs/operate/security.md)")
 	}
 }

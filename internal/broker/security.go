@@ -65,11 +65,11 @@ func (b *Broker) withoutUsers() []string {
 // warnOpen logs the listeners that anyone on the network can use, and those and access control that nobody can pass.
 func (b *Broker) warnOpen() {
 	if closed := b.withoutUsers(); len(closed) > 0 {
-		b.log.Warn("clients cannot log in, because there are no users; set sasl.jaas.config, or add users through another listener (docs/security.md)",
+		b.log.Warn("clients cannot log in, because there are no users; set sasl.jaas.config, or add users through another listener (docs/operate/security.md)",
 			"listeners", strings.Join(closed, ", "))
 	}
 	if open := b.cfg.OpenByOmission(); len(open) > 0 && !b.restrictsClients() && b.controller.Image().ScramCredentialCount() > 0 {
-		b.log.Warn("the cluster has users, but no listener of this node authenticates clients; use sasl+tls:// or sasl://, or confirm it with tcp:// (docs/security.md)",
+		b.log.Warn("the cluster has users, but no listener of this node authenticates clients; use sasl+tls:// or sasl://, or confirm it with tcp:// (docs/operate/security.md)",
 			"listeners", strings.Join(open, ", "))
 	}
 	if open := b.cfg.OpenToNetwork(); len(open) > 0 {
@@ -77,17 +77,17 @@ func (b *Broker) warnOpen() {
 		if b.cfg.Access.Control {
 			access = "the rights of " + auth.Anonymous
 		}
-		b.log.Warn("clients on other hosts have "+access+" without authentication; to require it, use sasl:// or sasl+tls:// (docs/security.md)",
+		b.log.Warn("clients on other hosts have "+access+" without authentication; to require it, use sasl:// or sasl+tls:// (docs/operate/security.md)",
 			"listeners", strings.Join(open, ", "))
 	}
 	if !b.cfg.Access.Control && b.controller.Image().ACLs().Len() > 0 {
-		b.log.Warn("this node ignores the cluster's access rules: its clients have full access to all data; set acl=true (docs/security.md)")
+		b.log.Warn("this node ignores the cluster's access rules: its clients have full access to all data; set acl=true (docs/operate/security.md)")
 	}
 	if rules := b.controller.Image().ACLs(); b.cfg.Access.Control && len(b.cfg.Access.SuperUsers)+len(rules.SuperUsers())+rules.Len() == 0 {
 		if b.cfg.Access.AllowUncovered {
-			b.log.Warn("access control is on, but there are no rules: every client may do everything, also create rules for others; set super.users, and add a rule for the cluster (docs/security.md)")
+			b.log.Warn("access control is on, but there are no rules: every client may do everything, also create rules for others; set super.users, and add a rule for the cluster (docs/operate/security.md)")
 			return
 		}
-		b.log.Warn("access control is on, but there are no rules and no super users: all clients are refused; set super.users (docs/security.md)")
+		b.log.Warn("access control is on, but there are no rules and no super users: all clients are refused; set super.users (docs/operate/security.md)")
 	}
 }

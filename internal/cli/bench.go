@@ -302,7 +302,7 @@ func newBenchSuite() *cobra.Command {
 		Use:   "suite",
 		Short: "Measure a new node or a cluster of three against the limits of the machine",
 		Long: `Suite starts a node, or three with --nodes 3, on free ports and measures the rows of
-docs/benchmarks.md, each alternating with its reference. It takes several minutes.
+docs/reference/benchmarks.md, each alternating with its reference. It takes several minutes.
 Nothing else should run on the machine.`,
 		Example: "  chronik bench suite\n  chronik bench suite --nodes 3\n  chronik bench suite --rounds 1 --only fetch\n  chronik bench suite --peer 127.0.0.1:19092 --peer-name 'Apache Kafka'",
 		Args:    cobra.NoArgs,

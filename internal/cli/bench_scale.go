@@ -24,7 +24,7 @@ func newBenchScale() *cobra.Command {
   fan-out      many consumers of one partition
   backlog      producers while a consumer reads old records
 
-It takes several minutes. docs/scaling.md has the results and what follows from them.`,
+It takes several minutes. docs/deploy/sizing.md has the results and what follows from them.`,
 		Example: "  chronik bench scale\n  chronik bench scale --only partitions --partitions 10000 --profiles /tmp/profiles",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -244,7 +244,7 @@ func (f *certFlags) printNodes(cmd *cobra.Command, dir string) error {
 	}
 	const to = "/etc/chronik/tls"
 	p.line("Copy the files in %s to %s on each node, readable by chronik. Configuration of all nodes:\n", dir, to)
-	p.line(`"cluster.tls" = "required"          # in a running cluster, see docs/security.md`)
+	p.line(`"cluster.tls" = "required"          # in a running cluster, see docs/operate/security.md`)
 	p.line(`"cluster.tls.ca" = "%s/ca.crt"`, to)
 	p.line(`"cluster.tls.cert" = "%s/node.crt"`, to)
 	p.line(`"cluster.tls.key" = "%s/node.key"`, to)

@@ -41,7 +41,7 @@ func newCluster() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show the nodes of a cluster, elect leaders, raise its level",
-		Long: `These commands use the nodes' HTTP API (/v1; see docs/admin.md). They get the HTTP addresses from the configuration of the brokers;
+		Long: `These commands use the nodes' HTTP API (/v1; see docs/reference/http.md). They get the HTTP addresses from the configuration of the brokers;
 --http gives them directly.`,
 		Example: `  chronik cluster status
   chronik cluster watch

@@ -17,8 +17,8 @@ var update = flag.Bool("update", false, "write the generated pages of docs/")
 // TestGeneratedDocs fails if a generated page in docs/ is out of date.
 func TestGeneratedDocs(t *testing.T) {
 	for file, want := range map[string]string{
-		"../../docs/configuration.md": configurationPage(),
-		"../../docs/api.md":           apiPage(),
+		"../../docs/reference/configuration.md": configurationPage(),
+		"../../docs/reference/kafka-api.md":     apiPage(),
 	} {
 		if *update {
 			if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
@@ -139,7 +139,7 @@ The API keys and versions that a node advertises and supports completely, as Apa
 [compatibility.md](compatibility.md). Produce is advertised from version 0, because old versions of librdkafka otherwise drop compression
 (KAFKA-18659). Versions 0 to 2 return UNSUPPORTED_VERSION, as in Kafka.
 
-The last column lists the rights that an API may ask for if there is [access control](security.md#access-control). Rights on the cluster are often
+The last column lists the rights that an API may ask for if there is [access control](../operate/security.md#access-control). Rights on the cluster are often
 alternatives to those on single topics or groups.
 
 | key | API | versions | rights |

@@ -126,7 +126,7 @@ func refusal(resp *http.Response, n httpNode) error {
 	}
 	if resp.StatusCode == http.StatusUnauthorized && n.withheld && os.Getenv(envHTTPToken) == "" {
 		p.Error = fmt.Sprintf("%s needs a login, but the password or token would be sent unencrypted; configure the node with "+
-			"http=https://HOST:PORT, run the command on its host with --http 127.0.0.1:PORT, or set %s (docs/admin.md)", n.url(""), envHTTPToken)
+			"http=https://HOST:PORT, run the command on its host with --http 127.0.0.1:PORT, or set %s (docs/reference/http.md)", n.url(""), envHTTPToken)
 	}
 	return &refusedError{resp.StatusCode, p.Error}
 }

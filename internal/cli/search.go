@@ -184,7 +184,7 @@ func (s *searchFlags) ask(ctx context.Context, nodes []httpNode, path string) (*
 		n.patience = s.timeout + nodeTimeout
 		if s.user != "" && s.password != "" {
 			if !n.private() {
-				return nil, fmt.Errorf("%s: the password would be sent unencrypted; configure the node with http=https://HOST:PORT (docs/admin.md)", n.url(""))
+				return nil, fmt.Errorf("%s: the password would be sent unencrypted; configure the node with http=https://HOST:PORT (docs/reference/http.md)", n.url(""))
 			}
 			n.user, n.password = s.user, s.password
 		}

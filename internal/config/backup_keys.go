@@ -34,7 +34,7 @@ func onlyTrue(value string) error {
 
 func regionInterval() Key {
 	k := duration("region.publish.interval.ms", Long, 0, 0, func(c *Config) *time.Duration { return &c.RegionPublishInterval },
-		"The interval at which new records of topics with `remote.storage.enable` are published in the bucket for a [second region](region.md), in milliseconds; 0 for never.").
+		"The interval at which new records of topics with `remote.storage.enable` are published in the bucket for a [second region](../features/region.md), in milliseconds; 0 for never.").
 		valid("0, or at least 1000").dynamic().level(5, "0").own()
 	set := k.set
 	k.set = func(c *Config, value string) error {

@@ -24,7 +24,7 @@ var nodeKeys = []Key{
 	httpAddress("http", "127.0.0.1:6092",
 		"The address of /metrics, /v1, /healthz, /readyz and /debug/pprof: host:port, or none to disable HTTP. The prefix https:// enables TLS with tls.cert and tls.key.").flag("http"),
 	text("http.admin.tokens", "", func(c *Config) *string { return &c.HTTPTokens }, nil,
-		"The file with the tokens that allow changes of the cluster through /v1; see admin.md. Without it and http.admin.ca, /v1 changes nothing.").own(),
+		"The file with the tokens that allow changes of the cluster through /v1; see docs/reference/http.md. Without it and http.admin.ca, /v1 changes nothing.").own(),
 	text("http.admin.ca", "", func(c *Config) *string { return &c.HTTPClientCA }, nil,
 		"The PEM file with the authorities whose client certificates allow changes of the cluster through /v1. It requires https:// in http.").own(),
 	boolean(AuthorizeReadsKey, false, func(c *Config) *bool { return &c.HTTPAuthorizeReads },

@@ -65,7 +65,7 @@ func (s Start) Joins() bool { return s.join }
 //   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they are empty and have the same list.
 //     The others write the formation first, the lowest one last.
 //
-// docs/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
+// docs/internals/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
 func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
 	if o.Clock == nil {
 		o.Clock = clock.System{}

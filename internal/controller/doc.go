@@ -16,7 +16,7 @@
 //     before, the answer is REQUEST_TIMED_OUT: the outcome is unknown.
 //
 //   - Answers to heartbeats and to commands that write nothing wait until a quorum has confirmed that this node still leads
-//     (heartbeats.go, docs/decisions/broker-leases.md).
+//     (heartbeats.go, docs/internals/decisions/broker-leases.md).
 //
 //   - A broker's epoch is the offset of its registration. A leader epoch belongs to one process.
 //
@@ -29,5 +29,5 @@
 // links_seek.go finds the other nodes if all addresses have changed.
 // election.go elects a controller as soon as its predecessor's death is proved, commit_votes.go in the middle of a change of the voters, too.
 //
-// Start reading at controller.go, then loop.go and propose.go. docs/format/metadata-wal.md describes the format.
+// Start reading at controller.go, then loop.go and propose.go. docs/internals/format/metadata-wal.md describes the format.
 package controller

@@ -81,7 +81,7 @@ func (j *journal) close() error { return j.log.Close() }
 // syncAge returns how long the current sync has been running, 0 if none is. It is safe for concurrent use.
 func (j *journal) syncAge() time.Duration { return j.log.Stats().SyncRunning }
 
-// The kinds of payloads, after a byte with the format version; see docs/format/metadata-wal.md.
+// The kinds of payloads, after a byte with the format version; see docs/internals/format/metadata-wal.md.
 const (
 	payloadVersion = 1
 

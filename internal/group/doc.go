@@ -1,7 +1,7 @@
 // Package group coordinates consumer groups: the classic protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup; KIP-62, 345,
 // 394, 429, 814), the consumer protocol (ConsumerGroupHeartbeat; KIP-848, 1082, 1251), migration between the two while a group is
 // in use, and committed offsets. It is a state machine on package coordinator, with Kafka's record formats in __consumer_offsets
-// (docs/format/consumer-offsets.md).
+// (docs/internals/format/consumer-offsets.md).
 //
 // Owner of state: each partition of __consumer_offsets has a [Machine] with the groups whose IDs hash to it, owned by its shard.
 // Handlers use [Service], which finds a group's partition, creates the topic on first use, and follows the metadata to run the

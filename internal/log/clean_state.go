@@ -9,7 +9,7 @@ import (
 	"chronik/internal/vfs"
 )
 
-// The cleaner's state (docs/format/cleaner.md) is how far a log was compacted. If it is lost, the log counts as never
+// The cleaner's state (docs/internals/format/cleaner.md) is how far a log was compacted. If it is lost, the log counts as never
 // compacted, which only costs a pass over all of it.
 const (
 	cleanerName = "cleaner"

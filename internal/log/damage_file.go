@@ -12,7 +12,7 @@ import (
 	"chronik/internal/vfs"
 )
 
-// The file "damage" (docs/format/damage.md) has the known damaged ranges, so that a replica with missing records does not count as complete
+// The file "damage" (docs/internals/format/damage.md) has the known damaged ranges, so that a replica with missing records does not count as complete
 // after a restart. Opening a log checks the ranges again, because the files may have been restored.
 const (
 	damageName  = "damage"

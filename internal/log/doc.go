@@ -17,5 +17,5 @@
 //   - Only what the checkpoint declares synced is trusted: opening a log ends there, and replay continues from there.
 //
 // Start reading at log.go (state), then append.go, read.go and recover.go; for compaction at clean.go, then swap.go. The
-// formats are in docs/format.
+// formats are in docs/internals/format.
 package log

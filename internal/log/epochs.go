@@ -83,7 +83,7 @@ func (h epochHistory) at(offset kafka.Offset) kafka.LeaderEpoch {
 	return h[n-1].Epoch
 }
 
-// The file has a header, the entries and a checksum (docs/format/epochs.md).
+// The file has a header, the entries and a checksum (docs/internals/format/epochs.md).
 const (
 	epochsHeaderSize = 24
 	epochsEntrySize  = 12

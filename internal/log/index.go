@@ -10,7 +10,7 @@ import (
 	"chronik/internal/vfs"
 )
 
-// An index file (docs/format/index.md) has a header and an entry of fixed size for each interval of the segment. It is the
+// An index file (docs/internals/format/index.md) has a header and an entry of fixed size for each interval of the segment. It is the
 // offset index, the time index and the checksums in one file.
 const (
 	indexEntrySize  = 32

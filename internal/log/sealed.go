@@ -95,7 +95,7 @@ func (l *Log) DropCached(segment kafka.Offset, from, to int64) {
 	}
 }
 
-// ProducersAt returns a snapshot of the producer state at an offset (docs/format/producer-snapshot.md) for a log that continues there without
+// ProducersAt returns a snapshot of the producer state at an offset (docs/internals/format/producer-snapshot.md) for a log that continues there without
 // later records; nil if there are no producers. All transactions must be decided that began before, and count as ended. Where a segment
 // begins, the state is exact; otherwise it lacks the producers that have written many batches since.
 func (l *Log) ProducersAt(offset kafka.Offset) ([]byte, error) {

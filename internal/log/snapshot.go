@@ -12,7 +12,7 @@ import (
 	"chronik/internal/vfs"
 )
 
-// A producer snapshot (docs/format/producer-snapshot.md) is the producer state at an offset.
+// A producer snapshot (docs/internals/format/producer-snapshot.md) is the producer state at an offset.
 const (
 	snapshotHeaderSize = 32
 	// snapshotsKept is the number of the last snapshots that are kept wherever they were taken; see unneededSnapshotsLocked.

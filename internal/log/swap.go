@@ -11,7 +11,7 @@ import (
 	"chronik/internal/vfs"
 )
 
-// Compaction replaces several segments by one (docs/format/cleaner.md). The new files and their temporary names are synced
+// Compaction replaces several segments by one (docs/internals/format/cleaner.md). The new files and their temporary names are synced
 // first. Then the swap file, which describes the replacement, is made durable: before that, nothing has changed, and after it
 // the replacement will be completed. Then the files are renamed, the replaced ones removed, and finally the swap file, each
 // step durable before the next. Opening a log completes the remaining steps.

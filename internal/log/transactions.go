@@ -10,7 +10,7 @@ import (
 	"chronik/internal/vfs"
 )
 
-// A transaction index (docs/format/index.md) lists the transactions whose abort markers are in the segment. It exists only if
+// A transaction index (docs/internals/format/index.md) lists the transactions whose abort markers are in the segment. It exists only if
 // there are any, and can be rebuilt from the log.
 const (
 	abortedHeaderSize = 24

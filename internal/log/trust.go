@@ -23,7 +23,7 @@ const (
 
 // trust says which bytes of a segment need no verification: those that this process has written or
 // verified lately, while they stay in the page cache and no other program writes to the file
-// (docs/decisions/verified-reads.md). Times are the file system's, in nanoseconds since 1970.
+// (docs/internals/decisions/verified-reads.md). Times are the file system's, in nanoseconds since 1970.
 // Guarded by Log.mu.
 type trust struct {
 	// Everything from these positions on was written by this process.

@@ -13,7 +13,7 @@ import (
 	pb "chronik/internal/metadata/metadatapb"
 )
 
-// A snapshot is a sequence of chunks (docs/format/metadata-wal.md). Each chunk begins with a header,
+// A snapshot is a sequence of chunks (docs/internals/format/metadata-wal.md). Each chunk begins with a header,
 //
 //	magic "CHMS" | version uint8 | flags uint8 | reserved uint16 | number uint32 | length uint32 | crc32c uint32
 //

@@ -58,7 +58,7 @@ const (
 	// overdueAfter is how long a partition may not be published, because it has no leader, until transactions no longer wait for it. Packs with their states exist for at
 	// least that long.
 	overdueAfter = 10 * time.Minute
-	// The states of a transaction in its records (docs/format/transaction-state.md).
+	// The states of a transaction in its records (docs/internals/format/transaction-state.md).
 	prepareCommit, completeCommit = 2, 4
 )
 

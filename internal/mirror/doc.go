@@ -1,4 +1,4 @@
-// Package mirror lets this cluster follow another one through the bucket, and replace it (docs/region.md).
+// Package mirror lets this cluster follow another one through the bucket, and replace it (docs/features/region.md).
 //
 // The metadata name the followed directory ([metadata.Image.Follows]). From then on the controller's node copies topics, configuration, access and the offsets of groups
 // from the other cluster's backups (lead.go), and each node appends the batches in its packs to the partitions that it leads (records.go). The older part of the records is

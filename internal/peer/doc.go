@@ -11,5 +11,5 @@
 // another incarnation does ([Event]). Memory and queues are bounded. After [Node.Close] no goroutine is left.
 //
 // State: [Node] owns the set of connections, and one goroutine per peer its control connection. The wire format is in
-// docs/format/peer.md. Start reading at node.go, then outgoing.go and conn.go.
+// docs/internals/format/peer.md. Start reading at node.go, then outgoing.go and conn.go.
 package peer

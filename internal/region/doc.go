@@ -1,7 +1,7 @@
 // Package region publishes the newest records of tiered partitions in the bucket, so that a cluster in a second region can follow some seconds behind
-// (docs/region.md).
+// (docs/features/region.md).
 //
-// At each interval, a node writes a pack (docs/format/pack.md) with what was committed since the last one in all partitions that it leads. Invariants:
+// At each interval, a node writes a pack (docs/internals/format/pack.md) with what was committed since the last one in all partitions that it leads. Invariants:
 //
 //   - The packs in the bucket and the tier have all records up to the published end of a partition. So a new leader begins where the ends in the
 //     newest packs of all nodes say, or at the end of the tier. Overlaps are harmless, because committed records never change.

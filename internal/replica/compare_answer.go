@@ -10,7 +10,7 @@ import (
 	"chronik/internal/log"
 )
 
-// The messages of the peer method CompareReplica (docs/format/peer.md).
+// The messages of the peer method CompareReplica (docs/internals/format/peer.md).
 
 type compareAction uint8
 

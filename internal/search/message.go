@@ -9,7 +9,7 @@ import (
 	"chronik/internal/record"
 )
 
-// The messages of the peer method SearchRecords are JSON (docs/format/peer.md). Bytes are in base64.
+// The messages of the peer method SearchRecords are JSON (docs/internals/format/peer.md). Bytes are in base64.
 
 // NoTime stands for no limit in Since.
 const NoTime = math.MinInt64

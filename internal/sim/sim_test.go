@@ -194,7 +194,7 @@ func child(t *testing.T, binary string, seed uint64) (out []byte, ok bool) {
 var digestLine = regexp.MustCompile(`plan ([0-9a-f]{16}), digest ([0-9a-f]{16})`)
 
 // TestDeterminism runs some seeds again, in a new process. Both runs must follow the same plan, with the same faults at the
-// same fake times, and no two seeds may share a plan. Goroutines may interleave differently (see docs/simulation.md), so
+// same fake times, and no two seeds may share a plan. Goroutines may interleave differently (see docs/internals/simulation.md), so
 // the number of identical runs is only logged.
 func TestDeterminism(t *testing.T) {
 	if *seedFlag != 0 {

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/wal"
 )
 
-// checkpoint is the content of the file "checkpoint" (docs/format/checkpoint.md): the start of replay and the synced state of every
+// checkpoint is the content of the file "checkpoint" (docs/internals/format/checkpoint.md): the start of replay and the synced state of every
 // partition.
 type checkpoint struct {
 	clean      bool    // written by a clean shutdown: there is nothing to replay unless the WAL continues after it

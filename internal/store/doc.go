@@ -25,5 +25,5 @@
 //   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them alike.
 //
 // Store.mu guards the partitions, Partition.mu a partition's fields, and two slots the order of its changes
-// (partition.go). Start reading at store.go, append.go, then recover.go and late.go. Formats: docs/format/node.md, checkpoint.md, wal.md.
+// (partition.go). Start reading at store.go, append.go, then recover.go and late.go. Formats: docs/internals/format/node.md, checkpoint.md, wal.md.
 package store

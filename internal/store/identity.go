@@ -12,7 +12,7 @@ import (
 	"chronik/internal/vfs"
 )
 
-// Identity is the content of the file "node" (docs/format/node.md).
+// Identity is the content of the file "node" (docs/internals/format/node.md).
 type Identity struct {
 	Directory [16]byte // random, drawn when the directory was created: after a disk was wiped it is another one
 	NodeID    int32

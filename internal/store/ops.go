@@ -10,7 +10,7 @@ import (
 	"chronik/internal/wal"
 )
 
-// opKind is the kind of a WAL operation; docs/format/wal.md lists their fields.
+// opKind is the kind of a WAL operation; docs/internals/format/wal.md lists their fields.
 type opKind uint8
 
 const (

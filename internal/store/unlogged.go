@@ -13,7 +13,7 @@ import (
 )
 
 // With sync=interval an append is acknowledged while only its segment has it, in the page cache. That survives a kill, but the WAL's pending group does not.
-// So the file "unlogged" (docs/format/node.md) names the logs to which a leader appends in this way, and their recovery continues after the WAL's end.
+// So the file "unlogged" (docs/internals/format/node.md) names the logs to which a leader appends in this way, and their recovery continues after the WAL's end.
 //
 // It does so only in the same boot of the machine, so the file needs no sync. After a power loss each segment has kept something else, such as the commit
 // marker of a transaction whose records another one has lost. Without an ID of the boot, only the WAL counts.

@@ -27,5 +27,5 @@
 //
 // A link (one per leader and kind) owns the follower's side of a connection, an outbound the leader's. Start reading at streams.go,
 // then outbound.go and sender.go for the leader, link.go and receiver.go for the follower. The frames are in frames.go and
-// docs/format/stream.md.
+// docs/internals/format/stream.md.
 package stream

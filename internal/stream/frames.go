@@ -9,7 +9,7 @@ import (
 	"chronik/internal/peer"
 )
 
-// Frame types; see docs/format/stream.md. Numbers are little-endian and of fixed size. peer adds length and CRC.
+// Frame types; see docs/internals/format/stream.md. Numbers are little-endian and of fixed size. peer adds length and CRC.
 const (
 	frameFollow byte = 1 // follower to leader
 	frameStop   byte = 2

@@ -50,7 +50,7 @@ func TestLayering(t *testing.T) {
 	for _, s := range sources(t) {
 		layer, pkg := layerOf(s.dir)
 		if layer < 0 {
-			t.Errorf("%s: package %s has no layer; add it to internal/tidy/layers_test.go and docs/ARCHITECTURE.md", s.path, s.dir)
+			t.Errorf("%s: package %s has no layer; add it to internal/tidy/layers_test.go and docs/internals/architecture.md", s.path, s.dir)
 			continue
 		}
 		if s.test { // tests may import from any layer

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/record"
 )
 
-// The versions of the records in __transaction_state (docs/format/transaction-state.md).
+// The versions of the records in __transaction_state (docs/internals/format/transaction-state.md).
 const (
 	keyVersion   = 0
 	valueVersion = 1

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 )
 
-// The format on disk, see docs/format/wal.md. All numbers are little-endian.
+// The format on disk, see docs/internals/format/wal.md. All numbers are little-endian.
 const (
 	fileMagic     = 0x4c41574b4e524843 // "CHRNKWAL"
 	groupMagic    = 0x50524757         // "WGRP"

@@ -72,7 +72,7 @@ type phase struct {
 	stolen   float64         // share of the processors' time that the host of a virtual machine has used otherwise
 }
 
-// TestDay changes a cluster in the ways that docs/operations.md describes. Every record must be acknowledged, stored once and in order, and
+// TestDay changes a cluster in the ways that docs/operate/nodes.md describes. Every record must be acknowledged, stored once and in order, and
 // producers must hardly notice the changes; see day.report. Each round has a new cluster.
 func TestDay(t *testing.T) {
 	if *megabytes == 0 {

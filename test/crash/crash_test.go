@@ -24,7 +24,7 @@ import (
 var (
 	long     = flag.Bool("long", false, "send 1 GB and kill more often")
 	size     = flag.Int64("bytes", 48<<20, "bytes of text to send")
-	unfrozen = flag.Bool("unfrozen", false, "keep the process running after a power cut; see docs/decisions/power-cut-test.md")
+	unfrozen = flag.Bool("unfrozen", false, "keep the process running after a power cut; see docs/internals/decisions/power-cut-test.md")
 	seed     = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the times of the kills")
 )
 

@@ -18,15 +18,15 @@ import (
 
 var (
 	run     = flag.Bool("mutate", false, "run the mutations, not only check that they apply")
-	records = flag.Bool("record", false, "write docs/mutations.md")
+	records = flag.Bool("record", false, "write docs/internals/mutations.md")
 )
 
-const page = "../../docs/mutations.md"
+const page = "../../docs/internals/mutations.md"
 
 const introduction = "# Mutations\n\n" +
 	"Each mutation breaks one rule of the design on purpose, to test the tests: one of them must fail. The tests check histories and the\n" +
 	"contents of disks, not the changed line. `make mutate` applies and runs all mutations; the patches are in `test/mutate/mutations`.\n" +
-	"Numbers of rules and invariants refer to [INVARIANTS.md](INVARIANTS.md).\n\n" +
+	"Numbers of rules and invariants refer to [invariants.md](invariants.md).\n\n" +
 	"| mutation | broken rule | test |\n| --- | --- | --- |\n"
 
 // mutation is a patch file with its header: lines "# key: value" before the first hunk.
@@ -98,7 +98,7 @@ func TestMutations(t *testing.T) {
 	}
 }
 
-// TestPage fails if docs/mutations.md is out of date.
+// TestPage fails if docs/internals/mutations.md is out of date.
 func TestPage(t *testing.T) {
 	files, err := filepath.Glob("mutations/*.patch")
 	if err != nil {
@@ -116,7 +116,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	if have, err := os.ReadFile(page); err != nil || string(have) != text.String() {
-		t.Errorf("docs/mutations.md is out of date (%v): run go test ./test/mutate -run Page -record", err)
+		t.Errorf("docs/internals/mutations.md is out of date (%v): run go test ./test/mutate -run Page -record", err)
 	}
 }
 

@@ -2,6 +2,6 @@
 // responses field by field: franz-go's kfake in every test run (fake), Apache Kafka with CHRONIK_ORACLE=1 (`make
 // oracle`; admin, data, groups, transactions).
 //
-// The Known lists of these packages contain the accepted differences with their reasons; docs/compatibility.md is
+// The Known lists of these packages contain the accepted differences with their reasons; docs/reference/compatibility.md is
 // generated from them. Start reading at pair.
 package oracle

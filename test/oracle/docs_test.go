@@ -16,16 +16,16 @@ import (
 	"chronik/test/oracle/transactions"
 )
 
-var update = flag.Bool("update", false, "write docs/compatibility.md")
+var update = flag.Bool("update", false, "write docs/reference/compatibility.md")
 
 // notCompared are differences that the requests do not show.
 var notCompared = []string{
 	"**Timeouts** of less than a second count as one second, because a commit takes some time.",
 	"**Topics** beyond `partitions.max` partitions return INVALID_PARTITIONS; Apache Kafka has no such limit.",
-	"**Tiered storage** needs no plug-ins: the broker key `bucket` enables it ([more](tiering.md)). Segments are uploaded as soon as they are closed: `remote.copy.lag.ms` and `remote.copy.lag.bytes` have no effect.",
-	"**Features**: `group.version` 1 and, from cluster level 1, `transaction.version` 2 are finalized (no `metadata.version`). They follow the [cluster level](upgrade.md), the feature `chronik.level`.",
+	"**Tiered storage** needs no plug-ins: the broker key `bucket` enables it ([more](../features/tiering.md)). Segments are uploaded as soon as they are closed: `remote.copy.lag.ms` and `remote.copy.lag.bytes` have no effect.",
+	"**Features**: `group.version` 1 and, from cluster level 1, `transaction.version` 2 are finalized (no `metadata.version`). They follow the [cluster level](../operate/upgrade.md), the feature `chronik.level`.",
 	"**UnregisterBroker** refuses a broker that is running (INVALID_REQUEST), because it would register again.",
-	"**cordoned.log.dirs** is set only while the cluster runs ([more](operations.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
+	"**cordoned.log.dirs** is set only while the cluster runs ([more](../operate/nodes.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
 	"**AlterPartitionReassignments** has the tagged field 10000 in a partition, which `chronik topic alter --replicas` sets: the partition epoch that the move is based on (INT32). If the partition has another one, the result is INVALID_UPDATE_VERSION. Apache Kafka ignores the field.",
 	"**AddRaftVoter** ignores the voter's listeners: the broker has registered its address. The controller chooses the voters itself until a request names one.",
 	"**Transactions**: while the markers of a transaction are written, its next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once. InitProducerId with an old epoch returns PRODUCER_FENCED also while a transaction is open; Apache Kafka aborts the transaction.",
@@ -34,10 +34,10 @@ var notCompared = []string{
 	"**Produce** drops bytes after the end of a gzip, lz4 or snappy stream; Apache Kafka ignores them, too, but stores them.",
 	"**Produce** rejects batches with gaps in their offset deltas (INVALID_RECORD) and those larger than 256 MiB after decompression, and reports at most 128 invalid records per batch; Apache Kafka renumbers the records and has no such limits.",
 	"**Produce** appends all batches for a partition that a request names twice, and answers for each; Apache Kafka appends only the last one.",
-	"**group.initial.rebalance.delay.ms** is 100 by default ([why](decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
+	"**group.initial.rebalance.delay.ms** is 100 by default ([why](../internals/decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
 	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",
 	"**Regular expressions** of consumer groups (KIP-848) match an internal topic only if they name it (`^__consumer_offsets$`); with Apache Kafka's coordinator `.*` also consumes `__consumer_offsets`.",
-	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](format/consumer-offsets.md#new-partitions)).",
+	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](../internals/format/consumer-offsets.md#new-partitions)).",
 	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to, not after the group's last use. A retention time in the commit itself (OffsetCommit 2 to 4) applies as in Kafka.",
 	"**InitProducerId** works from the start; Apache Kafka returns COORDINATOR_LOAD_IN_PROGRESS to the first requests after its start.",
 	"**Access control** applies rules for `*` also to groups and transactional IDs whose names begin with a star; Apache Kafka ignores them there. Host names in rules are rejected, because only addresses match.",
@@ -49,12 +49,12 @@ var notCompared = []string{
 	"**PLAIN** and **SCRAM** have the same users: those of the cluster and those in `sasl.jaas.config`; in Apache Kafka, each mechanism has its own.",
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
 	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, of which `*` accepts all; Apache Kafka checks them only if they are set.",
-	"**APIs** that are not in api.md are not supported: delegation tokens, share groups, and requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
+	"**APIs** that are not in kafka-api.md are not supported: delegation tokens, share groups, and requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
 }
 
-// TestDocs checks that docs/compatibility.md is current. It is generated from the tables of differences, which `make oracle` verifies.
+// TestDocs checks that docs/reference/compatibility.md is current. It is generated from the tables of differences, which `make oracle` verifies.
 func TestDocs(t *testing.T) {
-	const file = "../../docs/compatibility.md"
+	const file = "../../docs/reference/compatibility.md"
 	want := page()
 	if *update {
 		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
@@ -73,7 +73,7 @@ func page() string {
 
 <!-- Generated from the tables of differences in test/oracle: go test ./test/oracle -run TestDocs -update -->
 
-` + "`make oracle`" + ` compares every API key and version in api.md with Apache Kafka 4.3.1, field by field, for valid and invalid
+` + "`make oracle`" + ` compares every API key and version in kafka-api.md with Apache Kafka 4.3.1, field by field, for valid and invalid
 input. It fails on a difference that is not listed here, and on an entry of the first four lists that does not occur.
 `)
 	for _, section := range []struct {

@@ -13,6 +13,6 @@
 // The file has the leader epoch of its last record. Two logs that have the same record of an epoch are equal up to it, so that one comparison
 // shows whether the file belongs to a log.
 //
-// Every page of a file has a checksum. A damaged file is rebuilt from the log. The format is in docs/format/search.md. Start reading at filter.go,
+// Every page of a file has a checksum. A damaged file is rebuilt from the log. The format is in docs/internals/format/search.md. Start reading at filter.go,
 // then values.go, gaps.go, places.go, builder.go, range.go and match.go.
 package index

@@ -6,7 +6,7 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// Known lists the intended differences from Apache Kafka; docs/compatibility.md is generated from it. [Different]
+// Known lists the intended differences from Apache Kafka; docs/reference/compatibility.md is generated from it. [Different]
 // sends the requests that only these rows need.
 var Known = []pair.Difference{
 	{Asked: `^Metadata .*"auto-made"`, Field: `Topics.(ErrorCode: 3, not 0|Partitions: .*|TopicID: .*|.*)`,

@@ -47,11 +47,11 @@ soak: ## run a long SUITE: chaos, simulations, mutations, fuzzing, oracle, confo
 bench: build ## measure the rows of docs/reference/benchmarks.md, with one node and with three
 	scripts/bench.sh
 
-proto: ## regenerate internal/metadata/*.pb.go (needs protoc)
-	$(GO) generate ./internal/metadata
+proto: ## regenerate internal/cluster/metadata/*.pb.go (needs protoc)
+	$(GO) generate ./internal/cluster/metadata
 
 docs: ## regenerate generated pages in docs/, and the OpenAPI document
-	$(GO) test ./internal/admin -run TestOpenAPI -update
+	$(GO) test ./internal/node/admin -run TestOpenAPI -update
 	$(GO) test ./internal/cli -run TestGeneratedDocs -update
 	$(GO) test ./test/oracle -run TestDocs -update
 	$(GO) test ./test/mutate -run TestPage -record

@@ -4,6 +4,6 @@
 set -eu
 cd "$(dirname "$0")/.."
 plugin=$(go tool -modfile=tools/go.mod -n protoc-gen-go)
-for proto in internal/metadata/metadatapb/*.proto; do
+for proto in internal/cluster/metadata/metadatapb/*.proto; do
 	protoc --plugin=protoc-gen-go="$plugin" --go_out=. --go_opt=module=chronik "$proto"
 done

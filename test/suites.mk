@@ -95,7 +95,7 @@ tables: build ## integration: tables, read by pyiceberg, DuckDB and Iceberg's li
 
 buckets: build ## integration: the access to object stores, with a real S3-compatible server
 	$(INSTALL) versitygw
-	$(RUN_TESTS) -timeout $(TIMEOUT) -run S3 ./internal/bucket $(QUIETLY)
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run S3 ./internal/remote/bucket $(QUIETLY)
 
 installs: build ## integration: installations from a clone and from each package
 	$(INSTALL) rpm
@@ -120,10 +120,10 @@ chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); 
 	$(RUN_TESTS) -timeout 180m ./test/chaos -minutes $(MINUTES) -seed $(SEED) $(QUIETLY)
 
 sim: ## soak: storage, streams and whole clusters on fake time, with many seeds (docs/internals/simulation.md)
-	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/wal ./internal/store
-	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/controller/... ./internal/stream ./internal/replica ./internal/search ./internal/table
-	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/log ./internal/group ./internal/vfs
-	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -count=1 -timeout 120m ./internal/sim
+	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
+	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/stream ./internal/cluster/replica ./internal/views/search ./internal/views/table
+	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/storage/log ./internal/coord/group ./internal/base/vfs
+	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -count=1 -timeout 120m ./internal/testing/sim
 
 mutate: ## soak: tests must detect deliberate violations of the design (docs/internals/mutations.md)
 	$(GO) test -count=1 -timeout 120m -v ./test/mutate -mutate $(QUIETLY)
@@ -163,7 +163,7 @@ stores: build ## soak: buckets, tables after KILLS (20) and a second region with
 	$(REQUIRE) $(STORES) tables iceberg
 	for store in $(STORES); do \
 	  export CHRONIK_STORE=$$store; \
-	  $(RUN_TESTS) -timeout 20m -run S3 ./internal/bucket $(QUIETLY) && \
+	  $(RUN_TESTS) -timeout 20m -run S3 ./internal/remote/bucket $(QUIETLY) && \
 	  $(RUN_TESTS) -timeout 60m ./test/tables -run TestKills -kills $(KILLS) $(QUIETLY) && \
 	  $(RUN_TESTS) -timeout 20m ./test/cluster -run TestSecondRegion $(QUIETLY) || exit 1; done
 

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/acl"
+	"chronik/internal/base/acl"
 )
 
 func newACL() *cobra.Command {

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/acl"
-	"chronik/internal/metadata"
+	"chronik/internal/base/acl"
+	"chronik/internal/cluster/metadata"
 )
 
 func newACLSuper(c *clientFlags) *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/acl"
+	"chronik/internal/base/acl"
 )
 
 func newACLWhy(c *clientFlags) *cobra.Command {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
 )
 
 func newAudit() *cobra.Command {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/config"
-	"chronik/internal/kafka"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
 )
 
 // auditNow makes all running nodes verify and compare their replicas, and returns once they have. path is that of their audits.

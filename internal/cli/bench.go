@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/bench"
-	"chronik/internal/record"
+	"chronik/internal/base/record"
+	"chronik/internal/cli/bench"
 )
 
 func newBench() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/bench"
+	"chronik/internal/cli/bench"
 )
 
 const failoverHelp = `Failover interrupts leaders, followers and controllers in turn, while producers with

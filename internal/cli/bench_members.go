@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/bench"
+	"chronik/internal/cli/bench"
 )
 
 func newBenchMembers() *cobra.Command {

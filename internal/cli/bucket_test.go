@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/admin"
-	"chronik/internal/testkit"
+	"chronik/internal/node/admin"
+	"chronik/internal/testing/testkit"
 )
 
 // startWithBucket starts a new node whose bucket is a directory, and returns its Kafka address.

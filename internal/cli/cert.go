@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/certs"
+	"chronik/internal/base/certs"
 )
 
 // certFlags are the flags of the commands that issue certificates.

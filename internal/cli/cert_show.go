@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/certs"
+	"chronik/internal/base/certs"
 )
 
 // certView is a certificate as `chronik cert show` prints it.

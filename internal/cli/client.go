@@ -20,8 +20,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/bench"
-	"chronik/internal/config"
+	"chronik/internal/base/config"
+	"chronik/internal/cli/bench"
 )
 
 // clientFlags are the flags of commands that connect to a broker.

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"chronik/internal/config"
-	"chronik/internal/textfile"
+	"chronik/internal/base/config"
+	"chronik/internal/base/textfile"
 )
 
 // Environment variables of client commands. They are not configuration keys.

@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/admin"
-	"chronik/internal/config"
-	"chronik/internal/kafka"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
 )
 
 // nodeTimeout is the time in which each node must respond. It is shorter than --timeout, so that the responses of other nodes are shown.

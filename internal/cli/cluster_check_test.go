@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
-	"chronik/internal/metadata"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 )
 
 // Nodes whose HTTP API serves only their own machines, which is the default, respond over Kafka.

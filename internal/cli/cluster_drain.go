@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
-	"chronik/internal/metadata"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 )
 
 func newClusterDrain(c *clusterFlags) *cobra.Command {

@@ -6,9 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
-	"chronik/internal/rebalance"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/node/admin"
 )
 
 // TestDrainEnds: a command that waits for a drain ends when the node is empty, and also when it never will be.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 func newClusterMove(c *clusterFlags) *cobra.Command {

@@ -15,10 +15,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
-	"chronik/internal/coordinator"
-	"chronik/internal/kafka"
-	"chronik/internal/rebalance"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/node/admin"
 )
 
 // watchMoves prints the progress until done returns true or an error.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
-	"chronik/internal/rebalance"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/node/admin"
 )
 
 func TestSecondsLeft(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
 )
 
 // TestPlanWithoutMoves: "nothing to move" is said only if nothing has to.

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 func newClusterRebalance(c *clusterFlags) *cobra.Command {

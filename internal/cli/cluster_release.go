@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/admin"
-	"chronik/internal/api"
-	"chronik/internal/metadata"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/api"
 )
 
 func newClusterRelease(c *clusterFlags) *cobra.Command {

@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
-	"chronik/internal/metadata"
-	"chronik/internal/rebalance"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/node/admin"
 )
 
 // removal removes a node from the cluster, after its replicas have moved to other nodes.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 // TestRemovalRefused: a removal begins only if it cannot lose data or the controller, and the error says what to do.

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/admin"
-	"chronik/internal/api"
-	"chronik/internal/level"
+	"chronik/internal/base/level"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/api"
 )
 
 func newClusterUpgrade(c *clusterFlags) *cobra.Command {

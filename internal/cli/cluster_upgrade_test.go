@@ -11,10 +11,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
-	"chronik/internal/level"
-	"chronik/internal/metadata"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 )
 
 // TestLevelOfEachNode: a node that has not stored the cluster's level yet, and would refuse the next upgrade, is visible.

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/oauth2/clientcredentials"
 
-	"chronik/internal/config"
-	"chronik/internal/textfile"
+	"chronik/internal/base/config"
+	"chronik/internal/base/textfile"
 )
 
 // readCommandConfig applies the settings of --command-config that no flag overrides. Settings about anything but connection and

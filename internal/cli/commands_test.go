@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 // node starts a node and returns its address, its data directory and a function that stops it.

@@ -11,8 +11,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"chronik/internal/table/typed/protobuf"
-	"chronik/internal/textfile"
+	"chronik/internal/base/textfile"
+	"chronik/internal/views/table/typed/protobuf"
 )
 
 // configValues parses KEY=VALUE arguments. KEY=@FILE stands for the content of a file.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"chronik/internal/table/typed/protobuf"
+	"chronik/internal/views/table/typed/protobuf"
 )
 
 // TestConfigFile reads schemas as editors on Windows save them, and a descriptor set unchanged.

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"chronik/internal/config"
-	"chronik/internal/textfile"
+	"chronik/internal/base/config"
+	"chronik/internal/base/textfile"
 )
 
 // addConfigFlags adds --config, --set and the flags of configuration keys.

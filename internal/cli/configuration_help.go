@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/config"
+	"chronik/internal/base/config"
 )
 
 // newConfigurationHelp returns the help topic that lists all configuration keys.

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 type consumeFlags struct {

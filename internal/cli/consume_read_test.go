@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 // fakeCluster returns a cluster with the topic t, which has ten records in each of two partitions.

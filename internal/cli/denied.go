@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/acl"
+	"chronik/internal/base/acl"
 )
 
 // needs are the rights that a command needs on each type of resource, as `chronik acl` takes them.

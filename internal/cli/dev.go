@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/nodes"
+	"chronik/internal/cli/nodes"
 )
 
 // devFlags are the flags of `chronik dev`.

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"chronik/internal/admin"
-	"chronik/internal/nodes"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/node/admin"
 )
 
 const (

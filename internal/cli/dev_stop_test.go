@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
-	"chronik/internal/nodes"
-	"chronik/internal/testkit"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/testing/testkit"
 )
 
 // If `chronik dev` is killed, its nodes stop cleanly. A node that was started separately keeps running.

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/admin"
-	"chronik/internal/nodes"
-	"chronik/internal/testkit"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/node/admin"
+	"chronik/internal/testing/testkit"
 )
 
 // devProcess is `chronik dev` on free ports.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/api"
-	"chronik/internal/config"
+	"chronik/internal/base/config"
+	"chronik/internal/node/api"
 )
 
 var update = flag.Bool("update", false, "write the generated pages of docs/")
@@ -37,7 +37,7 @@ func configurationPage() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration
 
-<!-- Generated from the tables in internal/config: go test ./internal/cli -run GeneratedDocs -update -->
+<!-- Generated from the tables in internal/base/config: go test ./internal/cli -run GeneratedDocs -update -->
 
 No setting is required. Sources, strongest first: flags of ` + "`chronik start`; `--set KEY=VALUE`" + `; the environment
 (` + "`num.partitions` is `CHRONIK_NUM_PARTITIONS`" + `); a file (` + "`--config FILE` or `CHRONIK_CONFIG`" + `); defaults. An unknown key or an invalid
@@ -133,7 +133,7 @@ func apiPage() string {
 	var b strings.Builder
 	b.WriteString(`# Kafka API
 
-<!-- Generated from the table in internal/api/table.go: go test ./internal/cli -run GeneratedDocs -update -->
+<!-- Generated from the table in internal/node/api/table.go: go test ./internal/cli -run GeneratedDocs -update -->
 
 The API keys and versions that a node advertises and supports completely, as Apache Kafka 4 does. For known differences, see
 [compatibility.md](compatibility.md). Produce is advertised from version 0, because old versions of librdkafka otherwise drop compression

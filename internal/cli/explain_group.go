@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
 )
 
 func explainGroup(cmd *cobra.Command, c *clusterFlags, name string) error {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 // The lag of a group without committed offsets is unknown, not 0.

@@ -5,10 +5,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/auth"
-	"chronik/internal/config"
-	"chronik/internal/controller"
-	"chronik/internal/metadata"
+	"chronik/internal/base/config"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/auth"
 )
 
 // firstUserOf returns the first user of a new cluster from the configuration, nil if there is none. Its password is read when the cluster is formed:

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/admin"
-	"chronik/internal/kafka"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/admin"
 )
 
 // groupDescription is a group, of either protocol, in the output of `group describe --json`.

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/bounds"
-	"chronik/internal/kafka"
-	"chronik/internal/log"
-	"chronik/internal/record"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/storage/log"
 )
 
 // lagReadMax is the time limit for reading what groups have not committed.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
-	"chronik/internal/admin"
-	"chronik/internal/config"
+	"chronik/internal/base/config"
+	"chronik/internal/node/admin"
 )
 
 // httpAnswerMax is the largest response of /v1 that is read, in bytes.

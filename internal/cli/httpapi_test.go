@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 func TestNodeOverHTTPS(t *testing.T) {

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/controller"
-	"chronik/internal/kafka"
-	"chronik/internal/metadata"
-	"chronik/internal/store"
-	"chronik/internal/vfs"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/store"
 )
 
 func newLog() *cobra.Command {

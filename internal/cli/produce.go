@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/textfile"
+	"chronik/internal/base/textfile"
 )
 
 type produceFlags struct {

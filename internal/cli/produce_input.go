@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/textfile"
+	"chronik/internal/base/textfile"
 )
 
 // place is the position of a record in the input.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/textfile"
+	"chronik/internal/base/textfile"
 )
 
 // jsonInput is a record in the input of `produce --format json`. It accepts the output of `chronik consume --format json`, rpk and

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
-	"chronik/internal/metadata"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 )
 
 func newRegion() *cobra.Command {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/metadata"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
 )
 
 func newRegionDiscard(c *clusterFlags) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 const (

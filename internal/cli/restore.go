@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/backup"
-	"chronik/internal/metadata"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
+	"chronik/internal/remote/backup"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
-	"chronik/internal/backup"
+	"chronik/internal/node/admin"
+	"chronik/internal/remote/backup"
 )
 
 func addNoWait(cmd *cobra.Command, noWait *bool) {

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/admin"
-	"chronik/internal/backup"
+	"chronik/internal/node/admin"
+	"chronik/internal/remote/backup"
 )
 
 // No record is said not to be lost unless the nodes have reported, and nothing else is missing.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/admin"
-	"chronik/internal/backup"
+	"chronik/internal/node/admin"
+	"chronik/internal/remote/backup"
 )
 
 func TestChooseBackup(t *testing.T) {

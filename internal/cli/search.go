@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/admin"
-	"chronik/internal/config"
-	searchquery "chronik/internal/search/query"
+	"chronik/internal/base/config"
+	"chronik/internal/node/admin"
+	searchquery "chronik/internal/views/search/query"
 )
 
 // searchFlags are the flags of search and trace.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/certs"
-	"chronik/internal/config"
-	"chronik/internal/nodes"
-	"chronik/internal/textfile"
-	"chronik/internal/vfs"
+	"chronik/internal/base/certs"
+	"chronik/internal/base/config"
+	"chronik/internal/base/textfile"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cli/nodes"
 )
 
 const (

@@ -16,12 +16,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/broker"
-	"chronik/internal/clock"
-	"chronik/internal/config"
-	"chronik/internal/controller"
-	"chronik/internal/loglevel"
-	"chronik/internal/vfs"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/loglevel"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/node/broker"
 )
 
 // signalEcho is how long after the first signal another one is ignored.

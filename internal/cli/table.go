@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/admin"
+	"chronik/internal/node/admin"
 )
 
 func newTable() *cobra.Command {

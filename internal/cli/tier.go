@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
-	"chronik/internal/api"
-	"chronik/internal/tier"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/api"
+	"chronik/internal/remote/tier"
 )
 
 func newTier() *cobra.Command {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/bucket"
-	"chronik/internal/config"
+	"chronik/internal/base/config"
+	"chronik/internal/remote/bucket"
 )
 
 func newTierCheck() *cobra.Command {

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
-	"chronik/internal/api"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/api"
 )
 
 func newTierClaim() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 // uploadedTopic starts a node with the topic orders, of which two records are in one object. It returns the node's address and the object's file.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"chronik/internal/kafka"
+	"chronik/internal/base/kafka"
 )
 
 func newTopic() *cobra.Command {

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/config"
-	"chronik/internal/tier"
+	"chronik/internal/base/config"
+	"chronik/internal/remote/tier"
 )
 
 // topicDescription is a topic in the output of `topic describe --json`.

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
-	"chronik/internal/api"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/api"
 )
 
 // forkJSON is the output of `topic fork --json`.

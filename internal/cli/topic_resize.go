@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/admin"
-	"chronik/internal/api"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/api"
 )
 
 // resizePlans is the number of plans that are made for partitions that keep changing.

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/api"
-	"chronik/internal/metadata"
-	"chronik/internal/tier"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/api"
+	"chronik/internal/remote/tier"
 )
 
 // storagePatience limits the time to wait for one leader.

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 // Commands count records, not the offsets of markers and aborted records.

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"chronik/internal/txn"
+	"chronik/internal/coord/txn"
 )
 
 func newTxn() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"chronik/internal/record"
+	"chronik/internal/base/record"
 )
 
 func TestTxnCommands(t *testing.T) {

@@ -22,9 +22,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/api"
-	"chronik/internal/config"
-	"chronik/internal/textfile"
+	"chronik/internal/base/config"
+	"chronik/internal/base/textfile"
+	"chronik/internal/node/api"
 )
 
 // envNewPassword is the environment variable with the password that `chronik user` sets.

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/verify"
+	"chronik/internal/cli/verify"
 )
 
 const verifyHelp = `Verify tests whether a cluster keeps its promises while nodes fail. It writes

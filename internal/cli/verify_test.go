@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"chronik/internal/verify"
+	"chronik/internal/cli/verify"
 )
 
 func TestVerifyCommand(t *testing.T) {

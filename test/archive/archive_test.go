@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/nodes"
-	"chronik/internal/testkit"
-	"chronik/internal/verify"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/verify"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 	"chronik/test/s3"
 )

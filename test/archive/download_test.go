@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"chronik/internal/archive"
+	"chronik/internal/remote/archive"
 	"chronik/test/s3"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/histogram"
-	"chronik/internal/testkit"
-	"chronik/internal/verify"
+	"chronik/internal/base/histogram"
+	"chronik/internal/cli/verify"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 	"chronik/test/s3"
 )

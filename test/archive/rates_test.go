@@ -14,9 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/bench"
-	"chronik/internal/bucket"
-	"chronik/internal/testkit"
+	"chronik/internal/cli/bench"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 	"chronik/test/s3"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/testkit"
-	"chronik/internal/vfs"
+	"chronik/internal/base/vfs"
+	"chronik/internal/testing/testkit"
 )
 
 // TestWholeHistory compares the rate of a consumer of -size GB with that of plain downloads of whole objects. Unlike in TestRates, the store reads them

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/nodes"
-	"chronik/internal/testkit"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

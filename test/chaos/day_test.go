@@ -20,9 +20,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/testkit"
-	"chronik/internal/verify"
-	"chronik/internal/vfs"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cli/verify"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/verify"
+	"chronik/internal/cli/verify"
 	"chronik/test/node"
 )
 

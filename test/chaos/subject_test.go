@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/testkit"
-	"chronik/internal/verify"
+	"chronik/internal/cli/verify"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {

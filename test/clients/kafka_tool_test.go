@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/cert"
 	"chronik/test/ext4"
 	"chronik/test/node"

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/cert"
 	"chronik/test/node"
 )

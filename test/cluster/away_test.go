@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"chronik/internal/record"
-	"chronik/internal/testkit"
+	"chronik/internal/base/record"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

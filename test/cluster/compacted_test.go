@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/record"
-	"chronik/internal/testkit"
+	"chronik/internal/base/record"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

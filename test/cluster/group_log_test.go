@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/sim/grouplog"
-	"chronik/internal/testkit"
+	"chronik/internal/testing/sim/grouplog"
+	"chronik/internal/testing/testkit"
 )
 
 // readLog reads and checks the group's uncompacted log: each partition has one owner, only owners commit, offsets do

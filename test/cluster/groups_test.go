@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 var rounds = flag.Int("rounds", 1, "how many times members and coordinators of groups are killed or frozen")

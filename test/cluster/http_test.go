@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/admin"
-	"chronik/internal/testkit"
+	"chronik/internal/node/admin"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

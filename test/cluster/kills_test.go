@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/bench"
-	"chronik/internal/testkit"
+	"chronik/internal/cli/bench"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

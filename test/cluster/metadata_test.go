@@ -17,12 +17,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
-	"chronik/internal/controller"
-	"chronik/internal/kafka"
-	"chronik/internal/metadata"
-	"chronik/internal/testkit"
-	"chronik/internal/vfs"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/admin"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

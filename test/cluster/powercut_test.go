@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"golang.org/x/sys/unix"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/ext4"
 	"chronik/test/node"
 )

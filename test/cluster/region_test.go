@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/admin"
-	"chronik/internal/testkit"
+	"chronik/internal/node/admin"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 	"chronik/test/s3"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/admin"
-	"chronik/internal/testkit"
+	"chronik/internal/node/admin"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

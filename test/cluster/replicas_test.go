@@ -15,11 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/controller"
-	"chronik/internal/kafka"
-	"chronik/internal/record"
-	"chronik/internal/testkit"
-	"chronik/internal/vfs"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

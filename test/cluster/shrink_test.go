@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/kafka"
+	"chronik/internal/base/kafka"
 	"chronik/test/node"
 )
 

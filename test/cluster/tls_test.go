@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/certs"
+	"chronik/internal/base/certs"
 	"chronik/test/node"
 )
 

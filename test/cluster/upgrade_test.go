@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/admin"
-	"chronik/internal/level"
-	"chronik/internal/testkit"
+	"chronik/internal/base/level"
+	"chronik/internal/node/admin"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 // recorder produces numbered lines of text and stores partition, offset and hash of each acknowledged one.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 const (

@@ -21,7 +21,8 @@ func file(t testing.TB) string {
 	}
 	const internal = "/internal/"
 	at := strings.LastIndex(dir, internal)
-	return filepath.Join(dir[:at], "test", "golden", "testdata", strings.ReplaceAll(dir[at+len(internal):], "/", "-")+".txt")
+	_, name, _ := strings.Cut(dir[at+len(internal):], "/") // without the wing
+	return filepath.Join(dir[:at], "test", "golden", "testdata", strings.ReplaceAll(name, "/", "-")+".txt")
 }
 
 // Check compares an encoding with the entry of that name and returns the entry for decoding.

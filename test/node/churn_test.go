@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 )
 
 // TestChurn kills, freezes, stops and wipes nodes, one or all at a time, and adds one, in random order and under load.

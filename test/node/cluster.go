@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/nodes"
-	"chronik/internal/testkit"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/testing/testkit"
 )
 
 // Patience is the testkit.Limit for everything that a test waits for.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/nodes"
-	"chronik/internal/testkit"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/testing/testkit"
 )
 
 // Node is one chronik process with its data directory and addresses, across restarts.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/ext4"
 	"chronik/test/node"
 )

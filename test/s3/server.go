@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/certs"
-	"chronik/internal/nodes"
-	"chronik/internal/testkit"
+	"chronik/internal/base/certs"
+	"chronik/internal/cli/nodes"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/nodes"
+	"chronik/internal/cli/nodes"
 	"chronik/test/node"
 )
 

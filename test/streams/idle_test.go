@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"chronik/internal/kafka"
-	"chronik/internal/record"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/test/node"
 )
 

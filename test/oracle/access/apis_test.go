@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/acl"
+	"chronik/internal/base/acl"
 	"chronik/test/oracle/pair"
 )
 

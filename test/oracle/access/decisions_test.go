@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/acl"
-	"chronik/internal/testkit"
+	"chronik/internal/base/acl"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/acl"
-	"chronik/internal/api"
-	"chronik/internal/testkit"
+	"chronik/internal/base/acl"
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/acl"
-	"chronik/internal/api"
-	"chronik/internal/kafka"
-	"chronik/internal/record"
-	"chronik/internal/testkit"
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )
 

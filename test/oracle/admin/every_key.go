@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/config"
+	"chronik/internal/base/config"
 	"chronik/test/oracle/pair"
 )
 
@@ -32,7 +32,7 @@ func EveryKeyIsKnown(s *pair.Side) {
 			k := of.find(c.Name)
 			switch {
 			case k == nil:
-				s.T.Errorf("unknown key %s: add it to internal/config", c.Name)
+				s.T.Errorf("unknown key %s: add it to internal/base/config", c.Name)
 			case kmsg.ConfigType(k.Type) != c.ConfigType && c.Name != "default.replication.factor": // its range is that of a short
 				s.T.Errorf("%s: type %s, want %v", c.Name, k.Type, c.ConfigType)
 			case c.Value != nil && c.Source == kmsg.ConfigSourceDefaultConfig && k.Check(*c.Value) != nil:

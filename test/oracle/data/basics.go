@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"chronik/internal/kafka"
-	"chronik/internal/record"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/test/oracle/pair"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/record"
+	"chronik/internal/base/record"
 	"chronik/test/oracle/pair"
 )
 

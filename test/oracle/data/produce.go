@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/kafka"
-	"chronik/internal/record"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/test/oracle/pair"
 )
 

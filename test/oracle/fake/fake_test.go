@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"chronik/internal/api"
-	"chronik/internal/testkit"
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/admin"
 	"chronik/test/oracle/data"
 	"chronik/test/oracle/groups"

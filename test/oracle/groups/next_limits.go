@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/config"
+	"chronik/internal/base/config"
 	"chronik/test/oracle/pair"
 )
 

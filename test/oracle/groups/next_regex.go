@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/testkit"
+	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/nodes"
+	"chronik/internal/cli/nodes"
 	"chronik/test/node"
 )
 

@@ -6,9 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/kafka"
-	"chronik/internal/record"
-	"chronik/internal/testkit"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )
 

@@ -1,0 +1,218 @@
+package certs
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/textfile"
+)
+
+// Files are PEM files.
+type Files struct {
+	Cert string // the certificate, then intermediate ones
+	Key  string // its private key
+	CA   string // authorities whose certificates are accepted from the remote side; may be empty
+}
+
+// Loaded is the content of Files. It does not change.
+type Loaded struct {
+	Certificate tls.Certificate // Leaf is set
+	Authorities *x509.CertPool  // nil without Files.CA
+	Expires     time.Time       // when the certificate, or one that it depends on, expires
+
+	chain    []*x509.Certificate // of Certificate
+	expiring *x509.Certificate   // at Expires
+}
+
+// Options of a [Source].
+type Options struct {
+	Use   string // what the certificate is for, in log lines and metrics: "cluster" or "clients"
+	Files Files
+	// Check returns why content cannot be used; may be nil.
+	Check  func(l *Loaded, now time.Time) error
+	Clock  clock.Clock
+	Logger *slog.Logger
+}
+
+// Source has the current content of certificate files.
+type Source struct {
+	opts    Options
+	current atomic.Pointer[Loaded]
+
+	mu struct {
+		sync.Mutex
+		used    [sha256.Size]byte // digest of the files in current
+		invalid [sha256.Size]byte // digest of changed files that could not be used
+		checks  int               // since the files have been invalid
+		warned  time.Time         // when the expiry was logged last
+	}
+}
+
+// Open loads the files. The caller calls [Source.Refresh] regularly.
+func Open(o Options) (*Source, error) {
+	if o.Clock == nil {
+		o.Clock = clock.System{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	s := &Source{opts: o}
+	loaded, digest, err := s.load()
+	if err != nil {
+		return nil, err
+	}
+	s.current.Store(loaded)
+	s.mu.used = digest
+	s.warnLocked(loaded)
+	return s, nil
+}
+
+// Current returns the content to use for a new connection.
+func (s *Source) Current() *Loaded { return s.current.Load() }
+
+// Use returns what the certificate is for.
+func (s *Source) Use() string { return s.opts.Use }
+
+// RefreshInterval is a good interval between two calls of Refresh.
+const RefreshInterval = 2 * time.Second
+
+// Refresh reads the files and reports whether it has replaced the content. If changed files cannot be used, the previous content stays,
+// and an error is logged at the second call: at the first one, only some of the files may have been replaced. Refresh also warns before
+// the certificate expires.
+func (s *Source) Refresh() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer func() { s.warnLocked(s.Current()) }()
+	loaded, digest, err := s.load()
+	switch {
+	case err != nil:
+		if digest != s.mu.invalid {
+			s.mu.invalid, s.mu.checks = digest, 0
+		}
+		if s.mu.checks++; s.mu.checks == 2 {
+			s.opts.Logger.Error("changed certificate files cannot be used; the previous ones stay in use", "use", s.opts.Use, "error", err)
+		}
+		return false
+	case digest == s.mu.used:
+		s.mu.checks = 0
+		return false
+	}
+	s.mu.used, s.mu.checks = digest, 0
+	s.current.Store(loaded)
+	s.opts.Logger.Info("certificate reloaded", "use", s.opts.Use, "file", s.opts.Files.Cert, "expires", loaded.Expires)
+	return true
+}
+
+// load reads the files. The digest is that of their content, and of the error if a file could not be read.
+func (s *Source) load() (*Loaded, [sha256.Size]byte, error) {
+	var text [3][]byte
+	var errs [3]error
+	hash := sha256.New()
+	for i, name := range []string{s.opts.Files.Cert, s.opts.Files.Key, s.opts.Files.CA} {
+		if name == "" {
+			continue
+		}
+		text[i], errs[i] = ReadPEM(name)
+		_, _ = fmt.Fprintf(hash, "%d %v\n", len(text[i]), errs[i])
+		_, _ = hash.Write(text[i])
+	}
+	digest := [sha256.Size]byte(hash.Sum(nil))
+	if err := errors.Join(errs[:]...); err != nil {
+		return nil, digest, err
+	}
+	if digest == s.mu.used && s.current.Load() != nil {
+		return s.current.Load(), digest, nil
+	}
+	loaded, err := s.parse(text[0], text[1], text[2])
+	if err == nil && s.opts.Check != nil {
+		err = s.opts.Check(loaded, s.opts.Clock.Now())
+	}
+	return loaded, digest, err
+}
+
+func (s *Source) parse(cert, key, ca []byte) (*Loaded, error) {
+	files := &s.opts.Files
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("load certificate %s and key %s: %w", files.Cert, files.Key, err)
+	}
+	l := &Loaded{Certificate: pair}
+	for _, der := range pair.Certificate {
+		c, err := x509.ParseCertificate(der)
+		if err != nil {
+			return nil, fmt.Errorf("load %s: %w", files.Cert, err)
+		}
+		l.chain = append(l.chain, c)
+	}
+	issuers := l.chain[1:]
+	if files.CA != "" {
+		l.Authorities = x509.NewCertPool()
+		if !l.Authorities.AppendCertsFromPEM(ca) {
+			return nil, fmt.Errorf("%s has no certificate", files.CA)
+		}
+		issuers = slices.Concat(issuers, readable(ca))
+	}
+	l.expiring = FirstToExpire(l.chain[0], issuers)
+	l.Expires = l.expiring.NotAfter
+	return l, nil
+}
+
+const (
+	expiryNotice = 30 * 24 * time.Hour // before the certificate expires
+	expiryRepeat = 24 * time.Hour      // between two log lines
+)
+
+// warnLocked logs that the certificate has expired or will soon. The notice for certificates with a short lifetime is a quarter of that:
+// they are renewed automatically.
+func (s *Source) warnLocked(l *Loaded) {
+	now := s.opts.Clock.Now()
+	notice := min(expiryNotice, l.Expires.Sub(l.expiring.NotBefore)/4)
+	left := l.Expires.Sub(now)
+	if left > notice || now.Sub(s.mu.warned) < expiryRepeat {
+		return
+	}
+	s.mu.warned = now
+	attributes := []any{"use", s.opts.Use, "file", s.opts.Files.Cert, "expires", l.Expires}
+	if l.expiring != l.chain[0] {
+		attributes = append(attributes, "authority", l.expiring.Subject.String())
+	}
+	if left <= 0 {
+		s.opts.Logger.Error("the certificate has expired: new connections fail; replace the file, no restart is needed", attributes...)
+		return
+	}
+	s.opts.Logger.Warn("the certificate expires soon; replace the file, no restart is needed", attributes...)
+}
+
+// pemMax is the largest PEM file, in bytes.
+const pemMax = 4 << 20
+
+// ReadPEM returns the text of a PEM file, in any encoding that package textfile supports.
+func ReadPEM(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	text, err := io.ReadAll(io.LimitReader(f, pemMax+1))
+	if err == nil && len(text) > pemMax {
+		err = fmt.Errorf("more than %d bytes", pemMax)
+	}
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	return text, nil
+}

@@ -1,0 +1,257 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/certs"
+)
+
+const defaultLeaseMillis = 2_000
+
+// clusterKeys configure the nodes of a cluster and the timeouts between them.
+var clusterKeys = []Key{
+	text("rack", "", func(c *Config) *string { return &c.Rack }, nil,
+		"A short name for broker.rack, which it overrides.").own(),
+	text("cluster.listen", "", func(c *Config) *string { return &c.ClusterListen }, hostPortOrNone,
+		"The listener for other nodes: host:port, or none. The default is the node's own address in cluster.voters; with cluster.join it is port 9291 on every interface. Without any of these keys the node is a cluster of one.").own().valid("host:port or none"),
+	text("cluster.advertise", "", func(c *Config) *string { return &c.ClusterAdvertise }, advertisedOne,
+		"The address at which other nodes reach cluster.listen: host or host:port. The default is this node's address in cluster.voters, else the host of cluster.listen, else the source address of its connections to other nodes.").own().valid("host[:port]"),
+	voters("cluster.voters",
+		"The nodes that form the cluster and elect its controller: ID@host:port, separated by commas. The list is the same on each of them and includes the node itself. Empty nodes form the cluster when all of them are running; a node that finds an existing cluster joins it."),
+	text("cluster.join", "", func(c *Config) *string { return &c.ClusterJoin }, hostPortOrEmpty,
+		"The cluster.listen address of any member, host:port, for a node that is added to a cluster. It is needed until the node has joined. Later it helps the nodes to find each other if the addresses of all have changed.").own().valid("host:port"),
+	words("cluster.tls", []string{TLSOff, TLSPrefer, TLSRequired}, func(c *Config) *string { return &c.ClusterTLS.Mode },
+		"TLS between nodes. With required, nodes connect only with TLS, and their certificates identify them. To enable it in a running cluster, restart all nodes with prefer, then all with required: with prefer, a node uses TLS where the other node supports it, and logs what required would refuse. A new node with authentication or access control, whose cluster port other hosts reach, starts only if this key is set.").own(),
+	text("cluster.tls.ca", "", func(c *Config) *string { return &c.ClusterTLS.CA }, notEmpty,
+		"The PEM file with the authorities that issue the certificates of the cluster's nodes. It is reloaded when it changes, as are the following two.").own(),
+	text("cluster.tls.cert", "", func(c *Config) *string { return &c.ClusterTLS.Cert }, notEmpty,
+		"The PEM file with this node's certificate chain. The certificate is valid for servers and clients, and has the name in cluster.tls.name.").own(),
+	text("cluster.tls.key", "", func(c *Config) *string { return &c.ClusterTLS.Key }, notEmpty,
+		"The PEM file with the private key of cluster.tls.cert.").own(),
+	text("cluster.tls.name", string(certs.DefaultNodeName), func(c *Config) *string { return &c.ClusterTLS.Name }, func(name string) error { return certs.NodeName(name).Check() },
+		"The name of each node in its certificate, with {id} for node.id: a DNS name or a URI among the subject alternative names. It is the same on all nodes, and differs between clusters that use the same authority.").own().valid("a DNS name or URI with {id}"),
+	duration("broker.lease.ms", Int, defaultLeaseMillis, 100, func(c *Config) *time.Duration { return &c.BrokerLease },
+		"How long a node that does not respond keeps its leaderships, in milliseconds. A crash is detected at once because its connections close. A controller that does not respond for about half of this time is replaced.").own(),
+	duration("broker.heartbeat.interval.ms", Int, 500, 10, func(c *Config) *time.Duration { return &c.HeartbeatInterval },
+		"The interval at which a node renews its lease, in milliseconds; at most half of broker.lease.ms."),
+	duration("replica.lag.time.max.ms", Long, 10_000, 100, func(c *Config) *time.Duration { return &c.ReplicaLagMax },
+		"How long a replica may lag before it is removed from the in-sync set, in milliseconds."),
+	boolean("auto.leader.rebalance.enable", true, func(c *Config) *bool { return &c.LeaderRebalance },
+		"Whether the controller returns leadership to the preferred leader once that is in sync again."),
+	number("leader.imbalance.check.interval.seconds", Long, 30, 1, math.MaxInt32, func(c *Config) *int64 { return &c.LeaderRebalanceSeconds },
+		"The interval between checks for partitions that are not led by their preferred leader, in seconds."),
+}
+
+// rebalanceKeys are the keys of package rebalance.
+var rebalanceKeys = []Key{
+	boolean("broker.drain", false, func(c *Config) *bool { return &c.Drain },
+		"Whether the replicas of this broker move to other brokers. It gets no new ones. `chronik cluster drain` sets it.").member().level(2, "false"),
+	number("broker.drain.to", Int, -1, -1, math.MaxInt32, func(c *Config) *int32 { return &c.DrainTo },
+		"The broker that takes the replicas of this one while it drains, where possible; -1 for any. `chronik cluster replace` sets it.").member().level(2, "-1"),
+	boolean("broker.emptied", false, discard[bool],
+		"Whether this broker gets replicas only if no other one can take them. The controller sets it when an operator moves the last replica away, and `chronik cluster release` removes it.").member().level(8),
+	words("broker.voter", []string{"auto", "always", "never"}, func(c *Config) *string { return &c.Voter },
+		"Whether this broker votes on metadata. With auto, the controller chooses the voters. `kafka-metadata-quorum.sh` sets it when it adds or removes a controller.").member().level(2, "auto"),
+	cordonedDirs(cordonKey,
+		"Closes this broker to new replicas; it keeps and leads those that it has (KIP-1066). The data directory is written as `kafka-log-dirs.sh` shows it.").member().level(7),
+	text(AuditKey, "", discard[string], func(value string) error { _, _, err := ParseAuditRequest(value); return err },
+		"A request to verify all replicas of this broker now, or only those of one topic, and to compare them with the other replicas. `chronik audit --now` sets it, and removes it at the end. A request is valid for a day.").
+		valid("TIME or TIME/TOPIC, with the time in milliseconds since 1970").member().level(4),
+	boolean("rebalance.enable", true, func(c *Config) *bool { return &c.Rebalance },
+		"Whether the controller moves replicas to spread them evenly and to replace those of lost brokers. Brokers are drained in any case.").dynamic().level(2),
+	number("rebalance.moves.max", Int, 10, 1, 10_000, func(c *Config) *int32 { return &c.RebalanceMoves },
+		"The number of partitions whose replicas the controller moves at the same time; replacements of lost replicas may add as many.").dynamic().level(2),
+	duration("rebalance.delay.ms", Long, 60_000, 0, func(c *Config) *time.Duration { return &c.RebalanceDelay },
+		"How long all brokers must have been live before replicas move to spread them evenly, in milliseconds.").dynamic().level(2),
+	duration("rebalance.lost.ms", Long, 900_000, 1000, func(c *Config) *time.Duration { return &c.RebalanceLost },
+		"How long a broker may be down before its replicas are replaced on other brokers, in milliseconds.").dynamic().level(2),
+	rate("rebalance.bytes.per.second", -1, -1,
+		"The rate at which a broker sends data to replicas that are being added, in bytes per second; -1 for an automatic rate, which leaves room for producers. A move never ends if its rate is below that of the producers.").
+		valid("-1, or at least 1024").dynamic().level(2),
+	rate("leader.replication.throttled.rate", math.MaxInt64, 0,
+		"The rate at which a broker sends data to replicas that are not in sync and in partitions of leader.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
+	rate("follower.replication.throttled.rate", math.MaxInt64, 0,
+		"The rate at which a broker receives data for its replicas that are not in sync and in follower.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
+}
+
+const cordonKey = "cordoned.log.dirs"
+
+// cordonedDirs is a list of data directories, which the controller reads from the metadata. Package api compares them with the broker's.
+func cordonedDirs(name, doc string) Key {
+	return Key{Name: name, Type: List, Doc: doc, Valid: "* or the data directory", set: func(_ *Config, value string) error {
+		if dirs := SplitList(value); len(dirs) > 1 && slices.Contains(dirs, "*") {
+			return fmt.Errorf("%q: * stands for all directories, and must be the only element", value)
+		}
+		return nil
+	}}
+}
+
+// checkCordonAtStart accepts the empty list, which configurations of Kafka contain.
+func checkCordonAtStart(s Setting) error {
+	if len(SplitList(s.Value)) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s: %s is set while the cluster runs: remove it here, and use "+
+		"kafka-configs.sh --entity-type brokers --entity-name NODE --alter --add-config '%[2]s=*'", s.Place, cordonKey)
+}
+
+// rate is a key in bytes per second, which package rebalance reads from the metadata. A lowest value of -1 excludes 0 to 1023.
+func rate(name string, def, lowest int64, doc string) Key {
+	k := number(name, Long, def, lowest, math.MaxInt64, discard[int64], doc)
+	set := k.set
+	k.set = func(c *Config, value string) error {
+		err := set(c, value)
+		if n, _ := strconv.ParseInt(value, 10, 64); err == nil && lowest < 0 && n >= 0 && n < 1024 {
+			err = fmt.Errorf("%d is out of range, want -1, or at least 1024", n)
+		}
+		return err
+	}
+	return k
+}
+
+// Values of cluster.tls.
+const (
+	TLSOff      = "off"
+	TLSPrefer   = "prefer"
+	TLSRequired = "required"
+)
+
+// ClusterTLS configures TLS between nodes.
+type ClusterTLS struct {
+	Mode          string // TLSOff, TLSPrefer or TLSRequired
+	CA, Cert, Key string // PEM files
+	Name          string // of each node, with {id}
+}
+
+// Voter is one of the nodes that form a cluster.
+type Voter struct {
+	ID   int32
+	Addr string // host:port
+}
+
+// voters is a key whose value lists the nodes that form a cluster.
+func voters(name, doc string) Key {
+	return Key{Name: name, Type: List, Doc: doc, Valid: "ID@host:port, ...", Own: true, set: func(c *Config, value string) error {
+		c.ClusterVoters = nil
+		for _, e := range SplitList(value) {
+			number, addr, ok := strings.Cut(e, "@")
+			id, err := strconv.ParseInt(number, 10, 32)
+			if !ok || err != nil || id < 0 {
+				return fmt.Errorf("%q is not ID@host:port, for example 1@10.0.0.1:9291", e)
+			}
+			if err := reachable(addr); err != nil {
+				return err
+			}
+			for _, v := range c.ClusterVoters {
+				if v.ID == int32(id) || v.Addr == addr {
+					return fmt.Errorf("%q: %s and %d@%s have the same ID or address", e, e, v.ID, v.Addr)
+				}
+			}
+			c.ClusterVoters = append(c.ClusterVoters, Voter{ID: int32(id), Addr: addr})
+		}
+		return nil
+	}}
+}
+
+func hostPortOrEmpty(value string) error {
+	if value == "" {
+		return nil
+	}
+	return reachable(value)
+}
+
+func advertisedOne(value string) error {
+	if value == "" {
+		return nil
+	}
+	host, _, err := splitAdvertised(value)
+	if err == nil && unspecified(host) {
+		err = fmt.Errorf("%q: want a host that other nodes can connect to", value)
+	}
+	return err
+}
+
+// reachable checks an address that other nodes connect to.
+func reachable(addr string) error {
+	host, port, err := SplitHostPort(addr)
+	if err != nil {
+		return err
+	}
+	if unspecified(host) || port == 0 {
+		return fmt.Errorf("%q: want a host and a port that other nodes can connect to", addr)
+	}
+	return nil
+}
+
+func unspecified(host string) bool { return host == "" || host == "0.0.0.0" || host == "::" }
+
+// defaultClusterPort is the default port of cluster.listen with cluster.join.
+const defaultClusterPort = 9291
+
+// ClusterAddr returns the host:port on which the node listens for other nodes, or "" if it is a cluster of one.
+func (c *Config) ClusterAddr() string {
+	switch own := c.ownVoter(); {
+	case c.ClusterListen == "none":
+	case c.ClusterListen != "":
+		return c.ClusterListen
+	case own != "":
+		return own
+	case c.ClusterJoin != "":
+		return fmt.Sprintf(":%d", defaultClusterPort)
+	}
+	return ""
+}
+
+// OmitsClusterTLS reports whether the node has a cluster port, and no setting for its protection.
+func (c *Config) OmitsClusterTLS() bool {
+	_, given := c.set["cluster.tls"]
+	return !given && c.ClusterTLS.Mode == TLSOff && c.ClusterAddr() != ""
+}
+
+// ClusterAdvertised returns the configured address of this node for other nodes. The host is "" if none is configured, the port 0 for
+// the listener's own.
+func (c *Config) ClusterAdvertised() (host string, port int32) {
+	for _, addr := range []string{c.ClusterAdvertise, c.ownVoter(), c.ClusterListen} {
+		if addr == "" || addr == "none" {
+			continue
+		}
+		if host, port, err := splitAdvertised(addr); err == nil && !unspecified(host) {
+			return host, port
+		}
+	}
+	return "", 0
+}
+
+func (c *Config) ownVoter() string {
+	for _, v := range c.ClusterVoters {
+		if v.ID == c.NodeID {
+			return v.Addr
+		}
+	}
+	return ""
+}
+
+// checkCluster checks the keys of the cluster against each other.
+func (c *Config) checkCluster() error {
+	switch {
+	case len(c.ClusterVoters) > 0 && c.ownVoter() == "" && c.ClusterJoin == "":
+		return fmt.Errorf("cluster.voters does not name this node (node.id=%d); to add a node to an existing cluster, "+
+			"set cluster.join to the address of a member instead", c.NodeID)
+	case (len(c.ClusterVoters) > 1 || c.ClusterJoin != "") && c.ClusterListen == "none":
+		return errors.New("cluster.listen=none: a node of a cluster has to listen for other nodes")
+	case c.ClusterTLS.Mode != TLSOff && (c.ClusterTLS.CA == "" || c.ClusterTLS.Cert == "" || c.ClusterTLS.Key == ""):
+		return fmt.Errorf("cluster.tls=%s needs cluster.tls.ca, cluster.tls.cert and cluster.tls.key; `chronik cert` creates the files", c.ClusterTLS.Mode)
+	case c.ClusterTLS.Cert != "" && c.set["cluster.tls"].Value == "":
+		return errors.New("cluster.tls.cert has no effect without cluster.tls: want required, prefer or off")
+	case c.HeartbeatInterval*2 > c.BrokerLease:
+		return fmt.Errorf("broker.heartbeat.interval.ms=%d is more than half of broker.lease.ms=%d: the node would lose its leaderships after one missed heartbeat",
+			c.HeartbeatInterval.Milliseconds(), c.BrokerLease.Milliseconds())
+	}
+	return nil
+}

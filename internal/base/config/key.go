@@ -1,0 +1,245 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/level"
+)
+
+// Type is a key's type, with the numbers of Kafka's DescribeConfigs.
+type Type int8
+
+// The types of keys.
+const (
+	Boolean  Type = 1
+	String   Type = 2
+	Int      Type = 3
+	Short    Type = 4
+	Long     Type = 5
+	Double   Type = 6
+	List     Type = 7
+	Class    Type = 8
+	Password Type = 9 // its value is never returned
+)
+
+var typeNames = map[Type]string{Boolean: "boolean", String: "string", Int: "int", Short: "short", Long: "long", Double: "double",
+	List: "list", Class: "class", Password: "password"}
+
+func (t Type) String() string { return typeNames[t] }
+
+// Key is one row of a table.
+type Key struct {
+	Name    string
+	Type    Type
+	Default string // "" if the key is unset by default
+	Valid   string // accepted values beyond the type, for people
+	Doc     string
+	Dynamic bool     // clients can change it at run time
+	Own     bool     // not a key of Kafka
+	Flag    string   // the flag of `chronik start` that sets it
+	Topic   string   // on a broker key: the topic key whose default it is
+	Before  []string // on a broker key: keys that override this one, strongest first (log.retention.ms before .hours)
+
+	// NoEffect is the reason why a key of Kafka has no effect; empty for a key that takes effect.
+	NoEffect string
+	// Hidden keys are listed only if they are set: in Kafka they are internal or removed.
+	Hidden bool
+	// Member keys concern a broker as a member of the cluster, not its process. Clients set them at run time, for a single broker, through
+	// any broker: it may be down.
+	Member bool
+	// Reported keys report the node's state, not the value that was set: see [Reported].
+	Reported bool
+	// Level is the cluster level from which clients can set the key: below it, the cluster may have nodes that do not know the key. Known
+	// are the values that these nodes accept, from KnownFrom on.
+	Level     level.Level
+	Known     []string
+	KnownFrom level.Level
+
+	set func(*Config, string) error
+}
+
+// HasDefault reports whether an unset key has a value.
+func (k *Key) HasDefault() bool { return k.Default != "" || k.Type == List }
+
+// Check returns an error if the value is invalid.
+func (k *Key) Check(value string) error {
+	var scratch Config
+	err := k.set(&scratch, strings.TrimSpace(value))
+	if err != nil && WithoutCredentials(k.Name, value) != value { // the error may quote the value
+		return errors.New(URLWithoutCredentials(err.Error()))
+	}
+	return err
+}
+
+type integer interface {
+	~int | ~int8 | ~int16 | ~int32 | ~int64
+}
+
+// number is a key with an integer value.
+func number[T integer](name string, t Type, def, lowest, highest int64, field func(*Config) *T, doc string) Key {
+	return scaled(name, t, def, lowest, highest, 1, field, doc)
+}
+
+// scaled is a number whose value is multiplied by unit. A negative value is not multiplied: it means "none".
+func scaled[T integer](name string, t Type, def, lowest, highest, unit int64, field func(*Config) *T, doc string) Key {
+	highest = min(highest, map[Type]int64{Int: math.MaxInt32, Short: math.MaxInt16, Long: math.MaxInt64}[t])
+	k := Key{Name: name, Type: t, Doc: doc, Valid: numberRange(lowest, highest, t)}
+	if def != none {
+		k.Default = strconv.FormatInt(def, 10)
+	}
+	k.set = func(c *Config, value string) error {
+		n, err := strconv.ParseInt(value, 10, 64)
+		if err != nil {
+			return fmt.Errorf("%q is not a number of type %s", value, t)
+		}
+		if n < lowest || n > highest {
+			return fmt.Errorf("%d is out of range, want %s", n, numberRange(lowest, highest, t))
+		}
+		if n > 0 && n > math.MaxInt64/unit {
+			n = math.MaxInt64
+		} else if n > 0 {
+			n *= unit
+		}
+		*field(c) = T(n)
+		return nil
+	}
+	return k
+}
+
+// none is the default of a number that is unset by default.
+const none = math.MinInt64
+
+func numberRange(lowest, highest int64, t Type) string {
+	switch {
+	case highest == math.MaxInt64 || t == Int && highest == math.MaxInt32 || t == Short && highest == math.MaxInt16:
+		if lowest == math.MinInt64 {
+			return ""
+		}
+		return fmt.Sprintf("at least %d", lowest)
+	default:
+		return fmt.Sprintf("%d to %d", lowest, highest)
+	}
+}
+
+// duration is a key in milliseconds.
+func duration(name string, t Type, def, lowest int64, field func(*Config) *time.Duration, doc string) Key {
+	return scaled(name, t, def, lowest, math.MaxInt64, int64(time.Millisecond), field, doc)
+}
+
+func boolean(name string, def bool, field func(*Config) *bool, doc string) Key {
+	return Key{Name: name, Type: Boolean, Default: strconv.FormatBool(def), Doc: doc, set: func(c *Config, value string) error {
+		switch strings.ToLower(value) {
+		case "true":
+			*field(c) = true
+		case "false":
+			*field(c) = false
+		default:
+			return fmt.Errorf("%q is neither true nor false", value)
+		}
+		return nil
+	}}
+}
+
+// never is a boolean key of Kafka that enables an unsupported feature: only false is valid.
+func never(name, doc, why string) Key {
+	return Key{Name: name, Type: Boolean, Default: "false", Valid: "false", Doc: doc, set: func(_ *Config, value string) error {
+		switch strings.ToLower(value) {
+		case "false":
+			return nil
+		case "true":
+			return fmt.Errorf("true is not supported: %s", why)
+		}
+		return fmt.Errorf("%q is neither true nor false", value)
+	}}
+}
+
+// text is a key with any value that check accepts. check may be nil.
+func text(name, def string, field func(*Config) *string, check func(string) error, doc string) Key {
+	return Key{Name: name, Type: String, Default: def, Doc: doc, set: func(c *Config, value string) error {
+		if check != nil {
+			if err := check(value); err != nil {
+				return err
+			}
+		}
+		*field(c) = value
+		return nil
+	}}
+}
+
+// oneOf is a key with named values. The first is the default.
+func oneOf[T any](name string, names []string, values []T, field func(*Config) *T, doc string) Key {
+	return Key{Name: name, Type: String, Default: names[0], Valid: strings.Join(names, ", "), Doc: doc,
+		set: func(c *Config, value string) error {
+			for i, n := range names {
+				if n == value {
+					*field(c) = values[i]
+					return nil
+				}
+			}
+			return fmt.Errorf("%q is not one of %s", value, strings.Join(names, ", "))
+		}}
+}
+
+// words is a oneOf whose values are the names themselves.
+func words(name string, names []string, field func(*Config) *string, doc string) Key {
+	return oneOf(name, names, names, field, doc)
+}
+
+// SplitList returns the elements of a comma-separated list, without surrounding spaces and empty elements.
+func SplitList(value string) []string {
+	var elements []string
+	for e := range strings.SplitSeq(value, ",") {
+		if e = strings.TrimSpace(e); e != "" {
+			elements = append(elements, e)
+		}
+	}
+	return elements
+}
+
+func (k Key) dynamic() Key                             { k.Dynamic = true; return k }
+func (k Key) member() Key                              { k.Dynamic, k.Member = true, true; return k }
+func (k Key) level(l level.Level, known ...string) Key { k.Level, k.Known = l, known; return k }
+func (k Key) knownFrom(l level.Level) Key              { k.KnownFrom = l; return k }
+func (k Key) hidden() Key                              { k.Hidden = true; return k }
+func (k Key) own() Key                                 { k.Own = true; return k }
+func (k Key) flag(name string) Key                     { k.Flag = name; return k.own() }
+func (k Key) valid(what string) Key                    { k.Valid = what; return k }
+
+// CheckLevel returns an error if clients cannot set the key to this value in a cluster of that level. It accepts a nil key.
+func (k *Key) CheckLevel(l level.Level, value string) error {
+	if k == nil {
+		return nil
+	}
+	needed := k.Level
+	if slices.Contains(k.Known, strings.ToLower(strings.TrimSpace(value))) {
+		needed = k.KnownFrom
+	}
+	if needed <= l {
+		return nil
+	}
+	return fmt.Errorf("%s=%s requires cluster level %d; the cluster is at level %d, which allows nodes of an older release. "+
+		"After upgrading all nodes, run `chronik cluster upgrade`", k.Name, value, needed, l)
+}
+
+// ForLevel returns the overrides for a topic that is created in a cluster of that level. It leaves out keys that the level does not
+// allow if the topic is the same without them, so that tools that always set them can create topics during an upgrade.
+func (c *Config) ForLevel(l level.Level, overrides map[string]string) map[string]string {
+	kept := maps.Clone(overrides)
+	maps.DeleteFunc(kept, func(name, value string) bool {
+		k := topicIndex[name]
+		return k.CheckLevel(l, value) != nil && (k.NoEffect != "" || strings.EqualFold(strings.TrimSpace(value), k.Default))
+	})
+	if with, err := c.ResolveTopic(overrides); err == nil {
+		if without, err := c.ResolveTopic(kept); err == nil && with.Sync == without.Sync {
+			return kept
+		}
+	}
+	return overrides // a key matters: the controller rejects it by name
+}

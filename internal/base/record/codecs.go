@@ -1,0 +1,165 @@
+package record
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
+
+	"chronik/internal/base/kafka"
+)
+
+// Codec is the compression type of a batch, as in its attributes.
+type Codec uint8
+
+const (
+	None Codec = iota
+	Gzip
+	Snappy
+	LZ4
+	Zstd
+)
+
+var codecNames = [...]string{"none", "gzip", "snappy", "lz4", "zstd"}
+
+func (c Codec) String() string {
+	if int(c) < len(codecNames) {
+		return codecNames[c]
+	}
+	return "unknown"
+}
+
+// Known reports whether the codec exists.
+func (c Codec) Known() bool { return int(c) < len(codecNames) }
+
+// ParseCodec parses a compression.type. "uncompressed" is the same as "none".
+func ParseCodec(name string) (Codec, error) {
+	if name == "uncompressed" {
+		return None, nil
+	}
+	for i, n := range codecNames {
+		if n == name {
+			return Codec(i), nil
+		}
+	}
+	return None, kafka.ErrUnsupportedCompressionType.With("unknown compression type %q; want one of %s", name, strings.Join(codecNames[:], ", "))
+}
+
+// Codecs pools decoders and encoders. The zero value is ready to use, safe for concurrent use, and needs no closing. It is not
+// a global because a zstd decoder has a channel, which simulated nodes must not share.
+type Codecs struct {
+	gzip, lz4, zstd, snappy, walk sync.Pool  // *gzipReader, *lz4.Reader, *zstd.Decoder, *snappyReader, *stream
+	gzipOut, lz4Out, zstdOut      sync.Pool  // *gzipWriter, *lz4.Writer, *zstdEncoder
+	wide                          sync.Mutex // locked while a zstd frame is decoded with the largest window
+}
+
+// errTooMuchOutput stops a decompression bomb.
+var errTooMuchOutput = errors.New("decompressed records exceed the limit")
+
+// reader is a decoder taken from a pool.
+type reader struct {
+	io.Reader
+	put    func()
+	narrow bool // it has less memory than the input asks for
+}
+
+// needsMemory reports whether input that failed to decode may succeed with all the memory that it asks for.
+func (r reader) needsMemory(err error) bool {
+	return r.narrow || errors.Is(err, zstd.ErrWindowSizeExceeded) // in a later frame
+}
+
+// open returns a decoder of src, which the caller must put back. With wide it has the memory that any input may need, and may
+// block until that is available.
+func (c *Codecs) open(codec Codec, src *bytes.Reader, wide bool) (reader, error) {
+	switch codec {
+	case None:
+		return reader{Reader: src, put: func() {}}, nil
+	case Gzip:
+		z, ok := c.gzip.Get().(*gzipReader)
+		if !ok {
+			z = new(gzipReader)
+		}
+		if err := z.reset(src); err != nil {
+			return reader{}, err
+		}
+		return reader{Reader: z, put: func() { z.src = nil; c.gzip.Put(z) }}, nil
+	case Snappy:
+		s, ok := c.snappy.Get().(*snappyReader)
+		if !ok {
+			s = new(snappyReader)
+		}
+		s.reset(src)
+		return reader{Reader: s, put: func() { s.reset(nil); c.snappy.Put(s) }}, nil
+	case LZ4:
+		l, ok := c.lz4.Get().(*lz4.Reader)
+		if !ok {
+			l = lz4.NewReader(nil)
+		}
+		l.Reset(src)
+		return reader{Reader: l, put: func() { l.Reset(nil); c.lz4.Put(l) }}, nil
+	case Zstd:
+		return c.openZstd(src, wide)
+	}
+	return reader{}, kafka.ErrUnsupportedCompressionType.With("unknown compression codec %d", codec)
+}
+
+// Decompress appends the decompressed src to dst. Errors: UNSUPPORTED_COMPRESSION_TYPE, MESSAGE_TOO_LARGE for more than limit
+// bytes, INVALID_RECORD for input that cannot be decoded.
+func (c *Codecs) Decompress(dst []byte, codec Codec, src []byte, limit int64) ([]byte, error) {
+	out, again, err := c.decompress(dst, codec, src, limit, false)
+	if again {
+		out, _, err = c.decompress(dst, codec, src, limit, true)
+	}
+	if err != nil {
+		return out, decodeError(codec, err, limit)
+	}
+	return out, nil
+}
+
+func (c *Codecs) decompress(dst []byte, codec Codec, src []byte, limit int64, wide bool) (out []byte, again bool, err error) {
+	r, err := c.open(codec, bytes.NewReader(src), wide)
+	if err != nil {
+		return dst, false, err
+	}
+	defer r.put()
+	start := len(dst)
+	for {
+		if len(dst) == cap(dst) {
+			grown := make([]byte, len(dst), max(2*cap(dst), len(dst)+2*len(src), 512))
+			copy(grown, dst)
+			dst = grown
+		}
+		room := dst[len(dst):cap(dst)]
+		if left := limit - int64(len(dst)-start); int64(len(room)) > left+1 {
+			room = room[:left+1] // one byte more than allowed, to detect an excess
+		}
+		n, err := r.Read(room)
+		dst = dst[:len(dst)+n]
+		if int64(len(dst)-start) > limit {
+			return dst[:start], false, errTooMuchOutput
+		}
+		if err == io.EOF {
+			return dst, false, nil
+		}
+		if err != nil {
+			return dst[:start], r.needsMemory(err), err
+		}
+	}
+}
+
+// decodeError converts a decoder's error to one with a Kafka error code.
+func decodeError(codec Codec, err error, limit int64) error {
+	var known *kafka.Error
+	switch {
+	case errors.As(err, &known):
+		return err
+	case errors.Is(err, errTooMuchOutput):
+		return kafka.ErrMessageTooLarge.With("%s-compressed records exceed %d bytes when decompressed", codec, limit)
+	}
+	return kafka.ErrInvalidRecord.With("cannot decompress %s records: %s", codec, fmt.Sprint(err))
+}

@@ -1,0 +1,236 @@
+package record
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+)
+
+// DefaultMaxUncompressed is the default limit on the decompressed records of one batch, in bytes.
+const DefaultMaxUncompressed = 256 << 20
+
+// KeepCodec as Limits.Codec keeps the producer's codec (compression.type=producer).
+const KeepCodec Codec = 0xff
+
+// Origin is the source of an append.
+type Origin uint8
+
+const (
+	// FromClient is a Produce request. Everything is checked.
+	FromClient Origin = iota
+	// FromCoordinator is a coordinator on this node. Its batches have no sequence numbers.
+	FromCoordinator
+	// FromLeader is replication or replay. What the leader accepted is accepted.
+	FromLeader
+	// FromTransactionCoordinator is the marker of a version 2 transaction (KIP-890). Its epoch is higher than that of the
+	// transaction's batches.
+	FromTransactionCoordinator
+)
+
+// Limits is what a partition accepts. Times are in milliseconds.
+type Limits struct {
+	Origin          Origin
+	MaxBatchBytes   int   // max.message.bytes: of the batch as stored
+	MaxUncompressed int64 // bytes; 0 is DefaultMaxUncompressed
+	Compacted       bool  // cleanup.policy has compact: every record needs a key
+	Codec           Codec // compression.type; KeepCodec for "producer"
+	Level           Level // of Codec, if a batch is recompressed
+	TimestampType   TimestampType
+	BeforeMax       int64 // message.timestamp.before.max.ms
+	AfterMax        int64 // message.timestamp.after.max.ms
+	Now             int64 // wall clock, since 1970
+	ProduceVersion  int16 // version of the Produce request: zstd needs 7; 0 skips the check
+}
+
+// Valid is a batch that passed validation.
+type Valid struct {
+	Batch         Batch // the input, patched in place; in new memory if it was recompressed
+	Records       int32
+	MaxTimestamp  int64
+	LogAppendTime int64 // Limits.Now if the topic uses append time, else NoTimestamp
+	Recompressed  bool
+}
+
+// RecordError describes one rejected record (KIP-467).
+type RecordError struct {
+	Index   int32 // within the batch
+	Message string
+}
+
+// ValidationError rejects a batch because of its records. It matches its kafka.Error.
+type ValidationError struct {
+	Err     *kafka.Error
+	Records []RecordError // at most maxRecordErrors
+}
+
+func (e *ValidationError) Error() string { return e.Err.Error() }
+func (e *ValidationError) Unwrap() error { return e.Err }
+
+// maxRecordErrors bounds the errors listed for one batch, so that a small request cannot cause a large response.
+const maxRecordErrors = 128
+
+// Validate checks the records field of a produced partition: exactly one complete batch, its CRC, header, codec and size, and
+// every record. It stores the largest timestamp, or the append time, in the header, and may patch buf in place. The rules and
+// error codes are those of Kafka's ProduceRequest, UnifiedLog and LogValidator. It is stricter in two points: the offset deltas
+// of records must count up from 0, and the length of a compressed record must match its content.
+//
+// Errors: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE.
+func (c *Codecs) Validate(buf []byte, l *Limits) (Valid, error) {
+	b, err := only(buf, l)
+	if err != nil {
+		return Valid{}, err
+	}
+	if err := checkHeader(b, l); err != nil {
+		return Valid{}, err
+	}
+	codec := b.Codec()
+	w := walker{count: b.Count(), base: b.BaseTimestamp(), needKeys: l.Compacted, low: math.MinInt64, high: math.MaxInt64, now: l.Now}
+	if b.TimestampType() == LogAppendTime && (l.TimestampType == LogAppendTime || b.MaxTimestamp() == NoTimestamp) {
+		w.fixed, w.base, w.refuseAll = true, b.MaxTimestamp(), true
+	} // otherwise it is stored as CreateTime with the records' own timestamps
+	if l.TimestampType == CreateTime {
+		w.low, w.high = clock.AddMillis(l.Now, -l.BeforeMax), clock.AddMillis(l.Now, l.AfterMax)
+	}
+	if codec == None {
+		err = w.walk(b.Records())
+	} else {
+		var used int
+		if used, err = c.walkCompressed(&w, codec, b.Records(), l.maxUncompressed()); err == nil {
+			b = b.cut(used)
+		}
+	}
+	if err == nil {
+		err = w.verdict()
+	}
+	if err != nil {
+		return Valid{}, err
+	}
+	v := Valid{Batch: b, Records: b.Count(), MaxTimestamp: w.max, LogAppendTime: NoTimestamp}
+	if l.TimestampType == LogAppendTime {
+		v.MaxTimestamp, v.LogAppendTime = l.Now, l.Now
+	}
+	if target := l.Codec; target != KeepCodec && target != codec && !(b.Control() && codec == None) {
+		if err := c.recompress(&v, target, l); err != nil {
+			return Valid{}, err
+		}
+	}
+	v.Batch.SetMaxTimestamp(l.TimestampType, v.MaxTimestamp)
+	return v, nil
+}
+
+func (l *Limits) maxUncompressed() int64 {
+	if l.MaxUncompressed > 0 {
+		return l.MaxUncompressed
+	}
+	return DefaultMaxUncompressed
+}
+
+// CheckForm is the part of Validate that does not depend on the topic: exactly one complete batch, in a codec that the request
+// version supports.
+func CheckForm(buf []byte, produceVersion int16) error {
+	_, err := only(buf, &Limits{ProduceVersion: produceVersion})
+	return err
+}
+
+// only returns the one batch that a Produce request may have per partition. Like Kafka it ignores an incomplete batch after it.
+func only(buf []byte, l *Limits) (Batch, error) {
+	b, rest, err := Next(buf)
+	if err == ErrPartial || b == nil && err == nil {
+		return nil, kafka.ErrInvalidRecord.With("no complete record batch in %d bytes", len(buf))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if l.ProduceVersion > 0 && l.ProduceVersion < 7 && b.Codec() == Zstd {
+		return nil, kafka.ErrUnsupportedCompressionType.With("zstd needs Produce version 7, but the request has version %d; use a newer client or another compression type", l.ProduceVersion)
+	}
+	second, _, err := Next(rest)
+	if err != nil && err != ErrPartial {
+		return nil, err
+	}
+	if second != nil {
+		return nil, kafka.ErrInvalidRecord.With("more than one record batch for a partition")
+	}
+	return b, nil
+}
+
+func checkHeader(b Batch, l *Limits) error {
+	if l.Origin == FromClient && b.BaseOffset() != 0 {
+		return kafka.ErrInvalidRecord.With("base offset of a produced batch is %d, want 0", b.BaseOffset())
+	}
+	if len(b) > l.MaxBatchBytes {
+		return kafka.ErrMessageTooLarge.With("record batch of %d bytes exceeds the topic's max.message.bytes of %d", len(b), l.MaxBatchBytes)
+	}
+	if !b.VerifyCRC() {
+		return kafka.ErrCorruptMessage.With("record batch has CRC %08x, but its content has %08x", b.CRC(), b.ComputeCRC())
+	}
+	if !b.Codec().Known() {
+		return kafka.ErrUnsupportedCompressionType.With("unknown compression codec %d", b.Codec())
+	}
+	if l.Origin != FromClient {
+		return nil
+	}
+	switch count, span := b.Count(), int64(b.LastOffsetDelta())+1; {
+	case span <= 0:
+		return kafka.ErrInvalidRecord.With("last offset delta of the record batch is %d", b.LastOffsetDelta())
+	case count <= 0:
+		return kafka.ErrInvalidRecord.With("record count of the batch is %d", count)
+	case int64(count) != span:
+		return kafka.ErrInvalidRecord.With("record count %d does not match the last offset delta %d", count, b.LastOffsetDelta())
+	case b.Control():
+		return kafka.ErrInvalidRecord.With("clients may not write control records")
+	case b.HasProducerID() && b.BaseSequence() < 0:
+		return kafka.ErrInvalidRecord.With("batch of producer %d has the sequence number %d", b.ProducerID(), b.BaseSequence())
+	}
+	return nil
+}
+
+// recompress rebuilds the batch with another codec. The records' bytes stay the same.
+func (c *Codecs) recompress(v *Valid, target Codec, l *Limits) error {
+	limit := l.maxUncompressed()
+	if target == None {
+		limit = min(limit, int64(l.MaxBatchBytes))
+	}
+	raw, err := v.Batch.Records(), error(nil)
+	if codec := v.Batch.Codec(); codec != None {
+		if raw, err = c.Decompress(nil, codec, raw, limit); err != nil {
+			return err
+		}
+	}
+	out := make([]byte, HeaderSize, HeaderSize+len(raw)/2+64)
+	copy(out, v.Batch)
+	if out, err = c.compress(out, target, l.Level, raw); err != nil {
+		return fmt.Errorf("compress records with %s: %w", target, err)
+	}
+	if len(out) > l.MaxBatchBytes {
+		return kafka.ErrMessageTooLarge.With("record batch of %d bytes, compressed with %s, exceeds the topic's max.message.bytes of %d", len(out), target, l.MaxBatchBytes)
+	}
+	b := Batch(out)
+	b.setLength()
+	b[offAttributes+1] = b[offAttributes+1]&^attrCompression | byte(target)
+	b.renewCRC()
+	v.Batch, v.Recompressed = b, true
+	return nil
+}
+
+// LikelyUnit returns the unit that a timestamp seems to have if it is implausible in milliseconds but plausible in that unit,
+// compared to now (milliseconds since 1970); "" if there is none.
+func LikelyUnit(timestamp, now int64) string {
+	const years = 20 * 365 * 24 * int64(time.Hour/time.Millisecond)
+	near := func(t int64) bool { return t > now-years && t < now+years/10 }
+	if timestamp <= 0 || near(timestamp) {
+		return ""
+	}
+	switch {
+	case timestamp < now && near(timestamp*1000):
+		return "seconds"
+	case near(timestamp / 1000):
+		return "microseconds"
+	case near(timestamp / 1_000_000):
+		return "nanoseconds"
+	}
+	return ""
+}

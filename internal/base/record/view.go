@@ -1,0 +1,104 @@
+package record
+
+import (
+	"iter"
+
+	"chronik/internal/base/kafka"
+)
+
+// View is a record in the memory of its batch. In contrast to [Record] it needs no memory of its own.
+type View struct {
+	Offset     kafka.Offset
+	Timestamp  int64  // milliseconds since 1970
+	Key, Value []byte // nil if null
+
+	headers []byte
+	count   int32
+}
+
+// Headers iterates over the headers' names and values. A value may be nil.
+func (v *View) Headers() iter.Seq2[[]byte, []byte] {
+	return func(yield func([]byte, []byte) bool) {
+		f := fields{b: v.headers}
+		for range v.count {
+			name := f.bytes()
+			value := f.bytes()
+			if f.p < 0 || !yield(name, value) {
+				return
+			}
+		}
+	}
+}
+
+// Views calls visit for each record of a batch until it returns false. data are the decompressed records; see [Codecs.Plain]. It does not
+// check the CRC. The error is INVALID_RECORD.
+func (b Batch) Views(data []byte, visit func(*View) bool) error {
+	var v View
+	c := b.Cursor(data)
+	for c.Next() && c.View(&v) && visit(&v) {
+	}
+	return c.Err
+}
+
+// Cursor moves over the records of a batch. It reads only the lengths of those that are not viewed.
+type Cursor struct {
+	Begin, End int   // positions of the current record in the batch's decompressed records
+	Err        error // INVALID_RECORD, if Next or View returned false because of it
+
+	b           Batch
+	data        []byte
+	fields      int // position after the current record's length
+	next, count int32
+}
+
+// Cursor returns a cursor before the first record. data are as for [Batch.Views].
+func (b Batch) Cursor(data []byte) Cursor { return Cursor{b: b, data: data, count: b.Count()} }
+
+// Next moves to the next record. It returns false if there is none.
+func (c *Cursor) Next() bool {
+	if c.next >= c.count {
+		return false
+	}
+	size, p := varint32(c.data, c.End)
+	switch {
+	case p < 0:
+		c.Err = errEnd(c.next)
+		return false
+	case size < 0 || int(size) > len(c.data)-p:
+		c.Err = errSize(c.next, size, len(c.data)-p)
+		return false
+	}
+	c.Begin, c.fields, c.End = c.End, p, p+int(size)
+	c.next++
+	return true
+}
+
+// View sets v to the current record. It returns false if the record is invalid.
+func (c *Cursor) View(v *View) bool {
+	f := fields{b: c.data[c.fields:c.End], p: 1}
+	v.Timestamp = c.b.BaseTimestamp() + f.varint()
+	if c.b.TimestampType() == LogAppendTime {
+		v.Timestamp = c.b.MaxTimestamp()
+	}
+	v.Offset = c.b.BaseOffset() + kafka.Offset(f.varint32())
+	v.Key, v.Value = f.bytes(), f.bytes()
+	v.count = f.varint32()
+	if f.p < 0 || v.count < 0 {
+		c.Err = errRecord(c.next - 1)
+		return false
+	}
+	v.headers = f.b[f.p:]
+	return true
+}
+
+// Plain returns the decompressed records of a batch: a part of the batch, or dst, which it overwrites and grows.
+func (c *Codecs) Plain(dst []byte, b Batch) (data, memory []byte, err error) {
+	if b.Codec() == None {
+		return b.Records(), dst, nil
+	}
+	if b.Count() == 0 {
+		return nil, dst, nil
+	}
+	data, err = c.Decompress(dst[:0], b.Codec(), b.Records(), DefaultMaxUncompressed)
+	return data, data, err
+}

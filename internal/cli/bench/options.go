@@ -1,0 +1,96 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/record"
+)
+
+// Drivers.
+const (
+	DriverClient = "client"
+	DriverRaw    = "raw"
+)
+
+// Options configure a workload. Check replaces zero values by defaults.
+type Options struct {
+	Bootstrap   []string          // host:port
+	Topic       string            // created if missing; "" for a temporary topic
+	Partitions  int32             // of a new topic
+	Replicas    int16             // of a new topic; -1 for the broker's default
+	TopicConfig map[string]string // of a new topic
+	KeepTopic   bool
+
+	Security []kgo.Opt // TLS and authentication of DriverClient
+
+	Driver      string // client or raw
+	RecordBytes int    // of a record's value
+	BatchSize   int    // records per batch (raw), or the maximum batch size in bytes divided by the record size (client)
+	Linger      time.Duration
+	Acks        int16
+	Connections int // sockets (raw) or clients
+	InFlight    int // requests in flight per connection
+	Codec       record.Codec
+	Rate        int // records per second of all connections; 0 for no limit
+
+	Groups int // of Commit; by default one per connection
+
+	FetchBytes int32 // maximum bytes per partition in a fetch
+	Records    int64 // minimum number to consume; 0 to consume for Duration
+
+	Warmup   time.Duration
+	Duration time.Duration
+	Verify   bool // read back all acknowledged records
+
+	keys   bool  // add keys to records, for compacted topics
+	orders bool  // Produce with DriverRaw: send orders, each of which is different
+	enough int64 // Produce with DriverRaw: stop after this number of records; 0 for never
+
+	Progress io.Writer // nil for none
+}
+
+// Check sets defaults and validates the options.
+func (o *Options) Check() error {
+	if len(o.Bootstrap) == 0 {
+		o.Bootstrap = []string{"127.0.0.1:9092"}
+	}
+	setDefault(&o.Partitions, 1)
+	setDefault(&o.Replicas, -1)
+	setDefault(&o.RecordBytes, 1024)
+	setDefault(&o.BatchSize, 1)
+	setDefault(&o.Connections, 1)
+	setDefault(&o.InFlight, 1)
+	setDefault(&o.FetchBytes, 1<<20)
+	setDefault(&o.Duration, 5*time.Second)
+	if o.Driver == "" {
+		o.Driver = DriverClient
+	}
+	switch {
+	case o.Driver != DriverClient && o.Driver != DriverRaw:
+		return fmt.Errorf("driver %q: want client or raw", o.Driver)
+	case o.Acks < -1 || o.Acks > 1:
+		return fmt.Errorf("acks %d: want 0, 1 or -1 (all)", o.Acks)
+	case o.RecordBytes < 0 || o.BatchSize < 1 || o.Connections < 1 || o.InFlight < 1 || o.Partitions < 1:
+		return fmt.Errorf("record size, batch size, connections, requests in flight and partitions must be positive")
+	case o.Driver == DriverRaw && o.Acks == 0:
+		return fmt.Errorf("the raw driver needs responses, which acks=0 disables; use --driver client")
+	}
+	return nil
+}
+
+func setDefault[T comparable](v *T, def T) {
+	var zero T
+	if *v == zero {
+		*v = def
+	}
+}
+
+// connect returns a franz-go client of the brokers.
+func (o *Options) connect(opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(slices.Concat([]kgo.Opt{kgo.SeedBrokers(o.Bootstrap...)}, o.Security, opts)...)
+}

@@ -1,0 +1,203 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"time"
+
+	"chronik/internal/node/admin"
+)
+
+// SearchOptions configure Search.
+type SearchOptions struct {
+	Binary   string // this program, which runs the node
+	Dir      string // for temporary data
+	Records  int64  // to search
+	Rounds   int
+	Duration time.Duration // of a round
+	Only     string        // cost or queries; "" for both
+	Out      io.Writer
+	Progress io.Writer
+}
+
+// searchPartitions is the number of partitions of the topics, with a connection for each.
+const searchPartitions = 4
+
+// Search measures what the search index costs producers, and how long searches take, and prints rows of Markdown tables.
+func Search(ctx context.Context, o SearchOptions) error {
+	s, err := startSubject(ctx, o.Binary, o.Dir)
+	if err != nil {
+		return err
+	}
+	defer s.stop()
+	bulk := Options{
+		Bootstrap: []string{s.addr}, Driver: DriverRaw, Acks: -1, Partitions: searchPartitions, Connections: searchPartitions, BatchSize: 1000, InFlight: 2,
+		RecordBytes: 200, orders: true, Warmup: time.Second, Duration: o.Duration,
+	}
+	if o.Only != "queries" {
+		if err := s.indexCost(ctx, &o, bulk); err != nil {
+			return fmt.Errorf("bench search: %w", err)
+		}
+	}
+	if o.Only == "cost" {
+		return nil
+	}
+	rows, err := s.searches(ctx, &o, bulk)
+	if err != nil {
+		return fmt.Errorf("bench search: %w", err)
+	}
+	return printAbsolutes(o.Out, rows)
+}
+
+// indexCost compares producing to topics with and without an index.
+func (s *subject) indexCost(ctx context.Context, o *SearchOptions, bulk Options) error {
+	single := bulk
+	single.BatchSize, single.InFlight, single.Connections = 1, 1, 128
+	var rows []row
+	for _, load := range []struct {
+		name string
+		with Options
+	}{{"batches of 1,000 orders", bulk}, {"single orders, 128 connections", single}} {
+		indexed := load.with
+		indexed.TopicConfig = map[string]string{"chronik.search": "true"}
+		rows = append(rows, row{
+			name: "produce with the search index over without, " + load.name, target: ">= 0.85", a: s.watched(produceRow(indexed)), b: s.watched(produceRow(load.with)),
+			figure: records, unit: "records/s", also: cpuPerGB,
+		})
+	}
+	return runRows(ctx, &SuiteOptions{Rounds: o.Rounds, Out: o.Out, Progress: o.Progress}, rows)
+}
+
+// question is a kind of search. Each time it is asked, it has other words.
+type question struct {
+	name  string
+	times int
+	query func() string
+	want  func(found int) bool
+}
+
+// searches fills a topic with an index and searches it.
+func (s *subject) searches(ctx context.Context, o *SearchOptions, load Options) ([][3]string, error) {
+	load.Topic, load.KeepTopic, load.TopicConfig = "orders", true, map[string]string{"chronik.search": "true"}
+	load.enough, load.Warmup, load.Duration, load.Progress = o.Records, 0, time.Hour, o.Progress
+	filled, err := Produce(ctx, load)
+	if err == nil && filled.Errors > 0 {
+		err = errors.New(filled.FirstError)
+	}
+	if err != nil {
+		return nil, err
+	}
+	began, before := time.Now(), processCPU(s.pid())
+	if err := s.awaitIndex(ctx, o, filled.Records); err != nil {
+		return nil, err
+	}
+	rows := [][3]string{{fmt.Sprintf("%d orders produced; their index complete after another", filled.Records),
+		fmt.Sprintf("%s; %s, with %s of CPU time", short(filled.Elapsed), short(time.Since(began)), short(processCPU(s.pid())-before)), ""}}
+	for _, q := range questions(filled.Records / searchPartitions * 9 / 10) {
+		before := processCPU(s.pid())
+		took, found, err := s.ask(ctx, o, &q)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", q.name, err)
+		}
+		cpu := (processCPU(s.pid()) - before) / time.Duration(q.times)
+		rows = append(rows, [3]string{q.name, fmt.Sprintf("%s ms, with %s of CPU time; %d found", spread(took), short(cpu), found), "< 1 s"})
+	}
+	return rows, nil
+}
+
+// questions returns what to ask. each is the number of orders that every connection has sent at least.
+func questions(each int64) []question {
+	anything, nothing := func(int) bool { return true }, func(found int) bool { return found == 0 }
+	customer := func(others int) int { return customerFirst + rand.IntN(customerLast-customerFirst-others) }
+	return []question{
+		{"one order by its number", 50, func() string {
+			return fmt.Sprintf("order=o-%0*d", orderDigits, rand.Int64N(searchPartitions)*ordersPerConnection+rand.Int64N(each))
+		}, func(found int) bool { return found == 1 }},
+		{"`timeout AND customer:N`", 20, func() string { return fmt.Sprintf("timeout AND customer:%d", customer(0)) }, anything},
+		{"a word of no record", 20, func() string { return fmt.Sprintf("none%d", rand.Uint32()) }, nothing},
+		{"the newest 100 with a frequent word", 20, func() string { return "gateway timeout" }, func(found int) bool { return found == 100 }},
+		{"a range of numbers without a record", 20, func() string { return "amount:499.985..499.989" }, nothing},
+		{"a range of numbers with about 10 records of a million", 20, func() string {
+			first := customer(0)
+			return fmt.Sprintf("customer:%d..%d.5", first, first)
+		}, anything},
+		{"two ranges of numbers, each in nearly all blocks, with few records in both", 20, func() string {
+			first := customer(100)
+			return fmt.Sprintf("customer:%d..%d AND amount:200..201", first, first+100)
+		}, anything},
+		{"a negation that excludes all records: `NOT order`, `NOT level:(info OR warn OR error)`", 20, func() string {
+			return []string{"NOT order", "NOT level:(info OR warn OR error)"}[rand.IntN(2)]
+		}, nothing},
+		{"a long prefix of no record", 20, func() string { return "order:o-99999*" }, nothing},
+		{"frequent words that no record has next to each other", 20, func() string { return `"order level"` }, nothing},
+		{"frequent words that no record has together, so that all are read", 5, func() string { return "info AND warn" }, nothing},
+	}
+}
+
+// awaitIndex waits until the index has nearly all records: the last ones of a partition are read instead.
+func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int64) error {
+	for began := time.Now(); ; {
+		indexed, err := s.metric(ctx, "chronik_search_indexed_records_total")
+		if err != nil {
+			return err
+		}
+		if int64(indexed) >= produced-searchPartitions*10_000 {
+			return nil
+		}
+		if time.Since(began) > 10*time.Minute {
+			return fmt.Errorf("after 10 minutes, the index has %.0f of %d records", indexed, produced)
+		}
+		if o.Progress != nil {
+			_, _ = fmt.Fprintf(o.Progress, "\r\x1b[K%.0f of %d records indexed", indexed, produced)
+		}
+		if err := sleep(ctx, 500*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+// ask asks a question several times. It returns the durations in milliseconds, and the median of the number of records.
+func (s *subject) ask(ctx context.Context, o *SearchOptions, q *question) (took []float64, found int, err error) {
+	var counts []int
+	for i := range q.times {
+		if o.Progress != nil {
+			_, _ = fmt.Fprintf(o.Progress, "\r\x1b[K%s: %d of %d", q.name, i+1, q.times)
+		}
+		text := q.query()
+		began := time.Now()
+		v, err := s.search(ctx, text)
+		if err != nil {
+			return nil, 0, err
+		}
+		took = append(took, float64(time.Since(began).Microseconds())/1e3)
+		if len(v.Missing) > 0 || !q.want(len(v.Records)) {
+			return nil, 0, fmt.Errorf("%s: %d records found, %d ranges not searched", text, len(v.Records), len(v.Missing))
+		}
+		counts = append(counts, len(v.Records))
+	}
+	return took, median(counts), nil
+}
+
+func (s *subject) search(ctx context.Context, query string) (*admin.SearchView, error) {
+	address := "http://" + s.http + "/v1/search?" + url.Values{"topic": {"orders"}, "query": {query}, "timeout": {"2m"}}.Encode()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: status %s", query, resp.Status)
+	}
+	v := new(admin.SearchView)
+	return v, json.NewDecoder(resp.Body).Decode(v)
+}

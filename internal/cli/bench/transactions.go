@@ -1,0 +1,150 @@
+package bench
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/histogram"
+)
+
+// Transactions measures transactions from begin to the response to the commit. Each has o.BatchSize records (default 100) in all
+// partitions; each connection runs one transaction at a time. A read_committed consumer verifies the records.
+func Transactions(ctx context.Context, o Options) (*Report, error) {
+	o.Driver = DriverClient
+	setDefault(&o.BatchSize, 100)
+	if err := o.Check(); err != nil {
+		return nil, err
+	}
+	if o.Acks != -1 {
+		return nil, fmt.Errorf("acks %d: transactions need acks=all", o.Acks)
+	}
+	o.RecordBytes = max(o.RecordBytes, 8)
+	t, err := prepare(ctx, &o)
+	if err != nil {
+		return nil, err
+	}
+	r, err := transactionsTo(ctx, &o, t)
+	return r, errors.Join(err, t.close(context.WithoutCancel(ctx)))
+}
+
+// txnProducer is one transactional producer.
+type txnProducer struct {
+	hist      histogram.Histogram
+	committed uint64 // number of records, which is also the number of the next one
+}
+
+func transactionsTo(ctx context.Context, o *Options, t *target) (*Report, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	phase, m := &phases{}, &meter{}
+	workers := make([]*txnProducer, o.Connections)
+	errs := make([]error, o.Connections)
+	name := fmt.Sprintf("bench-%08x", rand.Uint32())
+	var group sync.WaitGroup
+	for i := range workers {
+		workers[i] = &txnProducer{}
+		group.Go(func() { errs[i] = workers[i].run(ctx, o, t.name, fmt.Sprintf("%s-%d", name, i), i, phase, m) })
+	}
+	go progress(ctx, o.Progress, "transactions", m)
+	elapsed := phase.run(ctx, o.Warmup, o.Duration, nil)
+	group.Wait()
+	r := newReport("transactions", o)
+	var h histogram.Histogram
+	for _, w := range workers {
+		h.Merge(&w.hist)
+	}
+	r.count(m)
+	r.finish(elapsed, &h)
+	if err := errors.Join(errs...); err != nil || !o.Verify {
+		return r, err
+	}
+	return r, verifyCommitted(ctx, o, t, r, workers)
+}
+
+func (w *txnProducer) run(ctx context.Context, o *Options, topic, id string, number int, phase *phases, m *meter) error {
+	client, err := o.connect(append(clientOptions(o, topic), kgo.TransactionalID(id))...)
+	if err != nil {
+		return fmt.Errorf("bench: %w", err)
+	}
+	defer client.Close()
+	for !phase.stop.Load() && ctx.Err() == nil {
+		began := time.Now()
+		if err := w.transaction(ctx, client, o, number); err != nil {
+			m.fail(err)
+			return fmt.Errorf("bench: transaction of %s: %w", id, err)
+		}
+		if phase.measuring.Load() {
+			w.hist.Add(time.Since(began))
+			m.requests.Add(1)
+			m.records.Add(int64(o.BatchSize))
+			m.bytes.Add(int64(o.BatchSize * o.RecordBytes))
+		}
+	}
+	return nil
+}
+
+func (w *txnProducer) transaction(ctx context.Context, client *kgo.Client, o *Options, number int) error {
+	if err := client.BeginTransaction(); err != nil {
+		return err
+	}
+	records := make([]*kgo.Record, o.BatchSize)
+	for i := range records {
+		value := make([]byte, o.RecordBytes)
+		binary.BigEndian.PutUint64(value, uint64(number)<<40|(w.committed+uint64(i)))
+		records[i] = &kgo.Record{Value: value}
+	}
+	if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+		return err
+	}
+	if err := client.EndTransaction(ctx, kgo.TryCommit); err != nil {
+		return err
+	}
+	w.committed += uint64(o.BatchSize)
+	return nil
+}
+
+// verifyCommitted checks that a read_committed consumer gets each committed record exactly once, and no others.
+func verifyCommitted(ctx context.Context, o *Options, t *target, r *Report, workers []*txnProducer) error {
+	from := map[int32]kgo.Offset{}
+	for p, end := range t.start {
+		from[int32(p)] = kgo.NewOffset().At(end)
+	}
+	consumer, err := o.connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.name: from}))
+	if err != nil {
+		return fmt.Errorf("bench: %w", err)
+	}
+	defer consumer.Close()
+	want := uint64(0)
+	for _, w := range workers {
+		want += w.committed
+	}
+	seen := make(map[uint64]bool, want)
+	for uint64(len(seen)) < want {
+		poll, cancel := context.WithTimeout(ctx, 30*time.Second)
+		fetches := consumer.PollFetches(poll)
+		cancel()
+		if err := fetches.Err0(); err != nil {
+			return fmt.Errorf("bench: %d of %d committed records read back: %w", len(seen), want, err)
+		}
+		for _, e := range fetches.Errors() {
+			return fmt.Errorf("bench: consume %s/%d: %w", e.Topic, e.Partition, e.Err)
+		}
+		for _, record := range fetches.Records() {
+			n := binary.BigEndian.Uint64(record.Value)
+			if worker := n >> 40; seen[n] || worker >= uint64(len(workers)) || n&(1<<40-1) >= workers[worker].committed {
+				return fmt.Errorf("bench: %s/%d: record %d at offset %d is a duplicate or was not committed", t.name, record.Partition, n, record.Offset)
+			}
+			seen[n] = true
+		}
+	}
+	r.Verified = fmt.Sprintf("%d committed records, each once", want)
+	return nil
+}

@@ -1,0 +1,174 @@
+package bounds
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Bounds are the log start offset and the high watermark of a partition.
+type Bounds struct{ Start, End kafka.Offset }
+
+// Options configure a Finder.
+type Options struct {
+	Node  kafka.BrokerID
+	Image func() *metadata.Image
+	// Local returns the bounds of this node's replica; false if it has none, or does not know its high watermark yet.
+	Local func(kafka.TopicPartition) (Bounds, bool)
+	// Replica returns this node's replica of a partition.
+	Replica func(kafka.TopicPartition) (Replica, error)
+	// Coordinated returns this node's open transactions that include one of the partitions.
+	Coordinated func(context.Context, []kafka.TopicPartition) []Named
+	// These send a request to Handle, HandleSkipped and HandleTransactions of another node. They are
+	// nil on a node without peers.
+	Call, CallSkipped, CallTransactions func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
+	// SkippedOnOlder returns the skipped offsets of the first spans from a leader that has refused
+	// CallSkipped.
+	SkippedOnOlder func(ctx context.Context, leader kafka.BrokerID, spans []Span) []int64
+	// MaxAge returns how long HasRecord uses the response of another node.
+	MaxAge func() time.Duration
+	Clock  clock.Clock
+}
+
+// Finder finds the bounds of partitions. It is safe for concurrent use.
+type Finder struct {
+	o    Options
+	wake chan struct{}
+	mu   struct {
+		sync.Mutex
+		wanted  map[kafka.TopicPartition]bool
+		known   map[kafka.TopicPartition]known
+		tallies map[Span]Tally // a group that has read everything asks for the same span again
+	}
+}
+
+type known struct {
+	Bounds
+	at time.Time
+}
+
+const (
+	// callTime limits how long a silent leader delays a scrape of the metrics.
+	callTime = time.Second
+	// callPartitions is the most partitions of a call: connections between nodes also carry heartbeats.
+	callPartitions = 10_000
+)
+
+// New returns a Finder. HasRecord needs Run.
+func New(o Options) *Finder {
+	f := &Finder{o: o, wake: make(chan struct{}, 1)}
+	f.mu.wanted, f.mu.known = map[kafka.TopicPartition]bool{}, map[kafka.TopicPartition]known{}
+	f.mu.tallies = map[Span]Tally{}
+	return f
+}
+
+// Find returns the bounds of partitions. It leaves out those whose leader does not respond, unless this node has a replica.
+func (f *Finder) Find(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
+	found := f.askLeaders(ctx, ids)
+	for _, id := range ids {
+		if _, ok := found[id]; ok {
+			continue
+		}
+		if b, ok := f.o.Local(id); ok {
+			found[id] = b
+		}
+	}
+	return found
+}
+
+// askLeaders returns what the leaders say about those partitions of which this node has no replica that is in sync.
+func (f *Finder) askLeaders(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
+	byLeader := map[kafka.BrokerID][]kafka.TopicPartition{}
+	for _, id := range ids {
+		if leader, ask := f.elsewhere(id); ask && leader != kafka.NoLeader {
+			byLeader[leader] = append(byLeader[leader], id)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	found := map[kafka.TopicPartition]Bounds{}
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for leader, ids := range byLeader {
+		calls.Go(func() {
+			for ids := range slices.Chunk(ids, callPartitions) {
+				response, err := f.o.Call(ctx, leader, encodeRequest(ids))
+				if err != nil { // the leader is down, or runs an older release
+					return
+				}
+				mu.Lock()
+				decodeResponse(response, ids, found)
+				mu.Unlock()
+			}
+		})
+	}
+	calls.Wait()
+	return found
+}
+
+// elsewhere reports whether only the leader knows the bounds of a partition, because this node has no replica that is in sync.
+func (f *Finder) elsewhere(id kafka.TopicPartition) (leader kafka.BrokerID, ok bool) {
+	p := f.o.Image().Partition(id)
+	if p == nil || f.o.Call == nil || slices.Contains(p.ISR, f.o.Node) {
+		return kafka.NoLeader, false
+	}
+	return p.Leader, true
+}
+
+// HasRecord reports whether a partition may have the record at an offset. It does not block: if another node has to be asked, it returns true, and a later
+// call has the response.
+func (f *Finder) HasRecord(id kafka.TopicPartition, at kafka.Offset) bool {
+	b, ok := f.o.Local(id)
+	if _, ask := f.elsewhere(id); ask {
+		b, ok = f.recent(id)
+	}
+	if !ok {
+		return f.o.Image().Partition(id) != nil
+	}
+	return b.Start <= at && at < b.End
+}
+
+// recent returns what the leader has said lately, or else has it asked.
+func (f *Finder) recent(id kafka.TopicPartition) (Bounds, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if k, ok := f.mu.known[id]; ok && !f.outdated(k) {
+		return k.Bounds, true
+	}
+	f.mu.wanted[id] = true
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
+	return Bounds{}, false
+}
+
+func (f *Finder) outdated(k known) bool { return f.o.Clock.Now().Sub(k.at) > f.o.MaxAge() }
+
+// Run asks other nodes for HasRecord until ctx ends.
+func (f *Finder) Run(ctx context.Context) {
+	for {
+		select {
+		case <-f.wake:
+		case <-ctx.Done():
+			return
+		}
+		f.mu.Lock()
+		ids := slices.Collect(maps.Keys(f.mu.wanted))
+		clear(f.mu.wanted)
+		maps.DeleteFunc(f.mu.known, func(_ kafka.TopicPartition, k known) bool { return f.outdated(k) })
+		f.mu.Unlock()
+		found, now := f.askLeaders(ctx, ids), f.o.Clock.Now()
+		f.mu.Lock()
+		for id, b := range found {
+			f.mu.known[id] = known{b, now}
+		}
+		f.mu.Unlock()
+	}
+}

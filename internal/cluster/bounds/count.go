@@ -1,0 +1,120 @@
+package bounds
+
+import (
+	"context"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/storage/log"
+)
+
+// Replica is a replica on this node. *[replica.Partition] implements it and documents the methods.
+type Replica interface {
+	LocalStart() kafka.Offset
+	Fetch(replica.FetchRequest) (replica.FetchResult, error)
+	Producers() ([]log.ProducerState, error)
+}
+
+// Limits of counting for one request, such as a scrape of the metrics.
+const (
+	countTime  = callTime / 2
+	countBytes = 64 << 20
+	talliesMax = 20_000 // that are kept for later requests
+)
+
+// counter counts for one request.
+type counter struct {
+	f    *Finder
+	left int // bytes
+	buf  []byte
+	wake chan struct{}
+}
+
+// count returns the skipped offsets of spans of this node's replicas.
+func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
+	ctx, cancel := context.WithTimeout(ctx, countTime)
+	defer cancel()
+	c := counter{f: f, left: countBytes, wake: make(chan struct{}, 1)}
+	counts := make([]int64, len(spans))
+	var inBucket []func()
+	for i, s := range spans {
+		r, err := f.o.Replica(s.ID)
+		if err != nil {
+			continue
+		}
+		local := min(max(s.From, r.LocalStart()), s.To)
+		t := c.tally(ctx, r, Span{s.ID, local, s.To}, false)
+		// If the disk has records, the group lags anyway, which is not worth a download.
+		if counts[i] = t.Skipped; s.From < local && t.Done() && !t.Found {
+			inBucket = append(inBucket, func() { counts[i] += c.tally(ctx, r, Span{s.ID, s.From, local}, true).Skipped })
+		}
+	}
+	for _, count := range inBucket { // last, because the bucket may use up the time
+		count()
+	}
+	return counts
+}
+
+// tally counts a span as far as the limits allow. It continues where an earlier request has ended.
+func (c *counter) tally(ctx context.Context, r Replica, s Span, inBucket bool) Tally {
+	c.f.mu.Lock()
+	t, known := c.f.mu.tallies[s]
+	c.f.mu.Unlock()
+	if !known {
+		t = Tally{Next: s.From, End: s.To}
+	}
+	before := t.Next
+	for isolation := replica.ReadCommitted; !t.Done() && c.left > 0 && ctx.Err() == nil; {
+		from := t.Next
+		res, err := c.read(r, &t, isolation)
+		switch {
+		case err != nil: // what cannot be read is lag
+			return t
+		case res.Pending:
+			select {
+			case <-c.wake:
+			case <-ctx.Done():
+			}
+		case t.Next > from:
+		case isolation == replica.ReadCommitted: // an open transaction follows
+			isolation = replica.ReadUncommitted
+		default:
+			return t
+		}
+	}
+	if t.Next > before && (inBucket || t.bytes > tallyStep) {
+		c.f.mu.Lock()
+		if len(c.f.mu.tallies) >= talliesMax {
+			clear(c.f.mu.tallies)
+		}
+		c.f.mu.tallies[s] = t
+		c.f.mu.Unlock()
+	}
+	return t
+}
+
+// read adds one fetch to a tally. The records of the result are released.
+func (c *counter) read(r Replica, t *Tally, isolation replica.Isolation) (replica.FetchResult, error) {
+	res, err := r.Fetch(replica.FetchRequest{
+		From: t.Next, MaxBytes: t.Wants(), MinOneBatch: true, Isolation: isolation, AnyReplica: true, Wake: c.wake,
+		LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
+	})
+	if err != nil {
+		return res, err
+	}
+	defer res.Records.Release()
+	c.left -= res.Records.Len()
+	if file, position, length := res.Records.File(); length > int64(t.Wants()) { // one large batch
+		c.buf = slices.Grow(c.buf[:0], record.HeaderSize)[:record.HeaderSize]
+		_, err = file.ReadAt(c.buf, position)
+	} else {
+		c.buf, err = res.Records.AppendTo(c.buf[:0])
+	}
+	if err == nil && !res.Pending {
+		t.Add(c.buf, res.Aborted)
+		t.Pass(res.Next)
+	}
+	return res, err
+}

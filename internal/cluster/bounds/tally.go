@@ -1,0 +1,102 @@
+package bounds
+
+import (
+	"maps"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/storage/log"
+)
+
+// Sizes of what a Tally reads, in bytes.
+const (
+	tallyFirst = 16 << 10
+	tallyStep  = 512 << 10
+	tallyMax   = 4 << 20 // once it has found a record
+)
+
+// Tally counts the offsets of a range that are not lag: markers, aborted records, and gaps before
+// the first record. It looks only at markers and at the headers of other batches.
+//
+// A tally reads until it finds a record, so that a range without records has no lag. Then it goes
+// on for a limited size, and only in a log with transactions. All later offsets are lag.
+type Tally struct {
+	Next, End kafka.Offset // what is left of the range
+	Skipped   int64
+	Found     bool // there is a record
+
+	transactions bool
+	bytes        int
+	// undecided is the lag in each transaction whose marker is still to come. After an open
+	// transaction, fetches do not say which ones are aborted.
+	undecided map[kafka.ProducerID]int64
+}
+
+// Done reports whether the tally needs no more batches.
+func (t *Tally) Done() bool {
+	return t.Next >= t.End || t.Found && (!t.transactions || t.bytes >= tallyMax)
+}
+
+// Wants returns how many bytes to read next.
+func (t *Tally) Wants() int {
+	if t.bytes == 0 {
+		return tallyFirst
+	}
+	return tallyStep
+}
+
+// Pass says that there are no batches before an offset.
+func (t *Tally) Pass(to kafka.Offset) {
+	to = max(t.Next, min(to, t.End))
+	if !t.Found {
+		t.Skipped += int64(to - t.Next)
+	}
+	t.Next = to
+}
+
+// Add counts the batches of one fetch from Next on. The last one may be only a header. aborted are
+// the transactions that the fetch returned, sorted by their first offsets.
+func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
+	open := map[kafka.ProducerID]bool{} // aborted transactions whose marker is still to come
+	undecided := map[kafka.ProducerID]int64{}
+	maps.Copy(undecided, t.undecided) // other requests may use a copy of the tally
+	t.undecided = undecided
+	for len(batches) >= record.HeaderSize && t.Next < t.End {
+		b := record.Batch(batches)
+		if b.Magic() != 2 || b.Size() < record.HeaderSize { // Kafka's older formats have no transactions
+			t.Found, t.Next = true, t.End
+			return
+		}
+		batches, t.bytes = batches[min(b.Size(), len(batches)):], t.bytes+b.Size()
+		for ; len(aborted) > 0 && aborted[0].FirstOffset <= b.LastOffset(); aborted = aborted[1:] {
+			open[aborted[0].ProducerID] = true
+		}
+		if b.Control() {
+			if n := undecided[b.ProducerID()]; n > 0 && aborts(b) {
+				t.Skipped += n
+			}
+			delete(open, b.ProducerID())
+			delete(undecided, b.ProducerID())
+		}
+		t.transactions = t.transactions || b.Transactional()
+		t.Pass(b.BaseOffset())
+		next := max(t.Next, min(b.NextOffset(), t.End))
+		if b.Control() || b.Count() == 0 || b.Transactional() && open[b.ProducerID()] {
+			t.Skipped += int64(next - t.Next)
+		} else if next > t.Next {
+			if t.Found = true; b.Transactional() {
+				undecided[b.ProducerID()] += int64(next - t.Next)
+			}
+		}
+		t.Next = next
+	}
+}
+
+// aborts reports whether b begins with a whole marker that aborts a transaction.
+func aborts(b record.Batch) bool {
+	if b.Size() > len(b) || b.Codec() != record.None {
+		return false
+	}
+	m, _, ok, err := new(record.Codecs).ReadEndTransaction(b[:b.Size()])
+	return err == nil && ok && m.Type == record.ControlAbort
+}

@@ -1,0 +1,42 @@
+package controller
+
+import (
+	"context"
+
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+)
+
+// ChangeACLs changes rules of access control.
+func (c *Controller) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) error {
+	_, err := c.runAccess(ctx, cmd, false)
+	return err
+}
+
+// ChangeScramCredentials changes credentials. It returns an error for each change, nil if it is accepted; err means that none is.
+func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) (errs []error, err error) {
+	if cmd.EndConnections { // a controller of an older release would ignore the field
+		if err := c.Barrier(ctx); err != nil {
+			return nil, err
+		}
+		if err := decide.CheckEndConnections(c.Image().Level()); err != nil {
+			return nil, err
+		}
+	}
+	return c.runAccess(ctx, cmd, false)
+}
+
+// ChangeQuotas changes client quotas. It returns an error for each change, nil if it is accepted; err means that none is.
+func (c *Controller) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas, validateOnly bool) (errs []error, err error) {
+	return c.runAccess(ctx, cmd, validateOnly)
+}
+
+// runAccess checks the level before it forwards a command that a controller of an older release does not know.
+func (c *Controller) runAccess(ctx context.Context, command any, validateOnly bool) ([]error, error) {
+	if c.Image().Level() < decide.AccessLevel && c.Barrier(ctx) == nil && c.Image().Level() < decide.AccessLevel {
+		return nil, decide.AccessUnsupported(c.Image().Level())
+	}
+	value, err := c.run(ctx, command, validateOnly)
+	errs, _ := value.([]error)
+	return errs, err
+}

@@ -1,0 +1,171 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/metadata"
+)
+
+// VoterAddress is a configured voter of a new cluster.
+type VoterAddress struct {
+	ID      kafka.BrokerID
+	Address string // host:port for other nodes
+}
+
+// BootstrapOptions of [Bootstrap].
+type BootstrapOptions struct {
+	Links *Links
+	FS    vfs.FS
+	Dir   string // the metadata WAL
+	// WALFileBytes as in Options.
+	WALFileBytes int64
+	// ClusterID is stored in the data directory; empty if the directory has never belonged to a cluster.
+	ClusterID string
+	// Voters is the same list on all nodes, empty on a node that joins.
+	Voters []VoterAddress
+	// FirstUser of a new cluster; nil for none. The node that forms it must have one if any of the voters has.
+	FirstUser *FirstUser
+	// Join is the address of any member.
+	Join string
+	// SetClusterID stores the cluster ID durably in the data directory. It is called after the metadata are written and before
+	// this node votes: a directory with an ID but without metadata has lost them.
+	SetClusterID func(id string) error
+	Clock        clock.Clock
+	Logger       *slog.Logger
+}
+
+// Start is the result of Bootstrap, for Open.
+type Start struct {
+	join   bool // this node has no metadata and receives them from other nodes
+	formed bool // this node has just formed the cluster
+	// clusterID is the cluster to join; metadata of another one are refused.
+	clusterID string
+}
+
+// Joins reports whether this node receives its metadata from other nodes. Until it has registered, it has none, and Barrier does
+// not return.
+func (s Start) Joins() bool { return s.join }
+
+// Bootstrap determines which cluster this node belongs to. Call it before Open. While it waits for other nodes, it logs which ones;
+// the error names them, too, if ctx ends.
+//
+//   - A node with metadata belongs to their cluster.
+//   - A node without configured peers forms a cluster of one node (in Open).
+//   - An empty node that finds a member joins its cluster. If the cluster was formed with this data directory as a voter, the node
+//     becomes that voter; it has never voted.
+//   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they are empty and have the same list.
+//     The others write the formation first, the lowest one last.
+//
+// docs/internals/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
+func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
+	if o.Clock == nil {
+		o.Clock = clock.System{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	o.Voters = slices.SortedFunc(slices.Values(o.Voters), func(a, b VoterAddress) int { return cmp.Compare(a.ID, b.ID) })
+	b := newBootstrap(o)
+	o.Links.begin(b)
+	defer b.end()
+	if o.ClusterID != "" {
+		o.Links.o.Peers.SetClusterID(o.ClusterID)
+		return Start{}, nil
+	}
+	r, err := readMetadata(&b.journal)
+	switch {
+	case err != nil:
+		return Start{}, err
+	case r.image != nil: // an earlier process ended before it stored the cluster ID
+		return Start{}, b.belong(r.image.ClusterID())
+	}
+	b.mustJoin = r.joining
+	if len(b.targets) == 0 {
+		if b.mustJoin {
+			return Start{}, fmt.Errorf("this node stopped while joining a cluster and has no metadata: set cluster.join to the address of a member, " +
+				"or move its data directory away")
+		}
+		return Start{}, nil
+	}
+	return b.run(ctx)
+}
+
+// target is a node to contact.
+type target struct {
+	id      kafka.BrokerID // NoLeader if any broker may answer
+	address string
+}
+
+func (t target) String() string {
+	if t.id == kafka.NoLeader {
+		return t.address
+	}
+	return fmt.Sprintf("broker %d at %s", t.id, t.address)
+}
+
+// voterList returns the list in the form in which nodes compare it.
+func voterList(voters []VoterAddress) string {
+	var list []string
+	for _, v := range voters {
+		list = append(list, fmt.Sprintf("%d@%s", v.ID, v.Address))
+	}
+	return strings.Join(list, ",")
+}
+
+func newBootstrap(o BootstrapOptions) *bootstrap {
+	self := o.Links.self
+	b := &bootstrap{
+		o:       o,
+		inbox:   newInbox(),
+		over:    make(chan struct{}),
+		self:    metadata.Voter{ID: self.Broker, Directory: self.Directory, Address: self.Address},
+		list:    voterList(o.Voters),
+		journal: Options{FS: o.FS, Dir: o.Dir, WALFileBytes: o.WALFileBytes, Clock: o.Clock, Logger: o.Logger},
+		asked:   map[kafka.BrokerID][16]byte{},
+
+		patience: answerTimeout,
+	}
+	b.journal.setDefaults()
+	for i, v := range o.Voters {
+		if v.ID == self.Broker {
+			b.voter = true
+			b.lowest = i == 0
+			b.self.Address = v.Address
+			continue
+		}
+		b.targets = append(b.targets, target{v.ID, v.Address})
+	}
+	if o.Join != "" {
+		b.targets = append(b.targets, target{kafka.NoLeader, o.Join})
+	}
+	return b
+}
+
+// begin directs other nodes' Hello and Form requests to the bootstrap.
+func (l *Links) begin(b *bootstrap) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.bootstrap, l.mu.join = b, b.o.Join
+	for _, v := range b.o.Voters {
+		l.mu.routes.override[v.ID] = v.Address
+	}
+}
+
+const (
+	answerTimeout = time.Second // of one node, doubled up to answerMax while that is too short for a connection to it
+	answerMax     = 8 * time.Second
+	roundSoon     = 5 * time.Millisecond  // before the next round if something has changed
+	roundMin      = 25 * time.Millisecond // between two rounds, doubled up to roundMax
+	roundMax      = 400 * time.Millisecond
+	waitingLog    = 3 * time.Second // between two equal log lines
+	waitingWarn   = 3 * time.Second // after which waiting is logged as a warning
+)

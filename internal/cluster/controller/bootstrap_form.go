@@ -1,0 +1,188 @@
+package controller
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/peer"
+)
+
+const challengeBytes = 16
+
+// form runs on the lowest voter when all others have answered that they are empty. The others write the formation first; this node
+// writes it when all have confirmed.
+func (b *bootstrap) form(ctx context.Context) {
+	voters, at := []metadata.Voter{b.self}, b.o.Links.self.Release.Highest
+	for i, t := range b.targets {
+		if t.id != kafka.NoLeader {
+			at = min(at, b.round.answers[i].from.Release.Highest)
+			voters = append(voters, metadata.Voter{ID: t.id, Directory: b.round.answers[i].from.Directory, Address: t.address})
+		}
+	}
+	formation := &pb.ClusterFormed{ClusterId: NewClusterID(), Voters: metadata.VoterMessages(voters), Level: int32(at)}
+	if err := b.o.FirstUser.addTo(formation); err != nil {
+		b.err = err
+		return
+	}
+	b.o.Logger.Info("all voters are empty; forming the cluster", "cluster", formation.GetClusterId(), "voters", b.list, "level", at)
+	open, refused := 0, false
+	b.forming = true
+	for i, t := range b.targets {
+		if t.id == kafka.NoLeader {
+			continue
+		}
+		open++
+		body, err := proto.Marshal(&pb.Form{Challenge: b.round.answers[i].answer.GetChallenge(), Formation: formation})
+		if err != nil {
+			b.err = err
+			return
+		}
+		b.calls.Go(func() {
+			within, cancel := context.WithTimeout(ctx, answerMax)
+			defer cancel()
+			_, _, err := b.o.Links.o.Peers.CallAddress(within, t.address, peer.Form, body)
+			b.inbox.post(func() {
+				if err != nil {
+					refused = true
+					b.o.Logger.Warn("voter did not confirm the new cluster; trying again", "voter", t.String(), "error", err)
+				}
+				if open--; open > 0 {
+					return
+				}
+				b.forming = false
+				if refused {
+					b.again(ctx) // a voter that has written the formation will answer as a member
+					return
+				}
+				b.write(formation, Start{formed: true})
+			})
+		})
+	}
+}
+
+// welcome answers a Hello.
+func (b *bootstrap) welcome(ctx context.Context, from peer.Identity, m *pb.Hello) *pb.HelloAnswer {
+	switch {
+	case b.formation != nil:
+		formation := b.formation
+		if !formedWith(formation, from) { // it learns nothing about users
+			formation = &pb.ClusterFormed{ClusterId: formation.GetClusterId(), Voters: formation.GetVoters(), Level: formation.GetLevel()}
+		}
+		return &pb.HelloAnswer{State: pb.HelloAnswer_MEMBER, ClusterId: formation.GetClusterId(), Formation: formation,
+			Members: formation.GetVoters(), Current: formation.GetVoters()}
+	case b.mustJoin || b.round.number == 0:
+		return &pb.HelloAnswer{State: pb.HelloAnswer_STARTING}
+	}
+	answer := &pb.HelloAnswer{State: pb.HelloAnswer_EMPTY, Voters: b.list}
+	known := b.asked[from.Broker] == from.Incarnation
+	b.asked[from.Broker] = from.Incarnation
+	if b.voter && !b.lowest && from.Broker == b.o.Voters[0].ID {
+		switch {
+		case m.GetVoters() != b.list:
+			answer.Reason = fmt.Sprintf("its cluster.voters is %q", b.list)
+		case from.Directory != b.lowestAt:
+			// A wiped node and its replacement may both claim the lowest ID: the configured address decides.
+			answer.Reason = "it has not reached this node at its configured address yet"
+			known = false
+		default:
+			b.challenge, b.bound = make([]byte, challengeBytes), from.Directory
+			_, _ = rand.Read(b.challenge) // never fails
+			answer.Challenge = b.challenge
+		}
+	}
+	if !known {
+		b.soon(ctx)
+	}
+	return answer
+}
+
+// accept writes the cluster formed by the lowest voter, if the challenge is still valid.
+func (b *bootstrap) accept(from peer.Identity, m *pb.Form) error {
+	formation := m.GetFormation()
+	voters, err := metadata.VotersOf(formation.GetVoters())
+	switch {
+	case err != nil:
+		return err
+	case b.formation != nil || b.mustJoin:
+		return errors.New("this node is no longer empty")
+	case len(b.challenge) == 0 || !bytes.Equal(m.GetChallenge(), b.challenge) || from.Directory != b.bound:
+		return errors.New("the challenge is outdated: this node has answered a later Hello")
+	case !b.listed(voters):
+		return errors.New("the formation does not list this node's data directory")
+	case formation.GetClusterId() == "" || len(voters) != len(b.o.Voters):
+		return fmt.Errorf("cluster %q with %d voters does not match cluster.voters", formation.GetClusterId(), len(voters))
+	case !b.o.FirstUser.in(formation):
+		return fmt.Errorf("this node's configuration has the first user %s, and the cluster would be formed without it: configure it on this voter, too", b.o.FirstUser.Name)
+	}
+	for i, v := range b.o.Voters {
+		if voters[i].ID != v.ID || voters[i].Address != v.Address || i == 0 && voters[i].Directory != b.bound {
+			return fmt.Errorf("voter %d at %s is not the configured broker %d at %s", voters[i].ID, voters[i].Address, v.ID, v.Address)
+		}
+	}
+	b.challenge = nil
+	b.o.Logger.Info("cluster formed", "cluster", formation.GetClusterId(), "by", from.String(), "voters", b.list)
+	b.write(formation, Start{})
+	return b.err
+}
+
+func (l *Links) onHello(ctx context.Context, from peer.Identity, body []byte) ([]byte, error) {
+	m := &pb.Hello{}
+	if err := proto.Unmarshal(body, m); err != nil {
+		return nil, fmt.Errorf("decode Hello: %w", err)
+	}
+	l.mu.Lock()
+	c, b := l.mu.controller, l.mu.bootstrap
+	l.mu.Unlock()
+	answer := &pb.HelloAnswer{State: pb.HelloAnswer_STARTING}
+	switch {
+	case c != nil && c.Image().ClusterID() != "":
+		answer = memberAnswer(c.Image(), from)
+	case c == nil && b != nil:
+		answer = inside(ctx, b, func() *pb.HelloAnswer { return b.welcome(b.calling, from, m) }, answer)
+	}
+	return proto.Marshal(answer)
+}
+
+// memberAnswer answers a Hello on a member of a cluster.
+func memberAnswer(img *metadata.Image, to peer.Identity) *pb.HelloAnswer {
+	var members []metadata.Voter
+	for b := range img.Brokers() {
+		if b.ClusterAddress != "" {
+			members = append(members, metadata.Voter{ID: b.ID, Directory: b.Directory, Address: b.ClusterAddress})
+		}
+	}
+	answer := &pb.HelloAnswer{
+		State:     pb.HelloAnswer_MEMBER,
+		ClusterId: img.ClusterID(),
+		Formation: &pb.ClusterFormed{ClusterId: img.ClusterID(), Voters: metadata.VoterMessages(img.Formation()), Level: int32(img.FormationLevel())},
+		Members:   metadata.VoterMessages(members),
+		Current:   metadata.VoterMessages(img.Voters()),
+	}
+	if formedWith(answer.GetFormation(), to) {
+		answer.UsersMissing = firstUsers(img, answer.Formation)
+	}
+	return answer
+}
+
+func (l *Links) onForm(ctx context.Context, from peer.Identity, body []byte) ([]byte, error) {
+	m := &pb.Form{}
+	if err := proto.Unmarshal(body, m); err != nil {
+		return nil, fmt.Errorf("decode Form: %w", err)
+	}
+	l.mu.Lock()
+	b := l.mu.bootstrap
+	l.mu.Unlock()
+	err := errors.New("this node is starting or belongs to a cluster")
+	if b != nil {
+		err = inside(ctx, b, func() error { return b.accept(from, m) }, err)
+	}
+	return nil, err
+}

@@ -1,0 +1,358 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/peer"
+)
+
+// bootstrap is the state of one Bootstrap. The fields from mustJoin on belong to its goroutine; other goroutines post to the inbox.
+type bootstrap struct {
+	o       BootstrapOptions
+	self    metadata.Voter
+	list    string // the configured voters
+	voter   bool   // this node is one of them
+	lowest  bool   // with the lowest ID
+	targets []target
+	journal Options
+	inbox   *inbox
+	over    chan struct{} // closed when Bootstrap returns
+	calls   sync.WaitGroup
+	calling context.Context // of all calls
+
+	mustJoin bool                        // an earlier process of this node was joining
+	asked    map[kafka.BrokerID][16]byte // incarnation of the last Hello, by broker
+	lowestAt [16]byte                    // data directory of the node at the lowest voter's address
+	// challenge is the last one sent, and bound the data directory that it was sent to. A Form is accepted only from that
+	// directory and with that challenge.
+	challenge []byte
+	bound     [16]byte
+	formation *pb.ClusterFormed // set once it is durable here
+
+	forming bool // this node is the lowest voter and waits for confirmations
+
+	round    round
+	patience time.Duration // with each answer of a round
+	backoff  time.Duration
+	timer    clock.Timer
+	waiting  string // last logged
+	logged   time.Time
+	since    time.Time // when it began to wait
+	result   *Start
+	err      error
+}
+
+// round is one round of Hello requests to all targets.
+type round struct {
+	number  int
+	answers []helloResult // by target
+	open    int
+}
+
+type helloResult struct {
+	from   peer.Identity
+	answer *pb.HelloAnswer
+	err    error
+}
+
+// run sends rounds of Hello until it is known which cluster this node belongs to.
+func (b *bootstrap) run(ctx context.Context) (Start, error) {
+	calling, cancel := context.WithCancel(ctx)
+	b.calling = calling
+	defer b.calls.Wait()
+	defer cancel()
+	stop := context.AfterFunc(ctx, b.inbox.close)
+	defer stop()
+	b.timer = b.o.Clock.AfterFunc(0, func() { b.inbox.post(func() { b.ask(calling) }) })
+	defer func() { b.timer.Stop() }()
+	for {
+		events, open := b.inbox.take(nil)
+		if !open {
+			return Start{}, fmt.Errorf("no cluster found: %s: %w", b.waitingFor(), ctx.Err())
+		}
+		for _, event := range events {
+			event()
+			if b.err != nil {
+				return Start{}, b.err
+			}
+			if b.result != nil {
+				return *b.result, nil
+			}
+		}
+	}
+}
+
+// end makes the handlers answer that this node is starting.
+func (b *bootstrap) end() {
+	close(b.over)
+	b.inbox.close()
+}
+
+// inside returns the result of f, run in Bootstrap's goroutine, or fallback if Bootstrap has ended.
+func inside[T any](ctx context.Context, b *bootstrap, f func() T, fallback T) T {
+	result := make(chan T, 1)
+	if !b.inbox.post(func() { result <- f() }) {
+		return fallback
+	}
+	select {
+	case value := <-result:
+		return value
+	case <-b.over:
+	case <-ctx.Done():
+	}
+	select { // f may have been the last event
+	case value := <-result:
+		return value
+	default:
+		return fallback
+	}
+}
+
+// ask begins a round.
+func (b *bootstrap) ask(ctx context.Context) {
+	if b.round.open > 0 || b.forming || ctx.Err() != nil {
+		return
+	}
+	b.round = round{number: b.round.number + 1, answers: make([]helloResult, len(b.targets)), open: len(b.targets)}
+	number, patience := b.round.number, b.patience
+	body, err := proto.Marshal(&pb.Hello{Voters: b.list})
+	if err != nil {
+		b.err = err
+		return
+	}
+	for i, t := range b.targets {
+		b.calls.Go(func() {
+			within, cancel := context.WithTimeout(ctx, patience)
+			defer cancel()
+			result := b.hello(within, t, body)
+			if result.err != nil && within.Err() != nil {
+				b.inbox.post(func() { b.patience = min(2*patience, answerMax) })
+			}
+			b.inbox.post(func() { b.answered(ctx, number, i, result) })
+		})
+	}
+}
+
+// hello sends a Hello to one target.
+func (b *bootstrap) hello(ctx context.Context, t target, body []byte) helloResult {
+	from, data, err := b.o.Links.o.Peers.CallAddress(ctx, t.address, peer.Hello, body)
+	if err != nil {
+		return helloResult{err: err}
+	}
+	if t.id != kafka.NoLeader && from.Broker != t.id {
+		return helloResult{err: fmt.Errorf("the node at this address is broker %d", from.Broker)}
+	}
+	answer := &pb.HelloAnswer{}
+	if err := proto.Unmarshal(data, answer); err != nil {
+		return helloResult{err: fmt.Errorf("decode its answer: %w", err)}
+	}
+	return helloResult{from: from, answer: answer}
+}
+
+func (b *bootstrap) answered(ctx context.Context, number, i int, s helloResult) {
+	if number != b.round.number {
+		return
+	}
+	b.round.answers[i] = s
+	if s.err == nil && len(b.o.Voters) > 0 && s.from.Broker == b.o.Voters[0].ID && b.targets[i].id == s.from.Broker {
+		b.lowestAt = s.from.Directory
+	}
+	if b.round.open--; b.round.open == 0 {
+		b.conclude(ctx)
+	}
+}
+
+// conclude decides after a round.
+func (b *bootstrap) conclude(ctx context.Context) {
+	if b.formation != nil || b.result != nil {
+		return
+	}
+	var member *pb.HelloAnswer
+	for _, s := range b.round.answers {
+		if s.answer.GetState() != pb.HelloAnswer_MEMBER {
+			continue
+		}
+		if member != nil && member.GetClusterId() != s.answer.GetClusterId() {
+			b.err = fmt.Errorf("cluster.voters or cluster.join names nodes of two clusters, %s and %s",
+				member.GetClusterId(), s.answer.GetClusterId())
+			return
+		}
+		if member == nil {
+			member = s.answer
+		}
+	}
+	switch {
+	case member != nil:
+		b.found(member)
+	case b.lowest && !b.mustJoin && b.obstacle() == "":
+		b.form(ctx)
+		return
+	default:
+		b.wait()
+	}
+	if b.result == nil && b.err == nil {
+		b.again(ctx)
+	}
+}
+
+// again begins another round after a growing delay.
+func (b *bootstrap) again(ctx context.Context) {
+	b.backoff = min(max(2*b.backoff, roundMin), roundMax)
+	b.arm(ctx, b.backoff)
+}
+
+// soon begins another round shortly, because another node has changed its state.
+func (b *bootstrap) soon(ctx context.Context) {
+	if b.backoff = 0; b.round.open == 0 {
+		b.arm(ctx, roundSoon)
+	}
+}
+
+func (b *bootstrap) arm(ctx context.Context, wait time.Duration) {
+	b.timer.Stop()
+	b.timer = b.o.Clock.AfterFunc(wait, func() { b.inbox.post(func() { b.ask(ctx) }) })
+}
+
+// found handles the answer of a member: this node becomes the voter that it was formed as, or joins.
+func (b *bootstrap) found(member *pb.HelloAnswer) {
+	formation, err := metadata.VotersOf(member.GetFormation().GetVoters())
+	if err == nil && !b.mustJoin && b.listed(formation) && !member.GetUsersMissing() {
+		var current []metadata.Voter
+		if current, err = metadata.VotersOf(member.GetCurrent()); err == nil && b.listed(current) {
+			b.o.Logger.Info("this node is a voter of the formed cluster", "cluster", member.GetClusterId())
+			b.write(member.GetFormation(), Start{})
+			return
+		}
+	}
+	members, memberErr := metadata.VotersOf(member.GetMembers())
+	if err = firstError(err, memberErr); err != nil || len(members) == 0 {
+		b.o.Logger.Warn("invalid answer from a member of the cluster", "cluster", member.GetClusterId(), "error", err)
+		return
+	}
+	b.o.Logger.Info("joining the cluster", "cluster", member.GetClusterId(), "members", len(members))
+	if slices.ContainsFunc(members, func(m metadata.Voter) bool { return m.ID == b.self.ID && m.Directory != b.self.Directory }) {
+		b.o.Logger.Warn("this node was a member with another data directory; its new, empty one is filled from the other nodes. "+newDiskAdvice, "cluster", member.GetClusterId())
+	}
+	addresses, broker := map[kafka.BrokerID]string{}, map[uint64]kafka.BrokerID{}
+	for _, m := range members {
+		addresses[m.ID], broker[RaftID(m.Directory)] = m.Address, m.ID
+	}
+	b.o.Links.o.Peers.SetClusterID(member.GetClusterId())
+	b.o.Links.route(addresses, broker)
+	b.result = &Start{join: true, clusterID: member.GetClusterId()}
+}
+
+func firstError(errs ...error) error {
+	for _, err := range errs {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// listed reports whether the voters include this node with its current data directory.
+func (b *bootstrap) listed(voters []metadata.Voter) bool {
+	return slices.ContainsFunc(voters, func(v metadata.Voter) bool { return v.ID == b.self.ID && v.Directory == b.self.Directory })
+}
+
+// write stores the formation and then the cluster ID, both durably. From then on this node belongs to the cluster.
+func (b *bootstrap) write(formation *pb.ClusterFormed, start Start) {
+	err := metadata.CheckFormation(formation)
+	if err == nil {
+		err = writeFormation(&b.journal, formation)
+	}
+	if err == nil {
+		b.formation = formation
+		err = b.belong(formation.GetClusterId())
+	}
+	if err != nil {
+		b.err = err
+		return
+	}
+	b.result = &start
+}
+
+// belong stores the cluster ID durably and passes it to the peers.
+func (b *bootstrap) belong(clusterID string) error {
+	if b.o.SetClusterID != nil {
+		if err := b.o.SetClusterID(clusterID); err != nil {
+			return err
+		}
+	}
+	b.o.Links.o.Peers.SetClusterID(clusterID)
+	return nil
+}
+
+// wait logs which nodes are missing, when that changes and every waitingLog.
+func (b *bootstrap) wait() {
+	text := b.waitingFor()
+	now := b.o.Clock.Now()
+	if text == b.waiting && now.Sub(b.logged) < waitingLog {
+		return
+	}
+	if b.since.IsZero() {
+		b.since = now
+	}
+	b.waiting, b.logged = text, now
+	level := slog.LevelInfo // nodes that start together wait for one another
+	if now.Sub(b.since) >= waitingWarn {
+		level = slog.LevelWarn
+	}
+	b.o.Logger.Log(context.Background(), level, "not part of a cluster yet: "+text)
+}
+
+func (b *bootstrap) waitingFor() string {
+	if text := b.obstacle(); text != "" {
+		return text
+	}
+	if b.lowest {
+		return "waiting for all voters to confirm the cluster"
+	}
+	if b.mustJoin || !b.voter {
+		return "no member of the cluster answers"
+	}
+	return fmt.Sprintf("waiting for broker %d to form it", b.o.Voters[0].ID)
+}
+
+// obstacle returns what keeps the lowest voter from forming the cluster, "" if nothing does.
+func (b *bootstrap) obstacle() string {
+	var missing []string
+	for i, s := range b.round.answers {
+		t := b.targets[i]
+		if t.id == kafka.NoLeader && b.voter {
+			continue // the address in cluster.join need not agree
+		}
+		switch {
+		case s.err != nil:
+			missing = append(missing, fmt.Sprintf("waiting for %s (%v)", t, s.err))
+		case s.answer == nil:
+			missing = append(missing, fmt.Sprintf("waiting for %s", t))
+		case s.answer.GetState() != pb.HelloAnswer_EMPTY:
+			missing = append(missing, fmt.Sprintf("waiting for %s, which is starting", t))
+		case s.answer.GetVoters() != b.list:
+			missing = append(missing, fmt.Sprintf("%s has cluster.voters %q, this node has %q", t, s.answer.GetVoters(), b.list))
+		case b.lowest && b.o.FirstUser != nil && s.from.Release.Highest < decide.SuperUsersLevel:
+			missing = append(missing, fmt.Sprintf("%s runs %s, which cannot form a cluster with the first user %s: upgrade it", t, s.from.Release, b.o.FirstUser.Name))
+		case b.lowest && len(s.answer.GetChallenge()) == 0:
+			missing = append(missing, fmt.Sprintf("%s is not ready: %s", t, s.answer.GetReason()))
+		}
+	}
+	if len(b.round.answers) == 0 {
+		return "no node was contacted yet"
+	}
+	return strings.Join(missing, "; ")
+}

@@ -1,0 +1,490 @@
+package controller
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"testing"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+)
+
+// fleet is a cluster of machines in one process.
+type fleet struct {
+	t        testing.TB
+	seed     uint64
+	net      *memNet
+	voters   []VoterAddress
+	machines []*machine
+	tick     time.Duration
+	snapshot int64         // snapshotBytes
+	sync     time.Duration // duration of each sync
+	liveness decide.LivenessOptions
+	lost     time.Duration // VoterLost
+
+	firstUser *FirstUser // of all nodes
+	// serve runs once a process has opened its controller; nil for process.serve.
+	serve func(p *process, c *Controller, directory [16]byte) error
+
+	mu       sync.Mutex
+	clusters map[string]bool // to which any node has belonged
+}
+
+// machine is one node with all its processes and disks.
+type machine struct {
+	f       *fleet
+	id      kafka.BrokerID
+	address string
+	voters  []VoterAddress // its configuration
+	join    string
+	fs      *vfs.Mem
+	disks   int
+	starts  int
+	release level.Release
+	faults  *vfs.Fault // of the last start; guarded by f.mu
+	p       *process   // nil if it is off
+}
+
+// process is one process of a machine.
+type process struct {
+	m         *machine
+	node      *memNode
+	links     *Links
+	ctx       context.Context
+	cancel    context.CancelFunc
+	ended     sync.WaitGroup
+	directory [16]byte
+	incarnate [16]byte
+
+	mu    sync.Mutex
+	c     *Controller // once it is open
+	epoch kafka.BrokerEpoch
+	ready bool // registered
+	err   error
+	fatal error
+}
+
+func newFleet(t testing.TB, seed uint64, size int) *fleet {
+	f := &fleet{t: t, seed: seed, net: newMemNet(seed), tick: 100 * time.Millisecond, snapshot: 64 << 10, clusters: map[string]bool{}}
+	for i := range size {
+		f.voters = append(f.voters, VoterAddress{ID: kafka.BrokerID(i + 1), Address: fmt.Sprintf("node%d:9291", i+1)})
+	}
+	for _, v := range f.voters {
+		f.add(v.ID, f.voters, "")
+	}
+	return f
+}
+
+func (f *fleet) add(id kafka.BrokerID, voters []VoterAddress, join string) *machine {
+	m := &machine{f: f, id: id, address: fmt.Sprintf("node%d:9291", id), voters: voters, join: join, fs: vfs.NewMem(0), release: level.This("today")}
+	f.machines = append(f.machines, m)
+	return m
+}
+
+// disk returns the machine's file system, with slow syncs if configured.
+func (m *machine) disk() vfs.FS {
+	faults := vfs.NewFault(m.fs, clock.System{})
+	if m.f.sync > 0 {
+		faults.Add(vfs.Rule{Op: vfs.OpSync, Delay: m.f.sync})
+	}
+	m.f.mu.Lock()
+	defer m.f.mu.Unlock()
+	m.faults = faults
+	return faults
+}
+
+// hang makes operations of the machine's disk wait until resume is called.
+func (m *machine) hang(ops vfs.Operation) (resume func()) {
+	held := make(chan struct{})
+	m.f.mu.Lock()
+	defer m.f.mu.Unlock()
+	m.faults.Add(vfs.Rule{Op: ops, Hook: func(vfs.Operation, string) { <-held }})
+	return sync.OnceFunc(func() { close(held) })
+}
+
+// wipe gives the machine an empty disk.
+func (m *machine) wipe() {
+	m.fs = vfs.NewMem(0)
+	m.disks++
+}
+
+const identityFile = "/data/node"
+
+// identity reads the directory's ID and cluster. On an empty disk it creates them.
+func (m *machine) identity() (directory [16]byte, clusterID string, err error) {
+	f, err := m.fs.Open(identityFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		directory = directoryOf(m.f.seed, m.id, m.disks)
+		if err = m.fs.MkdirAll("/data"); err == nil {
+			err = m.fs.SyncDir("/")
+		}
+		if err == nil {
+			err = m.setIdentity(directory, "")
+		}
+		return directory, "", err
+	}
+	if err != nil {
+		return directory, "", err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return directory, "", err
+	}
+	b := make([]byte, size)
+	if _, err = f.ReadAt(b, 0); err != nil {
+		return directory, "", err
+	}
+	return [16]byte(b[:16]), string(b[16:]), nil
+}
+
+func (m *machine) setIdentity(directory [16]byte, clusterID string) error {
+	_ = m.fs.Remove(identityFile + ".new")
+	f, err := m.fs.Create(identityFile + ".new")
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err = f.WriteAt(append(directory[:], clusterID...), 0); err != nil {
+		return err
+	}
+	if err = f.Sync(); err != nil {
+		return err
+	}
+	if err = m.fs.Rename(identityFile+".new", identityFile); err != nil {
+		return err
+	}
+	return m.fs.SyncDir("/data")
+}
+
+// start starts a process and returns at once.
+func (m *machine) start() *process {
+	m.starts++
+	p := &process{m: m}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	m.p = p
+	p.ended.Go(func() {
+		if err := p.run(); err != nil {
+			p.mu.Lock()
+			p.err = err
+			p.mu.Unlock()
+		}
+	})
+	return p
+}
+
+func (p *process) run() error {
+	m, f := p.m, p.m.f
+	directory, clusterID, err := m.identity()
+	if err != nil {
+		return err
+	}
+	p.directory = directory
+	p.incarnate = directoryOf(f.seed+1, m.id, m.starts)
+	log := slog.New(slog.DiscardHandler)
+	if os.Getenv("CHRONIK_LOG") != "" {
+		log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", m.id)
+	}
+	self := peerIdentity(m, p, clusterID)
+	p.mu.Lock()
+	p.node = f.net.join(self)
+	p.links = NewLinks(LinksOptions{Peers: p.node, Logger: log})
+	p.mu.Unlock()
+	p.node.listen()
+	disk := m.disk()
+	start, err := Bootstrap(p.ctx, BootstrapOptions{Links: p.links, FS: disk, Dir: "/data/metadata", WALFileBytes: 64 << 10, ClusterID: clusterID,
+		Voters: m.voters, Join: m.join, FirstUser: f.firstUser, Logger: log, SetClusterID: func(id string) error { return m.setIdentity(directory, id) }})
+	if err != nil {
+		return err
+	}
+	if _, clusterID, err = m.identity(); err != nil {
+		return err
+	}
+	c, err := Open(Options{FS: disk, Dir: "/data/metadata", NodeID: m.id, Directory: directory, ClusterID: clusterID, Joined: clusterID != "",
+		Liveness: f.liveness, VoterLost: func() time.Duration { return f.lost }, LastHeard: p.node.LastHeard, Release: m.release, Peer: p.node.peerOf,
+		ClusterAddress: m.address, FirstUser: f.firstUser, Transport: p.links, Start: start, tick: f.tick, snapshotBytes: f.snapshot, entriesKept: 20, WALFileBytes: 64 << 10, eventsRetained: 16,
+		Logger: log, Fatal: func(err error) {
+			p.mu.Lock()
+			p.fatal = err
+			p.mu.Unlock()
+		}})
+	if err != nil {
+		return err
+	}
+	p.mu.Lock()
+	p.c = c
+	p.mu.Unlock()
+	if f.serve != nil {
+		return f.serve(p, c, directory)
+	}
+	return p.serve(c, directory)
+}
+
+// serve registers the broker and then sends heartbeats.
+func (p *process) serve(c *Controller, directory [16]byte) error {
+	m := p.m
+	for {
+		ctx, cancel := context.WithTimeout(p.ctx, 5*time.Second)
+		epoch, err := c.RegisterBroker(ctx, metadata.RegisterBroker{ID: m.id, Incarnation: p.incarnate, Directory: directory, ClusterAddress: m.address})
+		cancel()
+		if err == nil {
+			if err := m.setIdentity(directory, c.Image().ClusterID()); err != nil {
+				return err
+			}
+			m.f.mu.Lock()
+			m.f.clusters[c.Image().ClusterID()] = true
+			m.f.mu.Unlock()
+			p.mu.Lock()
+			p.epoch, p.ready = epoch, true
+			p.mu.Unlock()
+			break
+		}
+		if !p.sleep(50 * time.Millisecond) {
+			return nil
+		}
+	}
+	for wait := m.f.tick / 10; p.sleep(wait); wait = 5 * m.f.tick {
+		ctx, cancel := context.WithTimeout(p.ctx, time.Second)
+		_, _ = c.Heartbeat(ctx, metadata.Heartbeat{Broker: m.id, Epoch: p.epoch, Incarnation: p.incarnate, Applied: c.Image().Offset(), Ready: true})
+		cancel()
+	}
+	return nil
+}
+
+func (p *process) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-p.ctx.Done():
+		return false
+	}
+}
+
+// controller returns the process's controller, nil until it is open.
+func (m *machine) controller() *Controller {
+	if m.p == nil {
+		return nil
+	}
+	m.p.mu.Lock()
+	defer m.p.mu.Unlock()
+	return m.p.c
+}
+
+func (m *machine) registered() bool {
+	if m.p == nil {
+		return false
+	}
+	m.p.mu.Lock()
+	defer m.p.mu.Unlock()
+	return m.p.ready
+}
+
+// kill ends the process at once. With power it also loses unsynced data.
+func (m *machine) kill(power *rand.Rand) {
+	p := m.p
+	m.p = nil
+	m.crash(p, power)
+}
+
+// crash is kill for a process that is no longer assigned to the machine.
+func (m *machine) crash(p *process, power *rand.Rand) {
+	p.mu.Lock()
+	node := p.node
+	p.mu.Unlock()
+	if node != nil {
+		node.die()
+	}
+	old := m.fs
+	if power != nil {
+		m.fs = old.PowerLoss(power)
+	} else {
+		m.fs = old.Kill()
+	}
+	p.end()
+}
+
+// stop ends the process in an orderly way.
+func (m *machine) stop() error {
+	p := m.p
+	m.p = nil
+	p.cancel()
+	p.ended.Wait()
+	err := p.close()
+	if p.node != nil {
+		p.node.die()
+	}
+	return err
+}
+
+func (p *process) end() {
+	p.cancel()
+	p.ended.Wait()
+	_ = p.close()
+}
+
+func (p *process) close() error {
+	p.mu.Lock()
+	c, links := p.c, p.links
+	p.mu.Unlock()
+	if c != nil {
+		return c.Close()
+	}
+	if links != nil {
+		links.Detach()
+	}
+	return nil
+}
+
+// died reports whether KillAfter has stopped the machine's disk.
+func (m *machine) died() bool {
+	select {
+	case <-m.fs.Died():
+		return true
+	default:
+		return false
+	}
+}
+
+func (f *fleet) startAll() {
+	for _, m := range f.machines {
+		m.start()
+	}
+}
+
+// close kills all machines.
+func (f *fleet) close() {
+	for _, m := range f.machines {
+		if m.p != nil {
+			m.kill(nil)
+		}
+	}
+	f.net.under.Wait()
+}
+
+// eventually waits until a condition is true.
+func (f *fleet) eventually(what string, within time.Duration, condition func() bool) {
+	f.t.Helper()
+	for end := time.Now().Add(within); !condition(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			f.t.Fatalf("seed %d: waited %v for %s\n%s", f.seed, within, what, f.state())
+		}
+	}
+}
+
+func (f *fleet) state() string {
+	var b bytes.Buffer
+	for _, m := range f.machines {
+		fmt.Fprintf(&b, "node %d: ", m.id)
+		if m.p == nil {
+			fmt.Fprintln(&b, "off")
+			continue
+		}
+		m.p.mu.Lock()
+		fmt.Fprintf(&b, "registered %v, error %v, fatal %v", m.p.ready, m.p.err, m.p.fatal)
+		c := m.p.c
+		m.p.mu.Unlock()
+		if c != nil {
+			img := c.Image()
+			fmt.Fprintf(&b, ", controller %d, offset %d, cluster %s, voters %v", c.Controller(), img.Offset(), img.ClusterID(), ids(img.Voters()))
+			for broker := range img.Brokers() {
+				fmt.Fprintf(&b, ", %d fenced %v", broker.ID, broker.Fenced)
+			}
+		}
+		fmt.Fprintln(&b)
+	}
+	return b.String()
+}
+
+func ids(voters []metadata.Voter) []kafka.BrokerID {
+	var list []kafka.BrokerID
+	for _, v := range voters {
+		list = append(list, v.ID)
+	}
+	return list
+}
+
+// formed waits until all machines are registered in one cluster.
+func (f *fleet) formed() {
+	f.t.Helper()
+	f.eventually("all nodes live in the cluster", time.Minute, func() bool {
+		for _, m := range f.machines {
+			if !m.registered() {
+				return false
+			}
+			if b := m.controller().Image().Broker(m.id); b == nil || b.Fenced {
+				return false
+			}
+		}
+		return true
+	})
+	f.oneCluster()
+}
+
+func (f *fleet) oneCluster() {
+	f.t.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.clusters) > 1 {
+		f.t.Fatalf("seed %d: %d clusters formed: %v", f.seed, len(f.clusters), f.clusters)
+	}
+}
+
+// converged waits until all nodes have equal images.
+func (f *fleet) converged() {
+	f.t.Helper()
+	f.eventually("equal offsets", time.Minute, func() bool {
+		var first *metadata.Image
+		for _, m := range f.machines {
+			c := m.controller()
+			if c == nil {
+				return false
+			}
+			img := c.Image()
+			if first == nil {
+				first = img
+			}
+			if img.Offset() != first.Offset() {
+				return false
+			}
+			if !bytes.Equal(img.EncodeSnapshot(), first.EncodeSnapshot()) {
+				f.t.Fatalf("seed %d: images at offset %d differ", f.seed, img.Offset())
+			}
+		}
+		return true
+	})
+}
+
+// create creates a topic through a machine.
+func (m *machine) create(name string, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), within)
+	defer cancel()
+	return m.controller().CreateTopics(ctx, []metadata.CreateTopic{{Name: name, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err
+}
+
+// leader waits for a leader and returns it.
+func (f *fleet) leader() *machine {
+	f.t.Helper()
+	var leader *machine
+	f.eventually("a leader", time.Minute, func() bool {
+		for _, m := range f.machines {
+			if c := m.controller(); c != nil && c.Controller() == m.id && !f.net.cut[m.id] {
+				leader = m
+				return true
+			}
+		}
+		return false
+	})
+	return leader
+}

@@ -1,0 +1,185 @@
+package controller
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// encodeAnswer encodes the answer to a forwarded command.
+func encodeAnswer(a Answer) ([]byte, error) {
+	m := &pb.Answer{Offset: int64(a.Offset)}
+	m.ErrorCode, m.ErrorText = errorMessage(a.Err)
+	switch v := a.Value.(type) {
+	case nil:
+	case []metadata.CreateTopicResult:
+		m.Value = &pb.Answer_CreateTopics{CreateTopics: createTopicsAnswer(v)}
+	case kafka.ProducerID:
+		m.Value = &pb.Answer_ProducerId{ProducerId: int64(v)}
+	case kafka.BrokerEpoch:
+		m.Value = &pb.Answer_BrokerEpoch{BrokerEpoch: int64(v)}
+	case kafka.PartitionEpoch:
+		m.Value = &pb.Answer_PartitionEpoch{PartitionEpoch: int32(v)}
+	case metadata.HeartbeatAnswer:
+		m.Value = &pb.Answer_Heartbeat{Heartbeat: &pb.HeartbeatAnswer{Fenced: v.Fenced, MayShutDown: v.MayShutDown, Term: v.Term,
+			LeaseNs: int64(v.Lease), Offset: int64(v.Offset)}}
+	case []error:
+		answer := &pb.ErrorsAnswer{}
+		for _, err := range v {
+			r := &pb.ErrorsAnswer_Result{}
+			r.ErrorCode, r.ErrorText = errorMessage(err)
+			answer.Results = append(answer.Results, r)
+		}
+		m.Value = &pb.Answer_Errors{Errors: answer}
+	case metadata.Quorum:
+		m.Value = &pb.Answer_DescribeQuorum{DescribeQuorum: quorumMessage(v)}
+	case level.Level:
+		m.Value = &pb.Answer_Level{Level: int32(v)}
+	default:
+		return nil, fmt.Errorf("answers of type %T cannot be forwarded", v)
+	}
+	return proto.Marshal(m)
+}
+
+// errorMessage returns an error as code and text. An unknown error becomes UNKNOWN_SERVER_ERROR, never a success.
+func errorMessage(err error) (code int32, text string) {
+	if err == nil {
+		return 0, ""
+	}
+	var e *kafka.Error
+	if errors.As(err, &e) && e.Code != 0 {
+		return int32(e.Code), utf8Text(e.Msg)
+	}
+	return int32(kafka.ErrUnknownServerError.Code), utf8Text(err.Error())
+}
+
+func errorOf(code int32, text string) error {
+	if code == 0 {
+		return nil
+	}
+	sentinel := kafka.ErrUnknownServerError
+	if code == int32(int16(code)) {
+		if e, ok := kafka.ByCode(int16(code)).(*kafka.Error); ok {
+			sentinel = e
+		}
+	}
+	return &kafka.Error{Code: sentinel.Code, Name: sentinel.Name, Msg: text}
+}
+
+func createTopicsAnswer(results []metadata.CreateTopicResult) *pb.CreateTopicsAnswer {
+	m := &pb.CreateTopicsAnswer{}
+	for _, r := range results {
+		t := &pb.CreateTopicsAnswer_Topic{}
+		t.ErrorCode, t.ErrorText = errorMessage(r.Err)
+		if r.Topic != nil {
+			t.Topic, t.Partitions = metadata.TopicMessages(r.Topic)
+		}
+		m.Topics = append(m.Topics, t)
+	}
+	return m
+}
+
+// decodeAnswer is the inverse of encodeAnswer.
+func decodeAnswer(data []byte) (Answer, error) {
+	m := &pb.Answer{}
+	if err := proto.Unmarshal(data, m); err != nil {
+		return Answer{}, fmt.Errorf("decode an answer of %d bytes: %w", len(data), err)
+	}
+	a := Answer{Offset: metadata.Offset(m.GetOffset()), Err: errorOf(m.GetErrorCode(), m.GetErrorText())}
+	var err error
+	switch v := m.GetValue().(type) {
+	case *pb.Answer_CreateTopics:
+		a.Value, err = createTopicResultsOf(v.CreateTopics)
+	case *pb.Answer_ProducerId:
+		a.Value = kafka.ProducerID(v.ProducerId)
+	case *pb.Answer_BrokerEpoch:
+		a.Value = kafka.BrokerEpoch(v.BrokerEpoch)
+	case *pb.Answer_PartitionEpoch:
+		a.Value = kafka.PartitionEpoch(v.PartitionEpoch)
+	case *pb.Answer_Heartbeat:
+		a.Value = metadata.HeartbeatAnswer{Fenced: v.Heartbeat.GetFenced(), MayShutDown: v.Heartbeat.GetMayShutDown(), Term: v.Heartbeat.GetTerm(),
+			Lease: time.Duration(v.Heartbeat.GetLeaseNs()), Offset: metadata.Offset(v.Heartbeat.GetOffset())}
+	case *pb.Answer_Errors:
+		errs := make([]error, len(v.Errors.GetResults()))
+		for i, r := range v.Errors.GetResults() {
+			errs[i] = errorOf(r.GetErrorCode(), r.GetErrorText())
+		}
+		a.Value = errs
+	case *pb.Answer_DescribeQuorum:
+		a.Value, err = quorumOf(v.DescribeQuorum)
+	case *pb.Answer_Level:
+		a.Value = level.Level(v.Level)
+	}
+	if err != nil {
+		return Answer{}, fmt.Errorf("decode an answer: %w", err)
+	}
+	return a, nil
+}
+
+func createTopicResultsOf(m *pb.CreateTopicsAnswer) ([]metadata.CreateTopicResult, error) {
+	results := []metadata.CreateTopicResult{}
+	for _, t := range m.GetTopics() {
+		r := metadata.CreateTopicResult{Err: errorOf(t.GetErrorCode(), t.GetErrorText())}
+		if t.GetTopic() != nil {
+			var err error
+			if r.Topic, err = metadata.TopicOf(t.GetTopic(), t.GetPartitions()); err != nil {
+				return nil, err
+			}
+		}
+		results = append(results, r)
+	}
+	return results, nil
+}
+
+func quorumMessage(q metadata.Quorum) *pb.DescribeQuorumAnswer {
+	m := &pb.DescribeQuorumAnswer{Leader: int32(q.Leader), Term: q.Term, Committed: int64(q.Committed)}
+	for i, member := range metadata.VoterMessages(votersIn(q)) {
+		at := &q.Members[i]
+		m.Members = append(m.Members, &pb.DescribeQuorumAnswer_Member{Member: member, Votes: at.Votes, End: int64(at.End), HeardMs: millisOf(at.Heard), CaughtUpMs: millisOf(at.CaughtUp)})
+	}
+	return m
+}
+
+func votersIn(q metadata.Quorum) []metadata.Voter {
+	var list []metadata.Voter
+	for i := range q.Members {
+		list = append(list, q.Members[i].Voter)
+	}
+	return list
+}
+
+func quorumOf(m *pb.DescribeQuorumAnswer) (metadata.Quorum, error) {
+	q := metadata.Quorum{Leader: kafka.BrokerID(m.GetLeader()), Term: m.GetTerm(), Committed: metadata.Offset(m.GetCommitted())}
+	for _, member := range m.GetMembers() {
+		v := member.GetMember()
+		if len(v.GetDirectory()) != 16 {
+			return q, fmt.Errorf("directory ID of member %d has %d bytes, want 16", v.GetId(), len(v.GetDirectory()))
+		}
+		q.Members = append(q.Members, metadata.QuorumMember{
+			Voter: metadata.Voter{ID: kafka.BrokerID(v.GetId()), Directory: [16]byte(v.GetDirectory()), Address: v.GetClusterAddress()},
+			Votes: member.GetVotes(), End: metadata.Offset(member.GetEnd()), Heard: timeOf(member.GetHeardMs()), CaughtUp: timeOf(member.GetCaughtUpMs())})
+	}
+	return q, nil
+}
+
+// millisOf returns a time in milliseconds since 1970; 0 for the zero time.
+func millisOf(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixMilli()
+}
+
+func timeOf(millis int64) time.Time {
+	if millis == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(millis).UTC()
+}

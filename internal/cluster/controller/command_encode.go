@@ -1,0 +1,171 @@
+package controller
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// encodeCommand encodes a command that is forwarded.
+func encodeCommand(c Command) ([]byte, error) {
+	m := &pb.Command{ValidateOnly: c.ValidateOnly, Relay: c.Relay, TimeoutMs: c.Timeout.Milliseconds()}
+	switch k := c.Command.(type) {
+	case decide.CreateTopics:
+		m.Kind = &pb.Command_CreateTopics{CreateTopics: createTopicsMessage(k)}
+	case decide.DeleteTopic:
+		m.Kind = &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Id: k.ID[:], Reason: utf8Text(k.Reason)}}
+	case metadata.CreatePartitions:
+		lists, assigned := assignmentMessages(k.Assignment)
+		m.Kind = &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{
+			Topic: k.Topic, Count: k.Count, Assignment: lists, Assigned: assigned, Reason: utf8Text(k.Reason)}}
+	case metadata.SetConfig:
+		m.Kind = &pb.Command_SetConfig{SetConfig: setConfigMessage(k)}
+	case decide.AllocateProducerIDs:
+		m.Kind = &pb.Command_AllocateProducerIds{AllocateProducerIds: &pb.AllocateProducerIDs{}}
+	case decide.SkipProducerIDs:
+		m.Kind = &pb.Command_AllocateProducerIds{AllocateProducerIds: &pb.AllocateProducerIDs{Above: int64(k.Above)}}
+	case metadata.RegisterBroker:
+		m.Kind = &pb.Command_RegisterBroker{RegisterBroker: &pb.RegisterBroker{Registration: registrationMessage(k), Unclean: k.Unclean}}
+	case decide.UnregisterBroker:
+		m.Kind = &pb.Command_UnregisterBroker{UnregisterBroker: &pb.UnregisterBroker{Id: int32(k.ID)}}
+	case metadata.ReassignPartitions:
+		m.Kind = &pb.Command_ReassignPartitions{ReassignPartitions: reassignMessage(k)}
+	case metadata.SetPartitionLeader:
+		m.Kind = &pb.Command_SetPartitionLeader{SetPartitionLeader: &pb.SetPartitionLeader{TopicId: k.Partition.Topic[:], Index: k.Partition.Partition,
+			Leader: int32(k.Leader), Base: int32(k.Base), Unclean: k.Unclean, Reason: utf8Text(k.Reason)}}
+	case metadata.UpdateISR:
+		m.Kind = &pb.Command_UpdateIsr{UpdateIsr: updateISRMessage(k)}
+	case metadata.Heartbeat:
+		m.Kind = &pb.Command_Heartbeat{Heartbeat: heartbeatMessage(k)}
+	case metadata.ChangeACLs:
+		m.Kind = &pb.Command_ChangeAcls{ChangeAcls: &pb.ChangeAcls{Removed: metadata.RuleMessages(k.Remove), Added: metadata.RuleMessages(k.Add),
+			Reason: utf8Text(k.Reason)}}
+	case metadata.ChangeScramCredentials:
+		change := &pb.ChangeScramCredentials{Reason: utf8Text(k.Reason), EndConnections: k.EndConnections}
+		for _, c := range k.Changes {
+			change.Credentials = append(change.Credentials, metadata.ScramMessage(c.User, c.Credential))
+		}
+		m.Kind = &pb.Command_ChangeScramCredentials{ChangeScramCredentials: change}
+	case metadata.ChangeQuotas:
+		change := &pb.ChangeQuotas{Reason: utf8Text(k.Reason)}
+		for _, c := range k.Changes {
+			change.Quotas = append(change.Quotas, metadata.QuotaMessage(c.Entity, c.Values))
+		}
+		m.Kind = &pb.Command_ChangeQuotas{ChangeQuotas: change}
+	case decide.RaiseLevel:
+		m.Kind = &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: int32(k.To)}}
+	case metadata.ChangeVoter:
+		m.Kind = &pb.Command_ChangeVoter{ChangeVoter: &pb.ChangeVoter{Id: int32(k.ID), Directory: k.Directory[:], Add: k.Add, Reason: utf8Text(k.Reason)}}
+	case metadata.ChangeTier:
+		m.Kind = &pb.Command_ChangeTier{ChangeTier: &pb.ChangeTier{TopicId: k.Partition.Topic[:], Index: k.Partition.Partition, LeaderEpoch: int32(k.LeaderEpoch),
+			Base: k.Base[:], Tier: metadata.TierMessage(&k.Tier), Reason: utf8Text(k.Reason)}}
+	case metadata.ClaimBucket:
+		m.Kind = &pb.Command_ClaimBucket{ClaimBucket: &pb.ClaimBucket{Claim: metadata.ClaimMessage(k.Claim), Forced: k.Forced}}
+	case decide.ForgetTier:
+		m.Kind = &pb.Command_ForgetTier{ForgetTier: &pb.ForgetTier{TopicId: k.ID[:]}}
+	case metadata.MirrorPartitions:
+		m.Kind = &pb.Command_MirrorPartitions{MirrorPartitions: mirrorMessage(k)}
+	case decide.Promote:
+		m.Kind = &pb.Command_Promote{Promote: &pb.Promote{Directory: k.Directory}}
+	case describeQuorum:
+		m.Kind = &pb.Command_DescribeQuorum{DescribeQuorum: &pb.DescribeQuorum{}}
+	default:
+		return nil, fmt.Errorf("commands of type %T cannot be forwarded", k)
+	}
+	return proto.Marshal(m)
+}
+
+func mirrorMessage(k metadata.MirrorPartitions) *pb.MirrorPartitions {
+	mirror := &pb.MirrorPartitions{TopicId: k.Topic[:], Reason: utf8Text(k.Reason)}
+	for _, p := range k.Partitions {
+		mirror.Partitions = append(mirror.Partitions, &pb.MirrorPartition{Index: p.Index, Tier: metadata.TierMessage(p.Tier), LeaderEpoch: int32(p.LeaderEpoch)})
+	}
+	return mirror
+}
+
+// utf8Text makes a text valid for protobuf. It is for texts that people read; names and values that are not UTF-8 fail to encode.
+func utf8Text(text string) string { return strings.ToValidUTF8(text, "?") }
+
+func createTopicsMessage(c decide.CreateTopics) *pb.CreateTopics {
+	m := &pb.CreateTopics{}
+	for _, t := range c.Topics {
+		lists, assigned := assignmentMessages(t.Assignment)
+		topic := &pb.CreateTopics_Topic{
+			Name: t.Name, Id: t.ID[:], Partitions: t.Partitions, ReplicationFactor: int32(t.ReplicationFactor),
+			Assignment: lists, Assigned: assigned, Config: metadata.ConfigEntries(t.Config), Internal: t.Internal, Reason: utf8Text(t.Reason),
+		}
+		for i := range t.Tiers {
+			topic.Tiers = append(topic.Tiers, metadata.TierMessage(&t.Tiers[i]))
+		}
+		if !t.ForkOf.IsZero() {
+			topic.ForkOf = t.ForkOf[:]
+		}
+		topic.Shares = metadata.ShareMessages(t.Shares)
+		m.Topics = append(m.Topics, topic)
+	}
+	return m
+}
+
+func assignmentMessages(assignment [][]kafka.BrokerID) (lists []*pb.BrokerList, assigned bool) {
+	for _, replicas := range assignment {
+		lists = append(lists, &pb.BrokerList{Ids: metadata.BrokerNumbers(replicas)})
+	}
+	return lists, assignment != nil
+}
+
+func setConfigMessage(c metadata.SetConfig) *pb.SetConfig {
+	m := &pb.SetConfig{ResourceType: int32(c.Resource.Type), ResourceName: c.Resource.Name, Replace: c.Replace,
+		Base: int64(c.Base), Reason: utf8Text(c.Reason), SuperUserRemains: c.SuperUserRemains}
+	for _, key := range slices.Sorted(maps.Keys(c.Values)) {
+		if value := c.Values[key]; value == nil {
+			m.Removed = append(m.Removed, key)
+		} else {
+			m.Set = append(m.Set, &pb.ConfigEntry{Key: key, Value: *value})
+		}
+	}
+	return m
+}
+
+func registrationMessage(c metadata.RegisterBroker) *pb.BrokerRegistered {
+	return metadata.BrokerMessage(&metadata.Broker{ID: c.ID, Incarnation: c.Incarnation, Directory: c.Directory, Rack: c.Rack,
+		Endpoints: c.Endpoints, ClusterAddress: c.ClusterAddress, Release: c.Release})
+}
+
+func updateISRMessage(c metadata.UpdateISR) *pb.UpdateISR {
+	m := &pb.UpdateISR{TopicId: c.Partition.Topic[:], Index: c.Partition.Partition, LeaderEpoch: int32(c.LeaderEpoch), Base: int32(c.Base),
+		Reason: utf8Text(c.Reason)}
+	for _, member := range c.ISR {
+		m.Isr = append(m.Isr, &pb.UpdateISR_Member{Broker: int32(member.Broker), Epoch: int64(member.Epoch)})
+	}
+	return m
+}
+
+func heartbeatMessage(h metadata.Heartbeat) *pb.Heartbeat {
+	return &pb.Heartbeat{Broker: int32(h.Broker), Epoch: int64(h.Epoch), Incarnation: h.Incarnation[:], Applied: int64(h.Applied),
+		Ready: h.Ready, ShuttingDown: h.ShuttingDown, SyncAgeNs: int64(h.SyncAge), Damaged: topicPartitionMessages(h.Damaged), DiskFull: h.DiskFull}
+}
+
+func topicPartitionMessages(partitions []kafka.TopicPartition) []*pb.TopicPartition {
+	var m []*pb.TopicPartition
+	for _, tp := range partitions {
+		m = append(m, &pb.TopicPartition{TopicId: tp.Topic[:], Index: tp.Partition})
+	}
+	return m
+}
+
+func reassignMessage(c metadata.ReassignPartitions) *pb.ReassignPartitions {
+	m := &pb.ReassignPartitions{KeepReplicationFactor: c.KeepReplicationFactor, Reason: utf8Text(c.Reason)}
+	for _, r := range c.Partitions {
+		m.Partitions = append(m.Partitions, &pb.ReassignPartitions_Partition{TopicId: r.Partition.Topic[:], Index: r.Partition.Partition,
+			Replicas: metadata.BrokerNumbers(r.Replicas), Cancel: r.Replicas == nil, Base: int32(r.Base), Placement: int32(r.Placement)})
+	}
+	return m
+}

@@ -1,0 +1,224 @@
+package controller
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// wireCommands returns every command with every field set.
+func wireCommands() []Command {
+	two := "2"
+	tp := kafka.TopicPartition{Topic: kafka.TopicID{9, 8}, Partition: 3}
+	return []Command{
+		{ValidateOnly: true, Timeout: 1500 * time.Millisecond, Command: decide.CreateTopics{Topics: []metadata.CreateTopic{
+			{Name: "a", ID: kafka.TopicID{1}, Partitions: 3, ReplicationFactor: -1, Config: map[string]string{"x": "1", "y": ""}, Reason: "r"},
+			{Name: "b", ID: kafka.TopicID{2}, Partitions: -1, ReplicationFactor: -1, Assignment: [][]kafka.BrokerID{{1, 2}, {2, 1}}, Internal: true},
+			{Name: "c", ID: kafka.TopicID{3}, Partitions: -1, ReplicationFactor: -1, Assignment: [][]kafka.BrokerID{}},
+		}}},
+		{Relay: true, Command: decide.DeleteTopic{ID: kafka.TopicID{4}, Reason: "gone"}},
+		{Command: metadata.CreatePartitions{Topic: "a", Count: 7, Assignment: [][]kafka.BrokerID{{3}}, Reason: "more"}},
+		{Command: metadata.CreatePartitions{Topic: "a", Count: 7}},
+		{Command: metadata.SetConfig{Resource: metadata.Resource{Type: metadata.GroupResource, Name: "g"}, Replace: true, Base: 12, Reason: "why",
+			Values: map[string]*string{"set": &two, "removed": nil}}},
+		{Command: decide.AllocateProducerIDs{}},
+		{Command: decide.SkipProducerIDs{Above: 1 << 41}},
+		{Command: decide.Promote{Directory: "d"}},
+		{Command: metadata.MirrorPartitions{Topic: kafka.TopicID{3}, Reason: "follow", Partitions: []metadata.MirrorPartition{{Index: 1, LeaderEpoch: 2},
+			{Index: 3, Tier: &metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}}}},
+		{Command: metadata.RegisterBroker{ID: 5, Incarnation: [16]byte{1}, Directory: [16]byte{2}, Rack: "r", Unclean: true, ClusterAddress: "h:1", Release: level.Release{Name: "x", Lowest: 1, Highest: 2},
+			Endpoints: []metadata.Endpoint{{Listener: "L", Host: "h", Port: 9092, TLS: true}}}},
+		{Command: decide.UnregisterBroker{ID: 6}},
+		{Command: metadata.ReassignPartitions{Partitions: []metadata.Reassign{{Partition: tp, Replicas: []kafka.BrokerID{3, 1}, Base: 4},
+			{Partition: tp, Base: metadata.AnyPartitionEpoch}, {Partition: tp, Replicas: []kafka.BrokerID{}}}, KeepReplicationFactor: true, Reason: "move"}},
+		{Command: metadata.SetPartitionLeader{Partition: tp, Leader: kafka.NoLeader, Base: 5, Unclean: true, Reason: "lead"}},
+		{Command: metadata.UpdateISR{Partition: tp, LeaderEpoch: 6, Base: 7, ISR: []metadata.ISRMember{{Broker: 1, Epoch: 1 << 40}, {Broker: 2, Epoch: 3}}, Reason: "isr"}},
+		{Command: metadata.Heartbeat{Broker: 1, Epoch: 2, Incarnation: [16]byte{3}, Applied: 4, Ready: true, ShuttingDown: true, SyncAge: 5 * time.Second,
+			Damaged: []kafka.TopicPartition{tp}}},
+		{Command: decide.RaiseLevel{To: 3}},
+		{Command: metadata.ChangeACLs{Remove: []acl.Rule{{Resource: acl.Topic, Pattern: acl.Prefixed, Name: "or", Principal: "User:a", Host: "::1", Operation: acl.Read, Permission: acl.Allow}},
+			Add: []acl.Rule{{Resource: acl.Group, Pattern: acl.Literal, Name: "*", Principal: "User:*", Host: "*", Operation: acl.All, Permission: acl.Deny}}, Reason: "acl"}},
+		{Command: metadata.ChangeScramCredentials{Changes: []metadata.ScramChange{{User: metadata.ScramUser{Name: "a", Mechanism: metadata.ScramSHA512},
+			Credential: metadata.ScramCredential{Salt: []byte{1}, StoredKey: []byte{2}, ServerKey: []byte{3}, Iterations: 4096}},
+			{User: metadata.ScramUser{Name: "b", Mechanism: metadata.ScramSHA256}}}, Reason: "user"}},
+		{Command: metadata.ChangeQuotas{Changes: []metadata.QuotaChange{{Entity: metadata.QuotaEntity{User: metadata.QuotaPart{Name: "a"}, ClientID: metadata.QuotaPart{Default: true}},
+			Values: map[string]*float64{"producer_byte_rate": new(1.5), "request_percentage": nil}},
+			{Entity: metadata.QuotaEntity{IP: metadata.QuotaPart{Name: "::1"}}, Values: map[string]*float64{}}}, Reason: "quota"}},
+		{Command: metadata.ChangeVoter{ID: 4, Directory: [16]byte{5}, Add: true, Reason: "vote"}},
+		{Command: describeQuorum{}},
+		{Command: metadata.ChangeTier{Partition: tp, LeaderEpoch: 6, Base: [16]byte{1}, Reason: "upload",
+			Tier: metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}},
+		{Command: decide.ForgetTier{ID: kafka.TopicID{8}}},
+		{Command: metadata.ClaimBucket{Claim: metadata.Claim{ID: [16]byte{9}, Number: 3}, Forced: true}},
+		{Command: decide.CreateTopics{Topics: []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{5}, Partitions: 2, ReplicationFactor: 1, ForkOf: kafka.TopicID{6},
+			Tiers: []metadata.Tier{{Start: 1, End: 2, Manifest: [16]byte{3}}, {}}, Shares: []metadata.Share{{Topic: kafka.TopicID{6}, Ends: []kafka.Offset{2, 0}}}}}}},
+	}
+}
+
+func TestCommandEncoding(t *testing.T) {
+	for _, want := range wireCommands() {
+		data, err := encodeCommand(want)
+		if err != nil {
+			t.Errorf("%T: %v", want.Command, err)
+			continue
+		}
+		got, err := decodeCommand(data)
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%T: %v\n got %+v\nwant %+v", want.Command, err, got, want)
+		}
+		if kinds := countFields(want.Command); kinds == 0 && reflect.TypeOf(want.Command).NumField() > 0 {
+			t.Errorf("%T: no field of the example is set", want.Command)
+		}
+	}
+	// Unknown commands, and names that cannot be encoded, are errors.
+	for _, bad := range []any{
+		struct{}{},
+		metadata.CreatePartitions{Topic: "\xff", Count: 1},
+		metadata.SetConfig{Values: map[string]*string{"k": new("\xff")}},
+	} {
+		if _, err := encodeCommand(Command{Command: bad}); err == nil {
+			t.Errorf("%+v was encoded", bad)
+		}
+	}
+	if data, err := encodeCommand(Command{Command: decide.DeleteTopic{Reason: "\xff"}}); err != nil {
+		t.Error("encode a reason that is not UTF-8:", err)
+	} else if c, err := decodeCommand(data); err != nil || c.Command.(decide.DeleteTopic).Reason != "?" {
+		t.Errorf("%+v, %v", c, err)
+	}
+	if _, err := decodeCommand(nil); err == nil {
+		t.Error("an empty command was accepted")
+	}
+}
+
+func countFields(command any) int {
+	v, n := reflect.ValueOf(command), 0
+	for i := range v.NumField() {
+		if !v.Field(i).IsZero() {
+			n++
+		}
+	}
+	return n
+}
+
+func wireAnswers() []Answer {
+	topic := &metadata.Topic{Name: "a", ID: kafka.TopicID{1}, Config: map[string]string{"k": "v"}, ConfigOffset: 3, Internal: true,
+		Partitions: metadata.PartitionsOf(&metadata.Partition{Index: 0, Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{1}, Leader: 1, LeaderEpoch: 2,
+			PartitionEpoch: 5, History: []metadata.Change{{Cause: &metadata.Cause{Offset: 3, Time: time.UnixMilli(5).UTC(), Reason: "r"}, Leader: 1}}})}
+	return []Answer{
+		{Offset: 9},
+		{Err: kafka.ErrRequestTimedOut.With("too late"), Offset: 4},
+		{Err: kafka.ErrUnknownTopicID},
+		{Value: []metadata.CreateTopicResult{{Topic: topic}, {Err: kafka.ErrTopicAlreadyExists.With("it does")}}, Offset: 8},
+		{Value: kafka.ProducerID(1 << 50)},
+		{Value: kafka.BrokerEpoch(77)},
+		{Value: kafka.PartitionEpoch(78)},
+		{Value: level.Level(3)},
+		{Value: []error{nil, kafka.ErrResourceNotFound.With("no such user")}},
+		{Value: metadata.Quorum{Leader: 2, Term: 3, Committed: 4, Members: []metadata.QuorumMember{
+			{Voter: metadata.Voter{ID: 2, Directory: [16]byte{6}, Address: "h:1"}, Votes: true, End: 5, Heard: time.UnixMilli(7).UTC(), CaughtUp: time.UnixMilli(6).UTC()},
+			{Voter: metadata.Voter{ID: 3}}}}},
+		{Value: metadata.HeartbeatAnswer{Fenced: true, MayShutDown: true, Term: 5, Lease: time.Second, Offset: 6}},
+	}
+}
+
+func TestAnswerEncoding(t *testing.T) {
+	for _, want := range wireAnswers() {
+		data, err := encodeAnswer(want)
+		if err != nil {
+			t.Errorf("%T: %v", want.Value, err)
+			continue
+		}
+		got, err := decodeAnswer(data)
+		if err != nil || got.Offset != want.Offset || !sameError(got.Err, want.Err) || !sameValue(got.Value, want.Value) {
+			t.Errorf("%T: %v\n got %+v\nwant %+v", want.Value, err, got, want)
+		}
+	}
+	// No error becomes a success.
+	for _, err := range []error{errors.New("plain"), &kafka.Error{Code: 0, Name: "NONE"}, &kafka.Error{Code: 9999}} {
+		data, encodeErr := encodeAnswer(Answer{Err: err})
+		if encodeErr != nil {
+			t.Fatal(encodeErr)
+		}
+		if a, decodeErr := decodeAnswer(data); decodeErr != nil || a.Err == nil || kafka.CodeOf(a.Err) != kafka.ErrUnknownServerError.Code {
+			t.Errorf("%v was decoded as %v, %v", err, a.Err, decodeErr)
+		}
+	}
+	if _, err := encodeAnswer(Answer{Value: 3}); err == nil {
+		t.Error("an answer of an unknown type was encoded")
+	}
+}
+
+func sameError(a, b error) bool {
+	if a == nil || b == nil {
+		return a == nil && b == nil
+	}
+	return kafka.CodeOf(a) == kafka.CodeOf(b) && *kafka.Message(a) == *kafka.Message(b)
+}
+
+// sameValue compares persistent structures by their encoding.
+func sameValue(a, b any) bool {
+	topics, ok := a.([]metadata.CreateTopicResult)
+	if !ok {
+		return reflect.DeepEqual(a, b)
+	}
+	want := b.([]metadata.CreateTopicResult)
+	x, errX := proto.MarshalOptions{Deterministic: true}.Marshal(createTopicsAnswer(topics))
+	y, errY := proto.MarshalOptions{Deterministic: true}.Marshal(createTopicsAnswer(want))
+	return errX == nil && errY == nil && bytes.Equal(x, y) && topics[0].Topic.Partitions.At(0).History[0].Reason == "r"
+}
+
+// FuzzCommand: arbitrary data are refused, or decoded to a command that encodes to the same command.
+func FuzzCommand(f *testing.F) {
+	for _, c := range wireCommands() {
+		data, err := encodeCommand(c)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(data)
+	}
+	for _, a := range wireAnswers() {
+		data, err := encodeAnswer(a)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(data)
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if c, err := decodeCommand(data); err == nil {
+			again, err := encodeCommand(c)
+			if err != nil {
+				t.Fatalf("%+v: %v", c, err)
+			}
+			if twice, err := decodeCommand(again); err != nil || !reflect.DeepEqual(c, twice) {
+				t.Fatalf("%v\n%+v\n%+v", err, c, twice)
+			}
+			img := form("fuzz", level.Newest, []metadata.Voter{{ID: 1, Directory: directory}}).image
+			s := decide.State{Image: img, Limits: decide.Limits{PartitionsPerRequest: 100, Partitions: 1000}}
+			if _, ok := c.Command.(metadata.Heartbeat); !ok {
+				_, _ = s.Decide(c.Command)
+			}
+		}
+		if a, err := decodeAnswer(data); err == nil {
+			if _, err := encodeAnswer(a); err != nil {
+				t.Fatalf("%+v: %v", a, err)
+			}
+		}
+		var part pb.RaftPart
+		if proto.Unmarshal(data, &part) == nil {
+			l := &Links{}
+			l.mu.receiving = map[kafka.BrokerID]*parts{}
+			_, _ = l.gather(l.self, &part)
+		}
+	})
+}

@@ -1,0 +1,259 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3"
+	raftpb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/storage/wal"
+)
+
+// callsMax is the number of calls that may wait for the loop at a time.
+const callsMax = 10_000
+
+// Controller is the metadata.Store of this node. While it leads, it also writes the cluster's metadata. All methods are safe for
+// concurrent use. Those that change metadata wait for a quorum: do not hold a lock while calling them.
+type Controller struct {
+	o         Options
+	id        uint64 // Raft ID
+	bus       *metadata.Bus
+	inbox     *inbox
+	room      chan struct{}            // a token for each call under way
+	leader    atomic.Uint64            // Raft ID; 0 if unknown
+	term      atomic.Uint64            // the last one in which a leader was known
+	elections atomic.Int64             // terms in which a leader became known
+	process   atomic.Pointer[[16]byte] // the last incarnation that this process registered; nil before
+	loop      *loop                    // only its own goroutine may touch it; others post to the inbox
+	ended     sync.WaitGroup           // the loop
+}
+
+var _ metadata.Store = (*Controller)(nil)
+
+// Open recovers the metadata in a directory, or forms a cluster if there are none, and starts the node's part in Raft. It does not
+// wait for a leader.
+func Open(o Options) (*Controller, error) {
+	o.setDefaults()
+	c := &Controller{o: o, id: RaftID(o.Directory), inbox: newInbox(), room: make(chan struct{}, callsMax)}
+	j, r, err := openJournal(&c.o, c.durable, c.failed)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.start(j, r); err != nil {
+		return nil, errors.Join(err, j.close())
+	}
+	return c, nil
+}
+
+// start runs the loop with the recovered metadata.
+func (c *Controller) start(j *journal, r *recovered) error {
+	formed := r.image == nil && !c.o.Start.join
+	switch {
+	case r.image == nil && c.o.Joined:
+		return fmt.Errorf("metadata missing in %s, but the data directory belongs to cluster %s: %s", c.o.Dir, c.o.ClusterID, restoreAdvice)
+	case formed && r.joining:
+		return fmt.Errorf("the node with metadata in %s was joining a cluster: set cluster.join to the address of a member", c.o.Dir)
+	case formed:
+		formation, err := c.o.formAlone()
+		if err != nil {
+			return err
+		}
+		*r = *firstState(formation)
+	case r.image == nil:
+		*r = *joining(r.hardState)
+	}
+	if err := c.mine(r); err != nil {
+		return err
+	}
+	c.bus = metadata.NewBus(r.image, c.o.eventsRetained)
+	l := &loop{
+		o:         &c.o,
+		id:        c.id,
+		bus:       c.bus,
+		inbox:     c.inbox,
+		journal:   j,
+		lead:      c.led,
+		image:     r.image,
+		imageTerm: r.meta.GetTerm(),
+		confState: r.meta.GetConfState(),
+		hardState: r.hardState, savedCommit: r.hardState.GetCommit(),
+		lastIndex: r.last(), found: r.last(), process: &c.process,
+		barrier:  newBarrier(),
+		liveness: decide.NewLiveness(c.o.Liveness),
+		snapshot: snapshotting{grown: r.bytes, size: r.size, index: r.meta.GetIndex(), due: r.crowded, positions: r.positions},
+	}
+	if formed {
+		// The journal keeps the order: anything that becomes durable later finds this snapshot before it.
+		l.writeSnapshot(0, r.meta, r.image, func(wal.LSN) {})
+	}
+	l.storage = &storage{MemoryStorage: raft.NewMemoryStorage(), kept: c.o.entriesKept, newest: func() (*metadata.Image, *raftpb.SnapshotMetadata) {
+		index, term := uint64(l.image.Offset()), l.imageTerm
+		return l.image, &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: l.confState}
+	}}
+	if err := l.storage.restore(r); err != nil {
+		return fmt.Errorf("restore Raft's storage: %w", err)
+	}
+	var err error
+	if l.node, err = raft.NewRawNode(c.raftConfig(l.storage, r.meta.GetIndex())); err != nil {
+		return fmt.Errorf("start Raft: %w", err)
+	}
+	if !slices.Equal(l.confState.GetVoters(), []uint64{c.id}) {
+		l.hasten()
+	} else if err := l.node.Campaign(); err != nil { // the only voter need not wait
+		return fmt.Errorf("campaign: %w", err)
+	}
+	c.loop = l
+	l.leaderSeen = c.o.Clock.Now()
+	if c.o.Transport != nil {
+		l.follow()
+		c.o.Transport.Attach(c)
+	}
+	c.ended.Go(l.run)
+	return nil
+}
+
+// mine checks that the metadata belong to this node.
+func (c *Controller) mine(r *recovered) error {
+	if id := r.image.ClusterID(); c.o.ClusterID != "" && id != c.o.ClusterID {
+		return fmt.Errorf("the metadata in %s belong to cluster %s, the data directory to cluster %s", c.o.Dir, id, c.o.ClusterID)
+	}
+	cs := r.meta.GetConfState()
+	members := slices.Concat(cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext())
+	// A node that was removed from the cluster is not a member and may become one again.
+	if !slices.Contains(members, c.id) && len(r.entries) == 0 && !c.o.Start.join && !c.o.Joined {
+		return fmt.Errorf("the metadata in %s belong to another data directory (Raft ID %x is not one of %x); do not copy data directories",
+			c.o.Dir, c.id, members)
+	}
+	return nil
+}
+
+// Close hands the leadership over, if this node has it and another voter can take it, and stops. Calls under way return
+// REQUEST_TIMED_OUT; images stay readable.
+func (c *Controller) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
+	defer cancel()
+	if err := c.TransferLeadership(ctx, "this node is shutting down"); err != nil {
+		c.o.Logger.Info("controller leadership was not handed over", "error", err)
+	}
+	c.inbox.close()
+	c.ended.Wait()
+	if c.o.Transport != nil {
+		c.o.Transport.Detach()
+	}
+	c.bus.Close()
+	return c.loop.journal.close()
+}
+
+// durable receives the journal's progress. It does not block.
+func (c *Controller) durable(count int64) {
+	c.inbox.post(func() { c.loop.durable(count) })
+}
+
+// failed receives the journal's error. It does not block.
+func (c *Controller) failed(err error) {
+	c.inbox.post(func() { c.loop.fail(err) })
+}
+
+// sender classifies the sender of a Raft message.
+type sender int
+
+const (
+	senderUnknown sender = iota // the message has another recipient or a false sender
+	senderMember                // the sender considers itself a member
+	senderLeader                // it leads, in a term that is not outdated
+)
+
+// Receive takes a Raft message from a node's Transport.Send. It drops messages for the Raft ID of an earlier data directory, and
+// messages whose Raft ID is not the sender's, because they could be false votes.
+func (c *Controller) Receive(from peer.Identity, message []byte) (sender, error) {
+	m := &raftpb.Message{}
+	if err := proto.Unmarshal(message, m); err != nil {
+		return senderUnknown, fmt.Errorf("decode a Raft message of %d bytes: %w", len(message), err)
+	}
+	if m.GetTo() != c.id || m.GetFrom() != RaftID(from.Directory) {
+		return senderUnknown, nil
+	}
+	c.inbox.post(func() {
+		if c.loop.late(m.GetFrom(), from.Incarnation) {
+			return
+		}
+		if m.GetType() == raftpb.MsgReadIndex && !c.loop.readable() {
+			c.loop.barrier.postpone(m)
+			return
+		}
+		if !c.loop.mayStep(m) {
+			return
+		}
+		// Raft ignores stale messages.
+		_ = c.loop.node.Step(m)
+		c.loop.learnCommitted(m)
+		c.loop.heardFrom(m)
+		if m.GetFrom() == c.loop.known {
+			c.loop.leaderHeard = c.o.Clock.Now()
+		}
+	})
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+		if m.GetTerm() >= c.term.Load() {
+			return senderLeader, nil
+		}
+	}
+	return senderMember, nil
+}
+
+// Image returns the newest image applied on this node.
+func (c *Controller) Image() *metadata.Image { return c.bus.Image() }
+
+// Subscribe returns a cursor on the events after an offset.
+func (c *Controller) Subscribe(name string, after metadata.Offset) *metadata.Cursor {
+	return c.bus.Subscribe(name, after)
+}
+
+// WaitApplied returns once this node has applied the offset.
+func (c *Controller) WaitApplied(ctx context.Context, offset metadata.Offset) error {
+	return c.bus.WaitApplied(ctx, offset)
+}
+
+// Controller returns the leading broker, kafka.NoLeader if it is unknown.
+func (c *Controller) Controller() kafka.BrokerID {
+	leader := c.leader.Load()
+	switch leader {
+	case raft.None:
+		return kafka.NoLeader
+	case c.id:
+		return c.o.NodeID
+	}
+	return brokerOf(c.Image(), leader)
+}
+
+// Status is what this node knows about the controller.
+type Status struct {
+	Leader kafka.BrokerID // kafka.NoLeader if unknown
+	Term   uint64         // the last one in which this node knew a leader
+	// Elections is the number of terms since the start in which a leader became known.
+	Elections int64
+}
+
+// Status returns the controller's status. It does not block.
+func (c *Controller) Status() Status {
+	return Status{Leader: c.Controller(), Term: c.term.Load(), Elections: c.elections.Load()}
+}
+
+// led receives changes of the leader from the loop.
+func (c *Controller) led(raftID, term uint64) {
+	if raftID != raft.None && term != c.term.Load() { // a term has one leader
+		c.elections.Add(1)
+		c.term.Store(term)
+	}
+	c.leader.Store(raftID)
+}

@@ -1,0 +1,264 @@
+package decide
+
+import (
+	"math"
+	"net/netip"
+	"slices"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// AccessLevel is the cluster level from which on the metadata can hold rules of access control, credentials and quotas.
+const AccessLevel = 3
+
+// SuperUsersLevel is the cluster level from which on the metadata can name super users.
+const SuperUsersLevel = 5
+
+// endConnectionsLevel is the cluster level from which on a new password can end connections.
+const endConnectionsLevel = 8
+
+const (
+	// accessMax limits the rules, the credentials and the entities with quotas of a cluster, each.
+	accessMax = 100_000
+	// accessNameMax is the longest name of a user, client ID or address in bytes.
+	accessNameMax = 1024
+
+	// The bounds of a credential's iterations (KIP-554).
+	iterationsMin = 4096
+	iterationsMax = 16384
+)
+
+func (s State) checkAccessLevel() error {
+	if s.Image.Level() < AccessLevel {
+		return AccessUnsupported(s.Image.Level())
+	}
+	return nil
+}
+
+// AccessUnsupported returns the error of a cluster at a level below AccessLevel.
+func AccessUnsupported(at level.Level) error {
+	return kafka.ErrUnsupportedVersion.With("users, access control and quotas exist from cluster level %d on, and the cluster is at level %d; "+
+		"run `chronik cluster upgrade` once all nodes run this release", AccessLevel, at)
+}
+
+// changeACLs writes only what changes.
+func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
+	if err := s.checkAccessLevel(); err != nil {
+		return Decision{}, err
+	}
+	for _, r := range c.Add {
+		if err := r.Check(); err != nil {
+			return Decision{}, kafka.ErrInvalidRequest.With("%v", err)
+		}
+	}
+	removed := sortedRules(c.Remove, s.Image.ACLs().Has)
+	rest := s.Image.ACLs().With(nil, removed)
+	added := sortedRules(c.Add, func(r acl.Rule) bool { return !rest.Has(r) })
+	if total := rest.Len() + len(added); total > accessMax && len(added) > 0 {
+		return Decision{}, kafka.ErrPolicyViolation.With("the cluster would have %d rules of access control; at most %d are possible; use prefixed rules",
+			total, accessMax)
+	}
+	if len(removed)+len(added) == 0 {
+		return Decision{}, nil
+	}
+	return Decision{Records: []*pb.Record{{
+		Reason: reasonOr(c.Reason, "access control changed"),
+		Kind:   &pb.Record_AclsChanged{AclsChanged: &pb.AclsChanged{Removed: metadata.RuleMessages(removed), Added: metadata.RuleMessages(added)}},
+	}}}, nil
+}
+
+// sortedRules returns the rules that pass the filter, sorted and without duplicates.
+func sortedRules(rules []acl.Rule, keep func(acl.Rule) bool) []acl.Rule {
+	rules = slices.DeleteFunc(slices.Clone(rules), func(r acl.Rule) bool { return !keep(r) })
+	slices.SortFunc(rules, acl.Compare)
+	return slices.Compact(rules)
+}
+
+// changeScram is answered with an error for each change, nil if it is accepted.
+func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) {
+	if err := s.checkAccessLevel(); err != nil {
+		return Decision{}, err
+	}
+	errs := make([]error, len(c.Changes))
+	var d Decision
+	count := s.Image.ScramCredentialCount()
+	for i, change := range c.Changes {
+		_, exists := s.Image.ScramCredential(change.User.Name, change.User.Mechanism)
+		if errs[i] = checkCredential(change, exists); errs[i] == nil {
+			errs[i] = s.keepPassword(change)
+		}
+		if errs[i] == nil && !exists {
+			if count++; count > accessMax {
+				errs[i] = kafka.ErrPolicyViolation.With("the cluster has %d credentials, and no more are possible", accessMax)
+			}
+		}
+		if errs[i] == nil {
+			d.Records = append(d.Records, credentialRecord(change, c.Reason))
+		}
+	}
+	if c.EndConnections {
+		removals, err := s.endConnections(c, errs)
+		if err != nil {
+			return Decision{}, err
+		}
+		d.Records = append(removals, d.Records...)
+	}
+	d.Answer = func(*metadata.Image) any { return errs }
+	return d, nil
+}
+
+// endConnections returns the records that remove the credentials of the users whose passwords a
+// command sets; nodes close the connections of removed credentials. errs are those of the changes.
+// The command is accepted whole or not at all, so that no user is left without a password.
+func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) ([]*pb.Record, error) {
+	if err := CheckEndConnections(s.Image.Level()); err != nil {
+		return nil, err
+	}
+	var records []*pb.Record
+	removed := map[metadata.ScramUser]bool{}
+	for i, change := range c.Changes {
+		if errs[i] != nil {
+			return nil, errs[i]
+		}
+		if change.Credential.Iterations == 0 {
+			return nil, kafka.ErrInvalidRequest.With("a request that ends connections can only set passwords")
+		}
+		for _, mechanism := range []string{metadata.ScramSHA256, metadata.ScramSHA512} {
+			u := metadata.ScramUser{Name: change.User.Name, Mechanism: mechanism}
+			if _, ok := s.Image.ScramCredential(u.Name, mechanism); ok && !removed[u] {
+				removed[u] = true
+				records = append(records, credentialRecord(metadata.ScramChange{User: u}, c.Reason))
+			}
+		}
+	}
+	return records, nil
+}
+
+// CheckEndConnections returns an error if a cluster at this level may have nodes that would keep
+// the connections of a replaced password open.
+func CheckEndConnections(at level.Level) error {
+	if at >= endConnectionsLevel {
+		return nil
+	}
+	return kafka.ErrUnsupportedVersion.With("a new password can end connections from cluster level %d on, "+
+		"and the cluster is at level %d; run `chronik cluster upgrade` once all nodes run this release",
+		endConnectionsLevel, at)
+}
+
+func credentialRecord(c metadata.ScramChange, reason string) *pb.Record {
+	return &pb.Record{
+		Reason: reasonOr(reason, "credential changed"),
+		Kind: &pb.Record_ScramCredentialChanged{ScramCredentialChanged: &pb.ScramCredentialChanged{
+			Credential: metadata.ScramMessage(c.User, c.Credential)}},
+	}
+}
+
+func checkCredential(c metadata.ScramChange, exists bool) error {
+	n := c.Credential.Iterations
+	switch {
+	case c.User.Name == "":
+		return kafka.ErrUnacceptableCredential.With("Username must not be empty")
+	case !validText(c.User.Name) || len(c.User.Name) > accessNameMax:
+		return kafka.ErrUnacceptableCredential.With("the user name %.100q is not UTF-8 or has more than %d bytes", c.User.Name, accessNameMax)
+	case metadata.ScramNumber(c.User.Mechanism) == 0:
+		return kafka.ErrUnsupportedSASLMechanism.With("unknown SCRAM mechanism %.100q; use %s or %s", c.User.Mechanism, metadata.ScramSHA256, metadata.ScramSHA512)
+	case n == 0 && !exists:
+		return kafka.ErrResourceNotFound.With("user %q has no credential for %s", c.User.Name, c.User.Mechanism)
+	case n == 0:
+		return nil
+	case n < iterationsMin:
+		return kafka.ErrUnacceptableCredential.With("Too few iterations: %d, at least %d are needed", n, iterationsMin)
+	case n > iterationsMax:
+		return kafka.ErrUnacceptableCredential.With("Too many iterations: %d, at most %d are possible", n, iterationsMax)
+	case len(c.Credential.Salt) == 0 || len(c.Credential.StoredKey) == 0 || len(c.Credential.ServerKey) == 0:
+		return kafka.ErrUnacceptableCredential.With("the credential of user %q has no salt or no keys", c.User.Name)
+	case len(c.Credential.Salt) > accessNameMax:
+		return kafka.ErrUnacceptableCredential.With("the salt of user %q has more than %d bytes", c.User.Name, accessNameMax)
+	}
+	return nil
+}
+
+// changeQuotas is answered with an error for each change, nil if it is accepted.
+func (s State) changeQuotas(c metadata.ChangeQuotas) (Decision, error) {
+	if err := s.checkAccessLevel(); err != nil {
+		return Decision{}, err
+	}
+	errs := make([]error, len(c.Changes))
+	var d Decision
+	count := s.Image.Quotas().Len()
+	seen := map[metadata.QuotaEntity]bool{}
+	for i, change := range c.Changes {
+		errs[i] = checkQuota(change)
+		if seen[change.Entity] {
+			errs[i] = kafka.ErrInvalidRequest.With("Ignoring duplicate entity: %s", change.Entity)
+		}
+		seen[change.Entity] = true
+		if errs[i] != nil {
+			continue
+		}
+		before := s.Image.Quotas().Of(change.Entity)
+		values := map[string]*float64{}
+		for key, value := range change.Values {
+			if old, had := before[key]; value == nil && had || value != nil && (!had || old != *value) {
+				values[key] = value
+			}
+		}
+		if len(values) == 0 {
+			continue
+		}
+		if before == nil {
+			if count++; count > accessMax {
+				errs[i] = kafka.ErrPolicyViolation.With("%d entities have quotas, and no more are possible; use defaults", accessMax)
+				continue
+			}
+		}
+		d.Records = append(d.Records, &pb.Record{
+			Reason: reasonOr(c.Reason, "quota changed"),
+			Kind:   &pb.Record_QuotaChanged{QuotaChanged: metadata.QuotaMessage(change.Entity, values)},
+		})
+	}
+	d.Answer = func(*metadata.Image) any { return errs }
+	return d, nil
+}
+
+// quotaKeys has the keys of entities of users and client IDs, and of addresses. The value is whether it must be an integer.
+var quotaKeys = [2]map[string]bool{
+	{metadata.ProducerByteRateQuota: true, metadata.ConsumerByteRateQuota: true, metadata.RequestPercentageQuota: false, metadata.ControllerMutationRateQuota: false},
+	{metadata.ConnectionCreationRateQuota: true},
+}
+
+func checkQuota(c metadata.QuotaChange) error {
+	e := c.Entity
+	if e == (metadata.QuotaEntity{}) || !e.IP.Absent() && !(e.User.Absent() && e.ClientID.Absent()) {
+		return kafka.ErrInvalidRequest.With("Invalid client quota entity %q: it is a user, a client-id, both, or an ip", e)
+	}
+	for _, part := range []metadata.QuotaPart{e.User, e.ClientID, e.IP} {
+		if !validText(part.Name) || len(part.Name) > accessNameMax || part.Default && part.Name != "" {
+			return kafka.ErrInvalidRequest.With("the name %.100q is not UTF-8 or has more than %d bytes", part.Name, accessNameMax)
+		}
+	}
+	keys := quotaKeys[0]
+	if !e.IP.Absent() {
+		keys = quotaKeys[1]
+		if _, err := netip.ParseAddr(e.IP.Name); err != nil && !e.IP.Default {
+			return kafka.ErrInvalidRequest.With("%.100q is not a valid IP", e.IP.Name)
+		}
+	}
+	for key, value := range c.Values {
+		integer, known := keys[key]
+		switch {
+		case value == nil: // also unknown keys, as in Kafka
+		case !known:
+			return kafka.ErrInvalidRequest.With("Invalid configuration key %.100q for %s", key, e)
+		case integer && math.Abs(*value-math.Round(*value)) > 1e-6:
+			return kafka.ErrInvalidRequest.With("Configuration %s must be a Long value", key)
+		case !(*value > 0) || math.IsInf(*value, 0): // also NaN
+			return kafka.ErrInvalidRequest.With("Configuration %s must be positive, not %v; remove the key to lift the quota", key, *value)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// Limits of one step. A step that reaches its limit is followed by another one.
+const (
+	balanceMax     = 1000 // partitions that get another leader, as in Kafka
+	addReplicasMax = 64   // partitions that get replicas, which then copy the whole log
+)
+
+// BalanceLeaders makes preferred replicas, the first of each partition, leaders again where they are in sync. It is answered with
+// the number of partitions that it changes.
+type BalanceLeaders struct {
+	Settled []kafka.BrokerID // brokers that have been live for a while
+	Max     int              // partitions to change
+}
+
+func (s State) balanceLeaders(c BalanceLeaders) Decision {
+	var d Decision
+	for topic := range s.Image.Topics() {
+		for p := range topic.Partitions.All() {
+			if len(d.Records) >= c.Max {
+				break
+			}
+			preferred := p.Replicas[0]
+			if p.Leader == preferred || p.Leader == kafka.NoLeader || p.Reassignment != nil || !slices.Contains(c.Settled, preferred) {
+				continue
+			}
+			ch := change(topic, p, "its preferred leader is in sync again")
+			if !slices.Contains(p.ISR, preferred) || ch.fitnessFor(s, preferred) != fit {
+				continue
+			}
+			ch.next.Leader = preferred
+			d.Records = append(d.Records, ch.record(s.Image))
+		}
+	}
+	d.Answer = countOf(d.Records)
+	return d
+}
+
+func countOf(records []*pb.Record) func(*metadata.Image) any {
+	n := len(records)
+	return func(*metadata.Image) any { return n }
+}
+
+// AddReplicas gives the partitions of internal topics the replicas that they lack. These topics are created when they are first
+// needed, often on a single node, and grow as brokers join. Live replicas are never moved. It is answered with the number of
+// partitions that it changes.
+type AddReplicas struct {
+	Settled []kafka.BrokerID // brokers that have been live for a while
+	Max     int              // partitions to change
+}
+
+var internalTopics = []string{kafka.OffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic}
+
+// replicationFactorOf returns the replication factor that an internal topic should have.
+func (s State) replicationFactorOf(topic string) int {
+	if topic == kafka.OffsetsTopic && s.Defaults.OffsetsReplicationFactor > 0 {
+		return int(s.Defaults.OffsetsReplicationFactor)
+	}
+	if n := s.Defaults.ReplicationFactor; n > 0 {
+		return int(n)
+	}
+	return int(s.Image.DefaultReplicationFactor())
+}
+
+func (s State) addReplicas(c AddReplicas) Decision {
+	var d Decision
+	for _, name := range internalTopics {
+		topic := s.Image.Topic(name)
+		if topic == nil || !topic.Internal {
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			if len(d.Records) >= c.Max {
+				break
+			}
+			if r := s.addReplicasTo(topic, p, c.Settled); r != nil {
+				d.Records = append(d.Records, r)
+			}
+		}
+	}
+	d.Answer = countOf(d.Records)
+	return d
+}
+
+// addReplicasTo returns the record that adds a partition's missing replicas, or nil if it lacks none or no broker can take one.
+// Replicas on unregistered brokers are replaced.
+func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settled []kafka.BrokerID) *pb.Record {
+	switch {
+	case p.Leader == kafka.NoLeader:
+		return nil
+	case p.Reassignment != nil:
+		return s.withoutLost(topic, p)
+	case p.Placed(): // package rebalance replaces its lost replicas
+		return nil
+	case s.Image.MovesStopped(): // if brokers are started with that, their first internal topics must grow nevertheless
+		return nil
+	}
+	var kept []kafka.BrokerID
+	for _, id := range p.Replicas {
+		if s.Image.Broker(id) != nil || slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) {
+			kept = append(kept, id)
+		}
+	}
+	want := s.replicationFactorOf(topic.Name)
+	if len(kept) >= want || len(settled) < 2 {
+		return nil
+	}
+	next := s.extended(topic, p.Index, kept, settled, want)
+	if len(next) <= len(kept) {
+		return nil
+	}
+	ch := change(topic, p, fmt.Sprintf("replicas added as brokers joined: %d of %d", len(next), want))
+	if s.Image.Level() >= reassignLevel {
+		ch.moveTo(kept, next) // acks=all goes on without the new replicas
+	} else {
+		ch.next.Replicas = next
+	}
+	ch.elect(s) // one of the old replicas: the new ones are not in sync yet
+	return ch.record(s.Image)
+}
+
+// withoutLost makes a reassignment that only adds replicas go on without those whose brokers are lost. If no other broker can take their place, it
+// would never end, and until then the replicas that it has added do not count for min.insync.replicas.
+func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Record {
+	r := p.Reassignment
+	target := slices.DeleteFunc(slices.Clone(r.Target), func(id kafka.BrokerID) bool {
+		b := s.Image.Broker(id)
+		return !slices.Contains(r.Original, id) && (b == nil || b.Fenced && !b.Since.After(s.Lost))
+	})
+	if len(target) == len(r.Target) || len(r.Removing()) > 0 {
+		return nil
+	}
+	ch := change(topic, p, "added replicas are on lost brokers")
+	ch.moveTo(r.Original, target)
+	ch.elect(s)
+	return ch.record(s.Image)
+}
+
+// extended adds brokers to the replicas that a partition keeps, in the order in which a new partition would prefer them. Its first
+// choice becomes the preferred leader, so that leaders spread over the brokers.
+func (s State) extended(topic *metadata.Topic, index int32, kept, settled []kafka.BrokerID, want int) []kafka.BrokerID {
+	next, ring := slices.Clone(kept), s.ring()
+	if len(ring) == 0 {
+		return kept
+	}
+	preferred, err := s.place(topic.ID, int(index), 1, min(want, len(ring)))
+	if err != nil {
+		return kept
+	}
+	candidates := preferred[0]
+	for _, b := range ring {
+		if !slices.Contains(candidates, b.ID) {
+			candidates = append(candidates, b.ID)
+		}
+	}
+	for _, id := range candidates {
+		if len(next) < want && !slices.Contains(next, id) && slices.Contains(settled, id) && s.fitness(id) == fit && !s.Image.Draining(id) && !s.Image.Emptied(id) {
+			next = append(next, id)
+		}
+	}
+	if first := slices.Index(next, preferred[0][0]); first > 0 {
+		next[0], next[first] = next[first], next[0]
+	}
+	return next
+}

@@ -1,0 +1,209 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// syncKey is the topic key whose value "interval" acknowledges records before they are on disk.
+const syncKey = "sync"
+
+// registerBroker answers with the broker's epoch. A broker that is alone is live at once, and the partitions that its earlier
+// process led get a new leader epoch in the same records. In a cluster it stays fenced until its first heartbeat that reports
+// ready: its leaderships move to other brokers, and it leaves the in-sync sets, except as the last member.
+func (s State) registerBroker(c metadata.RegisterBroker) (Decision, error) {
+	if err := s.checkRegistration(c); err != nil {
+		return Decision{}, err
+	}
+	answer := func(img *metadata.Image) any {
+		if b := img.Broker(c.ID); b != nil {
+			return b.Epoch
+		}
+		return kafka.BrokerEpoch(-1)
+	}
+	old := s.Image.Broker(c.ID)
+	if old != nil && old.Incarnation == c.Incarnation {
+		return Decision{Answer: answer}, nil // an earlier attempt succeeded
+	}
+	raised, at := s.raisedAlone(c)
+	b := &metadata.Broker{
+		ID:          c.ID,
+		Incarnation: c.Incarnation,
+		Directory:   c.Directory,
+		Rack:        c.Rack,
+		Endpoints:   c.Endpoints,
+		Fenced:      !s.alone(c.ID),
+
+		ClusterAddress: c.ClusterAddress,
+	}
+	if at > 0 {
+		b.Release = c.Release
+	}
+	reason := fmt.Sprintf("broker %d registered", c.ID)
+	if old != nil && old.Directory != c.Directory {
+		reason += " with another data directory"
+	}
+	registered := &pb.Record{
+		Reason: reason,
+		Kind:   &pb.Record_BrokerRegistered{BrokerRegistered: metadata.BrokerMessage(b)},
+	}
+	// An unregistered broker may return with any disk.
+	wiped := old == nil || old.Directory != c.Directory
+	s.Image, _ = s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{registered}})
+	var moved []*pb.Record
+	leads := false
+	for topic := range s.Image.Topics() {
+		for p := range topic.Partitions.All() {
+			if !slices.Contains(p.Replicas, c.ID) {
+				continue
+			}
+			leads = leads || p.Leader == c.ID
+			ch := change(topic, p, reason+" again")
+			s.dropUntrusted(ch, c, wiped)
+			if b.Fenced && slices.Contains(ch.next.ISR, c.ID) {
+				ch.leave(c.ID)
+			}
+			if p.Leader == c.ID || p.Leader == kafka.NoLeader {
+				ch.elect(s)
+			}
+			if r := ch.record(s.Image); r != nil {
+				moved = append(moved, r)
+			}
+		}
+	}
+	d := Decision{Records: append(raised, registered), Answer: answer}
+	if leads && !b.Fenced {
+		d.Records = append(d.Records, &pb.Record{
+			Reason: reason + " again",
+			Kind:   &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Broker: int32(c.ID)}},
+		})
+	}
+	d.Records = append(d.Records, moved...)
+	return d, nil
+}
+
+// alone reports whether no other broker is registered.
+func (s State) alone(id kafka.BrokerID) bool {
+	for b := range s.Image.Brokers() {
+		if b.ID != id {
+			return false
+		}
+	}
+	return true
+}
+
+// dropUntrusted removes a returning broker from the ISR if its disk may lack committed records.
+func (s State) dropUntrusted(ch *partitionChange, c metadata.RegisterBroker, wiped bool) {
+	switch {
+	case wiped:
+		ch.reason = fmt.Sprintf("broker %d registered with another data directory", c.ID)
+		ch.next.ISR = without(ch.next.ISR, c.ID)
+		ch.ineligible = []kafka.BrokerID{c.ID}
+	case c.Unclean && s.syncsByInterval(ch.topic):
+		ch.reason = fmt.Sprintf("broker %d registered after an unclean stop; the topic's sync is interval", c.ID)
+		ch.ineligible = []kafka.BrokerID{c.ID}
+		if len(without(ch.old.ELR, c.ID)) > 0 { // these have all committed records: wait for one of them
+			ch.next.ISR = without(ch.next.ISR, c.ID)
+		} else {
+			ch.leave(c.ID)
+		}
+	}
+}
+
+func (s State) syncsByInterval(topic *metadata.Topic) bool {
+	if value, ok := topic.Config[syncKey]; ok {
+		return value == "interval"
+	}
+	if value, ok := s.Image.Config(metadata.Resource{Type: metadata.BrokerResource})[syncKey]; ok {
+		return value == "interval"
+	}
+	return s.Defaults.SyncInterval
+}
+
+func (s State) checkRegistration(c metadata.RegisterBroker) error {
+	switch {
+	case c.ID < 0:
+		return kafka.ErrInvalidRequest.With("broker ID %d is negative", c.ID)
+	case c.Incarnation == [16]byte{} || c.Directory == [16]byte{}:
+		return kafka.ErrInvalidRequest.With("the registration of broker %d lacks its incarnation or the ID of its data directory", c.ID)
+	case !validText(c.Rack, c.ClusterAddress, c.Release.Name):
+		return kafka.ErrInvalidRequest.With("broker %d: rack %q, cluster address %q or release %q is not UTF-8", c.ID, c.Rack, c.ClusterAddress, c.Release.Name)
+	}
+	if !c.Release.RunsAt(s.Image.Level()) {
+		return kafka.ErrUnsupportedVersion.With("broker %d runs %s and cannot be part of a cluster at level %d: install the release that the other nodes run",
+			c.ID, c.Release, s.Image.Level())
+	}
+	for _, e := range c.Endpoints {
+		if !validText(e.Listener, e.Host) || e.Port < 0 || e.Port > 65535 {
+			return kafka.ErrInvalidRequest.With("broker %d: endpoint %q %q:%d is invalid", c.ID, e.Listener, e.Host, e.Port)
+		}
+	}
+	if old := s.Image.Broker(c.ID); old != nil && old.Incarnation != c.Incarnation && s.Leased[c.ID] {
+		if old.Directory == c.Directory {
+			return kafka.ErrDuplicateBrokerRegistration.With("another process is registered as broker %d and is alive; one of the two "+
+				"runs on a copy of the other's data directory. To add a node, start it on an empty directory with a node.id of its own", c.ID)
+		}
+		return kafka.ErrDuplicateBrokerRegistration.With("another process is registered as broker %d, with another data directory, and "+
+			"is alive; give this one a node.id of its own, or stop the other one", c.ID)
+	}
+	for b := range s.Image.Brokers() {
+		if b.ID != c.ID && b.Directory == c.Directory {
+			return kafka.ErrDuplicateBrokerRegistration.With("the data directory of broker %d is registered by broker %d; "+
+				"a copied directory, or a changed node.id: unregister broker %d first if it is gone for good", c.ID, b.ID, b.ID)
+		}
+	}
+	return nil
+}
+
+// unregisterBroker removes the broker from the in-sync sets, except as the last member, and moves its leaderships. With fewer
+// brokers the default of min.insync.replicas may fall, which clears eligible leaders of other partitions. A later broker with the
+// same ID is a new one, which does not drain, and is neither cordoned, emptied nor excluded from the voters.
+func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
+	if s.Image.Broker(c.ID) == nil {
+		return Decision{}, kafka.ErrBrokerIDNotRegistered.With("Broker ID %d is not currently registered", c.ID)
+	}
+	reason := fmt.Sprintf("broker %d unregistered", c.ID)
+	removed := &pb.Record{
+		Reason: reason,
+		Kind:   &pb.Record_BrokerRemoved{BrokerRemoved: &pb.BrokerRemoved{Id: int32(c.ID)}},
+	}
+	s.Image, _ = s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{removed}})
+	records := append([]*pb.Record{removed}, s.forgetMembership(c.ID, reason)...)
+	for topic := range s.Image.Topics() {
+		for p := range topic.Partitions.All() {
+			if len(p.ELR) == 0 && !slices.Contains(p.ISR, c.ID) && !slices.Contains(p.PlacedFrom, c.ID) {
+				continue
+			}
+			ch := change(topic, p, reason)
+			ch.ineligible = []kafka.BrokerID{c.ID}
+			ch.leave(c.ID)
+			ch.forgetVacated(c.ID)
+			if p.Leader == c.ID || p.Leader == kafka.NoLeader {
+				ch.elect(s)
+			}
+			if r := ch.record(s.Image); r != nil {
+				records = append(records, r)
+			}
+		}
+	}
+	return Decision{Records: records}, nil
+}
+
+// forgetMembership returns the record that removes what operators have decided about the broker as a member of the cluster.
+func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
+	r := metadata.BrokerConfig(id)
+	m := &pb.ConfigChanged{ResourceType: int32(r.Type), ResourceName: r.Name}
+	for _, key := range []string{metadata.DrainKey, metadata.DrainToKey, metadata.VoterKey, metadata.CordonKey, metadata.EmptiedKey} {
+		if _, set := s.Image.Config(r)[key]; set {
+			m.Removed = append(m.Removed, key)
+		}
+	}
+	if len(m.Removed) == 0 {
+		return nil
+	}
+	return []*pb.Record{{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: m}}}
+}

@@ -1,0 +1,141 @@
+package decide
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// configValueMax is the longest value in bytes, as for strings in Kafka's protocol.
+const configValueMax = 32767
+
+// setConfig writes only what changes. If a change of min.insync.replicas makes an in-sync set large enough, the same records
+// clear its eligible leaders (KIP-966), because the high watermark can then advance without them.
+func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
+	if err := s.checkResource(c.Resource); err != nil {
+		return Decision{}, err
+	}
+	if at := s.Image.ConfigChangedAt(c.Resource); c.Base > 0 && at > c.Base {
+		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the configuration of %q changed at metadata offset %d, after offset %d "+
+			"that the change was computed on; look again", c.Resource.Name, at, c.Base)
+	}
+	before := s.Image.Config(c.Resource)
+	if err := s.checkDirectory(c, before[metadata.BucketDirectoryKey]); err != nil {
+		return Decision{}, err
+	}
+	if err := s.checkSuperUsers(c, before[metadata.SuperUsersKey]); err != nil {
+		return Decision{}, err
+	}
+	if err := s.checkRegion(c); err != nil {
+		return Decision{}, err
+	}
+	m := &pb.ConfigChanged{ResourceType: int32(c.Resource.Type), ResourceName: c.Resource.Name}
+	for _, key := range slices.Sorted(maps.Keys(c.Values)) {
+		value := c.Values[key]
+		old, had := before[key]
+		switch {
+		case value == nil && had:
+			m.Removed = append(m.Removed, key)
+		case value != nil && (!had || old != *value):
+			if err := s.checkConfig(key, *value); err != nil {
+				return Decision{}, err
+			}
+			m.Set = append(m.Set, &pb.ConfigEntry{Key: key, Value: *value})
+		}
+	}
+	if c.Replace {
+		for _, key := range slices.Sorted(maps.Keys(before)) {
+			if _, named := c.Values[key]; !named {
+				m.Removed = append(m.Removed, key)
+			}
+		}
+	}
+	if len(m.Set) == 0 && len(m.Removed) == 0 {
+		return Decision{}, nil
+	}
+	d := Decision{Records: []*pb.Record{{
+		Reason: reasonOr(c.Reason, "configuration changed"),
+		Kind:   &pb.Record_ConfigChanged{ConfigChanged: m},
+	}}}
+	if slices.ContainsFunc(m.Set, func(e *pb.ConfigEntry) bool { return e.GetKey() == metadata.RestoresKey }) { // existing topics wait, too
+		d.Records = append(d.Records, &pb.Record{Reason: c.Reason, Kind: &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: 1}}})
+	}
+	changed := func(e *pb.ConfigEntry) bool { return e.GetKey() == metadata.MinInsyncReplicasKey }
+	if slices.ContainsFunc(m.Set, changed) || slices.Contains(m.Removed, metadata.MinInsyncReplicasKey) {
+		d.Records = append(d.Records, s.clearELR(d.Records[0])...)
+	}
+	return d, nil
+}
+
+// clearELR returns the changes of partitions whose in-sync set is large enough under the new configuration.
+func (s State) clearELR(config *pb.Record) []*pb.Record {
+	after, _ := s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{config}})
+	var records []*pb.Record
+	for topic := range after.Topics() {
+		for p := range topic.Partitions.All() {
+			if len(p.ELR) == 0 {
+				continue
+			}
+			ch := change(topic, p, "min.insync.replicas changed")
+			if r := ch.record(after); r != nil {
+				records = append(records, r)
+			}
+		}
+	}
+	return records
+}
+
+func (s State) checkResource(r metadata.Resource) error {
+	switch r.Type {
+	case metadata.TopicResource:
+		if s.Image.Topic(r.Name) == nil {
+			return kafka.ErrUnknownTopicOrPartition.With("there is no topic %q", r.Name)
+		}
+	case metadata.BrokerResource:
+		if r.Name == "" {
+			return nil
+		}
+		if id, err := strconv.ParseInt(r.Name, 10, 32); err != nil || id < 0 {
+			return kafka.ErrInvalidRequest.With("%q is not the ID of a broker, nor empty for the default of all", r.Name)
+		}
+	case metadata.GroupResource:
+		if r.Name == "" || !validText(r.Name) {
+			return kafka.ErrInvalidRequest.With("%q is not the name of a group", r.Name)
+		}
+	case metadata.ClientMetricsResource:
+		if r.Name == "" || !validText(r.Name) {
+			return kafka.ErrInvalidRequest.With("%q is not the name of a client metrics subscription", r.Name)
+		}
+	default:
+		return kafka.ErrInvalidRequest.With("resources of type %d hold no configuration", r.Type)
+	}
+	return nil
+}
+
+// checkDirectory refuses another directory in the bucket while tiers depend on it.
+func (s State) checkDirectory(c metadata.SetConfig, before string) error {
+	value, named := c.Values[metadata.BucketDirectoryKey]
+	after := ""
+	if value != nil {
+		after = *value
+	}
+	if !named && !c.Replace || after == before || !s.Image.Tiers() {
+		return nil
+	}
+	if c.Resource.Type != metadata.BrokerResource || c.Resource.Name != "" {
+		return nil
+	}
+	return kafka.ErrInvalidConfig.With("%s cannot change while topics use the bucket: delete them first, or restore into another new cluster", metadata.BucketDirectoryKey)
+}
+
+// checkConfig checks only what a record can hold; the caller has validated the value.
+func (s State) checkConfig(key, value string) error {
+	if key == "" || !validText(key, value) || len(key) > configValueMax || len(value) > configValueMax {
+		return kafka.ErrInvalidConfig.With("configuration key %.100q: key or value is empty, not UTF-8 or above %d bytes", key, configValueMax)
+	}
+	return nil
+}

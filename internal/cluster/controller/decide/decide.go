@@ -1,0 +1,181 @@
+package decide
+
+import (
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// State is everything that a decision depends on.
+type State struct {
+	Image    *metadata.Image
+	Defaults Defaults
+	Limits   Limits
+	Damaged  Damages
+	// Leased are the brokers whose process has a valid lease. Only RegisterBroker reads it.
+	Leased map[kafka.BrokerID]bool
+	// Lost: brokers that have been fenced since then do not return; zero if any may. Only AddReplicas reads it.
+	Lost time.Time
+	// Releases are the known releases of the brokers' processes. Only RaiseLevel reads it.
+	Releases map[kafka.BrokerID]level.Release
+	// Secret are random bytes that may become the cluster's secret. Only RegisterBroker and RaiseLevel read it.
+	Secret []byte
+}
+
+// Defaults are the values of what a command leaves open.
+type Defaults struct {
+	Partitions int32 // of a topic (num.partitions)
+	// ReplicationFactor of a topic (default.replication.factor). 0 follows the number of registered brokers: 3 from three
+	// brokers on, else 1.
+	ReplicationFactor int16
+	// OffsetsReplicationFactor is that of __consumer_offsets (offsets.topic.replication.factor); 0 for ReplicationFactor.
+	OffsetsReplicationFactor int16
+	// SyncInterval: topics are synced by interval unless their configuration says otherwise.
+	SyncInterval bool
+}
+
+// Limits bound the number of partitions.
+type Limits struct {
+	PartitionsPerRequest int
+	Partitions           int // of the cluster
+}
+
+// Damages are the replicas that brokers reported as damaged, by broker.
+type Damages map[kafka.BrokerID]map[kafka.TopicPartition]bool
+
+func (d Damages) has(id kafka.BrokerID, tp kafka.TopicPartition) bool { return d[id][tp] }
+
+// The commands beside those of package metadata. BrokerState, BalanceLeaders and AddReplicas come from Liveness.
+type (
+	// CreateTopics is answered with a []metadata.CreateTopicResult in the order of the topics.
+	CreateTopics struct{ Topics []metadata.CreateTopic }
+	// DeleteTopic removes a topic with its partitions and configuration.
+	DeleteTopic struct {
+		ID     kafka.TopicID
+		Reason string
+	}
+	// AllocateProducerIDs is answered with the first kafka.ProducerID of a block of ProducerIDBlock.
+	AllocateProducerIDs struct{}
+	// SkipProducerIDs is AllocateProducerIDs of IDs from Above on.
+	SkipProducerIDs struct{ Above kafka.ProducerID }
+	// Promote ends following the directory of another cluster, which becomes that of this cluster.
+	Promote struct{ Directory string }
+	// UnregisterBroker removes a broker from the cluster.
+	UnregisterBroker struct{ ID kafka.BrokerID }
+	// ForgetTier removes a deleted topic from the dropped tiers.
+	ForgetTier struct{ ID kafka.TopicID }
+	// RaiseLevel is answered with the cluster's level after it.
+	RaiseLevel struct{ To level.Level }
+)
+
+// Decision is the result of a command.
+type Decision struct {
+	Records []*pb.Record
+	// Answer returns the answer to the command from the image after Records. It is nil if there is no answer.
+	Answer func(img *metadata.Image) any
+}
+
+// Decide returns the records and the answer of a command. An error is a *kafka.Error and comes without records.
+func (s State) Decide(command any) (Decision, error) {
+	switch c := command.(type) {
+	case CreateTopics:
+		return s.createTopics(c), nil
+	case DeleteTopic:
+		return s.deleteTopic(c)
+	case metadata.CreatePartitions:
+		return s.createPartitions(c)
+	case metadata.SetConfig:
+		return s.setConfig(c)
+	case AllocateProducerIDs:
+		return s.allocateProducerIDs(0), nil
+	case SkipProducerIDs:
+		return s.allocateProducerIDs(c.Above), nil
+	case metadata.RegisterBroker:
+		return s.registerBroker(c)
+	case UnregisterBroker:
+		return s.unregisterBroker(c)
+	case BrokerState:
+		return s.brokerState(c)
+	case BalanceLeaders:
+		return s.balanceLeaders(c), nil
+	case AddReplicas:
+		return s.addReplicas(c), nil
+	case metadata.ReassignPartitions:
+		return s.reassignPartitions(c)
+	case metadata.SetPartitionLeader:
+		return s.setPartitionLeader(c)
+	case metadata.UpdateISR:
+		return s.updateISR(c)
+	case metadata.ChangeACLs:
+		return s.changeACLs(c)
+	case metadata.ChangeScramCredentials:
+		return s.changeScram(c)
+	case metadata.ChangeQuotas:
+		return s.changeQuotas(c)
+	case metadata.ChangeTier:
+		return s.changeTier(c)
+	case metadata.ClaimBucket:
+		return s.claimBucket(c)
+	case ForgetTier:
+		return s.forgetTier(c)
+	case metadata.MirrorPartitions:
+		return s.mirrorPartitions(c)
+	case Promote:
+		return s.promote(c)
+	case RaiseLevel:
+		return s.raiseLevel(c)
+	}
+	return Decision{}, kafka.ErrUnknownServerError.With("the controller has no command %T", command)
+}
+
+// ProducerIDBlock is the number of producer IDs that a broker gets at once, as in Kafka.
+const ProducerIDBlock = 1000
+
+func (s State) allocateProducerIDs(above kafka.ProducerID) Decision {
+	first := max(s.Image.NextProducerID(), above)
+	return Decision{
+		Records: []*pb.Record{{
+			Reason: "producer IDs allocated",
+			Kind: &pb.Record_ProducerIdsAllocated{
+				ProducerIdsAllocated: &pb.ProducerIDsAllocated{Next: int64(first) + ProducerIDBlock},
+			},
+		}},
+		Answer: func(*metadata.Image) any { return first },
+	}
+}
+
+// find returns a partition and its topic.
+func (s State) find(tp kafka.TopicPartition) (*metadata.Topic, *metadata.Partition, error) {
+	topic := s.Image.TopicByID(tp.Topic)
+	if topic == nil {
+		return nil, nil, kafka.ErrUnknownTopicID.With("no topic has the ID %s; it may have been deleted", tp.Topic)
+	}
+	p := topic.Partitions.At(tp.Partition)
+	if p == nil {
+		return nil, nil, kafka.ErrUnknownTopicOrPartition.With("topic %q has %d partitions, there is no partition %d",
+			topic.Name, topic.Partitions.Len(), tp.Partition)
+	}
+	return topic, p, nil
+}
+
+// reasonOr returns a command's reason as valid UTF-8, which protobuf requires, or the fallback if it has none.
+func reasonOr(reason, fallback string) string {
+	if reason == "" {
+		return fallback
+	}
+	return strings.ToValidUTF8(reason, "?")
+}
+
+func validText(texts ...string) bool {
+	for _, text := range texts {
+		if !utf8.ValidString(text) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,192 @@
+package decide
+
+import (
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// fitness ranks brokers as leaders: the lower the better.
+type fitness int
+
+const (
+	fit           fitness = iota
+	slow                  // its disk takes seconds for a sync or is nearly full
+	shuttingDown          // it leads only partitions that no other broker can lead
+	damagedLeader         // it leads and its replica is damaged: it stays until another can lead, and is never elected
+	unfit                 // fenced, not registered, or its replica is damaged
+)
+
+func (s State) fitness(id kafka.BrokerID) fitness {
+	b := s.Image.Broker(id)
+	switch {
+	case b == nil || b.Fenced:
+		return unfit
+	case b.InControlledShutdown:
+		return shuttingDown
+	case b.Slow:
+		return slow
+	}
+	return fit
+}
+
+// live reports whether the broker is registered and not fenced.
+func (s State) live(id kafka.BrokerID) bool { return s.fitness(id) != unfit }
+
+// fitnessFor returns the broker's fitness for one partition. A damaged replica is not elected, because its followers would
+// truncate to it, unless it is the only replica, or the only one that a move does not add. A damaged leader without a successor goes
+// on serving what is intact.
+func (c *partitionChange) fitnessFor(s State, id kafka.BrokerID) fitness {
+	f := s.fitness(id)
+	if f == unfit || slices.Equal(c.next.Settled(c.next.Replicas), []kafka.BrokerID{id}) || !s.Damaged.has(id, c.topic.TopicPartition(c.old.Index)) {
+		return f
+	}
+	if id == c.old.Leader && id == c.next.Leader {
+		return damagedLeader
+	}
+	return unfit
+}
+
+// elect chooses the fittest leader from the ISR: the current one if no other is fitter, else the first in order of preference.
+// If no replica of the ISR is live, a live one of the ELR becomes leader and the only member of the ISR (KIP-966). Otherwise
+// the partition has no leader.
+func (c *partitionChange) elect(s State) {
+	if id := c.fittest(s, c.next.ISR); id != kafka.NoLeader {
+		c.next.Leader = id
+		if len(c.next.ISR) == 1 && !slices.Contains(c.next.Reassignment.Adding(), id) {
+			c.completeReassignment() // controllers of older releases left it in progress
+		}
+		return
+	}
+	eligible := slices.DeleteFunc(slices.Clone(c.old.ELR), func(id kafka.BrokerID) bool { return slices.Contains(c.ineligible, id) })
+	c.next.Leader = c.fittest(s, eligible)
+	if c.next.Leader != kafka.NoLeader {
+		c.next.ISR = []kafka.BrokerID{c.next.Leader}
+		c.completeReassignment() // perhaps to this replica alone: no later change of the in-sync set would do it
+	}
+}
+
+func (c *partitionChange) fittest(s State, of []kafka.BrokerID) kafka.BrokerID {
+	best, leader := unfit, kafka.NoLeader
+	for _, id := range c.next.Replicas {
+		if !slices.Contains(of, id) {
+			continue
+		}
+		if f := c.fitnessFor(s, id); f < best || f == best && f != unfit && id == c.next.Leader {
+			best, leader = f, id
+		}
+	}
+	return leader
+}
+
+// setPartitionLeader elects a leader. Errors are those of Kafka's ElectLeaders: PREFERRED_LEADER_NOT_AVAILABLE if the preferred
+// replica (the first) was requested and cannot lead, ELIGIBLE_LEADERS_NOT_AVAILABLE if no replica can, and ELECTION_NOT_NEEDED
+// if the partition has the requested leader, or has one and none was named.
+func (s State) setPartitionLeader(c metadata.SetPartitionLeader) (Decision, error) {
+	topic, p, err := s.find(c.Partition)
+	if err != nil {
+		return Decision{}, err
+	}
+	if err := checkBase(topic, p, c.Base); err != nil {
+		return Decision{}, err
+	}
+	ch := change(topic, p, reasonOr(c.Reason, "leader elected"))
+	if c.Leader == kafka.NoLeader {
+		err = s.electAny(ch, c.Unclean)
+	} else {
+		err = s.electNamed(ch, c.Leader, c.Unclean)
+	}
+	if err != nil {
+		return Decision{}, err
+	}
+	if !slices.Contains(p.Reassignment.Adding(), ch.next.Leader) { // otherwise keep the old replicas: they may have more
+		ch.completeReassignment()
+	}
+	return s.partitionDecision(ch), nil
+}
+
+// electAny elects any replica. An unclean election takes any live one, but prefers those that were complete before a move
+// began, and among them those without damage.
+func (s State) electAny(ch *partitionChange, unclean bool) error {
+	topic, p := ch.topic, ch.old
+	if p.Leader != kafka.NoLeader {
+		return kafka.ErrElectionNotNeeded.With("partition %s-%d: its leader %d is live", topic.Name, p.Index, p.Leader)
+	}
+	ch.elect(s)
+	if ch.next.Leader != kafka.NoLeader {
+		return nil
+	}
+	if !unclean {
+		return kafka.ErrEligibleLeadersNotAvailable.With("partition %s-%d: none of its in-sync replicas %v and eligible leaders %v can lead",
+			topic.Name, p.Index, p.ISR, p.ELR)
+	}
+	leader := s.anyOf(ch, p.Settled(p.Replicas))
+	if leader == kafka.NoLeader { // a replica that a move adds may have almost nothing yet
+		leader = s.anyOf(ch, p.Replicas)
+	}
+	if leader == kafka.NoLeader {
+		return kafka.ErrEligibleLeadersNotAvailable.With("partition %s-%d: none of its replicas %v is live", topic.Name, p.Index, p.Replicas)
+	}
+	ch.electUnclean(leader)
+	return nil
+}
+
+// anyOf returns a live one of the replicas, without damage if there is one.
+func (s State) anyOf(ch *partitionChange, replicas []kafka.BrokerID) kafka.BrokerID {
+	if id := ch.fittest(s, replicas); id != kafka.NoLeader {
+		return id
+	}
+	if i := slices.IndexFunc(replicas, s.live); i >= 0 {
+		return replicas[i]
+	}
+	return kafka.NoLeader
+}
+
+// electUnclean elects a replica that may lack committed records. No other replica stays eligible: records that only they have
+// are no longer committed.
+func (c *partitionChange) electUnclean(leader kafka.BrokerID) {
+	c.next.Leader = leader
+	c.next.ISR = []kafka.BrokerID{leader}
+	c.ineligible = c.old.Replicas
+	c.reason += " (unclean: committed records may be lost)"
+}
+
+func (s State) electNamed(ch *partitionChange, leader kafka.BrokerID, unclean bool) error {
+	topic, p := ch.topic, ch.old
+	f := ch.fitnessFor(s, leader)
+	unavailable := kafka.ErrEligibleLeadersNotAvailable
+	if leader == p.Replicas[0] {
+		unavailable = kafka.ErrPreferredLeaderNotAvailable
+	}
+	refuse := func(e *kafka.Error, format string, args ...any) error {
+		return e.With("partition %s-%d: "+format, append([]any{topic.Name, p.Index}, args...)...)
+	}
+	switch {
+	case !slices.Contains(p.Replicas, leader):
+		return refuse(kafka.ErrInvalidRequest, "broker %d is not one of its replicas %v", leader, p.Replicas)
+	case leader == p.Leader:
+		return refuse(kafka.ErrElectionNotNeeded, "broker %d leads it already", leader)
+	case !s.live(leader):
+		return refuse(unavailable, "broker %d is fenced or not registered", leader)
+	case unclean && (f == unfit || !slices.Contains(p.ISR, leader) && !slices.Contains(p.ELR, leader)):
+		ch.electUnclean(leader)
+		return nil
+	case unclean && slices.Contains(p.ELR, leader): // it has all committed records
+		ch.next.ISR = []kafka.BrokerID{leader}
+	case unclean:
+	case f == unfit:
+		return refuse(unavailable, "the replica on broker %d is damaged; an unclean election must be asked for by name", leader)
+	case f == shuttingDown:
+		return refuse(unavailable, "broker %d shuts down", leader)
+	case f == slow:
+		return refuse(unavailable, "broker %d has a slow or full disk", leader)
+	case slices.Contains(p.ISR, leader):
+	case slices.Contains(p.ELR, leader) && !s.anyLive(p.ISR):
+		ch.next.ISR = []kafka.BrokerID{leader}
+	default:
+		return refuse(unavailable, "broker %d is not in the in-sync set %v; an unclean election must be asked for by name", leader, p.ISR)
+	}
+	ch.next.Leader = leader
+	return nil
+}

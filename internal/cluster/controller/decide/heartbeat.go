@@ -1,0 +1,154 @@
+package decide
+
+import (
+	"fmt"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Heartbeat records a heartbeat and returns the commands that follow from it; answer the heartbeat after they are applied. img is
+// the newest image, including proposals. An error is the answer.
+func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Heartbeat) ([]any, error) {
+	b, err := registered(img, hb)
+	if err != nil {
+		return nil, err
+	}
+	v.ProcessAlive(hb.Broker, hb.Incarnation)
+	p := v.processOf(now, b)
+	if len(p.last.Damaged)+len(hb.Damaged) > 0 {
+		v.damages = nil
+	}
+	p.heardAt, p.heard, p.last = now, true, hb
+	switch {
+	case strain(&hb) != "":
+		p.fastSince = time.Time{}
+	case p.fastSince.IsZero():
+		p.fastSince = now
+	}
+	if p.pending > 0 {
+		return nil, nil // the heartbeat may be older than the change under way
+	}
+	c := BrokerState{ID: b.ID, Epoch: b.Epoch}
+	if b.Fenced {
+		v.unfence(&c, b, hb)
+	} else {
+		v.change(&c, now, img, b, p)
+	}
+	if c.Fenced == Keep && c.ShuttingDown == Keep && c.Slow == Keep && len(c.Damaged) == 0 {
+		return nil, nil
+	}
+	p.pending++
+	return []any{c}, nil
+}
+
+// strain returns why other brokers should lead instead of the sender; "" if its disk is fast and has space.
+func strain(hb *metadata.Heartbeat) string {
+	switch {
+	case hb.SyncAge > slowSync:
+		return fmt.Sprintf("a sync of its disk takes %v already", hb.SyncAge.Round(time.Millisecond))
+	case hb.DiskFull:
+		return "its disk is nearly full"
+	}
+	return ""
+}
+
+// unfence clears the fence of a broker that is ready and has applied the loss of its leaderships, so that it no longer acts on
+// the old ones.
+func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heartbeat) {
+	if !hb.Ready || hb.ShuttingDown || hb.Applied < b.StateOffset {
+		return
+	}
+	c.Fenced = Clear
+	c.Reason = fmt.Sprintf("broker %d is ready", b.ID)
+	if why := strain(&hb); why != "" {
+		c.Slow = Set
+		c.Reason += ", but " + why
+	}
+}
+
+// change sets what the heartbeat of a live broker changes. A controlled shutdown is repeated with each heartbeat, because the
+// partitions that the broker leads alone may have got other in-sync replicas.
+func (v *Liveness) change(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, p *process) {
+	hb := p.last
+	switch {
+	case hb.ShuttingDown:
+		c.ShuttingDown = Set
+		c.Reason = fmt.Sprintf("broker %d shuts down", b.ID)
+	case b.InControlledShutdown:
+		c.ShuttingDown = Clear
+		c.Reason = fmt.Sprintf("broker %d no longer shuts down", b.ID)
+	}
+	switch {
+	case strain(&hb) != "" && !b.Slow:
+		c.Slow = Set
+		c.Reason = fmt.Sprintf("broker %d: %s", b.ID, strain(&hb))
+	case b.Slow && !p.fastSince.IsZero() && now.Sub(p.fastSince) >= slowRecovery:
+		c.Slow = Clear
+		c.Reason = fmt.Sprintf("broker %d: its disk has been fast and not full for %v", b.ID, slowRecovery)
+	}
+	s := State{Image: img}
+	for _, tp := range hb.Damaged {
+		if s.damageMatters(b.ID, tp) {
+			c.Damaged = append(c.Damaged, tp)
+		}
+	}
+}
+
+// registered returns the broker if its registered process sent the heartbeat.
+func registered(img *metadata.Image, hb metadata.Heartbeat) (*metadata.Broker, error) {
+	b := img.Broker(hb.Broker)
+	switch {
+	case b == nil:
+		return nil, kafka.ErrBrokerIDNotRegistered.With("broker %d is not registered", hb.Broker)
+	case b.Incarnation != hb.Incarnation:
+		return nil, kafka.ErrStaleBrokerEpoch.With("another process has registered as broker %d since (epoch %d); this one had epoch %d",
+			hb.Broker, b.Epoch, hb.Epoch)
+	case b.Epoch != hb.Epoch: // the process has registered again, and the heartbeat is older
+		return nil, kafka.ErrBrokerIDNotRegistered.With("broker %d was unregistered and has registered again: heartbeat has epoch %d, registration %d",
+			hb.Broker, hb.Epoch, b.Epoch)
+	}
+	return b, nil
+}
+
+// Answer returns the answer to a heartbeat. applied is the committed image, newest includes proposals. Call it when a quorum has
+// confirmed this node's leadership after the heartbeat arrived, and no command about the broker is pending.
+func (v *Liveness) Answer(applied, newest *metadata.Image, hb metadata.Heartbeat) (metadata.HeartbeatAnswer, error) {
+	then, err := registered(applied, hb)
+	now, errNow := registered(newest, hb)
+	switch {
+	case err != nil && errNow == nil:
+		return metadata.HeartbeatAnswer{}, kafka.ErrNotController.With("the registration of broker %d is not committed yet", hb.Broker)
+	case err != nil:
+		return metadata.HeartbeatAnswer{}, err
+	case errNow != nil:
+		return metadata.HeartbeatAnswer{}, kafka.ErrNotController.With("the new state of broker %d's registration is not committed yet", hb.Broker)
+	}
+	p := v.brokers[hb.Broker]
+	if p == nil || p.epoch != hb.Epoch {
+		return metadata.HeartbeatAnswer{}, kafka.ErrNotController.With("a heartbeat of broker %d arrived before its registration was applied", hb.Broker)
+	}
+	a := metadata.HeartbeatAnswer{Offset: applied.Offset(), Fenced: p.fencing || now.Fenced || then.Fenced}
+	if !a.Fenced {
+		a.Lease = v.o.Lease
+	}
+	if hb.ShuttingDown {
+		a.MayShutDown = a.Fenced || then.InControlledShutdown && p.relieved > 0 && v.applied(applied, hb.Broker, p.relieved)
+	}
+	return a, nil
+}
+
+// applied reports whether all live brokers except one have applied the offset. Brokers that shut down are not waited for, because
+// all nodes may stop at once.
+func (v *Liveness) applied(img *metadata.Image, except kafka.BrokerID, offset metadata.Offset) bool {
+	for b := range img.Brokers() {
+		if b.ID == except || b.Fenced || b.InControlledShutdown {
+			continue
+		}
+		if p := v.brokers[b.ID]; p == nil || p.epoch != b.Epoch || p.last.Applied < offset {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,73 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// raiseLevel refuses and names each registered broker, fenced or not, whose release is unknown or cannot run at the new level.
+func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
+	answer := func(img *metadata.Image) any { return img.Level() }
+	now := s.Image.Level()
+	switch {
+	case c.To == now:
+		return Decision{Answer: answer}, nil
+	case c.To < now:
+		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the cluster is at level %d; a level never falls", now)
+	case c.To > level.Newest:
+		return Decision{}, kafka.ErrInvalidUpdateVersion.With("this release knows levels %d to %d, not %d", level.Oldest, level.Newest, c.To)
+	}
+	releases := map[kafka.BrokerID]level.Release{}
+	var obstacles []string
+	for b := range s.Image.Brokers() {
+		release, known := s.Releases[b.ID]
+		switch {
+		case !known:
+			obstacles = append(obstacles, fmt.Sprintf("broker %d is not connected, so its release is not known: start it, or unregister it if it is gone for good", b.ID))
+		case !release.RunsAt(c.To):
+			obstacles = append(obstacles, fmt.Sprintf("broker %d runs %s: upgrade it", b.ID, release))
+		}
+		releases[b.ID] = release
+	}
+	if len(obstacles) > 0 {
+		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the cluster stays at level %d: %s", now, strings.Join(obstacles, "; "))
+	}
+	return Decision{Records: append([]*pb.Record{levelRaised(c.To, releases)}, s.secretCreated(c.To)...), Answer: answer}, nil
+}
+
+// SecretLevel is the cluster level from which on the metadata can hold the cluster's secret.
+const SecretLevel = 4
+
+// secretCreated creates the cluster's secret, unless it exists or the level does not allow it. Every broker registers before it serves clients, so
+// that from then on the secret exists.
+func (s State) secretCreated(at level.Level) []*pb.Record {
+	if at < SecretLevel || s.Image.Secret() != nil || s.Secret == nil {
+		return nil
+	}
+	return []*pb.Record{{Reason: "the cluster's secret was created", Kind: &pb.Record_SecretCreated{SecretCreated: &pb.SecretCreated{Secret: s.Secret}}}}
+}
+
+func levelRaised(to level.Level, releases map[kafka.BrokerID]level.Release) *pb.Record {
+	return &pb.Record{
+		Reason: fmt.Sprintf("the cluster's level was raised to %d", to),
+		Kind:   &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(to), Brokers: metadata.BrokerReleases(releases)}},
+	}
+}
+
+// raisedAlone raises the level together with the registration of the only broker. It returns the level after it, and creates the cluster's secret if that
+// allows it.
+func (s State) raisedAlone(c metadata.RegisterBroker) (records []*pb.Record, at level.Level) {
+	at = s.Image.Level()
+	others := slices.ContainsFunc(s.Image.Voters(), func(v metadata.Voter) bool { return v.ID != c.ID })
+	if c.Release.Highest > at && s.alone(c.ID) && !others {
+		at = c.Release.Highest
+		records = append(records, levelRaised(at, nil))
+	}
+	return append(records, s.secretCreated(at)...), at
+}

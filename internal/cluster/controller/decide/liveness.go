@@ -1,0 +1,319 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+const (
+	slowSync            = 2 * time.Second  // a broker whose disk takes longer for a sync is slow,
+	slowRecovery        = 10 * time.Second // until all syncs have been faster for this long
+	settledAfter        = 10 * time.Second // a live broker gets leaders and replicas back after this time
+	addReplicasInterval = 5 * time.Second  // between two searches for internal topics that lack replicas
+)
+
+// LivenessOptions configure a [Liveness]. Zero means the default.
+type LivenessOptions struct {
+	// Lease is how long a broker may be silent (broker.lease.ms), 2 s.
+	Lease time.Duration
+	// Balance makes preferred replicas leaders again (auto.leader.rebalance.enable), every BalanceInterval
+	// (leader.imbalance.check.interval.seconds), 300 s.
+	Balance         bool
+	BalanceInterval time.Duration
+	// ElectionTimeout is the shortest time without a message from the leader after which a voter elects another one.
+	ElectionTimeout time.Duration
+}
+
+// Liveness is what the leading controller knows of the brokers' processes. Its methods return commands for [State.Decide]; the
+// caller reports their results to Done. Everything but the proofs of death is reset with each leadership.
+//
+// The controller counts a lease from the receipt of a heartbeat, the broker from sending it, so that the broker's lease ends
+// first. Two rules keep this true:
+//
+//   - A new controller does not know its predecessor's last heartbeats and counts from its own election. For the predecessor's
+//     own broker it may count from an earlier time: a leader without a quorum answers no heartbeats, and no voter elects another
+//     leader within an election timeout of the last message.
+//   - If the controller's loop was delayed, heartbeats may wait in its inbox: the delay extends all leases.
+type Liveness struct {
+	o       LivenessOptions
+	began   time.Time // of the leadership; zero without one
+	brokers map[kafka.BrokerID]*process
+	proofs  map[kafka.BrokerID]proof // of death; another leader may need them after this one has died
+	damages Damages                  // cache of Damaged; nil if outdated
+
+	handOver  time.Time // the last attempt to hand over the leadership
+	balancing round
+	adding    round // of replicas
+}
+
+// round is a periodic task that takes several steps.
+type round struct {
+	last    time.Time
+	running bool
+}
+
+func (r *round) due(now time.Time, interval time.Duration) bool {
+	return !r.running && now.Sub(r.last) >= interval
+}
+
+// process is the state of one registration.
+type process struct {
+	epoch     kafka.BrokerEpoch
+	heardAt   time.Time // when its lease began; at first, when this leader began to count
+	heard     bool      // there was a heartbeat
+	last      metadata.Heartbeat
+	fastSince time.Time // syncs have been fast since then; zero if the last one was slow
+	liveSince time.Time // without a fence
+	pending   int       // commands under way
+	fencing   bool      // one of them fences the broker
+	// relieved is the offset from which it led nothing that another broker could lead; 0 if it has not asked to shut down.
+	relieved metadata.Offset
+}
+
+// proof says that a process is dead.
+type proof struct {
+	incarnation [16]byte
+	cause       string
+}
+
+// NewLiveness returns the Liveness of a controller that does not lead.
+func NewLiveness(o LivenessOptions) *Liveness {
+	o.Lease, o.BalanceInterval = cmp.Or(o.Lease, 2*time.Second), cmp.Or(o.BalanceInterval, 300*time.Second)
+	return &Liveness{o: o, proofs: map[kafka.BrokerID]proof{}}
+}
+
+// Elected begins a leadership. previous is the broker that led before, and heard the time of its last message; both may be
+// unknown.
+func (v *Liveness) Elected(now time.Time, img *metadata.Image, previous kafka.BrokerID, heard time.Time) {
+	v.began, v.balancing.last = now, now
+	v.brokers = map[kafka.BrokerID]*process{}
+	for b := range img.Brokers() {
+		p := v.processOf(now, b)
+		if b.ID == previous {
+			p.heardAt = now.Add(-v.o.ElectionTimeout)
+			if heard.After(p.heardAt) {
+				p.heardAt = heard
+			}
+		}
+	}
+}
+
+// Deposed ends the leadership.
+func (v *Liveness) Deposed() {
+	v.began, v.brokers, v.damages, v.balancing, v.adding = time.Time{}, nil, nil, round{}, round{}
+}
+
+// processOf returns the state of the broker's current registration.
+func (v *Liveness) processOf(now time.Time, b *metadata.Broker) *process {
+	p := v.brokers[b.ID]
+	if p == nil || p.epoch != b.Epoch {
+		p = &process{epoch: b.Epoch, heardAt: now}
+		v.brokers[b.ID], v.damages = p, nil
+	}
+	return p
+}
+
+// Tick fences brokers whose lease is over or whose process is dead, and begins periodic tasks that are due. late is the delay of
+// the caller's loop.
+func (v *Liveness) Tick(now time.Time, img *metadata.Image, late time.Duration) []any {
+	var commands []any
+	for b := range img.Brokers() {
+		p := v.processOf(now, b)
+		if p.heardAt = p.heardAt.Add(late); p.heardAt.After(now) {
+			p.heardAt = now
+		}
+		switch {
+		case b.Fenced:
+			p.liveSince = time.Time{}
+			continue
+		case p.liveSince.IsZero():
+			p.liveSince = now
+		}
+		if proof, ok := v.proofs[b.ID]; ok && proof.incarnation == b.Incarnation {
+			commands = v.fence(commands, img, b, proof.reason(b))
+		} else if silence := now.Sub(p.heardAt); silence >= v.o.Lease {
+			commands = v.fence(commands, img, b, fmt.Sprintf("nothing was heard of broker %d for %v", b.ID, silence.Round(time.Millisecond)))
+		}
+	}
+	for id := range v.brokers {
+		if img.Broker(id) == nil {
+			delete(v.brokers, id)
+			v.damages = nil
+		}
+	}
+	return v.addReplicas(v.balance(commands, now, img), now, img)
+}
+
+// fence appends the command that fences a broker, unless it is under way. The only broker is never fenced, because no other
+// could take over.
+func (v *Liveness) fence(commands []any, img *metadata.Image, b *metadata.Broker, reason string) []any {
+	p := v.brokers[b.ID]
+	if p.fencing || b.Fenced || img.BrokerCount() == 1 {
+		return commands
+	}
+	p.fencing = true
+	p.pending++
+	return append(commands, BrokerState{ID: b.ID, Epoch: b.Epoch, Fenced: Set, Reason: reason, Stopped: b.InControlledShutdown})
+}
+
+// Done reports the result of a command: its answer, and the offset that the answer depends on.
+func (v *Liveness) Done(now time.Time, command, answer any, offset metadata.Offset, err error) {
+	switch c := command.(type) {
+	case BrokerState:
+		changed, _ := answer.(bool)
+		v.stateChanged(c, changed, offset, err)
+	case BalanceLeaders:
+		v.balancing.running = false
+		if changed, _ := answer.(int); err != nil || changed < c.Max {
+			v.balancing.last = now
+		}
+	case AddReplicas:
+		v.adding = round{last: now}
+	}
+}
+
+func (v *Liveness) stateChanged(c BrokerState, changed bool, offset metadata.Offset, err error) {
+	p := v.brokers[c.ID]
+	if p == nil || p.epoch != c.Epoch {
+		return
+	}
+	p.pending--
+	if c.Fenced == Set {
+		p.fencing = false
+	}
+	switch {
+	case err != nil:
+	case c.ShuttingDown == Clear:
+		p.relieved = 0
+	case c.ShuttingDown == Set && (changed || p.relieved == 0):
+		p.relieved = offset
+	}
+}
+
+// Pending reports whether a command about the broker is under way.
+func (v *Liveness) Pending(id kafka.BrokerID) bool {
+	p := v.brokers[id]
+	return p != nil && p.pending > 0
+}
+
+// ProcessDied records the proof that a process is dead, and fences its broker if the process is still registered.
+func (v *Liveness) ProcessDied(now time.Time, img *metadata.Image, id kafka.BrokerID, incarnation [16]byte, cause string) []any {
+	v.proofs[id] = proof{incarnation, cause}
+	b := img.Broker(id)
+	if v.began.IsZero() || b == nil || b.Incarnation != incarnation {
+		return nil
+	}
+	v.processOf(now, b)
+	return v.fence(nil, img, b, v.proofs[id].reason(b))
+}
+
+// reason returns the reason for the fence.
+func (p proof) reason(b *metadata.Broker) string {
+	if b.InControlledShutdown {
+		return fmt.Sprintf("broker %d has stopped: %s", b.ID, p.cause)
+	}
+	return fmt.Sprintf("broker %d is dead: %s", b.ID, p.cause)
+}
+
+// ProcessAlive withdraws the proof of death of a process that has sent a message.
+func (v *Liveness) ProcessAlive(id kafka.BrokerID, incarnation [16]byte) {
+	if p, ok := v.proofs[id]; ok && p.incarnation == incarnation {
+		delete(v.proofs, id)
+	}
+}
+
+// ShouldHandOver reports whether this node, self, should hand over its leadership because its disk is slow or nearly full and
+// that of another live voter is not: among slow ones, the leadership would go round. A leader that has not begun to monitor the brokers knows
+// nothing of their disks. It returns true at most once a second.
+func (v *Liveness) ShouldHandOver(now time.Time, img *metadata.Image, self kafka.BrokerID, syncAge time.Duration) bool {
+	own := metadata.Heartbeat{SyncAge: syncAge}
+	if p := v.brokers[self]; p != nil {
+		own.SyncAge, own.DiskFull = max(syncAge, p.last.SyncAge), p.last.DiskFull
+	}
+	if strain(&own) == "" || now.Sub(v.handOver) < time.Second {
+		return false
+	}
+	if v.began.IsZero() {
+		v.handOver = now
+		return true
+	}
+	for _, voter := range img.Voters() {
+		b, p := img.Broker(voter.ID), v.brokers[voter.ID]
+		if b != nil && b.ID != self && b.Directory == voter.Directory && !b.Fenced && !b.Slow && p != nil && p.heard && strain(&p.last) == "" {
+			v.handOver = now
+			return true
+		}
+	}
+	return false
+}
+
+func (v *Liveness) balance(commands []any, now time.Time, img *metadata.Image) []any {
+	if !v.o.Balance || !v.balancing.due(now, v.o.BalanceInterval) {
+		return commands
+	}
+	v.balancing.running = true
+	return append(commands, BalanceLeaders{Settled: v.settled(now, img), Max: balanceMax})
+}
+
+func (v *Liveness) addReplicas(commands []any, now time.Time, img *metadata.Image) []any {
+	if !v.adding.due(now, addReplicasInterval) {
+		return commands
+	}
+	v.adding.last = now
+	if !slices.ContainsFunc(internalTopics, func(name string) bool { return img.Topic(name) != nil }) {
+		return commands
+	}
+	settled := v.settled(now, img)
+	if len(settled) == 0 {
+		return commands
+	}
+	v.adding.running = true
+	return append(commands, AddReplicas{Settled: settled, Max: addReplicasMax})
+}
+
+// settled returns the brokers that have been live for settledAfter, sorted.
+func (v *Liveness) settled(now time.Time, img *metadata.Image) []kafka.BrokerID {
+	var settled []kafka.BrokerID
+	for _, id := range slices.Sorted(maps.Keys(v.brokers)) {
+		p := v.brokers[id]
+		if b := img.Broker(id); b != nil && !b.Fenced && !p.fencing && now.Sub(p.liveSince) >= settledAfter {
+			settled = append(settled, id)
+		}
+	}
+	return settled
+}
+
+// Leased reports for each broker whether its process has a valid lease.
+func (v *Liveness) Leased(now time.Time) map[kafka.BrokerID]bool {
+	leased := map[kafka.BrokerID]bool{}
+	for id, p := range v.brokers {
+		proof, ok := v.proofs[id]
+		dead := ok && proof.incarnation == p.last.Incarnation
+		leased[id] = p.heard && !dead && now.Sub(p.heardAt) < v.o.Lease
+	}
+	return leased
+}
+
+// Damaged returns the replicas that the last heartbeats reported. The caller must not change the result.
+func (v *Liveness) Damaged() Damages {
+	if v.damages != nil {
+		return v.damages
+	}
+	v.damages = Damages{}
+	for id, p := range v.brokers {
+		if len(p.last.Damaged) == 0 {
+			continue
+		}
+		v.damages[id] = make(map[kafka.TopicPartition]bool, len(p.last.Damaged))
+		for _, tp := range p.last.Damaged {
+			v.damages[id][tp] = true
+		}
+	}
+	return v.damages
+}

@@ -1,0 +1,125 @@
+package decide
+
+import (
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// partitionChange collects the changes of one partition until record turns them into a metadata record.
+type partitionChange struct {
+	topic *metadata.Topic
+	old   *metadata.Partition
+	next  metadata.Partition // Replicas, ISR and Leader after the change; record sets ELR
+	// ineligible are replicas that may lack committed records: they do not become eligible leaders.
+	ineligible []kafka.BrokerID
+	reason     string
+}
+
+func change(topic *metadata.Topic, p *metadata.Partition, reason string) *partitionChange {
+	return &partitionChange{topic: topic, old: p, next: *p, reason: reason}
+}
+
+// record returns the record of the change, nil if nothing differs. img is the image that the change is decided on. The ELR
+// follows from the ISR (KIP-966). A new leader gets a new leader epoch, and so does one that loses a replica; see replicaLeaves.
+func (c *partitionChange) record(img *metadata.Image) *pb.Record {
+	c.next.ELR = c.eligible(img)
+	m := &pb.PartitionChanged{TopicId: c.topic.ID[:], Index: c.old.Index}
+	same := true
+	list := func(before, after []kafka.BrokerID) *pb.BrokerList {
+		if slices.Equal(before, after) {
+			return nil
+		}
+		same = false
+		return &pb.BrokerList{Ids: metadata.BrokerNumbers(after)}
+	}
+	m.Replicas = list(c.old.Replicas, c.next.Replicas)
+	m.Isr = list(c.old.ISR, c.next.ISR)
+	m.Elr = list(c.old.ELR, c.next.ELR)
+	m.PlacedFrom = list(c.old.PlacedFrom, c.next.PlacedFrom)
+	if c.next.Leader != c.old.Leader {
+		plusOne := int32(c.next.Leader) + 1
+		m.LeaderPlusOne = &plusOne
+		same = false
+	}
+	m.NextLeaderEpoch = c.next.Leader != c.old.Leader || c.replicaLeaves() && c.next.Leader != kafka.NoLeader
+	if c.next.Reassignment != c.old.Reassignment && !c.next.Reassignment.Equal(c.old.Reassignment) {
+		m.Reassignment = metadata.ReassignmentMessage(c.next.Reassignment)
+		if m.Reassignment == nil {
+			m.Reassignment = &pb.Reassignment{}
+		}
+		same = false
+	}
+	if same {
+		return nil
+	}
+	return &pb.Record{Reason: c.reason, Kind: &pb.Record_PartitionChanged{PartitionChanged: m}}
+}
+
+// replicaLeaves reports whether a broker loses its replica. Until that broker knows it, it may follow in the old leader epoch, and deletes
+// its log afterwards. If it got a replica again meanwhile, the leader would count a log that is about to be deleted as in sync.
+func (c *partitionChange) replicaLeaves() bool {
+	return slices.ContainsFunc(c.old.Replicas, func(id kafka.BrokerID) bool { return !slices.Contains(c.next.Replicas, id) })
+}
+
+// eligible returns the ELR after the change. It is empty while the ISR has min.insync.replicas members, because the high
+// watermark then advances without the others. Below that, former members of ISR and ELR still have all committed records.
+func (c *partitionChange) eligible(img *metadata.Image) []kafka.BrokerID {
+	if !img.UnderMinInsync(c.topic, &c.next) {
+		return nil
+	}
+	var elr []kafka.BrokerID
+	for _, id := range c.next.Replicas {
+		was := slices.Contains(c.old.ISR, id) || slices.Contains(c.old.ELR, id)
+		if was && !slices.Contains(c.next.ISR, id) && !slices.Contains(c.ineligible, id) {
+			elr = append(elr, id)
+		}
+	}
+	return sorted(elr)
+}
+
+// leave removes a broker from the ISR, except the last member.
+func (c *partitionChange) leave(id kafka.BrokerID) {
+	if len(c.next.ISR) > 1 {
+		c.next.ISR = without(c.next.ISR, id)
+	}
+}
+
+// leaveIfEnough removes a broker from the ISR if the others suffice for acks=all.
+func (c *partitionChange) leaveIfEnough(img *metadata.Image, id kafka.BrokerID) {
+	after := *c
+	after.leave(id)
+	if len(c.next.ISR) > 1 && !img.UnderMinInsync(c.topic, &after.next) {
+		c.leave(id)
+	}
+}
+
+func (s State) partitionDecision(ch *partitionChange) Decision {
+	if r := ch.record(s.Image); r != nil {
+		return Decision{Records: []*pb.Record{r}}
+	}
+	return Decision{}
+}
+
+// checkBase refuses a change that was computed for another partition epoch.
+func checkBase(topic *metadata.Topic, p *metadata.Partition, base kafka.PartitionEpoch) error {
+	if base == p.PartitionEpoch {
+		return nil
+	}
+	return kafka.ErrInvalidUpdateVersion.With("partition %s-%d: the change is based on partition epoch %d, it is at %d; look again",
+		topic.Name, p.Index, base, p.PartitionEpoch)
+}
+
+func without(ids []kafka.BrokerID, id kafka.BrokerID) []kafka.BrokerID {
+	return slices.DeleteFunc(slices.Clone(ids), func(other kafka.BrokerID) bool { return other == id })
+}
+
+// sorted returns a sorted copy, nil if ids is empty.
+func sorted(ids []kafka.BrokerID) []kafka.BrokerID {
+	if len(ids) == 0 {
+		return nil
+	}
+	return slices.Sorted(slices.Values(ids))
+}

@@ -1,0 +1,150 @@
+package decide
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// What an operator has placed stays: a partition is marked by Partition.PlacedFrom, and a broker
+// that has lost its last replica to such moves by metadata.EmptiedKey.
+
+func (s State) marksPlaced() bool { return s.Image.Level() >= metadata.PlacedLevel }
+
+// placedFrom returns the partition's mark after a move to a target, or its cancellation.
+func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.BrokerID {
+	switch {
+	case r.Replicas == nil:
+		return p.Reassignment.PlacedFrom
+	case r.Placement == metadata.Place && p.Placed():
+		return p.PlacedFrom
+	case r.Placement == metadata.Place && s.marksPlaced():
+		if p.Reassignment != nil {
+			return p.Reassignment.Original
+		}
+		return p.Replicas
+	case !p.Placed():
+		return nil
+	}
+	// This move is not the operator's: it is applied to both sides of the comparison.
+	move := metadata.Reassignment{Original: p.Target(), Target: r.Replicas}
+	from := slices.DeleteFunc(slices.Clone(p.PlacedFrom), func(id kafka.BrokerID) bool {
+		return slices.Contains(move.Removing(), id) || slices.Contains(move.Adding(), id)
+	})
+	if from = append(from, move.Adding()...); len(from) == 0 {
+		return r.Replicas
+	}
+	return from
+}
+
+// release returns nil if the partition is not placed, and no cancellation would make it so.
+func (s State) release(topic *metadata.Topic, p *metadata.Partition, reason string) *pb.Record {
+	ch := change(topic, p, reasonOr(reason, "replicas")+"; released")
+	ch.next.PlacedFrom = nil
+	if r := p.Reassignment; r != nil {
+		ch.next.Reassignment = &metadata.Reassignment{Original: r.Original, Target: r.Target}
+	}
+	return ch.record(s.Image)
+}
+
+// forgetVacated removes a broker from the mark, because a later one with its ID is a new one.
+func (c *partitionChange) forgetVacated(id kafka.BrokerID) {
+	if !slices.Contains(c.old.Vacated(), id) {
+		return
+	}
+	if c.next.PlacedFrom = without(c.old.PlacedFrom, id); len(c.next.PlacedFrom) == 0 {
+		c.next.PlacedFrom = c.old.Target()
+	}
+}
+
+// checkEmptied refuses a replica that the cluster has chosen on an emptied broker, by a plan that
+// is older than the mark. One may replace a broker that is down, or that drains to the emptied one.
+func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
+	if r.Placement != metadata.KeepPlacement {
+		return nil
+	}
+	move := metadata.Reassignment{Original: p.Target(), Target: r.Replicas}
+	for _, to := range move.Adding() {
+		replaces := func(from kafka.BrokerID) bool { return !s.live(from) || s.Image.DrainTo(from) == to }
+		if s.Image.Emptied(to) && !slices.ContainsFunc(move.Removing(), replaces) {
+			return kafka.ErrInvalidReplicaAssignment.With("The move adds a replica to broker %d%s", to, metadata.EmptiedAdvice(to))
+		}
+	}
+	return nil
+}
+
+// emptiedBy returns the records that mark the brokers which the accepted moves of a command leave
+// without a replica, and end the marks of those that get one. A broker is marked when the moves
+// start, because from then on plans count it as empty.
+func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*pb.Record {
+	if !s.marksPlaced() || len(records) == 0 {
+		return nil
+	}
+	left, filled := map[kafka.BrokerID]bool{}, map[kafka.BrokerID]bool{}
+	after, _ := s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: records})
+	for _, r := range accepted {
+		before := s.Image.Partition(r.Partition)
+		move := metadata.Reassignment{Original: before.Target(), Target: after.Partition(r.Partition).Target()}
+		for _, id := range move.Adding() {
+			filled[id] = true
+		}
+		if r.Placement == metadata.Place && r.Replicas != nil {
+			for _, id := range slices.Concat(move.Removing(), after.Partition(r.Partition).Reassignment.Removing()) {
+				left[id] = true
+			}
+		}
+	}
+	for topic := range after.Topics() {
+		if len(left) == 0 {
+			break
+		}
+		for p := range topic.Partitions.All() {
+			for _, id := range p.Target() {
+				delete(left, id)
+			}
+		}
+	}
+	marks := s.endEmptied(slices.Collect(maps.Keys(filled)))
+	for _, id := range slices.Sorted(maps.Keys(left)) {
+		if s.Image.Broker(id) != nil && !s.Image.Emptied(id) && !s.Image.Draining(id) {
+			m := &pb.ConfigChanged{Set: []*pb.ConfigEntry{{Key: metadata.EmptiedKey, Value: "true"}}}
+			marks = append(marks, brokerConfigChanged(id, m, fmt.Sprintf("an operator has moved all replicas off broker %d", id)))
+		}
+	}
+	return marks
+}
+
+// endEmptied returns the records that end the marks of brokers which get a replica.
+func (s State) endEmptied(lists ...[]kafka.BrokerID) (records []*pb.Record) {
+	for _, id := range slices.Compact(sorted(slices.Concat(lists...))) {
+		if s.Image.Emptied(id) {
+			m := &pb.ConfigChanged{Removed: []string{metadata.EmptiedKey}}
+			records = append(records, brokerConfigChanged(id, m, fmt.Sprintf("broker %d gets a replica", id)))
+		}
+	}
+	return records
+}
+
+func brokerConfigChanged(id kafka.BrokerID, m *pb.ConfigChanged, reason string) *pb.Record {
+	r := metadata.BrokerConfig(id)
+	m.ResourceType, m.ResourceName = int32(r.Type), r.Name
+	return &pb.Record{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: m}}
+}
+
+// spared reports whether an emptied broker is the last choice for new partitions. It is not if
+// no other one could lead them.
+func (s State) spared(id kafka.BrokerID) bool {
+	if !s.Image.Emptied(id) {
+		return false
+	}
+	for b := range s.Image.Brokers() {
+		if !b.Fenced && !s.Image.Emptied(b.ID) && !s.Image.Cordoned(b.ID) {
+			return true
+		}
+	}
+	return false
+}

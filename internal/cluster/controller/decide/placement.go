@@ -1,0 +1,119 @@
+package decide
+
+import (
+	"cmp"
+	"encoding/binary"
+	"hash/fnv"
+	"maps"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// place assigns the replicas of partitions first to first+count-1. It keeps no state: the starting point is a hash of the topic ID,
+// so that small topics spread, too. Each live broker is the preferred leader of every n-th partition. For the other replicas, live
+// brokers come before others, then those in the racks used least. The order shifts with each round, so that the partitions of
+// one leader have followers on all brokers. Errors are Kafka's.
+func (s State) place(topic kafka.TopicID, first, count, replicationFactor int) ([][]kafka.BrokerID, error) {
+	refuse := func(format string, args ...any) error {
+		return kafka.ErrInvalidReplicationFactor.With("Unable to replicate the partition %d time(s): "+format,
+			append([]any{replicationFactor}, args...)...)
+	}
+	ring := s.ring()
+	if advice := metadata.CordonAdvice(s.cordoned()...); advice != "" {
+		if len(ring) < replicationFactor {
+			return nil, refuse("Only %d broker(s) take new replicas%s", len(ring), advice)
+		}
+		if ring[0].Fenced {
+			return nil, refuse("All brokers that take new replicas are currently fenced%s", advice)
+		}
+	}
+	if len(ring) < replicationFactor {
+		return nil, refuse("The target replication factor of %d cannot be reached because only %d broker(s) are registered.",
+			replicationFactor, len(ring))
+	}
+	if ring[0].Fenced {
+		return nil, refuse("All brokers are currently fenced.")
+	}
+	best := 1 // number of brokers as good as the first; only these become preferred leaders
+	for best < len(ring) && s.reluctance(ring[best]) == s.reluctance(ring[0]) {
+		best++
+	}
+	h := fnv.New64a()
+	h.Write(topic[:])
+	start := int(binary.BigEndian.Uint64(h.Sum(nil)) >> 33)
+	assignment := make([][]kafka.BrokerID, count)
+	for i := range assignment {
+		assignment[i] = s.replicasOf(ring, best, start, first+i, replicationFactor)
+	}
+	return assignment, nil
+}
+
+// ring returns the brokers that are not cordoned, live ones first, and neighbours in different racks where possible.
+func (s State) ring() []*metadata.Broker {
+	racks := map[string][]*metadata.Broker{}
+	for b := range s.Image.Brokers() {
+		if !s.Image.Cordoned(b.ID) {
+			racks[b.Rack] = append(racks[b.Rack], b)
+		}
+	}
+	var ring []*metadata.Broker
+	names := slices.Sorted(maps.Keys(racks))
+	for row, found := 0, true; found; row++ {
+		found = false
+		for _, name := range names {
+			if row < len(racks[name]) {
+				ring = append(ring, racks[name][row])
+				found = true
+			}
+		}
+	}
+	slices.SortStableFunc(ring, func(a, b *metadata.Broker) int { return cmp.Compare(s.reluctance(a), s.reluctance(b)) })
+	return ring
+}
+
+// reluctance ranks brokers for new partitions, the best first: those that are slow or shut down, then draining, then fenced ones.
+// Those that an operator has emptied are the last.
+func (s State) reluctance(b *metadata.Broker) int {
+	switch {
+	case s.spared(b.ID):
+		return 4
+	case b.Fenced:
+		return 3
+	case s.Image.Draining(b.ID):
+		return 2
+	case b.InControlledShutdown || b.Slow:
+		return 1
+	}
+	return 0
+}
+
+func (s State) replicasOf(ring []*metadata.Broker, live, start, partition, replicationFactor int) []kafka.BrokerID {
+	leader := (start + partition) % live
+	replicas := []kafka.BrokerID{ring[leader].ID}
+	used := map[string]int{ring[leader].Rack: 1}
+	// The other brokers in this partition's order of preference.
+	others := len(ring) - 1
+	round := (start + partition) / live
+	candidates := make([]*metadata.Broker, 0, others)
+	for k := range others {
+		candidates = append(candidates, ring[(leader+1+(round+k)%others)%len(ring)])
+	}
+	for len(replicas) < replicationFactor {
+		best := -1
+		for i, b := range candidates {
+			if b == nil {
+				continue
+			}
+			if best < 0 || cmp.Or(cmp.Compare(s.reluctance(b), s.reluctance(candidates[best])),
+				cmp.Compare(used[b.Rack], used[candidates[best].Rack])) < 0 {
+				best = i
+			}
+		}
+		replicas = append(replicas, candidates[best].ID)
+		used[candidates[best].Rack]++
+		candidates[best] = nil
+	}
+	return replicas
+}

@@ -1,0 +1,120 @@
+package decide
+
+import (
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// checkRegion refuses to begin or to end following by a change of the configuration where records could be lost: only an empty cluster can begin, and
+// Promote ends it.
+func (s State) checkRegion(c metadata.SetConfig) error {
+	after := func(key string) string {
+		value, named := c.Values[key]
+		switch {
+		case named && value != nil:
+			return *value
+		case named || c.Replace:
+			return ""
+		}
+		return s.Image.Config(c.Resource)[key]
+	}
+	follows := after(metadata.FollowsKey)
+	if c.Resource.Type != metadata.BrokerResource {
+		return nil
+	}
+	if c.Resource.Name != "" {
+		if follows != "" || after(metadata.PromoteKey) != "" {
+			return kafka.ErrInvalidConfig.With("a cluster follows another one as a whole: use `chronik region`")
+		}
+		return nil
+	}
+	if follows == "" && after(metadata.PromoteKey) != "" {
+		return kafka.ErrInvalidConfig.With("this cluster follows no other one, so that it cannot be promoted")
+	}
+	if follows == "" && after(metadata.DiscardsKey) != "" {
+		return kafka.ErrInvalidConfig.With("this cluster follows no other one, so that it has nothing to discard")
+	}
+	restores := after(metadata.RestoresKey) != ""
+	if restores != s.Image.Restores() && (!restores || s.Image.Follows() != "" || after(metadata.PromoteKey) == "" || follows != s.Image.BucketDirectory()) {
+		return kafka.ErrInvalidConfig.With("%s belongs to `chronik restore`", metadata.RestoresKey)
+	}
+	if follows == s.Image.Follows() || restores && s.Image.Level() >= metadata.RestoreLevel {
+		return nil
+	}
+	if s.Image.Level() < metadata.RegionLevel {
+		return kafka.ErrUnsupportedVersion.With("a cluster can follow another one from cluster level %d on, and this one is at level %d; "+
+			"run `chronik cluster upgrade` once all nodes run this release", metadata.RegionLevel, s.Image.Level())
+	}
+	for topic := range s.Image.Topics() {
+		switch {
+		case topic.Internal:
+		case s.Image.Follows() != "":
+			return kafka.ErrInvalidConfig.With("this cluster has topics of cluster %s: promote it with `chronik region promote`, or begin with empty nodes", s.Image.Follows())
+		default:
+			return kafka.ErrInvalidConfig.With("only an empty cluster can follow another one: this one has the topic %q", topic.Name)
+		}
+	}
+	if s.Image.Follows() == "" && s.Image.Tiers() {
+		return kafka.ErrInvalidConfig.With("only a new cluster can follow another one: this one has objects of deleted topics in the bucket")
+	}
+	return nil
+}
+
+// mirrorPartitions writes only what changes.
+func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
+	topic := s.Image.TopicByID(c.Topic)
+	switch {
+	case topic == nil:
+		return Decision{}, kafka.ErrUnknownTopicID.With("no topic has the ID %s", c.Topic)
+	case !s.Image.Mirrors(topic):
+		return Decision{}, kafka.ErrInvalidRequest.With("topic %q is not a copy of another cluster's", topic.Name)
+	}
+	var d Decision
+	for _, change := range c.Partitions {
+		p := topic.Partitions.At(change.Index)
+		if p == nil {
+			return Decision{}, kafka.ErrUnknownTopicOrPartition.With("topic %q has no partition %d", topic.Name, change.Index)
+		}
+		if change.Tier != nil && !change.Tier.Equal(p.Tier) {
+			if !validTier(*change.Tier) {
+				return Decision{}, kafka.ErrInvalidRequest.With("partition %s-%d: a tier cannot have %s", topic.Name, p.Index, change.Tier)
+			}
+			d.Records = append(d.Records, &pb.Record{
+				Reason: reasonOr(c.Reason, "tier of the followed cluster"),
+				Kind:   &pb.Record_TierChanged{TierChanged: &pb.TierChanged{TopicId: topic.ID[:], Index: p.Index, Tier: metadata.TierMessage(change.Tier)}},
+			})
+		}
+		if change.LeaderEpoch > p.LeaderEpoch {
+			d.Records = append(d.Records, &pb.Record{
+				Reason: reasonOr(c.Reason, "leader epoch of the followed cluster"),
+				Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
+					TopicId: topic.ID[:], Index: p.Index, LeaderEpoch: int32(change.LeaderEpoch)}},
+			})
+		}
+	}
+	return d, nil
+}
+
+// promote ends following. If it has ended already, an earlier attempt succeeded.
+func (s State) promote(c Promote) (Decision, error) {
+	all := metadata.Resource{Type: metadata.BrokerResource}
+	switch follows := s.Image.Follows(); {
+	case follows == "" && s.Image.BucketDirectory() == c.Directory:
+		return Decision{}, nil
+	case follows != c.Directory:
+		return Decision{}, kafka.ErrInvalidRequest.With("this cluster does not follow %s", c.Directory)
+	}
+	config := &pb.ConfigChanged{ResourceType: int32(all.Type), Set: []*pb.ConfigEntry{{Key: metadata.BucketDirectoryKey, Value: c.Directory}},
+		Removed: []string{metadata.FollowsKey}}
+	for _, key := range []string{metadata.PromoteKey, metadata.RestoresKey, metadata.DiscardsKey} {
+		if s.Image.Config(all)[key] != "" {
+			config.Removed = append(config.Removed, key)
+		}
+	}
+	const reason = "this cluster was promoted"
+	return Decision{Records: []*pb.Record{
+		{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: config}},
+		{Reason: reason, Kind: &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: metadata.PromotedEpochs}}},
+	}}, nil
+}

@@ -1,0 +1,182 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// BrokerState changes a broker's state and, in the same entry, its leaderships and in-sync sets. It is answered with whether it
+// changed anything.
+type BrokerState struct {
+	ID kafka.BrokerID
+	// Epoch is the registration to change, AnyEpoch for the current one. If the broker has registered again, nothing changes.
+	Epoch        kafka.BrokerEpoch
+	Fenced       Flag
+	ShuttingDown Flag
+	Slow         Flag
+	// Damaged are replicas of the broker that leave ISR and ELR.
+	Damaged []kafka.TopicPartition
+	Reason  string
+	// Stopped: the broker had announced its shutdown, so that its fencing is no reason for a warning.
+	Stopped bool
+}
+
+// AnyEpoch stands for the current registration.
+const AnyEpoch kafka.BrokerEpoch = -1
+
+// Flag changes a boolean, or keeps it.
+type Flag int8
+
+// The changes of a Flag.
+const (
+	Keep Flag = iota
+	Set
+	Clear
+)
+
+func (f Flag) apply(value *bool) {
+	if f != Keep {
+		*value = f == Set
+	}
+}
+
+func (s State) brokerState(c BrokerState) (Decision, error) {
+	b := s.Image.Broker(c.ID)
+	if b == nil {
+		return Decision{}, kafka.ErrBrokerIDNotRegistered.With("Broker ID %d is not currently registered", c.ID)
+	}
+	if c.Epoch != AnyEpoch && c.Epoch != b.Epoch {
+		return Decision{}, kafka.ErrStaleBrokerEpoch.With("broker %d has epoch %d, not %d", c.ID, b.Epoch, c.Epoch)
+	}
+	next := *b
+	c.Fenced.apply(&next.Fenced)
+	c.ShuttingDown.apply(&next.InControlledShutdown)
+	c.Slow.apply(&next.Slow)
+	if next.Fenced { // the broker reports both again when it returns
+		next.InControlledShutdown, next.Slow = false, false
+	}
+	record := &pb.Record{
+		Reason: reasonOr(c.Reason, fmt.Sprintf("broker %d %s", c.ID, stateName(&next))),
+		Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{
+			Id: int32(c.ID), Fenced: next.Fenced, InControlledShutdown: next.InControlledShutdown, Slow: next.Slow}},
+	}
+	different := !next.SameState(b)
+	if different {
+		s.Image, _ = s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{record}})
+	}
+	var d Decision
+	if different || next.InControlledShutdown {
+		d.Records = s.moved(&next, b.Fenced && !next.Fenced, record.GetReason())
+	}
+	d.Records = append(d.Records, s.dropDamaged(c.ID, c.Damaged, d.Records)...)
+	if different {
+		d.Records = append(d.Records, record)
+	}
+	wrote := len(d.Records) > 0
+	d.Answer = func(*metadata.Image) any { return wrote }
+	return d, nil
+}
+
+func stateName(b *metadata.Broker) string {
+	switch {
+	case b.Fenced:
+		return "fenced"
+	case b.InControlledShutdown:
+		return "shuts down"
+	case b.Slow:
+		return "has a slow or full disk"
+	}
+	return "unfenced"
+}
+
+// moved returns the changes of the broker's partitions after its state has changed in the image. It leaves in-sync sets or, if
+// it returns, is elected where there is no leader.
+func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Record {
+	leaves := b.Fenced || b.InControlledShutdown || b.Slow
+	var records []*pb.Record
+	for topic := range s.Image.Topics() {
+		for p := range topic.Partitions.All() {
+			inSync := leaves && slices.Contains(p.ISR, b.ID)
+			leaderless := returns && p.Leader == kafka.NoLeader && slices.Contains(p.Replicas, b.ID)
+			if !inSync && !leaderless {
+				continue
+			}
+			ch := change(topic, p, reason)
+			if inSync {
+				s.leaves(ch, b)
+			}
+			if p.Leader == b.ID || p.Leader == kafka.NoLeader {
+				ch.elect(s)
+			}
+			if r := ch.record(s.Image); r != nil {
+				records = append(records, r)
+			}
+		}
+	}
+	return records
+}
+
+// leaves removes the broker from the ISR. A slow one stays if acks=all would fail without it.
+func (s State) leaves(ch *partitionChange, b *metadata.Broker) {
+	if b.Fenced || b.InControlledShutdown {
+		ch.leave(b.ID)
+	} else {
+		ch.leaveIfEnough(s.Image, b.ID)
+	}
+}
+
+// dropDamaged removes damaged replicas from ISR and ELR. The last member of an ISR stays, and remains leader: its intact records
+// can still be read, and no other replica has them. Partitions that the records before already change are left to the next
+// heartbeat, because a second change would be computed on the same state.
+func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, before []*pb.Record) []*pb.Record {
+	if len(damaged) == 0 {
+		return nil
+	}
+	done := map[kafka.TopicPartition]bool{}
+	for _, r := range before {
+		if m := r.GetPartitionChanged(); m != nil {
+			done[kafka.TopicPartition{Topic: kafka.TopicID(m.GetTopicId()), Partition: m.GetIndex()}] = true
+		}
+	}
+	var records []*pb.Record
+	for _, tp := range damaged {
+		if !s.damageMatters(id, tp) || done[tp] {
+			continue
+		}
+		done[tp] = true
+		topic := s.Image.TopicByID(tp.Topic)
+		ch := change(topic, topic.Partitions.At(tp.Partition), fmt.Sprintf("the replica on broker %d is damaged", id))
+		ch.ineligible = []kafka.BrokerID{id}
+		s.replaceDamaged(ch, id)
+		if r := ch.record(s.Image); r != nil {
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+func (s State) replaceDamaged(ch *partitionChange, id kafka.BrokerID) {
+	others := without(ch.next.ISR, id)
+	if ch.fittest(s, others) != kafka.NoLeader {
+		ch.next.ISR = others
+	} else if eligible := ch.fittest(s, without(ch.old.ELR, id)); eligible != kafka.NoLeader && slices.Contains(ch.next.ISR, id) {
+		ch.next.ISR = []kafka.BrokerID{eligible} // it has all committed records and is intact
+	}
+	if ch.next.Leader == id || !slices.Contains(ch.next.ISR, ch.next.Leader) {
+		ch.elect(s)
+	}
+	ch.completeReassignment() // as in elect
+}
+
+// damageMatters reports whether the damaged replica is in the ISR or ELR, and another replica could replace it.
+func (s State) damageMatters(id kafka.BrokerID, tp kafka.TopicPartition) bool {
+	p := s.Image.Partition(tp)
+	if p == nil || len(p.Replicas) == 1 {
+		return false
+	}
+	return slices.Contains(p.ISR, id) && len(p.ISR)+len(p.ELR) > 1 || slices.Contains(p.ELR, id)
+}

@@ -1,0 +1,149 @@
+package decide
+
+import (
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// TierUnsupported returns the error of a cluster at a level below metadata.TierLevel.
+func TierUnsupported(at level.Level) error {
+	return kafka.ErrUnsupportedVersion.With("tiered storage exists from cluster level %d on, and the cluster is at level %d; "+
+		"run `chronik cluster upgrade` once all nodes run this release", metadata.TierLevel, at)
+}
+
+// changeTier is a compare-and-set on the leader epoch and the manifest. A change that the partition already has was committed by an earlier
+// attempt. NOT_CONTROLLER means that the leader has newer metadata than this controller.
+func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
+	if s.Image.Level() < metadata.TierLevel {
+		return Decision{}, TierUnsupported(s.Image.Level())
+	}
+	topic, p, err := s.find(c.Partition)
+	if err != nil {
+		return Decision{}, err
+	}
+	var old metadata.Tier
+	if p.Tier != nil {
+		old = *p.Tier
+	}
+	tier := c.Tier
+	tier.LeaderEpoch, tier.Generation = c.LeaderEpoch, old.Generation
+	if tier.Equal(p.Tier) {
+		return Decision{}, nil
+	}
+	refuse := func(e *kafka.Error, format string, args ...any) (Decision, error) {
+		return Decision{}, e.With("partition %s-%d: "+format, append([]any{topic.Name, p.Index}, args...)...)
+	}
+	switch {
+	case c.LeaderEpoch > p.LeaderEpoch:
+		return refuse(kafka.ErrNotController, "leader epoch %d is above the controller's %d", c.LeaderEpoch, p.LeaderEpoch)
+	case c.LeaderEpoch < p.LeaderEpoch:
+		return refuse(kafka.ErrFencedLeaderEpoch, "leader epoch %d is over, it is %d", c.LeaderEpoch, p.LeaderEpoch)
+	}
+	switch {
+	case c.Base != old.Manifest:
+		return refuse(kafka.ErrInvalidUpdateVersion, "the change is based on the manifest %x, the tier has %x; look again", c.Base, old.Manifest)
+	case tier.Start < old.Start, tier.End < old.End && (tier.Start != tier.End || tier.Manifest == old.Manifest):
+		return refuse(kafka.ErrInvalidUpdateVersion, "the tier has the offsets %d to %d and cannot change to %d to %d; look again", old.Start, old.End, tier.Start, tier.End)
+	case !validTier(tier):
+		return refuse(kafka.ErrInvalidRequest, "a tier cannot have %s", tier)
+	case tier.Manifest == old.Manifest && tier.End != old.End && tier.Start != tier.End: // an empty tier needs no objects
+		return refuse(kafka.ErrInvalidRequest, "an upload up to offset %d needs a manifest of its own", tier.End)
+	}
+	if tier.End < old.End {
+		tier.Generation++
+	}
+	return Decision{Records: []*pb.Record{{
+		Reason: reasonOr(c.Reason, "tier changed by the leader"),
+		Kind:   &pb.Record_TierChanged{TierChanged: &pb.TierChanged{TopicId: topic.ID[:], Index: p.Index, Tier: metadata.TierMessage(&tier)}},
+	}}}, nil
+}
+
+func validTier(t metadata.Tier) bool {
+	return t.Start >= 0 && t.Start <= t.End && t.Objects >= 0 && t.Bytes >= 0 && (t.Start == t.End || t.Manifest != [16]byte{})
+}
+
+// forgetTier ignores a tier that is not there: an earlier attempt succeeded.
+func (s State) forgetTier(c ForgetTier) (Decision, error) {
+	if s.Image.TopicByID(c.ID) != nil {
+		return Decision{}, kafka.ErrInvalidRequest.With("topic %q exists; its objects are in use", s.Image.TopicByID(c.ID).Name)
+	}
+	if !s.Image.HasDroppedTier(c.ID) {
+		return Decision{}, nil
+	}
+	if forks := s.Image.ForksOf(c.ID); len(forks) > 0 {
+		return Decision{}, kafka.ErrInvalidRequest.With("topic %q has records in the objects of the deleted topic %s", forks[0].Name, c.ID)
+	}
+	return Decision{Records: []*pb.Record{{
+		Reason: "the objects of a deleted topic are gone",
+		Kind:   &pb.Record_TierForgotten{TierForgotten: &pb.TierForgotten{TopicId: c.ID[:]}},
+	}}}, nil
+}
+
+// startWithTiers adds the tiers of a fork or a restored topic to its record. A partition begins in a leader epoch above those of its records, so
+// that epochs never fall along the log.
+func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) error {
+	switch {
+	case len(t.Tiers) == 0 && t.ForkOf.IsZero():
+		return nil
+	case s.Image.Level() < metadata.TierLevel:
+		return TierUnsupported(s.Image.Level())
+	case len(t.Tiers) != len(record.Partitions):
+		return kafka.ErrInvalidPartitions.With("topic %q: %d tiers for %d partitions", t.Name, len(t.Tiers), len(record.Partitions))
+	}
+	var source *metadata.Topic
+	if !t.ForkOf.IsZero() {
+		record.ForkOf = t.ForkOf[:]
+	}
+	if record.Shares = metadata.ShareMessages(t.Shares); record.ForkOf != nil && record.Shares == nil {
+		if source = s.Image.TopicByID(t.ForkOf); source == nil {
+			return kafka.ErrUnknownTopicID.With("topic %q: there is no topic with the ID %s to fork; it may have been deleted", t.Name, t.ForkOf)
+		}
+	}
+	ends := make([]kafka.Offset, len(t.Tiers))
+	for i, tier := range t.Tiers {
+		if !validTier(tier) {
+			return kafka.ErrInvalidRequest.With("topic %q, partition %d: a tier cannot have %s", t.Name, i, tier)
+		}
+		if source != nil && tier.Start < tier.End {
+			var old metadata.Tier
+			if p := source.Partitions.At(int32(i)); p != nil && p.Tier != nil {
+				old = *p.Tier
+			}
+			if tier.Start < old.Start || tier.End > old.End || tier.Generation != old.Generation {
+				return kafka.ErrInvalidUpdateVersion.With("topic %q, partition %d: the fork needs %s, the bucket now has %s of topic %q; look again",
+					t.Name, i, tier, old, source.Name)
+			}
+			tier.LeaderEpoch, tier.Generation = max(tier.LeaderEpoch, old.LeaderEpoch), 0
+		}
+		if tier == (metadata.Tier{}) {
+			continue
+		}
+		ends[i] = tier.End
+		record.Partitions[i].Tier = metadata.TierMessage(&tier)
+		record.Partitions[i].LeaderEpoch = int32(tier.LeaderEpoch) + 1
+	}
+	if source != nil {
+		record.Shares = metadata.ShareMessages(source.InheritedShares(ends))
+	}
+	return nil
+}
+
+// claimBucket ignores a claim that the image has: an earlier attempt succeeded.
+func (s State) claimBucket(c metadata.ClaimBucket) (Decision, error) {
+	if at := s.Image.Level(); at < metadata.ClaimLevel {
+		return Decision{}, kafka.ErrUnsupportedVersion.With("claims on the bucket exist from cluster level %d on, and the cluster is at level %d", metadata.ClaimLevel, at)
+	}
+	if _, ok := s.Image.Claim(c.Claim.ID); ok {
+		return Decision{}, nil
+	}
+	d := Decision{Records: []*pb.Record{{Reason: "claim on the bucket", Kind: &pb.Record_BucketClaimed{BucketClaimed: metadata.ClaimMessage(c.Claim)}}}}
+	if c.Forced {
+		d.Records = append(d.Records, &pb.Record{
+			Reason: "an operator claimed the bucket",
+			Kind:   &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: metadata.PromotedEpochs}},
+		})
+	}
+	return d, nil
+}

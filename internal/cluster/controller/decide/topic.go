@@ -1,0 +1,285 @@
+package decide
+
+import (
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// metadataTopic is the name of Kafka's metadata log. chronik has no such topic, and none may be created.
+const metadataTopic = "__cluster_metadata"
+
+// createTopics refuses single topics, never the whole command. Checks, their order and error codes are those of Kafka's
+// controller. A topic that exists with the requested ID counts as created: an earlier attempt succeeded.
+func (s State) createTopics(c CreateTopics) Decision {
+	results := make([]metadata.CreateTopicResult, len(c.Topics))
+	ids := make([]kafka.TopicID, len(c.Topics))
+	var d Decision
+	seen := map[string]int{}
+	total := 0
+	for _, t := range c.Topics {
+		seen[t.Name]++
+		total += s.partitionsAsked(t)
+	}
+	offset := s.Image.Offset() + 1
+	for i, t := range c.Topics {
+		ids[i] = t.ID
+		var err error
+		switch {
+		case seen[t.Name] > 1:
+			err = kafka.ErrInvalidRequest.With("Duplicate topic name.")
+		case total > s.Limits.PartitionsPerRequest:
+			err = kafka.ErrPolicyViolation.With("Excessively large number of partitions per request.")
+		default:
+			var record *pb.Record
+			if record, err = s.createTopic(t); record != nil {
+				records := append([]*pb.Record{record}, s.endEmptied(t.Assignment...)...)
+				d.Records = append(d.Records, records...)
+				if i+1 < len(c.Topics) { // the next topics are checked against this one, too
+					s.Image, _ = s.Image.Apply(offset, &pb.Entry{Records: records})
+				}
+			}
+		}
+		results[i].Err = err
+	}
+	d.Answer = func(img *metadata.Image) any {
+		for i := range results {
+			if results[i].Err == nil {
+				results[i].Topic = img.TopicByID(ids[i])
+			}
+		}
+		return results
+	}
+	return d
+}
+
+// partitionsAsked returns the number of partitions that the topic asks for; invalid numbers are refused later.
+func (s State) partitionsAsked(t metadata.CreateTopic) int {
+	switch {
+	case t.Assignment != nil:
+		return len(t.Assignment)
+	case t.Partitions == -1:
+		return int(s.Defaults.Partitions)
+	}
+	return max(0, int(t.Partitions))
+}
+
+// createTopic returns nil if an earlier attempt has created the topic.
+func (s State) createTopic(t metadata.CreateTopic) (*pb.Record, error) {
+	if t.Name == metadataTopic {
+		return nil, kafka.ErrInvalidRequest.With("Creation of internal topic %s is prohibited.", metadataTopic)
+	}
+	if err := kafka.CheckTopicName(t.Name); err != nil {
+		return nil, err
+	}
+	if existing := s.Image.Topic(t.Name); existing != nil {
+		if existing.ID == t.ID {
+			return nil, nil
+		}
+		return nil, kafka.ErrTopicAlreadyExists.With("Topic '%s' already exists.", t.Name)
+	}
+	if other := s.Image.Collision(t.Name); other != "" {
+		return nil, kafka.ErrInvalidTopic.With("Topic '%s' collides with existing topic: %s", t.Name, other)
+	}
+	if t.ID.IsZero() || s.Image.TopicByID(t.ID) != nil {
+		return nil, kafka.ErrInvalidRequest.With("topic %q: its new ID %s is unset or taken by another topic", t.Name, t.ID)
+	}
+	if s.Image.WasDeleted(t.ID) || s.Image.HasDroppedTier(t.ID) {
+		return nil, kafka.ErrInvalidRequest.With("topic %q was created with this ID, %s, and deleted since; create it with another ID", t.Name, t.ID)
+	}
+	for key, value := range t.Config {
+		if err := s.checkConfig(key, value); err != nil {
+			return nil, err
+		}
+	}
+	assignment, err := s.assignment(t)
+	if err != nil {
+		return nil, err
+	}
+	if n := s.Image.PartitionCount() + len(assignment); n > s.Limits.Partitions {
+		return nil, kafka.ErrPolicyViolation.With("topic %q would raise the cluster to %d partitions, the limit is %d",
+			t.Name, n, s.Limits.Partitions)
+	}
+	record := &pb.TopicCreated{
+		Name:     t.Name,
+		Id:       t.ID[:],
+		Internal: t.Internal,
+		Config:   metadata.ConfigEntries(t.Config),
+	}
+	for _, replicas := range assignment {
+		record.Partitions = append(record.Partitions, s.newPartition(replicas, t.Assignment != nil))
+	}
+	if err := s.startWithTiers(t, record); err != nil {
+		return nil, err
+	}
+	return &pb.Record{
+		Reason: reasonOr(t.Reason, "topic created"),
+		Kind:   &pb.Record_TopicCreated{TopicCreated: record},
+	}, nil
+}
+
+// assignment returns the replicas of each partition of a new topic.
+func (s State) assignment(t metadata.CreateTopic) ([][]kafka.BrokerID, error) {
+	if t.Assignment != nil {
+		if t.ReplicationFactor != -1 {
+			return nil, kafka.ErrInvalidRequest.With(
+				"A manual partition assignment was specified, but replication factor was not set to -1.")
+		}
+		if t.Partitions != -1 {
+			return nil, kafka.ErrInvalidRequest.With(
+				"A manual partition assignment was specified, but numPartitions was not set to -1.")
+		}
+		if len(t.Assignment) == 0 {
+			return nil, kafka.ErrInvalidPartitions.With("Number of partitions was set to an invalid non-positive value.")
+		}
+		return t.Assignment, s.checkAssignment(t.Assignment, 0, len(t.Assignment[0]))
+	}
+	if t.ReplicationFactor < -1 || t.ReplicationFactor == 0 {
+		return nil, kafka.ErrInvalidReplicationFactor.With(
+			"Replication factor must be larger than 0, or -1 to use the default value.")
+	}
+	if t.Partitions < -1 || t.Partitions == 0 {
+		return nil, kafka.ErrInvalidPartitions.With("Number of partitions was set to an invalid non-positive value.")
+	}
+	replicationFactor := t.ReplicationFactor
+	if replicationFactor == -1 {
+		replicationFactor = s.Defaults.ReplicationFactor
+	}
+	if replicationFactor <= 0 {
+		replicationFactor = s.Image.DefaultReplicationFactor()
+	}
+	return s.place(t.ID, 0, s.partitionsAsked(t), int(replicationFactor))
+}
+
+// checkAssignment checks the requested replicas of the partitions from first on.
+func (s State) checkAssignment(assignment [][]kafka.BrokerID, first, replicationFactor int) error {
+	for i, replicas := range assignment {
+		if err := s.checkReplicas(replicas, nil, nil); err != nil {
+			return err
+		}
+		if len(replicas) != replicationFactor {
+			return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes a partition with %d "+
+				"replica(s), but this is not consistent with previous partitions, which have %d replica(s).",
+				len(replicas), replicationFactor)
+		}
+		if !s.anyLive(replicas) {
+			return kafka.ErrInvalidReplicaAssignment.With("All brokers specified in the manual partition assignment for "+
+				"partition %d are fenced or in controlled shutdown.", first+i)
+		}
+	}
+	return nil
+}
+
+// checkReplicas checks the requested replicas of a partition; has are its present ones, and keeps those that no move removes. One of these may
+// stay on a broker that was removed, because others may have to be replaced first.
+func (s State) checkReplicas(replicas, has, keeps []kafka.BrokerID) error {
+	if len(replicas) == 0 {
+		return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes an empty replica list.")
+	}
+	seen := map[kafka.BrokerID]bool{}
+	for _, id := range replicas {
+		if s.Image.Broker(id) == nil && !slices.Contains(keeps, id) {
+			return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes broker %d, "+
+				"but no such broker is registered.", id)
+		}
+		if seen[id] {
+			return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes the broker %d "+
+				"more than once.", id)
+		}
+		seen[id] = true
+	}
+	return s.checkCordons(replicas, has)
+}
+
+func (s State) anyLive(ids []kafka.BrokerID) bool {
+	for _, id := range ids {
+		if s.live(id) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s State) deleteTopic(c DeleteTopic) (Decision, error) {
+	if s.Image.TopicByID(c.ID) == nil {
+		return Decision{}, kafka.ErrUnknownTopicID.With("no topic has the ID %s; it may have been deleted already", c.ID)
+	}
+	return Decision{Records: []*pb.Record{{
+		Reason: reasonOr(c.Reason, "topic deleted"),
+		Kind:   &pb.Record_TopicDeleted{TopicDeleted: &pb.TopicDeleted{Id: c.ID[:]}},
+	}}}, nil
+}
+
+func (s State) createPartitions(c metadata.CreatePartitions) (Decision, error) {
+	topic := s.Image.Topic(c.Topic)
+	if topic == nil {
+		return Decision{}, kafka.ErrUnknownTopicOrPartition.With("there is no topic %q", c.Topic)
+	}
+	count := topic.Partitions.Len()
+	more := int(c.Count) - count
+	switch {
+	case more == 0:
+		return Decision{}, kafka.ErrInvalidPartitions.With("Topic already has %d partition(s).", count)
+	case more < 0:
+		return Decision{}, kafka.ErrInvalidPartitions.With("The topic %s currently has %d partition(s); %d would not be an increase.",
+			c.Topic, count, c.Count)
+	case more > s.Limits.PartitionsPerRequest:
+		return Decision{}, kafka.ErrPolicyViolation.With("Excessively large number of partitions per request.")
+	case s.Image.PartitionCount()+more > s.Limits.Partitions:
+		return Decision{}, kafka.ErrPolicyViolation.With("%d more partitions of topic %q would raise the cluster to %d partitions, the limit is %d",
+			more, c.Topic, s.Image.PartitionCount()+more, s.Limits.Partitions)
+	}
+	replicationFactor := topic.Partitions.At(0).ReplicationFactor()
+	assignment := c.Assignment
+	var err error
+	switch {
+	case assignment == nil:
+		assignment, err = s.place(topic.ID, count, more, replicationFactor)
+	case len(assignment) != more:
+		err = kafka.ErrInvalidReplicaAssignment.With("Attempted to add %d additional partition(s), but only %d assignment(s) were specified.",
+			more, len(assignment))
+	default:
+		err = s.checkAssignment(assignment, count, replicationFactor)
+	}
+	if err != nil {
+		return Decision{}, err
+	}
+	var d Decision
+	for i, replicas := range assignment {
+		d.Records = append(d.Records, &pb.Record{
+			Reason: reasonOr(c.Reason, "partitions added"),
+			Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
+				TopicId: topic.ID[:],
+				Index:   int32(count + i),
+				Whole:   s.newPartition(replicas, c.Assignment != nil),
+			}},
+		})
+	}
+	d.Records = append(d.Records, s.endEmptied(c.Assignment...)...)
+	return d, nil
+}
+
+// newPartition returns a partition without records. Its ISR consists of the live replicas; slow ones and those that shut down
+// are left out if there are better ones. placed says that an operator has chosen the replicas.
+func (s State) newPartition(replicas []kafka.BrokerID, placed bool) *pb.Partition {
+	p := &metadata.Partition{Replicas: replicas, Leader: kafka.NoLeader}
+	if placed && s.marksPlaced() {
+		p.PlacedFrom = replicas
+	}
+	best := unfit
+	for _, id := range replicas {
+		best = min(best, s.fitness(id))
+	}
+	for _, id := range replicas {
+		if best != unfit && s.fitness(id) == best {
+			if p.Leader == kafka.NoLeader {
+				p.Leader = id
+			}
+			p.ISR = append(p.ISR, id)
+		}
+	}
+	p.ISR = sorted(p.ISR)
+	return metadata.PartitionMessage(p)
+}

@@ -1,0 +1,67 @@
+package controller
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/peer"
+)
+
+// FirstUser is the user that a new cluster is formed with. It is a super user from the first record on, so that there is never a cluster with access
+// control that nobody can use.
+type FirstUser struct {
+	Name string
+	// Credentials returns the user's credentials. Only the node that forms the cluster calls it.
+	Credentials func() ([]metadata.ScramChange, error)
+}
+
+// addTo adds the user to a formation. A nil user changes nothing.
+func (u *FirstUser) addTo(formation *pb.ClusterFormed) error {
+	if u == nil {
+		return nil
+	}
+	if at := level.Level(formation.GetLevel()); at < decide.SuperUsersLevel {
+		return fmt.Errorf("a cluster can be formed with the user %s from level %d on, and this one would be at level %d", u.Name, decide.SuperUsersLevel, at)
+	}
+	credentials, err := u.Credentials()
+	if err != nil {
+		return fmt.Errorf("form the cluster with the user %s: %w", u.Name, err)
+	}
+	for _, c := range credentials {
+		formation.Users = append(formation.Users, metadata.ScramMessage(c.User, c.Credential))
+	}
+	formation.SuperUsers = "User:" + u.Name
+	return nil
+}
+
+// in reports whether a formation has the user.
+func (u *FirstUser) in(formation *pb.ClusterFormed) bool {
+	return u == nil || formation.GetSuperUsers() == "User:"+u.Name
+}
+
+// formedWith reports whether a node is a voter of the formation, with the same data directory.
+func formedWith(formation *pb.ClusterFormed, node peer.Identity) bool {
+	return slices.ContainsFunc(formation.GetVoters(), func(v *pb.Voter) bool {
+		return v.GetId() == int32(node.Broker) && bytes.Equal(v.GetDirectory(), node.Directory[:])
+	})
+}
+
+// firstUsers completes the formation in the answer to a voter of it. Only the first image has them as they were.
+func firstUsers(img *metadata.Image, formation *pb.ClusterFormed) (missing bool) {
+	if !img.FormedWithUsers() {
+		return false
+	}
+	if img.Offset() > 1 {
+		return true
+	}
+	for u, c := range img.ScramCredentials() {
+		formation.Users = append(formation.Users, metadata.ScramMessage(u, c))
+	}
+	formation.SuperUsers = img.Config(metadata.Resource{Type: metadata.BrokerResource})[metadata.SuperUsersKey]
+	return false
+}

@@ -1,0 +1,155 @@
+package controller
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	raftpb "go.etcd.io/raft/v3/raftpb"
+
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// RaftID derives a node's Raft ID from the random ID of its data directory. A node with a wiped disk therefore returns as another
+// Raft member, and no Raft ID is reused.
+func RaftID(directory [16]byte) uint64 {
+	sum := sha256.Sum256(directory[:])
+	id := binary.BigEndian.Uint64(sum[:8])
+	// 0 means no node, and Raft uses the highest IDs itself (LocalAppendThread, LocalApplyThread).
+	return max(1, id&^(1<<63))
+}
+
+// NewClusterID returns a random cluster ID in Kafka's form: 16 bytes in URL-safe base64.
+func NewClusterID() string {
+	var b [16]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return base64.RawURLEncoding.EncodeToString(b[:])
+}
+
+// newSecret returns random bytes for the cluster's secret, nil if it has one.
+func newSecret(img *metadata.Image) []byte {
+	if img.Secret() != nil {
+		return nil
+	}
+	secret := make([]byte, metadata.SecretBytes)
+	_, _ = rand.Read(secret) // never fails
+	return secret
+}
+
+// formAlone returns the formation of a cluster of this node.
+func (o *Options) formAlone() (*pb.ClusterFormed, error) {
+	clusterID, voters := o.ClusterID, o.voters
+	if clusterID == "" {
+		clusterID = NewClusterID()
+	}
+	if voters == nil {
+		voters = []metadata.Voter{{ID: o.NodeID, Directory: o.Directory, Address: o.ClusterAddress}}
+	}
+	formation := &pb.ClusterFormed{ClusterId: clusterID, Voters: metadata.VoterMessages(voters), Level: int32(o.Release.Highest)}
+	return formation, o.FirstUser.addTo(formation)
+}
+
+// firstState returns the first state of a cluster: a snapshot at index 1 with the cluster's ID, level, voters and first user, the same on all voters.
+// No election takes place in its term, 1.
+func firstState(formation *pb.ClusterFormed) *recovered {
+	img, _ := metadata.Empty().Apply(1, &pb.Entry{Term: 1, Records: []*pb.Record{{
+		Reason: "cluster formed",
+		Kind:   &pb.Record_ClusterFormed{ClusterFormed: formation},
+	}}})
+	confState := &raftpb.ConfState{}
+	for _, v := range img.Formation() {
+		confState.Voters = append(confState.Voters, RaftID(v.Directory))
+	}
+	slices.Sort(confState.Voters)
+	index, term := uint64(1), uint64(1)
+	return &recovered{
+		image:     img,
+		meta:      &raftpb.SnapshotMetadata{Index: &index, Term: &term, ConfState: confState},
+		hardState: &raftpb.HardState{Term: &term, Commit: &index},
+	}
+}
+
+// joining returns the state of a node that will receive its metadata from others. It keeps term and vote of an earlier process that
+// received none, but not its commit index.
+func joining(earlier *raftpb.HardState) *recovered {
+	hardState := &raftpb.HardState{}
+	if earlier != nil {
+		hardState.Term, hardState.Vote = earlier.Term, earlier.Vote
+	}
+	return &recovered{image: metadata.Empty(), meta: &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{}}, hardState: hardState}
+}
+
+// readMetadata recovers the metadata WAL of a node that is not running.
+func readMetadata(o *Options) (*recovered, error) {
+	j, r, err := openJournal(o, func(int64) {}, func(error) {})
+	if err != nil {
+		return nil, err
+	}
+	return r, j.close()
+}
+
+// writeFormation writes the first state of a cluster durably to an empty metadata WAL.
+func writeFormation(o *Options, formation *pb.ClusterFormed) error {
+	var mu sync.Mutex
+	changed := sync.NewCond(&mu)
+	var durable int64
+	var failure error
+	j, r, err := openJournal(o, func(count int64) {
+		mu.Lock()
+		defer mu.Unlock()
+		durable = max(durable, count)
+		changed.Broadcast()
+	}, func(err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		failure = err
+		changed.Broadcast()
+	})
+	if err != nil {
+		return err
+	}
+	if r.image != nil {
+		return errors.Join(fmt.Errorf("the metadata WAL in %s is not empty", o.Dir), j.close())
+	}
+	written := int64(0)
+	err = appendFormation(firstState(formation), func(payload []byte) error {
+		written++
+		_, err := j.write(payload)
+		return err
+	})
+	if err == nil {
+		mu.Lock()
+		for durable < written && failure == nil {
+			changed.Wait()
+		}
+		err = failure
+		mu.Unlock()
+	}
+	if err = errors.Join(err, j.close()); err != nil {
+		return fmt.Errorf("write the formation to the metadata WAL: %w", err)
+	}
+	return nil
+}
+
+// appendFormation writes the payloads of the first snapshot.
+func appendFormation(r *recovered, write func(payload []byte) error) error {
+	payload, err := appendSnapshotBegin(nil, 0, r.meta, r.hardState)
+	if err != nil {
+		return err
+	}
+	if err := write(payload); err != nil {
+		return err
+	}
+	for chunk := range r.image.Snapshot() {
+		if err := write(appendSnapshotChunk(nil, r.meta.GetIndex(), chunk)); err != nil {
+			return err
+		}
+	}
+	return write(appendSnapshotEnd(nil, r.meta.GetIndex()))
+}

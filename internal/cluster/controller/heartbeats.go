@@ -1,0 +1,379 @@
+package controller
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+)
+
+// confirmRetry is the time after which an unanswered round of confirmation is repeated.
+const confirmRetry = 300 * time.Millisecond
+
+// Heartbeat sends a broker's heartbeat to the controller and returns the answer once this node has applied the metadata that it
+// depends on. It does not retry. NOT_CONTROLLER and REQUEST_TIMED_OUT mean that the heartbeat may not have arrived,
+// STALE_BROKER_EPOCH that another process has registered as the broker, BROKER_ID_NOT_REGISTERED that the broker was removed.
+func (c *Controller) Heartbeat(ctx context.Context, hb metadata.Heartbeat) (metadata.HeartbeatAnswer, error) {
+	if len(hb.Damaged) > metadata.DamagedPartitionsMax {
+		hb.Damaged = hb.Damaged[:metadata.DamagedPartitionsMax]
+	}
+	a, outcome := c.try(ctx, Command{Command: hb})
+	if outcome != done {
+		return metadata.HeartbeatAnswer{}, a.Err
+	}
+	answer, ok := a.Value.(metadata.HeartbeatAnswer)
+	if !ok && a.Err == nil {
+		return metadata.HeartbeatAnswer{}, kafka.ErrUnknownServerError.With("the controller answered a heartbeat with %T", a.Value)
+	}
+	return answer, a.Err
+}
+
+// SyncAge returns how long the current sync of the metadata WAL has been running, 0 if none is.
+func (c *Controller) SyncAge() time.Duration { return c.loop.journal.syncAge() }
+
+// processDied reports the proof that a process is dead: its connection closed, and a new one was refused or answered by another
+// incarnation. cause is for people. It does not block.
+func (c *Controller) processDied(id kafka.BrokerID, incarnation [16]byte, cause string) {
+	c.inbox.post(func() {
+		l := c.loop
+		l.enqueueOwn(l.liveness.ProcessDied(l.o.Clock.Now(), l.newest(), id, incarnation, cause))
+	})
+}
+
+// processAlive reports a new connection to a process. It does not block.
+func (c *Controller) processAlive(id kafka.BrokerID, incarnation [16]byte) {
+	c.inbox.post(func() { c.loop.liveness.ProcessAlive(id, incarnation) })
+}
+
+// confirmations are the answers that wait until a quorum has confirmed this node's leadership, in a round of Raft's ReadIndex that
+// began after the request arrived. Without it, a leader that is cut off would grant leases while its successor fences, or answer
+// from outdated metadata.
+type confirmations struct {
+	early      []*call // heartbeats that arrived before this leader knew what is committed
+	previous   uint64  // Raft ID of the previous leader; 0 if unknown
+	monitoring uint64  // the term in which this leader began to monitor brokers
+	heartbeats []*waitingHeartbeat
+	answers    []*waitingAnswer
+	round      uint64 // the last one begun
+	confirmed  uint64 // the last one confirmed
+	began      time.Time
+}
+
+type waitingHeartbeat struct {
+	call  *call
+	hb    metadata.Heartbeat
+	round uint64 // that confirms it; 0 until it begins
+	// counts: the heartbeat came from the broker itself, so that its answer may grant a lease.
+	counts bool
+}
+
+// waitingAnswer is the answer to a command that writes nothing: a refusal, or the success of an earlier attempt.
+type waitingAnswer struct {
+	call   *call
+	result result
+	round  uint64 // that confirms it; 0 until it begins
+}
+
+// newest returns the image with all proposals.
+func (l *loop) newest() *metadata.Image {
+	if l.commands.speculative != nil {
+		return l.commands.speculative
+	}
+	return l.image
+}
+
+// monitors reports whether this node leads and monitors the brokers.
+func (l *loop) monitors() bool {
+	return l.leading != 0 && l.imageTerm == l.leading && l.confirm.monitoring == l.leading
+}
+
+// startMonitoring begins to monitor the brokers as soon as this leader knows what is committed. It fences brokers that are known to
+// be dead and handles heartbeats that arrived too early.
+func (l *loop) startMonitoring() {
+	if l.leading == 0 || l.imageTerm != l.leading || l.confirm.monitoring == l.leading {
+		return
+	}
+	l.confirm.monitoring = l.leading
+	previous, heard := kafka.NoLeader, time.Time{}
+	if l.confirm.previous != raft.None {
+		previous = brokerOf(l.image, l.confirm.previous)
+	}
+	if previous != kafka.NoLeader && l.o.LastHeard != nil {
+		heard = l.o.LastHeard(previous)
+	}
+	l.liveness.Elected(l.o.Clock.Now(), l.image, previous, heard)
+	l.checkBrokers(0)
+	early := l.confirm.early
+	l.confirm.early = nil
+	for _, c := range early {
+		l.takeHeartbeat(c)
+	}
+}
+
+// takeHeartbeat handles a heartbeat on the leader. Several of one process may wait for their answers: those far away send the next one before a
+// quorum can confirm the leadership.
+func (l *loop) takeHeartbeat(c *call) {
+	hb := c.command.(metadata.Heartbeat)
+	hb.Damaged = hb.Damaged[:min(len(hb.Damaged), metadata.DamagedPartitionsMax)]
+	w := &waitingHeartbeat{call: c, hb: hb}
+	var commands []any
+	if !c.validateOnly {
+		var err error
+		commands, err = l.liveness.Heartbeat(l.o.Clock.Now(), l.newest(), hb)
+		w.counts = err == nil
+	}
+	l.confirm.heartbeats = append(l.confirm.heartbeats, w)
+	l.enqueueOwn(commands)
+}
+
+// heartbeatResult returns the answer to a confirmed heartbeat. Errors carry no offset, because a removed broker cannot apply it.
+//
+// A broker that receives nothing from the controller sends its heartbeat through another node, to learn whether it was removed. Such a
+// heartbeat grants no lease, because the controller may be unable to reach the broker.
+func (l *loop) heartbeatResult(w *waitingHeartbeat) result {
+	answer, err := l.liveness.Answer(l.image, l.newest(), w.hb)
+	if err == nil && !w.counts {
+		err = kafka.ErrNotController.With("broker %d is registered, but must send heartbeats to the controller itself", w.hb.Broker)
+	}
+	if err != nil {
+		return result{err: err}
+	}
+	answer.Term = l.leading
+	return result{value: answer, offset: answer.Offset}
+}
+
+// enqueueOwn queues commands of Liveness before all others.
+func (l *loop) enqueueOwn(commands []any) {
+	if len(commands) == 0 {
+		return
+	}
+	var first []*call
+	for _, c := range commands {
+		first = append(first, &call{ctx: context.Background(), command: c, local: true, notify: func(r result) { l.ownDone(c, r) }})
+	}
+	l.commands.queue = slices.Concat(first, l.commands.queue)
+}
+
+// ownDone receives the result of a command of Liveness.
+func (l *loop) ownDone(command any, r result) {
+	l.liveness.Done(l.o.Clock.Now(), command, r.value, r.offset, r.err)
+	if r.err != nil {
+		l.o.Logger.Debug("broker state not changed", "error", r.err)
+		return
+	}
+	switch c := command.(type) {
+	case decide.BrokerState:
+		if changed, _ := r.value.(bool); changed {
+			l.logState(c)
+		}
+	case decide.AddReplicas:
+		if n, _ := r.value.(int); n > 0 {
+			l.o.Logger.Info("replicas added to internal topics", "partitions", n, "brokers", c.Settled)
+		}
+	}
+}
+
+func (l *loop) logState(c decide.BrokerState) {
+	level, message, attributes := slog.LevelWarn, "broker changed its state", []any{"broker", c.ID, "reason", c.Reason}
+	switch {
+	case c.Fenced == decide.Set:
+		message = "broker fenced; other brokers lead its partitions where possible"
+		if c.Stopped {
+			level = slog.LevelInfo
+		}
+	case len(c.Damaged) > 0 && c.Fenced == decide.Keep:
+		message = "broker reported damaged replicas; others take their place where possible"
+		attributes = append(attributes, "replicas", len(c.Damaged))
+	case c.Slow == decide.Set:
+		message = "broker has a slow or full disk; other brokers lead its partitions where possible"
+	default:
+		level = slog.LevelInfo
+	}
+	l.o.Logger.Log(context.Background(), level, message, attributes...)
+}
+
+// confirmedRound records Raft's answer to a round of confirmation. It returns false for other answers.
+func (l *loop) confirmedRound(rs raft.ReadState) bool {
+	if len(rs.RequestCtx) != 9 || rs.RequestCtx[0] != 'h' {
+		return false
+	}
+	l.confirm.confirmed = max(l.confirm.confirmed, binary.BigEndian.Uint64(rs.RequestCtx[1:]))
+	return true
+}
+
+// serveConfirmations begins a round if one is needed, and sends the confirmed answers.
+func (l *loop) serveConfirmations() {
+	b := &l.confirm
+	if !l.monitors() || len(b.heartbeats)+len(b.answers) == 0 {
+		return
+	}
+	now := l.o.Clock.Now()
+	idle := b.confirmed == b.round || now.Sub(b.began) >= confirmRetry
+	var rounds []*uint64
+	for _, w := range b.heartbeats {
+		rounds = append(rounds, &w.round)
+	}
+	for _, w := range b.answers {
+		rounds = append(rounds, &w.round)
+	}
+	if idle && slices.ContainsFunc(rounds, func(r *uint64) bool { return *r == 0 || *r > b.confirmed }) {
+		b.round++
+		b.began = now
+		for _, r := range rounds {
+			if *r == 0 {
+				*r = b.round
+			}
+		}
+		l.node.ReadIndex(binary.BigEndian.AppendUint64([]byte{'h'}, b.round))
+		l.ready()
+	}
+	b.heartbeats = slices.DeleteFunc(b.heartbeats, func(w *waitingHeartbeat) bool {
+		if w.call.ctx.Err() != nil {
+			return true
+		}
+		if !b.isConfirmed(w.round) || l.liveness.Pending(w.hb.Broker) || !l.mayGrant() {
+			return false
+		}
+		w.call.answer(l.heartbeatResult(w))
+		return true
+	})
+	b.answers = slices.DeleteFunc(b.answers, func(w *waitingAnswer) bool {
+		if !b.isConfirmed(w.round) {
+			return w.call.ctx.Err() != nil
+		}
+		w.call.answer(w.result)
+		return true
+	})
+}
+
+// awaitConfirmation queues the answers of commands that write nothing. Liveness needs no confirmation for its own.
+func (l *loop) awaitConfirmation(p *proposal) {
+	for i, c := range p.calls {
+		if c.notify != nil {
+			c.answer(p.results[i])
+			continue
+		}
+		l.confirm.answers = append(l.confirm.answers, &waitingAnswer{call: c, result: p.results[i]})
+	}
+}
+
+func (b *confirmations) isConfirmed(round uint64) bool { return round != 0 && round <= b.confirmed }
+
+// mayGrant is false while the leadership is being handed over, because this node cannot know when it ends.
+func (l *loop) mayGrant() bool { return l.node.BasicStatus().LeadTransferee == raft.None }
+
+// leadershipChanged resets what belongs to one leadership. previous is the Raft ID of the previous leader, 0 if unknown.
+func (l *loop) leadershipChanged(previous uint64) {
+	l.requeueUnconfirmed()
+	l.refuseHeartbeats(kafka.ErrNotController.With("the controller lost its leadership"))
+	l.confirm = confirmations{round: l.confirm.round, confirmed: l.confirm.round, previous: previous}
+	l.liveness.Deposed()
+	l.member = membership{followed: l.member.followed} // proposals may be lost
+	if l.leading == 0 {
+		return
+	}
+	l.commands.queue = slices.DeleteFunc(l.commands.queue, func(c *call) bool {
+		_, ok := c.command.(metadata.Heartbeat)
+		if ok {
+			l.confirm.early = append(l.confirm.early, c)
+		}
+		return ok
+	})
+}
+
+// requeueUnconfirmed queues commands whose answers are unconfirmed again, because they have had no effect and the next leader can
+// decide them. Commands of Liveness are dropped.
+func (l *loop) requeueUnconfirmed() {
+	var queue []*call
+	for _, w := range l.confirm.answers {
+		queue = append(queue, w.call)
+	}
+	l.confirm.answers = nil
+	for _, c := range l.commands.queue {
+		if c.notify == nil {
+			queue = append(queue, c)
+		}
+	}
+	l.commands.queue = queue
+}
+
+// checkBrokers runs with each tick. A controller with a slow disk hands over its leadership first, because its decisions would wait
+// for the disk. late is the delay of the loop.
+//
+// The votes of other nodes can elect one whose disk hangs or is full. Until its first entry is on the disk, it neither decides anything nor hears
+// from the brokers; it hands over to a voter that has the entry.
+func (l *loop) checkBrokers(late time.Duration) {
+	if l.leading == 0 {
+		return
+	}
+	now := l.o.Clock.Now()
+	age := l.journal.syncAge()
+	switch {
+	case l.monitors():
+	case l.overtaken():
+		age = l.writeAge()
+	default: // the other disks may be as slow
+		age = 0
+	}
+	if l.liveness.ShouldHandOver(now, l.newest(), l.o.NodeID, age) && l.mayGrant() {
+		l.relinquish(fmt.Sprintf("a write to this node's disk takes %v already", age.Round(time.Millisecond)))
+	}
+	if l.monitors() {
+		l.enqueueOwn(l.liveness.Tick(now, l.newest(), late))
+	}
+}
+
+// receive queues a call. Heartbeats are handled at once, while commands may wait for the disk.
+func (l *loop) receive(c *call) {
+	_, heartbeat := c.command.(metadata.Heartbeat)
+	switch {
+	case heartbeat && l.err == nil && l.monitors():
+		l.takeHeartbeat(c)
+	case heartbeat && l.err == nil && l.leading != 0:
+		l.confirm.early = append(l.confirm.early, c)
+	default:
+		l.commands.queue = append(l.commands.queue, c)
+	}
+}
+
+// refuseHeartbeats fails all calls that wait for a confirmation.
+func (l *loop) refuseHeartbeats(err error) {
+	for _, c := range l.confirm.early {
+		c.answer(result{err: err})
+	}
+	for _, w := range l.confirm.heartbeats {
+		w.call.answer(result{err: err})
+	}
+	for _, w := range l.confirm.answers {
+		w.call.answer(result{err: err})
+	}
+	l.confirm.early, l.confirm.heartbeats, l.confirm.answers = nil, nil, nil
+}
+
+// decideOn decides a command on an image.
+func (l *loop) decideOn(img *metadata.Image, command any) (decide.Decision, error) {
+	s := decide.State{Image: img, Defaults: l.o.Defaults, Limits: l.o.Limits, Damaged: l.liveness.Damaged()}
+	switch c := command.(type) {
+	case metadata.ChangeVoter:
+		changing := uint64(l.image.Offset()) < l.member.proposed || len(l.confState.GetVotersOutgoing()) > 0
+		return changeVoter(img, l.confState, l.caughtUp(), changing, c)
+	case describeQuorum:
+		q := l.quorum()
+		return decide.Decision{Answer: func(*metadata.Image) any { return q }}, nil
+	case metadata.RegisterBroker:
+		s.Leased, s.Secret = l.liveness.Leased(l.o.Clock.Now()), newSecret(img)
+	case decide.AddReplicas:
+		s.Lost = l.lost()
+	case decide.RaiseLevel:
+		s.Releases, s.Secret = l.o.releases(img), newSecret(img)
+	}
+	return s.Decide(command)
+}

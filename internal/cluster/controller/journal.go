@@ -1,0 +1,203 @@
+package controller
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	raftpb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/storage/wal"
+)
+
+// Options of the metadata WAL. Its files are small, and their number is not limited: a full WAL could not take the snapshot that
+// would make room.
+const (
+	walFileSize = 4 << 20
+	walFilesMax = 1 << 20
+	// Each start begins a new file. From walFilesMany files on, a snapshot is due even if they contain little.
+	walFilesMany = 6
+)
+
+// journal writes payloads to the metadata WAL. They become durable in the order of write.
+type journal struct {
+	log     *wal.Log
+	stream  *wal.Stream
+	written int64
+}
+
+// openJournal opens the metadata WAL and recovers its content. durable receives the number of durable payloads, failed a final
+// error. The WAL's goroutines call both, and they must not block.
+func openJournal(o *Options, durable func(count int64), failed func(error)) (*journal, *recovered, error) {
+	log, err := wal.Open(wal.Options{
+		FS:             o.FS,
+		Dir:            o.Dir,
+		FileSize:       o.WALFileBytes,
+		FilesMax:       walFilesMax,
+		ReferenceBytes: -1,
+		Clock:          o.Clock,
+		Logger:         o.Logger,
+		Fatal:          failed,
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("open the metadata WAL: %w", err)
+	}
+	r, err := replay(log)
+	if err != nil {
+		return nil, nil, errors.Join(err, log.Close())
+	}
+	if needed := r.needed(); needed > 0 {
+		log.Release(needed) // the last process may have died before releasing them
+	}
+	names, err := o.FS.ReadDir(o.Dir)
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("list the metadata WAL: %w", err), log.Close())
+	}
+	r.crowded = len(names) >= walFilesMany
+	return &journal{log: log, stream: &wal.Stream{OnDurable: durable}}, r, nil
+}
+
+func replay(log *wal.Log) (*recovered, error) {
+	r := &recovered{}
+	if err := log.Replay(0, func(rec wal.Record) error { return r.add(rec.LSN, rec.Data) }); err != nil {
+		return nil, err
+	}
+	return r, r.check()
+}
+
+// write appends a payload, which may be reused afterwards, and returns its position. An error is final.
+func (j *journal) write(payload []byte) (wal.LSN, error) {
+	j.written++
+	return j.log.Submit(&wal.Entry{Head: payload, Stream: j.stream, End: j.written})
+}
+
+// release allows the WAL to drop everything before the position.
+func (j *journal) release(position wal.LSN) { j.log.Release(position) }
+
+func (j *journal) close() error { return j.log.Close() }
+
+// syncAge returns how long the current sync has been running, 0 if none is. It is safe for concurrent use.
+func (j *journal) syncAge() time.Duration { return j.log.Stats().SyncRunning }
+
+// The kinds of payloads, after a byte with the format version; see docs/internals/format/metadata-wal.md.
+const (
+	payloadVersion = 1
+
+	payloadAppend        = 1 // hard state and entries of one Ready
+	payloadSnapshotBegin = 2
+	payloadSnapshotChunk = 3
+	payloadSnapshotEnd   = 4
+)
+
+var errPayload = errors.New("damaged metadata WAL payload")
+
+// appendAppend encodes a MsgStorageAppend. Its first entry replaces the log from that index on.
+func appendAppend(dst []byte, hardState *raftpb.HardState, entries []*raftpb.Entry) ([]byte, error) {
+	dst = append(dst, payloadVersion, payloadAppend)
+	var err error
+	if dst, err = appendMessage(dst, hardState); err != nil {
+		return nil, err
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(entries)))
+	for _, e := range entries {
+		if dst, err = appendMessage(dst, e); err != nil {
+			return nil, err
+		}
+	}
+	return dst, nil
+}
+
+func appendMessage(dst []byte, m proto.Message) ([]byte, error) {
+	dst = binary.AppendUvarint(dst, uint64(proto.Size(m)))
+	dst, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(dst, m)
+	if err != nil {
+		return nil, fmt.Errorf("encode for the metadata WAL: %w", err)
+	}
+	return dst, nil
+}
+
+// snapshotInstalled flags a snapshot from another node: it replaces all earlier entries. A snapshot of this node keeps the entries
+// after its index.
+const snapshotInstalled = 1
+
+// appendSnapshotBegin encodes the beginning of a snapshot. Chunks and end follow, possibly with appends in between. hardState is the
+// newest one, so that older payloads are needed only for entries after the snapshot's index.
+func appendSnapshotBegin(dst []byte, flags uint64, meta *raftpb.SnapshotMetadata, hardState *raftpb.HardState) ([]byte, error) {
+	dst = append(dst, payloadVersion, payloadSnapshotBegin)
+	dst = binary.AppendUvarint(dst, flags)
+	dst, err := appendMessage(dst, meta)
+	if err != nil {
+		return nil, err
+	}
+	return appendMessage(dst, hardState)
+}
+
+func appendSnapshotChunk(dst []byte, index uint64, chunk []byte) []byte {
+	dst = append(dst, payloadVersion, payloadSnapshotChunk)
+	dst = binary.AppendUvarint(dst, index)
+	return append(dst, chunk...)
+}
+
+func appendSnapshotEnd(dst []byte, index uint64) []byte {
+	dst = append(dst, payloadVersion, payloadSnapshotEnd)
+	return binary.AppendUvarint(dst, index)
+}
+
+// payloadReader decodes a payload from the front and keeps the first error.
+type payloadReader struct {
+	rest []byte
+	err  error
+}
+
+func (r *payloadReader) fail(format string, args ...any) {
+	if r.err == nil {
+		r.err = fmt.Errorf("%w: "+format, append([]any{errPayload}, args...)...)
+	}
+	r.rest = nil
+}
+
+func (r *payloadReader) kind() byte {
+	if len(r.rest) < 2 {
+		r.fail("payload of %d bytes", len(r.rest))
+		return 0
+	}
+	version, kind := r.rest[0], r.rest[1]
+	r.rest = r.rest[2:]
+	if version != payloadVersion {
+		r.fail("format version %d, this release reads version %d", version, payloadVersion)
+	}
+	return kind
+}
+
+func (r *payloadReader) uvarint() uint64 {
+	n, size := binary.Uvarint(r.rest)
+	if size <= 0 {
+		r.fail("truncated number")
+		return 0
+	}
+	r.rest = r.rest[size:]
+	return n
+}
+
+func (r *payloadReader) message(m proto.Message) {
+	n := r.uvarint()
+	if n > uint64(len(r.rest)) {
+		r.fail("message of %d bytes is truncated to %d", n, len(r.rest))
+		return
+	}
+	if err := proto.Unmarshal(r.rest[:n], m); err != nil {
+		r.fail("%w", err)
+		return
+	}
+	r.rest = r.rest[n:]
+}
+
+// end returns the first error. Remaining bytes are an error, too.
+func (r *payloadReader) end() error {
+	if len(r.rest) > 0 {
+		r.fail("%d extra bytes", len(r.rest))
+	}
+	return r.err
+}

@@ -1,0 +1,392 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+)
+
+// Peers are the methods of [peer.Node] that the controller uses.
+type Peers interface {
+	Self() peer.Identity
+	SetClusterID(id string)
+	SetLevel(l level.Level)
+	Handle(m peer.Method, h peer.Handler)
+	OnNotify(m peer.Method, f func(from peer.Identity, body []byte))
+	Watch(f func(peer.Event))
+	SetPeer(id kafka.BrokerID, address string)
+	RemovePeer(id kafka.BrokerID)
+	Notify(to kafka.BrokerID, m peer.Method, body []byte) bool
+	Call(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error)
+	CallAddress(ctx context.Context, address string, m peer.Method, body []byte) (peer.Identity, []byte, error)
+}
+
+// LinksOptions of [Links].
+type LinksOptions struct {
+	Peers  Peers
+	Logger *slog.Logger
+}
+
+// Links is the Transport over a peer.Node. From the start it also answers what other nodes ask about the cluster. At first it knows
+// nothing, then Bootstrap runs, then a controller is attached.
+type Links struct {
+	o    LinksOptions
+	self peer.Identity
+
+	mu struct {
+		sync.Mutex
+		controller *Controller
+		bootstrap  *bootstrap // while it runs
+		join       string     // as configured
+		voters     string     // as configured
+		routes     routes
+		receiving  map[kafka.BrokerID]*parts
+		sending    map[kafka.BrokerID]bool // a large message is being sent
+		transfers  uint64
+		begun      uint64 // large messages that other nodes began to send
+	}
+	ctx    context.Context // of large messages
+	cancel context.CancelFunc
+	under  sync.WaitGroup
+}
+
+var _ Transport = (*Links)(nil)
+
+// routes map Raft IDs to brokers and brokers to addresses.
+type routes struct {
+	broker    map[uint64]kafka.BrokerID // by Raft ID
+	member    map[kafka.BrokerID]route
+	override  map[kafka.BrokerID]string // configured addresses
+	learned   []learned                 // members that the image does not have, oldest first
+	forwarded int                       // commands forwarded to any member
+}
+
+// learned is a member known only from its own Raft messages. Without a route back to it, this node might never receive the metadata
+// that name it.
+type learned struct {
+	raftID  uint64
+	broker  kafka.BrokerID
+	address string
+}
+
+// learnedMax bounds them, because a removed node that does not know of its removal still introduces itself as a member.
+const learnedMax = 8
+
+// route is a broker's address, and the address in the image when it was set.
+type route struct {
+	address, image string
+}
+
+// NewLinks returns the Transport and registers its handlers. Call it before the peer node starts.
+func NewLinks(o LinksOptions) *Links {
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	l := &Links{o: o, self: o.Peers.Self()}
+	l.mu.receiving = map[kafka.BrokerID]*parts{}
+	l.mu.sending = map[kafka.BrokerID]bool{}
+	l.mu.routes.override = map[kafka.BrokerID]string{}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	o.Peers.OnNotify(peer.Raft, l.onRaft)
+	o.Peers.Handle(peer.RaftPart, l.onPart)
+	o.Peers.Handle(peer.Forward, l.onForward)
+	o.Peers.Handle(peer.Hello, l.onHello)
+	o.Peers.Handle(peer.Form, l.onForm)
+	o.Peers.Watch(l.onEvent)
+	return l
+}
+
+// Attach sets the controller that receives messages.
+func (l *Links) Attach(c *Controller) {
+	l.mu.Lock()
+	l.mu.controller = c
+	l.mu.bootstrap = nil
+	join := l.mu.join
+	l.mu.Unlock()
+	if join != "" {
+		l.under.Go(func() { l.seek(c, join) })
+	}
+	if id := c.Image().ClusterID(); id != "" {
+		l.o.Peers.SetClusterID(id)
+	}
+}
+
+// Detach removes the controller and waits for large messages under way.
+func (l *Links) Detach() {
+	l.mu.Lock()
+	l.mu.controller = nil
+	l.mu.Unlock()
+	l.cancel()
+	l.under.Wait()
+}
+
+func (l *Links) attached() *Controller {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.controller
+}
+
+// Follow connects to the brokers and voters of the image, each at its registered address. A configured address takes precedence until
+// the broker registers another one.
+func (l *Links) Follow(img *metadata.Image) {
+	members := map[kafka.BrokerID]string{}
+	broker := map[uint64]kafka.BrokerID{}
+	for _, v := range img.Voters() {
+		members[v.ID] = v.Address
+		broker[RaftID(v.Directory)] = v.ID
+	}
+	for b := range img.Brokers() {
+		if b.ClusterAddress != "" || members[b.ID] == "" {
+			members[b.ID] = b.ClusterAddress
+		}
+		broker[RaftID(b.Directory)] = b.ID
+	}
+	l.route(members, broker)
+	l.o.Peers.SetLevel(img.Level())
+	if id := img.ClusterID(); id != "" {
+		l.o.Peers.SetClusterID(id)
+	}
+}
+
+func (l *Links) route(members map[kafka.BrokerID]string, broker map[uint64]kafka.BrokerID) {
+	set := map[kafka.BrokerID]string{}
+	var remove []kafka.BrokerID
+	l.mu.Lock()
+	r := &l.mu.routes
+	l.keepLearnedLocked(broker)
+	for _, s := range r.learned {
+		if members[s.broker] == "" {
+			members[s.broker] = s.address
+		}
+	}
+	next := map[kafka.BrokerID]route{}
+	for id, address := range members {
+		old, known := r.member[id]
+		switch {
+		case id == l.self.Broker || address == "":
+			continue
+		case known && old.image == address:
+			next[id] = old
+			continue
+		case !known && r.override[id] != "":
+			next[id] = route{address: r.override[id], image: address}
+		default:
+			next[id] = route{address: address, image: address}
+		}
+		set[id] = next[id].address
+	}
+	for id := range r.member {
+		if _, stays := next[id]; !stays {
+			remove = append(remove, id)
+		}
+	}
+	r.member, r.broker = next, broker
+	l.mu.Unlock()
+	slices.Sort(remove)
+	for _, id := range remove {
+		l.o.Peers.RemovePeer(id)
+	}
+	for _, id := range sortedKeys(set) {
+		l.o.Peers.SetPeer(id, set[id])
+	}
+}
+
+// keepLearnedLocked keeps the leader among the learned members until the image has it. Other members introduce themselves again.
+func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
+	leader := uint64(0)
+	if c := l.mu.controller; c != nil {
+		leader = c.leader.Load()
+	}
+	l.mu.routes.learned = slices.DeleteFunc(l.mu.routes.learned, func(s learned) bool {
+		_, is := known[s.raftID]
+		return is || s.raftID != leader
+	})
+}
+
+// heard corrects a broker's address to the one that its process names, and learns members that the image does not have.
+func (l *Links) heard(from peer.Identity, as sender) {
+	raftID := RaftID(from.Directory)
+	if as == senderUnknown || from.Address == "" || from.Broker == l.self.Broker {
+		return
+	}
+	l.mu.Lock()
+	known, member := l.mu.routes.member[from.Broker]
+	id, ok := l.brokerOfLocked(raftID)
+	same := known.address == from.Address
+	changed := false
+	switch {
+	case ok:
+		changed = member && !same && id == from.Broker
+	case !member || same || as == senderLeader:
+		l.learnLocked(learned{raftID, from.Broker, from.Address})
+		changed = !same
+	}
+	if changed {
+		l.mu.routes.member[from.Broker] = route{address: from.Address, image: known.image}
+	}
+	l.mu.Unlock()
+	if changed {
+		l.o.Logger.Info("cluster address of a broker changed", "broker", from.Broker, "address", from.Address, "previous", known.address)
+		l.o.Peers.SetPeer(from.Broker, from.Address)
+	}
+}
+
+func (l *Links) learnLocked(s learned) {
+	r := &l.mu.routes
+	if len(r.learned) >= learnedMax {
+		r.learned = slices.Delete(r.learned, 0, 1)
+	}
+	r.learned = append(r.learned, s)
+	if r.member == nil {
+		r.member = map[kafka.BrokerID]route{}
+	}
+}
+
+func (l *Links) brokerOf(raftID uint64) (kafka.BrokerID, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.brokerOfLocked(raftID)
+}
+
+func (l *Links) brokerOfLocked(raftID uint64) (kafka.BrokerID, bool) {
+	if id, ok := l.mu.routes.broker[raftID]; ok {
+		return id, true
+	}
+	for _, s := range l.mu.routes.learned {
+		if s.raftID == raftID {
+			return s.broker, true
+		}
+	}
+	return kafka.NoLeader, false
+}
+
+// Send sends a Raft message. Large ones are sent in parts, so that they do not delay heartbeats.
+func (l *Links) Send(to uint64, message []byte) bool {
+	id, ok := l.brokerOf(to)
+	if !ok {
+		return false
+	}
+	if len(message) > partBytes {
+		return l.sendParts(id, message, func(bool) {})
+	}
+	return l.o.Peers.Notify(id, peer.Raft, message)
+}
+
+// SendSnapshot sends a message with a snapshot.
+func (l *Links) SendSnapshot(to uint64, message []byte, delivered func(ok bool)) {
+	if id, ok := l.brokerOf(to); !ok || !l.sendParts(id, message, delivered) {
+		delivered(false)
+	}
+}
+
+// Forward runs a command on another node.
+func (l *Links) Forward(ctx context.Context, to uint64, command Command) (Answer, error) {
+	body, err := encodeCommand(command)
+	if err != nil {
+		return Answer{Err: kafka.ErrInvalidRequest.With("encode the command for the controller: %v", err)}, nil
+	}
+	if to != 0 {
+		id, ok := l.brokerOf(to)
+		if !ok {
+			return Answer{}, fmt.Errorf("%w: no known broker has Raft ID %x", errNotSent, to)
+		}
+		return l.forward(ctx, id, body)
+	}
+	return l.forwardAny(ctx, body)
+}
+
+// forwardAny tries the members one after the other until one accepts the command. Each call starts with another member, because a
+// silent one uses up the time.
+func (l *Links) forwardAny(ctx context.Context, body []byte) (Answer, error) {
+	members, first := l.members()
+	var refused *Answer
+	last := fmt.Errorf("%w: no known member", errNotSent)
+	for i := range members {
+		answer, err := l.forward(ctx, members[(first+i)%len(members)], body)
+		switch {
+		case err == nil && errors.Is(answer.Err, kafka.ErrNotController):
+			refused = &answer
+		case errors.Is(err, errNotSent):
+			last = err
+		default:
+			return answer, err
+		}
+	}
+	if refused != nil {
+		return *refused, nil
+	}
+	return Answer{}, last
+}
+
+func (l *Links) forward(ctx context.Context, id kafka.BrokerID, body []byte) (Answer, error) {
+	data, err := l.o.Peers.Call(ctx, id, peer.Forward, body)
+	var refused *kafka.Error
+	switch {
+	case errors.As(err, &refused):
+		return Answer{Err: refused}, nil
+	case errors.Is(err, peer.ErrNotSent):
+		return Answer{}, fmt.Errorf("%w to broker %d: %w", errNotSent, id, err)
+	case err != nil:
+		return Answer{}, err
+	}
+	return decodeAnswer(data)
+}
+
+func (l *Links) onForward(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+	c := l.attached()
+	if c == nil {
+		return nil, kafka.ErrNotController.With("this node is starting or closing")
+	}
+	command, err := decodeCommand(body)
+	if err != nil {
+		return nil, kafka.ErrInvalidRequest.With("%v", err)
+	}
+	return encodeAnswer(c.Execute(ctx, command))
+}
+
+func (l *Links) onRaft(from peer.Identity, body []byte) {
+	l.deliver(from, body)
+}
+
+// deliver passes a Raft message to the controller.
+func (l *Links) deliver(from peer.Identity, message []byte) {
+	c := l.attached()
+	if c == nil {
+		return
+	}
+	as, err := c.Receive(from, message)
+	if err != nil {
+		l.o.Logger.Warn("invalid Raft message dropped", "from", from.String(), "error", err)
+		return
+	}
+	l.heard(from, as)
+}
+
+func (l *Links) onEvent(e peer.Event) {
+	if e.Kind == peer.Down {
+		l.forgetParts(e.Identity)
+	}
+	if c := l.attached(); c != nil {
+		c.peerEvent(e)
+	}
+}
+
+// members returns the known brokers in ascending order, and the number of earlier calls.
+func (l *Links) members() ([]kafka.BrokerID, int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.mu.routes.forwarded
+	l.mu.routes.forwarded = n%(1<<30) + 1
+	return sortedKeys(l.mu.routes.member), n
+}
+
+func sortedKeys[V any](m map[kafka.BrokerID]V) []kafka.BrokerID { return slices.Sorted(maps.Keys(m)) }

@@ -1,0 +1,144 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/kafka"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/peer"
+)
+
+const (
+	partBytes      = 256 << 10 // of a Raft message; larger messages are sent in parts
+	partTimeout    = 5 * time.Second
+	messageBytes   = 1 << 30 // largest Raft message
+	partsReceiving = 4       // messages received at a time; a further one replaces the oldest
+)
+
+// parts is a large message of which not all parts have arrived.
+type parts struct {
+	from     [16]byte // incarnation
+	transfer uint64
+	next     uint32
+	data     []byte
+	number   uint64 // position in the order of arrival
+}
+
+// sendParts sends a message in parts, each after the last one has been acknowledged. It returns false if another message is being sent
+// to the node; otherwise it calls delivered.
+func (l *Links) sendParts(to kafka.BrokerID, message []byte, delivered func(ok bool)) bool {
+	l.mu.Lock()
+	busy := l.mu.sending[to]
+	if !busy {
+		l.mu.sending[to] = true
+		l.mu.transfers++
+	}
+	transfer := l.mu.transfers
+	l.mu.Unlock()
+	if busy || l.ctx.Err() != nil {
+		return false
+	}
+	l.under.Go(func() {
+		err := l.sendAll(to, transfer, message)
+		if err != nil {
+			l.o.Logger.Debug("large Raft message not delivered", "to", to, "bytes", len(message), "error", err)
+		}
+		l.mu.Lock()
+		delete(l.mu.sending, to)
+		l.mu.Unlock()
+		delivered(err == nil)
+	})
+	return true
+}
+
+func (l *Links) sendAll(to kafka.BrokerID, transfer uint64, message []byte) error {
+	size := uint64(len(message))
+	for number := uint32(0); ; number++ {
+		n := min(len(message), partBytes)
+		body, err := proto.Marshal(&pb.RaftPart{Transfer: transfer, Number: number, Last: n == len(message), Size: size, Data: message[:n]})
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(l.ctx, partTimeout)
+		_, err = l.o.Peers.Call(ctx, to, peer.RaftPart, body)
+		cancel()
+		if err != nil {
+			return err
+		}
+		if message = message[n:]; len(message) == 0 {
+			return nil
+		}
+	}
+}
+
+// onPart collects parts and delivers the complete message.
+func (l *Links) onPart(_ context.Context, from peer.Identity, body []byte) ([]byte, error) {
+	part := &pb.RaftPart{}
+	if err := proto.Unmarshal(body, part); err != nil {
+		return nil, fmt.Errorf("decode a part of a Raft message: %w", err)
+	}
+	message, err := l.gather(from, part)
+	if err != nil {
+		return nil, err
+	}
+	if message != nil {
+		l.deliver(from, message)
+	}
+	return nil, nil
+}
+
+// gather adds a part and returns the message if it is complete.
+func (l *Links) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.mu.receiving[from.Broker]
+	if part.GetNumber() == 0 {
+		if part.GetSize() > messageBytes {
+			return nil, fmt.Errorf("message of %d bytes exceeds the limit of %d", part.GetSize(), messageBytes)
+		}
+		if p == nil && len(l.mu.receiving) >= partsReceiving {
+			l.forgetOldestLocked() // if its sender is alive, it starts again
+		}
+		l.mu.begun++
+		p = &parts{from: from.Incarnation, transfer: part.GetTransfer(), number: l.mu.begun}
+		l.mu.receiving[from.Broker] = p
+	}
+	if p == nil || p.from != from.Incarnation || p.transfer != part.GetTransfer() || p.next != part.GetNumber() {
+		return nil, fmt.Errorf("part %d of Raft message %d is out of order", part.GetNumber(), part.GetTransfer())
+	}
+	p.next++
+	p.data = append(p.data, part.GetData()...)
+	switch {
+	case uint64(len(p.data)) > part.GetSize(), part.GetLast() && uint64(len(p.data)) != part.GetSize():
+		delete(l.mu.receiving, from.Broker)
+		return nil, fmt.Errorf("message has %d bytes, its first part announced %d", len(p.data), part.GetSize())
+	case !part.GetLast():
+		return nil, nil
+	}
+	delete(l.mu.receiving, from.Broker)
+	return p.data, nil
+}
+
+func (l *Links) forgetOldestLocked() {
+	var oldest *parts
+	var of kafka.BrokerID
+	for id, p := range l.mu.receiving {
+		if oldest == nil || p.number < oldest.number {
+			oldest, of = p, id
+		}
+	}
+	delete(l.mu.receiving, of)
+}
+
+// forgetParts drops the unfinished message of a process that is gone.
+func (l *Links) forgetParts(from peer.Identity) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if p := l.mu.receiving[from.Broker]; p != nil && p.from == from.Incarnation {
+		delete(l.mu.receiving, from.Broker)
+	}
+}

@@ -1,0 +1,36 @@
+package controller
+
+import (
+	"context"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"chronik/internal/cluster/peer"
+)
+
+// seekInterval is the time between two contacts to the address in cluster.join.
+const seekInterval = 2 * time.Second
+
+// seek contacts the address in cluster.join while this node knows no leader. If all nodes have got other addresses, as containers do when they
+// are created again, none is reachable at those in the metadata. Nodes that are connected learn the other addresses from each other.
+func (l *Links) seek(c *Controller, join string) {
+	for {
+		timer := c.o.Clock.NewTimer(seekInterval)
+		select {
+		case <-timer.C():
+		case <-l.ctx.Done():
+			timer.Stop()
+			return
+		}
+		if c.leader.Load() != raft.None {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(l.ctx, answerMax)
+		member, _, err := l.o.Peers.CallAddress(ctx, join, peer.Hello, nil)
+		cancel()
+		if err == nil && member.ClusterID != "" && member.ClusterID == l.o.Peers.Self().ClusterID {
+			l.heard(member, senderMember)
+		}
+	}
+}

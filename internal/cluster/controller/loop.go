@@ -1,0 +1,203 @@
+package controller
+
+import (
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	raftpb "go.etcd.io/raft/v3/raftpb"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+)
+
+// Raft's timing in ticks. The election timeout is random between electionTicks and twice that.
+const (
+	tickInterval   = 100 * time.Millisecond
+	electionTicks  = 10
+	heartbeatTicks = 2
+)
+
+// loop owns the Raft node and everything that depends on it. Only its goroutine touches the fields; others post to the inbox.
+type loop struct {
+	o       *Options
+	id      uint64 // Raft ID
+	bus     *metadata.Bus
+	inbox   *inbox
+	journal *journal
+	storage *storage
+	node    *raft.RawNode
+	lead    func(raftID, term uint64) // reports the leader to the Controller
+	tick    clock.Timer
+
+	image     *metadata.Image // with all applied entries
+	imageTerm uint64          // Raft term of the last applied entry
+	confState *raftpb.ConfState
+	hardState *raftpb.HardState // the newest, durable or not
+	lastIndex uint64            // of the last entry passed to the journal
+	// savedCommit is the commit index in the last hard state that was passed to the journal.
+	savedCommit uint64
+	found       uint64 // index of the last entry in the directory when it was opened
+	process     *atomic.Pointer[[16]byte]
+	known       uint64 // Raft ID of the leader, as last reported
+	knownTerm   uint64
+	leaderSeen  time.Time // the last time that a leader was known, or the start
+	// leaderHeard is the time of the last message from the known leader, or when it became known.
+	leaderHeard time.Time
+	leading     uint64 // the term in which this node leads; 0 if it does not
+	err         error  // final: the journal failed, or the log cannot be read
+
+	writes    []write // passed to the journal, oldest first
+	written   int64   // payloads passed to the journal
+	appending int     // Raft appends among writes
+
+	commands commands
+	barrier  barrier
+	liveness *decide.Liveness
+	confirm  confirmations
+	ticked   time.Time // the last tick
+	led      uint64    // Raft ID of the last leader other than this node
+	snapshot snapshotting
+	election election
+	member   membership
+	transfer transfer
+}
+
+// write is a callback for when a number of payloads are durable.
+type write struct {
+	upTo  int64
+	begun time.Time
+	done  func()
+}
+
+// run is the loop. It ends when the inbox is closed.
+func (l *loop) run() {
+	l.armTick()
+	l.step()
+	var events []func()
+	for open := true; open; {
+		events, open = l.inbox.take(events)
+		for i, event := range events {
+			events[i] = nil
+			event()
+		}
+		if open {
+			l.step()
+		}
+	}
+	l.tick.Stop()
+	l.election.stop()
+	l.barrier.stop(errClosing)
+	l.snapshot.stop()
+	l.refuseHeartbeats(errClosing)
+	l.commands.refuse(errClosing)
+}
+
+// step advances Raft, the queued commands and the barriers as far as possible.
+func (l *loop) step() {
+	if l.err != nil {
+		l.refuseHeartbeats(errFailed(l.err))
+		l.commands.refuse(errFailed(l.err))
+		l.barrier.stop(errFailed(l.err))
+		return
+	}
+	l.ready()
+	l.startMonitoring()
+	if l.decide() {
+		l.ready()
+	}
+	l.reconcile()
+	l.follow()
+	l.transferred()
+	l.serveConfirmations()
+	l.serveBarriers()
+	l.considerSnapshot()
+}
+
+func (l *loop) armTick() {
+	l.ticked = l.o.Clock.Now()
+	l.tick = l.o.Clock.AfterFunc(l.o.tick, func() { l.inbox.post(l.onTick) })
+}
+
+// onTick measures the delay of the loop, which extends the time that other nodes have for their messages.
+func (l *loop) onTick() {
+	now := l.o.Clock.Now()
+	late := max(0, now.Sub(l.ticked)-l.o.tick)
+	l.ticked = now
+	to := l.node.BasicStatus().LeadTransferee
+	l.node.Tick()
+	if to != raft.None && l.mayGrant() { // it did not take over in time
+		l.transfer.retry = now.Add(transferPause)
+	}
+	l.member.due = true
+	l.barrier.prune()
+	l.forgetSilent(late)
+	l.checkBrokers(late)
+	l.tick.Reset(l.o.tick)
+}
+
+// forgetSilent forgets a silent leader. For voters Raft does this. Another node would wait forever, although it may have been removed,
+// or another leader elected.
+func (l *loop) forgetSilent(late time.Duration) {
+	now := l.o.Clock.Now()
+	if l.leaderHeard = l.leaderHeard.Add(late); l.leaderHeard.After(now) {
+		l.leaderHeard = now
+	}
+	if l.known == raft.None || l.known == l.id || now.Sub(l.leaderHeard) <= 2*electionTicks*l.o.tick {
+		return
+	}
+	l.o.Logger.Info("no message from the controller", "broker", brokerOf(l.image, l.known), "for", now.Sub(l.leaderHeard).Round(time.Millisecond))
+	_ = l.node.ForgetLeader() // cannot fail
+	l.observe()
+}
+
+// fail ends this node's part in Raft. The outcome of everything under way is unknown.
+func (l *loop) fail(err error) {
+	if l.err != nil {
+		return
+	}
+	l.err = err
+	l.o.Logger.Error("metadata cannot be stored; the process must stop", "dir", l.o.Dir, "error", err)
+	l.loseProposals()
+	l.o.Fatal(err)
+}
+
+// write passes a payload to the journal. The loop calls done when it is durable.
+func (l *loop) write(payload []byte, done func()) position {
+	at, err := l.journal.write(payload)
+	if err != nil {
+		l.fail(err)
+		return position{}
+	}
+	l.written++
+	l.writes = append(l.writes, write{upTo: l.written, begun: l.o.Clock.Now(), done: done})
+	return position{at: at, size: int64(len(payload))}
+}
+
+// after calls done when everything written so far is durable.
+func (l *loop) after(done func()) {
+	if len(l.writes) == 0 {
+		done()
+		return
+	}
+	l.writes = append(l.writes, write{upTo: l.written, begun: l.o.Clock.Now(), done: done})
+}
+
+// writeAge returns how long the oldest payload has waited for the disk, or for space on it.
+func (l *loop) writeAge() time.Duration {
+	if len(l.writes) == 0 {
+		return 0
+	}
+	return l.o.Clock.Now().Sub(l.writes[0].begun)
+}
+
+// durable handles the journal's report that count payloads are durable.
+func (l *loop) durable(count int64) {
+	for len(l.writes) > 0 && l.writes[0].upTo <= count && l.err == nil {
+		done := l.writes[0].done
+		l.writes[0] = write{}
+		l.writes = l.writes[1:]
+		done()
+	}
+}

@@ -1,0 +1,164 @@
+package controller
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	raftpb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// caughtUpLag is the largest number of entries that a learner may lack when it becomes a voter.
+const caughtUpLag = 100
+
+// membership keeps Raft's membership in step with the image: every registered broker is a learner or voter, and the voters are data
+// directories in use.
+type membership struct {
+	proposed uint64 // index of the last change; the next one waits until it is applied
+	// The image and membership for which nothing was left to do.
+	image     *metadata.Image
+	confState *raftpb.ConfState
+	due       bool                // a tick has passed since the last check
+	waits     bool                // for a learner to catch up or a change to be applied: check again with the next tick
+	followed  *metadata.Image     // the last one passed to the Transport
+	contacts  map[uint64]*contact // by Raft ID; of this leadership
+}
+
+// progressOf is the leader's view of a member.
+type progressOf struct {
+	id              uint64
+	match           uint64
+	learner, active bool
+	replicating     bool
+}
+
+// progress returns the leader's view of all members, by Raft ID. Once in an election timeout, Raft forgets who is active.
+func (l *loop) progress() []progressOf {
+	var all []progressOf
+	now := l.o.Clock.Now()
+	l.node.WithProgress(func(id uint64, typ raft.ProgressType, pr tracker.Progress) {
+		c := l.member.contacts[id]
+		all = append(all, progressOf{id: id, match: pr.Match, learner: typ == raft.ProgressTypeLearner,
+			active: pr.RecentActive || c != nil && now.Sub(c.heard) < electionTicks*l.o.tick, replicating: pr.State == tracker.StateReplicate})
+	})
+	slices.SortFunc(all, func(a, b progressOf) int { return cmp.Compare(a.id, b.id) })
+	return all
+}
+
+// outside reports whether this node is no member: it is joining or was removed.
+func (l *loop) outside() bool {
+	cs := l.confState
+	return !slices.Contains(slices.Concat(cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()), l.id)
+}
+
+// follow passes changed brokers, voters and levels to the Transport.
+func (l *loop) follow() {
+	if l.o.Transport != nil && l.image.Offset() > 0 && (l.member.followed == nil || !l.member.followed.SameMembers(l.image) || l.member.followed.Level() != l.image.Level()) {
+		l.member.followed = l.image
+		l.o.Transport.Follow(l.image)
+	}
+}
+
+// caughtUp returns the reachable members that have almost all of the log, by Raft ID.
+func (l *loop) caughtUp() map[uint64]bool {
+	caughtUp := map[uint64]bool{}
+	for _, p := range l.progress() {
+		caughtUp[p.id] = p.replicating && p.active && p.match+caughtUpLag >= l.lastIndex
+	}
+	return caughtUp
+}
+
+// lost returns since when a voter must have been down to lose its vote to a live broker; zero for never.
+func (l *loop) lost() time.Time {
+	if l.o.VoterLost == nil {
+		return time.Time{}
+	}
+	after := l.o.VoterLost()
+	if after <= 0 {
+		return time.Time{}
+	}
+	return l.o.Clock.Now().Add(-after)
+}
+
+// reconcile proposes the next change of the membership, one at a time.
+func (l *loop) reconcile() {
+	m := &l.member
+	if !l.monitors() || l.o.Transport == nil || uint64(l.image.Offset()) < m.proposed || !l.mayGrant() {
+		return
+	}
+	if len(l.confState.GetVotersOutgoing()) > 0 {
+		l.leaveJoint()
+		return
+	}
+	same := m.image != nil && m.confState == l.confState && m.image.SameMembers(l.image) && m.image.SameConfigs(l.image)
+	if same && (!m.waits || !m.due) {
+		return
+	}
+	m.due = false
+	plan := planMembership(l.image, l.confState, l.caughtUp(), l.lost())
+	m.image, m.confState, m.waits = l.image, l.confState, plan.waits
+	switch {
+	case len(plan.changes) == 0:
+	case plan.removes(l.id):
+		m.waits = true
+		l.relinquish(plan.reason)
+	default:
+		m.waits = true // check whether the change takes effect
+		l.proposeMembership(plan)
+	}
+}
+
+// leaveJoint leaves a joint configuration. Raft does this itself after the next applied entry, unless the leadership is being handed
+// over at that moment, and there may be no further entry.
+func (l *loop) leaveJoint() {
+	if !l.member.due || uint64(l.image.Offset()) != l.lastIndex {
+		return
+	}
+	l.member.due = false
+	if err := l.node.ProposeConfChange(&raftpb.ConfChangeV2{}); err != nil {
+		l.o.Logger.Debug("cannot leave the joint configuration", "error", err)
+	}
+	l.ready()
+}
+
+// proposeMembership proposes a change. Its entry carries the record of the new voters.
+func (l *loop) proposeMembership(plan membershipPlan) {
+	change := &raftpb.ConfChangeV2{Changes: plan.changes}
+	c := &l.commands
+	if c.speculative == nil {
+		if len(c.proposals) > 0 {
+			return // the speculative image is unknown until they are applied
+		}
+		c.speculative = l.image
+	}
+	p := &proposal{index: l.lastIndex + 1, term: l.leading, base: c.speculative}
+	var entry *pb.Entry
+	if plan.voters != nil {
+		entry = &pb.Entry{Term: l.leading, TimeMs: l.o.Clock.Now().UnixMilli(), Records: []*pb.Record{{
+			Reason: plan.reason,
+			Kind:   &pb.Record_VotersChanged{VotersChanged: &pb.VotersChanged{Voters: metadata.VoterMessages(plan.voters)}},
+		}}}
+		data, err := metadata.EncodeEntry(entry)
+		if err != nil {
+			l.o.Logger.Error("cannot encode a change of the voters", "error", err)
+			return
+		}
+		change.Context = data
+	}
+	p.image, p.events = p.base.Apply(metadata.Offset(p.index), entry)
+	l.o.Logger.Info("changing the controller's voters", "reason", plan.reason)
+	if err := l.node.ProposeConfChange(change); err != nil {
+		l.o.Logger.Debug("change of the voters not proposed", "error", err)
+		c.speculative = nil
+		return
+	}
+	c.proposals = append(c.proposals, p)
+	c.speculative = p.image
+	l.member.proposed = p.index
+	l.ready()
+}

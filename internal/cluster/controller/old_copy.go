@@ -1,0 +1,80 @@
+package controller
+
+import (
+	"errors"
+	"fmt"
+
+	raftpb "go.etcd.io/raft/v3/raftpb"
+
+	"chronik/internal/cluster/metadata"
+)
+
+// ErrOldCopy says that the data directory lacks data that this node has acknowledged: it was restored from a backup or a snapshot. Its
+// votes and its in-sync replicas would be wrong.
+var ErrOldCopy = errors.New("the data directory is an old copy")
+
+// restoreAdvice says what to do when metadata are missing.
+const restoreAdvice = "in a cluster, start this node on an empty data directory, it is filled from the other nodes; a single node needs a backup of the whole data directory"
+
+func oldCopy(dir, proof string) error {
+	return fmt.Errorf("%w: %s, which is missing in %s; start this node on an empty data directory, it is filled from the other nodes", ErrOldCopy, proof, dir)
+}
+
+// mayStep reports whether Raft can handle a message. A leader sends a member no higher commit index than the member has acknowledged. If
+// these entries are missing, Raft would panic.
+func (l *loop) mayStep(m *raftpb.Message) bool {
+	if m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > l.lastIndex && l.err == nil {
+		l.fail(oldCopy(l.o.Dir, fmt.Sprintf("this node has acknowledged metadata up to entry %d", m.GetCommit())))
+	}
+	return l.err == nil
+}
+
+// servedUnknown detects that an earlier process served from this data directory with a registration that the directory did not contain
+// when it was opened. A process serves only after it has stored its registration.
+func (l *loop) servedUnknown(events []metadata.Event) error {
+	if l.o.Transport == nil {
+		return nil
+	}
+	for _, event := range events {
+		e, ok := event.(metadata.BrokerUnfenced)
+		if !ok || e.Broker.ID != l.o.NodeID || e.Broker.Directory != l.o.Directory || uint64(e.Broker.Epoch) <= l.found {
+			continue
+		}
+		if own := l.process.Load(); own == nil || e.Broker.Incarnation != *own {
+			return oldCopy(l.o.Dir, fmt.Sprintf("this node served with its registration at entry %d", e.Broker.Epoch))
+		}
+	}
+	return nil
+}
+
+// servedBefore is servedUnknown for a snapshot, which has no events. It relies on the offset of the broker's last change of state: a
+// process that serves has changed it since its registration, and other causes are visible. It misses the case that this process registered
+// before the leader took the snapshot.
+func (l *loop) servedBefore(img *metadata.Image) error {
+	b := img.Broker(l.o.NodeID)
+	if b == nil || b.Directory != l.o.Directory || uint64(b.Epoch) <= l.found || b.StateOffset <= metadata.Offset(b.Epoch) || b.Slow || b.InControlledShutdown {
+		return nil
+	}
+	if own := l.process.Load(); own != nil && b.Incarnation == *own {
+		return nil
+	}
+	return oldCopy(l.o.Dir, fmt.Sprintf("this node served with its registration at entry %d", b.Epoch))
+}
+
+const newDiskAdvice = "If its disk is only not mounted, stop the node, mount the disk and start it again"
+
+// noteNewDisks warns when a broker registers with another data directory: its disk was replaced or is missing.
+func (l *loop) noteNewDisks(events []metadata.Event) {
+	if l.leading == 0 {
+		return
+	}
+	for _, event := range events {
+		e, ok := event.(metadata.BrokerRegistered)
+		if !ok {
+			continue
+		}
+		if old := l.image.Broker(e.Broker.ID); old != nil && old.Directory != e.Broker.Directory {
+			l.o.Logger.Warn("broker registered with another data directory; its replicas are filled from the other nodes. "+newDiskAdvice, "broker", e.Broker.ID)
+		}
+	}
+}

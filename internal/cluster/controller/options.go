@@ -1,0 +1,125 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+)
+
+// Options of a [Controller].
+type Options struct {
+	FS  vfs.FS
+	Dir string // of the metadata WAL; created if it does not exist
+
+	NodeID kafka.BrokerID
+	// Directory is the random ID of the data directory; the Raft ID derives from it.
+	Directory [16]byte
+	// ClusterID is the cluster that this node belongs to; metadata of another one are refused. A node without metadata forms a cluster
+	// with this ID, a random one if it is empty.
+	ClusterID string
+	// Joined: this node has had metadata before. If there are none, they are lost, and no cluster is formed.
+	Joined bool
+
+	Defaults decide.Defaults
+	Limits   decide.Limits // 10,000 partitions per request, as in Kafka, and 200,000 in the cluster by default
+	Liveness decide.LivenessOptions
+	// LastHeard returns the time of the last message from a broker's node (peer.Node.LastHeard). It must not block. nil if unknown.
+	LastHeard func(kafka.BrokerID) time.Time
+
+	// VoterLost returns how long a voter may be down before a live broker gets its vote; 0 for ever. It must not block. nil means 0.
+	VoterLost func() time.Duration
+
+	// Release of this node; by default the levels of this program without a name.
+	Release level.Release
+	// Peer returns the process that last introduced itself as a broker (peer.Node.Status). It must not block. nil if unknown.
+	Peer func(kafka.BrokerID) (peer.Identity, bool)
+
+	Clock  clock.Clock
+	Logger *slog.Logger
+	// Fatal is called at most once, when the metadata WAL fails or holds what this release cannot read. The process must stop.
+	Fatal func(error)
+	// FirstUser of the cluster, if this node forms one alone; nil for none.
+	FirstUser *FirstUser
+	// ClusterAddress is the host:port for other nodes; empty on a single node.
+	ClusterAddress string
+	// Transport reaches the other nodes; nil on a single node.
+	Transport Transport
+	// Start is the result of Bootstrap; the zero value on a single node.
+	Start Start
+
+	// WALFileBytes is the size of each file of the metadata WAL, 4 MiB by default.
+	WALFileBytes int64
+
+	// For tests.
+	snapshotBytes  int64            // size of the log at which a snapshot is taken, 1 MiB by default
+	eventsRetained int              // batches of events kept for slow cursors; 0 for metadata.DefaultRetained
+	voters         []metadata.Voter // of a new cluster; nil for this node alone
+	tick           time.Duration    // of Raft
+	entriesKept    uint64           // below the last snapshot, for followers that lag a little
+}
+
+// Transport carries messages between the controllers of a cluster. Raft messages may be lost, repeated and reordered. Nodes are named by
+// their Raft ID.
+type Transport interface {
+	// Attach sets the controller that receives messages and changes of connections.
+	Attach(c *Controller)
+	// Detach removes the controller and returns when nothing is under way.
+	Detach()
+	// Follow sets the brokers and voters to connect to, and their Raft IDs. It does not block.
+	Follow(img *metadata.Image)
+	// Send sends a Raft message. It does not block, and returns false if it drops the message.
+	Send(to uint64, message []byte) bool
+	// SendSnapshot sends a message with a snapshot, and calls delivered once with the result.
+	SendSnapshot(to uint64, message []byte, delivered func(ok bool))
+	// Forward runs a command on another node (Controller.Execute) and returns the answer; to is 0 for any reachable member. errNotSent
+	// means that the command was not run. After any other error its outcome is unknown.
+	Forward(ctx context.Context, to uint64, command Command) (Answer, error)
+}
+
+var errNotSent = errors.New("the command was not sent")
+
+func (o *Options) setDefaults() {
+	if o.Limits.PartitionsPerRequest == 0 {
+		o.Limits.PartitionsPerRequest = 10_000
+	}
+	if o.Limits.Partitions == 0 {
+		o.Limits.Partitions = 200_000
+	}
+	if o.Defaults.Partitions == 0 {
+		o.Defaults.Partitions = 1
+	}
+	if o.snapshotBytes == 0 {
+		o.snapshotBytes = 1 << 20
+	}
+	if o.entriesKept == 0 {
+		o.entriesKept = 1000
+	}
+	if o.tick == 0 {
+		o.tick = tickInterval
+	}
+	if o.WALFileBytes == 0 {
+		o.WALFileBytes = walFileSize
+	}
+	if o.Release == (level.Release{}) {
+		o.Release = level.This("")
+	}
+	if o.Clock == nil {
+		o.Clock = clock.System{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Fatal == nil {
+		o.Fatal = func(error) {}
+	}
+	o.Liveness.ElectionTimeout = (electionTicks - 1) * o.tick // the first tick may follow a message at once
+}

@@ -1,0 +1,300 @@
+package controller
+
+import (
+	"context"
+
+	"go.etcd.io/raft/v3"
+	raftpb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// entryBytesMax is the size of records at which an entry takes no further commands.
+const entryBytesMax = 1 << 20
+
+// call is a command under way in the loop.
+type call struct {
+	ctx          context.Context
+	command      any
+	validateOnly bool
+	local        bool         // from another node: not forwarded again
+	done         chan result  // buffered
+	notify       func(result) // called in the loop instead of done, for the loop's own commands
+}
+
+// result is the result of a call.
+type result struct {
+	value any
+	err   error
+	// offset is the metadata offset that the answer depends on: the caller's node must apply it first.
+	offset metadata.Offset
+	// forward is the Raft ID of the leader to forward the command to; 0 if this is the answer.
+	forward uint64
+	// relay: forward the command to any member, because this node knows no leader.
+	relay bool
+}
+
+func (c *call) answer(r result) {
+	if c.notify != nil {
+		c.notify(r)
+		return
+	}
+	c.done <- r
+}
+
+// commands are the commands that wait to be decided, and the proposals that wait for a quorum.
+type commands struct {
+	queue     []*call
+	proposals []*proposal
+	// speculative is the image with all proposals. nil: the next decision starts from the applied image.
+	speculative *metadata.Image
+	decided     bool // a proposal of this node was applied
+}
+
+// proposal is an entry that waits for a quorum, with the answers that depend on it.
+type proposal struct {
+	index, term uint64
+	calls       []*call
+	results     []result
+	// The images before and after the entry, so that it need not be applied twice.
+	base, image *metadata.Image
+	events      []metadata.Event
+}
+
+var (
+	errClosing = kafka.ErrRequestTimedOut.With("this node is shutting down; the outcome is unknown")
+	errLost    = kafka.ErrRequestTimedOut.With("the controller lost its leadership before the change was committed; " +
+		"the outcome is unknown")
+)
+
+func errFailed(err error) error {
+	return kafka.ErrKafkaStorageError.With("the metadata WAL of this node failed: %v", err)
+}
+
+// refuse fails all calls.
+func (c *commands) refuse(err error) {
+	for _, p := range c.proposals {
+		p.lose(err)
+	}
+	for _, call := range c.queue {
+		call.answer(result{err: err})
+	}
+	*c = commands{}
+}
+
+func (p *proposal) lose(err error) {
+	for _, call := range p.calls {
+		call.answer(result{err: err})
+	}
+}
+
+// loseProposals fails the calls of all proposals after a loss of leadership; they may still be committed.
+func (l *loop) loseProposals() {
+	for _, p := range l.commands.proposals {
+		p.lose(errLost)
+	}
+	l.commands.proposals, l.commands.speculative = nil, nil
+}
+
+// folded returns the batch of an entry that this node proposed, if it was applied to the image that it was decided on. Otherwise it
+// returns false, and the entry has to be applied.
+func (l *loop) folded(e *raftpb.Entry) (metadata.Batch, bool) {
+	if len(l.commands.proposals) == 0 {
+		return metadata.Batch{}, false
+	}
+	p := l.commands.proposals[0]
+	if p.index != e.GetIndex() || p.term != e.GetTerm() || p.base != l.image {
+		return metadata.Batch{}, false
+	}
+	l.commands.decided = true
+	return metadata.Batch{Image: p.image, Events: p.events}, true
+}
+
+// applied answers the calls of the entry at index, and fails those of earlier entries.
+func (l *loop) applied(index, term uint64) {
+	c := &l.commands
+	for len(c.proposals) > 0 && c.proposals[0].index <= index {
+		p := c.proposals[0]
+		c.proposals[0] = nil
+		c.proposals = c.proposals[1:]
+		if p.index != index || p.term != term {
+			p.lose(errLost)
+			c.speculative = nil
+			continue
+		}
+		for i, call := range p.calls {
+			call.answer(p.results[i])
+		}
+	}
+	if len(c.proposals) == 0 {
+		c.speculative = nil // the applied image is the same or newer
+	}
+}
+
+// decide decides the queued commands and proposes one entry for all of them. Commands gather while an append is being written, because
+// the next one would only wait for it. It returns true if it proposed an entry.
+func (l *loop) decide() bool {
+	c := &l.commands
+	if len(c.queue) == 0 || l.err != nil {
+		return false
+	}
+	if l.leading == 0 {
+		l.passOn()
+		return false
+	}
+	if l.imageTerm != l.leading || l.appending > 0 || !l.mayGrant() {
+		return false
+	}
+	if c.speculative == nil {
+		if len(c.proposals) > 0 {
+			return false // the speculative image is unknown until they are applied
+		}
+		c.speculative = l.image
+	}
+	b := batch{
+		loop:  l,
+		entry: &pb.Entry{Term: l.leading, TimeMs: l.o.Clock.Now().UnixMilli()},
+		next:  &proposal{index: l.lastIndex + 1, term: l.leading, base: c.speculative, image: c.speculative},
+	}
+	taken := 0
+	for ; taken < len(c.queue) && !b.full(c.queue[taken]); taken++ {
+		b.add(c.queue[taken])
+		c.queue[taken] = nil
+	}
+	if c.queue = c.queue[taken:]; len(c.queue) == 0 {
+		c.queue = nil
+	}
+	return l.propose(&b)
+}
+
+// passOn returns calls to their callers for forwarding if another node leads, and keeps them if no leader is known.
+func (l *loop) passOn() {
+	if l.known == l.id || l.known == raft.None && !l.outside() && !l.forgotten() {
+		return
+	}
+	var rest []*call
+	for _, call := range l.commands.queue {
+		switch {
+		case call.ctx.Err() != nil:
+		case l.known == raft.None && !l.outside() && !showsMembership(call.command):
+			rest = append(rest, call)
+		case call.local || l.o.Transport == nil:
+			call.answer(result{err: kafka.ErrNotController.With("another node is the controller")})
+		case l.known == raft.None:
+			call.answer(result{relay: true})
+		default:
+			call.answer(result{forward: l.known})
+		}
+	}
+	l.commands.queue = rest
+}
+
+// showsMembership reports whether the answer to a command shows that its sender is no longer a member, or makes it a member again.
+func showsMembership(command any) bool {
+	switch command.(type) {
+	case metadata.RegisterBroker, metadata.Heartbeat:
+		return true
+	}
+	return false
+}
+
+// forgotten reports whether this node has known no leader for so long that it may have been removed without receiving the entry that
+// removed it. It then sends heartbeats and registrations through other members; registering makes it a member again.
+func (l *loop) forgotten() bool {
+	return l.o.Transport != nil && l.o.Clock.Now().Sub(l.leaderSeen) > 3*electionTicks*l.o.tick
+}
+
+func (l *loop) propose(b *batch) bool {
+	c := &l.commands
+	if len(b.entry.GetRecords()) == 0 {
+		// Nothing to write, but the answers may depend on proposals under way.
+		if n := len(c.proposals); n > 0 {
+			last := c.proposals[n-1]
+			last.calls = append(last.calls, b.next.calls...)
+			last.results = append(last.results, b.next.results...)
+			return false
+		}
+		l.awaitConfirmation(b.next)
+		return false
+	}
+	data, err := metadata.EncodeEntry(b.entry)
+	if err != nil { // unexpected: Decide refuses text that cannot be encoded
+		l.o.Logger.Error("cannot encode a metadata change", "error", err)
+		b.next.lose(kafka.ErrUnknownServerError.With("encode the change: %v", err))
+		c.speculative = nil
+		return false
+	}
+	if err := l.node.Propose(data); err != nil {
+		// Raft drops the proposal while the leadership is handed over. The caller cannot tell that from a proposal that was lost
+		// later.
+		b.next.lose(errLost)
+		c.speculative = nil
+		return false
+	}
+	c.proposals = append(c.proposals, b.next)
+	c.speculative = b.next.image
+	return true
+}
+
+// batch collects the commands of one entry.
+type batch struct {
+	loop  *loop
+	entry *pb.Entry
+	next  *proposal
+	bytes int
+	// registered are the brokers that register in this entry. The offset of the entry is the broker's epoch, so that a second
+	// registration needs another entry.
+	registered map[kafka.BrokerID]bool
+}
+
+func (b *batch) full(c *call) bool {
+	if r, ok := c.command.(metadata.RegisterBroker); ok && b.registered[r.ID] {
+		return true
+	}
+	return b.bytes >= entryBytesMax
+}
+
+// add decides a call and adds its records to the entry.
+func (b *batch) add(c *call) {
+	if c.ctx.Err() != nil {
+		return
+	}
+	d, err := b.loop.decideOn(b.next.image, c.command)
+	r := result{err: err, offset: b.next.image.Offset()}
+	if err == nil {
+		image := b.next.image
+		var events []metadata.Event
+		if len(d.Records) > 0 {
+			image, events = image.Apply(metadata.Offset(b.next.index),
+				&pb.Entry{Term: b.entry.GetTerm(), TimeMs: b.entry.GetTimeMs(), Records: d.Records})
+		}
+		if d.Answer != nil {
+			r.value = d.Answer(image)
+		}
+		if !c.validateOnly {
+			b.take(d.Records)
+			b.next.image = image
+			r.offset = image.Offset()
+			b.next.events = append(b.next.events, events...)
+		}
+	}
+	b.next.calls = append(b.next.calls, c)
+	b.next.results = append(b.next.results, r)
+}
+
+// take adds records to the entry.
+func (b *batch) take(records []*pb.Record) {
+	b.entry.Records = append(b.entry.Records, records...)
+	for _, r := range records {
+		b.bytes += proto.Size(r)
+		if reg := r.GetBrokerRegistered(); reg != nil {
+			if b.registered == nil {
+				b.registered = map[kafka.BrokerID]bool{}
+			}
+			b.registered[kafka.BrokerID(reg.GetId())] = true
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package controller
+
+import (
+	"fmt"
+	"log/slog"
+
+	"go.etcd.io/raft/v3"
+	raftpb "go.etcd.io/raft/v3/raftpb"
+
+	"chronik/internal/cluster/metadata"
+)
+
+// storage is what Raft reads: recent entries from memory and, for followers that lag too far, a snapshot of the current image. It belongs
+// to the loop.
+type storage struct {
+	*raft.MemoryStorage
+	kept   uint64 // entries below the last snapshot
+	newest func() (*metadata.Image, *raftpb.SnapshotMetadata)
+}
+
+// Snapshot returns a snapshot of the applied image.
+func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
+	img, meta := s.newest()
+	return &raftpb.Snapshot{Data: img.EncodeSnapshot(), Metadata: meta}, nil
+}
+
+// restore fills the storage with the recovered state.
+func (s *storage) restore(r *recovered) error {
+	if r.meta.GetIndex() > 0 { // 0 on a node that joins
+		if err := s.ApplySnapshot(&raftpb.Snapshot{Metadata: r.meta}); err != nil {
+			return err
+		}
+	}
+	if err := s.SetHardState(r.hardState); err != nil {
+		return err
+	}
+	return s.Append(r.entries)
+}
+
+// covered drops entries that a durable snapshot covers, except the last ones.
+func (s *storage) covered(meta *raftpb.SnapshotMetadata) error {
+	if _, err := s.CreateSnapshot(meta.GetIndex(), meta.GetConfState(), nil); err != nil {
+		return err
+	}
+	first, err := s.FirstIndex()
+	if err != nil {
+		return err
+	}
+	if upTo := meta.GetIndex(); upTo > s.kept && upTo-s.kept >= first {
+		return s.Compact(upTo - s.kept)
+	}
+	return nil
+}
+
+func (c *Controller) raftConfig(s raft.Storage, applied uint64) *raft.Config {
+	return &raft.Config{
+		ID:                        c.id,
+		ElectionTick:              electionTicks,
+		HeartbeatTick:             heartbeatTicks,
+		Storage:                   s,
+		Applied:                   applied,
+		AsyncStorageWrites:        true,
+		MaxSizePerMsg:             1 << 20,
+		MaxInflightMsgs:           64,
+		CheckQuorum:               true,
+		PreVote:                   true,
+		DisableProposalForwarding: true,
+		StepDownOnRemoval:         true,
+		Logger:                    raftLogger{c.o.Logger},
+	}
+}
+
+// raftLogger logs Raft's messages, those about elections at debug level.
+type raftLogger struct{ log *slog.Logger }
+
+func (r raftLogger) Debug(v ...any)                 {}
+func (r raftLogger) Debugf(format string, v ...any) {}
+func (r raftLogger) Info(v ...any)                  { r.log.Debug("raft: " + fmt.Sprint(v...)) }
+func (r raftLogger) Infof(format string, v ...any)  { r.log.Debug("raft: " + fmt.Sprintf(format, v...)) }
+func (r raftLogger) Warning(v ...any)               { r.log.Warn("raft: " + fmt.Sprint(v...)) }
+func (r raftLogger) Warningf(format string, v ...any) {
+	r.log.Warn("raft: " + fmt.Sprintf(format, v...))
+}
+func (r raftLogger) Error(v ...any) { r.log.Error("raft: " + fmt.Sprint(v...)) }
+func (r raftLogger) Errorf(format string, v ...any) {
+	r.log.Error("raft: " + fmt.Sprintf(format, v...))
+}
+
+// Raft calls these when an invariant is broken, and expects them not to return.
+func (r raftLogger) Fatal(v ...any)                 { panic("raft: " + fmt.Sprint(v...)) }
+func (r raftLogger) Fatalf(format string, v ...any) { panic("raft: " + fmt.Sprintf(format, v...)) }
+func (r raftLogger) Panic(v ...any)                 { panic("raft: " + fmt.Sprint(v...)) }
+func (r raftLogger) Panicf(format string, v ...any) { panic("raft: " + fmt.Sprintf(format, v...)) }

@@ -1,0 +1,247 @@
+package controller
+
+import (
+	"go.etcd.io/raft/v3"
+	raftpb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// ready handles everything that Raft has ready.
+func (l *loop) ready() {
+	for l.err == nil && l.node.HasReady() {
+		rd := l.node.Ready()
+		for _, m := range rd.Messages {
+			switch m.GetTo() {
+			case raft.LocalAppendThread:
+				l.storageAppend(m)
+			case raft.LocalApplyThread:
+				l.storageApply(m)
+			default:
+				l.send(m)
+			}
+		}
+		for _, rs := range rd.ReadStates {
+			if !l.confirmedRound(rs) {
+				l.barrier.answered(rs)
+			}
+		}
+		l.observe()
+	}
+}
+
+// observe follows changes of leader and term.
+func (l *loop) observe() {
+	status := l.node.BasicStatus()
+	leading := uint64(0)
+	if status.RaftState == raft.StateLeader {
+		leading = status.GetTerm()
+	}
+	if leading != l.leading {
+		if l.leading != 0 {
+			l.o.Logger.Info("no longer the controller", "term", l.leading)
+			l.loseProposals()
+		}
+		if leading != 0 {
+			l.o.Logger.Info("elected as controller", "term", leading)
+		}
+		l.leading = leading
+		l.leadershipChanged(l.led)
+	}
+	if status.Lead != raft.None && status.Lead != status.ID {
+		l.led = status.Lead
+	}
+	if status.Lead != raft.None || l.known != raft.None {
+		l.leaderSeen = l.o.Clock.Now()
+	}
+	lost := status.Lead == raft.None && l.known != raft.None && status.RaftState != raft.StateFollower
+	if status.Lead != l.known || status.GetTerm() != l.knownTerm {
+		l.known, l.knownTerm, l.leaderHeard = status.Lead, status.GetTerm(), l.o.Clock.Now()
+		l.lead(status.Lead, status.GetTerm())
+	}
+	if lost {
+		l.insist()
+	}
+}
+
+func (l *loop) send(m *raftpb.Message) {
+	if l.o.Transport == nil {
+		return
+	}
+	l.nameCommitted(m)
+	data, err := proto.Marshal(m)
+	if err != nil {
+		l.o.Logger.Error("cannot encode a Raft message", "type", m.GetType(), "error", err)
+		return
+	}
+	to := m.GetTo()
+	if m.GetType() != raftpb.MsgSnap {
+		if !l.o.Transport.Send(to, data) {
+			l.node.ReportUnreachable(to)
+		}
+		return
+	}
+	l.o.Transport.SendSnapshot(to, data, func(ok bool) {
+		status := raft.SnapshotFailure
+		if ok {
+			status = raft.SnapshotFinish
+		}
+		l.inbox.post(func() { l.node.ReportSnapshot(to, status) })
+	})
+}
+
+// respond delivers the responses that Raft attached to a storage message.
+func (l *loop) respond(responses []*raftpb.Message) {
+	for _, m := range responses {
+		if m.GetTo() != l.node.BasicStatus().ID {
+			l.send(m)
+		} else if err := l.node.Step(m); err != nil {
+			l.fail(err)
+		}
+	}
+}
+
+// storageAppend writes a hard state, entries and a snapshot, and responds when they are durable. A change of the commit index alone is
+// not written: it goes with the next payload, and an older one does no harm after a crash; see also saveCommit.
+func (l *loop) storageAppend(m *raftpb.Message) {
+	mustWrite := len(m.GetEntries()) > 0
+	if m.GetTerm() != 0 {
+		hardState := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+		mustWrite = mustWrite || hardState.GetTerm() != l.hardState.GetTerm() || hardState.GetVote() != l.hardState.GetVote()
+		l.hardState = hardState
+	}
+	if m.GetSnapshot() != nil {
+		l.installSnapshot(m.GetSnapshot())
+	}
+	hardState, entries, responses := l.hardState, m.GetEntries(), m.GetResponses()
+	if n := len(entries); n > 0 {
+		l.lastIndex = entries[n-1].GetIndex()
+	}
+	done := func() {
+		l.appending--
+		if err := l.storage.SetHardState(hardState); err != nil {
+			l.fail(err)
+		}
+		if err := l.storage.Append(entries); err != nil {
+			l.fail(err)
+		}
+		l.respond(responses)
+	}
+	l.appending++
+	if !mustWrite {
+		l.after(done)
+		return
+	}
+	payload, err := appendAppend(nil, hardState, entries)
+	if err != nil {
+		l.fail(err)
+		return
+	}
+	at := l.write(payload, done)
+	l.savedCommit = hardState.GetCommit()
+	at.last = l.lastIndex
+	l.snapshot.appended(at)
+}
+
+// storageApply applies committed entries to the image.
+func (l *loop) storageApply(m *raftpb.Message) {
+	for _, e := range m.GetEntries() {
+		if !l.apply(e) {
+			return
+		}
+	}
+	l.respond(m.GetResponses())
+}
+
+// apply applies an entry, publishes the image and answers the calls that wait for it. It returns false if the node cannot continue.
+func (l *loop) apply(e *raftpb.Entry) bool {
+	var batch metadata.Batch
+	offset := metadata.Offset(e.GetIndex())
+	switch {
+	case e.GetType() != raftpb.EntryNormal:
+		entry, err := l.applyConfChange(e)
+		if err != nil {
+			l.fail(err)
+			return false
+		}
+		var ours bool
+		if batch, ours = l.folded(e); !ours {
+			batch.Image, batch.Events = l.image.Apply(offset, entry)
+		}
+	case len(e.GetData()) == 0: // a new leader's first entry
+		batch.Image, _ = l.image.Apply(offset, nil)
+	default:
+		var ours bool
+		if batch, ours = l.folded(e); ours {
+			break
+		}
+		entry, err := metadata.DecodeEntry(e.GetData())
+		if err != nil {
+			l.fail(err)
+			return false
+		}
+		if entry.GetTerm() != e.GetTerm() {
+			entry = nil // decided on an image that was never committed
+		}
+		batch.Image, batch.Events = l.image.Apply(offset, entry)
+	}
+	if batch.Image.Level() != l.image.Level() {
+		// Write a snapshot, so that an older release refuses the directory at start and not at a later entry.
+		l.snapshot.due = true
+		l.o.Logger.Warn("cluster level raised; older releases can no longer open this node's data", "level", batch.Image.Level())
+	}
+	if err := l.servedUnknown(batch.Events); err != nil {
+		l.fail(err)
+		return false
+	}
+	l.noteNewDisks(batch.Events)
+	l.image, l.imageTerm = batch.Image, e.GetTerm()
+	l.bus.Publish(batch)
+	l.applied(e.GetIndex(), e.GetTerm())
+	return true
+}
+
+// applyConfChange changes the membership and returns the entry that the change carries.
+func (l *loop) applyConfChange(e *raftpb.Entry) (*pb.Entry, error) {
+	change, entry, err := decodeConfChange(e)
+	if err != nil {
+		return nil, err
+	}
+	l.confState = l.node.ApplyConfChange(change)
+	return entry, l.saveCommit(e.GetIndex())
+}
+
+// saveCommit writes the commit index after a change of the membership. If nodes that restart together forgot that the change is complete, they
+// would need the votes of nodes that have left with it.
+func (l *loop) saveCommit(index uint64) error {
+	if l.savedCommit >= index {
+		return nil
+	}
+	payload, err := appendAppend(nil, l.hardState, nil)
+	if err != nil {
+		return err
+	}
+	l.write(payload, func() {})
+	l.savedCommit = l.hardState.GetCommit()
+	return nil
+}
+
+// decodeConfChange decodes a change of the membership and the records that it carries. Like the change itself, they are valid in any
+// term.
+func decodeConfChange(e *raftpb.Entry) (raftpb.ConfChangeI, *pb.Entry, error) {
+	if e.GetType() == raftpb.EntryConfChange {
+		cc := &raftpb.ConfChange{}
+		return cc, nil, proto.Unmarshal(e.GetData(), cc)
+	}
+	cc := &raftpb.ConfChangeV2{}
+	if err := proto.Unmarshal(e.GetData(), cc); err != nil {
+		return nil, nil, err
+	}
+	if len(cc.GetContext()) == 0 {
+		return cc, nil, nil
+	}
+	entry, err := metadata.DecodeEntry(cc.GetContext())
+	return cc, entry, err
+}

@@ -1,0 +1,319 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+)
+
+// Barrier returns once this node has applied everything that was committed when it was called. Errors are retriable.
+func (c *Controller) Barrier(ctx context.Context) error {
+	done := make(chan error, 1)
+	if !c.inbox.post(func() { c.loop.barrier.waiting = append(c.loop.barrier.waiting, waiter{ctx, done}) }) {
+		return errClosing
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return kafka.ErrRequestTimedOut.With("no controller confirmed in time that this node's metadata are current: %v", ctx.Err())
+	}
+}
+
+// Command is a command on its way to the leader.
+type Command struct {
+	Command      any
+	ValidateOnly bool
+	// Relay: the sender knows no leader; the receiver forwards the command once more.
+	Relay bool
+	// Timeout is how long the sender waits; 0 for as long as the connection lasts.
+	Timeout time.Duration
+}
+
+// Answer is the result of a Command.
+type Answer struct {
+	Value  any
+	Err    error           // a *kafka.Error
+	Offset metadata.Offset // of the metadata that the answer depends on
+}
+
+// commandTimeout limits commands whose context has no deadline.
+const commandTimeout = 30 * time.Second
+
+// retryPause is the time between two attempts to run a command.
+const retryPause = 20 * time.Millisecond
+
+// run runs a command on the controller and waits until this node has applied the result. validateOnly decides without writing. If an
+// attempt had no effect, it retries, possibly with the next controller. If the effect is unknown, it retries only repeatable commands.
+func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (any, error) {
+	if _, bounded := ctx.Deadline(); !bounded {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, commandTimeout)
+		defer cancel()
+	}
+	var doubt error // of the last attempt whose outcome is unknown
+	for again := false; ; again = true {
+		answer, outcome := c.try(ctx, Command{Command: command, ValidateOnly: validateOnly})
+		if outcome == done {
+			if doubt != nil && errors.Is(answer.Err, kafka.ErrKafkaStorageError) {
+				return nil, doubt // this node's disk failed, maybe before the attempt
+			}
+			if _, tier := command.(metadata.ChangeTier); tier && doubt != nil && answer.Err != nil {
+				return nil, doubt // the first attempt may have succeeded, and later changes may build on it
+			}
+			return answer.Value, answer.Err
+		}
+		if outcome == unknown {
+			doubt = answer.Err
+		}
+		if outcome == unknown && !validateOnly && !repeatable(command) {
+			return nil, answer.Err
+		}
+		// After a loss of leadership retry at once: the loop keeps the command until there is another leader.
+		if hasten := outcome == unknown && !again; !hasten && !c.pause(ctx) {
+			if doubt != nil {
+				return nil, doubt // an earlier attempt may have succeeded
+			}
+			return nil, kafka.ErrRequestTimedOut.With("no controller ran the command in time; last error: %v", answer.Err)
+		}
+	}
+}
+
+// outcome is what is known about an attempt.
+type outcome int
+
+const (
+	done    outcome = iota // the answer is final
+	nothing                // the command was not run and will not be
+	unknown                // the command may have been run, or may still be
+)
+
+// try runs the command once. Unless the outcome is done, the answer has an error that says what happened.
+func (c *Controller) try(ctx context.Context, command Command) (Answer, outcome) {
+	r, err := c.enqueue(&call{ctx: ctx, command: command.Command, validateOnly: command.ValidateOnly, done: make(chan result, 1)})
+	switch {
+	case err != nil:
+		return Answer{Err: err}, done // timed out, or this node is closing
+	case r.forward != 0 || r.relay:
+		return c.forward(ctx, r, command)
+	case errors.Is(r.err, errLost):
+		return Answer{Err: r.err}, unknown
+	}
+	return Answer{Value: r.value, Err: r.err, Offset: r.offset}, done
+}
+
+func (c *Controller) forward(ctx context.Context, r result, command Command) (Answer, outcome) {
+	command.Timeout, command.Relay = 0, r.relay
+	if _, heartbeat := command.Command.(metadata.Heartbeat); heartbeat && r.relay { // see heartbeatResult
+		command.ValidateOnly = true
+	}
+	if deadline, bounded := ctx.Deadline(); bounded {
+		command.Timeout = max(time.Millisecond, time.Until(deadline))
+	}
+	answer, err := c.o.Transport.Forward(ctx, r.forward, command)
+	switch {
+	case errors.Is(err, errNotSent):
+		return Answer{Err: kafka.ErrNotController.With("cannot reach the controller: %v", err)}, nothing
+	case err == nil && (errors.Is(answer.Err, kafka.ErrNotController) || errors.Is(answer.Err, kafka.ErrKafkaStorageError)):
+		return answer, nothing // a node whose disk has failed proposes nothing
+	case err == nil && errors.Is(answer.Err, kafka.ErrRequestTimedOut):
+		return answer, unknown
+	case err == nil:
+		err = c.WaitApplied(ctx, answer.Offset) // the caller reads its own writes
+	}
+	if err != nil {
+		return Answer{Err: kafka.ErrRequestTimedOut.With("the command was forwarded to the controller, but no answer arrived (%v); "+
+			"the outcome is unknown", err)}, unknown
+	}
+	return answer, done
+}
+
+// repeatable reports whether a command may be run twice. These commands carry a random ID or a target value by which a second run
+// recognizes the success of the first, or their effect is harmless.
+func repeatable(command any) bool {
+	switch c := command.(type) {
+	case metadata.SetConfig: // then the second run fails, because the resource has changed, and the caller looks again
+		return c.Base > 0
+	case decide.CreateTopics, metadata.RegisterBroker, decide.AllocateProducerIDs, decide.SkipProducerIDs, decide.RaiseLevel, metadata.ChangeTier, decide.ForgetTier,
+		metadata.ClaimBucket,
+		metadata.MirrorPartitions, decide.Promote:
+		return true
+	}
+	return false
+}
+
+// pause waits for retryPause. It returns false if ctx has ended.
+func (c *Controller) pause(ctx context.Context) bool {
+	timer := c.o.Clock.NewTimer(retryPause)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Execute runs a command that another node forwarded. NOT_CONTROLLER means that this node does not lead and the command was not run.
+func (c *Controller) Execute(ctx context.Context, f Command) Answer {
+	if f.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, f.Timeout)
+		defer cancel()
+	}
+	r, err := c.enqueue(&call{ctx: ctx, command: f.Command, validateOnly: f.ValidateOnly, local: !f.Relay, done: make(chan result, 1)})
+	switch {
+	case err != nil:
+		return Answer{Err: err}
+	case r.relay: // this node knows no leader, either
+		return Answer{Err: kafka.ErrNotController.With("node %d knows no controller", c.o.NodeID)}
+	case r.forward != 0:
+		answer, _ := c.forward(ctx, r, f)
+		return answer
+	}
+	return Answer{Value: r.value, Err: r.err, Offset: r.offset}
+}
+
+func (c *Controller) enqueue(call *call) (result, error) {
+	timedOut := func() error {
+		return kafka.ErrRequestTimedOut.With("the metadata change was not confirmed in time (%v); the outcome is unknown", call.ctx.Err())
+	}
+	// Heartbeats need no token: there is at most one per broker.
+	if _, heartbeat := call.command.(metadata.Heartbeat); !heartbeat {
+		select {
+		case c.room <- struct{}{}:
+		case <-call.ctx.Done():
+			return result{}, timedOut()
+		}
+		defer func() { <-c.room }()
+	}
+	if !c.inbox.post(func() { c.loop.receive(call) }) {
+		return result{}, errClosing
+	}
+	select {
+	case r := <-call.done:
+		return r, nil
+	case <-call.ctx.Done():
+		return result{}, timedOut()
+	}
+}
+
+// CreateTopics creates topics in one batch of records. A topic without an ID gets a random one.
+func (c *Controller) CreateTopics(ctx context.Context, topics []metadata.CreateTopic, validateOnly bool) []metadata.CreateTopicResult {
+	results := make([]metadata.CreateTopicResult, len(topics))
+	var requested []metadata.CreateTopic
+	var at []int // where their results go
+	for i, t := range topics {
+		if t.ID.IsZero() {
+			t.ID = kafka.NewTopicID()
+		}
+		if results[i].Err = c.checkLevel(ctx, t.Config); results[i].Err == nil && len(t.Tiers) > 0 {
+			results[i].Err = c.checkTierLevel(ctx)
+		}
+		if results[i].Err == nil {
+			requested, at = append(requested, t), append(at, i)
+		}
+	}
+	if len(requested) == 0 {
+		return results
+	}
+	value, err := c.run(ctx, decide.CreateTopics{Topics: requested}, validateOnly)
+	answers, _ := value.([]metadata.CreateTopicResult)
+	if err == nil && len(answers) != len(requested) {
+		err = kafka.ErrUnknownServerError.With("the controller answered for %d of %d topics", len(answers), len(requested))
+	}
+	for n, i := range at {
+		if err == nil {
+			results[i] = answers[n]
+		} else {
+			results[i].Err = err
+		}
+	}
+	return results
+}
+
+// DeleteTopic deletes a topic.
+func (c *Controller) DeleteTopic(ctx context.Context, id kafka.TopicID) error {
+	_, err := c.run(ctx, decide.DeleteTopic{ID: id}, false)
+	return err
+}
+
+// CreatePartitions raises a topic's number of partitions.
+func (c *Controller) CreatePartitions(ctx context.Context, cmd metadata.CreatePartitions, validateOnly bool) error {
+	_, err := c.run(ctx, cmd, validateOnly)
+	return err
+}
+
+// SetConfig changes the configuration of one resource.
+func (c *Controller) SetConfig(ctx context.Context, cmd metadata.SetConfig, validateOnly bool) error {
+	if cmd.Resource.Type == metadata.TopicResource {
+		set := map[string]string{}
+		for name, value := range cmd.Values {
+			if value != nil {
+				set[name] = *value
+			}
+		}
+		if err := c.checkLevel(ctx, set); err != nil {
+			return err
+		}
+	}
+	_, err := c.run(ctx, cmd, validateOnly)
+	return err
+}
+
+// AllocateProducerIDs reserves a block of producer IDs and returns the first one and their number.
+func (c *Controller) AllocateProducerIDs(ctx context.Context) (kafka.ProducerID, int64, error) {
+	value, err := c.run(ctx, decide.AllocateProducerIDs{}, false)
+	if err != nil {
+		return kafka.NoProducerID, 0, err
+	}
+	return value.(kafka.ProducerID), decide.ProducerIDBlock, nil
+}
+
+// RegisterBroker registers a process of a broker and returns the broker's epoch.
+func (c *Controller) RegisterBroker(ctx context.Context, cmd metadata.RegisterBroker) (kafka.BrokerEpoch, error) {
+	cmd.Release = c.o.Release
+	if cmd.ID == c.o.NodeID {
+		c.process.Store(&cmd.Incarnation)
+	}
+	value, err := c.run(ctx, cmd, false)
+	if err != nil {
+		return -1, err
+	}
+	return value.(kafka.BrokerEpoch), nil
+}
+
+// UnregisterBroker removes a broker from the cluster.
+func (c *Controller) UnregisterBroker(ctx context.Context, id kafka.BrokerID) error {
+	_, err := c.run(ctx, decide.UnregisterBroker{ID: id}, false)
+	return err
+}
+
+// ReassignPartitions moves replicas to other brokers. It returns an error for each partition, nil if its move is accepted; err means
+// that none is.
+func (c *Controller) ReassignPartitions(ctx context.Context, cmd metadata.ReassignPartitions) (errs []error, err error) {
+	value, err := c.run(ctx, cmd, false)
+	if err != nil {
+		return nil, err
+	}
+	return value.([]error), nil
+}
+
+// SetPartitionLeader elects a leader.
+func (c *Controller) SetPartitionLeader(ctx context.Context, cmd metadata.SetPartitionLeader) error {
+	_, err := c.run(ctx, cmd, false)
+	return err
+}
+
+// UpdateISR changes a partition's in-sync set on behalf of its leader, and returns the new partition epoch.
+func (c *Controller) UpdateISR(ctx context.Context, cmd metadata.UpdateISR) (kafka.PartitionEpoch, error) {
+	value, err := c.run(ctx, cmd, false)
+	if err != nil {
+		return 0, err
+	}
+	return value.(kafka.PartitionEpoch), nil
+}

@@ -1,0 +1,41 @@
+package controller
+
+import (
+	"context"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+)
+
+// ChangeTier commits an upload or a new start of a partition's tier.
+func (c *Controller) ChangeTier(ctx context.Context, cmd metadata.ChangeTier) error {
+	if err := c.checkTierLevel(ctx); err != nil {
+		return err
+	}
+	_, err := c.run(ctx, cmd, false)
+	return err
+}
+
+// ForgetTier removes a deleted topic from the image's dropped tiers.
+func (c *Controller) ForgetTier(ctx context.Context, id kafka.TopicID) error {
+	if err := c.checkTierLevel(ctx); err != nil {
+		return err
+	}
+	_, err := c.run(ctx, decide.ForgetTier{ID: id}, false)
+	return err
+}
+
+// ClaimBucket adds a claim to the image's claims.
+func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) error {
+	_, err := c.run(ctx, cmd, false)
+	return err
+}
+
+// checkTierLevel is called by the sender, because a controller of an older release would skip the fields of a tier.
+func (c *Controller) checkTierLevel(ctx context.Context) error {
+	if c.Image().Level() < metadata.TierLevel && c.Barrier(ctx) == nil && c.Image().Level() < metadata.TierLevel {
+		return decide.TierUnsupported(c.Image().Level())
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"chronik/internal/base/kafka"
+)
+
+// transferTimeout is how long a closing node waits for another to take over the leadership.
+const transferTimeout = time.Second
+
+// transferPause is the pause after a failed transfer, unless this node closes. No broker gets a lease during an attempt, so that all leases would end if
+// one followed another.
+const transferPause = 3 * time.Second
+
+// transfer are the calls that wait for the leadership to be handed over.
+type transfer struct {
+	waiting []func(error)
+	retry   time.Time // no earlier attempt of this node's own accord
+}
+
+// TransferLeadership hands the controller's leadership over to another voter and returns when this node no longer leads. It does nothing
+// if this node does not lead or is the only voter. An error means that it still leads.
+func (c *Controller) TransferLeadership(ctx context.Context, reason string) error {
+	done := make(chan error, 1)
+	if !c.inbox.post(func() { c.loop.handOver(reason, func(err error) { done <- err }) }) {
+		return nil
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (l *loop) handOver(reason string, done func(error)) {
+	switch {
+	case l.leading == 0 || len(l.confState.GetVoters()) == 1 || l.err != nil:
+		done(nil)
+	case !l.giveUpLeadership(reason):
+		done(errors.New("no other voter is reachable"))
+	default:
+		l.transfer.waiting = append(l.transfer.waiting, done)
+	}
+}
+
+// giveUpLeadership asks another voter to take over the leadership. It prefers voters that are not shutting down, then those that have caught up
+// on a fast disk, then those with most of the log, then the lowest broker ID. It does not block, and returns false if there is no candidate.
+func (l *loop) giveUpLeadership(reason string) bool {
+	if l.leading == 0 {
+		return false
+	}
+	best, found := successor{}, false
+	for _, p := range l.progress() {
+		if p.id == l.id || p.learner || !p.active || l.election.isDead(p.id) {
+			continue
+		}
+		id := brokerOf(l.image, p.id)
+		b := l.image.Broker(id)
+		slow := b != nil && b.Slow || p.match+caughtUpLag < l.lastIndex
+		if s := (successor{p.id, id, b != nil && b.InControlledShutdown, slow, p.match}); !found || s.before(best) {
+			best, found = s, true
+		}
+	}
+	if !found {
+		return false
+	}
+	l.o.Logger.Info("handing over the controller leadership", "to", best.broker, "reason", reason)
+	l.node.TransferLeader(best.id)
+	return true
+}
+
+// relinquish hands over the leadership of this node's own accord: it can go on for now.
+func (l *loop) relinquish(reason string) {
+	if !l.o.Clock.Now().Before(l.transfer.retry) {
+		l.giveUpLeadership(reason)
+	}
+}
+
+// overtaken reports whether another voter has all entries on its disk.
+func (l *loop) overtaken() bool {
+	return slices.ContainsFunc(l.progress(), func(p progressOf) bool { return p.id != l.id && !p.learner && p.active && p.match == l.lastIndex })
+}
+
+// successor is a voter that could take over the leadership.
+type successor struct {
+	id       uint64
+	broker   kafka.BrokerID
+	stopping bool
+	slow     bool
+	match    uint64 // index of its last known entry
+}
+
+// before reports whether s is preferred to o.
+func (s successor) before(o successor) bool {
+	switch {
+	case s.stopping != o.stopping:
+		return o.stopping
+	case s.slow != o.slow:
+		return o.slow
+	case s.match != o.match:
+		return s.match > o.match
+	}
+	return s.broker < o.broker
+}
+
+// transferred ends the calls that wait for a transfer, successful or not.
+func (l *loop) transferred() {
+	t := &l.transfer
+	to := l.node.BasicStatus().LeadTransferee
+	if len(t.waiting) == 0 || l.leading != 0 && to != raft.None && !l.election.isDead(to) {
+		return
+	}
+	var err error
+	switch {
+	case l.leading == 0:
+	case to != raft.None:
+		err = errors.New("the other voter died before it took over")
+	default:
+		err = errors.New("the other voter did not take over in time")
+	}
+	for _, done := range t.waiting {
+		done(err)
+	}
+	t.waiting = nil
+}

@@ -1,0 +1,203 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	raftpb "go.etcd.io/raft/v3/raftpb"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// votersLevel is the cluster level from which on operators can choose the voters.
+const votersLevel level.Level = 2
+
+// ChangeVoter adds a voter, or removes one for good. With wait, it returns once the voters have changed.
+func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, wait bool) error {
+	if err := c.controllerRuns(votersLevel); err != nil {
+		return err
+	}
+	if _, err := c.run(ctx, cmd, false); err != nil || !wait {
+		return err
+	}
+	is := func(v metadata.Voter) bool { return v.ID == cmd.ID && v.Directory == cmd.Directory }
+	for slices.ContainsFunc(c.Image().Voters(), is) != cmd.Add {
+		if !c.pause(ctx) {
+			return kafka.ErrRequestTimedOut.With("the change is recorded, but the voters have not changed yet; it may still succeed")
+		}
+	}
+	return nil
+}
+
+// controllerRuns returns an error if the controller is another node whose release is known not to support the level.
+func (c *Controller) controllerRuns(l level.Level) error {
+	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
+		if at, ok := c.o.Peer(id); ok && !at.Release.RunsAt(l) {
+			return kafka.ErrUnsupportedVersion.With("the controller, broker %d, runs %s: upgrade it", id, at.Release)
+		}
+	}
+	return nil
+}
+
+// changeVoter records whether the broker may vote. The command is accepted only if the voters can change accordingly now, so that nothing is
+// left to happen later; reconcile proposes the change. changing means that another one is being committed.
+func changeVoter(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, changing bool, c metadata.ChangeVoter) (decide.Decision, error) {
+	if img.Level() < votersLevel {
+		return decide.Decision{}, kafka.ErrUnsupportedVersion.With("changing the voters requires cluster level %d; the cluster is at level %d: "+
+			"run `chronik cluster upgrade` once all nodes run this release", votersLevel, img.Level())
+	}
+	voters := newPlanner(img, cs, caughtUp, time.Time{}).voters()
+	directory := kafka.TopicID(c.Directory) // Kafka prints both in the same form
+	switch at := slices.IndexFunc(voters, func(v metadata.Voter) bool { return v.ID == c.ID }); {
+	case c.Add && at >= 0:
+		return decide.Decision{}, kafka.ErrDuplicateVoter.With("broker %d is already a voter", c.ID)
+	case !c.Add && !slices.ContainsFunc(voters, func(v metadata.Voter) bool { return v.ID == c.ID && v.Directory == c.Directory }):
+		return decide.Decision{}, kafka.ErrVoterNotFound.With("broker %d with directory %s is not a voter; the voters are %s", c.ID, directory, votersText(voters))
+	case !c.Add && len(voters) == 1:
+		return decide.Decision{}, kafka.ErrVoterNotFound.With("broker %d is the only voter and cannot be removed", c.ID)
+	case changing:
+		return decide.Decision{}, kafka.ErrRequestTimedOut.With("another change of the voters is being committed; nothing was changed")
+	}
+	if b := img.Broker(c.ID); c.Add && (b == nil || b.Directory != c.Directory) {
+		return decide.Decision{}, kafka.ErrRequestTimedOut.With("no broker is registered with ID %d and directory %s; start it first", c.ID, directory)
+	}
+	d := decide.Decision{Records: []*pb.Record{voteRecord(c)}}
+	after, _ := img.Apply(img.Offset()+1, &pb.Entry{Records: d.Records})
+	p := newPlanner(after, cs, caughtUp, time.Time{})
+	p.votes()
+	wanted := raftpb.ConfChangeRemoveNode
+	if c.Add {
+		wanted = raftpb.ConfChangeAddNode
+	}
+	if slices.ContainsFunc(p.plan.changes, func(s *raftpb.ConfChangeSingle) bool {
+		return s.GetNodeId() == RaftID(c.Directory) && s.GetType() == wanted
+	}) {
+		return d, nil
+	}
+	switch {
+	case len(p.plan.changes) > 0:
+		return decide.Decision{}, kafka.ErrRequestTimedOut.With("another change of the voters comes first: %s; nothing was changed", p.plan.reason)
+	case c.Add:
+		return decide.Decision{}, kafka.ErrRequestTimedOut.With("broker %d is down, drains or lacks metadata; nothing was changed", c.ID)
+	}
+	return decide.Decision{}, kafka.ErrRequestTimedOut.With("without broker %d, too few voters are up to elect a controller; nothing was changed", c.ID)
+}
+
+func voteRecord(c metadata.ChangeVoter) *pb.Record {
+	vote, reason := metadata.VoteNever, fmt.Sprintf("broker %d removed from the voters", c.ID)
+	if c.Add {
+		vote, reason = metadata.VoteAlways, fmt.Sprintf("broker %d added to the voters", c.ID)
+	}
+	if c.Reason != "" {
+		reason += ": " + utf8Text(c.Reason)
+	}
+	r := metadata.BrokerConfig(c.ID)
+	return &pb.Record{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{
+		ResourceType: int32(r.Type), ResourceName: r.Name, Set: []*pb.ConfigEntry{{Key: metadata.VoterKey, Value: string(vote)}}}}}
+}
+
+func votersText(voters []metadata.Voter) string {
+	var list []string
+	for _, v := range voters {
+		list = append(list, fmt.Sprintf("%d with directory %s", v.ID, kafka.TopicID(v.Directory)))
+	}
+	return strings.Join(list, ", ")
+}
+
+// removal takes the vote of brokers that must not vote. Another broker takes their place if there would be fewer than three voters.
+func (p *planner) removal() bool {
+	for _, v := range p.present() {
+		if p.img.Vote(v.ID) != metadata.VoteNever {
+			continue
+		}
+		var to *metadata.Broker
+		if candidates := p.lasting(); len(candidates) > 0 && len(p.cs.GetVoters()) <= votersWanted {
+			to = candidates[0]
+		}
+		if to == nil && len(p.cs.GetVoters()) == 1 {
+			continue
+		}
+		p.exchange(v, to, fmt.Sprintf("broker %d must not be a voter (%s)", v.ID, metadata.VoterKey))
+		return true
+	}
+	return false
+}
+
+// addition makes a broker a voter that must be one.
+func (p *planner) addition() bool {
+	for b := range p.img.Brokers() {
+		if p.img.Vote(b.ID) != metadata.VoteAlways || slices.Contains(p.cs.GetVoters(), RaftID(b.Directory)) || !slices.Contains(p.lasting(), b) {
+			continue
+		}
+		p.change(raftpb.ConfChangeAddNode, RaftID(b.Directory))
+		p.plan.reason = fmt.Sprintf("broker %d must be a voter (%s)", b.ID, metadata.VoterKey)
+		p.after(b, metadata.Voter{ID: kafka.NoLeader})
+		return true
+	}
+	return false
+}
+
+// departure gives the vote of a broker that drains, or that has been down for long, to one that stays. One of two voters that drains needs no
+// successor: the cluster would have no controller once it is stopped.
+func (p *planner) departure() bool {
+	for _, v := range p.present() {
+		b := p.registered[RaftID(v.Directory)]
+		reason := ""
+		switch {
+		case p.img.Draining(v.ID):
+			reason = fmt.Sprintf("broker %d drains", v.ID)
+		case !b.Fenced || p.lost.IsZero() || p.img.Vote(v.ID) == metadata.VoteAlways:
+			continue
+		case b.Since.After(p.lost):
+			p.plan.waits = p.plan.waits || len(p.cs.GetLearners()) > 0
+			continue
+		default:
+			reason = fmt.Sprintf("broker %d has been down since %s", v.ID, b.Since.UTC().Format(time.RFC3339))
+		}
+		candidates := p.lasting()
+		if len(candidates) == 0 {
+			stays := func(o metadata.Voter) bool { return o.ID != v.ID && !p.img.Draining(o.ID) }
+			if !p.img.Draining(v.ID) || len(p.cs.GetVoters()) != 2 || !slices.ContainsFunc(p.present(), stays) {
+				continue
+			}
+			p.exchange(v, nil, reason)
+			return true
+		}
+		to := candidates[0]
+		if at := slices.IndexFunc(candidates, func(b *metadata.Broker) bool { return b.ID == p.img.DrainTo(v.ID) }); at >= 0 {
+			to = candidates[at]
+		}
+		p.exchange(v, to, reason)
+		return true
+	}
+	return false
+}
+
+// exchange removes a voter, and adds another one in the same change unless it is nil. The only voter leads, and can leave only once another one
+// leads: it is removed by a later change.
+func (p *planner) exchange(v metadata.Voter, to *metadata.Broker, reason string) {
+	if to != nil {
+		p.change(raftpb.ConfChangeAddNode, RaftID(to.Directory))
+		reason += fmt.Sprintf("; broker %d votes in its place", to.ID)
+	}
+	if len(p.cs.GetVoters()) == 1 {
+		p.plan.reason = reason
+		p.after(to, metadata.Voter{ID: kafka.NoLeader})
+		return
+	}
+	p.change(raftpb.ConfChangeRemoveNode, RaftID(v.Directory))
+	p.plan.reason = reason
+	p.after(to, v)
+}
+
+// present returns the voters whose data directory is registered.
+func (p *planner) present() []metadata.Voter {
+	return slices.DeleteFunc(p.voters(), func(v metadata.Voter) bool { return p.registered[RaftID(v.Directory)] == nil })
+}

@@ -1,0 +1,72 @@
+package metadata
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"chronik/internal/base/acl"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// ACLs returns the rules of access control.
+func (img *Image) ACLs() *acl.Set { return img.acls }
+
+// RuleMessages converts rules of access control.
+func RuleMessages(rules []acl.Rule) []*pb.AclRule {
+	var messages []*pb.AclRule
+	for _, r := range rules {
+		messages = append(messages, &pb.AclRule{ResourceType: int32(r.Resource), PatternType: int32(r.Pattern), Name: r.Name, Principal: r.Principal,
+			Host: r.Host, Operation: int32(r.Operation), PermissionType: int32(r.Permission)})
+	}
+	return messages
+}
+
+// RulesOf is the inverse of RuleMessages. It fails if a rule is not valid.
+func RulesOf(messages []*pb.AclRule) ([]acl.Rule, error) {
+	var rules []acl.Rule
+	for _, m := range messages {
+		for _, number := range []int32{m.GetResourceType(), m.GetPatternType(), m.GetOperation(), m.GetPermissionType()} {
+			if number != int32(int8(number)) {
+				return nil, fmt.Errorf("rule for %q: unknown number %d", m.GetName(), number)
+			}
+		}
+		r := acl.Rule{Resource: acl.Resource(m.GetResourceType()), Pattern: acl.Pattern(m.GetPatternType()), Name: m.GetName(), Principal: m.GetPrincipal(),
+			Host: m.GetHost(), Operation: acl.Operation(m.GetOperation()), Permission: acl.Permission(m.GetPermissionType())}
+		if err := r.Check(); err != nil {
+			return nil, fmt.Errorf("rule for %q: %w", m.GetName(), err)
+		}
+		rules = append(rules, r)
+	}
+	return rules, nil
+}
+
+func checkRules(m *pb.AclsChanged) error {
+	_, err := RulesOf(m.GetRemoved())
+	if err == nil {
+		_, err = RulesOf(m.GetAdded())
+	}
+	return err
+}
+
+// aclsChanged replaces the rules by one new set, so that no request sees a part of the change.
+func (f *fold) aclsChanged(m *pb.AclsChanged) {
+	removed, _ := RulesOf(m.GetRemoved()) // both were checked when the entry was decoded or decided
+	added, _ := RulesOf(m.GetAdded())
+	f.img.acls = f.img.acls.With(added, removed)
+}
+
+// RecordText returns a record as JSON without the keys of credentials and the cluster's secret.
+func RecordText(r *pb.Record) string {
+	r = proto.CloneOf(r)
+	for _, c := range append(r.GetClusterFormed().GetUsers(), r.GetScramCredentialChanged().GetCredential()) {
+		if c != nil {
+			c.Salt, c.StoredKey, c.ServerKey = nil, nil, nil
+		}
+	}
+	if s := r.GetSecretCreated(); s != nil {
+		s.Secret = nil
+	}
+	return protojson.MarshalOptions{}.Format(r)
+}

@@ -1,0 +1,366 @@
+package metadata
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// deletedLength is the number of IDs of deleted topics that an image keeps.
+const deletedLength = 256
+
+// historyLength is the number of changes in a partition's history.
+const historyLength = 8
+
+// Apply returns the image after the entry at an offset, and the entry's events in order. It cannot fail: a record about something that does
+// not exist is ignored, on every node alike. The entry must come from DecodeEntry or from the controller. A nil entry changes only the
+// offset.
+func (img *Image) Apply(offset Offset, e *pb.Entry) (*Image, []Event) {
+	next := *img
+	next.offset = offset
+	f := fold{img: &next, time: timeOf(e.GetTimeMs())}
+	for _, r := range e.GetRecords() {
+		f.record(r)
+	}
+	return &next, f.events
+}
+
+// fold is the state of one Apply. It may change img until Apply returns.
+type fold struct {
+	img    *Image
+	time   time.Time
+	events []Event
+	common common
+}
+
+func (f *fold) record(r *pb.Record) {
+	meta := EventMeta{Offset: f.img.offset, Reason: r.GetReason()}
+	switch k := r.GetKind().(type) {
+	case *pb.Record_ClusterFormed:
+		f.clusterFormed(meta, k.ClusterFormed)
+	case *pb.Record_VotersChanged:
+		f.img.voters = votersOf(k.VotersChanged.GetVoters())
+		f.events = append(f.events, VotersChanged{meta, f.img.voters})
+	case *pb.Record_TopicCreated:
+		f.topicCreated(meta, k.TopicCreated)
+	case *pb.Record_TopicDeleted:
+		f.topicDeleted(meta, kafka.TopicID(k.TopicDeleted.GetId()))
+	case *pb.Record_PartitionChanged:
+		f.partitionChanged(meta, k.PartitionChanged)
+	case *pb.Record_LeaderEpochsRaised:
+		f.leaderEpochsRaised(meta, k.LeaderEpochsRaised)
+	case *pb.Record_ConfigChanged:
+		f.configChanged(meta, k.ConfigChanged)
+	case *pb.Record_BrokerRegistered:
+		f.brokerRegistered(meta, k.BrokerRegistered)
+	case *pb.Record_BrokerFencing:
+		f.brokerFencing(meta, k.BrokerFencing)
+	case *pb.Record_BrokerRemoved:
+		id := kafka.BrokerID(k.BrokerRemoved.GetId())
+		if f.img.Broker(id) != nil {
+			f.img.brokers = f.img.brokers.without(id)
+			f.events = append(f.events, BrokerRemoved{meta, id})
+		}
+	case *pb.Record_LevelRaised:
+		f.levelRaised(meta, k.LevelRaised)
+	case *pb.Record_ProducerIdsAllocated:
+		f.img.nextProducerID = max(f.img.nextProducerID, kafka.ProducerID(k.ProducerIdsAllocated.GetNext()))
+	case *pb.Record_AclsChanged:
+		f.aclsChanged(k.AclsChanged)
+	case *pb.Record_ScramCredentialChanged:
+		f.scramCredentialChanged(k.ScramCredentialChanged)
+	case *pb.Record_QuotaChanged:
+		f.quotaChanged(k.QuotaChanged)
+	case *pb.Record_TierChanged:
+		f.tierChanged(meta, k.TierChanged)
+	case *pb.Record_TierForgotten:
+		f.img.dropped = f.img.dropped.without(kafka.TopicID(k.TierForgotten.GetTopicId()))
+	case *pb.Record_BucketClaimed:
+		f.bucketClaimed(k.BucketClaimed)
+	case *pb.Record_SecretCreated:
+		if f.img.secret == nil {
+			f.img.secret = slices.Clone(k.SecretCreated.GetSecret())
+		}
+	}
+}
+
+// clusterFormed registers each voter as a fenced broker, so that defaults and placement follow the final size of the cluster from the start.
+func (f *fold) clusterFormed(meta EventMeta, m *pb.ClusterFormed) {
+	f.img.clusterID = m.GetClusterId()
+	f.img.level = level.Level(m.GetLevel())
+	f.img.formationLevel = f.img.level
+	f.img.formation = votersOf(m.GetVoters())
+	f.firstUsers(m)
+	f.img.voters = f.img.formation
+	for _, v := range f.img.formation {
+		b := &Broker{ID: v.ID, Directory: v.Directory, ClusterAddress: v.Address, Fenced: true, Since: f.time,
+			StateOffset: f.img.offset, Reason: meta.Reason}
+		f.img.brokers = f.img.brokers.with(b.ID, b)
+		f.events = append(f.events, BrokerRegistered{meta, b})
+	}
+}
+
+func (f *fold) levelRaised(meta EventMeta, m *pb.LevelRaised) {
+	if level.Level(m.GetLevel()) <= f.img.level {
+		return
+	}
+	f.img.level = level.Level(m.GetLevel())
+	for _, r := range m.GetBrokers() {
+		if old := f.img.Broker(kafka.BrokerID(r.GetId())); old != nil {
+			b := *old
+			b.Release = releaseOf(r.GetRelease())
+			f.img.brokers = f.img.brokers.with(b.ID, &b)
+		}
+	}
+	f.events = append(f.events, LevelRaised{meta, f.img.level})
+}
+
+func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
+	topic := &Topic{
+		Name:         m.GetName(),
+		ID:           kafka.TopicID(m.GetId()),
+		Internal:     m.GetInternal(),
+		Config:       configOf(m.GetConfig()),
+		ConfigOffset: f.img.offset,
+		ForkOf:       forkOf(m.GetForkOf()),
+		Shares:       sharesOf(m.GetShares()),
+	}
+	if f.img.Topic(topic.Name) != nil || f.img.TopicByID(topic.ID) != nil {
+		return
+	}
+	partitions := make([]*Partition, len(m.GetPartitions()))
+	for i, whole := range m.GetPartitions() {
+		partitions[i] = f.recorded(meta, f.common.partition(int32(i), whole), nil)
+	}
+	topic.Partitions = PartitionsOf(partitions...)
+	f.img.addTopic(topic)
+	f.events = slices.Grow(f.events, 1+len(partitions))
+	f.events = append(f.events, TopicCreated{meta, topic})
+	for _, p := range partitions {
+		f.events = append(f.events, PartitionAssigned{meta, topic, p})
+	}
+}
+
+func (img *Image) addTopic(topic *Topic) {
+	img.topics = img.topics.with(topic.ID, topic)
+	img.names = img.names.with(topic.Name, topic.ID)
+	img.partitionCount += topic.Partitions.Len()
+	img.addForks(topic)
+	if unified, has := unify(topic.Name); has {
+		img.unified = img.unified.with(unified, topic.Name)
+	}
+}
+
+func (f *fold) topicDeleted(meta EventMeta, id kafka.TopicID) {
+	topic := f.img.TopicByID(id)
+	if topic == nil {
+		return
+	}
+	f.img.topics = f.img.topics.without(id)
+	f.img.names = f.img.names.without(topic.Name)
+	f.img.partitionCount -= topic.Partitions.Len()
+	f.img.removeForks(topic)
+	f.dropTier(topic)
+	deleted := f.img.deleted
+	if len(deleted) >= deletedLength {
+		deleted = deleted[len(deleted)-deletedLength+1:]
+	}
+	f.img.deleted = append(slices.Clone(deleted), id)
+	if unified, has := unify(topic.Name); has {
+		f.img.unified = f.img.unified.without(unified)
+	}
+	f.events = append(f.events, TopicDeleted{meta, topic})
+}
+
+func (f *fold) partitionChanged(meta EventMeta, m *pb.PartitionChanged) {
+	topic := f.img.TopicByID(kafka.TopicID(m.GetTopicId()))
+	if topic == nil {
+		return
+	}
+	old := topic.Partitions.At(m.GetIndex())
+	switch {
+	case old == nil && m.GetWhole() != nil && int(m.GetIndex()) == topic.Partitions.Len():
+		p := f.recorded(meta, f.common.partition(m.GetIndex(), m.GetWhole()), nil)
+		topic = f.replace(topic, p)
+		f.img.partitionCount++
+		f.events = append(f.events, PartitionAssigned{meta, topic, p})
+	case old != nil && m.GetWhole() == nil:
+		p := f.recorded(meta, f.changed(old, m), old.History)
+		topic = f.replace(topic, p)
+		if m.GetReplicas() != nil || m.GetReassignment() != nil || m.GetPlacedFrom() != nil {
+			f.events = append(f.events, PartitionAssigned{meta, topic, p})
+		}
+		if p.Leader != old.Leader || p.LeaderEpoch != old.LeaderEpoch {
+			f.events = append(f.events, PartitionLeaderChanged{meta, topic, p})
+		}
+		if m.GetIsr() != nil || m.GetElr() != nil {
+			f.events = append(f.events, ISRUpdated{meta, topic, p})
+		}
+	}
+}
+
+func (f *fold) changed(old *Partition, m *pb.PartitionChanged) *Partition {
+	p := *old
+	if m.GetReplicas() != nil {
+		p.Replicas = f.common.brokerIDs(m.GetReplicas().GetIds())
+	}
+	if m.GetIsr() != nil {
+		p.ISR = f.common.brokerIDs(m.GetIsr().GetIds())
+	}
+	if m.GetElr() != nil {
+		p.ELR = f.common.brokerIDs(m.GetElr().GetIds())
+	}
+	if m.GetReassignment() != nil {
+		p.Reassignment = reassignmentOf(m.GetReassignment())
+	}
+	if m.GetPlacedFrom() != nil {
+		p.PlacedFrom = f.common.brokerIDs(m.GetPlacedFrom().GetIds())
+	}
+	if m.LeaderPlusOne != nil {
+		p.Leader = kafka.BrokerID(m.GetLeaderPlusOne() - 1)
+	}
+	if m.GetNextLeaderEpoch() {
+		p.LeaderEpoch++
+	}
+	p.LeaderEpoch = max(p.LeaderEpoch, kafka.LeaderEpoch(m.GetLeaderEpoch()))
+	p.PartitionEpoch++
+	return &p
+}
+
+// leaderEpochsRaised rebuilds each affected topic once.
+func (f *fold) leaderEpochsRaised(meta EventMeta, m *pb.LeaderEpochsRaised) {
+	by, leader := kafka.LeaderEpoch(m.GetPromoted()), kafka.BrokerID(m.GetBroker())
+	for topic := range f.img.Topics() {
+		if by > 0 && topic.Internal {
+			continue
+		}
+		var partitions []*Partition
+		var raised []int32
+		for p := range topic.Partitions.All() {
+			if p.Leader == leader || by > 0 {
+				next := *p
+				next.LeaderEpoch += max(by, 1)
+				next.PartitionEpoch++
+				raised = append(raised, p.Index)
+				p = f.recorded(meta, &next, p.History)
+			}
+			partitions = append(partitions, p)
+		}
+		if len(raised) == 0 {
+			continue
+		}
+		next := *topic
+		next.Partitions = PartitionsOf(partitions...)
+		f.img.topics = f.img.topics.with(next.ID, &next)
+		for _, index := range raised {
+			f.events = append(f.events, PartitionLeaderChanged{meta, &next, partitions[index]})
+		}
+	}
+}
+
+// recorded adds the partition's state to its history and returns the partition.
+func (f *fold) recorded(meta EventMeta, p *Partition, before []Change) *Partition {
+	if len(before) >= historyLength {
+		before = before[len(before)-historyLength+1:]
+	}
+	p.History = append(make([]Change, 0, len(before)+1), before...)
+	p.History = append(p.History, Change{
+		Cause:       f.common.cause(f.img.offset, f.time, meta.Reason),
+		Leader:      p.Leader,
+		LeaderEpoch: p.LeaderEpoch,
+		ISR:         p.ISR,
+	})
+	return p
+}
+
+// replace stores a partition in its topic, and the topic in the image.
+func (f *fold) replace(topic *Topic, p *Partition) *Topic {
+	next := *topic
+	next.Partitions = Partitions{topic.Partitions.v.with(int(p.Index), p)}
+	f.img.topics = f.img.topics.with(next.ID, &next)
+	return &next
+}
+
+func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
+	r := Resource{Type: ResourceType(m.GetResourceType()), Name: m.GetResourceName()}
+	values := maps.Clone(f.img.Config(r))
+	if values == nil {
+		values = map[string]string{}
+	}
+	for _, key := range m.GetRemoved() {
+		delete(values, key)
+	}
+	for _, e := range m.GetSet() {
+		values[e.GetKey()] = e.GetValue()
+	}
+	if len(values) == 0 {
+		values = nil
+	}
+	switch {
+	case r.Type == TopicResource:
+		topic := f.img.Topic(r.Name)
+		if topic == nil {
+			return
+		}
+		next := *topic
+		next.Config, next.ConfigOffset = values, f.img.offset
+		f.img.topics = f.img.topics.with(next.ID, &next)
+	case values == nil:
+		f.img.configs = f.img.configs.without(r)
+		f.img.configsEmptied = f.img.offset
+	default:
+		f.img.configs = f.img.configs.with(r, &resourceConfig{values: values, offset: f.img.offset})
+	}
+	if r == allBrokers {
+		f.img.findSuperUsers()
+	}
+	f.events = append(f.events, ConfigChanged{meta, r})
+}
+
+// crashLoopLevel is the cluster level from which on a broker that registers without ever serving stays down since the same time. Otherwise one
+// that fails at each start would never count as lost.
+const crashLoopLevel level.Level = 7
+
+func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {
+	b := brokerOf(m, kafka.BrokerEpoch(f.img.offset), f.time)
+	b.StateOffset, b.Reason = f.img.offset, meta.Reason
+	if old := f.img.Broker(b.ID); f.img.level >= crashLoopLevel && old != nil && old.Fenced && b.Fenced && old.Directory == b.Directory {
+		b.Since = old.Since
+	}
+	f.img.brokers = f.img.brokers.with(b.ID, b)
+	f.events = append(f.events, BrokerRegistered{meta, b})
+}
+
+func (f *fold) brokerFencing(meta EventMeta, m *pb.BrokerFencing) {
+	old := f.img.Broker(kafka.BrokerID(m.GetId()))
+	if old == nil {
+		return
+	}
+	b := *old
+	b.Fenced, b.InControlledShutdown, b.Slow = m.GetFenced(), m.GetInControlledShutdown(), m.GetSlow()
+	if b.SameState(old) {
+		return
+	}
+	b.Since, b.StateOffset, b.Reason = f.time, f.img.offset, meta.Reason
+	f.img.brokers = f.img.brokers.with(b.ID, &b)
+	f.events = append(f.events, brokerStateEvents(meta, old, &b)...)
+}
+
+// brokerStateEvents returns the events of a change of a broker's state.
+func brokerStateEvents(meta EventMeta, old, b *Broker) []Event {
+	var events []Event
+	if b.InControlledShutdown != old.InControlledShutdown || b.Slow != old.Slow {
+		events = append(events, BrokerStateChanged{meta, b})
+	}
+	switch {
+	case b.Fenced && !old.Fenced:
+		events = append(events, BrokerFenced{meta, b})
+	case !b.Fenced && old.Fenced:
+		events = append(events, BrokerUnfenced{meta, b})
+	}
+	return events
+}

@@ -1,0 +1,156 @@
+package metadata
+
+import (
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/sha512"
+	"fmt"
+	"hash"
+	"iter"
+	"log/slog"
+	"slices"
+
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// The mechanisms of SCRAM credentials.
+const (
+	ScramSHA256 = "SCRAM-SHA-256"
+	ScramSHA512 = "SCRAM-SHA-512"
+)
+
+// scramMechanisms has the mechanisms by Kafka's numbers.
+var scramMechanisms = [...]string{1: ScramSHA256, 2: ScramSHA512}
+
+// ScramMechanism returns the mechanism with Kafka's number, "" if there is none.
+func ScramMechanism(number int8) string {
+	if number < 1 || int(number) >= len(scramMechanisms) {
+		return ""
+	}
+	return scramMechanisms[number]
+}
+
+// ScramNumber is the inverse of ScramMechanism; 0 for an unknown mechanism.
+func ScramNumber(mechanism string) int8 {
+	return int8(max(0, slices.Index(scramMechanisms[:], mechanism)))
+}
+
+// ScramUser names a credential: a user has one for each mechanism.
+type ScramUser struct {
+	Name      string
+	Mechanism string
+}
+
+// ScramCredential is what a server knows of a password (RFC 5802). It is immutable, and hidden in logs and messages.
+type ScramCredential struct {
+	Salt       []byte
+	StoredKey  []byte
+	ServerKey  []byte
+	Iterations int32
+	// Since is the offset from which on this node knows that the user has had a credential for the
+	// mechanism. A new password keeps it. It is not stored, and can differ between nodes.
+	Since Offset
+}
+
+// NewScramCredential derives the credential from a salted password, which is not kept. It returns one without keys for an unknown mechanism.
+func NewScramCredential(mechanism string, salt, saltedPassword []byte, iterations int32) ScramCredential {
+	c := ScramCredential{Salt: slices.Clone(salt), Iterations: iterations}
+	digest := map[string]func() hash.Hash{ScramSHA256: sha256.New, ScramSHA512: sha512.New}[mechanism]
+	if digest == nil || len(saltedPassword) == 0 {
+		return c
+	}
+	mac := func(text string) []byte {
+		h := hmac.New(digest, saltedPassword)
+		_, _ = h.Write([]byte(text))
+		return h.Sum(nil)
+	}
+	stored := digest()
+	_, _ = stored.Write(mac("Client Key"))
+	c.StoredKey, c.ServerKey = stored.Sum(nil), mac("Server Key")
+	return c
+}
+
+// setCredential sets a user's credential, or removes it if it has no iterations.
+func (img *Image) setCredential(u ScramUser, c ScramCredential) {
+	img.countUserForm(u.Name, -1)
+	defer img.countUserForm(u.Name, 1)
+	if c.Iterations == 0 {
+		img.credentials = img.credentials.without(u)
+		return
+	}
+	c.Since = img.offset
+	if old, ok := img.credentials.get(u); ok {
+		c.Since = old.Since
+	}
+	img.credentials = img.credentials.with(u, c)
+}
+
+// Succeeding returns the image of a snapshot as the successor of an earlier image. Unchanged
+// credentials keep their Since. The others count as new, because the snapshot does not tell whether
+// they were removed meanwhile.
+func (img *Image) Succeeding(earlier *Image) *Image {
+	next := *img
+	for u, old := range earlier.credentials.all() {
+		if c, ok := img.credentials.get(u); ok && bytes.Equal(c.StoredKey, old.StoredKey) {
+			c.Since = old.Since
+			next.credentials = next.credentials.with(u, c)
+		}
+	}
+	return &next
+}
+
+// Secret returns random bytes that are the same on all nodes and never change; nil before the first registration of a broker at level 4. They
+// must not appear in logs and responses.
+func (img *Image) Secret() []byte { return img.secret }
+
+const hidden = "[hidden]"
+
+// Format hides the credential from all verbs of package fmt.
+func (ScramCredential) Format(s fmt.State, _ rune) { _, _ = s.Write([]byte(hidden)) }
+
+// LogValue hides the credential from package slog.
+func (ScramCredential) LogValue() slog.Value { return slog.StringValue(hidden) }
+
+// MarshalText hides the credential from encodings as text and JSON.
+func (ScramCredential) MarshalText() ([]byte, error) { return []byte(hidden), nil }
+
+// ScramCredential returns a user's credential for a mechanism such as ScramSHA256.
+func (img *Image) ScramCredential(user, mechanism string) (ScramCredential, bool) {
+	return img.credentials.get(ScramUser{user, mechanism})
+}
+
+// ScramCredentials yields all credentials, sorted by user and mechanism.
+func (img *Image) ScramCredentials() iter.Seq2[ScramUser, ScramCredential] {
+	return img.credentials.all()
+}
+
+// ScramCredentialCount returns the number of credentials.
+func (img *Image) ScramCredentialCount() int { return img.credentials.len() }
+
+// ScramMessage converts a credential; the zero credential removes the user's in a ScramCredentialChanged.
+func ScramMessage(u ScramUser, c ScramCredential) *pb.ScramCredential {
+	return &pb.ScramCredential{User: u.Name, Mechanism: int32(ScramNumber(u.Mechanism)), Salt: slices.Clone(c.Salt),
+		StoredKey: slices.Clone(c.StoredKey), ServerKey: slices.Clone(c.ServerKey), Iterations: c.Iterations}
+}
+
+// ScramOf is the inverse of ScramMessage. The mechanism is empty if this release does not know it.
+func ScramOf(m *pb.ScramCredential) (ScramUser, ScramCredential) {
+	number := m.GetMechanism()
+	if number != int32(int8(number)) {
+		number = 0
+	}
+	return ScramUser{m.GetUser(), ScramMechanism(int8(number))}, ScramCredential{Salt: slices.Clone(m.GetSalt()),
+		StoredKey: slices.Clone(m.GetStoredKey()), ServerKey: slices.Clone(m.GetServerKey()), Iterations: m.GetIterations()}
+}
+
+func checkScram(m *pb.ScramCredential) error {
+	if u, _ := ScramOf(m); u.Mechanism == "" || m.GetIterations() < 0 {
+		return fmt.Errorf("credential of user %q: unknown SCRAM mechanism %d, or %d iterations", m.GetUser(), m.GetMechanism(), m.GetIterations())
+	}
+	return nil
+}
+
+func (f *fold) scramCredentialChanged(m *pb.ScramCredentialChanged) {
+	f.img.setCredential(ScramOf(m.GetCredential()))
+}

@@ -1,0 +1,101 @@
+package metadata
+
+import (
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+)
+
+// Event is a change made by a committed record. These are all events.
+type Event interface{ Meta() EventMeta }
+
+// EventMeta has the offset and the reason of the record that caused an event.
+type EventMeta struct {
+	Offset Offset
+	Reason string
+}
+
+// Meta returns the event's offset and reason.
+func (m EventMeta) Meta() EventMeta { return m }
+
+// The events. Each contains the state after the change, from the image at its offset.
+type (
+	// TopicCreated precedes the PartitionAssigned of its partitions.
+	TopicCreated struct {
+		EventMeta
+		Topic *Topic
+	}
+	// TopicDeleted replaces events for each partition.
+	TopicDeleted struct {
+		EventMeta
+		Topic *Topic
+	}
+	// PartitionAssigned means that a partition is new, has other replicas, or that a reassignment began, changed or ended.
+	PartitionAssigned struct {
+		EventMeta
+		Topic     *Topic
+		Partition *Partition
+	}
+	// PartitionLeaderChanged means that the leader or the leader epoch changed.
+	PartitionLeaderChanged struct {
+		EventMeta
+		Topic     *Topic
+		Partition *Partition
+	}
+	// ISRUpdated means that the in-sync set or the eligible leader replicas changed.
+	ISRUpdated struct {
+		EventMeta
+		Topic     *Topic
+		Partition *Partition
+	}
+	// TierChanged means that another part of the partition's log is in the bucket.
+	TierChanged struct {
+		EventMeta
+		Topic     *Topic
+		Partition *Partition
+	}
+	// ConfigChanged means that a resource's configuration changed.
+	ConfigChanged struct {
+		EventMeta
+		Resource Resource
+	}
+	// BrokerRegistered means that a process of the broker has registered.
+	BrokerRegistered struct {
+		EventMeta
+		Broker *Broker
+	}
+	// BrokerFenced means that the broker leads nothing until it is unfenced.
+	BrokerFenced struct {
+		EventMeta
+		Broker *Broker
+	}
+	// BrokerUnfenced means that the broker may lead again.
+	BrokerUnfenced struct {
+		EventMeta
+		Broker *Broker
+	}
+	// BrokerStateChanged means that the broker began or cancelled a controlled shutdown, or that its disk became slow or recovered.
+	BrokerStateChanged struct {
+		EventMeta
+		Broker *Broker
+	}
+	// BrokerRemoved means that the broker was unregistered.
+	BrokerRemoved struct {
+		EventMeta
+		ID kafka.BrokerID
+	}
+	// VotersChanged means that the controller has other voters.
+	VotersChanged struct {
+		EventMeta
+		Voters []Voter
+	}
+	// LevelRaised means that the cluster's level was raised.
+	LevelRaised struct {
+		EventMeta
+		Level level.Level
+	}
+	// SnapshotInstalled replaces events that the bus no longer has. Handle it with Difference.
+	SnapshotInstalled struct {
+		EventMeta
+		Old, New *Image
+	}
+)

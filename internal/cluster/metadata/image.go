@@ -1,0 +1,258 @@
+package metadata
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+)
+
+// Image is the cluster's metadata at one offset. It is immutable. A changed image shares all unchanged parts.
+type Image struct {
+	offset         Offset
+	clusterID      string
+	nextProducerID kafka.ProducerID
+	partitionCount int
+	// configsEmptied is the last offset at which a resource was removed from configs, because it lost its last key.
+	configsEmptied Offset
+
+	deleted []kafka.TopicID // the topics deleted last, oldest first; copied by each deletion
+
+	voters    []Voter // sorted by ID; replaced by each change
+	formation []Voter
+	// formedWithUsers: the first record had users.
+	formedWithUsers bool
+
+	level          level.Level
+	formationLevel level.Level
+
+	topics  tree[kafka.TopicID, *Topic]
+	names   tree[string, kafka.TopicID]
+	unified tree[string, string] // names with '.' or '_', by their form with '_' only
+	brokers tree[kafka.BrokerID, *Broker]
+	configs tree[Resource, *resourceConfig] // of brokers and groups; never empty ones
+
+	acls        *acl.Set
+	credentials tree[ScramUser, ScramCredential]
+	userForms   tree[UserForm, int] // the number of users of each form
+	quotas      *Quotas
+
+	dropped tree[kafka.TopicID, DroppedTier]
+	forks   tree[kafka.TopicID, []kafka.TopicID] // the topics with a Share of the key
+	secret  []byte
+	claims  []Claim // oldest first; replaced by each change
+}
+
+type resourceConfig struct {
+	values map[string]string
+	offset Offset // of the last change
+}
+
+// Empty returns the image before the first record.
+func Empty() *Image {
+	byID := func(a, b kafka.TopicID) int { return bytes.Compare(a[:], b[:]) }
+	return &Image{
+		topics:  newTree[kafka.TopicID, *Topic](byID),
+		names:   newTree[string, kafka.TopicID](strings.Compare),
+		unified: newTree[string, string](strings.Compare),
+		brokers: newTree[kafka.BrokerID, *Broker](cmp.Compare[kafka.BrokerID]),
+		configs: newTree[Resource, *resourceConfig](func(a, b Resource) int {
+			return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name))
+		}),
+		acls: &acl.Set{},
+		credentials: newTree[ScramUser, ScramCredential](func(a, b ScramUser) int {
+			return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Mechanism, b.Mechanism))
+		}),
+		quotas:    noQuotas,
+		dropped:   newTree[kafka.TopicID, DroppedTier](byID),
+		forks:     newTree[kafka.TopicID, []kafka.TopicID](byID),
+		userForms: newTree[UserForm, int](compareUserForms),
+	}
+}
+
+// Offset returns the offset of the last applied entry.
+func (img *Image) Offset() Offset { return img.offset }
+
+// ClusterID returns the cluster's ID, which never changes.
+func (img *Image) ClusterID() string { return img.clusterID }
+
+// Voters returns the controller's voters, sorted by ID; the slice must not be changed. They follow a change of Raft's membership with the next
+// record. In clusters formed by early releases the list is empty until the first change.
+func (img *Image) Voters() []Voter { return img.voters }
+
+// Formation returns the voters that formed the cluster, sorted by ID; the slice must not be changed.
+func (img *Image) Formation() []Voter { return img.formation }
+
+// Level returns the cluster's level, which limits what nodes may write (package level). It never falls.
+func (img *Image) Level() level.Level { return img.level }
+
+// FormationLevel returns the level at which the cluster was formed.
+func (img *Image) FormationLevel() level.Level { return img.formationLevel }
+
+// NextProducerID returns the first producer ID that was never allocated.
+func (img *Image) NextProducerID() kafka.ProducerID { return img.nextProducerID }
+
+// Topic returns the topic with that name, nil if there is none.
+func (img *Image) Topic(name string) *Topic {
+	id, ok := img.names.get(name)
+	if !ok {
+		return nil
+	}
+	return img.TopicByID(id)
+}
+
+// TopicByID returns the topic with that ID, nil if there is none.
+func (img *Image) TopicByID(id kafka.TopicID) *Topic {
+	topic, _ := img.topics.get(id)
+	return topic
+}
+
+// Partition returns a partition by topic ID and index, nil if there is none.
+func (img *Image) Partition(tp kafka.TopicPartition) *Partition {
+	topic := img.TopicByID(tp.Topic)
+	if topic == nil {
+		return nil
+	}
+	return topic.Partitions.At(tp.Partition)
+}
+
+// Topics yields all topics, sorted by name.
+func (img *Image) Topics() iter.Seq[*Topic] {
+	return func(yield func(*Topic) bool) {
+		for _, id := range img.names.all() {
+			if !yield(img.TopicByID(id)) {
+				return
+			}
+		}
+	}
+}
+
+// WasDeleted reports whether one of the last deleted topics had this ID. Such an ID must not be reused, because offsets would refer to two
+// records.
+func (img *Image) WasDeleted(id kafka.TopicID) bool { return slices.Contains(img.deleted, id) }
+
+// TopicCount returns the number of topics.
+func (img *Image) TopicCount() int { return img.topics.len() }
+
+// PartitionCount returns the number of partitions of all topics.
+func (img *Image) PartitionCount() int { return img.partitionCount }
+
+// Collision returns another topic whose name differs only in '.' and '_', so that their metrics would collide; "" if there is none.
+func (img *Image) Collision(name string) string {
+	unified, has := unify(name)
+	if !has {
+		return ""
+	}
+	other, _ := img.unified.get(unified)
+	if other == name {
+		return ""
+	}
+	return other
+}
+
+func unify(name string) (unified string, has bool) {
+	return strings.ReplaceAll(name, ".", "_"), strings.ContainsAny(name, "._")
+}
+
+// Broker returns a registered broker, nil if there is none.
+func (img *Image) Broker(id kafka.BrokerID) *Broker {
+	broker, _ := img.brokers.get(id)
+	return broker
+}
+
+// Brokers yields the registered brokers, sorted by ID.
+func (img *Image) Brokers() iter.Seq[*Broker] {
+	return func(yield func(*Broker) bool) {
+		for _, b := range img.brokers.all() {
+			if !yield(b) {
+				return
+			}
+		}
+	}
+}
+
+// BrokerCount returns the number of registered brokers, fenced ones included.
+func (img *Image) BrokerCount() int { return img.brokers.len() }
+
+// Config returns the configuration that was set on a resource; the map must not be changed.
+func (img *Image) Config(r Resource) map[string]string {
+	if r.Type == TopicResource {
+		if topic := img.Topic(r.Name); topic != nil {
+			return topic.Config
+		}
+		return nil
+	}
+	if c, ok := img.configs.get(r); ok {
+		return c.values
+	}
+	return nil
+}
+
+// ConfigChangedAt returns an offset since which the resource's configuration has not changed. It is the last change if the image still has it.
+func (img *Image) ConfigChangedAt(r Resource) Offset {
+	if r.Type == TopicResource {
+		if topic := img.Topic(r.Name); topic != nil {
+			return topic.ConfigOffset
+		}
+		return img.offset
+	}
+	if c, ok := img.configs.get(r); ok {
+		return c.offset
+	}
+	return img.configsEmptied
+}
+
+// ConfiguredResources yields the brokers and groups that have configuration, sorted by type and name.
+func (img *Image) ConfiguredResources() iter.Seq[Resource] {
+	return func(yield func(Resource) bool) {
+		for r := range img.configs.all() {
+			if !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// SameMembers reports whether two images have the same brokers, in the same state, and the same voters. It compares no single brokers.
+func (img *Image) SameMembers(other *Image) bool {
+	return img.brokers.root == other.brokers.root && slices.Equal(img.voters, other.voters)
+}
+
+// MinInsyncReplicasKey is the configuration key that limits the in-sync sets.
+const MinInsyncReplicasKey = "min.insync.replicas"
+
+// DefaultReplicationFactor returns 3 if at least three brokers are registered, fenced or not, else 1.
+func (img *Image) DefaultReplicationFactor() int16 {
+	if img.BrokerCount() >= 3 {
+		return 3
+	}
+	return 1
+}
+
+// DefaultMinInsyncReplicas returns 2 if at least three brokers are registered, fenced or not, else 1.
+func (img *Image) DefaultMinInsyncReplicas() int {
+	if img.BrokerCount() >= 3 {
+		return 2
+	}
+	return 1
+}
+
+// MinInsyncReplicas returns min.insync.replicas of a partition: the topic's value, else the brokers' dynamic default, else
+// DefaultMinInsyncReplicas. It is at most the number of replicas, as in KIP-966, so that a default never makes a topic unwritable.
+func (img *Image) MinInsyncReplicas(topic *Topic, replicas int) int {
+	for _, value := range []string{
+		topic.Config[MinInsyncReplicasKey],
+		img.Config(Resource{Type: BrokerResource})[MinInsyncReplicasKey],
+	} {
+		if n, err := strconv.Atoi(value); err == nil && n > 0 {
+			return min(n, replicas)
+		}
+	}
+	return min(img.DefaultMinInsyncReplicas(), replicas)
+}

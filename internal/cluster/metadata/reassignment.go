@@ -1,0 +1,118 @@
+package metadata
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// Reassignment is a move of a partition's replicas that is not complete (KIP-455); it is immutable. While it lasts, the
+// partition's Replicas are Target followed by those of Original that leave.
+type Reassignment struct {
+	Original []kafka.BrokerID // the replicas before the move; a cancellation returns to them
+	Target   []kafka.BrokerID // the replicas after it
+	// PlacedFrom is that of the partition before the move; a cancellation returns to it.
+	PlacedFrom []kafka.BrokerID
+}
+
+// Adding returns the replicas that the reassignment adds, in order of preference; nil for a nil Reassignment.
+func (r *Reassignment) Adding() []kafka.BrokerID {
+	if r == nil {
+		return nil
+	}
+	return without(r.Target, r.Original)
+}
+
+// Removing returns the replicas that leave once it is complete, in order of preference; nil for a nil Reassignment.
+func (r *Reassignment) Removing() []kafka.BrokerID {
+	if r == nil {
+		return nil
+	}
+	return without(r.Original, r.Target)
+}
+
+// Equal reports whether both are the same move.
+func (r *Reassignment) Equal(other *Reassignment) bool {
+	if r == nil || other == nil {
+		return r == other
+	}
+	return slices.Equal(r.Original, other.Original) && slices.Equal(r.Target, other.Target) && slices.Equal(r.PlacedFrom, other.PlacedFrom)
+}
+
+// without returns the brokers of a that are not in b.
+func without(a, b []kafka.BrokerID) []kafka.BrokerID {
+	var rest []kafka.BrokerID
+	for _, id := range a {
+		if !slices.Contains(b, id) {
+			rest = append(rest, id)
+		}
+	}
+	return rest
+}
+
+// Settled returns the brokers of a list, such as Replicas or ISR, that the partition's reassignment does not add. Only these
+// count for min.insync.replicas: otherwise a topic with one replica would refuse acks=all while it moves, and a move could
+// stand in for a replica that failed.
+func (p *Partition) Settled(ids []kafka.BrokerID) []kafka.BrokerID {
+	if p.Reassignment == nil {
+		return ids
+	}
+	return without(ids, p.Reassignment.Adding())
+}
+
+// ReplicationFactor returns the number of replicas that the partition has when its reassignment is complete.
+func (p *Partition) ReplicationFactor() int { return len(p.Target()) }
+
+// UnderMinInsync reports whether the partition's in-sync set is too small to commit records with acks=all. Replicas that a
+// reassignment adds do not count.
+func (img *Image) UnderMinInsync(topic *Topic, p *Partition) bool {
+	return len(p.Settled(p.ISR)) < img.MinInsyncReplicas(topic, len(p.Settled(p.Replicas)))
+}
+
+// DrainKey is the configuration key of a broker whose replicas are to move to other brokers.
+const DrainKey = "broker.drain"
+
+// Draining reports whether the broker's replicas are to move to other brokers. It gets no new ones.
+func (img *Image) Draining(id kafka.BrokerID) bool {
+	value := img.Config(BrokerConfig(id))[DrainKey]
+	return strings.EqualFold(strings.TrimSpace(value), "true")
+}
+
+// DrainToKey is the configuration key of a draining broker with the broker that is to take its replicas and its vote.
+const DrainToKey = "broker.drain.to"
+
+// DrainTo returns the broker that is to take the replicas and the vote of a draining broker where possible; kafka.NoLeader for any.
+func (img *Image) DrainTo(id kafka.BrokerID) kafka.BrokerID {
+	to, err := strconv.ParseInt(strings.TrimSpace(img.Config(BrokerConfig(id))[DrainToKey]), 10, 32)
+	if err != nil || to < 0 {
+		return kafka.NoLeader
+	}
+	return kafka.BrokerID(to)
+}
+
+// RebalanceKey is the configuration key of all brokers that says whether replicas move without a request.
+const RebalanceKey = "rebalance.enable"
+
+// MovesStopped reports whether an operator has stopped such moves at run time, in contrast to a value that the brokers were started with.
+func (img *Image) MovesStopped() bool {
+	value := img.Config(Resource{Type: BrokerResource})[RebalanceKey]
+	return strings.EqualFold(strings.TrimSpace(value), "false")
+}
+
+// ReassignmentMessage returns the reassignment as records and snapshots hold it; nil for nil.
+func ReassignmentMessage(r *Reassignment) *pb.Reassignment {
+	if r == nil {
+		return nil
+	}
+	return &pb.Reassignment{Original: BrokerNumbers(r.Original), Target: BrokerNumbers(r.Target), PlacedFrom: BrokerNumbers(r.PlacedFrom)}
+}
+
+func reassignmentOf(m *pb.Reassignment) *Reassignment {
+	if len(m.GetTarget()) == 0 {
+		return nil
+	}
+	return &Reassignment{Original: BrokerIDs(m.GetOriginal()), Target: BrokerIDs(m.GetTarget()), PlacedFrom: BrokerIDs(m.GetPlacedFrom())}
+}

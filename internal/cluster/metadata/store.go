@@ -1,0 +1,260 @@
+package metadata
+
+import (
+	"context"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+)
+
+// Store is the metadata for request handlers, partitions and coordinators. Changes return when a quorum has committed their records and this
+// node's Image has them. Their errors are *kafka.Error with the refused name and the reason. REQUEST_TIMED_OUT means that the outcome is
+// unknown.
+type Store interface {
+	// Image returns the newest image applied on this node. It needs no lock, I/O or network.
+	Image() *Image
+	// Subscribe returns a cursor that starts after an offset; see Cursor.
+	Subscribe(name string, after Offset) *Cursor
+	// Barrier returns once this node has applied everything that was committed when it was called.
+	Barrier(ctx context.Context) error
+	// WaitApplied returns once this node has applied the offset.
+	WaitApplied(ctx context.Context, offset Offset) error
+	// Controller returns the broker that leads the controller's quorum; kafka.NoLeader if unknown.
+	Controller() kafka.BrokerID
+
+	// CreateTopics creates topics in one batch of records; the results are in the order of the commands. ValidateOnly checks without writing.
+	CreateTopics(ctx context.Context, topics []CreateTopic, validateOnly bool) []CreateTopicResult
+	DeleteTopic(ctx context.Context, id kafka.TopicID) error
+	CreatePartitions(ctx context.Context, cmd CreatePartitions, validateOnly bool) error
+	// SetConfig sets and removes configuration keys of one resource.
+	SetConfig(ctx context.Context, cmd SetConfig, validateOnly bool) error
+	// AllocateProducerIDs reserves a block of producer IDs for the caller.
+	AllocateProducerIDs(ctx context.Context) (first kafka.ProducerID, count int64, err error)
+
+	RegisterBroker(ctx context.Context, cmd RegisterBroker) (kafka.BrokerEpoch, error)
+	UnregisterBroker(ctx context.Context, id kafka.BrokerID) error
+	// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent it.
+	RaiseLevel(ctx context.Context, to level.Level, validateOnly bool) (level.Level, error)
+	// ChangeVoter returns once the change is recorded; with wait, once the voters have changed. DUPLICATE_VOTER and VOTER_NOT_FOUND mean that
+	// there is nothing to change, REQUEST_TIMED_OUT that the voters cannot change now.
+	ChangeVoter(ctx context.Context, cmd ChangeVoter, wait bool) error
+	DescribeQuorum(ctx context.Context) (Quorum, error)
+	// ReassignPartitions returns an error for each partition, nil if its move is accepted. err means that none is.
+	ReassignPartitions(ctx context.Context, cmd ReassignPartitions) (errs []error, err error)
+	SetPartitionLeader(ctx context.Context, cmd SetPartitionLeader) error
+	// ChangeACLs changes all rules of the command or none.
+	ChangeACLs(ctx context.Context, cmd ChangeACLs) error
+	// ChangeScramCredentials and ChangeQuotas return an error for each change, nil if it is accepted. err means that none is.
+	ChangeScramCredentials(ctx context.Context, cmd ChangeScramCredentials) (errs []error, err error)
+	ChangeQuotas(ctx context.Context, cmd ChangeQuotas, validateOnly bool) (errs []error, err error)
+	UpdateISR(ctx context.Context, cmd UpdateISR) (kafka.PartitionEpoch, error)
+	// ChangeTier commits an upload or a new start of a partition's tier.
+	ChangeTier(ctx context.Context, cmd ChangeTier) error
+	// MirrorPartitions changes partitions while this cluster follows another one.
+	MirrorPartitions(ctx context.Context, cmd MirrorPartitions) error
+	// Promote ends following the directory, which becomes that of this cluster. All leader epochs rise by PromotedEpochs.
+	Promote(ctx context.Context, directory string) error
+	// SkipProducerIDs makes AllocateProducerIDs return IDs from above on.
+	SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error
+	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It fails while forks have records in them.
+	ForgetTier(ctx context.Context, id kafka.TopicID) error
+	// ClaimBucket adds a claim to Image.Claims.
+	ClaimBucket(ctx context.Context, cmd ClaimBucket) error
+}
+
+// CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults, and with Assignment, which contains the
+// replicas of each partition.
+type CreateTopic struct {
+	Name              string
+	ID                kafka.TopicID // random, set by the caller, so that a retry recognizes an earlier success
+	Partitions        int32
+	ReplicationFactor int16
+	Assignment        [][]kafka.BrokerID
+	Config            map[string]string
+	Internal          bool
+	// Tiers are, by partition, what the logs of a fork or restored topic start with: the first new record follows their End. The zero Tier
+	// stands for an empty log. Their number must be that of the partitions.
+	Tiers []Tier
+	// ForkOf is the topic whose objects the fork shares; zero if there is none. Each of Tiers must be a part of the source's, of
+	// the same generation.
+	ForkOf kafka.TopicID
+	// Shares are those of a restored fork, whose source may not exist. Nil for a new fork: they follow from ForkOf.
+	Shares []Share
+	Reason string
+}
+
+// CreateTopicResult is the result of one CreateTopic.
+type CreateTopicResult struct {
+	Topic *Topic // as created or, with validateOnly, as it would be; nil on error
+	Err   error
+}
+
+// CreatePartitions raises a topic's number of partitions to Count.
+type CreatePartitions struct {
+	Topic      string
+	Count      int32
+	Assignment [][]kafka.BrokerID // of the new partitions only; nil to let the controller place them
+	Reason     string
+}
+
+// ResourceType is the type of a resource with a configuration, with Kafka's numbers.
+type ResourceType int8
+
+// The resource types with a configuration in the metadata.
+const (
+	TopicResource         ResourceType = 2
+	BrokerResource        ResourceType = 4
+	ClientMetricsResource ResourceType = 16 // older releases keep it, but do not change it
+	GroupResource         ResourceType = 32
+)
+
+// Resource is a topic by name, a broker by ID in decimal, all brokers (""), a subscription to the metrics of clients or a group.
+type Resource struct {
+	Type ResourceType
+	Name string
+}
+
+// SetConfig changes keys of one resource: a nil value removes a key. Replace removes all keys that are not named. The caller has validated the
+// values. Base is the image offset that the change was computed on, for operations that append to or subtract from lists. If the resource
+// has changed since, the command fails with INVALID_UPDATE_VERSION, and the caller computes the change again. 0 skips the check.
+type SetConfig struct {
+	Resource Resource
+	Values   map[string]*string
+	Replace  bool
+	Base     Offset
+	Reason   string
+	// SuperUserRemains: after a change of SuperUsersKey, somebody who can log in is still a super user. Otherwise one of them must have a password.
+	SuperUserRemains bool
+}
+
+// RegisterBroker registers a process of a broker. The same records change the leader epoch of every partition that an earlier process led.
+// Unclean means that the earlier process did not shut down in an orderly way: the broker leaves the in-sync sets of topics whose sync is
+// interval.
+type RegisterBroker struct {
+	ID          kafka.BrokerID
+	Incarnation [16]byte
+	Directory   [16]byte
+	Rack        string
+	Endpoints   []Endpoint
+	// ClusterAddress is the host:port of the port for other nodes; empty on a single node.
+	ClusterAddress string
+	Unclean        bool
+	// Release is the release that the process runs.
+	Release level.Release
+}
+
+// AnyPartitionEpoch stands for the current partition epoch.
+const AnyPartitionEpoch kafka.PartitionEpoch = -1
+
+// ReassignPartitions moves replicas to other brokers (KIP-455).
+type ReassignPartitions struct {
+	Partitions            []Reassign
+	KeepReplicationFactor bool // refuse a change of the number of replicas (KIP-860)
+	Reason                string
+}
+
+// Reassign is the move of one partition.
+type Reassign struct {
+	Partition kafka.TopicPartition
+	// Replicas are the replicas after the move, in order of preference. Nil cancels the reassignment that is in progress.
+	Replicas  []kafka.BrokerID
+	Base      kafka.PartitionEpoch // AnyPartitionEpoch, or the one that the move is based on
+	Placement Placement
+}
+
+// SetPartitionLeader elects a leader from the ISR, else from the ELR, or any replica if Unclean. With NoLeader the controller chooses. Base must
+// be the current partition epoch, otherwise the command fails with INVALID_UPDATE_VERSION.
+type SetPartitionLeader struct {
+	Partition kafka.TopicPartition
+	Leader    kafka.BrokerID
+	Base      kafka.PartitionEpoch
+	Unclean   bool
+	Reason    string
+}
+
+// UpdateISR is a leader's proposal of an in-sync set: a compare-and-set on the partition epoch (KIP-497) that names the members' broker epochs
+// (KIP-903).
+type UpdateISR struct {
+	Partition   kafka.TopicPartition
+	LeaderEpoch kafka.LeaderEpoch
+	Base        kafka.PartitionEpoch
+	ISR         []ISRMember
+	Reason      string
+}
+
+// ChangeACLs removes and adds rules of access control, in this order. It ignores rules to remove that do not exist, and rules to add that do.
+type ChangeACLs struct {
+	Remove, Add []acl.Rule
+	Reason      string
+}
+
+// ChangeScramCredentials sets and removes credentials of users.
+type ChangeScramCredentials struct {
+	Changes []ScramChange
+	// EndConnections removes all credentials of the users first, in the same entry.
+	EndConnections bool
+	Reason         string
+}
+
+// ScramChange sets a credential. The zero credential removes the user's.
+type ScramChange struct {
+	User       ScramUser
+	Credential ScramCredential
+}
+
+// ChangeQuotas changes client quotas.
+type ChangeQuotas struct {
+	Changes []QuotaChange
+	Reason  string
+}
+
+// QuotaChange sets keys of an entity's quotas. A nil value removes the key.
+type QuotaChange struct {
+	Entity QuotaEntity
+	Values map[string]*float64
+}
+
+// ISRMember is a proposed member of an in-sync set.
+type ISRMember struct {
+	Broker kafka.BrokerID
+	Epoch  kafka.BrokerEpoch
+}
+
+// DamagedPartitionsMax is how many damaged partitions a heartbeat names; others follow as those are repaired.
+const DamagedPartitionsMax = 4096
+
+// Heartbeat is sent by each broker to the controller, twice a second and when something changes.
+type Heartbeat struct {
+	Broker      kafka.BrokerID
+	Epoch       kafka.BrokerEpoch
+	Incarnation [16]byte
+	// Applied is the offset of the broker's image.
+	Applied Offset
+	// Ready: the broker serves requests. Its fence is cleared once it has applied its own registration.
+	Ready bool
+	// ShuttingDown requests a controlled shutdown.
+	ShuttingDown bool
+	// SyncAge is how long the oldest sync of the disk has been running; 0 if none is.
+	SyncAge time.Duration
+	// DiskFull means that the broker's disk is nearly full. Like a slow disk, it makes other brokers lead.
+	DiskFull bool
+	// Damaged are the broker's replicas with missing or changed bytes.
+	Damaged []kafka.TopicPartition
+}
+
+// HeartbeatAnswer is the controller's answer. A quorum has confirmed that no other controller was elected before the heartbeat arrived.
+type HeartbeatAnswer struct {
+	// Fenced: the broker must not act as a leader.
+	Fenced bool
+	// MayShutDown: the broker leads nothing that another could lead, and all live brokers have applied that.
+	MayShutDown bool
+	// Term is the controller's.
+	Term uint64
+	// Lease is how long the broker may lead the partitions that its image assigns to it, counted from when it sent the heartbeat; 0 if
+	// it is fenced.
+	Lease time.Duration
+	// Offset is the metadata offset that the answer depends on. The lease is valid once the broker has applied it.
+	Offset Offset
+}

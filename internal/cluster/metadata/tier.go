@@ -1,0 +1,203 @@
+package metadata
+
+import (
+	"fmt"
+	"iter"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// Tier is the part of a partition's log that is in the bucket: the offsets from Start up to End. It is immutable.
+type Tier struct {
+	// Start equals End if everything in the bucket has expired. The next upload then starts at End or above.
+	Start, End  kafka.Offset
+	Manifest    [16]byte // names the manifest that lists the objects; zero in a fork that started without records
+	Objects     int32
+	Bytes       int64             // of record batches
+	LeaderEpoch kafka.LeaderEpoch // of the leader that committed it
+	// Generation counts how often everything was deleted from the bucket although the log continued to exist, so that offsets may be uploaded
+	// again in other objects.
+	Generation int32
+}
+
+// String describes the tier for messages.
+func (t Tier) String() string {
+	return fmt.Sprintf("offsets %d to %d in %d objects with %d bytes (manifest %x, generation %d)", t.Start, t.End, t.Objects, t.Bytes, t.Manifest, t.Generation)
+}
+
+// Empty reports whether the tier, which may be nil, has no records.
+func (t *Tier) Empty() bool { return t == nil || t.Start == t.End }
+
+// Range returns the offsets of the tier, which may be nil.
+func (t *Tier) Range() (start, end kafka.Offset) {
+	if t == nil {
+		return 0, 0
+	}
+	return t.Start, t.End
+}
+
+// Equal reports whether both are the same tier; both may be nil.
+func (t *Tier) Equal(other *Tier) bool {
+	return t == other || t != nil && other != nil && *t == *other
+}
+
+// Share names a topic whose objects contain records of a fork. The records are those from the end of the previous share up to Ends.
+type Share struct {
+	Topic kafka.TopicID
+	Ends  []kafka.Offset // by partition
+}
+
+// OffsetRange is the range of offsets from Start up to End.
+type OffsetRange struct{ Start, End kafka.Offset }
+
+// DroppedTier is the tier of a deleted topic whose objects still exist.
+type DroppedTier struct {
+	Topic kafka.TopicID
+	Name  string
+	Since time.Time // of the deletion
+}
+
+// ChangeTier commits an upload, a new start, or both. It is a compare-and-set on the leader epoch and on the manifest: Base is that of the
+// tier that the change was computed on, zero if there is none. FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION mean that the change has lost
+// and never takes effect. After REQUEST_TIMED_OUT it may have been committed, so the uploaded objects must stay; the same command can be
+// repeated. Start never falls. End falls only if everything is deleted from the bucket: to an empty tier with another manifest. A change
+// of Start alone, or to an empty tier that does not end earlier, may keep the manifest. The controller sets LeaderEpoch and
+// Generation of Tier.
+type ChangeTier struct {
+	Partition   kafka.TopicPartition
+	LeaderEpoch kafka.LeaderEpoch
+	Base        [16]byte
+	Tier        Tier
+	Reason      string
+}
+
+// RemoteStorageKey is the configuration key of a topic whose sealed segments go to the bucket.
+const RemoteStorageKey = "remote.storage.enable"
+
+// Tiered reports whether the topic's sealed segments go to the bucket.
+func (t *Topic) Tiered() bool {
+	return strings.EqualFold(strings.TrimSpace(t.Config[RemoteStorageKey]), "true")
+}
+
+// Uploads reports whether more records of the topic go to the bucket.
+func (t *Topic) Uploads() bool {
+	return t.Tiered() && !strings.EqualFold(strings.TrimSpace(t.Config["remote.log.copy.disable"]), "true")
+}
+
+// DroppedTiers yields the tiers of deleted topics until Store.ForgetTier, sorted by topic ID.
+func (img *Image) DroppedTiers() iter.Seq[DroppedTier] {
+	return func(yield func(DroppedTier) bool) {
+		for _, d := range img.dropped.all() {
+			if !yield(d) {
+				return
+			}
+		}
+	}
+}
+
+// HasDroppedTier reports whether the topic is one of DroppedTiers.
+func (img *Image) HasDroppedTier(id kafka.TopicID) bool {
+	_, ok := img.dropped.get(id)
+	return ok
+}
+
+// DroppedTierCount returns the number of DroppedTiers.
+func (img *Image) DroppedTierCount() int { return img.dropped.len() }
+
+// SharesOf returns the records that forks still have in objects of a partition, one range for each fork that has any. The partition's topic may
+// have been deleted.
+func (img *Image) SharesOf(tp kafka.TopicPartition) []OffsetRange {
+	var ranges []OffsetRange
+	forks, _ := img.forks.get(tp.Topic)
+	for _, id := range forks {
+		if r := img.TopicByID(id).shared(tp); r.Start < r.End {
+			ranges = append(ranges, r)
+		}
+	}
+	return ranges
+}
+
+// ForksOf returns the topics that still have records in objects of a topic, which may have been deleted.
+func (img *Image) ForksOf(id kafka.TopicID) []*Topic {
+	var topics []*Topic
+	forks, _ := img.forks.get(id)
+	for _, fork := range forks {
+		topic := img.TopicByID(fork)
+		for p := range topic.Partitions.All() {
+			if r := topic.shared(kafka.TopicPartition{Topic: id, Partition: p.Index}); r.Start < r.End {
+				topics = append(topics, topic)
+				break
+			}
+		}
+	}
+	return topics
+}
+
+// shared returns the topic's records in objects of another topic's partition. Partitions of a fork have the indexes of the source's.
+func (t *Topic) shared(tp kafka.TopicPartition) OffsetRange {
+	p := t.Partitions.At(tp.Partition)
+	if p == nil || p.Tier.Empty() || p.Tier.Generation > 0 { // it shares nothing once it has emptied its tier
+		return OffsetRange{}
+	}
+	start := p.Tier.Start
+	for _, s := range t.Shares {
+		if int(tp.Partition) >= len(s.Ends) {
+			continue
+		}
+		end := s.Ends[tp.Partition]
+		if s.Topic == tp.Topic {
+			return OffsetRange{start, end}
+		}
+		start = max(start, end)
+	}
+	return OffsetRange{}
+}
+
+// InheritedShares returns the shares of a new fork of the topic whose partitions end at these offsets.
+func (t *Topic) InheritedShares(ends []kafka.Offset) []Share {
+	var shares []Share
+	before := make([]kafka.Offset, len(ends)) // the end of the earlier shares
+	for _, s := range append(t.Shares[:len(t.Shares):len(t.Shares)], Share{Topic: t.ID, Ends: ends}) {
+		own, any := Share{Topic: s.Topic, Ends: make([]kafka.Offset, len(ends))}, false
+		for i, end := range ends {
+			p := t.Partitions.At(int32(i))
+			if s.Topic == t.ID || i < len(s.Ends) && p != nil && p.Tier != nil && p.Tier.Generation == 0 {
+				own.Ends[i] = min(end, s.Ends[i])
+			}
+			if own.Ends[i] > before[i] {
+				before[i], any = own.Ends[i], true
+			}
+		}
+		if any {
+			shares = append(shares, own)
+		}
+	}
+	return shares
+}
+
+// addForks notes for each topic in Shares that this one has records in its objects.
+func (img *Image) addForks(topic *Topic) {
+	for _, s := range topic.Shares {
+		forks, _ := img.forks.get(s.Topic)
+		img.forks = img.forks.with(s.Topic, append(forks[:len(forks):len(forks)], topic.ID))
+	}
+}
+
+func (img *Image) removeForks(topic *Topic) {
+	for _, s := range topic.Shares {
+		forks, _ := img.forks.get(s.Topic)
+		var rest []kafka.TopicID
+		for _, id := range forks {
+			if id != topic.ID {
+				rest = append(rest, id)
+			}
+		}
+		if len(rest) == 0 {
+			img.forks = img.forks.without(s.Topic)
+		} else {
+			img.forks = img.forks.with(s.Topic, rest)
+		}
+	}
+}

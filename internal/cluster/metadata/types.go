@@ -1,0 +1,131 @@
+package metadata
+
+import (
+	"iter"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+)
+
+// Offset is a position in the metadata WAL: the Raft index of a record's entry.
+type Offset int64
+
+// Topic is a topic of an Image. It is immutable.
+type Topic struct {
+	Name         string
+	ID           kafka.TopicID
+	Internal     bool              // created by the brokers, such as __consumer_offsets
+	Config       map[string]string // overrides by Kafka's key
+	ConfigOffset Offset            // last change of Config
+	Partitions   Partitions
+	ForkOf       kafka.TopicID // the topic that this one was forked from; zero if it is no fork
+	Shares       []Share       // whose objects contain records of a fork, in the order of the records
+}
+
+// TopicPartition returns the ID of one of the topic's partitions.
+func (t *Topic) TopicPartition(index int32) kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: t.ID, Partition: index}
+}
+
+// Partitions are a topic's partitions by index. Versions share structure, so that a change of one partition is cheap in a topic with thousands.
+type Partitions struct{ v vector[*Partition] }
+
+// PartitionsOf returns Partitions; partitions[i].Index must be i.
+func PartitionsOf(partitions ...*Partition) Partitions { return Partitions{vectorOf(partitions)} }
+
+// Len returns the number of partitions.
+func (p Partitions) Len() int { return p.v.len() }
+
+// At returns the partition with that index, nil if there is none.
+func (p Partitions) At(index int32) *Partition {
+	if index < 0 || int(index) >= p.v.len() {
+		return nil
+	}
+	return p.v.at(int(index))
+}
+
+// All yields the partitions by index.
+func (p Partitions) All() iter.Seq[*Partition] { return p.v.all() }
+
+// Partition is a partition of a topic. It is immutable.
+type Partition struct {
+	Index          int32
+	Replicas       []kafka.BrokerID // in order of preference
+	ISR            []kafka.BrokerID // sorted
+	ELR            []kafka.BrokerID // eligible leader replicas (KIP-966), sorted
+	Leader         kafka.BrokerID   // kafka.NoLeader if there is none
+	LeaderEpoch    kafka.LeaderEpoch
+	PartitionEpoch kafka.PartitionEpoch
+	Reassignment   *Reassignment // nil while the replicas do not move
+	Tier           *Tier         // nil if nothing was uploaded
+	History        []Change      // the last changes, oldest first
+	// PlacedFrom is nil unless an operator has placed the replicas. It has those that the partition
+	// would have without the operator's moves.
+	PlacedFrom []kafka.BrokerID
+}
+
+// Creation returns the first change of the partition, nil if the history no longer has it.
+func (p *Partition) Creation() *Change {
+	if int(p.PartitionEpoch) != len(p.History)-1 {
+		return nil
+	}
+	return &p.History[0]
+}
+
+// Change is one entry of a partition's history.
+type Change struct {
+	*Cause
+	Leader      kafka.BrokerID
+	LeaderEpoch kafka.LeaderEpoch
+	ISR         []kafka.BrokerID
+}
+
+// Cause is the entry that changed a partition. Partitions that it changed for the same reason share it.
+type Cause struct {
+	Offset Offset
+	Time   time.Time
+	Reason string // for people
+}
+
+// Broker is a registered broker. It is immutable.
+type Broker struct {
+	ID          kafka.BrokerID
+	Epoch       kafka.BrokerEpoch
+	Incarnation [16]byte // random for each process
+	Directory   [16]byte // the random ID of its data directory
+	Rack        string
+	Endpoints   []Endpoint
+	// ClusterAddress is the host:port of the port for other nodes; empty on a single node.
+	ClusterAddress string
+	// Release is the release that the process runs; the zero value below level 1, where the metadata do not contain it.
+	Release level.Release
+	Fenced  bool
+	// InControlledShutdown: the broker leads only what no other broker can lead, and enters no ISR.
+	InControlledShutdown bool
+	Slow                 bool // its disk takes seconds for a sync or is nearly full; the same applies until it has recovered
+	// Time, offset and reason of the last change of its state or registration; see crashLoopLevel for an exception.
+	Since       time.Time
+	StateOffset Offset
+	Reason      string
+}
+
+// SameState reports whether both brokers are in the same state: fenced, shutting down, slow.
+func (b *Broker) SameState(other *Broker) bool {
+	return b.Fenced == other.Fenced && b.InControlledShutdown == other.InControlledShutdown && b.Slow == other.Slow
+}
+
+// Voter is a voter of the controller's quorum.
+type Voter struct {
+	ID        kafka.BrokerID
+	Directory [16]byte // the random ID of its data directory
+	Address   string   // host:port for other nodes, as of when it became a voter
+}
+
+// Endpoint is an address for clients. If Host is empty, clients get the address that they connected to.
+type Endpoint struct {
+	Listener string
+	Host     string
+	Port     int32
+	TLS      bool
+}

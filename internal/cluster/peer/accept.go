@@ -1,0 +1,146 @@
+package peer
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"time"
+
+	"chronik/internal/base/certs"
+	"chronik/internal/base/kafka"
+)
+
+const (
+	acceptPause   = 200 * time.Millisecond // after an error
+	acceptWarning = 10 * time.Second       // minimum interval between log lines
+)
+
+// accept accepts connections on the cluster port.
+func (n *Node) accept() {
+	defer n.goroutines.Done()
+	var warned time.Time
+	for {
+		conn, err := n.opts.Listener.Accept()
+		if err == nil {
+			n.admit(conn)
+			continue
+		}
+		if errors.Is(err, net.ErrClosed) || n.ctx.Err() != nil {
+			return
+		}
+		if now := n.opts.Clock.Now(); now.Sub(warned) >= acceptWarning {
+			n.opts.Logger.Error("cannot accept connections on the cluster port; check the limit of open files (ulimit -n)", "error", err)
+			warned = now
+		}
+		timer := n.opts.Clock.NewTimer(acceptPause)
+		select {
+		case <-timer.C():
+		case <-n.ctx.Done():
+			timer.Stop()
+			return
+		}
+	}
+}
+
+// admit serves a connection, or closes it if there are too many.
+func (n *Node) admit(conn net.Conn) {
+	n.mu.Lock()
+	introducing := 0
+	for _, accepted := range n.mu.sockets {
+		if accepted {
+			introducing++
+		}
+	}
+	full := n.mu.accepted >= n.opts.Limits.Connections || introducing >= n.opts.Limits.Handshakes
+	if full || n.mu.closing {
+		n.mu.Unlock()
+		if full {
+			n.opts.Logger.Debug("refused a connection to the cluster port: too many connections", "remote", conn.RemoteAddr())
+		}
+		_ = conn.Close()
+		return
+	}
+	n.mu.sockets[conn] = true
+	n.mu.accepted++
+	n.goroutines.Add(1)
+	n.mu.Unlock()
+	go n.serve(conn)
+}
+
+// serve serves an accepted connection.
+func (n *Node) serve(socket net.Conn) {
+	defer n.goroutines.Done()
+	defer func() {
+		_ = socket.Close()
+		n.mu.Lock()
+		delete(n.mu.sockets, socket)
+		n.mu.accepted--
+		n.mu.Unlock()
+	}()
+	inTime := n.within(n.opts.Limits.Handshake, socket)
+	in, err := n.secure(socket)
+	var h hello
+	var me Identity
+	if err == nil {
+		h, me, err = n.welcomePeer(in)
+	}
+	if !inTime() && err == nil {
+		return
+	}
+	if err != nil {
+		n.logRefusal(in, h, err)
+		return
+	}
+	if h.kind == Control {
+		c := newControl(n, in.conn, false, h.identity, me.ClusterID)
+		defer c.cancel()
+		if n.register(&c.link, c) == nil { // otherwise the peer learns the reason when it dials again
+			n.release(socket)
+			err := c.serve()
+			n.opts.Logger.Debug("control connection of a peer ended", "peer", c.identity().Broker, "reason", err)
+		}
+		return
+	}
+	c := newConn(n, in.conn, h.kind, h.identity)
+	if n.register(&c.link, nil) == nil {
+		n.release(socket)
+		(*n.data.Load())(c)
+		_ = c.Close()
+	}
+}
+
+// refusal identifies equal log lines about refused connections.
+type refusal struct {
+	broker kafka.BrokerID
+	text   string
+}
+
+// logRefusal logs a refused connection: at debug level for strangers, as a warning for a node with a wrong configuration.
+func (n *Node) logRefusal(in incoming, h hello, err error) {
+	level, remote := slog.LevelDebug, in.conn.RemoteAddr()
+	id := h.identity.Broker
+	var refused *RefusedError
+	configured := errors.As(err, &refused) && h.kind == Control
+	switch {
+	case configured:
+		err = errors.New(refused.Text)
+	case errors.Is(err, errOnlyTLS):
+		configured, id = true, anyBroker
+	case errors.Is(err, io.EOF) && in.chain != nil:
+		configured, id = true, anyBroker
+		err = fmt.Errorf("the remote side closed the connection after the TLS handshake, probably because it does not accept this node's certificate; "+
+			"its log has the reason. It presented the %s", certs.Describe(in.chain[0]))
+	}
+	if configured && n.shouldLog(id, err.Error()) {
+		level = slog.LevelWarn
+	}
+	n.opts.Logger.Log(n.ctx, level, "refused a connection to the cluster port", "remote", remote, "peer", fmt.Sprint(id), "reason", err)
+}
+
+// shouldLog reports whether to log a refusal: once a minute.
+func (n *Node) shouldLog(id kafka.BrokerID, text string) bool {
+	_, ok := n.refusals.Allow(refusal{id, text}, n.opts.Clock.Now())
+	return ok
+}

@@ -1,0 +1,307 @@
+package peer
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+)
+
+// Versions of the protocol. Both nodes use the highest one that both support.
+const (
+	versionMin = 1
+	versionMax = 1
+)
+
+const (
+	magic        = "CHPR"
+	anyBroker    = kafka.BrokerID(-1) // expected broker if the dialling node does not know the ID
+	handshakeMax = 2 << 10            // bytes of either message, without its header
+	stringMax    = 255                // bytes of a cluster ID or an address
+	textMax      = 1000               // bytes of a refusal
+
+	tlsHandshake, tlsMajor = 22, 3 // the first bytes of a TLS connection
+)
+
+// hello is the dialling node's message.
+type hello struct {
+	versionMin, versionMax byte
+	kind                   Kind
+	expected               kafka.BrokerID
+	identity               Identity
+}
+
+// welcome is the accepting node's response.
+type welcome struct {
+	version  byte
+	refused  bool
+	identity Identity
+	text     string // reason of a refusal
+}
+
+// RefusedError is returned if a peer refused this node, or is not the intended one.
+type RefusedError struct {
+	By   Identity
+	Text string
+}
+
+func (e *RefusedError) Error() string {
+	if e.By.Incarnation == [16]byte{} { // it does not identify itself to strangers
+		return fmt.Sprintf("refused by %s: %s", e.By.Address, e.Text)
+	}
+	return fmt.Sprintf("refused by %s: %s", e.By, e.Text)
+}
+
+func (h hello) encode() []byte {
+	b := []byte{h.versionMin, h.versionMax, byte(h.kind)}
+	b = binary.LittleEndian.AppendUint32(b, uint32(h.expected))
+	return sealed(h.identity.appendRelease(h.identity.appendTo(b)))
+}
+
+func (w welcome) encode() []byte {
+	refused := byte(0)
+	if w.refused {
+		refused = 1
+	}
+	b := w.identity.appendTo([]byte{w.version, refused})
+	text := w.text[:min(len(w.text), textMax)]
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(text)))
+	return sealed(w.identity.appendRelease(append(b, text...)))
+}
+
+func (id Identity) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(id.Broker))
+	b = append(b, id.Directory[:]...)
+	b = append(b, id.Incarnation[:]...)
+	for _, s := range []string{id.ClusterID, id.Address} {
+		b = append(b, byte(len(s)))
+		b = append(b, s...)
+	}
+	return b
+}
+
+// appendRelease appends the last fields of a message. Releases of level 0 ignore them.
+func (id Identity) appendRelease(b []byte) []byte {
+	b = append(b, byte(id.Release.Lowest), byte(id.Release.Highest), byte(id.Level))
+	name := id.Release.Name[:min(len(id.Release.Name), stringMax)]
+	return append(append(b, byte(len(name))), name...)
+}
+
+// sealed prepends magic, length and CRC to a message.
+func sealed(message []byte) []byte {
+	b := append(make([]byte, 0, 12+len(message)), magic...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(message)))
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(message, castagnoli))
+	return append(b, message...)
+}
+
+var errNotPeer = errors.New("the remote side does not speak chronik's node protocol")
+
+// readSealed reads a message written by sealed, and no byte more.
+func readSealed(r io.Reader) ([]byte, error) {
+	var head [12]byte
+	if _, err := io.ReadFull(r, head[:4]); err != nil {
+		return nil, err
+	}
+	if string(head[:4]) != magic {
+		if head[0] == tlsHandshake && head[1] == tlsMajor {
+			return nil, errOnlyTLS
+		}
+		return nil, errNotPeer
+	}
+	if _, err := io.ReadFull(r, head[4:]); err != nil {
+		return nil, unexpected(err)
+	}
+	length := binary.LittleEndian.Uint32(head[4:])
+	if length > handshakeMax {
+		return nil, fmt.Errorf("handshake of %d bytes exceeds the limit of %d", length, handshakeMax)
+	}
+	message := make([]byte, length)
+	if _, err := io.ReadFull(r, message); err != nil {
+		return nil, unexpected(err)
+	}
+	if crc32.Checksum(message, castagnoli) != binary.LittleEndian.Uint32(head[8:]) {
+		return nil, errors.New("checksum mismatch in the handshake")
+	}
+	return message, nil
+}
+
+// fields decodes a message. After the first missing field, all are zero and bad is set. Bytes after the last known field belong
+// to a later version.
+type fields struct {
+	b   []byte
+	bad bool
+}
+
+func (f *fields) take(n int) []byte {
+	if f.bad || len(f.b) < n {
+		f.bad = true
+		return make([]byte, n)
+	}
+	taken := f.b[:n]
+	f.b = f.b[n:]
+	return taken
+}
+
+func (f *fields) byte() byte     { return f.take(1)[0] }
+func (f *fields) uint32() uint32 { return binary.LittleEndian.Uint32(f.take(4)) }
+func (f *fields) uint64() uint64 { return binary.LittleEndian.Uint64(f.take(8)) }
+
+func (f *fields) identity() Identity {
+	id := Identity{Broker: kafka.BrokerID(f.uint32())}
+	copy(id.Directory[:], f.take(16))
+	copy(id.Incarnation[:], f.take(16))
+	id.ClusterID = string(f.take(int(f.byte())))
+	id.Address = string(f.take(int(f.byte())))
+	return id
+}
+
+// release decodes what appendRelease appended, if present.
+func (f *fields) release(id *Identity) {
+	if f.bad || len(f.b) == 0 {
+		return
+	}
+	id.Release.Lowest, id.Release.Highest, id.Level = level.Level(f.byte()), level.Level(f.byte()), level.Level(f.byte())
+	id.Release.Name = string(f.take(int(f.byte())))
+}
+
+var errShort = errors.New("truncated handshake")
+
+func decodeHello(message []byte) (hello, error) {
+	f := fields{b: message}
+	h := hello{versionMin: f.byte(), versionMax: f.byte(), kind: Kind(f.byte()), expected: kafka.BrokerID(f.uint32())}
+	h.identity = f.identity()
+	f.release(&h.identity)
+	if f.bad {
+		return hello{}, errShort
+	}
+	return h, nil
+}
+
+func decodeWelcome(message []byte) (welcome, error) {
+	f := fields{b: message}
+	w := welcome{version: f.byte(), refused: f.byte() != 0}
+	w.identity = f.identity()
+	w.text = string(f.take(int(binary.LittleEndian.Uint16(f.take(2)))))
+	f.release(&w.identity)
+	if f.bad {
+		return welcome{}, errShort
+	}
+	return w, nil
+}
+
+// sameCluster reports whether two nodes may connect: they are in the same cluster, or at least one is in none.
+func sameCluster(a, b string) bool { return a == "" || b == "" || a == b }
+
+// objection returns why self refuses a node; "" if it does not.
+func (h hello) objection(self Identity, servesData bool) string {
+	from := h.identity
+	switch {
+	case h.versionMin > versionMax || h.versionMax < versionMin:
+		return fmt.Sprintf("unsupported versions %d to %d of the node protocol, want %d to %d: upgrade the older node",
+			h.versionMin, h.versionMax, versionMin, versionMax)
+	case h.expected != anyBroker && h.expected != self.Broker:
+		return fmt.Sprintf("this is broker %d, not broker %d: one of them is configured with the address %s of the other",
+			self.Broker, h.expected, self.Address)
+	case from.Broker < 0:
+		return fmt.Sprintf("invalid broker ID %d", from.Broker)
+	case from.Broker == self.Broker && from.Incarnation != self.Incarnation:
+		return fmt.Sprintf("broker ID %d is used by two nodes, at %s and at %s: give one of them another node.id",
+			self.Broker, self.Address, from.Address)
+	case !sameCluster(from.ClusterID, self.ClusterID):
+		return otherCluster(self, from)
+	case levels(self, from) != "":
+		return levels(self, from)
+	case h.kind == Control:
+		return ""
+	case !h.kind.data():
+		return fmt.Sprintf("unknown connection type %s", h.kind)
+	case from.ClusterID == "" || self.ClusterID == "":
+		return fmt.Sprintf("a %s connection requires both nodes in the same cluster, but broker %d is in %q and broker %d in %q",
+			h.kind, from.Broker, from.ClusterID, self.Broker, self.ClusterID)
+	case !servesData:
+		return fmt.Sprintf("broker %d is not ready for replication", self.Broker)
+	}
+	return ""
+}
+
+// levels returns why two nodes must not connect: the release of one does not support the level of the other's cluster; "" if
+// both do.
+func levels(a, b Identity) string {
+	member, other := a, b
+	switch {
+	case !b.Release.RunsAt(a.Level):
+	case !a.Release.RunsAt(b.Level):
+		member, other = b, a
+	default:
+		return ""
+	}
+	return fmt.Sprintf("broker %d at %s runs %s, which cannot be part of a cluster at level %d: install the release of broker %d there, %s",
+		other.Broker, other.Address, other.Release, member.Level, member.Broker, member.Release)
+}
+
+func otherCluster(self, from Identity) string {
+	return fmt.Sprintf("broker %d belongs to cluster %s, but broker %d at %s to cluster %s",
+		self.Broker, self.ClusterID, from.Broker, from.Address, from.ClusterID)
+}
+
+// introduce makes the dialling node's handshake. The error is a *RefusedError if a chronik node responded.
+func introduce(conn net.Conn, self Identity, kind Kind, expected kafka.BrokerID) (Identity, error) {
+	h := hello{versionMin: versionMin, versionMax: versionMax, kind: kind, expected: expected, identity: self}
+	if _, err := conn.Write(h.encode()); err != nil {
+		return Identity{}, err
+	}
+	message, err := readSealed(conn)
+	if err != nil {
+		return Identity{}, err
+	}
+	w, err := decodeWelcome(message)
+	if err != nil {
+		return Identity{}, err
+	}
+	switch {
+	case w.refused:
+		return w.identity, &RefusedError{By: w.identity, Text: w.text}
+	case w.version < versionMin || w.version > versionMax:
+		return w.identity, &RefusedError{By: w.identity, Text: fmt.Sprintf("unsupported version %d of the node protocol", w.version)}
+	case expected != anyBroker && w.identity.Broker != expected:
+		return w.identity, &RefusedError{By: w.identity, Text: fmt.Sprintf("expected broker %d at this address", expected)}
+	case !sameCluster(self.ClusterID, w.identity.ClusterID):
+		return w.identity, &RefusedError{By: w.identity, Text: otherCluster(self, w.identity)}
+	case levels(self, w.identity) != "":
+		return w.identity, &RefusedError{By: w.identity, Text: levels(self, w.identity)}
+	}
+	return w.identity, nil
+}
+
+// welcomePeer makes the accepting node's handshake.
+func (n *Node) welcomePeer(in incoming) (hello, Identity, error) {
+	message, err := readSealed(in.hello)
+	if err != nil {
+		return hello{}, Identity{}, err
+	}
+	h, err := decodeHello(message)
+	if err != nil {
+		return hello{}, Identity{}, err
+	}
+	me := n.Self()
+	objection := n.vet(in, h.identity.Broker)
+	if objection != "" { // a stranger learns only what it knows
+		me = Identity{Broker: h.expected, Address: in.conn.LocalAddr().String()}
+	} else {
+		objection = h.objection(me, n.data.Load() != nil)
+	}
+	w := welcome{version: min(versionMax, h.versionMax), identity: me, refused: objection != "", text: objection}
+	if _, err := in.conn.Write(w.encode()); err != nil {
+		return h, me, err
+	}
+	if objection != "" {
+		return h, me, &RefusedError{By: me, Text: objection}
+	}
+	return h, me, nil
+}

@@ -1,0 +1,276 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/base/wire"
+)
+
+// Errors of a call, besides those of its handler.
+var (
+	// ErrNotSent: no handler ran or will run. The peer is not connected, a queue is full, or there is no handler for the
+	// method.
+	ErrNotSent = errors.New("call not sent")
+	// ErrOutcomeUnknown: the connection or the context ended after the call was sent.
+	ErrOutcomeUnknown = errors.New("call outcome unknown")
+)
+
+// RemoteError is an error of a peer's handler without a Kafka error code.
+type RemoteError struct {
+	Broker kafka.BrokerID
+	Method Method
+	Text   string
+}
+
+func (e *RemoteError) Error() string {
+	return fmt.Sprintf("%[2]s failed at broker %[1]d: %[3]s", e.Broker, e.Method, e.Text)
+}
+
+// Handler handles a call in a goroutine of its own. It owns body. ctx ends with the caller's deadline, the connection or the
+// node. The caller receives a *kafka.Error with its code and text.
+type Handler func(ctx context.Context, from Identity, body []byte) ([]byte, error)
+
+// Receiver handles a notification.
+type Receiver func(from Identity, body []byte)
+
+// Node manages the connections to the other nodes.
+type Node struct {
+	opts   Options
+	ctx    context.Context // ends with Close
+	cancel context.CancelFunc
+	base   time.Time
+	self   atomic.Pointer[Identity]
+
+	handlers  [256]atomic.Pointer[Handler]
+	receivers [256]atomic.Pointer[Receiver]
+	data      atomic.Pointer[func(*Conn)]
+	running   atomic.Int64 // handlers
+	large     *wire.Budget // of control frames above readBufferSize
+	refusals  clock.LogLimit[refusal]
+
+	goroutines sync.WaitGroup
+	mu         struct {
+		sync.Mutex
+		started, closing bool
+		peers            map[kafka.BrokerID]*outgoing
+		removed          map[kafka.BrokerID]*outgoing // removed peers; a successor waits until its goroutine has ended
+		received         map[kafka.BrokerID]*atomic.Int64
+		links            map[uint64]*link
+		controls         map[uint64]*control // the control connections among links
+		sockets          map[net.Conn]bool   // connections during the handshake; true for accepted ones
+		accepted         int                 // accepted connections, handshakes included
+		lastLink         uint64
+		leaving          map[kafka.BrokerID][16]byte // incarnations that announced their shutdown
+		watchers         []func(Event)
+	}
+}
+
+// New returns a node that neither dials nor accepts before [Node.Start].
+func New(opts Options) (*Node, error) {
+	opts.Limits = opts.Limits.withDefaults()
+	if opts.Clock == nil {
+		opts.Clock = clock.System{}
+	}
+	if opts.Logger == nil {
+		opts.Logger = slog.New(slog.DiscardHandler)
+	}
+	if opts.Dial == nil {
+		opts.Dial = new(net.Dialer).DialContext
+	}
+	self := opts.Self
+	if self.Broker < 0 || len(self.ClusterID) > stringMax || len(self.Address) > stringMax {
+		return nil, fmt.Errorf("invalid identity: broker %d of cluster %q at %q: the ID must not be negative, and the names may have at most %d bytes",
+			self.Broker, self.ClusterID, self.Address, stringMax)
+	}
+	n := &Node{opts: opts, base: opts.Clock.Now(), large: wire.NewBudget(opts.Limits.LargeFrames)}
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.self.Store(&self)
+	n.mu.peers = map[kafka.BrokerID]*outgoing{}
+	n.mu.removed = map[kafka.BrokerID]*outgoing{}
+	n.mu.received = map[kafka.BrokerID]*atomic.Int64{}
+	n.mu.leaving = map[kafka.BrokerID][16]byte{}
+	n.mu.links = map[uint64]*link{}
+	n.mu.controls = map[uint64]*control{}
+	n.mu.sockets = map[net.Conn]bool{}
+	return n, nil
+}
+
+// Start starts to accept connections and to dial peers.
+func (n *Node) Start() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.mu.started || n.mu.closing {
+		return
+	}
+	n.mu.started = true
+	n.goroutines.Add(1)
+	go n.sweep()
+	if n.opts.Listener != nil {
+		n.goroutines.Add(1)
+		go n.accept()
+	}
+	if n.opts.TLS != nil {
+		n.goroutines.Add(1)
+		go n.refreshCertificates()
+	}
+	for _, id := range slices.Sorted(maps.Keys(n.mu.peers)) {
+		n.mu.peers[id].startLocked()
+	}
+}
+
+// Close closes all connections. It returns when all goroutines have ended, including handlers.
+func (n *Node) Close() error {
+	n.mu.Lock()
+	n.mu.closing = true
+	controls := n.controlsLocked()
+	n.mu.Unlock()
+	n.sendBye(controls)
+	n.mu.Lock()
+	links := n.linksLocked()
+	sockets := slices.Collect(maps.Keys(n.mu.sockets))
+	n.mu.Unlock()
+	n.cancel()
+	var err error
+	if n.opts.Listener != nil {
+		if err = n.opts.Listener.Close(); errors.Is(err, net.ErrClosed) {
+			err = nil
+		}
+	}
+	for _, l := range links {
+		l.close(net.ErrClosed)
+	}
+	for _, s := range sockets {
+		_ = s.Close()
+	}
+	n.goroutines.Wait()
+	return err
+}
+
+// byeLimit bounds how long Close waits until peers have received the announcement of the shutdown.
+const byeLimit = 100 * time.Millisecond
+
+func (n *Node) sendBye(controls []*control) {
+	timer := n.opts.Clock.NewTimer(byeLimit)
+	defer timer.Stop()
+	for _, c := range controls {
+		c.sendBye()
+	}
+	for _, c := range controls {
+		select {
+		case <-c.served:
+		case <-timer.C():
+			return
+		}
+	}
+}
+
+// Self returns the node's identity.
+func (n *Node) Self() Identity { return *n.self.Load() }
+
+// SetClusterID sets the node's cluster and notifies the peers. Those of another cluster are disconnected.
+func (n *Node) SetClusterID(id string) {
+	n.mu.Lock()
+	self := n.Self()
+	self.ClusterID = id
+	n.self.Store(&self)
+	controls := n.controlsLocked()
+	n.mu.Unlock()
+	for _, c := range controls {
+		if peer := c.identity(); !sameCluster(id, peer.ClusterID) {
+			c.refuse(otherCluster(self, peer))
+			continue
+		}
+		c.sendCluster(id)
+	}
+}
+
+// SetLevel sets the cluster's level. Peers whose release does not support it are disconnected: what is written from now on, they would misread.
+func (n *Node) SetLevel(l level.Level) {
+	n.mu.Lock()
+	self := n.Self()
+	self.Level = l
+	n.self.Store(&self)
+	controls, links := n.controlsLocked(), n.linksLocked()
+	n.mu.Unlock()
+	for _, c := range controls {
+		if text := levels(self, c.identity()); text != "" {
+			c.refuse(text)
+		}
+	}
+	for _, data := range links {
+		if text := levels(self, data.identity()); text != "" && data.kind.data() {
+			data.close(&RefusedError{By: self, Text: text})
+		}
+	}
+}
+
+// Handle sets the handler of a method. Before that, calls fail with ErrNotSent.
+func (n *Node) Handle(m Method, h Handler) { n.handlers[m].Store(&h) }
+
+// OnNotify sets the receiver of a method's notifications; before that they are dropped. It is called in order on the
+// connection's reading goroutine, so it must not block. body is valid during the call only.
+func (n *Node) OnNotify(m Method, f func(from Identity, body []byte)) {
+	r := Receiver(f)
+	n.receivers[m].Store(&r)
+}
+
+// OnData sets the function that serves the data connections of peers, each in a goroutine of its own. The connection is closed
+// when it returns. Before that, data connections are refused.
+func (n *Node) OnData(f func(c *Conn)) { n.data.Store(&f) }
+
+// Watch adds a receiver of events. Events of one peer arrive in order, those of different peers may be concurrent. It must not
+// block. Status has the state before the first event.
+func (n *Node) Watch(f func(Event)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.watchers = append(slices.Clone(n.mu.watchers), f)
+}
+
+func (n *Node) emit(e Event) {
+	n.mu.Lock()
+	watchers := n.mu.watchers
+	n.mu.Unlock()
+	for _, w := range watchers {
+		w(e)
+	}
+}
+
+// LastHeard returns the time of the last data from a peer on any connection; zero if there was none.
+func (n *Node) LastHeard(id kafka.BrokerID) time.Time {
+	n.mu.Lock()
+	received := n.mu.received[id]
+	n.mu.Unlock()
+	if received == nil || received.Load() == 0 {
+		return time.Time{}
+	}
+	return n.base.Add(time.Duration(received.Load()))
+}
+
+// sinceBase returns the node's monotonic time, which is never zero.
+func (n *Node) sinceBase() time.Duration { return max(1, n.opts.Clock.Now().Sub(n.base)) }
+
+// maxTracked bounds the brokers that LastHeard tracks: an unknown client can claim any ID.
+const maxTracked = 4096
+
+func (n *Node) receivedLocked(id kafka.BrokerID) *atomic.Int64 {
+	received := n.mu.received[id]
+	if received == nil {
+		received = new(atomic.Int64)
+		if len(n.mu.received) < maxTracked || n.mu.peers[id] != nil {
+			n.mu.received[id] = received
+		}
+	}
+	return received
+}

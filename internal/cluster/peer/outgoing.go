@@ -1,0 +1,251 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+var (
+	errReplaced = errors.New("another process of the broker answered")
+	errSilent   = errors.New("no data from the peer within the limit")
+	errStalled  = errors.New("peer does not read")
+)
+
+// outgoing is a peer that this node keeps a control connection to. Its goroutine dials, serves the connection until it ends,
+// and dials again.
+type outgoing struct {
+	node    *Node
+	id      kafka.BrokerID
+	address string
+	ctx     context.Context
+	cancel  context.CancelFunc
+	ended   chan struct{}
+	before  *outgoing // the same broker at its earlier address: this goroutine starts after that one has ended
+	running bool      // guarded by Node.mu
+
+	mu struct {
+		sync.Mutex
+		control  *control // nil while not connected
+		identity Identity // of the connected process, or the last one
+		known    bool     // identity is set
+		here     bool     // it has been connected at this address
+		refused  bool
+		err      error
+		logged   bool // the outage was logged
+	}
+}
+
+// startLocked starts the goroutine, once.
+func (o *outgoing) startLocked() {
+	if o.running || !o.node.mu.started || o.node.mu.closing {
+		return
+	}
+	o.running = true
+	o.node.goroutines.Add(1)
+	go o.run()
+}
+
+func (o *outgoing) run() {
+	defer o.node.goroutines.Done()
+	defer close(o.ended)
+	o.inherit()
+	backoff := time.Duration(0)
+	for o.ctx.Err() == nil {
+		c, err := o.connect()
+		if err == nil {
+			began := o.node.sinceBase()
+			o.up(c)
+			err = c.serve()
+			o.down(err)
+			if o.node.sinceBase()-began >= o.node.opts.Limits.RedialMax {
+				backoff = 0
+			}
+		} else {
+			o.failed(err)
+		}
+		if backoff > 0 {
+			o.pause(backoff)
+		}
+		backoff = min(max(2*backoff, o.node.opts.Limits.RedialMin), o.node.opts.Limits.RedialMax)
+	}
+}
+
+// inherit waits for the goroutine of the broker's earlier address and takes over its state.
+func (o *outgoing) inherit() {
+	if o.before == nil {
+		return
+	}
+	if o.before.running {
+		<-o.before.ended
+	}
+	o.before.mu.Lock()
+	identity, known := o.before.mu.identity, o.before.mu.known
+	o.before.mu.Unlock()
+	o.before = nil
+	o.mu.Lock()
+	o.mu.identity, o.mu.known = identity, known
+	o.mu.Unlock()
+}
+
+func (o *outgoing) pause(d time.Duration) {
+	timer := o.node.opts.Clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-o.ctx.Done():
+	}
+}
+
+// connect dials the peer and shakes hands.
+func (o *outgoing) connect() (*control, error) {
+	c, err := o.node.dialControl(o.ctx, o.address, o.id)
+	if err != nil && o.ctx.Err() != nil {
+		err = o.ctx.Err()
+	}
+	return c, err
+}
+
+// dial connects to an address and shakes hands. The node tracks the socket until the caller has registered the connection and
+// calls release.
+func (n *Node) dial(ctx context.Context, address string, expected kafka.BrokerID, kind Kind) (net.Conn, Identity, string, error) {
+	conn, peer, sentCluster, err := n.dialOnce(ctx, address, expected, kind, n.opts.TLS != nil)
+	if errors.Is(err, errNoTLS) && n.tolerates(expected, "the node at "+address+" does not support TLS") {
+		return n.dialOnce(ctx, address, expected, kind, false)
+	}
+	return conn, peer, sentCluster, err
+}
+
+func (n *Node) dialOnce(ctx context.Context, address string, expected kafka.BrokerID, kind Kind, secure bool) (net.Conn, Identity, string, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, n.opts.Limits.Dial)
+	socket, err := n.opts.Dial(dialCtx, "tcp", address)
+	cancel()
+	if err != nil {
+		return nil, Identity{}, "", err
+	}
+	if !n.hold(socket, false) {
+		_ = socket.Close()
+		return nil, Identity{}, "", net.ErrClosed
+	}
+	inTime := n.within(n.opts.Limits.Handshake, socket)
+	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
+	self := n.Self()
+	conn, peer, err := n.introduce(socket, self, kind, expected, secure)
+	if cancelled, late := !stop(), !inTime(); cancelled { // the error of the closed socket says nothing
+		err = ctx.Err()
+	} else if late {
+		err = fmt.Errorf("no handshake within %v", n.opts.Limits.Handshake)
+	}
+	if err != nil {
+		n.release(socket)
+		_ = socket.Close()
+		return nil, peer, "", err
+	}
+	return conn, peer, self.ClusterID, nil
+}
+
+// introduce makes the handshakes of the dialling node.
+func (n *Node) introduce(socket net.Conn, self Identity, kind Kind, expected kafka.BrokerID, secure bool) (net.Conn, Identity, error) {
+	if !secure {
+		peer, err := introduce(socket, self, kind, expected)
+		return socket, peer, err
+	}
+	conn, err := n.secureDialled(socket, expected)
+	if err != nil {
+		return nil, Identity{}, err
+	}
+	peer, err := introduce(conn, self, kind, expected)
+	if err == nil && expected == anyBroker {
+		err = n.checkDialled(conn, peer.Broker)
+	}
+	return conn, peer, err
+}
+
+func (n *Node) dialControl(ctx context.Context, address string, expected kafka.BrokerID) (*control, error) {
+	conn, peer, sentCluster, err := n.dial(ctx, address, expected, Control)
+	if err != nil {
+		return nil, err
+	}
+	defer n.release(conn)
+	c := newControl(n, conn, true, peer, sentCluster)
+	if err := n.register(&c.link, c); err != nil {
+		c.cancel()
+		_ = conn.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// up records that the peer is connected, and emits the events.
+func (o *outgoing) up(c *control) {
+	now := c.identity()
+	o.mu.Lock()
+	last, known := o.mu.identity, o.mu.known
+	replaced := known && !last.SameProcess(now)
+	o.mu.identity, o.mu.known, o.mu.here = now, true, true
+	o.mu.refused, o.mu.err, o.mu.control, o.mu.logged = false, nil, c, false
+	o.mu.Unlock()
+	o.node.opts.Logger.Info("connected to a peer", "peer", o.id, "address", o.address)
+	if replaced {
+		o.node.closeReplaced(now)
+		o.node.emit(Event{Kind: Down, Broker: o.id, Identity: last, Replaced: &now})
+	}
+	o.node.emit(Event{Kind: Up, Broker: o.id, Identity: now})
+}
+
+func (o *outgoing) down(reason error) {
+	o.mu.Lock()
+	o.mu.identity = o.mu.control.identity() // the peer may have joined a cluster meanwhile
+	last := o.mu.identity
+	o.mu.control, o.mu.err = nil, reason
+	o.mu.Unlock()
+	if o.ctx.Err() == nil {
+		o.node.opts.Logger.Info("disconnected from a peer", "peer", o.id, "address", o.address, "reason", reason)
+	}
+	o.node.emit(Event{Kind: Down, Broker: o.id, Identity: last})
+}
+
+// failed records why the peer cannot be connected. If it was connected at this address and now refuses, its process is dead.
+func (o *outgoing) failed(err error) {
+	o.mu.Lock()
+	dead := o.mu.here && !o.mu.refused && errors.Is(err, syscall.ECONNREFUSED)
+	if dead {
+		o.mu.refused = true
+	}
+	// Log one line for each outage, and one for each refusal with a reason.
+	var byName *RefusedError
+	var untrusted *UntrustedError
+	explained := errors.As(err, &byName) || errors.As(err, &untrusted)
+	news := !o.mu.logged || explained && o.mu.err.Error() != err.Error()
+	o.mu.logged = true
+	o.mu.err = err
+	last, known := o.mu.identity, o.mu.known
+	o.mu.Unlock()
+	if o.ctx.Err() != nil || o.node.closing() {
+		return
+	}
+	if news {
+		level := slog.LevelWarn
+		if !explained && !errors.Is(err, errNoTLS) && (!known || o.node.hasLeft(last)) {
+			level = slog.LevelInfo
+		}
+		o.node.opts.Logger.Log(o.ctx, level, "cannot connect to a peer; retrying", "peer", o.id, "address", o.address, "reason", err)
+	}
+	if dead {
+		o.node.emit(Event{Kind: Down, Broker: o.id, Identity: last, Refused: true})
+	}
+}
+
+// connected returns the control connection, or nil.
+func (o *outgoing) connected() *control {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.control
+}

@@ -1,0 +1,228 @@
+package peer
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+
+	"chronik/internal/base/certs"
+	"chronik/internal/base/kafka"
+)
+
+// TLS encrypts the connections and identifies both nodes by their certificates, before the handshake of package peer.
+type TLS struct {
+	// Files have this node's certificate and the authorities of all nodes. The node refreshes them.
+	Files *certs.Source
+	// Name is the name of each node in its certificate.
+	Name certs.NodeName
+	// Required refuses connections without TLS, and certificates that do not identify the node. Otherwise these are logged and accepted,
+	// and nodes without TLS are dialled without it: this is for the time in which TLS is enabled node by node.
+	Required bool
+}
+
+// UntrustedError is returned if the certificate of a dialled node does not identify it.
+type UntrustedError struct{ Text string }
+
+func (e *UntrustedError) Error() string { return "not trusted: " + e.Text }
+
+var (
+	errNoTLS = errors.New("TLS handshake interrupted: the remote side may run without TLS (cluster.tls=off), or has just stopped")
+	// errOnlyTLS: this node has no TLS.
+	errOnlyTLS = errors.New("the remote side uses TLS, but this node does not: set cluster.tls")
+)
+
+// incoming is an accepted connection after the TLS handshake, if there was one.
+type incoming struct {
+	conn  net.Conn            // the socket, or TLS on it
+	hello io.ReadWriter       // conn, starting with the bytes by which TLS was recognized
+	chain []*x509.Certificate // the dialling node's certificate and intermediate ones; nil without TLS
+}
+
+// secure makes the TLS handshake on an accepted connection, unless it begins without TLS.
+func (n *Node) secure(socket net.Conn) (incoming, error) {
+	in := incoming{conn: socket, hello: socket}
+	if n.opts.TLS == nil {
+		return in, nil
+	}
+	head := make([]byte, len(magic))
+	if _, err := io.ReadFull(socket, head); err != nil {
+		return in, err
+	}
+	replayed := &replayedConn{socket, head}
+	if string(head) == magic {
+		in.hello = replayed
+		return in, nil
+	}
+	config := n.tlsConfig()
+	config.ClientAuth = tls.RequireAnyClientCert // objection verifies it, so that both nodes can log the reason
+	conn := tls.Server(replayed, config)
+	if err := conn.Handshake(); err != nil {
+		return in, fmt.Errorf("TLS handshake: %w", err)
+	}
+	return incoming{conn, conn, conn.ConnectionState().PeerCertificates}, nil
+}
+
+// secureDialled makes the TLS handshake on a dialled connection and checks that it leads to the expected broker.
+func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Conn, error) {
+	config := n.tlsConfig()
+	config.InsecureSkipVerify = true // objection verifies the certificate, which has a node's name instead of a host's
+	conn := tls.Client(socket, config)
+	if err := conn.Handshake(); err != nil {
+		if noTLS(err) {
+			var op *net.OpError
+			if errors.As(err, &op) {
+				err = op.Err // without the local port, so that repeated log lines are equal
+			}
+			return nil, fmt.Errorf("%w: %w", errNoTLS, err)
+		}
+		return nil, fmt.Errorf("TLS handshake: %w", err)
+	}
+	return conn, n.checkDialled(conn, expected)
+}
+
+// noTLS reports whether a handshake failed as with a remote side that does not support TLS.
+func noTLS(err error) bool {
+	var record tls.RecordHeaderError
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+		errors.As(err, &record)
+}
+
+func (n *Node) checkDialled(conn *tls.Conn, id kafka.BrokerID) error {
+	text := n.objection(conn.ConnectionState().PeerCertificates, x509.ExtKeyUsageServerAuth, id)
+	if text == "" || n.tolerates(id, text) {
+		return nil
+	}
+	return &UntrustedError{text}
+}
+
+// tlsConfig returns the common configuration of both sides, with the current certificate.
+func (n *Node) tlsConfig() *tls.Config {
+	certificate := &n.opts.TLS.Files.Current().Certificate
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, Time: n.opts.Clock.Now,
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil },
+		// Replication sends large frames after pauses: small records at the start would only cost time.
+		DynamicRecordSizingDisabled: true,
+		SessionTicketsDisabled:      true, // a resumed session would skip the certificates
+	}
+}
+
+// objection returns why a certificate does not identify a broker, or any node of the cluster for anyBroker; "" if it does.
+func (n *Node) objection(chain []*x509.Certificate, usage x509.ExtKeyUsage, id kafka.BrokerID) string {
+	t := n.opts.TLS
+	if chain == nil {
+		return fmt.Sprintf("broker %d connects without TLS, but the cluster requires it: set cluster.tls there", id)
+	}
+	err := t.Files.Current().Verify(chain, usage, n.opts.Clock.Now())
+	switch {
+	case err != nil:
+	case id != anyBroker:
+		err = t.Name.Named(chain[0], int32(id))
+	case len(t.Name.Nodes(chain[0])) == 0:
+		err = fmt.Errorf("%s does not have the name of a node, %s", certs.Describe(chain[0]), t.Name)
+	}
+	if err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// vet returns why the certificate of the dialling node, or a missing one, prevents the connection; "" if it does not.
+func (n *Node) vet(in incoming, id kafka.BrokerID) string {
+	if n.opts.TLS == nil {
+		return ""
+	}
+	text := n.objection(in.chain, x509.ExtKeyUsageClientAuth, id)
+	if text == "" || n.tolerates(id, text) {
+		return ""
+	}
+	return text
+}
+
+// tolerates reports whether a connection is accepted despite an objection, and logs it then.
+func (n *Node) tolerates(id kafka.BrokerID, text string) bool {
+	if n.opts.TLS.Required {
+		return false
+	}
+	if n.shouldLog(id, text) {
+		n.opts.Logger.Warn("connection that cluster.tls=required would refuse", "peer", id, "reason", text)
+	}
+	return true
+}
+
+// refreshCertificates reads changed certificate files. Connections with certificates that the new authorities do not accept end.
+func (n *Node) refreshCertificates() {
+	defer n.goroutines.Done()
+	ticker := n.opts.Clock.NewTicker(certs.RefreshInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C():
+		case <-n.ctx.Done():
+			return
+		}
+		if !n.opts.TLS.Files.Refresh() || !n.opts.TLS.Required {
+			continue
+		}
+		n.mu.Lock()
+		links := n.linksLocked()
+		n.mu.Unlock()
+		for _, l := range links {
+			conn, ok := l.conn.(*tls.Conn)
+			if !ok {
+				continue
+			}
+			chain := conn.ConnectionState().PeerCertificates
+			at := certs.LastValid(chain[0], n.opts.Clock.Now()) // an expired certificate does not end a connection
+			if err := n.opts.TLS.Files.Current().Verify(chain, x509.ExtKeyUsageAny, at); err != nil {
+				n.opts.Logger.Warn("connection ended: the authority of its certificate was removed", "peer", l.identity().Broker, "reason", err)
+				l.close(&UntrustedError{err.Error()})
+			}
+		}
+	}
+}
+
+// replayedConn is a connection from which bytes were read that Read returns again.
+type replayedConn struct {
+	net.Conn
+	head []byte
+}
+
+func (c *replayedConn) Read(b []byte) (int, error) {
+	if len(c.head) == 0 {
+		return c.Conn.Read(b)
+	}
+	n := copy(b, c.head)
+	c.head = c.head[n:]
+	return n, nil
+}
+
+// socketOf returns the socket of a connection. Closing it does not block, unlike closing TLS, which first sends an alert.
+func socketOf(conn net.Conn) net.Conn {
+	if t, ok := conn.(*tls.Conn); ok {
+		return t.NetConn()
+	}
+	return conn
+}
+
+// Stats counts the open connections with other nodes.
+type Stats struct{ Encrypted, Plaintext int64 }
+
+// Stats returns the current numbers.
+func (n *Node) Stats() (s Stats) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, l := range n.mu.links {
+		if _, ok := l.conn.(*tls.Conn); ok {
+			s.Encrypted++
+		} else {
+			s.Plaintext++
+		}
+	}
+	return s
+}

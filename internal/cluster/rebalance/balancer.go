@@ -1,0 +1,373 @@
+package rebalance
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+const (
+	// Level is the cluster level from which on replicas can move.
+	Level = 2
+	// checkInterval is the longest time between two steps. Sizes change without an event.
+	checkInterval = 30 * time.Second
+	// resumeInterval is that time if a broker did not respond, and until this node finds that it has become the controller.
+	resumeInterval = 5 * time.Second
+	// eventDelay collects events that come together.
+	eventDelay = time.Second
+	// usageTimeout bounds the query of one broker.
+	usageTimeout = 10 * time.Second
+)
+
+// Options of a Balancer.
+type Options struct {
+	NodeID kafka.BrokerID
+	Store  metadata.Store
+	// Usage returns the disk and the replicas of a broker.
+	Usage  func(ctx context.Context, id kafka.BrokerID) (Usage, error)
+	Config *config.Live
+	Clock  clock.Clock
+	Logger *slog.Logger
+}
+
+// Usage is what a broker has on its disk.
+type Usage struct {
+	Disk     Disk
+	Replicas map[kafka.TopicPartition]int64 // sizes in bytes
+}
+
+// Balancer moves replicas while its node is the controller. It keeps no state: each step computes a new plan from the metadata, so
+// a crash or another controller changes nothing but the time.
+type Balancer struct {
+	o       Options
+	changed chan struct{} // a slot of one
+
+	samples samples // of moves in progress, for their rate
+
+	// Used by Run: the last warnings, so that each is logged once.
+	unmet   string
+	stalled map[kafka.TopicPartition]string
+	failed  string // why the last step could not start moves
+}
+
+// New returns a Balancer; Run starts it.
+func New(o Options) *Balancer {
+	return &Balancer{o: o, changed: make(chan struct{}, 1)}
+}
+
+// Run works until ctx ends.
+func (b *Balancer) Run(ctx context.Context) {
+	cursor := b.o.Store.Subscribe("rebalance", b.o.Store.Image().Offset())
+	defer cursor.Close()
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watch.Go(func() { b.watch(ctx, cursor) })
+	for {
+		timer := b.o.Clock.NewTimer(b.untilDue())
+		select {
+		case <-ctx.Done():
+		case <-timer.C():
+		case <-b.changed:
+		}
+		timer.Stop()
+		if !b.pause(ctx, eventDelay) {
+			return
+		}
+		b.Step(ctx)
+	}
+}
+
+// untilDue returns the time until a broker counts as lost or the brokers as settled, at most checkInterval or resumeInterval.
+func (b *Balancer) untilDue() time.Duration {
+	c, now, next := b.o.Config.Load(), b.o.Clock.Now(), checkInterval
+	if b.failed != "" || b.o.Store.Controller() != b.o.NodeID {
+		next = resumeInterval
+	}
+	for broker := range b.o.Store.Image().Brokers() {
+		after := c.RebalanceDelay
+		if broker.Fenced {
+			after = c.RebalanceLost
+		}
+		if left := after - now.Sub(broker.Since); left > 0 {
+			next = min(next, left)
+		}
+	}
+	return next
+}
+
+func (b *Balancer) pause(ctx context.Context, d time.Duration) bool {
+	timer := b.o.Clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// watch signals changes after which a step may have something to do.
+func (b *Balancer) watch(ctx context.Context, cursor *metadata.Cursor) {
+	for {
+		batch, err := cursor.Next(ctx)
+		if err != nil {
+			return
+		}
+		if slices.ContainsFunc(batch.Events, relevant) {
+			select {
+			case b.changed <- struct{}{}:
+			default:
+			}
+		}
+	}
+}
+
+func relevant(event metadata.Event) bool {
+	switch e := event.(type) {
+	case metadata.PartitionAssigned:
+		return e.Partition.Reassignment == nil && e.Partition.PartitionEpoch > 0 // a move ended
+	case metadata.ISRUpdated:
+		return len(e.Partition.ISR) == len(e.Partition.Replicas) // moves may have waited for it
+	case metadata.ConfigChanged:
+		return e.Resource.Type == metadata.BrokerResource
+	case metadata.BrokerUnfenced, metadata.BrokerRemoved, metadata.LevelRaised, metadata.SnapshotInstalled:
+		return true
+	}
+	return false
+}
+
+// Step starts the next moves if this node is the controller.
+func (b *Balancer) Step(ctx context.Context) {
+	img := b.o.Store.Image()
+	failed := b.failed
+	b.failed = ""
+	if b.o.Store.Controller() != b.o.NodeID || img.Level() < Level {
+		return
+	}
+	c := b.o.Config.Load()
+	if !b.due(img, c) {
+		return
+	}
+	cluster, err := b.Cluster(ctx)
+	if err != nil {
+		if b.failed = err.Error(); b.failed != failed {
+			b.o.Logger.Info("rebalance postponed", "error", err)
+		}
+		return
+	}
+	plan := Make(cluster)
+	b.warn(plan.Unmet)
+	b.warnStalled(cluster)
+	moves := b.next(cluster, plan, int(c.RebalanceMoves))
+	if len(moves) == 0 {
+		return
+	}
+	cmd := metadata.ReassignPartitions{KeepReplicationFactor: true, Reason: "rebalance: " + moves[0].Goal.String()}
+	for _, m := range moves {
+		cmd.Partitions = append(cmd.Partitions, metadata.Reassign{Partition: m.Partition, Replicas: m.To, Base: cluster.Image.Partition(m.Partition).PartitionEpoch})
+	}
+	errs, err := b.o.Store.ReassignPartitions(ctx, cmd)
+	if err != nil {
+		b.failed = err.Error()
+		b.o.Logger.Warn("rebalance: moves not started", "error", err)
+		return
+	}
+	for i, m := range moves {
+		if errs[i] != nil { // it changed meanwhile; the next step looks again
+			b.o.Logger.Info("rebalance: move not started", "topic", m.Topic, "partition", m.Partition.Partition, "error", errs[i])
+			continue
+		}
+		b.o.Logger.Info("rebalance: move started", "topic", m.Topic, "partition", m.Partition.Partition, "from", m.From, "to", m.To,
+			"bytes", m.Bytes, "goal", m.Goal.String())
+	}
+}
+
+// MovingPartitions returns the number of partitions whose replicas move.
+func MovingPartitions(img *metadata.Image) int32 {
+	n := int32(0)
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if p.Reassignment != nil {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// due reports whether there may be something to do: a plan needs the sizes of all replicas.
+func (b *Balancer) due(img *metadata.Image, c *config.Config) bool {
+	cluster := Cluster{Image: img, Lost: b.lost(img, c)}
+	if MovingPartitions(img) > 0 || c.Rebalance && b.unsettled(cluster, c) == "" {
+		return true
+	}
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if slices.ContainsFunc(p.Replicas, cluster.leaves) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// lost returns the brokers that have been fenced for so long that they are given up.
+func (b *Balancer) lost(img *metadata.Image, c *config.Config) map[kafka.BrokerID]bool {
+	lost := map[kafka.BrokerID]bool{}
+	for broker := range img.Brokers() {
+		if broker.Fenced && b.o.Clock.Now().Sub(broker.Since) >= c.RebalanceLost {
+			lost[broker.ID] = true
+		}
+	}
+	return lost
+}
+
+// Moving is Cluster with the rates of the moves in progress, for which it may have to wait a little.
+func (b *Balancer) Moving(ctx context.Context) (Cluster, error) {
+	c, err := b.Cluster(ctx)
+	if err != nil || b.samples.enough(c.Image) || !b.pause(ctx, progressStep) {
+		return c, err
+	}
+	return b.Cluster(ctx)
+}
+
+// Cluster collects what a plan depends on. Live brokers that do not respond are an error.
+func (b *Balancer) Cluster(ctx context.Context) (Cluster, error) {
+	img := b.o.Store.Image()
+	c := Cluster{Image: img, Sizes: map[kafka.TopicPartition]int64{}, Disks: map[kafka.BrokerID]Disk{}, Lost: b.lost(img, b.o.Config.Load()),
+		Replicas: map[kafka.BrokerID]map[kafka.TopicPartition]int64{}}
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	usages := map[kafka.BrokerID]Usage{}
+	var mu sync.Mutex
+	var failed error
+	var all sync.WaitGroup
+	for broker := range img.Brokers() {
+		if broker.Fenced {
+			continue
+		}
+		all.Go(func() {
+			u, err := b.o.Usage(ctx, broker.ID)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				failed = err
+				return
+			}
+			usages[broker.ID] = u
+		})
+	}
+	all.Wait()
+	if failed != nil {
+		return Cluster{}, failed
+	}
+	for id, u := range usages {
+		c.Disks[id], c.Replicas[id] = u.Disk, u.Replicas
+		for tp, size := range u.Replicas {
+			c.Sizes[tp] = max(c.Sizes[tp], size)
+		}
+	}
+	b.samples.add(b.o.Clock.Now(), c)
+	return c, nil
+}
+
+// slots counts moves in progress.
+type slots struct {
+	used     int
+	internal map[kafka.TopicID]bool // the internal topics of which a partition moves
+}
+
+func (s *slots) take(topic *metadata.Topic) {
+	s.used++
+	s.internal[topic.ID] = topic.Internal
+}
+
+// next returns the moves of the plan that may start now, for at most limit partitions that move at the same time. A partition of an
+// internal topic moves alone, because each switch makes a coordinator load its state anew. Repairs wait only for other repairs: an
+// operator can start any number of moves, and throttle them so that they never end.
+func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
+	all, repairs := &slots{internal: map[kafka.TopicID]bool{}}, &slots{internal: map[kafka.TopicID]bool{}}
+	take := func(topic *metadata.Topic, repair bool) {
+		if all.take(topic); repair {
+			repairs.take(topic)
+		}
+	}
+	for topic := range cluster.Image.Topics() {
+		for p := range topic.Partitions.All() {
+			if p.Reassignment != nil && copies(cluster.Image, p) { // others may stand still for ever
+				take(topic, slices.ContainsFunc(p.Reassignment.Removing(), cluster.gone))
+			}
+		}
+	}
+	var moves []Move
+	postponed := b.Postponed(cluster)
+	for _, m := range plan.Moves {
+		if postponed(m) != "" {
+			continue
+		}
+		topic := cluster.Image.TopicByID(m.Partition.Topic)
+		if again := topic.Partitions.At(m.Partition.Partition).Reassignment != nil; !again { // otherwise it replaces a dead target
+			ahead := all
+			if m.Repair {
+				ahead = repairs
+			}
+			if ahead.used >= limit || ahead.internal[topic.ID] {
+				continue
+			}
+			take(topic, m.Repair)
+		}
+		moves = append(moves, m)
+	}
+	return moves
+}
+
+// copies reports whether a reassignment can make progress.
+func copies(img *metadata.Image, p *metadata.Partition) bool {
+	still := func(id kafka.BrokerID) bool { // the replacement of a broker that is gone keeps the place
+		broker := img.Broker(id)
+		return broker != nil && !broker.Fenced && broker.Slow && !slices.Contains(p.ISR, id)
+	}
+	return p.Leader != kafka.NoLeader && !slices.ContainsFunc(p.Reassignment.Adding(), still)
+}
+
+// warn logs hard goals that cannot be met, once until they change.
+func (b *Balancer) warn(unmet []Unmet) {
+	if len(unmet) == 0 {
+		b.unmet = ""
+		return
+	}
+	if text := unmet[0].Reason; text != b.unmet {
+		b.unmet = text
+		b.o.Logger.Warn("rebalance: goal not met", "topic", unmet[0].Topic, "partition", unmet[0].Partition, "goal", unmet[0].Goal.String(),
+			"reason", text, "partitions", len(unmet))
+	}
+}
+
+// warnStalled logs moves that stand still or do not end.
+func (b *Balancer) warnStalled(c Cluster) {
+	stalled := map[kafka.TopicPartition]string{}
+	for topic := range c.Image.Topics() {
+		for p := range topic.Partitions.All() {
+			if p.Reassignment == nil {
+				continue
+			}
+			tp := topic.TopicPartition(p.Index)
+			if reasons := b.Progress(c, topic, p).Reasons; len(reasons) > 0 {
+				stalled[tp] = reasons[0]
+				if b.stalled[tp] == "" {
+					b.o.Logger.Warn("rebalance: a move stands still", "topic", topic.Name, "partition", p.Index, "reason", reasons[0])
+				}
+			}
+		}
+	}
+	b.stalled = stalled
+}

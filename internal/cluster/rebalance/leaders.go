@@ -1,0 +1,135 @@
+package rebalance
+
+import (
+	"cmp"
+
+	"chronik/internal/base/kafka"
+)
+
+// spreadLeaders evens out the preferred leaders by the order of replicas: first those of each topic, because its partitions often have
+// similar traffic, then those of all topics together. Cordoned brokers take part: no replica is added.
+func (p *planner) spreadLeaders() {
+	for topic := range p.topics() {
+		leads := make([]int, len(p.brokers))
+		for _, part := range topic {
+			leads[p.byID[part.to[0]].index]++
+			part.leads = leads
+		}
+		p.spreadTopicLeaders(topic)
+	}
+	total, serving := 0, 0
+	for _, b := range p.brokers {
+		if b.serves {
+			total += b.preferred
+			serving++
+		}
+	}
+	if serving < 2 {
+		return
+	}
+	most, least := p.extremes(func(b *broker) bool { return b.serves }, func(a, b *broker) int { return cmp.Compare(a.preferred, b.preferred) })
+	if !uneven(most.preferred, least.preferred, total/serving, spreadPercent, spreadMin) {
+		return
+	}
+	for p.preferLeast(p.partitions, func(part *partition, from, to *broker) bool {
+		return from.preferred-to.preferred >= 2 && part.leads[from.index] > part.leads[to.index] // the topic stays as even as it is
+	}) {
+		continue
+	}
+}
+
+// preferLeast gives each partition its least loaded replica as preferred leader, where better agrees. It reports whether one has changed.
+func (p *planner) preferLeast(partitions []*partition, better func(part *partition, from, to *broker) bool) (changed bool) {
+	for _, part := range partitions {
+		if part.moving {
+			continue
+		}
+		from, best := p.byID[part.to[0]], (*broker)(nil)
+		for _, id := range part.to[1:] {
+			to := p.byID[id]
+			if to.serves && better(part, from, to) && (best == nil || cmp.Or(cmp.Compare(part.leads[to.index], part.leads[best.index]), cmp.Compare(to.preferred, best.preferred)) < 0) {
+				best = to
+			}
+		}
+		if best != nil {
+			p.prefer(part, best)
+			changed = true
+		}
+	}
+	return changed
+}
+
+// prefer makes a replica of the partition its preferred leader.
+func (p *planner) prefer(part *partition, to *broker) {
+	next := []kafka.BrokerID{to.id}
+	for _, id := range part.to {
+		if id != to.id {
+			next = append(next, id)
+		}
+	}
+	from := p.byID[part.to[0]]
+	part.to, part.goal = next, cmp.Or(part.goal, LeaderSpread)
+	from.preferred--
+	to.preferred++
+	part.leads[from.index]--
+	part.leads[to.index]++
+}
+
+// spreadTopicLeaders makes the numbers of a topic's preferred leaders as equal as its replicas allow.
+func (p *planner) spreadTopicLeaders(topic []*partition) {
+	leads := topic[0].leads
+	for p.preferLeast(topic, func(_ *partition, from, to *broker) bool { return leads[from.index]-leads[to.index] >= 2 }) {
+		continue
+	}
+	settled := make([]bool, len(p.brokers))
+	for {
+		most, least := (*broker)(nil), (*broker)(nil)
+		for _, b := range p.brokers {
+			if !settled[b.index] && (most == nil || leads[b.index] > leads[most.index]) {
+				most = b
+			}
+			if b.serves && (least == nil || leads[b.index] < leads[least.index]) {
+				least = b
+			}
+		}
+		if most == nil || least == nil || leads[most.index]-leads[least.index] < 2 {
+			return
+		}
+		settled[most.index] = !p.relieve(topic, most)
+	}
+}
+
+// relieve takes one preferred leader off a broker. If it shares no partition with a broker that has at least two fewer, others pass one on: this
+// is a breadth-first search for the way. It reports false if there is none, which later calls for other brokers do not change.
+func (p *planner) relieve(topic []*partition, from *broker) bool {
+	leads, reached := topic[0].leads, make([]*partition, len(p.brokers)) // by broker index: the partition that it would lead
+	var to *broker
+	for queue := []*broker{from}; len(queue) > 0 && to == nil; queue = queue[1:] {
+		for _, part := range topic {
+			if part.moving || part.to[0] != queue[0].id {
+				continue
+			}
+			for _, id := range part.to[1:] {
+				b := p.byID[id]
+				if !b.serves || b == from || reached[b.index] != nil {
+					continue
+				}
+				reached[b.index] = part
+				queue = append(queue, b)
+				if to == nil && leads[from.index]-leads[b.index] >= 2 {
+					to = b
+				}
+			}
+		}
+	}
+	if to == nil {
+		return false
+	}
+	for to != from {
+		part := reached[to.index]
+		before := p.byID[part.to[0]]
+		p.prefer(part, to)
+		to = before
+	}
+	return true
+}

@@ -1,0 +1,62 @@
+package rebalance
+
+import (
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// countPlaced notes from which brokers an operator has moved a partition, and to which.
+func (p *planner) countPlaced(m *metadata.Partition) {
+	if !m.Placed() {
+		return
+	}
+	for _, id := range m.PlacedFrom {
+		if b := p.byID[id]; b != nil {
+			b.vacated++
+		}
+	}
+	for _, id := range m.Target() {
+		p.byID[id].vacated--
+		p.byID[id].placed++
+	}
+}
+
+// fills reports whether the broker gets replicas for an even spread. Filling the room that an
+// operator has made would undo the work of one who empties a broker in several steps.
+func (b *broker) fills() bool { return b.takes && b.vacated <= 0 }
+
+// reserve returns the emptied broker that takes the partition's replica of from, which leaves; nil
+// if there is none. It must be the successor of from, or the last place for a lost replica.
+func (p *planner) reserve(part *partition, from, best *broker) *broker {
+	fits := func(b *broker) bool {
+		return b != nil && b.emptied && b.serves && !b.cordoned && hasRoom(part, b)
+	}
+	if successor := p.byID[from.successor]; fits(successor) {
+		return successor
+	}
+	if i := slices.IndexFunc(p.brokers, fits); i >= 0 && from.gone && best == nil {
+		return p.brokers[i]
+	}
+	return nil
+}
+
+// emptiedBesides returns the brokers that stay and are emptied, except for the given ones.
+func (p *planner) emptiedBesides(others ...kafka.BrokerID) (ids []kafka.BrokerID) {
+	for _, b := range p.brokers {
+		if b.emptied && !b.leaves && !slices.Contains(others, b.id) {
+			ids = append(ids, b.id)
+		}
+	}
+	return ids
+}
+
+// placedAdvice names the replicas that an operator has placed on a broker, as the end of a message.
+func placedAdvice(b *broker) string {
+	if b.placed == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; an operator has placed %d of its replicas: move them, or run 'chronik cluster release' for their topics", b.placed)
+}

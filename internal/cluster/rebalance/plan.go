@@ -1,0 +1,120 @@
+package rebalance
+
+import (
+	"fmt"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Goal is what a move serves. Goals are met in this order, and none undoes an earlier one. The first four are hard: where one
+// cannot be met, the plan says so. Only Evacuate applies to partitions that an operator has placed.
+type Goal int
+
+const (
+	// Evacuate: no replica on a broker that drains, is lost or is not registered. A cordoned broker keeps its replicas, and no goal gives it one.
+	Evacuate Goal = iota + 1
+	// Racks: the replicas of a partition are in as many racks as possible.
+	Racks
+	// Disks: no disk is more than 80 % full after the plan, nor more than 95 % on the way. Moves in progress count, too.
+	Disks
+	// TopicSpread: each broker has its share of a topic's replicas.
+	TopicSpread
+	// ReplicaSpread: each broker has as many replicas as the others, within 10 %.
+	ReplicaSpread
+	// DiskSpread: no disk is fuller than another by more than 20 % of its capacity.
+	DiskSpread
+	// LeaderSpread: each broker is the preferred leader of its share of each topic's partitions, and of as many partitions as the others,
+	// within 10 %. The order of replicas changes, no data moves.
+	LeaderSpread
+	// ReplicationFactor: each partition of a topic has the requested number of replicas. Only [Resize] has this goal.
+	ReplicationFactor
+	// Requested: an operator has chosen the replicas. Only [Assign] has this goal.
+	Requested
+)
+
+var goalNames = map[Goal]string{Evacuate: "evacuate", Racks: "racks", Disks: "disks", TopicSpread: "topic spread",
+	ReplicaSpread: "replica spread", DiskSpread: "disk spread", LeaderSpread: "leader spread", ReplicationFactor: "replication factor", Requested: "requested"}
+
+func (g Goal) String() string {
+	if name, ok := goalNames[g]; ok {
+		return name
+	}
+	return fmt.Sprintf("goal %d", int(g))
+}
+
+// Bounds of disks, in percent of their capacity, and of spread.
+const (
+	diskTargetPercent = 80
+	diskMaxPercent    = 95
+	// A disk above diskTargetPercent is relieved down to diskSettledPercent, and other disks take data up to that. So growth does not undo
+	// a plan at once.
+	diskSettledPercent = 75
+	// Disks that differ by more than diskSpreadPercent are evened out until they differ by at most diskEvenPercent.
+	diskSpreadPercent = 20
+	diskEvenPercent   = 10
+	// A spread is corrected once brokers are more than spreadPercent off the mean and differ by more than spreadMin, and then as far
+	// as settledPercent, so that a plan does not follow each new topic.
+	spreadPercent  = 10
+	spreadMin      = 2
+	settledPercent = 3
+)
+
+// Cluster is what a plan depends on.
+type Cluster struct {
+	Image *metadata.Image
+	// Sizes are the sizes of partitions in bytes; 0 if unknown. Replicas are those of single replicas.
+	Sizes    map[kafka.TopicPartition]int64
+	Replicas map[kafka.BrokerID]map[kafka.TopicPartition]int64
+	// Disks are those that the brokers reported. One that is missing is not bounded.
+	Disks map[kafka.BrokerID]Disk
+	// Lost are brokers that are given up although they are registered.
+	Lost map[kafka.BrokerID]bool
+}
+
+// Disk is the file system of a broker's data directory, in bytes.
+type Disk struct{ Capacity, Used int64 }
+
+// Plan is a list of moves, in the order in which they should start.
+type Plan struct {
+	// Offset is that of the image that the plan depends on.
+	Offset  metadata.Offset
+	Moves   []Move
+	Unmet   []Unmet
+	Brokers []Load // sorted by ID
+}
+
+// Move changes the replicas of one partition.
+type Move struct {
+	Partition kafka.TopicPartition
+	Topic     string
+	From, To  []kafka.BrokerID // in order of preference
+	Bytes     int64            // to copy
+	Goal      Goal             // the first one that the move serves
+	Repair    bool             // it replaces a replica of a broker that is lost or not registered
+}
+
+// Unmet is a hard goal that the plan does not meet for a partition.
+type Unmet struct {
+	Topic     string
+	Partition int32
+	Goal      Goal
+	Broker    kafka.BrokerID // with the replica or the disk; kafka.NoLeader if it is about several
+	Reason    string
+	// WaitsFor are the brokers that can take the replica, or have its records, once they are live and their disks are not slow. Without any, the
+	// goal cannot be met unless somebody changes the cluster.
+	WaitsFor []kafka.BrokerID
+}
+
+// Load is what a broker has before and after the plan.
+type Load struct {
+	ID                         kafka.BrokerID
+	ReplicasBefore, Replicas   int
+	PreferredBefore, Preferred int   // partitions of which it is the preferred leader
+	DiskBefore, Disk, DiskPeak int64 // bytes used; the peak is before any source has deleted its replica
+	DiskCapacity               int64 // 0 if unknown
+	Leaves                     bool  // it drains, is lost or is not registered
+	// Vacated is how many more replicas operators have moved off it than onto it. While there are
+	// any, it gets none for an even spread.
+	Vacated int
+}

@@ -1,0 +1,423 @@
+package rebalance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// planner is a plan in the making: the state that the cluster will have after the moves so far.
+type planner struct {
+	img        *metadata.Image
+	brokers    []*broker // sorted by ID
+	byID       map[kafka.BrokerID]*broker
+	partitions []*partition // sorted by topic and index
+	racks      int          // that have a broker which serves
+	unmet      []Unmet
+}
+
+type broker struct {
+	id     kafka.BrokerID
+	index  int // in planner.brokers
+	rack   string
+	leaves bool // nothing may stay on it
+	gone   bool // it leaves because it is lost or not registered
+	serves bool // it stays, and is neither fenced, slow nor shutting down
+	takes  bool // new replicas may be placed on it: it serves, and is neither cordoned nor emptied
+
+	cordoned bool
+	emptied  bool // by an operator
+	// vacated is how many more replicas operators have moved off it than onto it, and placed how
+	// many of its replicas they have placed.
+	vacated, placed int
+	// successor takes its replicas where possible; kafka.NoLeader for any broker.
+	successor kafka.BrokerID
+
+	replicas, preferred int
+	capacity            int64 // 0 if unknown
+	used, peak          int64
+	before              Load
+}
+
+type partition struct {
+	topic *metadata.Topic
+	index int32
+	// from are the replicas, or the target of the reassignment that is in progress.
+	from, to []kafka.BrokerID
+	// moving partitions, those without a leader to copy from, and those that an operator has placed
+	// are left as they are, except for their evacuation.
+	moving bool
+	bytes  int64
+	goal   Goal
+	spread []int // the topic's replicas by broker index, shared by its partitions
+	leads  []int // the topic's preferred leaders by broker index, likewise; set by spreadLeaders
+}
+
+// Make computes a plan. It is pure, and equal clusters give equal plans.
+func Make(c Cluster) Plan {
+	p := newPlanner(c)
+	p.evacuate(func(b *broker) bool { return b.gone }) // before drains take the space
+	p.evacuate(func(b *broker) bool { return b.leaves && !b.gone })
+	p.spreadRacks()
+	p.relieveDisks()
+	for topic := range p.topics() {
+		p.spreadTopic(topic)
+	}
+	p.spreadReplicas()
+	p.spreadDisks()
+	p.spreadLeaders()
+	return p.plan(c.Image.Offset())
+}
+
+func newPlanner(c Cluster) *planner {
+	p := &planner{img: c.Image, byID: map[kafka.BrokerID]*broker{}}
+	add := func(b *broker) {
+		b.capacity, b.used = c.Disks[b.id].Capacity, c.Disks[b.id].Used
+		b.peak = b.used
+		p.brokers = append(p.brokers, b)
+		p.byID[b.id] = b
+	}
+	racks := map[string]bool{}
+	for b := range c.Image.Brokers() {
+		add(&broker{id: b.ID, rack: b.Rack, leaves: c.leaves(b.ID), gone: c.Lost[b.ID], serves: c.serves(b), takes: c.takes(b),
+			cordoned: c.Image.Cordoned(b.ID), emptied: c.Image.Emptied(b.ID), successor: c.Image.DrainTo(b.ID)})
+		if c.serves(b) && !c.Image.Emptied(b.ID) {
+			racks[b.Rack] = true
+		}
+	}
+	p.racks = len(racks)
+	for topic := range c.Image.Topics() {
+		for m := range topic.Partitions.All() {
+			replicas := m.Target()
+			for _, id := range replicas {
+				if p.byID[id] == nil { // removed from the cluster
+					add(&broker{id: id, leaves: true, gone: true, successor: kafka.NoLeader})
+				}
+			}
+			p.partitions = append(p.partitions, &partition{topic: topic, index: m.Index, from: replicas, to: replicas,
+				moving: m.Reassignment != nil || m.Leader == kafka.NoLeader || m.Placed(), bytes: c.Sizes[topic.TopicPartition(m.Index)]})
+			p.count(c, topic.TopicPartition(m.Index), m)
+			p.countPlaced(m)
+		}
+	}
+	slices.SortFunc(p.brokers, func(a, b *broker) int { return cmp.Compare(a.id, b.id) })
+	for i, b := range p.brokers {
+		b.index = i
+	}
+	var spread []int
+	for i, part := range p.partitions {
+		if i == 0 || part.topic != p.partitions[i-1].topic {
+			spread = make([]int, len(p.brokers))
+		}
+		part.spread = spread
+		for rank, id := range part.to {
+			b := p.byID[id]
+			b.replicas++
+			spread[b.index]++
+			if rank == 0 {
+				b.preferred++
+			}
+		}
+	}
+	for _, b := range p.brokers {
+		b.before = Load{ID: b.id, ReplicasBefore: b.replicas, PreferredBefore: b.preferred, DiskBefore: c.Disks[b.id].Used, DiskCapacity: b.capacity, Leaves: b.leaves,
+			Vacated: max(b.vacated, 0)}
+	}
+	return p
+}
+
+// count adds what a reassignment in progress still copies to the disks, and takes off what it will delete.
+func (p *planner) count(c Cluster, tp kafka.TopicPartition, m *metadata.Partition) {
+	for _, id := range m.Reassignment.Adding() {
+		left := max(0, c.Sizes[tp]-c.Replicas[id][tp])
+		p.byID[id].used += left
+		p.byID[id].peak += left
+	}
+	for _, id := range m.Reassignment.Removing() {
+		if b := p.byID[id]; b != nil {
+			b.used -= c.Replicas[id][tp]
+		}
+	}
+}
+
+// replace puts the partition's replica on another broker.
+func (p *planner) replace(part *partition, from, to *broker, goal Goal) {
+	next := slices.Clone(part.to)
+	rank := slices.Index(next, from.id)
+	next[rank] = to.id
+	part.to = next
+	part.goal = cmp.Or(part.goal, goal)
+	from.replicas--
+	to.replicas++
+	part.spread[from.index]--
+	part.spread[to.index]++
+	if rank == 0 {
+		from.preferred--
+		to.preferred++
+	}
+	from.used -= part.bytes
+	to.used += part.bytes
+	to.peak += part.bytes
+}
+
+// fits reports whether the broker takes another replica of the partition.
+func (p *planner) fits(part *partition, to *broker) bool { return to.takes && hasRoom(part, to) }
+
+func hasRoom(part *partition, to *broker) bool {
+	return !slices.Contains(part.to, to.id) && (to.capacity == 0 || to.peak+part.bytes <= to.capacity/100*diskMaxPercent)
+}
+
+// crowded reports whether the disk would be above a settled level with that many more bytes.
+func (b *broker) crowded(more int64) bool { return b.above(diskSettledPercent, more) }
+
+func (b *broker) above(percent, more int64) bool {
+	return b.capacity > 0 && b.used+more > b.capacity/100*percent
+}
+
+// racksOf returns the number of racks of the partition's replicas, with one replica on another broker.
+func (p *planner) racksOf(part *partition, from, to *broker) int {
+	racks := make([]string, 0, 8)
+	for _, id := range part.to {
+		b := to
+		if from == nil || id != from.id {
+			b = p.byID[id]
+		}
+		if !slices.Contains(racks, b.rack) {
+			racks = append(racks, b.rack)
+		}
+	}
+	return len(racks)
+}
+
+// losesRack reports whether the partition is in fewer racks with one replica on another broker.
+func (p *planner) losesRack(part *partition, from, to *broker) (loses bool) {
+	if from.rack == to.rack {
+		return false
+	}
+	for _, id := range part.to {
+		if id == from.id {
+			continue
+		}
+		switch p.byID[id].rack {
+		case from.rack:
+			return false
+		case to.rack:
+			loses = true
+		}
+	}
+	return loses
+}
+
+// best returns the broker that should take over the partition's replica of from; nil if none can.
+func (p *planner) best(part *partition, from *broker) *broker {
+	var best *broker
+	var bestRacks int
+	for _, b := range p.brokers {
+		if !p.fits(part, b) {
+			continue
+		}
+		racks := p.racksOf(part, from, b)
+		if best == nil || cmp.Or(cmp.Compare(bestRacks, racks), compareBool(b.crowded(part.bytes), best.crowded(part.bytes)),
+			compareBool(best.fills(), b.fills()), cmp.Compare(part.spread[b.index], part.spread[best.index]), cmp.Compare(b.replicas, best.replicas)) < 0 {
+			best, bestRacks = b, racks
+		}
+	}
+	return best
+}
+
+// compareBool orders false before true.
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
+}
+
+func (p *planner) evacuate(empties func(*broker) bool) {
+	for _, part := range p.partitions {
+		for _, id := range part.to {
+			from := p.byID[id]
+			if !empties(from) {
+				continue
+			}
+			if only := p.awaited(part); len(only) > 0 { // a move would not end until then
+				p.stay(part, from, only, "only the brokers %v have all its records, and none of them can lead now", only)
+				continue
+			}
+			if len(part.topic.Partitions.At(part.index).ISR) == 0 { // the controller refuses the move
+				p.stay(part, from, nil, "no replica has all its records: elect one of them with 'kafka-leader-election.sh --election-type unclean', or delete the topic")
+				continue
+			}
+			to := p.best(part, from)
+			if successor := p.byID[from.successor]; successor != nil && p.fits(part, successor) {
+				to = successor
+			}
+			if to = cmp.Or(p.reserve(part, from, to), to); to != nil {
+				p.replace(part, from, to, Evacuate)
+				part.moving = true // later goals would delay the move, and run although an operator has stopped them
+				continue
+			}
+			if later := p.later(part, from); len(later) > 0 {
+				p.stay(part, from, later, "the replica of broker %d waits for one of the brokers %v, which are fenced, slow or shutting down", id, later)
+				continue
+			}
+			p.stay(part, from, nil, "no broker can take the replica of broker %d: %s", id, p.why(part))
+			if from.gone {
+				part.moving = true // other moves go on meanwhile
+			}
+		}
+	}
+}
+
+// stay records that a replica stays on a broker that leaves.
+func (p *planner) stay(part *partition, on *broker, waitsFor []kafka.BrokerID, reason string, args ...any) {
+	p.unmet = append(p.unmet, Unmet{Topic: part.topic.Name, Partition: part.index, Goal: Evacuate, Broker: on.id, WaitsFor: waitsFor, Reason: fmt.Sprintf(reason, args...)})
+}
+
+// awaited returns the brokers of which one must return before a partition without a leader has one, and can be copied.
+func (p *planner) awaited(part *partition) []kafka.BrokerID {
+	m := part.topic.Partitions.At(part.index)
+	if m.Leader != kafka.NoLeader {
+		return nil
+	}
+	return slices.DeleteFunc(complete(m), func(id kafka.BrokerID) bool { return p.img.Broker(id) == nil })
+}
+
+// complete returns the brokers that have all committed records.
+func complete(m *metadata.Partition) []kafka.BrokerID {
+	return slices.Sorted(slices.Values(slices.Concat(m.ISR, m.ELR)))
+}
+
+// later returns the brokers that will take a replica of the partition once they are live and their disks are not slow.
+func (p *planner) later(part *partition, from *broker) (ids []kafka.BrokerID) {
+	for _, b := range p.brokers {
+		wanted := !b.emptied || from.gone || from.successor == b.id // see reserve
+		if !b.leaves && !b.serves && !b.cordoned && wanted && !slices.Contains(part.to, b.id) {
+			ids = append(ids, b.id)
+		}
+	}
+	return ids
+}
+
+// why tells what keeps the other brokers from taking a replica of the partition.
+func (p *planner) why(part *partition) string {
+	has, full, closed := 0, 0, 0
+	for _, b := range p.brokers {
+		switch {
+		case b.leaves:
+		case slices.Contains(part.to, b.id):
+			has++
+		case b.cordoned, b.emptied:
+		case !b.takes:
+			closed++
+		default:
+			full++
+		}
+	}
+	return fmt.Sprintf("of the brokers that stay, %d have one already, %d have too little disk space, %d are fenced, slow or shutting down%s",
+		has, full, closed, metadata.CordonAdvice(p.cordonedBesides(part.to...)...)+metadata.EmptiedAdvice(p.emptiedBesides(part.to...)...))
+}
+
+func (p *planner) fail(part *partition, goal Goal, reason string) {
+	p.unmet = append(p.unmet, Unmet{Topic: part.topic.Name, Partition: part.index, Goal: goal, Broker: kafka.NoLeader, Reason: reason})
+}
+
+// spreadRacks moves replicas that share a rack to racks without one.
+func (p *planner) spreadRacks() {
+	for _, part := range p.partitions {
+		if part.moving {
+			continue
+		}
+		for have := p.racksOf(part, nil, nil); have < min(len(part.to), p.racks); have++ {
+			from, to := p.rackMove(part, have)
+			if to == nil {
+				p.fail(part, Racks, fmt.Sprintf("its %d replicas are in %d racks, and no broker of another rack has space%s",
+					len(part.to), have, metadata.CordonAdvice(p.cordonedInOtherRacks(part)...)))
+				break
+			}
+			p.replace(part, from, to, Racks)
+		}
+	}
+}
+
+// rackMove returns the move that gives the partition one rack more than it has; nil if there is none.
+func (p *planner) rackMove(part *partition, have int) (from, to *broker) {
+	for _, id := range slices.Backward(part.to) { // the preferred leader last
+		from := p.byID[id]
+		if to := p.best(part, from); to != nil && p.racksOf(part, from, to) > have {
+			return from, to
+		}
+	}
+	return nil, nil
+}
+
+// relieveDisks moves the smallest partitions off disks that would be above their target.
+func (p *planner) relieveDisks() {
+	for _, from := range p.brokers {
+		if from.leaves || !from.above(diskTargetPercent, 0) {
+			continue
+		}
+		partitions := on(p.partitions, from)
+		slices.SortStableFunc(partitions, smallestFirst)
+		for _, part := range partitions {
+			if !from.crowded(0) {
+				break
+			}
+			to := p.best(part, from)
+			if part.bytes == 0 || to == nil || to.crowded(part.bytes) || p.losesRack(part, from, to) {
+				continue
+			}
+			p.replace(part, from, to, Disks)
+		}
+		if from.above(diskTargetPercent, 0) {
+			p.unmet = append(p.unmet, Unmet{Partition: -1, Goal: Disks, Broker: from.id,
+				Reason: fmt.Sprintf("the disk of broker %d stays more than %d %% full: no other broker has space%s%s%s",
+					from.id, diskTargetPercent, metadata.CordonAdvice(p.cordonedBesides(from.id)...),
+					metadata.EmptiedAdvice(p.emptiedBesides(from.id)...), placedAdvice(from))})
+		}
+	}
+}
+
+// on returns the partitions that have a replica on the broker and can be moved.
+func on(partitions []*partition, b *broker) []*partition {
+	var on []*partition
+	for _, part := range partitions {
+		if !part.moving && slices.Contains(part.to, b.id) {
+			on = append(on, part)
+		}
+	}
+	return on
+}
+
+// plan is the result.
+func (p *planner) plan(offset metadata.Offset) Plan {
+	plan := Plan{Offset: offset, Unmet: p.unmet}
+	for _, part := range p.partitions {
+		if slices.Equal(part.from, part.to) {
+			continue
+		}
+		m := Move{Partition: part.topic.TopicPartition(part.index), Topic: part.topic.Name, From: part.from, To: part.to, Goal: part.goal}
+		for _, id := range part.to {
+			if !slices.Contains(part.from, id) {
+				m.Bytes += part.bytes
+			}
+		}
+		m.Repair = slices.ContainsFunc(part.from, func(id kafka.BrokerID) bool { return p.byID[id].gone && !slices.Contains(part.to, id) })
+		plan.Moves = append(plan.Moves, m)
+	}
+	slices.SortStableFunc(plan.Moves, func(a, b Move) int {
+		return cmp.Or(compareBool(b.Repair, a.Repair), cmp.Compare(a.Goal, b.Goal), cmp.Compare(a.Bytes, b.Bytes))
+	})
+	for _, b := range p.brokers {
+		l := b.before
+		l.Replicas, l.Preferred, l.Disk, l.DiskPeak = b.replicas, b.preferred, b.used, b.peak
+		plan.Brokers = append(plan.Brokers, l)
+	}
+	return plan
+}

@@ -1,0 +1,182 @@
+package rebalance
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Disabled is the reason of [Balancer.Postponed] for moves that start only once an operator allows them.
+const Disabled = "rebalance.enable is false"
+
+// postponed has the reasons why moves cannot start now; "" if they can.
+type postponed struct {
+	c        Cluster
+	disabled bool   // rebalance.enable is false
+	drains   string // for moves off a broker that drains
+	relief   string // for moves off a full disk
+	others   string // for moves that spread load
+}
+
+// postponed checks the state of the cluster. Replicas of lost and removed brokers are replaced at once: that is what ends such
+// a state.
+func (b *Balancer) postponed(c Cluster, cfg *config.Config) postponed {
+	p := postponed{c: c, disabled: !cfg.Rebalance}
+	if p.drains = fragile(c); p.drains == "" {
+		p.drains = slowDisk(c)
+	}
+	if p.relief = p.drains; p.relief == "" {
+		p.relief = b.unsettled(c, cfg)
+	}
+	if p.others = p.relief; p.others == "" {
+		p.others = outOfSync(c)
+	}
+	return p
+}
+
+// Postponed returns why a move of a plan for the cluster cannot start now; "" if it can.
+func (b *Balancer) Postponed(c Cluster) func(Move) string {
+	p := b.postponed(c, b.o.Config.Load())
+	return p.why
+}
+
+func (p *postponed) why(m Move) string {
+	img := p.c.Image
+	removed, lost, drains, full := false, false, false, false
+	for _, id := range m.From {
+		if !slices.Contains(m.To, id) {
+			removed = removed || img.Broker(id) == nil
+			lost = lost || p.c.Lost[id]
+			drains = drains || img.Draining(id)
+			full = full || p.c.full(id)
+		}
+	}
+	part := img.Partition(m.Partition)
+	moving := part != nil && part.Reassignment != nil // a dead target must not stall a drain
+	switch {
+	case removed: // by an operator
+		return ""
+	case p.disabled && !drains && !moving:
+		return Disabled
+	case lost:
+		return ""
+	case m.Goal == Evacuate:
+		return p.drains
+	case full:
+		return p.relief
+	}
+	return p.others
+}
+
+// fragile returns why another failure would block producers: a partition has only as many in-sync replicas as acks=all needs, and one
+// that stays is missing. Copies would delay its return.
+func fragile(c Cluster) string {
+	img := c.Image
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			isr, replicas := p.Settled(p.ISR), p.Settled(p.Replicas)
+			if p.Leader == kafka.NoLeader && len(isr) < len(replicas) {
+				if back := slices.DeleteFunc(complete(p), c.leaves); len(back) > 0 {
+					return fmt.Sprintf("%s/%d has no leader: broker %d must return first", topic.Name, p.Index, back[0])
+				}
+				continue // its records are given up, and must not prevent other moves for ever
+			}
+			if len(isr) == len(replicas) || len(isr) > img.MinInsyncReplicas(topic, len(replicas)) {
+				continue
+			}
+			for _, id := range replicas {
+				if !slices.Contains(isr, id) && !c.leaves(id) && !c.full(id) {
+					return fmt.Sprintf("%s/%d has only %d in-sync replicas: broker %d must return first", topic.Name, p.Index, len(isr), id)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// leaves reports whether a broker must have no replicas.
+func (c *Cluster) leaves(id kafka.BrokerID) bool {
+	return c.gone(id) || c.Image.Draining(id)
+}
+
+// serves reports whether a broker stays and is in good health.
+func (c *Cluster) serves(b *metadata.Broker) bool {
+	return !c.leaves(b.ID) && !b.Fenced && !b.InControlledShutdown && !b.Slow
+}
+
+// takes reports whether new replicas may be placed on a broker.
+func (c *Cluster) takes(b *metadata.Broker) bool {
+	return c.serves(b) && !c.Image.Cordoned(b.ID) && !c.Image.Emptied(b.ID)
+}
+
+// gone reports whether a broker is lost or was removed.
+func (c *Cluster) gone(id kafka.BrokerID) bool {
+	return c.Lost[id] || c.Image.Broker(id) == nil
+}
+
+// full reports whether the broker's disk keeps its replicas out of the in-sync sets because it is full. Only moves can end that.
+func (c *Cluster) full(id kafka.BrokerID) bool {
+	b, disk := c.Image.Broker(id), c.Disks[id]
+	return b != nil && b.Slow && disk.Used > disk.Capacity/100*diskTargetPercent
+}
+
+func slowDisk(c Cluster) string {
+	for b := range c.Image.Brokers() {
+		if b.Slow && !c.leaves(b.ID) && !c.full(b.ID) {
+			return fmt.Sprintf("the disk of broker %d is slow", b.ID)
+		}
+	}
+	return ""
+}
+
+// unsettled returns which broker is not live or has not been for long, so that a restart moves nothing; "" if there is none. Nobody
+// waits for a broker that is lost or drained.
+func (b *Balancer) unsettled(c Cluster, cfg *config.Config) string {
+	for broker := range c.Image.Brokers() {
+		switch live := b.o.Clock.Now().Sub(broker.Since); {
+		case c.Lost[broker.ID] || drained(c.Image, broker.ID):
+		case broker.Fenced || broker.InControlledShutdown:
+			return fmt.Sprintf("broker %d is down", broker.ID)
+		case live < cfg.RebalanceDelay:
+			return fmt.Sprintf("broker %d has been live for %v of %v (rebalance.delay.ms)", broker.ID, live.Round(time.Second), cfg.RebalanceDelay)
+		}
+	}
+	return ""
+}
+
+// drained reports whether a broker drains or was emptied, and has no replicas left.
+func drained(img *metadata.Image, id kafka.BrokerID) bool {
+	if !img.Draining(id) && !img.Emptied(id) {
+		return false
+	}
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if slices.Contains(p.Replicas, id) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// outOfSync names a replica that is not in sync, except those that a reassignment adds; "" if there is none. Nobody waits for a lost
+// replica that no broker can take, nor for a partition whose records are given up.
+func outOfSync(c Cluster) string {
+	for topic := range c.Image.Topics() {
+		for p := range topic.Partitions.All() {
+			if len(p.ISR)+len(p.ELR) == 0 {
+				continue
+			}
+			for _, id := range p.Settled(p.Replicas) {
+				if !slices.Contains(p.ISR, id) && (!c.gone(id) || c.replaceable(p)) {
+					return fmt.Sprintf("the replica of %s/%d on broker %d is not in sync", topic.Name, p.Index, id)
+				}
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,110 @@
+package rebalance
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Keys that limit the replication to replicas that are not in sync. The last four are Kafka's (KIP-73); `kafka-reassign-partitions.sh`
+// sets and deletes them.
+const (
+	RateKey              = "rebalance.bytes.per.second"
+	leaderRateKey        = "leader.replication.throttled.rate"
+	followerRateKey      = "follower.replication.throttled.rate"
+	leaderThrottledKey   = "leader.replication.throttled.replicas"
+	followerThrottledKey = "follower.replication.throttled.replicas"
+)
+
+const (
+	// Unlimited is the rate of a replica without a limit.
+	Unlimited = int64(math.MaxInt64)
+	// Automatic is the rate that depends on what producers write and on how long they wait for the disk. It is AutomaticRate or more as long as
+	// copies hardly delay them, and there is no limit while they write nothing. See package stream.
+	Automatic     = int64(-1)
+	AutomaticRate = int64(8 << 20)
+)
+
+// Throttle is what limits the replication to a replica that is not in sync, in bytes per second.
+type Throttle struct {
+	Added bool // by a reassignment; otherwise the replica lags
+	// Moves limits all added replicas together that the leader's node sends to: a rate, Automatic or Unlimited.
+	Moves int64
+	// Leader limits all throttled replicas together that the leader's node sends to, Follower those on the follower's node. If one of
+	// them is a limit, Moves is Automatic or Unlimited.
+	Leader, Follower int64
+}
+
+// ThrottleOf returns the limits for one follower of a partition. A replica that is in sync has none, because producers wait for it: a
+// limit ends with the move.
+func ThrottleOf(img *metadata.Image, c *config.Config, topic *metadata.Topic, p *metadata.Partition, follower kafka.BrokerID) Throttle {
+	t := Throttle{Moves: Unlimited, Leader: Unlimited, Follower: Unlimited}
+	if slices.Contains(p.ISR, follower) {
+		return t
+	}
+	if listed(topic, leaderThrottledKey, p, p.Leader) {
+		t.Leader = rateOf(img, c, leaderRateKey, p.Leader)
+	}
+	if listed(topic, followerThrottledKey, p, follower) {
+		t.Follower = rateOf(img, c, followerRateKey, follower)
+	}
+	if t.Added = slices.Contains(p.Reassignment.Adding(), follower); !t.Added {
+		return t
+	}
+	if rate := rateOf(img, c, RateKey, p.Leader); rate == Automatic || t.Leader == Unlimited && t.Follower == Unlimited {
+		t.Moves = rate
+	}
+	return t
+}
+
+// listed reports whether a topic's list of throttled replicas has a partition's replica.
+func listed(topic *metadata.Topic, key string, p *metadata.Partition, replica kafka.BrokerID) bool {
+	list := topic.Config[key]
+	if list == "" {
+		return false
+	}
+	want := fmt.Sprintf("%d:%d", p.Index, replica)
+	return strings.TrimSpace(list) == "*" || slices.Contains(config.SplitList(list), want)
+}
+
+// rateOf returns a broker's value of a key: that of the broker, of all brokers, given at start or the default.
+func rateOf(img *metadata.Image, c *config.Config, key string, broker kafka.BrokerID) int64 {
+	for _, name := range []string{strconv.Itoa(int(broker)), ""} {
+		if rate, ok := parseRate(img.Config(metadata.Resource{Type: metadata.BrokerResource, Name: name})[key]); ok {
+			return rate
+		}
+	}
+	if rate, ok := parseRate(c.Given()[key].Value); ok {
+		return rate
+	}
+	rate, _ := parseRate(config.BrokerKey(key).Default)
+	return rate
+}
+
+func parseRate(value string) (int64, bool) {
+	rate, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+	return rate, err == nil
+}
+
+// Senders returns the number of brokers that send to throttled replicas of a broker which are not in sync. They share its
+// follower.replication.throttled.rate.
+func Senders(img *metadata.Image, follower kafka.BrokerID) int {
+	senders := map[kafka.BrokerID]bool{}
+	for topic := range img.Topics() {
+		if topic.Config[followerThrottledKey] == "" {
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			if slices.Contains(p.Replicas, follower) && !slices.Contains(p.ISR, follower) && listed(topic, followerThrottledKey, p, follower) {
+				senders[p.Leader] = true
+			}
+		}
+	}
+	return max(1, len(senders))
+}

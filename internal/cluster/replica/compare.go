@@ -1,0 +1,269 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
+)
+
+// After the scrub has verified the checksums of a led partition, its leader compares the committed records with those of the other in-sync
+// replicas. Each node contributes the headers of its batches, which have the CRCs of their records.
+//
+// Compaction removes records on each replica at another time, so ranges in which a replica was compacted are not compared. In topics that are
+// compacted, missing records do not count as lost for the same reason.
+
+const (
+	// compareBatches is the number of batches that are compared at once.
+	compareBatches = 4096
+	// compactedBatches is the same for compacted topics: a compacted batch excludes all of them.
+	compactedBatches = 64
+	// compareHeaderBytes is the cost of reading the header of a large batch, for the rate of the scrub.
+	compareHeaderBytes = 4 << 10
+	// compareTimeout limits a request to another broker.
+	compareTimeout = 30 * time.Second
+)
+
+// Comparison is the last comparison of another replica with the leader's.
+type Comparison struct {
+	Broker kafka.BrokerID
+	At     time.Time
+	From   kafka.Offset
+	To     kafka.Offset // exclusive; everything before it was compared
+	// Compacted says that ranges were left out because a replica has compacted them.
+	Compacted bool
+	// Difference describes different records; "" if there are none.
+	Difference string
+	// Unchecked explains why the comparison is not complete; "" if it is.
+	Unchecked string
+}
+
+// comparison is one pass over a partition.
+type comparison struct {
+	p       *Partition
+	ctx     context.Context
+	pace    func(bytes int64) error
+	epoch   kafka.LeaderEpoch
+	log     store.Reader
+	results map[kafka.BrokerID]*Comparison
+	compact bool
+	skipped []kafka.BrokerID // replicas that have compacted the current range, or whose leader has
+}
+
+// compare is called by the store after each scrub of the partition.
+func (p *Partition) compare(ctx context.Context, pace func(bytes int64) error) {
+	c := comparison{p: p, ctx: ctx, pace: pace, results: map[kafka.BrokerID]*Comparison{}, compact: p.Config().CleanupPolicy.Compact}
+	p.mu.Lock()
+	from, to, led := p.disk.LogStart(), p.mu.progress.highWatermark, p.mu.leader
+	c.epoch = p.mu.leaderEpoch
+	for _, r := range p.mu.progress.replicas {
+		if r == p.node.broker {
+			continue
+		}
+		c.results[r] = &Comparison{Broker: r, At: p.node.clock.Now(), From: from, To: from}
+		if !p.mu.progress.inISR(r) {
+			c.results[r].Unchecked = "it is not in sync"
+		}
+	}
+	p.mu.Unlock()
+	if !led || len(c.results) == 0 {
+		if a := p.audit.Load(); a != nil {
+			a.Lock()
+			defer a.Unlock()
+			a.compared = nil
+		}
+		return
+	}
+	err := c.run(from, to)
+	if err != nil && ctx.Err() == nil {
+		c.stop(err.Error())
+	}
+	a := p.audited()
+	a.Lock()
+	defer a.Unlock()
+	a.compared = a.compared[:0:0]
+	for _, id := range slices.Sorted(maps.Keys(c.results)) {
+		a.compared = append(a.compared, *c.results[id])
+	}
+}
+
+// stop ends the comparison with all replicas.
+func (c *comparison) stop(why string) {
+	for _, r := range c.results {
+		if r.Unchecked == "" && r.Difference == "" {
+			r.Unchecked = why
+		}
+	}
+}
+
+// open returns the brokers whose comparison continues, sorted.
+func (c *comparison) open() []kafka.BrokerID {
+	var open []kafka.BrokerID
+	for _, id := range slices.Sorted(maps.Keys(c.results)) {
+		if r := c.results[id]; r.Unchecked == "" && r.Difference == "" {
+			open = append(open, id)
+		}
+	}
+	return open
+}
+
+func (c *comparison) run(from, to kafka.Offset) (err error) {
+	if c.log, err = c.p.disk.Log(); err != nil {
+		return err
+	}
+	if dirty := min(c.log.FirstDirty(), to); c.compact && dirty > from {
+		from = dirty
+		for _, id := range c.open() {
+			r := c.results[id]
+			r.From, r.To, r.Compacted = from, from, true
+		}
+	}
+	for from < to && len(c.open()) > 0 {
+		own, err := c.own(from, to)
+		if err != nil {
+			return err
+		}
+		cost := int64(0)
+		for _, f := range own.batches {
+			cost += min(int64(f.Size), compareHeaderBytes)
+		}
+		if err := c.pace(cost); err != nil {
+			return err
+		}
+		if err := c.chunk(own); err != nil {
+			return err
+		}
+		from = own.to
+	}
+	return nil
+}
+
+// own returns the leader's next batches. A range without batches extends to the end.
+func (c *comparison) own(from, to kafka.Offset) (copied, error) {
+	own := copied{broker: c.p.node.broker, from: max(from, c.p.disk.LogStart()), to: to} // retention may have removed records meanwhile
+	var err error
+	n := compareBatches
+	if c.compact {
+		n = compactedBatches
+	}
+	own.batches, own.gaps, err = c.log.Fingerprints(own.from, to, n)
+	if len(own.batches) == n {
+		own.to = own.batches[n-1].Next
+	}
+	return own, err
+}
+
+// chunk compares one range with all other replicas.
+func (c *comparison) chunk(own copied) error {
+	var differ []copied
+	c.skipped = c.skipped[:0]
+	for _, id := range c.open() {
+		r := c.results[id]
+		theirs, err := c.ask(id, &own, askDigest)
+		if err == nil && theirs.sum != own.digest() {
+			theirs, err = c.ask(id, &own, askBatches)
+		}
+		switch {
+		case err != nil:
+			r.Unchecked = err.Error()
+		case theirs.sum == own.digest(), theirs.from >= own.to: // retention has deleted all of it there
+			r.To = own.to
+		case c.compact && (own.gaps || theirs.gaps):
+			r.To, r.Compacted = own.to, true
+			c.skipped = append(c.skipped, id)
+		case own.gaps && theirs.gaps:
+			r.Unchecked = fmt.Sprintf("offsets %d to %d were compacted; only their checksums are verified", own.from, own.to-1)
+		default:
+			differ = append(differ, theirs)
+		}
+	}
+	if len(differ) == 0 {
+		return nil
+	}
+	// A base offset or a leader epoch that changed on the disk looks like another batch. The followers have checked theirs.
+	if err := c.log.VerifyRange(own.from, own.to); err != nil {
+		c.p.scrubIfCorrupt(err)
+		return err
+	}
+	return c.settle(own, differ)
+}
+
+// ask requests another replica's batches in the range of own. If retention has moved its log start, the range of own is reduced to match.
+func (c *comparison) ask(id kafka.BrokerID, own *copied, action compareAction) (copied, error) {
+	for {
+		q := compareRequest{action: action, id: c.p.id, epoch: c.epoch, from: own.from, to: own.to}
+		theirs, err := c.call(id, &q)
+		if err != nil || theirs.from <= own.from || theirs.from >= own.to {
+			return theirs, err
+		}
+		start := theirs.from
+		own.from = start
+		own.batches = slices.DeleteFunc(slices.Clone(own.batches), func(f log.Fingerprint) bool { return f.Base < start })
+	}
+}
+
+func (c *comparison) call(id kafka.BrokerID, q *compareRequest) (copied, error) {
+	body, err := c.p.ask(c.ctx, id, q)
+	if err != nil {
+		return copied{}, err
+	}
+	theirs, err := decodeCopied(body)
+	theirs.broker = id
+	return theirs, err
+}
+
+// settle decides which of the different copies are wrong, and has them repaired.
+func (c *comparison) settle(own copied, differ []copied) error {
+	first, end := own.to, own.from
+	for i := range differ {
+		from, to := difference(&own, &differ[i])
+		first, end = min(first, from), max(end, to)
+	}
+	all := []copied{own}
+	for _, id := range slices.Sorted(maps.Keys(c.results)) {
+		i := slices.IndexFunc(differ, func(d copied) bool { return d.broker == id })
+		switch r := c.results[id]; {
+		case i >= 0:
+			all = append(all, differ[i])
+		case r.To == own.to && !slices.Contains(c.skipped, id): // equal
+			same := own
+			same.broker = id
+			all = append(all, same)
+		}
+	}
+	wrong, why := wrongCopies(all, first, len(c.results)+1)
+	for i := range differ {
+		r := c.results[differ[i].broker]
+		r.Difference = fmt.Sprintf("offsets %d to %d differ from those of leader %d: %s", first, end-1, own.broker, why)
+	}
+	c.p.node.differences.Add(1)
+	c.p.node.log.Error("replicas have different committed records", "topic", c.p.topic, "partition", c.p.id.Partition, "firstOffset", int64(first), "endOffset", int64(end),
+		"leader", own.broker, "others", brokersOf(differ), "damaged", wrong, "reason", why)
+	for _, id := range wrong {
+		reason := fmt.Sprintf("other replicas have other records from offset %d on: %s", first, why)
+		if id == own.broker {
+			if err := c.p.disk.MarkDamaged(first, end, reason); err != nil {
+				return err
+			}
+			continue
+		}
+		at := slices.IndexFunc(all, func(d copied) bool { return d.broker == id })
+		q := compareRequest{action: markDamaged, id: c.p.id, epoch: c.epoch, from: own.from, to: own.to, first: first, end: end, sum: all[at].digest(), reason: reason}
+		if _, err := c.call(id, &q); err != nil {
+			return fmt.Errorf("report the damage to broker %d: %w", id, err)
+		}
+	}
+	return nil
+}
+
+func brokersOf(copies []copied) (ids []kafka.BrokerID) {
+	for _, c := range copies {
+		ids = append(ids, c.broker)
+	}
+	return ids
+}

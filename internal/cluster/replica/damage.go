@@ -1,0 +1,247 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+)
+
+// A damaged replica must not be elected. It is reported ([Manager.Damaged]), and the controller removes it from the in-sync set, unless it is the last
+// member. Then its damaged ranges are mended from other replicas (mend.go). If that is impossible, it is truncated below the damage and follows again, once
+// its leader has verified the records that this removes. It is reported until it has recovered its former end: until then the leader may propose it on the
+// basis of old acknowledgements, and the controller must reject it.
+
+// onDamaged is called by the store when it has found damaged bytes.
+func (p *Partition) onDamaged() {
+	p.setDamaged(true)
+	p.node.damageChanged()
+	p.node.background.add(p, jobRepair)
+}
+
+func (p *Partition) setDamaged(damaged bool) {
+	if p.damaged.Swap(damaged) == damaged {
+		return
+	}
+	if damaged {
+		p.node.damaged.Add(1)
+	} else {
+		p.node.damaged.Add(-1)
+	}
+}
+
+const (
+	// repairRetry and repairRetryMax are the bounds of the time after which a repair that has failed is tried again.
+	repairRetry    = 5 * time.Second
+	repairRetryMax = 10 * time.Minute
+	// repairIdle is that time as a multiple of the attempt's, during which the leader may have read its log.
+	repairIdle = 10
+)
+
+// checkDamage is called regularly. Other replicas may have returned, or retention may have deleted the damage.
+func (p *Partition) checkDamage(now time.Time) {
+	if !p.damaged.Load() {
+		return
+	}
+	a := p.audited()
+	a.Lock()
+	due := !a.repairing && !now.Before(a.retry)
+	a.Unlock()
+	if due {
+		p.node.background.add(p, jobRepair)
+	}
+}
+
+// repair does what is possible now for a damaged replica.
+func (p *Partition) repair(ctx context.Context) {
+	a := p.audited()
+	a.Lock()
+	running := a.repairing
+	a.repairing = true
+	a.Unlock()
+	if running {
+		return // checkDamage repeats it
+	}
+	began := p.node.clock.Now()
+	err := p.tryRepair(ctx)
+	now := p.node.clock.Now()
+	a.Lock()
+	a.repairing = false
+	before := a.obstacle
+	if err != nil {
+		a.retry, a.obstacle = now.Add(min(max(repairRetry, repairIdle*now.Sub(began)), repairRetryMax)), err.Error()
+	}
+	a.Unlock()
+	if err != nil && err.Error() != before && ctx.Err() == nil {
+		p.node.log.Warn("cannot repair a damaged replica; retrying", "topic", p.topic, "partition", p.id.Partition, "error", err)
+	}
+}
+
+func (p *Partition) tryRepair(ctx context.Context) error {
+	if _, err := p.disk.Log(); err != nil { // only an open log knows its damage
+		return err
+	}
+	p.mu.Lock()
+	expendable, epoch, leader, refills := p.expendableLocked(), p.mu.leaderEpoch, p.mu.leaderID, p.mu.refill.active
+	var others []kafka.BrokerID
+	if expendable || p.mu.meta != nil && !p.mu.follower && len(p.mu.meta.ISR) <= 1 { // otherwise the controller is about to act
+		others = slices.Concat(p.mu.meta.ISR, p.mu.meta.Replicas)
+	}
+	p.mu.Unlock()
+	others = distinct(others, p.node.broker)
+	mended := p.mend(ctx, others)
+	damage := p.disk.Damaged()
+	switch {
+	case len(damage) == 0:
+		if !refills {
+			p.endDamage(mended)
+		}
+		return nil
+	case !expendable && len(others) > 0:
+		return errors.New("no other replica is in sync or can mend it")
+	case !expendable:
+		return nil
+	}
+	if err := p.checkLeaderHas(ctx, leader, damage[0].First, damage); err != nil {
+		return err
+	}
+	err := p.cutDamage(leader, epoch, damage[0], func() error { return p.disk.Truncate(ctx, damage[0].First) })
+	if broken := (*log.Corruption)(nil); !errors.As(err, &broken) {
+		return err
+	}
+	// What is left does not show where to truncate.
+	if err := p.checkLeaderHas(ctx, leader, p.disk.LogStart(), damage); err != nil {
+		return err
+	}
+	return p.cutDamage(leader, epoch, damage[0], func() error { return p.disk.Reset(ctx, log.ResetState{Offset: p.disk.LogStart()}) })
+}
+
+// distinct returns the brokers in their order, each once, except one.
+func distinct(ids []kafka.BrokerID, except kafka.BrokerID) (each []kafka.BrokerID) {
+	for _, id := range ids {
+		if id != except && !slices.Contains(each, id) {
+			each = append(each, id)
+		}
+	}
+	return each
+}
+
+// endDamage stops reporting the replica, unless more damage was found meanwhile.
+func (p *Partition) endDamage(repaired bool) {
+	if repaired {
+		p.audited().repaired(p.node.clock.Now())
+	}
+	if len(p.disk.Damaged()) > 0 || !p.damaged.Load() {
+		return
+	}
+	p.setDamaged(false)
+	if len(p.disk.Damaged()) > 0 { // onDamaged may have come first
+		p.setDamaged(true)
+	}
+	p.node.damageChanged()
+}
+
+// cutDamage truncates the log below a damaged range by calling cut, provided that it still follows the leader and is neither in the in-sync set nor eligible
+// to lead.
+func (p *Partition) cutDamage(leader kafka.BrokerID, epoch kafka.LeaderEpoch, d log.Damage, cut func() error) error {
+	if p.order(epoch) != nil {
+		return nil
+	}
+	defer p.ordered.Free()
+	p.mu.Lock()
+	ready := p.expendableLocked()
+	p.mu.Unlock()
+	if !ready || !slices.ContainsFunc(p.disk.Damaged(), func(now log.Damage) bool { return now.First == d.First }) {
+		return nil
+	}
+	had := p.disk.DurableEnd()
+	if err := cut(); err != nil {
+		return fmt.Errorf("truncate it to offset %d: %w", d.First, err)
+	}
+	p.truncated()
+	p.mu.Lock()
+	if r := p.mu.refill; r.active && r.epoch == epoch { // the leader may still have its acknowledgements from before that one
+		had = max(had, r.target)
+	}
+	p.mu.refill = refill{active: true, epoch: epoch, target: had}
+	p.mu.Unlock()
+	p.node.log.Info("truncated a damaged replica below the damage; the leader replicates the rest again", "topic", p.topic, "partition", p.id.Partition,
+		"offset", int64(p.disk.LogEnd()), "leader", leader)
+	p.node.streams.Follow(p, leader, epoch)
+	return nil
+}
+
+// refill is the repair of a truncated replica. It is complete once the former durable end is reached again, or in another leader
+// epoch, in which the old acknowledgements no longer count.
+type refill struct {
+	active bool
+	epoch  kafka.LeaderEpoch
+	target kafka.Offset
+}
+
+// checkRefillLocked ends a completed refill.
+func (p *Partition) checkRefillLocked() {
+	r := &p.mu.refill
+	if r.active && (r.epoch != p.mu.leaderEpoch || p.mu.progress.endOf(p.node.broker) >= r.target) {
+		r.active = false
+		p.mu.refilled = true
+	}
+}
+
+func (p *Partition) expendableLocked() bool {
+	return p.mu.follower && !p.mu.progress.inISR(p.node.broker) && !slices.Contains(p.mu.meta.ELR, p.node.broker)
+}
+
+// repairIfDamaged is called when the metadata change, which may make the repair possible.
+func (p *Partition) repairIfDamaged() {
+	if p.damaged.Load() {
+		p.node.background.add(p, jobRepair)
+	}
+}
+
+// checkAside deletes the files that the store set aside once the replica is complete again, as its leader has confirmed.
+func (p *Partition) checkAside() {
+	if !p.disk.Aside() || p.damaged.Load() {
+		return
+	}
+	p.mu.Lock()
+	complete := p.mu.follower && p.mu.progress.inISR(p.node.broker)
+	p.mu.Unlock()
+	if complete {
+		p.node.background.add(p, jobDropAside)
+	}
+}
+
+func (p *Partition) dropAside() {
+	if err := p.disk.DropAside(); err != nil {
+		p.node.log.Warn("cannot delete the damaged files of a repaired partition; retrying", "topic", p.topic, "partition", p.id.Partition, "error", err)
+		return
+	}
+	p.node.log.Info("deleted the damaged files of a repaired partition", "topic", p.topic, "partition", p.id.Partition)
+}
+
+// scrub searches the log after a read has found damage.
+func (p *Partition) scrub() {
+	if err := p.disk.Scrub(); err != nil {
+		p.node.log.Warn("scrub of a partition with a damaged batch failed", "topic", p.topic, "partition", p.id.Partition, "error", err)
+	}
+}
+
+// Damaged returns the replicas of this node with damaged bytes, sorted. It never blocks. Options.DamageChanged reports changes.
+func (m *Manager) Damaged() []kafka.TopicPartition {
+	if m.node.damaged.Load() == 0 { // without looking at thousands of partitions for each heartbeat
+		return nil
+	}
+	var ids []kafka.TopicPartition
+	for _, p := range m.all() {
+		if p.damaged.Load() {
+			ids = append(ids, p.id)
+		}
+	}
+	slices.SortFunc(ids, kafka.TopicPartition.Compare)
+	return ids
+}

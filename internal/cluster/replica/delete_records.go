@@ -1,0 +1,127 @@
+package replica
+
+import (
+	"context"
+	"errors"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// DeleteBelowHighWatermark is the offset of DeleteRecords that stands for the high watermark.
+const DeleteBelowHighWatermark kafka.Offset = -1
+
+// DeleteRecords durably raises the log start to the offset: that of the tier, which is in the metadata, and that of the files. It waits
+// until the files of all in-sync replicas have it unless they follow the tier, because the records would reappear with another leader
+// otherwise. It returns the low watermark: the lowest log start of the in-sync replicas. It
+// returns OFFSET_OUT_OF_RANGE above the high watermark, POLICY_VIOLATION if the topic is only compacted, and REQUEST_TIMED_OUT if
+// the context ends first; the followers will still delete the records.
+func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kafka.Offset, error) {
+	p.mu.Lock()
+	err := p.checkLeaderLocked(kafka.NoLeaderEpoch)
+	highWatermark := p.mu.progress.highWatermark
+	if err == nil && p.mu.mirrored {
+		err = p.mirrorError()
+	}
+	p.mu.Unlock()
+	if err != nil {
+		return kafka.NoOffset, err
+	}
+	if policy := p.Config().CleanupPolicy; policy.Compact && !policy.Delete {
+		return kafka.NoOffset, kafka.ErrPolicyViolation.With("cannot delete records of %s: its cleanup.policy does not include delete", p.topic)
+	}
+	if offset == DeleteBelowHighWatermark {
+		offset = highWatermark
+	}
+	if offset < 0 || offset > highWatermark {
+		return kafka.NoOffset, kafka.ErrOffsetOutOfRange.With("cannot delete records of %s-%d up to offset %d: the high watermark is %d",
+			p.topic, p.id.Partition, offset, highWatermark)
+	}
+	if err := p.deleteRemote(ctx, offset); err != nil {
+		return kafka.NoOffset, err
+	}
+	if offset > p.disk.LogStart() {
+		if err := p.disk.SetLogStart(ctx, offset); err != nil {
+			return kafka.NoOffset, err
+		}
+		p.mu.Lock()
+		p.mu.changed = true
+		p.signalLocked()
+		p.mu.Unlock()
+		if err := p.deleteRemote(ctx, offset); err != nil { // the first upload may have been committed meanwhile
+			return kafka.NoOffset, err
+		}
+	}
+	return p.awaitLowWatermark(ctx, offset)
+}
+
+// deleteRemote raises the start of the tier. What is above its end is only in the files.
+func (p *Partition) deleteRemote(ctx context.Context, offset kafka.Offset) error {
+	moved := make(chan struct{}, 1)
+	p.Watch(moved)
+	defer p.Unwatch(moved)
+	for {
+		t := p.tier.Load()
+		if t.Empty() || offset <= t.Start {
+			return nil
+		}
+		changed := *t
+		changed.Start = min(offset, t.End)
+		_, epoch, _ := p.Leader()
+		err := p.node.metadata.ChangeTier(ctx, metadata.ChangeTier{
+			Partition: p.id, LeaderEpoch: epoch, Base: t.Manifest, Tier: changed, Reason: "records deleted by a client",
+		})
+		switch {
+		case errors.Is(err, kafka.ErrFencedLeaderEpoch):
+			return kafka.ErrNotLeaderOrFollower.With("%v", err)
+		case err != nil && !errors.Is(err, kafka.ErrInvalidUpdateVersion): // that one means that an upload was committed meanwhile
+			return err
+		}
+		for p.tier.Load() == t { // until the change arrives here
+			select {
+			case <-moved:
+			case <-ctx.Done():
+				return kafka.ErrRequestTimedOut.With("%s-%d: the new log start %d is not known on broker %d yet", p.topic, p.id.Partition, offset, p.node.broker)
+			}
+		}
+	}
+}
+
+func (p *Partition) awaitLowWatermark(ctx context.Context, offset kafka.Offset) (kafka.Offset, error) {
+	moved := make(chan struct{}, 1)
+	p.Watch(moved)
+	defer p.Unwatch(moved)
+	for {
+		p.mu.Lock()
+		err := p.checkLeaderLocked(kafka.NoLeaderEpoch)
+		low := p.lowWatermarkLocked()
+		p.mu.Unlock()
+		if err != nil {
+			return kafka.NoOffset, err
+		}
+		if low >= offset {
+			return low, nil
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return kafka.NoOffset, kafka.ErrRequestTimedOut.With("%s-%d: records up to offset %d are deleted on the leader, but not on every in-sync replica",
+				p.topic, p.id.Partition, offset)
+		}
+	}
+}
+
+func (p *Partition) lowWatermarkLocked() kafka.Offset {
+	t := p.tier.Load()
+	low := logStart(t, p.disk.LogStart())
+	for _, b := range p.mu.progress.replicas {
+		switch s := p.sessionLocked(b); {
+		case b == p.node.broker || !p.mu.progress.inMaximalISR(b):
+		case s == nil:
+			low = min(low, logStart(t, kafka.NoOffset))
+		default:
+			low = min(low, logStart(t, s.logStart))
+		}
+	}
+	return low
+}

@@ -1,0 +1,418 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// batchesMax is the number of event batches that are applied together.
+const batchesMax = 256
+
+// follow is the manager's loop. It takes the available batches, applies the newest image to the partitions that they affect, and
+// publishes the offset of that image.
+func (m *Manager) follow(cursor *metadata.Cursor) {
+	var next *metadata.Batch
+	swept := false
+	for m.ctx.Err() == nil {
+		w := newWork(m.o.Metadata.Image()) // read before polling: if there are no more batches, everything up to it is applied
+		if next != nil {
+			w.add(*next)
+			next = nil
+		}
+		drained := false
+		for range batchesMax {
+			batch, ok := cursor.Poll()
+			if !ok {
+				drained = true
+				break
+			}
+			w.add(batch)
+		}
+		if !drained { // the image may be ahead of the events
+			w.image = w.last
+		}
+		w.touch(m.takeRetries()...)
+		m.do(w)
+		if w.image != nil {
+			m.reached(w.image.Offset())
+		}
+		if !swept {
+			swept = true
+			m.done.Go(m.sweep)
+		}
+		if drained {
+			next = m.await(cursor)
+		}
+	}
+}
+
+// depose ends leaderships before follow applies the change.
+func (m *Manager) depose(cursor *metadata.Cursor) {
+	for {
+		batch, err := cursor.Next(m.ctx)
+		if err != nil {
+			return
+		}
+		for _, e := range batch.Events {
+			m.deposeBy(e)
+		}
+	}
+}
+
+func (m *Manager) deposeBy(e metadata.Event) {
+	switch e := e.(type) {
+	case metadata.PartitionLeaderChanged:
+		m.partitions.RLock()
+		p := m.partitions.byID[kafka.TopicPartition{Topic: e.Topic.ID, Partition: e.Partition.Index}]
+		m.partitions.RUnlock()
+		if p != nil {
+			p.depose(e.Partition)
+		}
+	case metadata.SnapshotInstalled:
+		for d := range metadata.Difference(e.Old, e.New) {
+			m.deposeBy(d)
+		}
+	}
+}
+
+// await waits for a batch, or until the loop has to run again.
+func (m *Manager) await(cursor *metadata.Cursor) *metadata.Batch {
+	ctx, cancel := context.WithCancel(m.ctx)
+	defer cancel()
+	m.mu.Lock()
+	if m.mu.kicked {
+		m.mu.kicked = false
+		m.mu.Unlock()
+		return nil
+	}
+	m.mu.idle = cancel
+	m.mu.Unlock()
+	batch, err := cursor.Next(ctx)
+	m.mu.Lock()
+	m.mu.idle, m.mu.kicked = nil, false
+	m.mu.Unlock()
+	if err != nil {
+		if errors.Is(err, metadata.ErrClosed) {
+			m.stop()
+		}
+		return nil
+	}
+	return &batch
+}
+
+// work is what a run of batches affects.
+type work struct {
+	image   *metadata.Image // to apply
+	last    *metadata.Image // of the last batch
+	dirty   map[kafka.TopicPartition]struct{}
+	resized map[kafka.TopicPartition]struct{} // a default of their configuration depends on the number of replicas
+	configs map[kafka.TopicID]struct{}        // topics with a changed configuration
+	broker  bool                              // the configuration of brokers changed
+	live    bool                              // a broker may have become acceptable in in-sync sets
+}
+
+func newWork(image *metadata.Image) *work {
+	return &work{image: image, dirty: map[kafka.TopicPartition]struct{}{}, resized: map[kafka.TopicPartition]struct{}{}, configs: map[kafka.TopicID]struct{}{}}
+}
+
+func (w *work) touch(ids ...kafka.TopicPartition) {
+	for _, id := range ids {
+		w.dirty[id] = struct{}{}
+	}
+}
+
+func (w *work) add(batch metadata.Batch) {
+	w.last = batch.Image
+	if batch.Image.Offset() > w.image.Offset() {
+		w.image = batch.Image
+	}
+	for _, e := range batch.Events {
+		w.addEvent(batch.Image, e)
+	}
+}
+
+func (w *work) addEvent(image *metadata.Image, e metadata.Event) {
+	switch e := e.(type) {
+	case metadata.TopicDeleted:
+		for i := range e.Topic.Partitions.Len() {
+			w.touch(kafka.TopicPartition{Topic: e.Topic.ID, Partition: int32(i)})
+		}
+	case metadata.PartitionAssigned:
+		id := kafka.TopicPartition{Topic: e.Topic.ID, Partition: e.Partition.Index}
+		w.touch(id)
+		w.resized[id] = struct{}{}
+	case metadata.PartitionLeaderChanged:
+		w.touch(kafka.TopicPartition{Topic: e.Topic.ID, Partition: e.Partition.Index})
+	case metadata.ISRUpdated:
+		w.touch(kafka.TopicPartition{Topic: e.Topic.ID, Partition: e.Partition.Index})
+	case metadata.TierChanged:
+		w.touch(kafka.TopicPartition{Topic: e.Topic.ID, Partition: e.Partition.Index})
+	case metadata.ConfigChanged:
+		switch e.Resource.Type {
+		case metadata.TopicResource:
+			if t := image.Topic(e.Resource.Name); t != nil {
+				w.configs[t.ID] = struct{}{}
+			}
+		case metadata.BrokerResource:
+			w.broker = true
+		}
+	case metadata.BrokerRegistered, metadata.BrokerRemoved: // some defaults depend on the number of brokers
+		w.broker, w.live = true, true
+	case metadata.BrokerUnfenced, metadata.BrokerStateChanged: // it may be accepted again
+		w.live = true
+	case metadata.SnapshotInstalled:
+		w.broker, w.live = true, true
+		for d := range metadata.Difference(e.Old, e.New) {
+			w.addEvent(e.New, d)
+		}
+	}
+}
+
+// do applies w.image to the affected partitions, many at a time.
+func (m *Manager) do(w *work) {
+	if w.broker {
+		m.reloadConfig(w.image)
+		for _, p := range m.all() {
+			w.configs[p.id.Topic] = struct{}{}
+		}
+	}
+	for id := range w.configs {
+		if t := w.image.TopicByID(id); t != nil {
+			for i := range t.Partitions.Len() {
+				w.touch(kafka.TopicPartition{Topic: id, Partition: int32(i)})
+			}
+		}
+	}
+	ids := slices.SortedFunc(maps.Keys(w.dirty), kafka.TopicPartition.Compare)
+	var kept, gone []kafka.TopicPartition
+	for _, id := range ids {
+		if meta := w.image.Partition(id); meta != nil && slices.Contains(meta.Replicas, m.o.Broker) {
+			kept = append(kept, id)
+			continue
+		}
+		m.forget(id, w.image.TopicByID(id.Topic) != nil)
+		if m.beginRemoving(id) {
+			gone = append(gone, id)
+		}
+	}
+	m.eachAtOnce(kept, func(id kafka.TopicPartition) {
+		_, configured := w.configs[id.Topic]
+		_, resized := w.resized[id]
+		m.settle(w.image, id, configured || resized)
+	})
+	if w.live && m.replicates {
+		m.review(true)
+	}
+	if len(gone) > 0 { // without waiting for the removal of files
+		m.done.Go(func() { m.eachAtOnce(gone, m.remove) })
+	}
+}
+
+// eachAtOnce runs f for all IDs concurrently and waits for the last.
+func (m *Manager) eachAtOnce(ids []kafka.TopicPartition, f func(kafka.TopicPartition)) {
+	var next atomic.Int64
+	var workers sync.WaitGroup
+	for range min(m.o.Concurrency, len(ids)) {
+		workers.Go(func() {
+			for i := next.Add(1) - 1; int(i) < len(ids); i = next.Add(1) - 1 {
+				f(ids[i])
+			}
+		})
+	}
+	workers.Wait()
+}
+
+// settle applies the image to a partition. Concurrent calls are for different partitions.
+func (m *Manager) settle(image *metadata.Image, id kafka.TopicPartition, reconfigure bool) {
+	m.partitions.RLock()
+	p := m.partitions.byID[id]
+	m.partitions.RUnlock()
+	topic, meta := image.TopicByID(id.Topic), image.Partition(id)
+	var err error
+	if p == nil && m.isRemoving(id) {
+		m.retryLater(id) // recreate it after its old files are removed
+		return
+	}
+	if p == nil {
+		p, err = m.create(id, topic.Name, m.resolve(image, topic, meta))
+	} else if reconfigure {
+		c := m.resolve(image, topic, meta)
+		m.store.reconfigure(id, c)
+		p.reconfigure(c)
+	}
+	if err == nil {
+		p.mirrors.Store(image.Mirrors(topic))
+		err = p.apply(m.ctx, meta)
+	}
+	if err != nil && !errors.Is(err, errReadingProducers) && m.ctx.Err() == nil {
+		m.log.Error("cannot apply the metadata to a partition; retrying",
+			"partition", id, "error", err, "after", retryDelay)
+		m.retryLater(id)
+	}
+}
+
+func (m *Manager) create(id kafka.TopicPartition, topic string, c config.Topic) (*Partition, error) {
+	d, err := m.store.create(id, c)
+	if err != nil {
+		return nil, err
+	}
+	p := newPartition(id, topic, d, c, m.node)
+	m.partitions.Lock()
+	m.partitions.byID[id], m.partitions.list = p, nil
+	m.partitions.Unlock()
+	return p, nil
+}
+
+// forget ends the service of a partition that is no longer assigned to this node.
+func (m *Manager) forget(id kafka.TopicPartition, moved bool) {
+	m.partitions.Lock()
+	p := m.partitions.byID[id]
+	delete(m.partitions.byID, id)
+	m.partitions.list = nil
+	m.partitions.Unlock()
+	switch {
+	case p == nil:
+	case moved:
+		p.leave(kafka.ErrNotLeaderOrFollower)
+	default:
+		p.leave(kafka.ErrUnknownTopicOrPartition.With("topic %s was deleted", p.topic))
+	}
+}
+
+// remove deletes the files of a forgotten partition. If the node stops first, the next start does it.
+func (m *Manager) remove(id kafka.TopicPartition) {
+	defer m.endRemoving(id)
+	if err := m.store.remove(m.ctx, id); err != nil && m.ctx.Err() == nil {
+		m.log.Error("cannot remove the files of a partition; retrying", "partition", id, "error", err, "after", retryDelay)
+		m.retryLater(id)
+	}
+}
+
+// beginRemoving returns false if the removal is already running.
+func (m *Manager) beginRemoving(id kafka.TopicPartition) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, under := m.mu.removing[id]
+	m.mu.removing[id] = struct{}{}
+	return !under
+}
+
+func (m *Manager) isRemoving(id kafka.TopicPartition) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, under := m.mu.removing[id]
+	return under
+}
+
+func (m *Manager) endRemoving(id kafka.TopicPartition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.mu.removing, id)
+}
+
+// sweep deletes partitions whose topic was deleted, or that moved to other brokers, while this node was down. The image may be old
+// after a start, so it waits for a barrier first. It lists the partitions before the barrier, because those created afterwards may be missing from the image.
+func (m *Manager) sweep() {
+	listed := m.store.partitions()
+	if err := m.o.Metadata.Barrier(m.ctx); err != nil {
+		if m.ctx.Err() == nil {
+			m.log.Warn("cannot check for partitions of deleted topics; their files remain until the next start", "error", err)
+		}
+		return
+	}
+	image := m.o.Metadata.Image()
+	for _, id := range listed {
+		if m.ctx.Err() != nil {
+			return
+		}
+		if image.TopicByID(id.Topic) != nil {
+			if p := image.Partition(id); p != nil && !slices.Contains(p.Replicas, m.o.Broker) {
+				m.log.Info("deleting a replica that moved to other brokers while this node was down", "partition", id)
+				m.retryLater(id) // not here: it may move back meanwhile
+			}
+			continue
+		}
+		m.log.Info("deleting a partition of a topic that was deleted while this node was down", "partition", id)
+		if err := m.store.remove(m.ctx, id); err != nil {
+			m.log.Error("cannot delete a partition of a deleted topic; the next start retries", "partition", id, "error", err)
+		}
+	}
+}
+
+func (m *Manager) retryLater(id kafka.TopicPartition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.mu.closed {
+		return
+	}
+	m.mu.retry = append(m.mu.retry, id)
+	if m.mu.timer == nil {
+		m.mu.timer = m.o.Clock.AfterFunc(retryDelay, func() {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.mu.timer = nil
+			m.kickLocked()
+		})
+	}
+}
+
+// applyAgain applies the metadata to a partition again, at once or after a pause.
+func (m *Manager) applyAgain(id kafka.TopicPartition, now bool) {
+	if !now {
+		m.retryLater(id)
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.retry = append(m.mu.retry, id)
+	if m.mu.timer == nil {
+		m.kickLocked()
+	}
+}
+
+// takeRetries returns the partitions to retry, if it is time.
+func (m *Manager) takeRetries() []kafka.TopicPartition {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.mu.timer != nil {
+		return nil
+	}
+	ids := m.mu.retry
+	m.mu.retry = nil
+	return ids
+}
+
+func (m *Manager) reloadConfig(image *metadata.Image) {
+	all := image.Config(metadata.Resource{Type: metadata.BrokerResource})
+	own := image.Config(metadata.Resource{Type: metadata.BrokerResource, Name: strconv.Itoa(int(m.o.Broker))})
+	c, err := m.o.Config.WithDynamic(all, own)
+	if err != nil {
+		m.log.Error("invalid keys in the dynamic broker configuration; deletion and compaction are suspended for all topics on this node", "error", err)
+	} else if unknown := config.UnknownBrokerKeys(all, own); len(unknown) > 0 {
+		m.log.Error("unknown keys in the dynamic broker configuration; deletion and compaction are suspended for all topics on this node",
+			"keys", unknown)
+	}
+	m.config = c
+	m.auditNow(image, own[config.AuditKey])
+}
+
+// resolve returns the configuration of a partition. Without an explicit min.insync.replicas it follows the number of brokers.
+func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.Partition) config.Topic {
+	c, err := m.config.ResolveTopic(t.Config)
+	if err != nil {
+		if last, ok := m.reported.Swap(t.ID, t.ConfigOffset); !ok || last != t.ConfigOffset { // once, not for each partition
+			m.log.Error("invalid or unknown keys in a topic's configuration; its deletion and compaction are suspended on this node", "topic", t.Name, "error", err)
+		}
+	}
+	c.MinInsyncReplicas = max(c.MinInsyncReplicas, int32(image.MinInsyncReplicas(t, len(p.Settled(p.Replicas)))))
+	return c
+}

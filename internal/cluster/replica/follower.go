@@ -1,0 +1,331 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
+)
+
+// The follower's side of a replication session. Every method takes the leader epoch in which the caller follows, and returns
+// NOT_LEADER_OR_FOLLOWER if the partition no longer follows in it. Methods that change the log are ordered among themselves and
+// against changes of leadership.
+
+// followed is the leader's state as last received. Guarded by Partition.mu.
+type followed struct {
+	highWatermark kafka.Offset
+	logStart      kafka.Offset
+}
+
+// startFollowing ends leadership in the store and starts replication. The caller holds the ordered slot.
+func (p *Partition) startFollowing(m *metadata.Partition) {
+	p.disk.Follow(m.LeaderEpoch)
+	p.mu.Lock()
+	gone := p.mu.gone != nil
+	if !gone {
+		p.checkRefillLocked()
+		p.mu.follower = true
+		p.mu.progress.reset(p.node.broker, p.disk.DurableEnd())
+		p.signalLocked()
+	}
+	p.mu.Unlock()
+	if !gone {
+		p.node.streams.Follow(p, m.Leader, m.LeaderEpoch)
+	}
+}
+
+// checkFollower returns nil while the partition follows in the epoch.
+func (p *Partition) checkFollower(epoch kafka.LeaderEpoch) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.checkFollowerLocked(epoch)
+}
+
+func (p *Partition) checkFollowerLocked(epoch kafka.LeaderEpoch) error {
+	switch {
+	case p.mu.gone != nil:
+		return p.mu.gone
+	case !p.mu.follower || epoch != p.mu.leaderEpoch:
+		return kafka.ErrNotLeaderOrFollower.With("broker %d does not follow %s-%d in leader epoch %d; the current one is %d",
+			p.node.broker, p.topic, p.id.Partition, epoch, p.mu.leaderEpoch)
+	}
+	return nil
+}
+
+// order takes the ordered slot for a change that the leader of the epoch requests.
+func (p *Partition) order(epoch kafka.LeaderEpoch) error {
+	if err := p.checkFollower(epoch); err != nil {
+		return err // without waiting for a change of leadership
+	}
+	p.ordered.Take()
+	if err := p.checkFollower(epoch); err != nil {
+		p.ordered.Free()
+		return err
+	}
+	return nil
+}
+
+// FollowPosition returns the end of the log, for a Follow. It may open files.
+func (p *Partition) FollowPosition(epoch kafka.LeaderEpoch) (FollowPosition, error) {
+	if err := p.order(epoch); err != nil {
+		return FollowPosition{}, err
+	}
+	defer p.ordered.Free()
+	return FollowPosition{LogEnd: p.disk.LogEnd(), LastEpoch: p.disk.LastRecordEpoch()}, nil
+}
+
+// AckPosition returns the durable end and the log start, for an Ack. It never blocks.
+func (p *Partition) AckPosition(epoch kafka.LeaderEpoch) (durable, logStart kafka.Offset, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.checkFollowerLocked(epoch); err != nil {
+		return kafka.NoOffset, kafka.NoOffset, err
+	}
+	return p.mu.progress.endOf(p.node.broker), p.disk.LogStart(), nil
+}
+
+// AppendFollower appends the leader's batches, which start at base, without waiting for the disk: Streams.Durable reports when they
+// are durable. It checks and copies the batches. On an error other than NOT_LEADER_OR_FOLLOWER the log cannot continue there or the
+// disk failed: follow again later. With hold, the caller must call Commit before it waits for anything else.
+func (p *Partition) AppendFollower(epoch kafka.LeaderEpoch, base kafka.Offset, batches []byte, highWatermark, logStart kafka.Offset, hold bool) error {
+	write := func() (store.Result, error) { return p.disk.AppendReplicated(batches, hold) }
+	return p.replicated(p.replicate(epoch, base, batches, false, write), epoch, highWatermark, logStart)
+}
+
+// replicated applies the leader's offsets after an append with the given result. A full disk needs the log start most of all.
+func (p *Partition) replicated(err error, epoch kafka.LeaderEpoch, highWatermark, logStart kafka.Offset) error {
+	if err != nil && !errors.Is(err, kafka.ErrKafkaStorageError) {
+		return err
+	}
+	return cmp.Or(err, p.FollowerWatermark(epoch, highWatermark, logStart))
+}
+
+// Commit syncs what was appended with hold, for all partitions of this node. It waits for the disk unless a group commit is already
+// running.
+func (p *Partition) Commit() { p.disk.Commit() }
+
+// replicate checks records that the leader sent from offset from on, and appends them by calling write. With gaps, the first batch may
+// start later or be missing.
+func (p *Partition) replicate(epoch kafka.LeaderEpoch, from kafka.Offset, batches []byte, gaps bool, write func() (store.Result, error)) error {
+	if err := p.order(epoch); err != nil {
+		return err
+	}
+	defer p.ordered.Free()
+	first, _, err := record.Next(batches)
+	switch {
+	case err != nil || first == nil && !gaps:
+		return kafka.ErrCorruptMessage.With("the leader of %s-%d sent an invalid record batch: %v", p.topic, p.id.Partition, err)
+	case first != nil && first.LeaderEpoch() > epoch:
+		return kafka.ErrCorruptMessage.With("the leader of %s-%d in epoch %d sent a batch of the later epoch %d", p.topic, p.id.Partition, epoch, first.LeaderEpoch())
+	}
+	end := p.disk.LogEnd()
+	if from != end || !gaps && first.BaseOffset() != end {
+		return kafka.ErrOffsetOutOfRange.With("the log of %s-%d ends at offset %d, but its leader sent records from offset %d", p.topic, p.id.Partition, end, from)
+	}
+	if _, err = write(); errors.Is(err, log.ErrNotAtEnd) {
+		// As a leader, this node started an epoch at this offset and appended nothing. The records are of an older epoch.
+		if err = p.disk.Truncate(context.Background(), end); err == nil {
+			_, err = write()
+		}
+	}
+	return diskError(err)
+}
+
+// FollowerWatermark applies the leader's high watermark and log start.
+func (p *Partition) FollowerWatermark(epoch kafka.LeaderEpoch, highWatermark, logStart kafka.Offset) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.checkFollowerLocked(epoch); err != nil {
+		return err
+	}
+	p.mu.followed.highWatermark = max(p.mu.followed.highWatermark, highWatermark)
+	p.mu.followed.logStart = max(p.mu.followed.logStart, logStart)
+	p.advanceFollowerLocked()
+	return nil
+}
+
+// advanceFollowerLocked moves a follower's high watermark to the leader's, but at most to its own durable end.
+func (p *Partition) advanceFollowerLocked() {
+	to := min(p.mu.followed.highWatermark, p.mu.progress.endOf(p.node.broker))
+	if to > p.mu.progress.highWatermark {
+		p.mu.progress.highWatermark = to
+		p.mu.watermarkEpoch = p.mu.leaderEpoch
+		p.disk.SetHighWatermark(to)
+		p.signalLocked()
+	}
+	if min(p.mu.followed.logStart, p.mu.progress.highWatermark, p.releasable()) > p.disk.LogStart() {
+		p.node.background.add(p, jobLogStart)
+	}
+}
+
+// followLogStart raises the start of the files to the leader's, after retention or DeleteRecords there. It syncs the log without
+// blocking appends: records below the high watermark may be deleted whoever leads.
+func (p *Partition) followLogStart(ctx context.Context) {
+	p.mu.Lock()
+	to := min(p.mu.followed.logStart, p.mu.progress.highWatermark)
+	follows := p.mu.follower
+	p.mu.Unlock()
+	if !follows || to <= p.disk.LogStart() {
+		return
+	}
+	err := p.awaitTier(ctx, to)
+	if to = min(to, p.releasable()); err == nil && to <= p.disk.LogStart() {
+		return
+	}
+	if err == nil {
+		err = p.disk.SetLogStart(ctx, to)
+	}
+	if err != nil {
+		if ctx.Err() == nil {
+			p.node.log.Warn("cannot raise the log start to the leader's", "topic", p.topic, "partition", p.id.Partition, "offset", int64(to), "error", err)
+		}
+		return
+	}
+	p.node.streams.Durable(p) // the leader may wait for the new log start
+}
+
+// awaitTier waits until this node knows that the records below an offset are in the bucket, if the leader does. Without that, a
+// consumer that reads them here would get OFFSET_OUT_OF_RANGE.
+func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
+	if t := p.tier.Load(); t == nil && !p.Config().RemoteStorage || t != nil && to <= t.End {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposalTimeout)
+	defer cancel()
+	if err := p.node.metadata.Barrier(ctx); err != nil {
+		return err
+	}
+	return p.node.applied(ctx, p.node.metadata.Image().Offset())
+}
+
+// TruncateFollower truncates to the leader's end of an epoch or, if that is lower, to this log's own end of it. When it returns,
+// the truncation is durable and the caller has to follow again.
+func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoch, to kafka.EpochOffset) error {
+	if err := p.order(epoch); err != nil {
+		return err
+	}
+	defer p.ordered.Free()
+	l, err := p.disk.Log()
+	if err != nil {
+		return err
+	}
+	cut := truncationOffset(l.EndOffsetForEpoch(to.Epoch), to, p.disk.LogEnd())
+	if err := p.checkTruncation(cut); err != nil {
+		return err
+	}
+	if p.truncatesCompacted(cut) {
+		return p.resetCompacted(ctx, cut)
+	}
+	if err := p.disk.Truncate(ctx, cut); err != nil {
+		return diskError(err)
+	}
+	p.truncated()
+	return nil
+}
+
+// truncationOffset returns the new end of a follower's log. own is its own end of the largest epoch that is not above the leader's.
+func truncationOffset(own, leaders kafka.EpochOffset, logEnd kafka.Offset) kafka.Offset {
+	cut := min(leaders.Offset, logEnd)
+	if own.Epoch != kafka.NoLeaderEpoch {
+		cut = min(cut, own.Offset)
+	}
+	return max(cut, 0)
+}
+
+// checkTruncation rejects the truncation of committed records, unless an operator requested an unclean election or a power cut may have removed them
+// from all in-sync replicas.
+func (p *Partition) checkTruncation(to kafka.Offset) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	highWatermark := p.mu.progress.highWatermark
+	if to >= highWatermark {
+		return nil
+	}
+	if p.mu.mirrored && discardsAfter(p.mu.meta, p.mu.watermarkEpoch) {
+		return nil
+	}
+	if electedOutside(p.mu.meta, p.mu.watermarkEpoch) {
+		p.node.log.Warn("truncating committed records after an unclean election", "topic", p.topic,
+			"partition", p.id.Partition, "from", int64(to), "highWatermark", int64(highWatermark))
+		return nil
+	}
+	if p.Config().Sync == config.SyncInterval && leaderlessAfter(p.mu.meta, p.mu.watermarkEpoch) {
+		p.node.log.Warn("truncating committed records: no in-sync replica was up, and they may have lost records that were not synced", "topic", p.topic,
+			"partition", p.id.Partition, "from", int64(to), "highWatermark", int64(highWatermark))
+		return nil
+	}
+	err := kafka.ErrKafkaStorageError.With("%s-%d: the leader in epoch %d requested truncation of broker %d to offset %d, below the high watermark %d; "+
+		"rejected", p.topic, p.id.Partition, p.mu.leaderEpoch, p.node.broker, to, highWatermark)
+	p.node.log.Error("rejected truncation of committed records", "topic", p.topic, "partition", p.id.Partition, "error", err)
+	return err
+}
+
+// electedOutside reports whether a leader after the epoch may have been elected from outside the in-sync set: from the eligible
+// replicas, or by an unclean election.
+func electedOutside(m *metadata.Partition, after kafka.LeaderEpoch) bool {
+	for i, c := range m.History {
+		switch {
+		case c.LeaderEpoch <= after || c.Leader == kafka.NoLeader:
+		case i == 0:
+			return true // the in-sync set before it is unknown
+		default:
+			in := false
+			for _, b := range m.History[i-1].ISR {
+				in = in || b == c.Leader
+			}
+			if !in {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// leaderlessAfter reports whether the partition had no leader in an epoch after the given one.
+func leaderlessAfter(m *metadata.Partition, after kafka.LeaderEpoch) bool {
+	return slices.ContainsFunc(m.History, func(c metadata.Change) bool { return c.LeaderEpoch > after && c.Leader == kafka.NoLeader })
+}
+
+// truncated updates the offsets after the log was truncated or reset.
+func (p *Partition) truncated() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.progress.reset(p.node.broker, p.disk.DurableEnd())
+	if end := p.disk.LogEnd(); end < p.mu.progress.highWatermark {
+		p.mu.progress.highWatermark = end
+		p.mu.followed.highWatermark = end
+		p.disk.SetHighWatermark(end)
+	}
+	p.signalLocked()
+}
+
+// ResetFollower resets the log to r. When it returns, the reset is durable and the caller has to follow again. A member of the
+// in-sync set rejects it.
+func (p *Partition) ResetFollower(ctx context.Context, epoch kafka.LeaderEpoch, r log.ResetState) error {
+	if err := p.order(epoch); err != nil {
+		return err
+	}
+	defer p.ordered.Free()
+	p.mu.Lock()
+	member := p.mu.progress.inMaximalISR(p.node.broker)
+	p.mu.Unlock()
+	if member {
+		return kafka.ErrInvalidRequest.With("%s-%d: broker %d is in the in-sync set and does not reset its log", p.topic, p.id.Partition, p.node.broker)
+	}
+	if err := p.disk.Reset(ctx, r); err != nil {
+		return diskError(err)
+	}
+	p.mu.Lock()
+	p.mu.progress.highWatermark, p.mu.followed.highWatermark = r.Offset, r.Offset
+	p.disk.SetHighWatermark(r.Offset)
+	p.mu.Unlock()
+	p.truncated()
+	return nil
+}

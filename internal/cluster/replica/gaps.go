@@ -1,0 +1,116 @@
+package replica
+
+import (
+	"context"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
+)
+
+// Replicas compact independently, so the logs of a compacted topic hold the same latest values, but not the same bytes.
+//
+// The remaining batches do not show two facts, which are therefore sent with them (log.CompactedRange): where leader epochs started
+// whose first records were removed, and below which offset deletions may be missing. Otherwise a follower that returns after its
+// leader has removed a tombstone would keep the old value for ever, or a transaction whose marker was removed. Such a follower
+// resets. It is never in the in-sync set, because only committed records are compacted. A follower that started from an empty log
+// in this leader epoch, after those deletions were removed, has nothing that they deleted and can continue from any offset.
+
+// AppendCompacted is AppendFollower for a range in which compaction left gaps.
+func (p *Partition) AppendCompacted(epoch kafka.LeaderEpoch, s *log.CompactedRange, highWatermark, logStart kafka.Offset) error {
+	if n := len(s.Epochs); n > 0 && s.Epochs[n-1].Epoch > epoch {
+		return kafka.ErrCorruptMessage.With("the leader of %s-%d in epoch %d sent the later epoch %d", p.topic, p.id.Partition, epoch, s.Epochs[n-1].Epoch)
+	}
+	write := func() (store.Result, error) { return p.disk.AppendCompacted(s) }
+	return p.replicated(p.replicate(epoch, s.From, s.Batches, true, write), epoch, highWatermark, logStart)
+}
+
+// proveGaps verifies that a gap is not a base offset that changed on the disk: a batch's CRC does not cover it.
+func (p *Partition) proveGaps(l store.Reader, r *FollowerRead, from kafka.Offset) error {
+	if err := l.VerifyRange(from, r.Next); err != nil {
+		p.scrubIfCorrupt(err)
+		return err
+	}
+	r.Epochs = l.EpochsIn(from, r.Next)
+	return nil
+}
+
+// missedDeletes reports whether a follower may have records whose deletion it will not receive.
+func (p *Partition) missedDeletes(r FollowRequest, deletes kafka.Offset) bool {
+	if r.LogEnd >= deletes || r.LastEpoch == kafka.NoLeaderEpoch || r.LogEnd <= p.disk.LogStart() {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	b, ok := p.mu.emptyStarts[r.Follower]
+	return !ok || b.epoch != r.LeaderEpoch || b.deletes < deletes
+}
+
+// emptyStart records that a follower started from an empty log.
+type emptyStart struct {
+	epoch   kafka.LeaderEpoch
+	deletes kafka.Offset
+}
+
+// startFollowerLocked records a follower that starts from an empty log. It returns the offset below which the follower has missed
+// no deletion.
+func (p *Partition) startFollowerLocked(r FollowRequest, deletes kafka.Offset) kafka.Offset {
+	if r.LastEpoch == kafka.NoLeaderEpoch || r.LogEnd <= p.disk.LogStart() {
+		if deletes == 0 { // as for most partitions, which need no memory for it
+			delete(p.mu.emptyStarts, r.Follower)
+			return deletes
+		}
+		if p.mu.emptyStarts == nil {
+			p.mu.emptyStarts = map[kafka.BrokerID]emptyStart{}
+		}
+		p.mu.emptyStarts[r.Follower] = emptyStart{p.mu.leaderEpoch, deletes}
+		return deletes
+	}
+	if b, ok := p.mu.emptyStarts[r.Follower]; ok && b.epoch == p.mu.leaderEpoch {
+		return max(b.deletes, r.LogEnd)
+	}
+	return r.LogEnd
+}
+
+// checkDeletes returns an error if compaction removed deletions that the follower has not received, but whose records it may have.
+func (s *session) checkDeletes(deletes, from kafka.Offset) error {
+	if from >= deletes || s.deletes >= deletes {
+		return nil
+	}
+	p := s.p
+	return kafka.ErrOffsetOutOfRange.With("%s-%d: compaction removed deletions up to offset %d, but broker %d ends at %d: its log must be reset",
+		p.topic, p.id.Partition, deletes, s.follower, from)
+}
+
+// truncatesCompacted reports whether a truncation would remove records because of which compaction has removed older ones.
+// Committed records are truncated only after an unclean election.
+func (p *Partition) truncatesCompacted(to kafka.Offset) bool {
+	p.mu.Lock()
+	committed := to < p.mu.progress.highWatermark
+	member := p.mu.progress.inMaximalISR(p.node.broker)
+	p.mu.Unlock()
+	if member || to <= p.disk.LogStart() {
+		return false
+	}
+	l, err := p.disk.Log()
+	return err == nil && to < l.FirstDirty() || committed && p.Config().CleanupPolicy.Compact
+}
+
+// resetCompacted resets the log instead of truncating it.
+func (p *Partition) resetCompacted(ctx context.Context, cut kafka.Offset) error {
+	l, err := p.disk.Log()
+	if err != nil {
+		return err
+	}
+	state, err := l.ResetState()
+	if err == nil {
+		err = p.disk.Reset(ctx, state)
+	}
+	if err != nil {
+		return diskError(err)
+	}
+	p.node.log.Warn("resetting replica: truncation point is in a compacted range", "topic", p.topic,
+		"partition", p.id.Partition, "truncation", int64(cut), "from", int64(state.Offset))
+	p.truncated()
+	return nil
+}

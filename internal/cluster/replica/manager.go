@@ -1,0 +1,277 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/store"
+)
+
+// Options configure a Manager.
+type Options struct {
+	Metadata metadata.Store
+	Store    *store.Store
+	Broker   kafka.BrokerID
+	Config   *config.Config // as at the start; the image has later changes
+	Codecs   *record.Codecs // shared with the node's logs; nil for separate ones
+	Clock    clock.Clock
+	Logger   *slog.Logger
+	// Concurrency is the number of partitions that are changed at a time; 256 if 0. Most of them wait for one group commit.
+	Concurrency int
+	// Streams replicates records; nil on a node without peers. SetStreams can set it later, because streams need the manager.
+	Streams Streams
+	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1. nil: always.
+	Lease func() bool
+	// BrokerEpoch returns the epoch of this process's registration; nil: taken from the image.
+	BrokerEpoch func() kafka.BrokerEpoch
+	// LagMax is replica.lag.time.max.ms; 10 s if 0.
+	LagMax time.Duration
+	// Compare sends a request to the Manager.Compare of another broker. nil: replicas are not compared.
+	Compare func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
+	// Remote reads what is only in the bucket; nil without one. SetRemote can set it later.
+	Remote Remote
+	// DamageChanged is called when the result of Damaged changes. It must not block. May be nil.
+	DamageChanged func()
+}
+
+// Manager applies the metadata to the store's partitions: it creates those that are assigned to this node, starts leader epochs and
+// deletes the others. One goroutine follows the metadata events in commit order and changes the partitions of a batch concurrently,
+// so that they share group commits. Because that waits for the disk, a second goroutine ends leaderships as soon as a newer leader
+// epoch is known.
+type Manager struct {
+	o     Options
+	store storage
+	node  *node
+	log   *slog.Logger
+
+	partitions struct {
+		sync.RWMutex
+		byID map[kafka.TopicPartition]*Partition
+		list []*Partition // the values of byID, never modified; nil after a change
+	}
+
+	mu struct {
+		sync.Mutex
+		applied metadata.Offset
+		waiting chan struct{}      // closed when applied moves; nil if no call waits
+		kicked  bool               // the loop has to run once more
+		idle    context.CancelFunc // ends the loop's wait for events; nil while it works
+		retry   []kafka.TopicPartition
+		timer   clock.Timer // of retry; nil while it is empty
+		closed  bool
+		// removing has the partitions whose files are being removed.
+		removing map[kafka.TopicPartition]struct{}
+	}
+	config     *config.Config // as of the last image; used only by the loop
+	audited    string         // the last request for an audit; used only by the loop
+	replicates bool           // there are streams
+	// reported has the configuration offset of each topic whose unknown keys were logged.
+	reported sync.Map
+
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	done sync.WaitGroup
+}
+
+const retryDelay = time.Second
+
+// NewManager returns a manager that does nothing before Start.
+func NewManager(o Options) *Manager { return newManager(o, onStore{o.Store}) }
+
+func newManager(o Options, s storage) *Manager {
+	if o.Concurrency == 0 {
+		o.Concurrency = 256
+	}
+	if o.Codecs == nil {
+		o.Codecs = new(record.Codecs)
+	}
+	if o.LagMax <= 0 {
+		o.LagMax = defaultLagMax
+	}
+	m := &Manager{o: o, store: s, log: o.Logger, config: o.Config}
+	m.partitions.byID = map[kafka.TopicPartition]*Partition{}
+	m.mu.applied = -1
+	m.mu.removing = map[kafka.TopicPartition]struct{}{}
+	m.ctx, m.stop = context.WithCancel(context.Background())
+	m.node = &node{
+		broker: o.Broker, codecs: o.Codecs, clock: o.Clock, log: o.Logger, metadata: o.Metadata, streams: noStreams{},
+		lease: o.Lease, brokerEpoch: o.BrokerEpoch, lagMax: o.LagMax, onDamage: o.DamageChanged, compare: o.Compare,
+		background: &background{ctx: m.ctx, workers: o.Concurrency, done: &m.done}, remote: o.Remote, applied: m.WaitApplied, again: m.applyAgain,
+	}
+	m.SetStreams(o.Streams)
+	return m
+}
+
+// SetStreams sets Options.Streams. Call it before Start.
+func (m *Manager) SetStreams(s Streams) {
+	if s != nil {
+		m.node.streams, m.replicates = s, true
+	}
+}
+
+// SetRemote sets Options.Remote. Call it before Start.
+func (m *Manager) SetRemote(r Remote) { m.node.remote = r }
+
+// Start starts to follow the metadata, beginning with the current image. WaitApplied returns when an image was applied.
+func (m *Manager) Start() {
+	cursor := m.o.Metadata.Subscribe("partitions", 0)
+	m.done.Add(1)
+	go func() {
+		defer m.done.Done()
+		defer cursor.Close()
+		m.follow(cursor)
+	}()
+	newest := m.o.Metadata.Subscribe("leaders", m.o.Metadata.Image().Offset())
+	m.done.Go(func() {
+		defer newest.Close()
+		m.depose(newest)
+	})
+	if m.replicates {
+		m.done.Go(m.reviewLoop)
+	}
+}
+
+// reviewLoop checks several times per LagMax which replicas are in sync.
+func (m *Manager) reviewLoop() {
+	t := m.o.Clock.NewTicker(min(max(m.o.LagMax/10, 10*time.Millisecond), time.Second))
+	defer t.Stop()
+	for {
+		select {
+		case <-t.C():
+		case <-m.ctx.Done():
+			return
+		}
+		m.review(false)
+	}
+}
+
+// review checks which replicas are in sync. Unless all is set, it skips partitions in which nothing has happened since the last time: most of a
+// node's partitions are idle.
+func (m *Manager) review(all bool) {
+	now := m.o.Clock.Now()
+	for _, p := range m.all() {
+		if all || !p.isSettled() {
+			p.look(now)
+		}
+		p.checkDamage(now)
+		p.checkAside()
+	}
+}
+
+// Close stops the manager. Waiting requests get NOT_LEADER_OR_FOLLOWER. Close the store afterwards.
+func (m *Manager) Close() {
+	m.mu.Lock()
+	m.mu.closed = true
+	if m.mu.timer != nil {
+		m.mu.timer.Stop()
+	}
+	m.mu.Unlock()
+	m.stop()
+	m.done.Wait()
+	for _, p := range m.all() {
+		p.leave(kafka.ErrNotLeaderOrFollower.With("broker %d is shutting down", m.o.Broker))
+	}
+}
+
+// Partition returns a partition of which this node has a replica. Otherwise the error is UNKNOWN_TOPIC_ID or
+// UNKNOWN_TOPIC_OR_PARTITION if the image does not have it, or NOT_LEADER_OR_FOLLOWER if another node does, or this one not yet.
+func (m *Manager) Partition(id kafka.TopicPartition) (*Partition, error) {
+	m.partitions.RLock()
+	p := m.partitions.byID[id]
+	m.partitions.RUnlock()
+	if p != nil {
+		return p, nil
+	}
+	switch topic := m.o.Metadata.Image().TopicByID(id.Topic); {
+	case topic == nil:
+		return nil, kafka.ErrUnknownTopicID
+	case topic.Partitions.At(id.Partition) == nil:
+		return nil, kafka.ErrUnknownTopicOrPartition
+	}
+	return nil, kafka.ErrNotLeaderOrFollower
+}
+
+// LeaseValid reports whether this node may serve as a leader without a quorum; see Options.Lease.
+func (m *Manager) LeaseValid() bool { return m.node.leased() }
+
+// Partitions returns all partitions of which this node has a replica, unsorted.
+func (m *Manager) Partitions() []*Partition { return slices.Clone(m.all()) }
+
+// all returns all partitions. The caller must not modify the result.
+func (m *Manager) all() []*Partition {
+	m.partitions.RLock()
+	list := m.partitions.list
+	m.partitions.RUnlock()
+	if list != nil {
+		return list
+	}
+	m.partitions.Lock()
+	defer m.partitions.Unlock()
+	if m.partitions.list == nil {
+		m.partitions.list = slices.AppendSeq(make([]*Partition, 0, len(m.partitions.byID)), maps.Values(m.partitions.byID))
+	}
+	return m.partitions.list
+}
+
+// WaitApplied returns once the image at the offset is applied: created partitions accept records, deleted ones do not. The error is
+// that of the context, or metadata.ErrClosed.
+func (m *Manager) WaitApplied(ctx context.Context, offset metadata.Offset) error {
+	m.mu.Lock()
+	if m.mu.applied >= offset {
+		m.mu.Unlock()
+		return nil
+	}
+	m.mu.Unlock()
+	if err := m.o.Metadata.WaitApplied(ctx, offset); err != nil {
+		return err
+	}
+	for {
+		m.mu.Lock()
+		if m.mu.applied >= offset {
+			m.mu.Unlock()
+			return nil
+		}
+		if m.mu.waiting == nil {
+			m.mu.waiting = make(chan struct{})
+		}
+		wait := m.mu.waiting
+		m.kickLocked() // metadata entries without events do not wake the cursor
+		m.mu.Unlock()
+		select {
+		case <-wait:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-m.ctx.Done():
+			return metadata.ErrClosed
+		}
+	}
+}
+
+func (m *Manager) kickLocked() {
+	m.mu.kicked = true
+	if m.mu.idle != nil {
+		m.mu.idle()
+	}
+}
+
+func (m *Manager) reached(offset metadata.Offset) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if offset <= m.mu.applied {
+		return
+	}
+	m.mu.applied = offset
+	if m.mu.waiting != nil {
+		close(m.mu.waiting)
+		m.mu.waiting = nil
+	}
+}

@@ -1,0 +1,337 @@
+package replica
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Partition is a partition of which this node has a replica. Its methods are safe for concurrent use.
+//
+// The state that changes with leadership is under mu, which is held only for assignments, never over I/O: the completion path of
+// the store's log (onDurable) must not wait.
+type Partition struct {
+	id     kafka.TopicPartition
+	topic  string
+	disk   disk
+	node   *node
+	config atomic.Pointer[config.Topic]
+	tier   atomic.Pointer[metadata.Tier] // as last applied; nil if there is none
+
+	// ordered is held over I/O. It orders changes of leadership and the changes that a leader requests of this replica's log. A leader's
+	// own appends do not take it: the store rejects those of an old epoch.
+	ordered clock.Slot
+	// streamed is true while there are sessions, so that appends have to be reported to the streams.
+	streamed atomic.Bool
+	damaged  atomic.Bool // the log has damaged or missing bytes; see setDamaged
+	// settled is the sum of log start and end at which a look found nothing to do until one of them moves, or one of the values below.
+	settled atomic.Int64
+	mirrors atomic.Bool // see Mirrors; from the next leader epoch on
+
+	expired atomic.Pointer[Expired] // nil for none
+	audit   atomic.Pointer[audit]   // nil before there is something; see audited
+
+	mu guarded
+}
+
+// guarded is the state of a Partition that changes with leadership. Unlock reports what changed under the mutex to the streams and
+// to the manager, which must not be called while it is held. So no caller can forget to report it.
+type guarded struct {
+	sync.Mutex
+	p *Partition
+
+	// What Unlock reports.
+	changed  bool // there are records or a log start to send, or the sessions ended
+	advanced bool // the high watermark of a led partition moved
+	refilled bool // the log again has all that it had before it was damaged
+
+	gone        error     // the error for all requests once this node no longer has the partition
+	leader      bool      // this node leads, and the start of leaderEpoch is durable
+	follower    bool      // this node follows leaderID in leaderEpoch
+	resigned    time.Time // the end of the last leadership of this node
+	resigning   bool      // an append failed: no further appends in this epoch
+	mirrored    bool      // in leaderEpoch the records come from another cluster; see mirror.go
+	leaderID    kafka.BrokerID
+	leaderEpoch kafka.LeaderEpoch
+	leadsSince  kafka.LeaderEpoch    // the first of the consecutive leader epochs in which this node leads
+	starting    chan struct{}        // closed once the next of these epochs has started; nil if none starts
+	deposed     kafka.LeaderEpoch    // the newest leader epoch in the metadata: older ones do not begin
+	meta        *metadata.Partition  // as last applied
+	epoch       kafka.PartitionEpoch // of meta
+	progress    progress
+	sessions    []*session // at most one for each follower
+	emptyStarts map[kafka.BrokerID]emptyStart
+	proposal    *proposal    // the one outstanding change of the in-sync set
+	notBefore   time.Time    // the earliest time of the next proposal
+	sentStart   kafka.Offset // the log start that was last reported to the streams
+	followed    followed
+	refill      refill
+	tierEnd     *tierEnd     // what continueTier waits for; nil if it does not
+	discards    kafka.Offset // from there on, this leader removes its records when its next epoch begins; NoOffset for none
+	// watermarkEpoch is the leader epoch in which the high watermark last moved.
+	watermarkEpoch kafka.LeaderEpoch
+	committed      waitQueue // waits for the high watermark
+	durable        waitQueue // waits for this node's disk
+	watchers       []chan<- struct{}
+	signalled      time.Time // when the watchers were last signalled, or would have been
+}
+
+// Unlock releases the mutex and reports what changed.
+func (m *guarded) Unlock() {
+	changed, advanced, refilled := m.changed, m.advanced, m.refilled
+	m.changed, m.advanced, m.refilled = false, false, false
+	m.Mutex.Unlock()
+	if !changed && !advanced && !refilled {
+		return
+	}
+	p := m.p
+	if refilled {
+		p.endDamage(true)
+	}
+	if changed && p.streamed.Load() {
+		p.node.streams.Changed(p)
+	}
+	if advanced && p.streamed.Load() {
+		p.node.streams.Watermark(p)
+	}
+}
+
+func newPartition(id kafka.TopicPartition, topic string, d disk, c config.Topic, n *node) *Partition {
+	p := &Partition{id: id, topic: topic, disk: d, node: n}
+	p.config.Store(n.configs.Of(c))
+	p.mu.p = p
+	p.mu.leaderID, p.mu.discards = kafka.NoLeader, kafka.NoOffset
+	p.settled.Store(unsettled)
+	p.mu.leaderEpoch, p.mu.deposed, p.mu.watermarkEpoch = kafka.NoLeaderEpoch, kafka.NoLeaderEpoch, kafka.NoLeaderEpoch
+	p.mu.progress.local = n.broker
+	p.mu.progress.lagMax = n.lagMax
+	p.mu.progress.minInsync = int(c.MinInsyncReplicas)
+	p.mu.progress.highWatermark = d.LogStart()
+	d.OnDurable(p.onDurable)
+	d.OnDamaged(p.onDamaged)
+	d.OnScrubbed(func(pace func(int64) error) { p.compare(n.background.ctx, pace) })
+	p.setDamaged(len(d.Damaged()) > 0)
+	return p
+}
+
+// ID returns the partition's topic ID and number.
+func (p *Partition) ID() kafka.TopicPartition { return p.id }
+
+// Topic returns the topic's name.
+func (p *Partition) Topic() string { return p.topic }
+
+// Config returns the topic's current configuration, which must not be modified.
+func (p *Partition) Config() *config.Topic { return p.config.Load() }
+
+// HighWatermark returns the offset below which records are committed, as far as this node knows.
+func (p *Partition) HighWatermark() kafka.Offset {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.progress.highWatermark
+}
+
+// KnownHighWatermark is HighWatermark. known is false after a start of this node, until it has found out which of its records are committed.
+func (p *Partition) KnownHighWatermark() (offset kafka.Offset, known bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	offset = p.mu.progress.highWatermark
+	return offset, p.mu.watermarkEpoch != kafka.NoLeaderEpoch || offset >= p.disk.LogEnd()
+}
+
+// lastStable returns the offset below which records are committed and their transactions decided (KIP-98).
+func (p *Partition) lastStable(highWatermark kafka.Offset) kafka.Offset {
+	if first := p.disk.FirstUnstable(); first != kafka.NoOffset {
+		return min(highWatermark, first)
+	}
+	return highWatermark
+}
+
+// Leader returns the leader and its epoch as last applied. led is true if this node leads and serves requests.
+func (p *Partition) Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.leaderID, p.mu.leaderEpoch, p.mu.leader
+}
+
+// clientLag is the time in which producers learn that this node no longer leads.
+const clientLag = 5 * time.Second
+
+// MayLead reports whether this node may have been elected without knowing it yet: it is in sync and has not led recently. If a producer sends
+// records here nevertheless, it probably knows the result of an election.
+func (p *Partition) MayLead() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.mu.leader && p.mu.progress.inISR(p.node.broker) && p.node.clock.Now().Sub(p.mu.resigned) > clientLag
+}
+
+// Snapshot returns the current offsets. It returns NOT_LEADER_OR_FOLLOWER if this node does not lead or its lease has expired, and
+// the errors of KIP-320 if epoch is neither NoLeaderEpoch nor the current one.
+func (p *Partition) Snapshot(epoch kafka.LeaderEpoch) (Snapshot, error) {
+	s, _, err := p.snapshot(epoch)
+	return s, err
+}
+
+// snapshot also returns the start offset of the leader epoch.
+func (p *Partition) snapshot(epoch kafka.LeaderEpoch) (Snapshot, kafka.Offset, error) {
+	p.mu.Lock()
+	err := p.checkLeaderLocked(epoch)
+	if err == nil && !p.node.leased() {
+		err = p.leaseError()
+	}
+	if err != nil {
+		p.mu.Unlock()
+		return Snapshot{}, 0, err
+	}
+	s := p.offsetsLocked()
+	epochStart := p.mu.progress.epochStart
+	p.mu.Unlock()
+	s.LastStable = p.lastStable(s.HighWatermark)
+	return s, epochStart, nil
+}
+
+// Bounds is Snapshot for a coordinator, which checks the lease itself where a commit does not prove that it leads. LastStable is
+// not set.
+func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.checkLeaderLocked(epoch); err != nil {
+		return Snapshot{}, err
+	}
+	return p.offsetsLocked(), nil
+}
+
+// offsetsLocked does not set LastStable, which may need the disk.
+func (p *Partition) offsetsLocked() Snapshot {
+	local := p.disk.LogStart() // first: see LogStart
+	return Snapshot{
+		LogStart:      logStart(p.tier.Load(), local),
+		LocalStart:    local,
+		HighWatermark: p.mu.progress.highWatermark,
+		LogEnd:        p.disk.LogEnd(),
+		LeaderEpoch:   p.mu.leaderEpoch,
+	}
+}
+
+func (p *Partition) leaseError() error {
+	return kafka.ErrNotLeaderOrFollower.With("the lease of broker %d has expired: %s-%d may have another leader",
+		p.node.broker, p.topic, p.id.Partition)
+}
+
+// checkLeaderLocked checks that this node leads in the client's epoch. It checks the epoch first, as Kafka does, because that error
+// shows whose metadata is older.
+func (p *Partition) checkLeaderLocked(epoch kafka.LeaderEpoch) error {
+	if err := p.checkEpochLocked(epoch); err != nil {
+		return err
+	}
+	if !p.mu.leader {
+		return kafka.ErrNotLeaderOrFollower
+	}
+	return nil
+}
+
+// checkEpochLocked compares the client's leader epoch with the current one.
+func (p *Partition) checkEpochLocked(epoch kafka.LeaderEpoch) error {
+	switch {
+	case p.mu.gone != nil:
+		return p.mu.gone
+	case epoch != kafka.NoLeaderEpoch && epoch < p.mu.leaderEpoch:
+		return kafka.ErrFencedLeaderEpoch
+	case epoch != kafka.NoLeaderEpoch && epoch > p.mu.leaderEpoch:
+		return kafka.ErrUnknownLeaderEpoch
+	}
+	return nil
+}
+
+// Watch signals w, without blocking, when a fetch might return something new: the high watermark, the last stable offset or the log
+// start moved, or leadership changed. Register first, then check, then wait.
+func (p *Partition) Watch(w chan<- struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.watchers = append(p.mu.watchers, w)
+}
+
+// Unwatch ends Watch.
+func (p *Partition) Unwatch(w chan<- struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, x := range p.mu.watchers {
+		if x == w {
+			last := len(p.mu.watchers) - 1
+			p.mu.watchers[i] = p.mu.watchers[last]
+			p.mu.watchers[last] = nil
+			p.mu.watchers = p.mu.watchers[:last]
+			return
+		}
+	}
+}
+
+func (p *Partition) signalLocked() {
+	p.mu.signalled = p.node.clock.Now()
+	for _, w := range p.mu.watchers {
+		select {
+		case w <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Quiet returns the time since the watchers were last signalled.
+func (p *Partition) Quiet() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.node.clock.Now().Sub(p.mu.signalled)
+}
+
+// onDurable is called by the store once per group commit, with the new durable end.
+func (p *Partition) onDurable(end kafka.Offset) {
+	p.mu.Lock()
+	p.mu.progress.durable(p.node.broker, end)
+	followed := p.mu.follower
+	switch {
+	case p.mu.leader:
+		p.mu.durable.reached(end)
+		p.advanceLocked()
+	case followed:
+		p.advanceFollowerLocked()
+		p.checkRefillLocked()
+	}
+	p.mu.Unlock()
+	if followed {
+		p.node.streams.Durable(p)
+	}
+}
+
+// advanceLocked moves the high watermark of a led partition as far as the in-sync replicas allow, and answers the requests that
+// wait for it.
+func (p *Partition) advanceLocked() {
+	if !p.mu.progress.advance() {
+		return
+	}
+	highWatermark := p.mu.progress.highWatermark
+	p.disk.SetHighWatermark(highWatermark)
+	p.mu.watermarkEpoch = p.mu.leaderEpoch
+	p.mu.committed.reached(highWatermark)
+	p.mu.advanced = true
+	p.signalLocked()
+}
+
+// describeLocked applies the replicas and the in-sync set of the metadata.
+func (p *Partition) describeLocked(m *metadata.Partition) {
+	p.mu.meta = m
+	p.mu.epoch = m.PartitionEpoch
+	p.mu.leaderID = m.Leader
+	p.mu.progress.follows = m.Leader != p.node.broker
+	p.settled.Store(unsettled)
+	p.tier.Store(m.Tier) // first: readers must know where the records are before the files are deleted
+	p.disk.SetTier(m.Tier.Range())
+	p.mu.progress.assign(m.Replicas, m.Reassignment.Adding(), m.ISR)
+	p.endRemovedSessionsLocked()
+	if pr := p.mu.proposal; pr != nil && m.PartitionEpoch > pr.command.Base {
+		p.mu.proposal, p.mu.progress.proposed = nil, nil // the change was made, or has become impossible
+	}
+}

@@ -1,0 +1,288 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
+)
+
+// Append appends as the leader, in the order of the calls, without waiting for the disk. On an error nothing was appended. The
+// error is a *kafka.Error, or a *record.BatchError that wraps one: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll, or the
+// fault of the batches.
+func (p *Partition) Append(r AppendRequest) (Appended, error) {
+	epoch, err := p.admit(r)
+	if err != nil {
+		if r.Origin == record.FromClient && errors.Is(err, kafka.ErrNotEnoughReplicas) {
+			p.NoteRefused(r.Batches)
+		}
+		return Appended{}, err
+	}
+	batches, valid, err := p.prepare(r)
+	if err != nil {
+		return Appended{}, err
+	}
+	res, err := p.write(&r, batches, epoch)
+	if errors.Is(err, log.ErrNotAtEnd) {
+		if epoch, err = p.readmit(r, epoch); err == nil {
+			res, err = p.write(&r, batches, epoch)
+		}
+	}
+	if err != nil {
+		return Appended{}, p.appendError(epoch, err)
+	}
+	if !res.Duplicate {
+		p.noteExpired(r.Client, &valid)
+	}
+	if r.Hold != nil {
+		r.Hold.add(p, len(batches))
+	} else if p.streamed.Load() { // before they are on this node's disk
+		p.node.streams.Appended(p, len(batches))
+	}
+	return Appended{
+		BaseOffset:  res.BaseOffset,
+		EndOffset:   res.EndOffset(),
+		LeaderEpoch: epoch,
+		AppendTime:  res.LogAppendTime,
+		LogStart:    p.LogStart(),
+		Duplicate:   res.Duplicate,
+	}, nil
+}
+
+func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEpoch) (store.Result, error) {
+	if r.Hold != nil {
+		return p.disk.AppendHeld(batches, epoch, r.Origin)
+	}
+	return p.disk.Append(batches, epoch, r.Origin)
+}
+
+// NoteRefused notes that the client has to send a batch again, so that its later ones do not overtake it; see log.Log.NoteRefused.
+func (p *Partition) NoteRefused(b record.Batch) {
+	if len(b) >= record.HeaderSize && b.Magic() == 2 && b.HasProducerID() {
+		p.disk.NoteRefused(b)
+	}
+}
+
+// admit checks whether this node may append, and returns the epoch. Leadership may end right afterwards: the store rejects appends
+// of an old epoch.
+func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.mu.gone != nil:
+		return 0, p.mu.gone
+	case !p.mu.leader, p.mu.resigning, r.LeaderEpoch != kafka.NoLeaderEpoch && r.LeaderEpoch != p.mu.leaderEpoch:
+		return 0, kafka.ErrNotLeaderOrFollower
+	case p.mu.mirrored:
+		return 0, p.mirrorError()
+	case r.Origin == record.FromClient && p.refusal() != nil:
+		return 0, p.refusal()
+	case r.Acks == AcksAll && p.mu.progress.underMinInsync():
+		return 0, kafka.ErrNotEnoughReplicas.With("%s-%d has %d replicas in sync and needs %d (min.insync.replicas)",
+			p.topic, p.id.Partition, p.mu.progress.settled(), p.mu.progress.effectiveMinInsync())
+	}
+	return p.mu.leaderEpoch, nil
+}
+
+// readmit returns the next leader epoch after the store has rejected an append of the given one, if this node leads in it, too.
+func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, error) {
+	p.mu.Lock()
+	starting := p.mu.starting
+	p.mu.Unlock()
+	if starting != nil {
+		<-starting // the disk syncs the start of the epoch
+	}
+	next, err := p.admit(r)
+	if err == nil && next == epoch {
+		err = kafka.ErrNotLeaderOrFollower
+	}
+	return next, err
+}
+
+// appendError handles an error of the store. An append that failed after its space was reserved ends leadership: the disk of
+// another replica may work, and no offset is assigned twice in an epoch.
+func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
+	if !errors.Is(err, store.ErrAppendFailed) {
+		return diskError(err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.leader && p.mu.leaderEpoch == epoch && !p.mu.resigning && len(p.mu.progress.committed) > 1 {
+		p.mu.resigning = true
+		p.node.background.add(p, jobResign)
+	}
+	return err
+}
+
+// resignLeadership requests another leader from the in-sync set.
+func (p *Partition) resignLeadership(ctx context.Context) {
+	p.mu.Lock()
+	c := metadata.SetPartitionLeader{Partition: p.id, Leader: kafka.NoLeader, Base: p.mu.epoch, Reason: fmt.Sprintf("append failed on broker %d", p.node.broker)}
+	epoch := p.mu.leaderEpoch
+	for _, b := range p.mu.progress.replicas {
+		if broker := p.node.registered(b); b != p.node.broker && slices.Contains(p.mu.progress.committed, b) && broker != nil && !broker.Fenced {
+			c.Leader = b
+			break
+		}
+	}
+	p.mu.Unlock()
+	err := error(kafka.ErrPreferredLeaderNotAvailable.With("no other in-sync replica is alive"))
+	if c.Leader != kafka.NoLeader {
+		ctx, cancel := context.WithTimeout(ctx, proposalTimeout)
+		defer cancel()
+		err = p.node.metadata.SetPartitionLeader(ctx, c)
+	}
+	if err == nil {
+		return
+	}
+	p.node.log.Error("cannot move leadership after a failed append; continuing as leader", "topic", p.topic, "partition", p.id.Partition, "error", err)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.leaderEpoch == epoch {
+		p.mu.resigning = false
+	}
+}
+
+// Wait waits until an append is acknowledged at the level acks: AcksLeader once it is on this node's disk, AcksAll once it is on the
+// disks of all in-sync replicas. It returns NOT_LEADER_OR_FOLLOWER if this node stops leading,
+// NOT_ENOUGH_REPLICAS_AFTER_APPEND if the in-sync set becomes too small for AcksAll, and REQUEST_TIMED_OUT at the deadline unless that
+// is zero. The records may become committed after each of them.
+func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline time.Time) error {
+	p.mu.Lock()
+	w, err := p.awaitLocked(acks, a, deadline, nil)
+	p.mu.Unlock()
+	if w == nil {
+		return p.Confirm(acks, err)
+	}
+	answered := false
+	select {
+	case err = <-w.done:
+		answered = true
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	p.mu.Lock()
+	queue := p.waitsLocked(acks)
+	if !answered && !queue.remove(w) {
+		err = <-w.done // answered in the meantime
+	}
+	queue.release(w)
+	p.mu.Unlock()
+	return p.Confirm(acks, err)
+}
+
+// Await is Wait without a goroutine. If waits is true, to receives the result, which has to be confirmed, unless Withdraw returns true.
+// Otherwise err is the confirmed result.
+func (p *Partition) Await(acks Acks, a Appended, deadline time.Time, to Acknowledged) (waits bool, err error) {
+	p.mu.Lock()
+	w, err := p.awaitLocked(acks, a, deadline, to)
+	p.mu.Unlock()
+	if w != nil {
+		return true, nil
+	}
+	return false, p.Confirm(acks, err)
+}
+
+// Withdraw ends an Await. It returns false if the result was delivered, or is about to be.
+func (p *Partition) Withdraw(acks Acks, to Acknowledged) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.waitsLocked(acks).withdraw(to)
+}
+
+// awaitLocked registers a waiter, or returns nil and the result if that is known.
+func (p *Partition) awaitLocked(acks Acks, a Appended, deadline time.Time, to Acknowledged) (*waiter, error) {
+	reached := p.mu.progress.highWatermark
+	if acks == AcksLeader {
+		reached = p.mu.progress.endOf(p.node.broker)
+	}
+	switch {
+	case acks == AcksNone:
+		return nil, nil
+	case p.mu.gone != nil:
+		return nil, p.mu.gone
+	case !p.ledSinceLocked(a.LeaderEpoch):
+		return nil, kafka.ErrNotLeaderOrFollower
+	case reached >= a.EndOffset:
+		return nil, nil
+	case acks == AcksAll && p.mu.progress.underMinInsync():
+		return nil, p.notEnoughLocked()
+	}
+	queue := p.waitsLocked(acks)
+	w := queue.add(a.EndOffset)
+	w.to = to
+	if !deadline.IsZero() {
+		p.armLocked(queue, w, deadline)
+	}
+	return w, nil
+}
+
+func (p *Partition) waitsLocked(acks Acks) *waitQueue {
+	if acks == AcksLeader {
+		return &p.mu.durable
+	}
+	return &p.mu.committed
+}
+
+// ledSinceLocked reports whether this node leads and has led in all epochs since the given one, so that its log has all records of these epochs.
+func (p *Partition) ledSinceLocked(epoch kafka.LeaderEpoch) bool {
+	return p.mu.leader && epoch >= p.mu.leadsSince && epoch <= p.mu.leaderEpoch
+}
+
+// Confirm returns the result of a wait for acks. It checks the lease again for acks=1: if it has expired, another leader may exist that does
+// not have the records. Committed records do not need it.
+func (p *Partition) Confirm(acks Acks, err error) error {
+	if err == nil && acks == AcksLeader && !p.node.leased() {
+		return p.leaseError()
+	}
+	return err
+}
+
+// failUnderMinInsyncLocked ends the waits for acks=all if the in-sync set is too small. The records may still become committed;
+// their producers retry.
+func (p *Partition) failUnderMinInsyncLocked() {
+	if p.mu.committed.len() > 0 && p.mu.progress.underMinInsync() {
+		p.mu.committed.fail(p.notEnoughLocked())
+	}
+}
+
+func (p *Partition) notEnoughLocked() error {
+	return kafka.ErrNotEnoughReplicasAfterAppend.With("%s-%d has %d replicas in sync and needs %d (min.insync.replicas)",
+		p.topic, p.id.Partition, p.mu.progress.settled(), p.mu.progress.effectiveMinInsync())
+}
+
+// armLocked makes the waiter's timer fire no later than the deadline.
+func (p *Partition) armLocked(queue *waitQueue, w *waiter, deadline time.Time) {
+	w.deadline = deadline
+	if !w.firing.IsZero() && !w.firing.After(deadline) {
+		return
+	}
+	w.firing = deadline
+	left := deadline.Sub(p.node.clock.Now())
+	if w.timer == nil {
+		w.timer = p.node.clock.AfterFunc(left, func() { p.expire(queue, w) })
+	} else {
+		w.timer.Reset(left)
+	}
+}
+
+// expire is called by a waiter's timer. The waiter may have been reused with a later deadline.
+func (p *Partition) expire(queue *waitQueue, w *waiter) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w.firing = time.Time{}
+	switch {
+	case w.deadline.IsZero():
+	case p.node.clock.Now().Before(w.deadline):
+		p.armLocked(queue, w, w.deadline)
+	case queue.remove(w):
+		queue.deliver(w, kafka.ErrRequestTimedOut)
+	}
+}

@@ -1,0 +1,268 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
+)
+
+// Fetch reads as the leader or, if the request allows it, as a follower. It does not wait. The caller releases the result's
+// Records. Between the high watermark and the log end the result is empty. Errors are NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH,
+// UNKNOWN_LEADER_EPOCH, KAFKA_STORAGE_ERROR and OFFSET_OUT_OF_RANGE; OFFSET_NOT_AVAILABLE if another replica may have the offset:
+// above a follower's log end (KIP-392), or if this node does not know yet that the offset is in the bucket.
+func (p *Partition) Fetch(r FetchRequest) (FetchResult, error) {
+	for {
+		res, err := p.fetch(r)
+		if errors.Is(err, kafka.ErrOffsetOutOfRange) && r.From >= p.LogStart() && r.From < p.disk.LogStart() {
+			continue // the files were deleted meanwhile: the records are in the bucket
+		}
+		return res, err
+	}
+}
+
+func (p *Partition) fetch(r FetchRequest) (FetchResult, error) {
+	s, led, err := p.readable(r)
+	if err != nil {
+		return FetchResult{}, err
+	}
+	res := FetchResult{Snapshot: s, Next: r.From}
+	if r.LastFetchedEpoch != kafka.NoLeaderEpoch {
+		if res.Diverging, err = p.diverging(r, s); err != nil || res.Diverging != nil {
+			return res, err
+		}
+	}
+	if r.From > s.LogEnd && !led {
+		return FetchResult{}, kafka.ErrOffsetNotAvailable.With("replica of %s-%d on follower %d ends at offset %d, requested %d",
+			p.topic, p.id.Partition, p.node.broker, s.LogEnd, r.From)
+	}
+	if r.From < s.LogStart || r.From > s.LogEnd {
+		return FetchResult{}, kafka.ErrOffsetOutOfRange.With("%s-%d has offsets %d to %d, requested %d",
+			p.topic, p.id.Partition, s.LogStart, s.LogEnd, r.From)
+	}
+	limit := s.HighWatermark
+	switch r.Isolation {
+	case ReadCommitted:
+		limit = s.LastStable
+	case ReadToEnd:
+		return p.fetchCopy(r, res)
+	}
+	if r.From >= limit || r.MaxBytes <= 0 && !r.MinOneBatch {
+		res.Full = r.From < limit
+		return res, nil
+	}
+	if r.From < s.LocalStart {
+		return p.fetchRemote(r, res, limit)
+	}
+	local, err := p.fetchSlice(r, res, limit)
+	if errors.Is(err, kafka.ErrCorruptMessage) { // the bucket may have an intact copy
+		if remote, failed := p.fetchRemote(r, res, limit); failed == nil {
+			return remote, nil
+		}
+	}
+	return local, err
+}
+
+// fetchSlice reads below the high watermark. The records and the aborted transactions must be of the same state of the log:
+// compaction and retention remove an abort marker together with the records that it aborts, so a mismatch would make a consumer
+// skip too much or too little.
+func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offset) (FetchResult, error) {
+	l, err := p.disk.Log()
+	if err != nil {
+		return FetchResult{}, err
+	}
+	for {
+		slice, err := p.disk.Read(r.From, r.MaxBytes, limit, r.MinOneBatch)
+		if err != nil {
+			p.scrubIfCorrupt(err)
+			return FetchResult{}, err
+		}
+		res.Records, res.Next = Records{slice: slice}, slice.Next
+		if slice.Crowded() {
+			if err := res.Records.copy(); err != nil {
+				return FetchResult{}, err
+			}
+		}
+		res.Full, res.More = slice.Full, !slice.Full && slice.Length > 0 && slice.Next < limit
+		if r.Isolation != ReadCommitted || slice.Length == 0 {
+			return res, nil
+		}
+		res.Aborted, err = l.AbortedTransactions(r.From, slice.Next)
+		slices.SortFunc(res.Aborted, func(a, b log.AbortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+		same := l.Swaps() == slice.Swaps
+		if err == nil && same {
+			return res, nil
+		}
+		res.Records.Release()
+		if same {
+			return FetchResult{}, err
+		}
+	}
+}
+
+// readable returns the offsets that the request may see: those of a leader or of a follower.
+func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
+	p.mu.Lock()
+	follows := p.mu.follower && r.AnyReplica
+	if !follows {
+		if err = p.checkLeaderLocked(r.LeaderEpoch); err == nil && r.Isolation != ReadToEnd && !p.node.leased() {
+			err = p.leaseError()
+		}
+	} else {
+		err = p.checkEpochLocked(r.LeaderEpoch)
+	}
+	if err == nil {
+		s = p.offsetsLocked()
+	}
+	p.mu.Unlock()
+	if err == nil {
+		s.LastStable = p.lastStable(s.HighWatermark)
+	}
+	return s, !follows, err
+}
+
+// fetchCopy copies the records, because those above the high watermark may be truncated while a reader uses them.
+func (p *Partition) fetchCopy(r FetchRequest, res FetchResult) (FetchResult, error) {
+	if r.From >= res.LogEnd {
+		return res, nil
+	}
+	l, err := p.disk.Log()
+	if err != nil {
+		return FetchResult{}, err
+	}
+	buf, next, err := l.ReadCopy(nil, r.From, r.MaxBytes, res.LogEnd, r.MinOneBatch)
+	if err != nil {
+		p.scrubIfCorrupt(err)
+		return FetchResult{}, err
+	}
+	res.Records, res.Next = CopiedRecords(buf), next
+	return res, nil
+}
+
+// diverging returns where the client's log and this one diverge, or nil if this log has the record before r.From (KIP-320,
+// KIP-595). Below the local start, where it would have to wait for the bucket, records are committed and cannot diverge.
+func (p *Partition) diverging(r FetchRequest, s Snapshot) (*kafka.EpochOffset, error) {
+	l, err := p.disk.Log()
+	if err != nil {
+		return nil, err
+	}
+	if p.remoteEpoch(l, s, r.LastFetchedEpoch) {
+		return nil, nil
+	}
+	end := endOffsetForEpoch(l, s, r.LastFetchedEpoch)
+	if end.Offset == kafka.NoOffset || end.Epoch == kafka.NoLeaderEpoch {
+		return nil, kafka.ErrOffsetOutOfRange.With("%s-%d has no leader epoch %d", p.topic, p.id.Partition, r.LastFetchedEpoch)
+	}
+	if r.From < s.LogStart {
+		return nil, kafka.ErrOffsetOutOfRange
+	}
+	if end.Epoch < r.LastFetchedEpoch || end.Offset < r.From {
+		return &end, nil
+	}
+	return nil, nil
+}
+
+// FetchResult is the result of a fetch.
+type FetchResult struct {
+	Snapshot
+	Records   Records
+	Full      bool                     // MaxBytes ended the read before the limit
+	More      bool                     // the next fetch will return more: it is in another segment
+	Next      kafka.Offset             // the offset to continue from; it passes over records that compaction removed
+	Aborted   []log.AbortedTransaction // with ReadCommitted: those that overlap Records, by first offset
+	Pending   bool                     // the records are being downloaded from the bucket
+	Diverging *kafka.EpochOffset       // set if the client has to truncate to it; then there are no Records
+}
+
+// Records are whole record batches: a range of a file, which is kept until Release, or a copy. The first batch may start below the
+// requested offset.
+type Records struct {
+	slice  log.Slice
+	file   io.Closer // releases what is neither a segment nor a copy; nil otherwise
+	copied []byte
+}
+
+// Len returns the size in bytes.
+func (r *Records) Len() int { return int(r.slice.Length) + len(r.copied) }
+
+// File returns the range of the file; length is 0 for a copy.
+func (r *Records) File() (file vfs.File, position, length int64) {
+	return r.slice.File, r.slice.Position, r.slice.Length
+}
+
+// AppendTo reads the records and appends them to dst.
+func (r *Records) AppendTo(dst []byte) ([]byte, error) {
+	dst = append(dst, r.copied...)
+	if r.slice.Length == 0 {
+		return dst, nil
+	}
+	n := len(dst)
+	dst = slices.Grow(dst, int(r.slice.Length))[:n+int(r.slice.Length)]
+	if got, err := r.slice.File.ReadAt(dst[n:], r.slice.Position); got < len(dst)-n {
+		if err == nil || err == io.EOF {
+			err = io.ErrUnexpectedEOF
+		}
+		return dst[:n], err
+	}
+	return dst, nil
+}
+
+// copy reads the records into memory and releases the file.
+func (r *Records) copy() error {
+	b, err := r.AppendTo(make([]byte, 0, r.slice.Length))
+	r.Release()
+	r.copied = b
+	return err
+}
+
+// Release releases the file. It may be called again.
+func (r *Records) Release() {
+	if r.slice.Length > 0 {
+		r.slice.Release()
+	}
+	if r.file != nil {
+		_ = r.file.Close() // it is only read
+	}
+	*r = Records{}
+}
+
+// FileRecords returns records in a file other than a segment. Release closes closer.
+func FileRecords(file vfs.File, position, length int64, closer io.Closer) Records {
+	return Records{slice: log.Slice{File: file, Position: position, Length: length}, file: closer}
+}
+
+// HeldRecords returns records in memory that closer releases.
+func HeldRecords(b []byte, closer io.Closer) Records { return Records{copied: b, file: closer} }
+
+// Bytes returns records that are in memory; nil for a range of a file. They are valid until Release.
+func (r *Records) Bytes() []byte { return r.copied }
+
+// CopiedRecords returns records in memory. It takes ownership of b.
+func CopiedRecords(b []byte) Records { return Records{copied: b} }
+
+// ReadReplica is a replica that a consumer may read from instead of the leader (KIP-392).
+type ReadReplica struct {
+	Broker kafka.BrokerID
+	LogEnd kafka.Offset // the known durable end
+}
+
+// ReadReplicas appends the other in-sync replicas that have the offset. It appends none if this node does not lead. A replica that
+// is not in sync is left out, because its consumers would lag, too.
+func (p *Partition) ReadReplicas(dst []ReadReplica, from kafka.Offset) []ReadReplica {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.mu.leader || from < p.LogStart() {
+		return dst
+	}
+	for _, id := range p.mu.progress.committed {
+		end, s := p.mu.progress.endOf(id), p.sessionLocked(id)
+		if id != p.node.broker && end >= from && (s == nil || from >= logStart(p.tier.Load(), s.logStart)) {
+			dst = append(dst, ReadReplica{id, end})
+		}
+	}
+	return dst
+}

@@ -1,0 +1,180 @@
+package replica
+
+import (
+	"context"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
+)
+
+// Special timestamps of ListOffsets.
+const (
+	TimestampLatest                int64 = -1
+	TimestampEarliest              int64 = -2
+	TimestampMax                   int64 = -3 // the record with the largest timestamp (KIP-734)
+	TimestampEarliestLocal         int64 = -4 // KIP-405
+	TimestampLatestTiered          int64 = -5 // KIP-1005
+	TimestampEarliestPendingUpload int64 = -6 // KIP-1023
+)
+
+// nothingFound is the result of an unsuccessful search.
+var nothingFound = kafka.TimestampOffset{Timestamp: -1, Offset: kafka.NoOffset, LeaderEpoch: kafka.NoLeaderEpoch}
+
+// OffsetForTimestamp answers ListOffsets for one partition: the first record with at least this timestamp, or the offset that a
+// special timestamp stands for. It finds only what the isolation shows. After an election it returns OFFSET_NOT_AVAILABLE until the
+// high watermark has reached the start of the epoch (KIP-207), except with ReadToEnd. A search by time may wait for the bucket.
+func (p *Partition) OffsetForTimestamp(ctx context.Context, timestamp int64, isolation Isolation, epoch kafka.LeaderEpoch) (kafka.TimestampOffset, error) {
+	s, epochStart, err := p.snapshot(epoch)
+	if err != nil {
+		return nothingFound, err
+	}
+	limit := s.HighWatermark
+	switch isolation {
+	case ReadCommitted:
+		limit = s.LastStable
+	case ReadToEnd:
+		limit = s.LogEnd
+	}
+	var lagging error
+	if isolation != ReadToEnd && epochStart > s.HighWatermark {
+		lagging = kafka.ErrOffsetNotAvailable.With("%s-%d: high watermark %d is below the start %d of leader epoch %d",
+			p.topic, p.id.Partition, s.HighWatermark, epochStart, s.LeaderEpoch)
+	}
+	switch timestamp {
+	case TimestampLatest:
+		if lagging != nil {
+			return nothingFound, lagging
+		}
+		return kafka.TimestampOffset{Timestamp: -1, Offset: limit, LeaderEpoch: s.LeaderEpoch}, nil
+	case TimestampEarliest:
+		return p.describeOffset(ctx, s, s.LogStart)
+	case TimestampEarliestLocal:
+		return p.describeOffset(ctx, s, s.LocalStart)
+	case TimestampLatestTiered:
+		if t := p.tier.Load(); p.tiered() && t != nil && t.End > 0 {
+			return p.describeOffset(ctx, s, t.End-1)
+		}
+		return nothingFound, nil
+	case TimestampEarliestPendingUpload:
+		if !p.tiered() {
+			return nothingFound, nil
+		}
+		return p.describeOffset(ctx, s, max(remoteEnd(p.tier.Load()), s.LogStart))
+	case TimestampMax:
+		return p.searchLatest(ctx, s, limit, lagging)
+	}
+	return p.searchTimestamp(ctx, s, timestamp, limit, lagging)
+}
+
+// describeOffset returns an offset with its leader epoch, or with NoLeaderEpoch if the bucket has to be asked and does not answer soon.
+func (p *Partition) describeOffset(ctx context.Context, s Snapshot, offset kafka.Offset) (kafka.TimestampOffset, error) {
+	l, err := p.disk.Log()
+	if err != nil {
+		return nothingFound, err
+	}
+	found := kafka.TimestampOffset{Timestamp: -1, Offset: offset, LeaderEpoch: l.EpochForOffset(offset)}
+	if found.LeaderEpoch != kafka.NoLeaderEpoch || offset >= s.LocalStart {
+		return found, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, epochWait)
+	defer cancel()
+	if remote, err := p.node.remoteFor(p); err == nil {
+		if epoch, err := remote.EpochAt(ctx, RemoteLog{p.id, p.tier.Load()}, offset); err == nil {
+			found.LeaderEpoch = epoch
+		}
+	}
+	return found, nil
+}
+
+// epochWait is how long an answer that can do without a leader epoch waits for it.
+const epochWait = 500 * time.Millisecond
+
+// tiered reports whether the partition has records in the bucket, or will have.
+func (p *Partition) tiered() bool { return p.Config().RemoteStorage || !p.tier.Load().Empty() }
+
+// searchLatest finds the record with the largest timestamp. Like Kafka, it looks only in the files, unless they have no records.
+func (p *Partition) searchLatest(ctx context.Context, s Snapshot, limit kafka.Offset, lagging error) (kafka.TimestampOffset, error) {
+	l, err := p.disk.Log()
+	if err != nil {
+		return nothingFound, err
+	}
+	found, ok, err := l.MaxTimestamp()
+	if err == nil && !ok && s.LogStart < s.LocalStart {
+		var remote Remote
+		if remote, err = p.node.remoteFor(p); err == nil {
+			found, ok, err = remote.OffsetForTimestamp(ctx, RemoteLog{p.id, p.tier.Load()}, TimestampMax, s.LogStart, s.LocalStart)
+		}
+	}
+	return choose(found, ok, err, limit, lagging)
+}
+
+// choose returns the result of a search, of which clients see only what is below limit.
+func choose(found kafka.TimestampOffset, ok bool, err error, limit kafka.Offset, lagging error) (kafka.TimestampOffset, error) {
+	switch {
+	case err != nil:
+		return nothingFound, err
+	case !ok, found.Offset >= limit:
+		return nothingFound, lagging
+	}
+	return found, nil
+}
+
+// searchTimestamp searches the bucket, then the files.
+func (p *Partition) searchTimestamp(ctx context.Context, s Snapshot, timestamp int64, limit kafka.Offset, lagging error) (kafka.TimestampOffset, error) {
+	for from, to := s.LogStart, s.LocalStart; from < to; {
+		remote, err := p.node.remoteFor(p)
+		if err != nil {
+			return nothingFound, err
+		}
+		found, ok, err := remote.OffsetForTimestamp(ctx, RemoteLog{p.id, p.tier.Load()}, timestamp, from, to)
+		if err != nil || ok {
+			return found, err
+		}
+		from, to = max(to, p.LogStart()), p.disk.LogStart() // files may have been deleted meanwhile: their records are in the bucket
+	}
+	l, err := p.disk.Log()
+	if err != nil {
+		return nothingFound, err
+	}
+	found, ok, err := l.OffsetForTimestamp(timestamp, p.disk.LogEnd())
+	return choose(found, ok, err, limit, lagging)
+}
+
+// EndOffsetForEpoch returns the end of the largest leader epoch that is not above asked (KIP-101, KIP-279), or NoLeaderEpoch and
+// NoOffset if there is none. It may wait for the bucket.
+func (p *Partition) EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error) {
+	s, err := p.Snapshot(current)
+	if err != nil {
+		return kafka.EpochOffset{}, err
+	}
+	l, err := p.disk.Log()
+	if err != nil {
+		return kafka.EpochOffset{}, err
+	}
+	if p.remoteEpoch(l, s, asked) {
+		all, err := p.remoteEpochs(ctx, s, l.EpochsIn(0, s.LogEnd+1))
+		if err != nil {
+			return kafka.EpochOffset{}, err
+		}
+		return log.EndOfEpoch(all, asked, s.LogStart, s.LogEnd), nil
+	}
+	return endOffsetForEpoch(l, s, asked), nil
+}
+
+func endOffsetForEpoch(l store.Reader, s Snapshot, asked kafka.LeaderEpoch) kafka.EpochOffset {
+	if asked == s.LeaderEpoch { // the current epoch has not ended
+		return kafka.EpochOffset{Epoch: asked, Offset: s.LogEnd}
+	}
+	return l.EndOffsetForEpoch(asked)
+}
+
+// remoteEpoch reports whether only the bucket can say where an epoch ends.
+func (p *Partition) remoteEpoch(l store.Reader, s Snapshot, epoch kafka.LeaderEpoch) bool {
+	if s.LogStart >= s.LocalStart || epoch == kafka.NoLeaderEpoch || epoch == s.LeaderEpoch {
+		return false
+	}
+	first := l.EpochForOffset(s.LocalStart)
+	return first == kafka.NoLeaderEpoch || epoch < first
+}

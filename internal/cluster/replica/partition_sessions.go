@@ -1,0 +1,287 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// session implements Session. It ends with the next Follow of the same broker, with the leader epoch, or by Close.
+type session struct {
+	p           *Partition
+	follower    kafka.BrokerID
+	brokerEpoch kafka.BrokerEpoch
+	epoch       kafka.LeaderEpoch
+	logStart    kafka.Offset // the follower's; guarded by Partition.mu
+	deletes     kafka.Offset // the follower has missed no deletion below this offset; see gaps.go
+}
+
+// Follow decides how a follower continues from its log end. Earlier acknowledgements and the earlier session of the follower no longer
+// count. It may open files.
+func (p *Partition) Follow(r FollowRequest) FollowDecision {
+	p.mu.Lock()
+	d, ok := p.admitFollowerLocked(r)
+	if !ok {
+		p.mu.Unlock()
+		return d
+	}
+	p.endSessionLocked(r.Follower)
+	p.mu.progress.reset(r.Follower, kafka.NoOffset)
+	member := slices.Contains(p.mu.progress.committed, r.Follower)
+	p.mu.Unlock()
+
+	if p.endsWith(r) {
+		d.Action, d.From = FollowStream, r.LogEnd
+		return p.openSession(r, d, r.LogEnd)
+	}
+	l, err := p.disk.Log()
+	if err != nil {
+		return d.refuse(err)
+	}
+	found := l.EndOffsetForEpoch(r.LastEpoch)
+	same := member || l.EpochForOffset(r.LogEnd-1) == r.LastEpoch
+	d.Action = compareLogs(r, p.disk.LogStart(), p.disk.LogEnd(), found, same)
+	deletes := l.DeletesRemovedBelow()
+	if d.Action == FollowStream && !member && p.missedDeletes(r, deletes) {
+		d.Action = FollowReset
+	}
+	switch d.Action {
+	case FollowStream:
+		d.From = r.LogEnd
+		return p.openSession(r, d, deletes)
+	case FollowTruncate:
+		d.Truncate = found
+	case FollowReset:
+		if member {
+			return d.refuse(kafka.ErrInvalidRequest.With("broker %d must leave the in-sync set of %s-%d before its log is reset: "+
+				"the log ends at %d, the leader's starts at %d", r.Follower, p.topic, p.id.Partition, r.LogEnd, p.disk.LogStart()))
+		}
+		if d.Reset, err = l.ResetState(); err != nil {
+			return d.refuse(err)
+		}
+	case FollowRefuse:
+		d.Err = kafka.ErrUnknownLeaderEpoch.With("broker %d has records of leader epoch %d in %s-%d, which the leader in epoch %d does not have",
+			r.Follower, r.LastEpoch, p.topic, p.id.Partition, r.LeaderEpoch)
+	}
+	return d
+}
+
+// endsWith reports whether the follower's log has the same end and last record, and so the same records and deletions. That is nearly always
+// so when a node starts, and shows without opening the log: a node leads thousands of partitions that nobody uses.
+func (p *Partition) endsWith(r FollowRequest) bool {
+	switch {
+	case r.LogEnd != p.disk.LogEnd():
+		return false
+	case r.LastEpoch == kafka.NoLeaderEpoch: // both have no records
+		return r.LogEnd == p.disk.LogStart()
+	}
+	return r.LastEpoch == p.disk.LastRecordEpoch() && r.LogEnd == p.disk.LogEnd()
+}
+
+func (d FollowDecision) refuse(err error) FollowDecision {
+	d.Action, d.Err = FollowRefuse, err
+	return d
+}
+
+// admitFollowerLocked decides what does not depend on the logs. ok means that the logs have to be compared.
+func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok bool) {
+	d.LeaderEpoch = p.mu.leaderEpoch
+	switch {
+	case p.mu.gone != nil:
+		return d.refuse(p.mu.gone), false
+	case r.LeaderEpoch > p.mu.leaderEpoch, r.LeaderEpoch == p.mu.leaderEpoch && p.mu.leaderID == p.node.broker && !p.mu.leader:
+		d.Action = FollowPark
+		return d, false
+	case r.LeaderEpoch < p.mu.leaderEpoch:
+		return d.refuse(kafka.ErrFencedLeaderEpoch.With("broker %d follows %s-%d in leader epoch %d; the current one is %d",
+			r.Follower, p.topic, p.id.Partition, r.LeaderEpoch, p.mu.leaderEpoch)), false
+	case !p.mu.leader:
+		return d.refuse(kafka.ErrNotLeaderOrFollower.With("broker %d does not lead %s-%d", p.node.broker, p.topic, p.id.Partition)), false
+	case p.mu.progress.replica(r.Follower) == nil || r.Follower == p.node.broker:
+		d.Action = FollowPark // the assignment has not arrived here yet
+		return d, false
+	}
+	if b := p.node.registered(r.Follower); b != nil && r.BrokerEpoch < b.Epoch {
+		return d.refuse(kafka.ErrStaleBrokerEpoch.With("broker %d follows with broker epoch %d; the current one is %d",
+			r.Follower, r.BrokerEpoch, b.Epoch)), false
+	}
+	return d, true
+}
+
+// compareLogs decides whether a follower's log is a prefix of the leader's. found is the leader's end of the largest epoch that is not
+// above the follower's last one. Two logs that have a record of the same epoch at the same offset are equal up to it, so the follower's
+// log is a prefix if the leader has its last record. same says that the epochs at that offset agree, or that the follower is in sync, so
+// that its records are committed: if the leader's log starts right after the record, the leader may no longer know its epoch.
+func compareLogs(r FollowRequest, logStart, logEnd kafka.Offset, found kafka.EpochOffset, same bool) FollowAction {
+	switch {
+	case r.LogEnd < logStart:
+		return FollowReset
+	case r.LastEpoch == kafka.NoLeaderEpoch && r.LogEnd > logEnd:
+		return FollowReset
+	case r.LastEpoch == kafka.NoLeaderEpoch: // no records, so none that differ
+		return FollowStream
+	case found.Epoch == kafka.NoLeaderEpoch:
+		return FollowRefuse
+	case found.Epoch != r.LastEpoch || found.Offset < r.LogEnd:
+		return FollowTruncate
+	case !same:
+		return FollowReset
+	}
+	return FollowStream
+}
+
+func (p *Partition) openSession(r FollowRequest, d FollowDecision, deletes kafka.Offset) FollowDecision {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	again, ok := p.admitFollowerLocked(r)
+	if !ok {
+		return again
+	}
+	p.endSessionLocked(r.Follower)
+	s := &session{p: p, follower: r.Follower, brokerEpoch: r.BrokerEpoch, epoch: p.mu.leaderEpoch, logStart: kafka.NoOffset}
+	s.deletes = p.startFollowerLocked(r, deletes)
+	p.mu.sessions = append(p.mu.sessions, s)
+	p.mu.progress.streams(r.Follower, true, p.node.clock.Now())
+	p.settled.Store(unsettled)
+	p.streamed.Store(true)
+	d.Session = s
+	return d
+}
+
+func (p *Partition) endSessionLocked(b kafka.BrokerID) {
+	p.mu.sessions = slices.DeleteFunc(p.mu.sessions, func(s *session) bool { return s.follower == b })
+	p.mu.progress.streams(b, false, p.node.clock.Now())
+	p.settled.Store(unsettled)
+}
+
+// endRemovedSessionsLocked ends the sessions of brokers that have no replica any more. If one gets a replica again before it has seen
+// that, it has to follow again: its progress is forgotten, and without new records it would not acknowledge anything.
+func (p *Partition) endRemovedSessionsLocked() {
+	n := len(p.mu.sessions)
+	p.mu.sessions = slices.DeleteFunc(p.mu.sessions, func(s *session) bool { return p.mu.progress.replica(s.follower) == nil })
+	p.mu.changed = p.mu.changed || len(p.mu.sessions) < n
+}
+
+func (p *Partition) sessionLocked(b kafka.BrokerID) *session {
+	for _, s := range p.mu.sessions {
+		if s.follower == b {
+			return s
+		}
+	}
+	return nil
+}
+
+func (s *session) Close() {
+	p := s.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.sessionLocked(s.follower) == s {
+		p.endSessionLocked(s.follower)
+	}
+}
+
+func (s *session) InSync() bool {
+	s.p.mu.Lock()
+	defer s.p.mu.Unlock()
+	return s.p.mu.progress.inMaximalISR(s.follower)
+}
+
+func (s *session) Acked(durable, logStart kafka.Offset) error {
+	p := s.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.sessionLocked(s.follower) != s {
+		return nil
+	}
+	if end := p.disk.LogEnd(); durable > end {
+		return kafka.ErrInvalidRequest.With("broker %d acknowledges %s-%d up to offset %d; the leader's log ends at %d",
+			s.follower, p.topic, p.id.Partition, durable, end)
+	}
+	if logStart > s.logStart {
+		s.logStart = logStart
+		p.signalLocked() // DeleteRecords may wait for it
+	}
+	p.mu.progress.durable(s.follower, durable)
+	p.advanceLocked()
+	if !p.mu.progress.inMaximalISR(s.follower) {
+		p.reviewLocked()
+	}
+	return nil
+}
+
+func (s *session) Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRead, error) {
+	p := s.p
+	r, err := s.offsets()
+	r.Records, r.Next = dst, from
+	if err != nil || from >= r.LogEnd {
+		return r, err
+	}
+	l, err := p.disk.Log()
+	if err != nil {
+		return r, err
+	}
+	n := len(dst)
+	var next kafka.Offset
+	if r.Records, next, err = l.ReadCopy(dst, from, maxBytes, r.LogEnd, true); err != nil {
+		p.scrubIfCorrupt(err)
+		return r, err
+	}
+	if r.Next, r.Gaps, err = endOfBatches(r.Records[n:], from); err != nil {
+		p.node.background.add(p, jobScrub)
+		return r, err
+	}
+	if len(r.Records) == n {
+		r.Next, r.Gaps = next, next > from
+	}
+	if r.Gaps {
+		if err = p.proveGaps(l, &r, from); err != nil {
+			return r, err
+		}
+	}
+	r.Deletes = l.DeletesRemovedBelow()
+	if err = s.checkDeletes(r.Deletes, from); err != nil {
+		return r, err
+	}
+	r.Gaps = r.Gaps || from < r.Deletes && r.Next > from
+	_, err = s.offsets() // while the epoch lasts the leader truncates nothing, so the records read belong to it
+	return r, err
+}
+
+func (p *Partition) scrubIfCorrupt(err error) {
+	if errors.Is(err, kafka.ErrCorruptMessage) && !p.damaged.Load() {
+		p.node.background.add(p, jobScrub)
+	}
+}
+
+// offsets returns a FollowerRead with the leader's current offsets, or an error if the session has ended.
+func (s *session) offsets() (FollowerRead, error) {
+	p := s.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.sessionLocked(s.follower) != s {
+		return FollowerRead{}, kafka.ErrNotLeaderOrFollower.With("the replication session of broker %d for %s-%d in leader epoch %d has ended",
+			s.follower, p.topic, p.id.Partition, s.epoch)
+	}
+	o := p.offsetsLocked()
+	return FollowerRead{HighWatermark: o.HighWatermark, LogStart: o.LocalStart, LogEnd: o.LogEnd}, nil
+}
+
+// endOfBatches verifies whole batches against their checksums. It returns the offset after them, and whether there are gaps before or
+// between them.
+func endOfBatches(b []byte, from kafka.Offset) (next kafka.Offset, gaps bool, err error) {
+	for next = from; ; {
+		batch, rest, err := record.Next(b)
+		switch {
+		case err != nil:
+			return from, false, kafka.ErrCorruptMessage.With("the records read for a follower do not end with a whole batch: %v", err)
+		case batch == nil:
+			return next, gaps, nil
+		case !batch.VerifyCRC():
+			return from, false, kafka.ErrCorruptMessage.With("wrong CRC of the batch at offset %d", batch.BaseOffset())
+		}
+		gaps = gaps || batch.BaseOffset() > next
+		next, b = batch.NextOffset(), rest
+	}
+}

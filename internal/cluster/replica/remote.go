@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"context"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/log"
+)
+
+// A partition's log has two starts. Its records begin at LogStart. This node's files begin at LocalStart; what is below it is only in the
+// bucket, and every node with a replica can read it there. Replication, compaction and repairs know only the files.
+
+// Remote reads what is only in the bucket. Package tier implements it.
+type Remote interface {
+	// Read returns whole batches from an offset on. It does not wait: what is not on this node is downloaded in the background, even if nobody
+	// asks again, and the result is pending until then.
+	Read(RemoteRead) (RemoteResult, error)
+	// OffsetForTimestamp returns the first record from an offset on, and below limit, with at least a timestamp, or with the largest one for TimestampMax;
+	// false if there is none. It waits for downloads.
+	OffsetForTimestamp(ctx context.Context, l RemoteLog, millis int64, from, limit kafka.Offset) (kafka.TimestampOffset, bool, error)
+	// EpochAt returns the leader epoch of an offset of the tier. It waits for downloads.
+	EpochAt(ctx context.Context, l RemoteLog, offset kafka.Offset) (kafka.LeaderEpoch, error)
+	// Epochs returns the leader epochs of the tier with the offsets of their first records there. It waits for downloads.
+	Epochs(ctx context.Context, l RemoteLog) ([]kafka.EpochOffset, error)
+	// Producers returns the state of the producers at the end of the tier, without open transactions; empty if there are none, or if the end belongs to
+	// another topic, as in a new fork. CORRUPT_MESSAGE means that the bucket has lost it. It waits for the bucket.
+	Producers(ctx context.Context, l RemoteLog) ([]byte, error)
+}
+
+// RemoteLog is the part of a partition's log that is in the bucket.
+type RemoteLog struct {
+	Partition kafka.TopicPartition
+	Tier      *metadata.Tier
+}
+
+// RemoteRead is a read from the bucket.
+type RemoteRead struct {
+	RemoteLog
+	From        kafka.Offset
+	Limit       kafka.Offset // return only batches below it
+	LocalStart  kafka.Offset // the files have the records from here on
+	MaxBytes    int
+	MinOneBatch bool            // return the first batch even if it is larger than MaxBytes
+	Aborted     bool            // return the aborted transactions, too
+	Wake        chan<- struct{} // signalled, without blocking, when a pending read may have a result; may be nil
+}
+
+// RemoteResult is the result of a read from the bucket. The fields are those of FetchResult.
+type RemoteResult struct {
+	Records Records
+	Next    kafka.Offset
+	Full    bool
+	More    bool
+	Aborted []log.AbortedTransaction
+	Pending bool // there are no records yet
+}
+
+// LogStart returns the first offset that can be read, here or in the bucket.
+func (p *Partition) LogStart() kafka.Offset {
+	local := p.disk.LogStart() // first: files are deleted after the tier has their records
+	return logStart(p.tier.Load(), local)
+}
+
+// LocalStart returns the first offset that is in this node's files.
+func (p *Partition) LocalStart() kafka.Offset { return p.disk.LogStart() }
+
+// Tier returns the part of the log that is in the bucket, as last applied here; nil if there is none.
+func (p *Partition) Tier() *metadata.Tier { return p.tier.Load() }
+
+// logStart returns the start of a log. The files may still have records below the start of the tier; they are deleted.
+func logStart(t *metadata.Tier, local kafka.Offset) kafka.Offset {
+	switch {
+	case t == nil:
+		return local
+	case t.Empty():
+		return max(t.End, local)
+	}
+	return t.Start
+}
+
+// fetchRemote reads below the local start, or what is damaged in the files.
+func (p *Partition) fetchRemote(r FetchRequest, res FetchResult, limit kafka.Offset) (FetchResult, error) {
+	t := p.tier.Load()
+	if t.Empty() || r.From >= t.End {
+		return FetchResult{}, kafka.ErrOffsetNotAvailable.With("%s-%d: offset %d is not in the files of broker %d, and the bucket has none from %d on, as far as it knows",
+			p.topic, p.id.Partition, r.From, p.node.broker, remoteEnd(t))
+	}
+	remote, err := p.node.remoteFor(p)
+	if err != nil {
+		return FetchResult{}, err
+	}
+	got, err := remote.Read(RemoteRead{RemoteLog: RemoteLog{p.id, t}, From: r.From, Limit: limit, LocalStart: res.LocalStart, MaxBytes: r.MaxBytes, MinOneBatch: r.MinOneBatch,
+		Aborted: r.Isolation == ReadCommitted, Wake: r.Wake})
+	if err != nil {
+		return FetchResult{}, err
+	}
+	if got.Records.Len() == 0 && !got.Pending && !got.Full && got.Next > r.From { // a gap, which compaction has left: the next records are in the files
+		r.From, r.LastFetchedEpoch = got.Next, kafka.NoLeaderEpoch
+		return p.fetch(r)
+	}
+	res.Records, res.Next, res.Full, res.More, res.Aborted, res.Pending = got.Records, got.Next, got.Full, got.More, got.Aborted, got.Pending
+	return res, nil
+}
+
+func remoteEnd(t *metadata.Tier) kafka.Offset {
+	if t == nil {
+		return 0
+	}
+	return t.End
+}
+
+// remoteFor returns the node's Remote, or an error without a bucket.
+func (n *node) remoteFor(p *Partition) (Remote, error) {
+	if n.remote == nil {
+		return nil, kafka.ErrKafkaStorageError.With("the records of %s-%d below offset %d are in a bucket, but broker %d has none; set its key bucket",
+			p.topic, p.id.Partition, p.disk.LogStart(), n.broker)
+	}
+	return n.remote, nil
+}
+
+// remoteEpochs returns the leader epochs of the whole log: those of the tier, then those of the files.
+func (p *Partition) remoteEpochs(ctx context.Context, s Snapshot, local []kafka.EpochOffset) ([]kafka.EpochOffset, error) {
+	remote, err := p.node.remoteFor(p)
+	if err != nil {
+		return nil, err
+	}
+	all, err := remote.Epochs(ctx, RemoteLog{p.id, p.tier.Load()})
+	if err != nil {
+		return nil, kafka.ErrOffsetNotAvailable.With("%s-%d: cannot read the leader epochs below offset %d: %v", p.topic, p.id.Partition, s.LocalStart, err)
+	}
+	for _, e := range local {
+		if n := len(all); n == 0 || e.Epoch > all[n-1].Epoch {
+			all = append(all, e)
+		}
+	}
+	return all, nil
+}

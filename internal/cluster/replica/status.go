@@ -1,0 +1,178 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+)
+
+// Status describes a partition for operators.
+type Status struct {
+	Leads         bool // this node leads, and the start of LeaderEpoch is durable
+	Follows       bool // this node follows Leader
+	Leader        kafka.BrokerID
+	LeaderEpoch   kafka.LeaderEpoch
+	LogStart      kafka.Offset // see Partition.LogStart
+	LocalStart    kafka.Offset // see Partition.LocalStart
+	LogEnd        kafka.Offset
+	Durable       kafka.Offset // on this node's disk
+	HighWatermark kafka.Offset
+	LeaseValid    bool // the lease is valid; see Options.Lease
+	Damaged       []log.Damage
+	// KeepsAll means that the topic's configuration has keys unknown to this release, so nothing is deleted or compacted.
+	KeepsAll bool
+	Expired  Expired
+	// Continues says what the partition waits for before it continues at the end of the tier; "" if it does not wait.
+	Continues string
+
+	// Only set on the leader:
+	ISR       []kafka.BrokerID // as applied here, sorted
+	Proposal  *ProposalStatus  // nil if none is outstanding
+	Followers []FollowerStatus // all other replicas, sorted
+	// Waiting explains why the high watermark is below the log end; "" if it is not.
+	Waiting string
+}
+
+// ProposalStatus is a change of the in-sync set on which the controller has not decided, as far as this node knows.
+type ProposalStatus struct {
+	ISR     []kafka.BrokerID
+	Reason  string
+	Since   time.Time
+	Unknown bool // a response is missing: the members count until the metadata show the result
+}
+
+// FollowerStatus is a leader's view of another replica.
+type FollowerStatus struct {
+	Broker    kafka.BrokerID
+	InSync    bool
+	Connected bool         // it follows in the leader's epoch
+	Since     time.Time    // of Connected
+	Durable   kafka.Offset // acknowledged in this epoch; NoOffset if nothing was
+	LogStart  kafka.Offset // of its files; NoOffset if unknown
+	// CaughtUp is the last time at which it had all of the leader's records, accurate to a tenth of LagMax; zero if never.
+	CaughtUp time.Time
+	// Lagging explains why it cannot be in the in-sync set; "" if it can.
+	Lagging string
+}
+
+// Status returns the current status.
+func (p *Partition) Status() Status {
+	damaged := p.disk.Damaged()
+	now, valid := p.node.clock.Now(), p.node.leased()
+	var expired Expired
+	if e := p.expired.Load(); e != nil {
+		expired = *e
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	o, pr := p.offsetsLocked(), &p.mu.progress
+	s := Status{
+		Leads: p.mu.leader, Follows: p.mu.follower, Leader: p.mu.leaderID, LeaderEpoch: o.LeaderEpoch,
+		LogStart: o.LogStart, LocalStart: o.LocalStart, LogEnd: o.LogEnd, Durable: p.disk.DurableEnd(), HighWatermark: o.HighWatermark,
+		LeaseValid: valid, Damaged: damaged, KeepsAll: p.Config().KeepsAll, Expired: expired,
+	}
+	if e := p.mu.tierEnd; e != nil {
+		s.Continues = fmt.Sprintf("broker %d continues this log at offset %d, the end of what is in the bucket, once it has read the state of the producers there", p.node.broker, e.tier.End)
+		if e.failed != nil {
+			s.Continues += ": " + e.failed.Error()
+		}
+	}
+	if !s.Leads {
+		return s
+	}
+	s.ISR = append(s.ISR, pr.committed...)
+	if p.mu.proposal != nil {
+		s.Proposal = &ProposalStatus{ISR: append([]kafka.BrokerID(nil), pr.proposed...), Reason: p.mu.proposal.command.Reason,
+			Since: p.mu.proposal.since, Unknown: p.mu.proposal.unknown}
+	}
+	for _, e := range pr.ends {
+		if e.broker == p.node.broker {
+			continue
+		}
+		if e.end >= o.LogEnd { // an idle partition is not looked at
+			e.caughtUp = now
+		}
+		f := FollowerStatus{Broker: e.broker, InSync: pr.inISR(e.broker), Connected: e.streamed, Since: e.since, Durable: e.end,
+			LogStart: kafka.NoOffset, CaughtUp: e.caughtUp, Lagging: pr.lagging(e.broker, now)}
+		if session := p.sessionLocked(e.broker); session != nil {
+			f.LogStart = session.logStart
+		}
+		s.Followers = append(s.Followers, f)
+	}
+	s.Waiting = pr.waiting(o.LogEnd)
+	return s
+}
+
+// waiting explains why the high watermark is below logEnd; "" if it is not.
+func (p *progress) waiting(logEnd kafka.Offset) string {
+	if p.highWatermark >= logEnd {
+		return ""
+	}
+	if p.underMinInsync() {
+		return fmt.Sprintf("%d replicas are in sync, min.insync.replicas requires %d", p.settled(), p.effectiveMinInsync())
+	}
+	var holding []string
+	for i := range p.ends {
+		e := &p.ends[i]
+		if e.end > p.highWatermark || !p.inMaximalISR(e.broker) {
+			continue
+		}
+		switch {
+		case e.broker == p.local:
+			holding = append(holding, fmt.Sprintf("the disk of broker %d, which has synced up to offset %d", e.broker, e.end))
+		case e.end == kafka.NoOffset && !e.streamed:
+			holding = append(holding, fmt.Sprintf("broker %d, which does not follow in this leader epoch", e.broker))
+		case e.end == kafka.NoOffset:
+			holding = append(holding, fmt.Sprintf("broker %d, which has not acknowledged anything yet", e.broker))
+		case !e.streamed:
+			holding = append(holding, fmt.Sprintf("broker %d, which stopped following after acknowledging up to offset %d", e.broker, e.end))
+		default:
+			holding = append(holding, fmt.Sprintf("broker %d, which has acknowledged up to offset %d", e.broker, e.end))
+		}
+		holding[len(holding)-1] += p.undecided(e.broker)
+	}
+	return "waiting for " + strings.Join(holding, " and ")
+}
+
+// undecided says if the controller has yet to decide whether a replica belongs to the in-sync set. Until then it counts.
+func (p *progress) undecided(b kafka.BrokerID) string {
+	switch {
+	case !p.inISR(b):
+		return " (it counts because the leader has proposed to add it to the in-sync set)"
+	case len(p.proposed) > 0 && !slices.Contains(p.proposed, b):
+		return " (it counts until the controller has removed it from the in-sync set, as the leader has proposed)"
+	}
+	return ""
+}
+
+// Stats are counters over the partitions of this node.
+type Stats struct {
+	Waiting int   // appends that wait for their acknowledgement
+	Expired int64 // records that were older than the retention when they were produced
+	// Differences is how many ranges with different committed records were found in replicas.
+	Differences int64
+}
+
+// Stats visits every partition: call it for a scrape, not for a request.
+func (m *Manager) Stats() Stats {
+	s := Stats{Expired: m.node.expired.Load(), Differences: m.node.differences.Load()}
+	for _, p := range m.all() {
+		p.mu.Lock()
+		s.Waiting += p.mu.committed.len() + p.mu.durable.len()
+		p.mu.Unlock()
+	}
+	return s
+}
+
+// Size returns the bytes in this replica's segments. It may open files.
+func (p *Partition) Size() int64 {
+	bytes, err := p.disk.Bytes()
+	if err != nil {
+		p.node.log.Error("cannot read the size of a partition", "partition", p.id, "error", err)
+	}
+	return bytes
+}

@@ -1,0 +1,166 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// progress computes the high watermark of a led partition. It is pure: the caller holds the mutex and acts on the results.
+//
+// The high watermark is the lowest durable end over the maximal in-sync set: the committed members and those of the outstanding
+// proposal. Proposed members make it stricter, so it is correct whichever set the controller chooses (KIP-497). It moves only while
+// the committed members suffice for min.insync.replicas (KIP-966). Replicas that a reassignment adds do not count for that: a topic
+// with one replica would otherwise refuse acks=all while it moves.
+type progress struct {
+	local         kafka.BrokerID
+	replicas      []kafka.BrokerID // assigned, in order of preference
+	adding        []kafka.BrokerID // those of replicas that a reassignment adds
+	committed     []kafka.BrokerID // in-sync set of the metadata, sorted
+	proposed      []kafka.BrokerID // in-sync set of the outstanding proposal, sorted; nil if there is none
+	minInsync     int              // as configured
+	follows       bool             // the replica follows: of the ends, only the local one matters
+	ends          []replicaEnd     // one for each assigned replica, sorted by broker
+	highWatermark kafka.Offset
+
+	// For the in-sync set; see isr.go.
+	lagMax     time.Duration
+	epochStart kafka.Offset // the log end when this node became leader
+	marks      []endMark    // ascending
+}
+
+// replicaEnd is the progress of one replica.
+type replicaEnd struct {
+	broker kafka.BrokerID
+	end    kafka.Offset // durable end; NoOffset before the first acknowledgement
+	known  kafka.Offset // the highest end in this leader epoch: a member that follows again does not count as lagging
+
+	streamed bool      // it follows in this epoch
+	since    time.Time // of streamed
+	caughtUp time.Time // the last time at which it had all records, as of the last look
+}
+
+// assign sets the replicas and the committed in-sync set, which it keeps and does not change, and removes replicas that are no longer assigned. An outstanding proposal
+// remains until it is answered.
+func (p *progress) assign(replicas, adding, committed []kafka.BrokerID) {
+	p.replicas, p.adding, p.committed = replicas, adding, committed
+	if !slices.IsSorted(committed) {
+		p.committed = slices.Sorted(slices.Values(committed))
+	}
+	ends := make([]replicaEnd, 0, len(replicas))
+	if p.follows {
+		ends = make([]replicaEnd, 0, 1)
+	}
+	for _, b := range replicas {
+		if p.follows && b != p.local {
+			continue
+		}
+		e := replicaEnd{broker: b, end: kafka.NoOffset, known: kafka.NoOffset}
+		if known := p.replica(b); known != nil {
+			e = *known
+		}
+		ends = append(ends, e)
+	}
+	slices.SortFunc(ends, func(a, b replicaEnd) int { return cmp.Compare(a.broker, b.broker) })
+	p.ends = ends
+}
+
+// elect starts a leader epoch, in which acknowledgements and proposals of earlier ones do not count.
+func (p *progress) elect() {
+	for i := range p.ends {
+		if p.ends[i].broker != p.local {
+			p.ends[i].end = kafka.NoOffset
+		}
+	}
+	p.proposed = nil
+}
+
+// durable records a replica's durable end. Within an epoch it only grows, so late messages have no effect.
+func (p *progress) durable(broker kafka.BrokerID, end kafka.Offset) {
+	if r := p.replica(broker); r != nil {
+		r.end = max(r.end, end)
+		r.known = max(r.known, r.end)
+	}
+}
+
+// reset replaces a replica's durable end, also by a lower one: its log was truncated, or it follows again.
+func (p *progress) reset(broker kafka.BrokerID, end kafka.Offset) {
+	if r := p.replica(broker); r != nil {
+		r.end = end
+	}
+}
+
+// advance moves the high watermark as far as the members allow, and reports whether it moved. It never moves backwards: a member
+// that joins below it does not undo earlier commits.
+func (p *progress) advance() bool {
+	if p.underMinInsync() {
+		return false
+	}
+	to := kafka.NoOffset
+	for i, first := 0, true; i < len(p.ends); i++ {
+		if !p.inMaximalISR(p.ends[i].broker) {
+			continue
+		}
+		if first || p.ends[i].end < to {
+			to = p.ends[i].end
+		}
+		first = false
+	}
+	if to <= p.highWatermark {
+		return false
+	}
+	p.highWatermark = to
+	return true
+}
+
+// underMinInsync reports whether the committed in-sync set is too small to commit records.
+func (p *progress) underMinInsync() bool { return p.settled() < p.effectiveMinInsync() }
+
+// settled returns the number of committed in-sync replicas without those that a reassignment adds.
+func (p *progress) settled() int {
+	n := len(p.committed)
+	for _, b := range p.adding {
+		if p.inISR(b) {
+			n--
+		}
+	}
+	return n
+}
+
+// effectiveMinInsync is min.insync.replicas, but at most the number of replicas: a topic with one replica can be written although
+// the cluster's default is two, as in Kafka.
+func (p *progress) effectiveMinInsync() int {
+	return max(1, min(p.minInsync, len(p.replicas)-len(p.adding)))
+}
+
+// inISR reports whether a replica is in the committed in-sync set.
+func (p *progress) inISR(b kafka.BrokerID) bool {
+	_, in := slices.BinarySearch(p.committed, b)
+	return in
+}
+
+func (p *progress) inMaximalISR(b kafka.BrokerID) bool {
+	if p.inISR(b) {
+		return true
+	}
+	_, in := slices.BinarySearch(p.proposed, b)
+	return in
+}
+
+func (p *progress) endOf(b kafka.BrokerID) kafka.Offset {
+	if r := p.replica(b); r != nil {
+		return r.end
+	}
+	return kafka.NoOffset
+}
+
+func (p *progress) replica(b kafka.BrokerID) *replicaEnd {
+	for i := range p.ends {
+		if p.ends[i].broker == b {
+			return &p.ends[i]
+		}
+	}
+	return nil
+}

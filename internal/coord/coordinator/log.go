@@ -1,0 +1,132 @@
+package coordinator
+
+import (
+	"context"
+	"errors"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+)
+
+// Log is the log of a partition that this node leads, in one leader epoch. After an error of any method the shard unloads, and loads again
+// while it is elected.
+type Log interface {
+	// Append appends a copy of the batches and does not wait for the disk. It returns the log end offset.
+	Append(batches []byte) (kafka.Offset, error)
+	// Offsets returns NOT_LEADER_OR_FOLLOWER once the epoch has ended.
+	Offsets() (Offsets, error)
+	// Read appends whole batches to dst, from the first one with a record at or after the offset from. It appends at least one batch,
+	// unless compaction removed all up to the log end offset.
+	Read(dst []byte, from kafka.Offset, maxBytes int) ([]byte, error)
+	// LeaseValid reports whether this node may answer reads that no commit confirms. Otherwise another broker may lead the partition and
+	// have newer records.
+	LeaseValid() bool
+	// Watch signals w, without blocking, when the result of Offsets may have changed, until unwatch is called.
+	Watch(w chan<- struct{}) (unwatch func())
+}
+
+// Offsets are the bounds of a log. End is exclusive.
+type Offsets struct {
+	Start         kafka.Offset
+	HighWatermark kafka.Offset
+	End           kafka.Offset
+}
+
+// Opener returns the log of a partition that this node was elected to lead in the epoch. It may wait for the partition until ctx ends.
+type Opener func(ctx context.Context, partition int32, epoch kafka.LeaderEpoch) (Log, error)
+
+// OpenerOf returns an Opener that finds the topic's ID in the metadata.
+func OpenerOf(store metadata.Store, topic string, open func(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (Log, error)) Opener {
+	return func(ctx context.Context, partition int32, epoch kafka.LeaderEpoch) (Log, error) {
+		t := store.Image().Topic(topic)
+		if t == nil {
+			return nil, kafka.ErrUnknownTopicOrPartition.With("topic %s does not exist", topic)
+		}
+		return open(ctx, t.TopicPartition(partition), epoch)
+	}
+}
+
+// notBegunError is the error of an operation that did not start because this node is not its coordinator.
+type notBegunError struct{ err *kafka.Error }
+
+func (e notBegunError) Error() string { return e.err.Error() }
+
+func (e notBegunError) Unwrap() error { return e.err }
+
+// notBegun returns NOT_COORDINATOR for an operation that did not start. Callers can repeat it without running it twice.
+func notBegun(format string, args ...any) error {
+	return notBegunError{kafka.ErrNotCoordinator.With(format, args...)}
+}
+
+// NeverBegun reports whether err means that the operation did not start.
+func NeverBegun(err error) bool {
+	var e notBegunError
+	return errors.As(err, &e)
+}
+
+// ResponseError maps an error of the coordinator's log to the error for its clients: they handle errors of a coordinator, not those of a
+// partition that they did not name.
+func ResponseError(err error) error {
+	var e *kafka.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	switch {
+	case e.Is(kafka.ErrUnknownTopicOrPartition), e.Is(kafka.ErrUnknownTopicID), e.Is(kafka.ErrNotEnoughReplicas),
+		e.Is(kafka.ErrNotEnoughReplicasAfterAppend), e.Is(kafka.ErrRequestTimedOut):
+		return kafka.ErrCoordinatorNotAvailable.With("%v", err)
+	case e.Is(kafka.ErrNotLeaderOrFollower), e.Is(kafka.ErrFencedLeaderEpoch), e.Is(kafka.ErrUnknownLeaderEpoch),
+		e.Is(kafka.ErrKafkaStorageError):
+		return kafka.ErrNotCoordinator.With("%v", err)
+	case e.Is(kafka.ErrMessageTooLarge), e.Is(kafka.ErrRecordListTooLarge), e.Is(kafka.ErrInvalidFetchSize):
+		return kafka.ErrUnknownServerError.With("%v", err)
+	}
+	return err
+}
+
+// OnReplica returns the log of a partition that this node leads in the epoch.
+func OnReplica(p *replica.Partition, epoch kafka.LeaderEpoch, leaseValid func() bool) Log {
+	return replicaLog{p, epoch, leaseValid}
+}
+
+type replicaLog struct {
+	partition  *replica.Partition
+	epoch      kafka.LeaderEpoch
+	leaseValid func() bool
+}
+
+func (l replicaLog) LeaseValid() bool { return l.leaseValid() }
+
+func (l replicaLog) Append(batches []byte) (kafka.Offset, error) {
+	done, err := l.partition.Append(replica.AppendRequest{
+		Batches: batches, Acks: replica.AcksAll, Origin: record.FromCoordinator, LeaderEpoch: l.epoch,
+	})
+	return done.EndOffset, err
+}
+
+func (l replicaLog) Offsets() (Offsets, error) {
+	s, err := l.partition.Bounds(l.epoch)
+	return Offsets{Start: s.LogStart, HighWatermark: s.HighWatermark, End: s.LogEnd}, err
+}
+
+func (l replicaLog) Read(dst []byte, from kafka.Offset, maxBytes int) ([]byte, error) {
+	got, err := l.partition.Fetch(replica.FetchRequest{
+		From: from, MaxBytes: maxBytes, MinOneBatch: true, Isolation: replica.ReadToEnd,
+		LeaderEpoch: l.epoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
+	})
+	if err != nil {
+		return dst, err
+	}
+	defer got.Records.Release()
+	if got.Records.Len() == 0 && got.Next < got.LogEnd {
+		return dst, kafka.ErrKafkaStorageError.With("read at offset %d returned no records, log end offset is %d", from, got.LogEnd)
+	}
+	return got.Records.AppendTo(dst)
+}
+
+func (l replicaLog) Watch(w chan<- struct{}) (unwatch func()) {
+	l.partition.Watch(w)
+	return func() { l.partition.Unwatch(w) }
+}

@@ -1,0 +1,198 @@
+package coordinator
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+)
+
+// Options configure a Runtime. All fields except CommitTimeout are required.
+type Options[M Machine] struct {
+	// Topic is the name of the internal topic, for messages.
+	Topic string
+	// New returns an empty machine for a partition.
+	New    func(partition int32) M
+	Open   Opener
+	Clock  clock.Clock
+	Logger *slog.Logger
+
+	// BatchBytes returns the size up to which operations share a batch, at most the topic's max.message.bytes.
+	BatchBytes func() int
+	// BatchMax returns the maximum size of a batch: an operation up to this size is in the log completely or not at all.
+	BatchMax func() int
+	// CommitTimeout returns how long an answer waits for its commit before it fails (offsets.commit.timeout.ms). Default 5 s.
+	CommitTimeout func() time.Duration
+}
+
+const (
+	// queueMax is the maximum number of unanswered operations of a shard. Further ones get COORDINATOR_LOAD_IN_PROGRESS, on which all clients
+	// retry.
+	queueMax = 16384
+	loadsMax = 8 // shards that replay their logs at the same time
+)
+
+// BatchBytesMax is the size above which larger batches save no more time.
+const BatchBytesMax = 512 << 10
+
+// Runtime runs the shards of one internal topic that this node leads.
+type Runtime[M Machine] struct {
+	opts   Options[M]
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+	loads  chan struct{} // has one element for each shard that replays its log
+
+	mu struct {
+		sync.RWMutex
+		shards  map[int32]*shard[M]
+		elected chan struct{} // closed and replaced by each Elect
+		closed  bool
+	}
+}
+
+// New returns a runtime that leads no partitions.
+func New[M Machine](opts Options[M]) *Runtime[M] {
+	if opts.CommitTimeout == nil {
+		opts.CommitTimeout = func() time.Duration { return 5 * time.Second }
+	}
+	r := &Runtime[M]{opts: opts, loads: make(chan struct{}, loadsMax)}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.mu.shards = make(map[int32]*shard[M])
+	r.mu.elected = make(chan struct{})
+	return r
+}
+
+// Elect starts the shard of a partition that this node leads in the epoch, in place of a shard of an earlier epoch. Repeated calls are
+// cheap.
+func (r *Runtime[M]) Elect(partition int32, epoch kafka.LeaderEpoch) {
+	if s := r.shard(partition); s != nil && s.epoch >= epoch {
+		return
+	}
+	r.mu.Lock()
+	old := r.mu.shards[partition]
+	if r.mu.closed || old != nil && old.epoch >= epoch {
+		r.mu.Unlock()
+		return
+	}
+	s := newShard(r, partition, epoch)
+	r.mu.shards[partition] = s
+	close(r.mu.elected)
+	r.mu.elected = make(chan struct{})
+	r.wg.Add(1)
+	r.mu.Unlock()
+	if old != nil {
+		old.stop()
+	}
+	go func() {
+		defer r.wg.Done()
+		if old != nil {
+			<-old.gone // at most one machine per partition
+		}
+		s.run()
+	}()
+}
+
+func (r *Runtime[M]) shard(partition int32) *shard[M] {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.mu.shards[partition]
+}
+
+// Resign stops the shard of a partition that this node does not lead as of the epoch. Repeated calls are cheap.
+func (r *Runtime[M]) Resign(partition int32, epoch kafka.LeaderEpoch) {
+	if s := r.shard(partition); s == nil || s.epoch > epoch {
+		return
+	}
+	r.mu.Lock()
+	s := r.mu.shards[partition]
+	if s == nil || s.epoch > epoch {
+		r.mu.Unlock()
+		return
+	}
+	delete(r.mu.shards, partition)
+	r.mu.Unlock()
+	s.stop()
+}
+
+// WaitServing returns once the partition's shard serves, or ctx ends.
+func (r *Runtime[M]) WaitServing(ctx context.Context, partition int32) {
+	for {
+		r.mu.RLock()
+		s, changed := r.mu.shards[partition], (<-chan struct{})(r.mu.elected)
+		r.mu.RUnlock()
+		if s != nil {
+			s.mu.Lock()
+			serves := s.mu.state == serving
+			changed = s.mu.changed
+			s.mu.Unlock()
+			if serves {
+				return
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Led returns the partitions that this node leads, sorted, including those that are still loading.
+func (r *Runtime[M]) Led() []int32 {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return slices.Sorted(maps.Keys(r.mu.shards))
+}
+
+// submit queues an operation, or fails it.
+func (r *Runtime[M]) submit(partition int32, op operation[M]) {
+	s := r.shard(partition)
+	if s == nil {
+		op.fail(notBegun("this node does not lead partition %d of %s", partition, r.opts.Topic))
+		return
+	}
+	s.submit(op)
+}
+
+// Do queues an operation on the machine of a partition and returns its promise. The operation answers the promise, or the machine keeps it
+// for a later operation. Do does not block; operations run in the order of the calls.
+func Do[M Machine, R any](r *Runtime[M], partition int32, op func(m M, tx *Tx, p *Promise[R])) *Promise[R] {
+	p := NewPromise[R]()
+	r.submit(partition, operation[M]{run: func(m M, tx *Tx) { op(m, tx, p) }, fail: p.Fail})
+	return p
+}
+
+// DoAll queues a read on the machine of each partition that this node leads.
+func DoAll[M Machine, R any](r *Runtime[M], read func(m M) R) []*Promise[R] {
+	var all []*Promise[R]
+	for _, partition := range r.Led() {
+		all = append(all, Do(r, partition, func(m M, tx *Tx, p *Promise[R]) { Answer(tx, p, read(m)) }))
+	}
+	return all
+}
+
+// Notify queues an operation that informs the machine of a change elsewhere on the node. It ignores QueueMax. If the shard does not serve,
+// Notify calls missed instead; a machine that loads later has to read the current state.
+func (r *Runtime[M]) Notify(partition int32, op func(m M, tx *Tx), missed func()) {
+	r.submit(partition, operation[M]{run: op, fail: func(error) { missed() }, notification: true})
+}
+
+// Close stops all shards and waits for their goroutines.
+func (r *Runtime[M]) Close() {
+	r.mu.Lock()
+	r.mu.closed = true
+	shards := slices.Collect(maps.Values(r.mu.shards))
+	clear(r.mu.shards)
+	r.mu.Unlock()
+	r.cancel()
+	for _, s := range shards {
+		s.stop()
+	}
+	r.wg.Wait()
+}

@@ -1,0 +1,192 @@
+package group
+
+import (
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+)
+
+// Commit is an OffsetCommit request for topics that exist, with their names and IDs.
+type Commit struct {
+	Group           string
+	Version         int16
+	Generation      int32 // -1 without group membership
+	MemberID        string
+	InstanceID      *string
+	RetentionMillis int64 // -1 for the retention of the configuration
+	Topics          []CommitTopic
+	// Copied: the offsets are those of another cluster. They need no member, and the group may have some.
+	Copied bool
+}
+
+// CommitTopic is a topic of a Commit.
+type CommitTopic struct {
+	Name       string
+	ID         kafka.TopicID
+	Partitions []kmsg.OffsetCommitRequestTopicPartition
+	// Times are those of the commits by partition, in milliseconds since 1970; nil for now.
+	Times []int64
+}
+
+// Commit stores offsets. It returns an error code for each partition, in the order of the request, or the error of the whole request.
+func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
+	if r.Copied && (m.consumers[r.Group] != nil || m.groups[r.Group] != nil) {
+		return m.store(tx, r), nil
+	}
+	if c := m.consumers[r.Group]; c != nil {
+		if err := m.validateConsumerCommit(c, r); err != nil {
+			return nil, err
+		}
+		return m.store(tx, r), nil
+	}
+	g := m.groups[r.Group]
+	if g == nil {
+		switch {
+		case r.Generation < 0: // the group only has offsets
+			g = m.create(r.Group, tx.Millis())
+		case r.Version >= 9:
+			return nil, kafka.ErrGroupIDNotFound.With("group %s not found", r.Group)
+		default:
+			return nil, kafka.ErrIllegalGeneration
+		}
+	}
+	if err := g.validateCommit(r); err != nil {
+		return nil, err
+	}
+	if mb := g.byID[r.MemberID]; mb != nil && (g.state == Stable || g.state == PreparingRebalance) {
+		m.resetSession(tx, g, mb)
+	}
+	return m.store(tx, r), nil
+}
+
+// store stores the offsets of a valid commit.
+func (m *Machine) store(tx *coordinator.Tx, r *Commit) [][]int16 {
+	return m.storeAs(tx, r, func(topic string, c committed) { m.putOffset(r.Group, topic, c) })
+}
+
+// storeAs writes the records of a valid commit and calls keep for each offset.
+func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string, c committed)) [][]int16 {
+	expire := int64(-1)
+	if r.RetentionMillis != -1 {
+		expire = clock.AddMillis(tx.Millis(), r.RetentionMillis)
+	}
+	limits := m.limits()
+	codes := make([][]int16, len(r.Topics))
+	for i := range r.Topics {
+		t := &r.Topics[i]
+		codes[i] = make([]int16, len(t.Partitions))
+		for j := range t.Partitions {
+			p := &t.Partitions[j]
+			c := committed{
+				partition: p.Partition, offset: kafka.Offset(p.Offset), leaderEpoch: kafka.LeaderEpoch(p.LeaderEpoch),
+				commitTime: tx.Millis(), expireTime: expire, topicID: t.ID,
+			}
+			if t.Times != nil {
+				c.commitTime = t.Times[j]
+			}
+			if r.Version < 6 {
+				c.leaderEpoch = kafka.NoLeaderEpoch
+			}
+			if p.Metadata != nil {
+				c.metadata = *p.Metadata
+			}
+			rec := offsetRecord(r.Group, t.Name, &c)
+			switch {
+			case javaLen(c.metadata) > limits.OffsetMetadataMax:
+				codes[i][j] = kafka.ErrOffsetMetadataTooLarge.Code
+			case rec.Size() > limits.RecordMaxBytes:
+				codes[i][j] = kafka.ErrInvalidCommitOffsetSize.Code
+			default:
+				c.place = m.txns.next()
+				keep(t.Name, c)
+				tx.Append(rec)
+			}
+		}
+	}
+	return codes
+}
+
+func (g *classic) validateCommit(r *Commit) error {
+	if r.Generation < 0 && g.state == Empty {
+		return nil // from an administrator or a consumer without group membership
+	}
+	switch {
+	case r.Generation >= 0 || r.MemberID != "" || r.InstanceID != nil:
+		if err := g.validate(r.MemberID, r.InstanceID); err != nil {
+			return err
+		}
+		if r.Generation != g.generation {
+			return kafka.ErrIllegalGeneration.With("group %s is in generation %d", g.id, g.generation)
+		}
+	case g.state != Empty:
+		return kafka.ErrUnknownMemberID.With("group %s has members, and only they can commit", g.id)
+	}
+	if g.state == CompletingRebalance {
+		return kafka.ErrRebalanceInProgress
+	}
+	return nil
+}
+
+// javaLen returns the length of a string in UTF-16 code units, the unit of offset.metadata.max.bytes.
+func javaLen(s string) int {
+	n := 0
+	for _, r := range s {
+		if r == utf8.RuneError {
+			n++
+			continue
+		}
+		n += utf16.RuneLen(r)
+	}
+	return n
+}
+
+// validateConsumerCommit checks who commits offsets of a consumer group: a member, or an administrator while the group is empty. An earlier
+// member epoch is valid for partitions that the member has received in that epoch or before (KIP-1251), because a heartbeat can overtake a
+// commit.
+func (m *Machine) validateConsumerCommit(g *consumerGroup, r *Commit) error {
+	if r.Generation < 0 && len(g.members) == 0 {
+		return nil
+	}
+	mb := g.members[r.MemberID]
+	switch {
+	case mb == nil:
+		return kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", r.MemberID, g.id)
+	case mb.classic == nil && r.Version < 9:
+		return kafka.ErrUnsupportedVersion.With("OffsetCommit version 9 or above must be used by members using the modern group protocol")
+	case r.Generation == mb.epoch:
+		return nil
+	case r.Generation > mb.epoch:
+		return mb.staleEpoch(r.Generation)
+	}
+	topics := m.topics()
+	for i := range r.Topics {
+		id := r.Topics[i].ID
+		if id.IsZero() {
+			id, _ = topics.ID(r.Topics[i].Name)
+		}
+		for j := range r.Topics[i].Partitions {
+			p := r.Topics[i].Partitions[j].Partition
+			since, ok := mb.assigned.epoch(id, p)
+			if !ok {
+				since, ok = mb.pending.epoch(id, p)
+			}
+			if !ok || r.Generation < since {
+				return mb.staleEpoch(r.Generation)
+			}
+		}
+	}
+	return nil
+}
+
+// staleEpoch returns the error for a request with another epoch than the member's.
+func (mb *consumerMember) staleEpoch(epoch int32) error {
+	if mb.classic != nil {
+		return kafka.ErrIllegalGeneration.With("generation %d does not match the member epoch %d of %s", epoch, mb.epoch, mb.id)
+	}
+	return kafka.ErrStaleMemberEpoch.With("member epoch %d does not match the member epoch %d of %s", epoch, mb.epoch, mb.id)
+}

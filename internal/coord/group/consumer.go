@@ -1,0 +1,289 @@
+package group
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/group/assign"
+)
+
+// Special member epochs.
+const (
+	epochJoin        = 0  // in a request: join or rejoin
+	epochLeave       = -1 // in a request: leave
+	epochStaticLeave = -2 // in a request and in the log: a static member has left temporarily
+)
+
+// memberState is the progress of a member towards its target assignment. The numbers are stored in the log.
+type memberState int8
+
+const (
+	memberStable     memberState = 0
+	memberUnrevoked  memberState = 1 // it has to revoke partitions and has not confirmed that
+	memberUnreleased memberState = 2 // it waits for partitions that other members have not revoked
+	memberUnknown    memberState = 127
+)
+
+// consumerGroup is a group of the consumer protocol (KIP-848). During a migration it also has members of the classic protocol. The group
+// epoch increases with every change that requires a new target assignment. The target epoch is the group epoch of the present target
+// assignment, and a member's epoch that of the last target that it has reached.
+type consumerGroup struct {
+	id          string
+	epoch       int32
+	targetEpoch int32 // -1 for none
+	hash        int64 // of the subscribed topics' metadata in this epoch
+	// partitionsHash is hash without racks. It is not stored: 0 after a load, until the subscriptions are resolved.
+	partitionsHash int64
+	legacy         bool // the log has a record of kind partitionMetadataKind
+
+	members map[string]*consumerMember // immutable values
+	order   []string                   // member IDs, sorted
+	static  map[string]string          // group.instance.id -> member ID
+	targets map[string]assign.Assignment
+	regexes map[string]resolvedRegex
+	// owners has the member that is assigned each partition or has not revoked it; nil during a replay.
+	owners map[kafka.TopicPartition]string
+
+	// unstorable has the members whose target assignments are too large for a record, with the sizes. They are removed with their next heartbeat.
+	unstorable map[string]int
+
+	stale  bool   // the subscribed topics may have changed
+	rights Rights // of the regular expressions; unknown after a replay
+}
+
+// consumerMember is a member of a consumer group. It is immutable.
+type consumerMember struct {
+	id               string
+	instance         *string
+	rack             *string
+	clientID         string
+	clientHost       string
+	topics           []string // subscribed by name, sorted, without duplicates
+	regex            string   // regular expression of the subscription; "" for none
+	rebalanceTimeout int32    // milliseconds; -1 if unknown
+	assignor         *string
+	classic          *classicMember // nil for members of the consumer protocol
+
+	epoch         int32
+	previousEpoch int32
+	state         memberState
+	assigned      epochAssignment
+	pending       epochAssignment // to be revoked
+}
+
+// classicMember has the fields of members that use the classic protocol.
+type classicMember struct {
+	sessionTimeout int32 // milliseconds
+	protocols      []protocol
+}
+
+func newConsumerGroup(id string) *consumerGroup {
+	return &consumerGroup{
+		id: id, targetEpoch: -1, members: map[string]*consumerMember{}, static: map[string]string{},
+		targets: map[string]assign.Assignment{}, regexes: map[string]resolvedRegex{}, owners: map[kafka.TopicPartition]string{}, stale: true,
+	}
+}
+
+// put adds a member or replaces the one with the same ID.
+func (g *consumerGroup) put(mb *consumerMember) {
+	old := g.members[mb.id]
+	if old == nil {
+		i, _ := slices.BinarySearch(g.order, mb.id)
+		g.order = slices.Insert(g.order, i, mb.id)
+	}
+	if old != nil && old.instance != nil && g.static[*old.instance] == mb.id {
+		delete(g.static, *old.instance)
+	}
+	if mb.instance != nil {
+		g.static[*mb.instance] = mb.id
+	}
+	if old == nil || !old.sameAssignment(mb) {
+		g.release(old)
+		g.own(mb)
+	}
+	g.members[mb.id] = mb
+}
+
+// remove removes a member with its partitions and its target assignment.
+func (g *consumerGroup) remove(id string) {
+	mb := g.members[id]
+	if mb == nil {
+		return
+	}
+	g.release(mb)
+	delete(g.members, id)
+	i, _ := slices.BinarySearch(g.order, id)
+	g.order = slices.Delete(g.order, i, i+1)
+	if mb.instance != nil && g.static[*mb.instance] == id {
+		delete(g.static, *mb.instance)
+	}
+	delete(g.targets, id)
+}
+
+func (g *consumerGroup) release(mb *consumerMember) {
+	if mb == nil || g.owners == nil {
+		return
+	}
+	for _, h := range [...]epochAssignment{mb.assigned, mb.pending} {
+		for tp := range h.all {
+			if g.owners[tp] == mb.id {
+				delete(g.owners, tp)
+			}
+		}
+	}
+}
+
+func (g *consumerGroup) own(mb *consumerMember) {
+	if g.owners == nil {
+		return
+	}
+	for _, h := range [...]epochAssignment{mb.assigned, mb.pending} {
+		for tp := range h.all {
+			g.owners[tp] = mb.id
+		}
+	}
+}
+
+// indexOwners sets owners after a replay. During the replay a partition may have two owners, because compaction removes records in between.
+// It returns partitions that still have two, which means that the log is invalid.
+func (g *consumerGroup) indexOwners() []kafka.TopicPartition {
+	var twice []kafka.TopicPartition
+	g.owners = map[kafka.TopicPartition]string{}
+	for _, id := range g.order {
+		for _, h := range [...]epochAssignment{g.members[id].assigned, g.members[id].pending} {
+			for tp := range h.all {
+				if o, taken := g.owners[tp]; taken && o != id {
+					twice = append(twice, tp)
+				}
+				g.owners[tp] = id
+			}
+		}
+	}
+	return twice
+}
+
+// free reports whether no other member has the partition.
+func (g *consumerGroup) free(tp kafka.TopicPartition, member string) bool {
+	o, taken := g.owners[tp]
+	return !taken || o == member
+}
+
+// reconciledTo reports whether the member has exactly its part of the target assignment of the epoch.
+func (mb *consumerMember) reconciledTo(targetEpoch int32) bool {
+	return mb.state == memberStable && mb.epoch == targetEpoch
+}
+
+// away reports whether it is a static member that has left temporarily.
+func (mb *consumerMember) away() bool { return mb.epoch == epochStaticLeave }
+
+// The states of a consumer group in Kafka's APIs.
+const (
+	stateEmpty       = "Empty"
+	stateAssigning   = "Assigning"
+	stateReconciling = "Reconciling"
+	stateStable      = "Stable"
+)
+
+func (g *consumerGroup) state() string {
+	switch {
+	case len(g.members) == 0:
+		return stateEmpty
+	case g.epoch > g.targetEpoch:
+		return stateAssigning
+	}
+	for _, mb := range g.members { // in any order
+		if !mb.reconciledTo(g.targetEpoch) {
+			return stateReconciling
+		}
+	}
+	return stateStable
+}
+
+// settled reports whether all members, except those that are away, have their target assignment.
+func (g *consumerGroup) settled() bool {
+	if g.epoch > g.targetEpoch {
+		return false
+	}
+	for _, mb := range g.members { // in any order
+		if !mb.away() && !mb.reconciledTo(g.targetEpoch) {
+			return false
+		}
+	}
+	return true
+}
+
+// assignor returns the assignor that most members request, in a tie the first by name, or fallback if no member requests one.
+func (g *consumerGroup) assignor(fallback string) string {
+	votes := map[string]int{}
+	for _, mb := range g.members { // in any order
+		if mb.assignor != nil {
+			votes[*mb.assignor]++
+		}
+	}
+	best := fallback
+	for _, name := range slices.Sorted(maps.Keys(votes)) {
+		if votes[name] > votes[best] || votes[best] == 0 {
+			best = name
+		}
+	}
+	return best
+}
+
+// subscribesTo reports whether any member subscribes to the topic.
+func (g *consumerGroup) subscribesTo(topic string) bool {
+	for _, r := range g.regexes { // in any order
+		if _, ok := slices.BinarySearch(r.topics, topic); ok {
+			return true
+		}
+	}
+	for _, mb := range g.members { // in any order
+		if _, ok := slices.BinarySearch(mb.topics, topic); ok {
+			return true
+		}
+	}
+	return false
+}
+
+// classicMembers returns the number of members that use the classic protocol.
+func (g *consumerGroup) classicMembers() int {
+	n := 0
+	for _, mb := range g.members { // in any order
+		if mb.classic != nil {
+			n++
+		}
+	}
+	return n
+}
+
+// shareWith is the number of members whose subscriptions shareTopics compares.
+const shareWith = 4
+
+// shareTopics returns the list of another member with the same topics, if there is one, to save memory: members of one application usually
+// have equal subscriptions, which can be long.
+func (g *consumerGroup) shareTopics(topics []string) []string {
+	for _, id := range g.order[:min(len(g.order), shareWith)] {
+		if mb := g.members[id]; slices.Equal(mb.topics, topics) {
+			return mb.topics
+		}
+	}
+	return topics
+}
+
+// sortedSet returns a sorted copy without duplicates.
+func sortedSet[S cmp.Ordered](in []S) []S {
+	out := slices.Clone(in)
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// consumerIDs returns the IDs of the consumer groups, sorted.
+func (m *Machine) consumerIDs() []string {
+	ids := make([]string, 0, len(m.consumers))
+	for id := range m.consumers {
+		ids = append(ids, id)
+	}
+	slices.Sort(ids)
+	return ids
+}

@@ -1,0 +1,290 @@
+package group
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
+	"chronik/internal/coord/group/regex"
+)
+
+// ConsumerHeartbeatRequest is a ConsumerGroupHeartbeat request (KIP-848) with its client. The machine keeps its strings.
+type ConsumerHeartbeatRequest struct {
+	*kmsg.ConsumerGroupHeartbeatRequest
+	ClientID   string
+	ClientHost string // in Kafka's format: "/127.0.0.1"
+	Rights     Rights
+}
+
+// Rights decide which topics a regular expression can match. The zero value allows all.
+type Rights struct {
+	// Rules identifies the rules of access control. If it has changed, the group resolves its regular expressions again.
+	Rules       any
+	MayDescribe func(topic string) bool
+}
+
+// owned returns the partitions that the member reports as its own; false if the request has none.
+func (r *ConsumerHeartbeatRequest) owned() (assign.Assignment, bool) {
+	if r.Topics == nil {
+		return nil, false
+	}
+	out := make(assign.Assignment, 0, len(r.Topics))
+	for i := range r.Topics {
+		out = append(out, assign.TopicPartitions{Topic: r.Topics[i].TopicID, Partitions: r.Topics[i].Partitions})
+	}
+	return normalized(out), true
+}
+
+// full reports whether the request has all fields, as a member's first request and those after an error do.
+func (r *ConsumerHeartbeatRequest) full() bool {
+	return r.RebalanceTimeoutMillis != -1 && (r.SubscribedTopicNames != nil || r.SubscribedTopicRegex != nil) && r.Topics != nil
+}
+
+// ConsumerHeartbeat adds a member to a consumer group, extends its session, moves it towards its target assignment, or removes it. The
+// texts of its errors are those of Kafka.
+func (m *Machine) ConsumerHeartbeat(tx *coordinator.Tx, r *ConsumerHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
+	limits := m.limits()
+	c := limits.Consumer(r.Group)
+	if err := validateHeartbeat(r, &c); err != nil {
+		return nil, err
+	}
+	if r.MemberEpoch < 0 {
+		return m.consumerLeave(tx, r)
+	}
+	g, upgrade, err := m.consumerFor(r, &limits, &c)
+	if err != nil {
+		return nil, err
+	}
+	j, err := g.memberUpdate(r)
+	if err != nil {
+		return nil, err
+	}
+	if j.next.id == "" {
+		j.next.id = m.newID()
+	}
+	if j.old == nil && j.replaced == nil && len(g.members) >= c.MaxSize {
+		return nil, kafka.ErrGroupMaxSizeReached.With("consumer group %s has its maximum of %d members", g.id, c.MaxSize)
+	}
+	if j.old != nil && j.old.sameMetadata(j.next) {
+		j.next = j.old
+	} else if err := m.validateSubscription(g, &limits, j.next); err != nil {
+		return nil, err
+	}
+	// The request is valid. The state changes from here on, and nothing can fail.
+	if upgrade != nil {
+		upgrade(tx)
+	}
+	m.consumers[g.id] = g
+	if j.next.regex != "" && r.Rights.Rules != g.rights.Rules { // as in Kafka, the rights of one member apply to the group
+		g.rights, g.stale = r.Rights, true
+	}
+	before, after := m.advance(tx, g, j)
+	if err := m.removeUnstorable(tx, g, after, limits.RecordMaxBytes); err != nil {
+		return nil, err
+	}
+	if before.classic != nil { // it has changed its protocol and will not send JoinGroup
+		tx.Cancel(rejoinKey(g.id, after.id))
+		tx.Cancel(resyncKey(g.id, after.id))
+	}
+	m.consumerSession(tx, g, after.id, c.SessionTimeout)
+	m.watchRevocation(tx, g, before, after)
+	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
+	resp.MemberID, resp.MemberEpoch = &after.id, after.epoch
+	resp.HeartbeatIntervalMillis = int32(c.HeartbeatInterval.Milliseconds())
+	if r.MemberEpoch == epochJoin || r.full() || !before.assigned.samePartitions(after.assigned) {
+		resp.Assignment = assignmentResponse(after.assigned)
+	}
+	return resp, nil
+}
+
+func assignmentResponse(h epochAssignment) *kmsg.ConsumerGroupHeartbeatResponseAssignment {
+	a := kmsg.NewConsumerGroupHeartbeatResponseAssignment()
+	a.Topics = make([]kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic, 0, len(h))
+	for i := range h {
+		t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
+		t.TopicID, t.Partitions = h[i].topic, h[i].partitions
+		a.Topics = append(a.Topics, t)
+	}
+	return &a
+}
+
+// memberIDRequired is the first version in which clients create their own member IDs (KIP-1082).
+const memberIDRequired = 1
+
+func validateHeartbeat(r *ConsumerHeartbeatRequest, c *ConsumerLimits) error {
+	empty := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
+	invalid := func(text string) error { return kafka.ErrInvalidRequest.With("%s", text) }
+	switch {
+	case r.Group == "":
+		return invalid("GroupId can't be empty.")
+	case empty(r.InstanceID):
+		return invalid("InstanceId can't be empty.")
+	case empty(r.RackID):
+		return invalid("RackId can't be empty.")
+	case r.MemberEpoch < epochStaticLeave:
+		return invalid("MemberEpoch is invalid.")
+	case r.MemberID == "" && (r.MemberEpoch != epochJoin || r.Version >= memberIDRequired):
+		return invalid("MemberId can't be empty.")
+	case r.MemberEpoch == epochStaticLeave && r.InstanceID == nil:
+		return invalid("InstanceId can't be null.")
+	case r.MemberEpoch == epochJoin && r.RebalanceTimeoutMillis == -1:
+		return invalid("RebalanceTimeoutMs must be provided in first request.")
+	case r.MemberEpoch == epochJoin && (r.Topics == nil || len(r.Topics) > 0):
+		return invalid("TopicPartitions must be empty when (re-)joining.")
+	case r.MemberEpoch == epochJoin && r.SubscribedTopicNames == nil && r.SubscribedTopicRegex == nil:
+		return invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
+	case r.ServerAssignor != nil && !slices.Contains(c.Assignors, *r.ServerAssignor):
+		return kafka.ErrUnsupportedAssignor.With("ServerAssignor %s is not supported. Supported assignors: %s.", *r.ServerAssignor,
+			strings.Join(c.Assignors, ", "))
+	}
+	return nil
+}
+
+// consumerFor returns the group of a heartbeat, or a new one for a member that joins. If upgrade is not nil, it replaces a classic group by
+// this one and must be called before any other change.
+func (m *Machine) consumerFor(r *ConsumerHeartbeatRequest, limits *Limits, c *ConsumerLimits) (g *consumerGroup, upgrade func(*coordinator.Tx), err error) {
+	if g := m.consumers[r.Group]; g != nil {
+		return g, nil, nil
+	}
+	old := m.groups[r.Group]
+	switch {
+	case old == nil && r.MemberEpoch != epochJoin:
+		return nil, nil, kafka.ErrGroupIDNotFound.With("Consumer group %s not found.", r.Group)
+	case old == nil:
+		return newConsumerGroup(r.Group), nil, nil
+	case r.MemberEpoch != epochJoin:
+		return nil, nil, kafka.ErrGroupIDNotFound.With("Group %s is not a consumer group.", r.Group)
+	}
+	return m.upgraded(old, limits, c)
+}
+
+// memberUpdate is the change of a member that a request asks for, without its assignment.
+type memberUpdate struct {
+	old      *consumerMember // nil for a new member
+	replaced *consumerMember // the static member that it replaces
+	next     *consumerMember
+	owned    assign.Assignment
+	known    bool // false if the request does not report them
+	reason   string
+}
+
+// memberUpdate returns the change of a heartbeat. It does not apply it.
+func (g *consumerGroup) memberUpdate(r *ConsumerHeartbeatRequest) (j memberUpdate, err error) {
+	j.owned, j.known = r.owned()
+	if r.InstanceID == nil {
+		j.old, err = g.dynamic(r)
+	} else {
+		j.old, j.replaced, err = g.staticFor(r)
+	}
+	if err != nil {
+		return memberUpdate{}, err
+	}
+	next := consumerMember{id: r.MemberID, rebalanceTimeout: -1}
+	switch {
+	case j.old != nil:
+		if err := g.validateEpoch(j.old, r.MemberEpoch, j.owned, j.known); err != nil {
+			return memberUpdate{}, err
+		}
+		next = *j.old
+	case j.replaced != nil:
+		next = *j.replaced
+		next.id, next.epoch, next.previousEpoch = r.MemberID, 0, 0
+	}
+	if r.InstanceID != nil {
+		next.instance = r.InstanceID
+	}
+	if r.RackID != nil {
+		next.rack = r.RackID
+	}
+	if r.RebalanceTimeoutMillis != -1 {
+		next.rebalanceTimeout = r.RebalanceTimeoutMillis
+	}
+	if r.ServerAssignor != nil {
+		next.assignor = r.ServerAssignor
+	}
+	if r.SubscribedTopicNames != nil {
+		next.topics = g.shareTopics(sortedSet(r.SubscribedTopicNames))
+	}
+	if r.SubscribedTopicRegex != nil {
+		next.regex = *r.SubscribedTopicRegex
+	}
+	next.clientID, next.clientHost, next.classic = r.ClientID, r.ClientHost, nil
+	j.next = &next
+	return j, nil
+}
+
+func (g *consumerGroup) dynamic(r *ConsumerHeartbeatRequest) (*consumerMember, error) {
+	mb := g.members[r.MemberID]
+	if mb == nil && r.MemberEpoch != epochJoin {
+		return nil, kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", r.MemberID, g.id)
+	}
+	return mb, nil
+}
+
+// staticFor returns the member with the request's group.instance.id, either as the same member or as one that is replaced.
+func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *consumerMember, err error) {
+	current := g.members[g.static[*r.InstanceID]]
+	switch {
+	case r.MemberEpoch != epochJoin:
+		if err := g.validateStatic(current, r.MemberID, *r.InstanceID); err != nil {
+			return nil, nil, err
+		}
+		return current, nil, nil
+	case current == nil:
+		return g.members[r.MemberID], nil, nil
+	case current.id == r.MemberID:
+		// The same process joins again, after a lost answer or after it was fenced. Kafka up to 4.2 refuses that until the session has expired.
+		return current, nil, nil
+	case current.classic == nil && !current.away():
+		return nil, nil, kafka.ErrUnreleasedInstanceID.With("Static member %s with instance id %s cannot join the group because the instance id "+
+			"is owned by %s member.", r.MemberID, *r.InstanceID, current.id)
+	}
+	return nil, current, nil
+}
+
+func (g *consumerGroup) validateStatic(current *consumerMember, member, instance string) error {
+	switch {
+	case current == nil:
+		return kafka.ErrUnknownMemberID.With("Instance id %s is unknown.", instance)
+	case current.id != member:
+		return kafka.ErrFencedInstanceID.With("Static member %s with instance id %s was fenced by member %s.", member, instance, current.id)
+	}
+	return nil
+}
+
+// validateEpoch fences a member with an unexpected epoch. The previous epoch is valid if the member owns only assigned partitions: then the
+// answer with the new epoch was lost.
+func (g *consumerGroup) validateEpoch(mb *consumerMember, epoch int32, owned assign.Assignment, known bool) error {
+	const fenced = "The member must abandon all its partitions and rejoin."
+	switch {
+	case mb.state == memberUnknown && (!known || len(owned) > 0):
+		return kafka.ErrFencedMemberEpoch.With("The consumer group member is in an unknown state. %s", fenced)
+	case epoch == epochJoin:
+		return nil
+	case epoch > mb.epoch:
+		return kafka.ErrFencedMemberEpoch.With("The consumer group member has a greater member epoch (%d) than the one known by the group "+
+			"coordinator (%d). %s", epoch, mb.epoch, fenced)
+	case epoch < mb.epoch && (epoch != mb.previousEpoch || !known || !mb.assigned.covers(owned)):
+		return kafka.ErrFencedMemberEpoch.With("The consumer group member has a smaller member epoch (%d) than the one known by the group "+
+			"coordinator (%d). %s", epoch, mb.epoch, fenced)
+	}
+	return nil
+}
+
+// validateSubscription checks that a subscription can be resolved and stored.
+func (m *Machine) validateSubscription(g *consumerGroup, limits *Limits, next *consumerMember) error {
+	if _, known := g.regexes[next.regex]; next.regex != "" && !known {
+		if err := regex.Validate(next.regex); err != nil {
+			return err
+		}
+	}
+	if size := memberRecord(g.id, next).Size(); size > limits.RecordMaxBytes {
+		return kafka.ErrInvalidRequest.With("the subscription of member %s of group %s has %d bytes, the maximum is %d: subscribe to fewer topics or use a "+
+			"regular expression", next.id, g.id, size, limits.RecordMaxBytes)
+	}
+	return nil
+}

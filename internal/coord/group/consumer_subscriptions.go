@@ -1,0 +1,184 @@
+package group
+
+import (
+	"encoding/binary"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
+)
+
+// subscriptions resolves the members' subscriptions. Members with equal subscriptions share the result.
+type subscriptions struct {
+	g      *consumerGroup
+	topics Topics
+	shared map[subscriptionKey][]kafka.TopicID
+	known  map[string][]kafka.TopicID
+	seen   map[kafka.TopicID]string // names of all resolved topics
+}
+
+// subscriptionKey identifies a subscription by its shared list of topics; see consumerGroup.shareTopics.
+type subscriptionKey struct {
+	regex  string
+	topics *string
+	n      int
+}
+
+func subscriptionKeyOf(mb *consumerMember) subscriptionKey {
+	l := subscriptionKey{regex: mb.regex, n: len(mb.topics)}
+	if l.n > 0 {
+		l.topics = &mb.topics[0]
+	}
+	return l
+}
+
+// of returns the IDs of the existing topics that a member subscribes to, in ascending order.
+func (s *subscriptions) of(mb *consumerMember) []kafka.TopicID {
+	same := subscriptionKeyOf(mb)
+	if ids, ok := s.shared[same]; ok {
+		return ids
+	}
+	key := mb.regex + "\x00" + strings.Join(mb.topics, "\x00")
+	if ids, ok := s.known[key]; ok {
+		s.shared[same] = ids
+		return ids
+	}
+	if s.known == nil {
+		s.known, s.shared, s.seen = map[string][]kafka.TopicID{}, map[subscriptionKey][]kafka.TopicID{}, map[kafka.TopicID]string{}
+	}
+	var ids []kafka.TopicID
+	for _, names := range [...][]string{mb.topics, s.g.regexes[mb.regex].topics} {
+		for _, name := range names {
+			if id, ok := s.topics.ID(name); ok {
+				ids = append(ids, id)
+				s.seen[id] = name
+			}
+		}
+	}
+	slices.SortFunc(ids, assign.Compare)
+	ids = slices.Compact(ids)
+	s.known[key], s.shared[same] = ids, ids
+	return ids
+}
+
+// topicHashes are hashes of everything that the assignment depends on apart from the members; 0 without subscribed topics. They differ from Kafka's,
+// which is never compared with them.
+type topicHashes struct {
+	partitions int64 // of the IDs and partitions of the subscribed topics
+	all        int64 // of their racks, too, if a member has one
+	moving     bool  // the racks count, and may change again because replicas are moving
+}
+
+func (m *Machine) hashTopics(g *consumerGroup) topicHashes {
+	s := subscriptions{g: g, topics: m.topics()}
+	anyRack := false
+	for _, id := range g.order {
+		mb := g.members[id]
+		s.of(mb)
+		anyRack = anyRack || mb.rack != nil && *mb.rack != ""
+	}
+	if len(s.seen) == 0 {
+		return topicHashes{}
+	}
+	h, withoutRacks, moving := fnv.New64a(), fnv.New64a(), false
+	var buf []byte
+	for _, id := range slices.SortedFunc(maps.Keys(s.seen), assign.Compare) {
+		_, partitions, racks, _ := s.topics.Topic(s.seen[id])
+		if !anyRack { // the assignors ignore them, so a move of replicas needs no new epoch
+			racks = nil
+		}
+		buf = append(append(buf[:0], id[:]...), s.seen[id]...)
+		buf = binary.BigEndian.AppendUint32(append(buf, 0), uint32(partitions))
+		_, _ = withoutRacks.Write(buf)
+		moving = moving || racks != nil && s.topics.Moving(s.seen[id])
+		for _, row := range racks {
+			buf = binary.BigEndian.AppendUint32(buf, uint32(len(row)))
+			for _, rack := range row {
+				buf = append(append(buf, rack...), 0)
+			}
+		}
+		_, _ = h.Write(buf)
+	}
+	return topicHashes{int64(withoutRacks.Sum64()), int64(h.Sum64()), moving}
+}
+
+// resolvedRegex has the topics that match a regular expression of the group's members. It is immutable.
+type resolvedRegex struct {
+	topics  []string // sorted
+	version int64    // of the metadata
+	time    int64    // milliseconds
+}
+
+// subscribe updates the group's regular expressions after a member has changed its own. It resolves a new one at once, while Kafka does so
+// in the background.
+func (m *Machine) subscribe(tx *coordinator.Tx, g *consumerGroup, old, next string) {
+	if old == next {
+		return
+	}
+	m.dropRegex(tx, g, old)
+	if _, known := g.regexes[next]; next != "" && !known {
+		m.resolve(tx, g, next)
+	}
+}
+
+// dropRegex removes a regular expression that no member uses.
+func (m *Machine) dropRegex(tx *coordinator.Tx, g *consumerGroup, pattern string) {
+	if _, known := g.regexes[pattern]; !known {
+		return
+	}
+	for _, mb := range g.members { // in any order
+		if mb.regex == pattern {
+			return
+		}
+	}
+	delete(g.regexes, pattern)
+	tx.Append(regexTombstone(g.id, pattern))
+}
+
+// resolve updates the topics of a regular expression and reports whether they have changed.
+func (m *Machine) resolve(tx *coordinator.Tx, g *consumerGroup, pattern string) bool {
+	topics := m.topics()
+	old, known := g.regexes[pattern]
+	r := resolvedRegex{topics: m.matching(g, pattern), version: int64(topics.Offset()), time: tx.Millis()}
+	if known && slices.Equal(old.topics, r.topics) {
+		return false
+	}
+	rec := regexRecord(g.id, pattern, r)
+	if limit := m.limits().RecordMaxBytes; rec.Size() > limit {
+		m.logger.Error("too many topics match a subscription, keeping the previous ones: increase max.message.bytes of __consumer_offsets", "group", g.id,
+			"expression", pattern, "topics", len(r.topics), "recordBytesMax", limit)
+		return false
+	}
+	g.regexes[pattern] = r
+	tx.Append(rec)
+	return true
+}
+
+// matching returns the topics that match a regular expression and that the group may read.
+func (m *Machine) matching(g *consumerGroup, pattern string) []string {
+	topics := m.patterns.Resolve(pattern, m.topics())
+	if g.rights.MayDescribe == nil {
+		return topics
+	}
+	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return !g.rights.MayDescribe(topic) })
+}
+
+// resolveAll updates the topics of all regular expressions and returns a description of the change; "" if there is none.
+func (m *Machine) resolveAll(tx *coordinator.Tx, g *consumerGroup) string {
+	changed, patterns := "", map[string]struct{}{}
+	for _, mb := range g.members { // in any order
+		if mb.regex != "" {
+			patterns[mb.regex] = struct{}{}
+		}
+	}
+	for _, pattern := range slices.Sorted(maps.Keys(patterns)) {
+		if m.resolve(tx, g, pattern) {
+			changed = "the topics that match " + pattern
+		}
+	}
+	return changed
+}

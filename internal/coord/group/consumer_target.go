@@ -1,0 +1,194 @@
+package group
+
+import (
+	"maps"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
+)
+
+// advance applies a member's update, computes a new target assignment for the group if one is due, and moves the member towards its own. It
+// returns the member before and after that; a new member that replaces a static one has the old one's state before.
+func (m *Machine) advance(tx *coordinator.Tx, g *consumerGroup, j memberUpdate) (before, after *consumerMember) {
+	before = j.old
+	if before == nil {
+		before = &consumerMember{id: j.next.id, rebalanceTimeout: -1}
+	}
+	if j.replaced != nil {
+		before = m.replace(tx, g, j.replaced, j.next.id)
+	}
+	resubscribed := !slices.Equal(before.topics, j.next.topics) || before.regex != j.next.regex
+	if resubscribed {
+		m.subscribing(tx, j.next.topics)
+		if j.next.regex != "" {
+			m.subscribing(tx, m.matching(g, j.next.regex))
+		}
+	}
+	if j.next != j.old {
+		g.put(j.next)
+	}
+	if !before.sameMetadata(j.next) {
+		tx.Append(memberRecord(g.id, j.next))
+	}
+	m.subscribe(tx, g, before.regex, j.next.regex)
+	if g.epoch == 0 || resubscribed {
+		m.raise(tx, g, j.cause(resubscribed))
+	} else if g.stale {
+		m.refresh(tx, g, before)
+	}
+	if g.epoch > g.targetEpoch {
+		m.retarget(tx, g)
+	}
+	if j.next.reconciledTo(g.targetEpoch) && !resubscribed {
+		return before, j.next
+	}
+	s := subscriptions{g: g, topics: m.topics()}
+	step := reconciliation{
+		targetEpoch: g.targetEpoch, target: g.targets[j.next.id], subscribed: s.of(j.next), resubscribe: resubscribed,
+		free:  func(tp kafka.TopicPartition) bool { return g.free(tp, j.next.id) },
+		owned: j.owned, ownedKnown: j.known,
+	}
+	after = step.step(j.next)
+	if !j.next.sameAssignment(after) {
+		g.put(after)
+		tx.Append(assignmentRecord(g.id, after))
+		if m.history.inProgress(g.id) && g.settled() {
+			m.history.end(tx, g.id, g.epoch)
+		}
+	}
+	return before, after
+}
+
+// cause returns why the update starts a new group epoch.
+func (j *memberUpdate) cause(resubscribed bool) Rebalance {
+	r := Rebalance{Cause: "member joined", Member: j.next.id, Client: j.next.client(), Reason: j.reason}
+	switch {
+	case j.replaced != nil:
+		r.Cause = "static member was replaced by one with another subscription"
+	case j.old != nil && resubscribed:
+		r.Cause = "member changed its subscription"
+	}
+	return r
+}
+
+func (mb *consumerMember) client() string { return clientOf(mb.clientID, mb.clientHost) }
+
+// replace transfers the assignment and target assignment of a static member to a new process with the same group.instance.id, which starts
+// at epoch 0. It returns the new member.
+func (m *Machine) replace(tx *coordinator.Tx, g *consumerGroup, old *consumerMember, id string) *consumerMember {
+	next := *old
+	next.id, next.epoch, next.previousEpoch = id, 0, 0
+	target := g.targets[old.id]
+	m.removeMember(tx, g, old)
+	g.put(&next)
+	g.targets[id] = target
+	tx.Append(memberRecord(g.id, &next))
+	tx.Append(targetRecord(g.id, id, target))
+	tx.Append(assignmentRecord(g.id, &next))
+	return &next
+}
+
+// sameMetadata reports whether two versions of a member have the same memberRecord.
+func (mb *consumerMember) sameMetadata(o *consumerMember) bool {
+	if mb.id != o.id || !sameString(mb.instance, o.instance) || !sameString(mb.rack, o.rack) || !sameString(mb.assignor, o.assignor) ||
+		mb.clientID != o.clientID || mb.clientHost != o.clientHost || mb.regex != o.regex || mb.rebalanceTimeout != o.rebalanceTimeout ||
+		!slices.Equal(mb.topics, o.topics) || (mb.classic == nil) != (o.classic == nil) {
+		return false
+	}
+	return mb.classic == nil || mb.classic.sessionTimeout == o.classic.sessionTimeout &&
+		(&member{protocols: mb.classic.protocols}).matches(o.classic.protocols)
+}
+
+func sameString(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+
+// raise starts a new group epoch.
+func (m *Machine) raise(tx *coordinator.Tx, g *consumerGroup, why Rebalance) {
+	if g.stale {
+		m.resolveAll(tx, g)
+	}
+	g.epoch++
+	hashes := m.hashTopics(g)
+	g.hash, g.partitionsHash, g.stale = hashes.all, hashes.partitions, false
+	tx.Append(epochRecord(g))
+	m.dropLegacy(tx, g)
+	m.history.begin(tx, g.id, g.epoch, why)
+	m.logger.Debug("new group epoch", "group", g.id, "epoch", g.epoch, "cause", why.Cause, "member", why.Member)
+}
+
+// refresh resolves the subscriptions again and starts a new group epoch if the result has changed. Other racks alone wait until the last move
+// of the subscribed topics has ended, so that the group rebalances once instead of for each partition.
+func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup, by *consumerMember) {
+	changed := m.resolveAll(tx, g)
+	hashes := m.hashTopics(g)
+	if changed == "" && (hashes.all == g.hash || hashes.moving && hashes.partitions == g.partitionsHash) {
+		g.partitionsHash, g.stale = hashes.partitions, false
+		return
+	}
+	if changed == "" {
+		changed = "a subscribed topic was created, deleted or extended, or its replicas are in other racks"
+	}
+	m.raise(tx, g, Rebalance{Cause: "topics changed", Reason: changed})
+}
+
+// dropLegacy removes the record of the subscribed topics that Kafka wrote before 4.1, as the epoch record has their hash.
+func (m *Machine) dropLegacy(tx *coordinator.Tx, g *consumerGroup) {
+	if g.legacy {
+		g.legacy = false
+		tx.Append(partitionMetadataTombstone(g.id))
+	}
+}
+
+// retarget computes the target assignment for the group epoch and writes the changes.
+func (m *Machine) retarget(tx *coordinator.Tx, g *consumerGroup) {
+	limits := m.limits()
+	c := limits.Consumer(g.id)
+	name := g.assignor(c.Assignors[0])
+	assignor := assign.ByName(name)
+	if assignor == nil || !slices.Contains(c.Assignors, name) { // the configuration has changed
+		assignor = assign.ByName(c.Assignors[0])
+	}
+	in := m.assignInput(g)
+	out := assignor.Assign(in)
+	g.unstorable = nil
+	for i := range in.Members {
+		id := in.Members[i].ID
+		old, known := g.targets[id]
+		if known && old.Equal(out[i]) {
+			continue
+		}
+		if size := assignmentBytesMax(g.id, id, out[i]); size > limits.RecordMaxBytes {
+			m.logger.Error("assignment too large, removing the member: increase max.message.bytes of __consumer_offsets", "group", g.id,
+				"member", id, "partitions", out[i].Len(), "bytes", size, "recordBytesMax", limits.RecordMaxBytes)
+			if g.unstorable == nil {
+				g.unstorable = map[string]int{}
+			}
+			g.unstorable[id] = size
+			continue
+		}
+		g.targets[id] = out[i]
+		tx.Append(targetRecord(g.id, id, out[i]))
+	}
+	g.targetEpoch = g.epoch
+	tx.Append(targetEpochRecord(g))
+}
+
+// assignInput returns the input of the assignor.
+func (m *Machine) assignInput(g *consumerGroup) assign.Input {
+	s := subscriptions{g: g, topics: m.topics()}
+	in := assign.Input{Members: make([]assign.Member, 0, len(g.order))}
+	for _, id := range g.order {
+		mb := g.members[id]
+		row := assign.Member{ID: id, Instance: mb.instance, Topics: s.of(mb), Target: g.targets[id]}
+		if mb.rack != nil {
+			row.Rack = *mb.rack
+		}
+		in.Members = append(in.Members, row)
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(s.seen), assign.Compare) {
+		_, partitions, racks, _ := s.topics.Topic(s.seen[id])
+		in.Topics = append(in.Topics, assign.Topic{ID: id, Partitions: partitions, Racks: racks})
+	}
+	return in
+}

@@ -1,0 +1,141 @@
+package group
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/group/assign"
+)
+
+// Describe returns the description of a group of either protocol. An unknown group is in state Dead; from version 6 on (KIP-1043) it also
+// has the error GROUP_ID_NOT_FOUND.
+func (m *Machine) Describe(id string, version int16) kmsg.DescribeGroupsResponseGroup {
+	row := kmsg.NewDescribeGroupsResponseGroup()
+	row.Group = id
+	if c := m.consumers[id]; c != nil {
+		m.describeAsClassic(&row, c)
+		return row
+	}
+	g := m.groups[id]
+	if g == nil {
+		row.State = Dead.String()
+		if version >= 6 {
+			msg := "Group " + id + " not found."
+			row.ErrorCode, row.ErrorMessage = kafka.ErrGroupIDNotFound.Code, &msg
+		}
+		return row
+	}
+	row.State, row.ProtocolType = g.state.String(), g.protocolType
+	if g.state == Stable && g.protocol != nil {
+		row.Protocol = *g.protocol
+	}
+	for _, mb := range g.members {
+		r := kmsg.NewDescribeGroupsResponseGroupMember()
+		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = mb.id, mb.instance, mb.clientID, mb.clientHost
+		r.MemberAssignment, r.ProtocolMetadata = mb.assignment, []byte{}
+		if r.MemberAssignment == nil {
+			r.MemberAssignment = []byte{}
+		}
+		if g.state == Stable {
+			r.ProtocolMetadata = mb.metadata(row.Protocol)
+		}
+		row.Members = append(row.Members, r)
+	}
+	return row
+}
+
+// The types of groups (KIP-848).
+const (
+	classicType  = "classic"
+	consumerType = "consumer"
+)
+
+// List returns the groups with any of the states and types, ignoring case. An empty list matches all.
+func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
+	among := func(list []string, s string) bool {
+		return len(list) == 0 || slices.ContainsFunc(list, func(o string) bool { return strings.EqualFold(o, s) })
+	}
+	var out []kmsg.ListGroupsResponseGroup
+	for _, id := range m.groupIDs() {
+		row := kmsg.NewListGroupsResponseGroup()
+		row.Group = id
+		if g := m.groups[id]; g != nil {
+			row.ProtocolType, row.GroupState, row.GroupType = g.protocolType, g.state.String(), classicType
+		} else {
+			row.ProtocolType, row.GroupState, row.GroupType = consumerProtocol, m.consumers[id].state(), consumerType
+		}
+		if among(types, row.GroupType) && among(states, row.GroupState) {
+			out = append(out, row)
+		}
+	}
+	return out
+}
+
+// ConsumerDescribe returns the description of a consumer group: GROUP_ID_NOT_FOUND for an unknown or a classic group.
+func (m *Machine) ConsumerDescribe(id string) kmsg.ConsumerGroupDescribeResponseGroup {
+	row := kmsg.NewConsumerGroupDescribeResponseGroup()
+	row.Group = id
+	g := m.consumers[id]
+	if g == nil {
+		err := m.notConsumer(id)
+		row.ErrorCode, row.ErrorMessage = err.Code, kafka.Message(err)
+		return row
+	}
+	limits := m.limits()
+	row.State, row.Epoch, row.AssignmentEpoch = g.state(), g.epoch, g.targetEpoch
+	row.AssignorName = g.assignor(limits.Consumer(id).Assignors[0])
+	for _, member := range g.order {
+		mb := g.members[member]
+		r := kmsg.NewConsumerGroupDescribeResponseGroupMember()
+		r.MemberID, r.InstanceID, r.RackID, r.MemberEpoch, r.ClientID, r.ClientHost = mb.id, mb.instance, mb.rack, mb.epoch, mb.clientID, mb.clientHost
+		r.SubscribedTopics, r.SubscribedTopicRegex = append([]string{}, mb.topics...), &mb.regex
+		r.Assignment = m.describeAssignment(mb.assigned.union(mb.pending).partitions()) // including partitions to be revoked, as in Kafka 4.3
+		r.TargetAssignment = m.describeAssignment(g.targets[member])
+		r.MemberType = 1
+		if mb.classic != nil {
+			r.MemberType = 0
+		}
+		row.Members = append(row.Members, r)
+	}
+	return row
+}
+
+// classicStates maps the states of consumer groups to those of classic groups.
+var classicStates = map[string]State{stateEmpty: Empty, stateAssigning: PreparingRebalance, stateReconciling: CompletingRebalance, stateStable: Stable}
+
+// describeAsClassic describes a consumer group for tools that only know DescribeGroups. Apache Kafka returns that the group does not exist.
+func (m *Machine) describeAsClassic(row *kmsg.DescribeGroupsResponseGroup, g *consumerGroup) {
+	limits := m.limits()
+	row.State, row.ProtocolType = classicStates[g.state()].String(), consumerProtocol
+	if len(g.members) > 0 {
+		row.Protocol = g.assignor(limits.Consumer(g.id).Assignors[0])
+	}
+	for _, id := range g.order {
+		mb := g.members[id]
+		r := kmsg.NewDescribeGroupsResponseGroupMember()
+		r.MemberID, r.InstanceID, r.ClientID, r.ClientHost = mb.id, mb.instance, mb.clientID, mb.clientHost
+		sub := kmsg.NewConsumerMemberMetadata()
+		sub.Topics = sortedSet(slices.Concat(mb.topics, g.regexes[mb.regex].topics))
+		r.ProtocolMetadata = sub.AppendTo(nil)
+		r.MemberAssignment = m.classicAssignment(mb.assigned.union(mb.pending).partitions(), nil)
+		row.Members = append(row.Members, r)
+	}
+}
+
+func (m *Machine) describeAssignment(a assign.Assignment) kmsg.Assignment {
+	out := kmsg.NewAssignment()
+	topics := m.topics()
+	for i := range a {
+		name, ok := topics.ByID(a[i].Topic)
+		if !ok {
+			continue
+		}
+		t := kmsg.NewAssignmentTopicPartition()
+		t.TopicID, t.Topic, t.Partitions = a[i].Topic, name, a[i].Partitions
+		out.TopicPartitions = append(out.TopicPartitions, t)
+	}
+	return out
+}

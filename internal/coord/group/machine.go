@@ -1,0 +1,167 @@
+package group
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/regex"
+)
+
+// Limits are the configuration of groups. They may change at any time.
+type Limits struct {
+	MinSessionTimeout     time.Duration
+	MaxSessionTimeout     time.Duration
+	InitialRebalanceDelay time.Duration
+	MaxSize               int           // members of a group
+	OffsetsRetention      time.Duration // of unused offsets, after the retention of their data; negative: unlimited
+	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables them
+	OffsetMetadataMax     int           // UTF-16 code units of a committed offset's metadata
+	RecordMaxBytes        int           // of one record, from max.message.bytes of __consumer_offsets
+	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the topic does not exist.
+	DataRetention func(topic string) time.Duration
+	// HasRecord reports whether a partition may have the record at an offset. Nil is the same as false.
+	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
+	// Consumer returns the limits of a consumer group (KIP-848).
+	Consumer func(group string) ConsumerLimits
+}
+
+// ConsumerLimits are the configuration of one consumer group, including its own keys.
+type ConsumerLimits struct {
+	SessionTimeout    time.Duration
+	HeartbeatInterval time.Duration
+	MaxSize           int      // members
+	Assignors         []string // that members may choose; the first is the default
+	MigrationPolicy   string   // bidirectional, upgrade, downgrade or disabled
+}
+
+// Machine has the groups of one partition of __consumer_offsets. It is a coordinator.Machine, without a clock, goroutines or I/O.
+type Machine struct {
+	limits        func() Limits
+	newID         func() string // returns the random part of a member ID
+	logger        *slog.Logger
+	loaded        func() // called after the replay; may be nil
+	topics        func() Topics
+	groups        map[string]*classic
+	consumers     map[string]*consumerGroup // of the consumer protocol (KIP-848); an ID is either here or in groups
+	patterns      *regex.Cache
+	offsets       map[string]*groupOffsets
+	newPartitions newPartitions
+	txns          transactions
+	history       history
+}
+
+// New returns an empty machine. topics returns the current topics; newID returns the random part of a member ID.
+func New(limits func() Limits, topics func() Topics, newID func() string, logger *slog.Logger) *Machine {
+	return &Machine{
+		limits: limits, topics: topics, newID: newID, logger: logger,
+		groups: make(map[string]*classic), consumers: make(map[string]*consumerGroup), patterns: regex.NewCache(), offsets: make(map[string]*groupOffsets), history: history{groups: make(map[string][]Rebalance)},
+		newPartitions: newPartitions{pending: make(map[string]int32), mark: kafka.NoOffset},
+		txns:          newTransactions(),
+	}
+}
+
+// Loaded starts the sessions of all members, as their last heartbeats are not in the log.
+func (m *Machine) Loaded(tx *coordinator.Tx) {
+	m.sweep()
+	m.loadConsumers(tx)
+	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
+		g := m.groups[id]
+		for _, mb := range g.members {
+			m.resetSession(tx, g, mb)
+		}
+		switch {
+		case len(g.members) > m.limits().MaxSize:
+			m.prepareRebalance(tx, g, Rebalance{Cause: "group exceeds group.max.size"})
+		case g.needsRebalance && len(g.members) > 0:
+			m.prepareRebalance(tx, g, Rebalance{Cause: "group was a consumer group"})
+		}
+	}
+	m.loadStarts(tx)
+	m.scheduleExpiry(tx)
+	if m.loaded != nil {
+		m.loaded()
+	}
+	m.logger.Debug("groups loaded", "classic", len(m.groups), "consumer", len(m.consumers), "groupsWithOffsets", len(m.offsets))
+}
+
+// Unloaded fails the waiting JoinGroup and SyncGroup requests.
+func (m *Machine) Unloaded(err error) {
+	for _, g := range m.groups {
+		for _, mb := range g.members {
+			if mb.join != nil {
+				mb.join.Fail(err)
+			}
+			if mb.sync != nil {
+				mb.sync.Fail(err)
+			}
+		}
+	}
+}
+
+// create adds an empty classic group. It writes no record.
+func (m *Machine) create(id string, now int64) *classic {
+	g := newClassic(id, now)
+	m.groups[id] = g
+	return g
+}
+
+// The answers to JoinGroup and SyncGroup wait for the other members.
+type (
+	JoinPromise = coordinator.Promise[*kmsg.JoinGroupResponse]
+	SyncPromise = coordinator.Promise[*kmsg.SyncGroupResponse]
+)
+
+func (m *Machine) debug(g *classic, msg string, args ...any) { m.log(slog.LevelDebug, g, msg, args) }
+
+func (m *Machine) info(g *classic, msg string, args ...any) { m.log(slog.LevelInfo, g, msg, args) }
+
+func (m *Machine) log(level slog.Level, g *classic, msg string, args []any) {
+	ctx := context.Background()
+	if m.logger.Enabled(ctx, level) {
+		m.logger.Log(ctx, level, msg, append([]any{"group", g.id, "state", g.state.String(), "generation", g.generation}, args...)...)
+	}
+}
+
+// sweep removes, after a replay, target assignments without their member, consumer groups without any record of their own, and classic
+// groups that only existed for offsets. Compaction can leave single records of a removed group or member.
+func (m *Machine) sweep() {
+	for id, g := range m.groups { // in any order
+		if g.implied && m.offsets[id] == nil {
+			delete(m.groups, id)
+		}
+	}
+	for id, g := range m.consumers { // in any order
+		for member := range g.targets {
+			if g.members[member] == nil {
+				delete(g.targets, member)
+			}
+		}
+		if g.epoch == 0 && len(g.members) == 0 {
+			delete(m.consumers, id)
+		}
+	}
+}
+
+// groupIDs returns the IDs of all groups, sorted.
+func (m *Machine) groupIDs() []string {
+	return slices.SortedFunc(func(yield func(string) bool) {
+		for id := range m.groups {
+			if !yield(id) {
+				return
+			}
+		}
+		for id := range m.consumers {
+			if !yield(id) {
+				return
+			}
+		}
+	}, strings.Compare)
+}

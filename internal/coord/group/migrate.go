@@ -1,0 +1,242 @@
+package group
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
+)
+
+// A migration replaces the records of a group in one batch, unless they exceed the maximum size of a batch. In that case a failover can keep
+// only the first records. So the record of the classic group decides: it is removed last in an upgrade and written first in a downgrade. A
+// coordinator that finds both keeps the classic group, which has all members, and removes the records of the consumer group; see
+// loadConsumers.
+
+// The values of group.consumer.migration.policy.
+const (
+	migrateBoth      = "bidirectional"
+	migrateUpgrade   = "upgrade"
+	migrateDowngrade = "downgrade"
+	migrateDisabled  = "disabled"
+)
+
+// upgraded returns a consumer group that can replace a classic group, for a member of the consumer protocol that joins. It has the same
+// members with their present assignments. upgrade applies the change; before that the state is unchanged. It returns GROUP_ID_NOT_FOUND if
+// the classic group cannot be upgraded.
+func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*consumerGroup, func(*coordinator.Tx), error) {
+	g := newConsumerGroup(old.id)
+	if len(old.members) > 0 {
+		refuse := func(why string) error {
+			m.logger.Info("classic group not upgraded", "group", old.id, "reason", why)
+			return kafka.ErrGroupIDNotFound.With("Cannot upgrade classic group %s to consumer group because %s.", old.id, why)
+		}
+		switch {
+		case c.MigrationPolicy != migrateBoth && c.MigrationPolicy != migrateUpgrade:
+			return nil, nil, refuse("online upgrade is disabled (group.consumer.migration.policy)")
+		case !old.isConsumer():
+			return nil, nil, refuse("the group does not use the consumer embedded protocol")
+		case len(old.members) > c.MaxSize:
+			return nil, nil, refuse("the group size exceeds the consumer group maximum size")
+		}
+		g.epoch, g.targetEpoch = old.generation, old.generation
+		for _, mb := range old.members {
+			next, why := m.upgradedMember(g, old, mb)
+			if why != "" {
+				return nil, nil, refuse(why)
+			}
+			g.put(next)
+			g.targets[next.id] = next.assigned.partitions()
+			if size := max(memberRecord(g.id, next).Size(), assignmentRecord(g.id, next).Size()); size > limits.RecordMaxBytes {
+				return nil, nil, refuse(fmt.Sprintf("a record of member %s would have %d bytes, the maximum is %d", next.id, size, limits.RecordMaxBytes))
+			}
+		}
+	}
+	for range g.indexOwners() { // the leader's assignment is invalid
+		return nil, nil, kafka.ErrGroupIDNotFound.With("Cannot upgrade classic group %s to consumer group because its leader has assigned a "+
+			"partition to two members.", old.id)
+	}
+	return g, func(tx *coordinator.Tx) { m.upgrade(tx, old, g) }, nil
+}
+
+// upgradedMember returns a classic member for the consumer group, or the reason why that is not possible.
+func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (next *consumerMember, why string) {
+	const malformed = "the embedded consumer protocol is malformed"
+	if len(mb.protocols) == 0 {
+		return nil, malformed
+	}
+	metadata := mb.protocols[0].metadata
+	if old.protocol != nil {
+		metadata = mb.metadata(*old.protocol)
+	}
+	sub, ok := parseSubscription(metadata)
+	if !ok {
+		return nil, malformed
+	}
+	a := kmsg.NewConsumerMemberAssignment()
+	if len(mb.assignment) > 0 && a.ReadFrom(mb.assignment) != nil {
+		return nil, malformed
+	}
+	if len(a.UserData) > 0 {
+		return nil, "an unsupported custom assignor is in use (its assignments have user data). Switch to a default assignor first"
+	}
+	topics := m.topics()
+	var assigned assign.Assignment
+	for i := range a.Topics {
+		if id, ok := topics.ID(a.Topics[i].Topic); ok {
+			assigned = append(assigned, assign.TopicPartitions{Topic: id, Partitions: a.Topics[i].Partitions})
+		}
+	}
+	return &consumerMember{
+		id: mb.id, instance: mb.instance, rack: sub.Rack, clientID: mb.clientID, clientHost: mb.clientHost,
+		topics: g.shareTopics(sortedSet(sub.Topics)), rebalanceTimeout: mb.rebalanceTimeout,
+		classic: &classicMember{sessionTimeout: mb.sessionTimeout, protocols: mb.protocols},
+		epoch:   old.generation, previousEpoch: old.generation, assigned: assignedIn(old.generation, normalized(assigned)),
+	}, ""
+}
+
+// upgrade replaces the classic group by the consumer group. Waiting requests get REBALANCE_IN_PROGRESS.
+func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
+	for _, mb := range old.members {
+		m.answerJoin(tx, old, mb, joinError(mb.id, kafka.ErrRebalanceInProgress))
+		m.answerSync(tx, mb, syncError(kafka.ErrRebalanceInProgress))
+		m.consumerSession(tx, g, mb.id, millis(mb.sessionTimeout))
+	}
+	for id := range old.pendingJoin { // in any order
+		tx.Cancel(sessionKey(old.id, id))
+	}
+	tx.Cancel(joinKey(old.id))
+	tx.Cancel(syncKey(old.id))
+	delete(m.groups, old.id)
+	m.consumers[g.id] = g
+	if len(g.members) > 0 {
+		if old.state == Stable { // otherwise partitions may be unassigned, and the missing hash makes the coordinator start a new epoch
+			g.hash = m.hashTopics(g).all
+		}
+		g.records(tx)
+	}
+	tx.Append(groupTombstone(old.id))
+	if len(g.members) > 0 {
+		m.logger.Info("classic group upgraded to consumer group", "group", g.id, "members", len(g.members), "epoch", g.epoch)
+	}
+}
+
+// downgradable reports whether only members of the classic protocol remain without these members.
+func (g *consumerGroup) downgradable(removed []*consumerMember) bool {
+	staying, classic := len(g.members)-len(removed), g.classicMembers()
+	for _, mb := range removed {
+		if mb.classic != nil {
+			classic--
+		}
+	}
+	return staying > 0 && classic == staying && g.classicMembers() < len(g.members)
+}
+
+// downgradableFor is downgradable for a static member that a classic member replaces.
+func (g *consumerGroup) downgradableFor(replaced *consumerMember) bool {
+	return replaced.classic == nil && g.classicMembers() == len(g.members)-1
+}
+
+// mayDowngrade reports whether the configuration allows the classic group to replace its consumer group.
+func (m *Machine) mayDowngrade(next *classic) bool {
+	limits := m.limits()
+	policy, size := limits.Consumer(next.id).MigrationPolicy, groupRecord(next).Size()
+	ok := (policy == migrateBoth || policy == migrateDowngrade) && len(next.members) <= limits.MaxSize && size <= limits.RecordMaxBytes
+	if !ok {
+		m.logger.Info("consumer group with only classic members not downgraded", "group", next.id, "members", len(next.members),
+			"group.consumer.migration.policy", policy, "group.max.size", limits.MaxSize, "recordBytes", size, "recordBytesMax", limits.RecordMaxBytes)
+	}
+	return ok
+}
+
+// downgrade replaces the consumer group by a classic group without these members and starts a rebalance. It returns false, without any
+// change, if that is not allowed.
+func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []*consumerMember, why Rebalance) bool {
+	var staying []*consumerMember
+	for _, id := range g.order {
+		if mb := g.members[id]; !slices.Contains(removed, mb) {
+			staying = append(staying, mb)
+		}
+	}
+	next := m.downgraded(tx, g, staying, g.targets)
+	if !m.mayDowngrade(next) {
+		return false
+	}
+	m.putDowngraded(tx, g, next, true)
+	m.prepareRebalance(tx, next, why)
+	return true
+}
+
+// downgradeFor is downgrade for a classic member that replaces the last member of the consumer protocol, a static one. The group rebalances
+// only if the subscription differs. It returns nil if the downgrade is not allowed.
+func (m *Machine) downgradeFor(tx *coordinator.Tx, g *consumerGroup, replaced *consumerMember, j memberUpdate) *kmsg.JoinGroupResponse {
+	targets := maps.Clone(g.targets)
+	targets[j.next.id] = g.targets[replaced.id]
+	var staying []*consumerMember
+	for _, id := range g.order {
+		mb := g.members[id]
+		if mb == replaced {
+			mb = j.next
+		}
+		staying = append(staying, mb)
+	}
+	next := m.downgraded(tx, g, staying, targets)
+	if !m.mayDowngrade(next) {
+		return nil
+	}
+	resubscribed := !slices.Equal(replaced.topics, j.next.topics) || replaced.regex != ""
+	m.putDowngraded(tx, g, next, resubscribed)
+	resp := classicJoined(j.next)
+	resp.Generation = next.generation
+	if resubscribed {
+		m.prepareRebalance(tx, next, j.cause(true))
+	}
+	return resp
+}
+
+// downgraded returns a stable classic group with these members and their target assignments.
+func (m *Machine) downgraded(tx *coordinator.Tx, g *consumerGroup, staying []*consumerMember, targets map[string]assign.Assignment) *classic {
+	next := newClassic(g.id, tx.Millis())
+	next.state, next.previous = Stable, Empty
+	for _, mb := range staying {
+		next.add(&member{
+			id: mb.id, instance: mb.instance, clientID: mb.clientID, clientHost: mb.clientHost,
+			rebalanceTimeout: mb.rebalanceTimeout, sessionTimeout: mb.classic.sessionTimeout,
+			protocolType: consumerProtocol, protocols: mb.classic.protocols,
+		})
+	}
+	name := next.selectProtocol()
+	next.generation, next.protocol = g.epoch, &name
+	for _, mb := range next.members {
+		mb.assignment = m.classicAssignment(targets[mb.id], mb.metadata(name))
+	}
+	next.subscribed = next.subscriptions()
+	return next
+}
+
+// putDowngraded replaces the consumer group by the classic group. If the group has to rebalance, its record has no leader, so that a
+// coordinator that loads it before that starts the rebalance; see Loaded.
+func (m *Machine) putDowngraded(tx *coordinator.Tx, g *consumerGroup, next *classic, rebalances bool) {
+	leader := next.leader
+	if rebalances {
+		next.leader = ""
+	}
+	tx.Append(groupRecord(next))
+	next.leader = leader
+	g.tombstones(tx)
+	for _, id := range g.order {
+		for _, key := range [...]coordinator.TimerKey{sessionKey(g.id, id), revokeKey(g.id, id), rejoinKey(g.id, id), resyncKey(g.id, id)} {
+			tx.Cancel(key)
+		}
+	}
+	delete(m.consumers, g.id)
+	m.groups[g.id] = next
+	for _, mb := range next.members {
+		m.resetSession(tx, next, mb)
+	}
+	m.logger.Info("consumer group downgraded to classic group", "group", g.id, "members", len(next.members), "generation", next.generation)
+}

@@ -1,0 +1,303 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+)
+
+// A partition that is created after a group has subscribed to its topic is read from offset 0, whatever auto.offset.reset is: with "latest" a
+// consumer would skip the records from before it discovered the partition. The coordinator commits offset 0 when the metadata have the
+// partition, or when a client fetches its committed offset, whichever is first. It does not replace a committed offset.
+
+// newPartitions determines which partitions are new to the groups of a machine. It depends only on the order of metadata changes, not on
+// time.
+type newPartitions struct {
+	// known is the view of the metadata whose partitions have start offsets in all groups, except those in pending; nil until the machine
+	// is loaded.
+	known Topics
+	// pending has the topics for which groups still need start offsets, with their first new partition.
+	pending map[string]int32
+	// mark is the last metadata offset that was written to the log for the next coordinator: partitions that were created after it are new
+	// to all groups in the log that read them. NoOffset if the log has none.
+	mark kafka.Offset
+	// due reports whether the log needs a new mark, because groups received start offsets or subscribed to partitions after the last one.
+	due bool
+}
+
+// first returns the topic's first new partition; the number of partitions if none is new.
+func (n *newPartitions) first(topics Topics, topic string) int32 {
+	end := topics.Partitions(topic)
+	if n.known == nil {
+		return end
+	}
+	first := min(n.known.Partitions(topic), end)
+	if before, _ := n.known.ID(topic); first > 0 {
+		if id, _ := topics.ID(topic); id != before {
+			first = 0
+		}
+	}
+	if pending, ok := n.pending[topic]; ok {
+		first = min(first, pending)
+	}
+	return first
+}
+
+// firstAfterMark returns the first of the topic's partitions that were created after the mark.
+func (n *newPartitions) firstAfterMark(topics Topics, topic string) int32 {
+	first := topics.Partitions(topic)
+	for first > 0 && topics.Created(topic, first-1) > n.mark {
+		first--
+	}
+	return first
+}
+
+// update adds the new partitions of the topics in a later view of the metadata.
+func (n *newPartitions) update(names []string, now Topics) {
+	for _, name := range names {
+		if first := n.first(now, name); first < now.Partitions(name) {
+			n.pending[name] = first
+		} else {
+			delete(n.pending, name)
+		}
+	}
+	n.known = now
+}
+
+// reads reports whether a group reads a topic: it has a subscription or committed offsets. A group that never had members does not, because
+// its consumers choose their partitions themselves.
+func (m *Machine) reads(group, topic string) bool {
+	if c := m.consumers[group]; c != nil {
+		return m.offsets[group].topic(topic) != nil || c.subscribesTo(topic) ||
+			slices.ContainsFunc(slices.Collect(maps.Keys(c.regexes)), func(pattern string) bool { return m.patterns.Matches(pattern, topic) })
+	}
+	g := m.groups[group]
+	if g == nil || !g.isConsumer() {
+		return false
+	}
+	_, subscribed := g.subscribed[topic]
+	return subscribed || m.offsets[group].topic(topic) != nil
+}
+
+// commitStarts commits offset 0 for the topic's partitions from first on, if the group reads the topic.
+func (m *Machine) commitStarts(tx *coordinator.Tx, group, topic string, first int32) {
+	topics := m.topics()
+	id, _ := topics.ID(topic)
+	end := topics.Partitions(topic)
+	if first >= end || !m.reads(group, topic) {
+		return
+	}
+	for p := first; p < end; p++ {
+		if c := m.offset(group, topic, p); c != nil && c.isOf(id) || m.unstable(group, topic, p) {
+			continue
+		}
+		c := committed{partition: p, leaderEpoch: kafka.NoLeaderEpoch, commitTime: tx.Millis(), expireTime: -1, topicID: id, place: m.txns.next()}
+		m.putOffset(group, topic, c)
+		tx.Append(offsetRecord(group, topic, &c))
+		m.newPartitions.due = true
+	}
+}
+
+// FetchStarts is Fetch for consumers: it first commits the start offsets of new partitions.
+func (m *Machine) FetchStarts(tx *coordinator.Tx, group string, topics []FetchTopic) []FetchedTopic {
+	for i := range topics {
+		m.commitStarts(tx, group, topics[i].Name, m.newPartitions.first(m.topics(), topics[i].Name))
+	}
+	return m.Fetch(group, topics)
+}
+
+// partitionsAdded commits the start offsets of new partitions for all groups that read the topics. now is the view of the metadata that has
+// the partitions.
+func (m *Machine) partitionsAdded(tx *coordinator.Tx, names []string, now Topics) {
+	if now.Offset() <= m.newPartitions.known.Offset() {
+		return
+	}
+	m.newPartitions.update(names, now)
+	m.commitPending(tx, "")
+}
+
+// loadStarts commits the start offsets of partitions that were created since the mark in the log.
+func (m *Machine) loadStarts(tx *coordinator.Tx) {
+	m.newPartitions.known = m.topics()
+	if len(m.groups)+len(m.consumers) == 0 {
+		return
+	}
+	if m.newPartitions.mark != kafka.NoOffset {
+		for _, id := range m.groupIDs() {
+			for _, topic := range m.topicsOf(id) {
+				if first := m.newPartitions.firstAfterMark(m.newPartitions.known, topic); first < m.newPartitions.known.Partitions(topic) {
+					m.newPartitions.pending[topic] = first
+				}
+			}
+		}
+	}
+	m.newPartitions.due = m.newPartitions.mark == kafka.NoOffset
+	m.commitPending(tx, "")
+}
+
+// topicsOf returns the topics that a group reads, sorted.
+func (m *Machine) topicsOf(group string) []string {
+	topics := map[string]struct{}{}
+	if g := m.groups[group]; g != nil {
+		maps.Copy(topics, g.subscribed)
+	}
+	if c := m.consumers[group]; c != nil {
+		for _, mb := range c.members { // in any order
+			for _, name := range mb.topics {
+				topics[name] = struct{}{}
+			}
+		}
+		for pattern := range c.regexes { // in any order
+			for _, name := range m.patterns.Resolve(pattern, m.topics()) {
+				topics[name] = struct{}{}
+			}
+		}
+	}
+	for topic := range m.offsets[group].all() {
+		topics[topic] = struct{}{}
+	}
+	return slices.Sorted(maps.Keys(topics))
+}
+
+var startsKey = coordinator.TimerKey{Kind: "starts"}
+
+// commitPending commits the pending start offsets of the groups with IDs after the given one, with further operations if there are more
+// than stepRecords. Then it writes a mark if one is due.
+func (m *Machine) commitPending(tx *coordinator.Tx, after string) {
+	if topics := slices.Sorted(maps.Keys(m.newPartitions.pending)); len(topics) > 0 {
+		if after == "" {
+			m.offerPartitions(tx, topics)
+		}
+		for _, id := range m.groupIDs() {
+			if id <= after && after != "" {
+				continue
+			}
+			for _, topic := range topics {
+				m.commitStarts(tx, id, topic, m.newPartitions.pending[topic])
+			}
+			if tx.Appended() >= stepRecords {
+				tx.After(startsKey, 0, func(tx *coordinator.Tx) { m.commitPending(tx, id) })
+				return
+			}
+		}
+		tx.Cancel(startsKey)
+		clear(m.newPartitions.pending)
+	}
+	if at := m.newPartitions.known.Offset(); m.newPartitions.due && at > max(m.newPartitions.mark, 0) {
+		m.newPartitions.mark, m.newPartitions.due = at, false
+		tx.Append(markRecord(at, tx.Millis()))
+	}
+}
+
+// subscribing must be called before a group subscribes to topics. It commits the start offsets of new partitions for the groups that
+// already read them, because for the new subscriber no present partition is new.
+func (m *Machine) subscribing(tx *coordinator.Tx, names []string) {
+	topics := m.topics()
+	if m.newPartitions.known == nil || !slices.ContainsFunc(names, func(name string) bool {
+		return m.newPartitions.firstAfterMark(topics, name) < topics.Partitions(name) || m.newPartitions.first(topics, name) < topics.Partitions(name)
+	}) {
+		return
+	}
+	m.newPartitions.update(topics.Names(), topics)
+	for _, name := range names {
+		if first, ok := m.newPartitions.pending[name]; ok {
+			for _, id := range m.groupIDs() {
+				m.commitStarts(tx, id, name, first)
+			}
+			m.offerPartitions(tx, []string{name})
+			delete(m.newPartitions.pending, name)
+		}
+	}
+	m.newPartitions.due = true
+	m.commitPending(tx, "")
+}
+
+// The leader of a classic group assigns the partitions in its own metadata, which clients refresh every five minutes (metadata.max.age.ms).
+// So the coordinator starts a rebalance when a topic has unassigned partitions: after rejoinAfter, as clients may have noticed them, and up to
+// rejoinTries times, each time after four times as long, as the leader may still have old metadata.
+const (
+	rejoinAfter = time.Second
+	rejoinTries = 4
+)
+
+func unassignedKey(group string) coordinator.TimerKey {
+	return coordinator.TimerKey{Kind: "unassigned", A: group}
+}
+
+// offerPartitions schedules rebalances of the classic groups that subscribe to any of the topics.
+func (m *Machine) offerPartitions(tx *coordinator.Tx, topics []string) {
+	for _, id := range m.groupIDs() {
+		g := m.groups[id]
+		if g == nil || len(g.members) == 0 {
+			continue
+		}
+		mine := false
+		for _, topic := range topics {
+			if _, ok := g.subscribed[topic]; ok {
+				if g.grown == nil {
+					g.grown = map[string]struct{}{}
+				}
+				g.grown[topic], mine = struct{}{}, true
+			}
+		}
+		if mine {
+			m.rejoinLater(tx, g, rejoinAfter, rejoinTries)
+		}
+	}
+}
+
+func (m *Machine) rejoinLater(tx *coordinator.Tx, g *classic, after time.Duration, tries int) {
+	tx.After(unassignedKey(g.id), after, func(tx *coordinator.Tx) {
+		if m.groups[g.id] != g || len(g.members) == 0 {
+			return
+		}
+		if g.state != Stable {
+			m.rejoinLater(tx, g, after, tries)
+			return
+		}
+		topic, reader := g.unassigned(m.topics())
+		if topic == "" {
+			g.grown = nil
+			return
+		}
+		if reader != "" {
+			g.leader = reader
+		}
+		if tries > 1 {
+			m.rejoinLater(tx, g, 4*after, tries-1)
+		}
+		m.prepareRebalance(tx, g, Rebalance{Cause: "topics changed", Reason: "topic " + topic + " has unassigned partitions"})
+	})
+}
+
+// unassigned returns the first topic in grown with an unassigned partition, and a member that reads the topic. Fetch sessions make that
+// client refresh its metadata (package api), so it is the better leader. Both are "" if there is none.
+func (g *classic) unassigned(topics Topics) (topic, reader string) {
+	assigned, readers := map[string]map[int32]struct{}{}, map[string]string{}
+	for _, mb := range g.members {
+		a := kmsg.NewConsumerMemberAssignment()
+		if len(mb.assignment) == 0 || a.ReadFrom(mb.assignment) != nil {
+			continue
+		}
+		for i := range a.Topics {
+			t := &a.Topics[i]
+			if assigned[t.Topic] == nil {
+				assigned[t.Topic], readers[t.Topic] = map[int32]struct{}{}, mb.id
+			}
+			for _, p := range t.Partitions {
+				assigned[t.Topic][p] = struct{}{}
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(g.grown)) {
+		if _, ok := g.subscribed[name]; ok && len(assigned[name]) < int(topics.Partitions(name)) {
+			return name, readers[name]
+		}
+	}
+	return "", ""
+}

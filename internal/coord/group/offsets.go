@@ -1,0 +1,312 @@
+package group
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"unique"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+)
+
+// committed is a committed offset. It is small because a node can have those of many thousand groups.
+type committed struct {
+	offset      kafka.Offset
+	commitTime  int64 // milliseconds
+	expireTime  int64 // milliseconds; -1 for the retention of the configuration
+	metadata    string
+	topicID     kafka.TopicID
+	partition   int32
+	leaderEpoch kafka.LeaderEpoch // of the last consumed record; NoLeaderEpoch if unknown
+	place       kafka.Offset      // position in the log relative to other commits, see transactions.written
+}
+
+// groupOffsets are the committed offsets of a group, sorted by topic.
+type groupOffsets struct{ topics []topicOffsets }
+
+// topicOffsets are the committed offsets of a topic, sorted by partition.
+type topicOffsets struct {
+	name       string
+	partitions []committed
+}
+
+func (o *groupOffsets) find(topic string) (int, bool) {
+	return slices.BinarySearchFunc(o.topics, topic, func(t topicOffsets, name string) int { return cmp.Compare(t.name, name) })
+}
+
+func (t *topicOffsets) find(partition int32) (int, bool) {
+	return slices.BinarySearchFunc(t.partitions, partition, func(c committed, p int32) int { return cmp.Compare(c.partition, p) })
+}
+
+// topic returns the offsets of a topic; nil if there are none. The slice is valid until the next change.
+func (o *groupOffsets) topic(name string) []committed {
+	if o == nil {
+		return nil
+	}
+	i, ok := o.find(name)
+	if !ok {
+		return nil
+	}
+	return o.topics[i].partitions
+}
+
+// at returns a committed offset; nil if there is none. The pointer is valid until the next change.
+func (o *groupOffsets) at(topic string, partition int32) *committed {
+	t := topicOffsets{partitions: o.topic(topic)}
+	i, ok := t.find(partition)
+	if !ok {
+		return nil
+	}
+	return &t.partitions[i]
+}
+
+// all yields the offsets by topic and partition. They must not change meanwhile.
+func (o *groupOffsets) all() iter.Seq2[string, *committed] {
+	return func(yield func(string, *committed) bool) {
+		if o == nil {
+			return
+		}
+		for i := range o.topics {
+			for j := range o.topics[i].partitions {
+				if !yield(o.topics[i].name, &o.topics[i].partitions[j]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (m *Machine) offset(group, topic string, partition int32) *committed {
+	return m.offsets[group].at(topic, partition)
+}
+
+func (m *Machine) putOffset(group, topic string, c committed) {
+	o := m.offsets[group]
+	if o == nil {
+		o = &groupOffsets{}
+		m.offsets[group] = o
+	}
+	i, ok := o.find(topic)
+	if !ok {
+		o.topics = slices.Insert(o.topics, i, topicOffsets{name: unique.Make(topic).Value()}) // groups share the names of topics
+	}
+	t := &o.topics[i]
+	j, ok := t.find(c.partition)
+	if ok {
+		t.partitions[j] = c
+		return
+	}
+	t.partitions = slices.Insert(t.partitions, j, c)
+}
+
+func (m *Machine) deleteOffset(group, topic string, partition int32) {
+	o := m.offsets[group]
+	if o == nil {
+		return
+	}
+	i, ok := o.find(topic)
+	if !ok {
+		return
+	}
+	t := &o.topics[i]
+	if j, ok := t.find(partition); ok {
+		t.partitions = slices.Delete(t.partitions, j, j+1)
+	}
+	if len(t.partitions) == 0 {
+		o.topics = slices.Delete(o.topics, i, i+1)
+	}
+	if len(o.topics) == 0 {
+		delete(m.offsets, group)
+	}
+}
+
+// topicPartition is a partition of a topic by name.
+type topicPartition struct {
+	topic     string
+	partition int32
+}
+
+// deleteOffsets removes the offsets of a group for which drop is true, including those of open transactions.
+func (m *Machine) deleteOffsets(tx *coordinator.Tx, group string, drop func(topic string, c *committed) bool) {
+	m.dropOffsets(tx, group, drop)
+	for _, p := range m.forgetPending(group, drop) {
+		tx.Append(offsetTombstone(group, p.topic, p.partition))
+	}
+}
+
+// dropOffsets removes the committed offsets of a group for which drop is true, and returns their number.
+func (m *Machine) dropOffsets(tx *coordinator.Tx, group string, drop func(topic string, c *committed) bool) int {
+	var removed []topicPartition
+	for topic, c := range m.offsets[group].all() {
+		if drop(topic, c) {
+			removed = append(removed, topicPartition{topic, c.partition})
+		}
+	}
+	for _, p := range removed {
+		m.dropOffset(tx, group, p.topic, p.partition)
+	}
+	return len(removed)
+}
+
+func (m *Machine) dropOffset(tx *coordinator.Tx, group, topic string, partition int32) {
+	m.deleteOffset(group, topic, partition)
+	tx.Append(offsetTombstone(group, topic, partition))
+}
+
+// groupsWith returns the groups for whose offsets want is true, sorted.
+func (m *Machine) groupsWith(want func(*groupOffsets) bool) []string {
+	var groups []string
+	for id, o := range m.offsets {
+		if want(o) {
+			groups = append(groups, id)
+		}
+	}
+	slices.Sort(groups)
+	return groups
+}
+
+// TopicDeleted removes the offsets of a deleted topic.
+func (m *Machine) TopicDeleted(tx *coordinator.Tx, name string, id kafka.TopicID) {
+	m.dropEverywhere(tx, coordinator.TimerKey{Kind: "topic-deleted", A: name, B: id.String()},
+		func(o *groupOffsets) bool {
+			return slices.ContainsFunc(o.topic(name), func(c committed) bool { return c.isOf(id) })
+		},
+		func(topic string, c *committed) bool { return topic == name && c.isOf(id) })
+}
+
+func (c *committed) isOf(topic kafka.TopicID) bool { return c.topicID.IsZero() || c.topicID == topic }
+
+// DropDeleted removes the offsets of topics that were deleted while the groups had no coordinator.
+func (m *Machine) DropDeleted(tx *coordinator.Tx, exists func(kafka.TopicID) bool) {
+	removed := func(_ string, c *committed) bool { return !c.topicID.IsZero() && !exists(c.topicID) }
+	m.dropEverywhere(tx, coordinator.TimerKey{Kind: "deleted-topics"}, func(o *groupOffsets) bool {
+		for topic, c := range o.all() {
+			if removed(topic, c) {
+				return true
+			}
+		}
+		return false
+	}, removed)
+}
+
+// dropEverywhere removes offsets of all groups, with further operations if there are more than stepRecords.
+func (m *Machine) dropEverywhere(tx *coordinator.Tx, key coordinator.TimerKey, has func(*groupOffsets) bool, drop func(topic string, c *committed) bool) {
+	for _, group := range m.groupsWith(has) {
+		if tx.Appended() >= stepRecords {
+			tx.After(key, 0, func(tx *coordinator.Tx) { m.dropEverywhere(tx, key, has, drop) })
+			return
+		}
+		m.deleteOffsets(tx, group, drop)
+	}
+}
+
+// DeleteOffsets removes committed offsets, except those of topics that the group subscribes to. It returns an error code for each
+// partition, in the order of the request.
+func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []FetchTopic) ([][]int16, error) {
+	g := m.groupOf(group)
+	if g == nil {
+		return nil, kafka.ErrGroupIDNotFound.With("group %s not found", group)
+	}
+	if c := m.groups[group]; c != nil && c.state != Empty && !c.isConsumer() {
+		return nil, kafka.ErrNonEmptyGroup.With("group %s has members", group)
+	}
+	codes := make([][]int16, len(topics))
+	for i, t := range topics {
+		codes[i] = make([]int16, len(t.Partitions))
+		for j, p := range t.Partitions {
+			switch {
+			case g.subscribesTo(t.Name):
+				codes[i][j] = kafka.ErrGroupSubscribedToTopic.Code
+			default:
+				m.deleteOffsets(tx, group, func(topic string, c *committed) bool { return topic == t.Name && c.partition == p })
+			}
+		}
+	}
+	return codes, nil
+}
+
+// FetchTopic requests committed offsets of a topic. If it has an ID, offsets of a deleted topic with the same name do not match.
+type FetchTopic struct {
+	Name       string
+	ID         kafka.TopicID
+	Partitions []int32
+}
+
+// FetchedTopic has committed offsets of a topic.
+type FetchedTopic struct {
+	Name       string
+	ID         kafka.TopicID // from the request
+	Partitions []FetchedOffset
+}
+
+// FetchedOffset is a committed offset; offset and leader epoch are -1 if there is none.
+type FetchedOffset struct {
+	Partition   int32
+	Offset      kafka.Offset
+	LeaderEpoch kafka.LeaderEpoch
+	Metadata    string
+	Pending     bool // an open transaction has another offset of the partition
+	ErrorCode   int16
+}
+
+// Fetch returns committed offsets: those of the topics, or all if topics is nil. An unknown group has none.
+func (m *Machine) Fetch(group string, topics []FetchTopic) []FetchedTopic {
+	exists := m.groupOf(group) != nil
+	if topics == nil {
+		out := []FetchedTopic{}
+		if !exists {
+			return out
+		}
+		for topic, c := range m.offsets[group].all() {
+			if len(out) == 0 || out[len(out)-1].Name != topic {
+				out = append(out, FetchedTopic{Name: topic})
+			}
+			last := &out[len(out)-1]
+			last.Partitions = append(last.Partitions, m.fetched(group, topic, c.partition, c))
+		}
+		return out
+	}
+	out := make([]FetchedTopic, len(topics))
+	for i, t := range topics {
+		out[i] = FetchedTopic{Name: t.Name, ID: t.ID, Partitions: make([]FetchedOffset, len(t.Partitions))}
+		for j, p := range t.Partitions {
+			var c *committed
+			if exists {
+				c = m.offset(group, t.Name, p)
+			}
+			if c != nil && !t.ID.IsZero() && !c.topicID.IsZero() && t.ID != c.topicID {
+				c = nil
+			}
+			out[i].Partitions[j] = m.fetched(group, t.Name, p, c)
+		}
+	}
+	return out
+}
+
+func (m *Machine) fetched(group, topic string, partition int32, c *committed) FetchedOffset {
+	f := FetchedOffset{Partition: partition, Offset: kafka.NoOffset, LeaderEpoch: kafka.NoLeaderEpoch, Pending: m.unstable(group, topic, partition)}
+	if c != nil {
+		f.Offset, f.LeaderEpoch, f.Metadata = c.offset, c.leaderEpoch, c.metadata
+	}
+	return f
+}
+
+// ValidateFetch checks the member ID and epoch of an OffsetFetch. Only consumer groups have them.
+func (m *Machine) ValidateFetch(group string, memberID *string, memberEpoch int32) error {
+	g := m.consumers[group]
+	if g == nil || memberID == nil && memberEpoch < 0 {
+		return nil
+	}
+	mb := (*consumerMember)(nil)
+	if memberID != nil {
+		mb = g.members[*memberID]
+	}
+	if mb == nil {
+		return kafka.ErrUnknownMemberID.With("unknown member of group %s", group)
+	}
+	if memberEpoch != mb.epoch {
+		return mb.staleEpoch(memberEpoch)
+	}
+	return nil
+}

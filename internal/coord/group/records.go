@@ -1,0 +1,193 @@
+package group
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+)
+
+// The versions of the records that are written. The version of a key is its kind. All versions of Kafka's records can be read.
+const (
+	offsetKeyVersion0    = 0
+	offsetKeyVersion     = 1
+	groupKeyVersion      = 2
+	groupValueVersion    = 3 // as in Kafka: the last version that is not flexible
+	offsetValueVersion   = 4 // has the topic ID in a tagged field
+	offsetExpiresVersion = 1 // the only version with an expiry time, for OffsetCommit versions 2 to 4
+)
+
+func groupKey(id string) []byte {
+	key := kmsg.NewGroupMetadataKey()
+	key.Version, key.Group = groupKeyVersion, id
+	return key.AppendTo(nil)
+}
+
+// groupRecord returns the record of a classic group with its members and their assignments.
+func groupRecord(g *classic) coordinator.Record {
+	v := kmsg.NewGroupMetadataValue()
+	v.Version = groupValueVersion
+	v.ProtocolType, v.Generation, v.Protocol = g.protocolType, g.generation, g.protocol
+	if g.leader != "" {
+		v.Leader = &g.leader
+	}
+	v.CurrentStateTimestamp = g.stateSince
+	for _, mb := range g.members {
+		row := kmsg.NewGroupMetadataValueMember()
+		row.MemberID, row.InstanceID, row.ClientID, row.ClientHost = mb.id, mb.instance, mb.clientID, mb.clientHost
+		row.RebalanceTimeoutMillis, row.SessionTimeoutMillis = mb.rebalanceTimeout, mb.sessionTimeout
+		if g.protocol != nil {
+			row.Subscription = mb.metadata(*g.protocol)
+		}
+		row.Assignment = mb.assignment
+		v.Members = append(v.Members, row)
+	}
+	return coordinator.Record{Key: groupKey(g.id), Value: v.AppendTo(nil)}
+}
+
+// emptyGroupRecord returns the record of a group that has only a name.
+func emptyGroupRecord(g *classic) coordinator.Record {
+	v := kmsg.NewGroupMetadataValue()
+	v.Version, v.CurrentStateTimestamp = groupValueVersion, g.stateSince
+	return coordinator.Record{Key: groupKey(g.id), Value: v.AppendTo(nil)}
+}
+
+func groupTombstone(id string) coordinator.Record { return coordinator.Record{Key: groupKey(id)} }
+
+func offsetKey(group, topic string, partition int32) []byte {
+	key := kmsg.NewOffsetCommitKey()
+	key.Version, key.Group, key.Topic, key.Partition = offsetKeyVersion, group, topic, partition
+	return key.AppendTo(make([]byte, 0, 10+len(group)+len(topic)))
+}
+
+func offsetRecord(group, topic string, c *committed) coordinator.Record {
+	v := kmsg.NewOffsetCommitValue()
+	v.Version, v.TopicID = offsetValueVersion, c.topicID
+	if c.expireTime >= 0 {
+		v.Version = offsetExpiresVersion
+	}
+	v.Offset, v.LeaderEpoch, v.Metadata = int64(c.offset), int32(c.leaderEpoch), c.metadata
+	v.CommitTimestamp, v.ExpireTimestamp = c.commitTime, c.expireTime
+	return coordinator.Record{
+		Key:   offsetKey(group, topic, c.partition),
+		Value: v.AppendTo(make([]byte, 0, 64+len(c.metadata))),
+	}
+}
+
+func offsetTombstone(group, topic string, partition int32) coordinator.Record {
+	return coordinator.Record{Key: offsetKey(group, topic, partition)}
+}
+
+// Replay applies a record of __consumer_offsets.
+func (m *Machine) Replay(rec coordinator.Replayed) error {
+	m.txns.written = rec.Offset + 1
+	if rec.Control {
+		m.replayMarker(rec)
+		return nil
+	}
+	if len(rec.Key) < 2 {
+		return kafka.ErrInvalidRecord.With("key has %d bytes", len(rec.Key))
+	}
+	switch kind := int16(binary.BigEndian.Uint16(rec.Key)); kind {
+	case offsetKeyVersion0, offsetKeyVersion:
+		return m.replayOffset(rec)
+	case groupKeyVersion:
+		return m.replayGroup(rec)
+	case epochKind, partitionMetadataKind, memberKind, targetEpochKind, targetKind, assignmentKind, regexKind:
+		return m.replayConsumer(kind, rec)
+	default: // as in Kafka: another version may have written it
+		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))
+		return nil
+	}
+}
+
+func (m *Machine) replayOffset(rec coordinator.Replayed) error {
+	key := kmsg.NewOffsetCommitKey()
+	if err := key.ReadFrom(rec.Key); err != nil {
+		return fmt.Errorf("key of a committed offset: %w", err)
+	}
+	if rec.Value == nil {
+		m.deleteOffset(key.Group, key.Topic, key.Partition)
+		if m.unstable(key.Group, key.Topic, key.Partition) {
+			m.forgetPending(key.Group, func(topic string, c *committed) bool { return topic == key.Topic && c.partition == key.Partition })
+		}
+		return nil
+	}
+	v := kmsg.NewOffsetCommitValue()
+	if err := v.ReadFrom(rec.Value); err != nil {
+		return fmt.Errorf("committed offset of group %s for %s-%d: %w", key.Group, key.Topic, key.Partition, err)
+	}
+	c := committed{
+		partition: key.Partition, offset: kafka.Offset(v.Offset), leaderEpoch: kafka.NoLeaderEpoch, metadata: v.Metadata,
+		commitTime: v.CommitTimestamp, expireTime: -1, topicID: v.TopicID, place: rec.Offset + 1,
+	}
+	if v.Version >= 3 {
+		c.leaderEpoch = kafka.LeaderEpoch(v.LeaderEpoch)
+	}
+	if v.Version == offsetExpiresVersion {
+		c.expireTime = v.ExpireTimestamp
+	}
+	if rec.Transactional {
+		m.keepPending(kafka.Producer{ID: rec.ProducerID, Epoch: rec.ProducerEpoch}, key.Group, key.Topic, c)
+		return nil
+	}
+	if m.groups[key.Group] == nil {
+		m.create(key.Group, c.commitTime).implied = true
+	}
+	m.putOffset(key.Group, key.Topic, c)
+	return nil
+}
+
+func (m *Machine) replayGroup(rec coordinator.Replayed) error {
+	key := kmsg.NewGroupMetadataKey()
+	if err := key.ReadFrom(rec.Key); err != nil {
+		return fmt.Errorf("key of a group: %w", err)
+	}
+	if rec.Value == nil {
+		delete(m.groups, key.Group)
+		return nil
+	}
+	v := kmsg.NewGroupMetadataValue()
+	if err := v.ReadFrom(rec.Value); err != nil {
+		return fmt.Errorf("metadata of group %s: %w", key.Group, err)
+	}
+	g := newClassic(key.Group, v.CurrentStateTimestamp)
+	g.protocolType, g.protocol, g.generation = v.ProtocolType, v.Protocol, v.Generation
+	if v.Leader != nil {
+		g.leader = *v.Leader
+	}
+	name := ""
+	if v.Protocol != nil {
+		name = *v.Protocol
+	}
+	for i := range v.Members {
+		row := &v.Members[i]
+		if g.byID[row.MemberID] != nil { // invalid; the first one counts
+			continue
+		}
+		mb := &member{
+			id: row.MemberID, instance: row.InstanceID, clientID: row.ClientID, clientHost: row.ClientHost,
+			rebalanceTimeout: row.RebalanceTimeoutMillis, sessionTimeout: row.SessionTimeoutMillis,
+			protocolType: v.ProtocolType, protocols: []protocol{{name, append([]byte(nil), row.Subscription...)}},
+			assignment: append([]byte(nil), row.Assignment...),
+		}
+		if mb.rebalanceTimeout == -1 {
+			mb.rebalanceTimeout = mb.sessionTimeout
+		}
+		g.add(mb)
+		g.state = Stable
+	}
+	g.needsRebalance = v.Leader == nil
+	if g.byID[g.leader] == nil {
+		g.leader = ""
+		if len(g.members) > 0 {
+			g.leader = g.members[0].id
+		}
+	}
+	g.subscribed = g.subscriptions()
+	m.groups[key.Group] = g
+	return nil
+}

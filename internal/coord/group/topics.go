@@ -1,0 +1,268 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
+)
+
+// Topics is an immutable view of the cluster's topics.
+type Topics interface {
+	// Topic returns the ID and the number of partitions of a topic and, for each partition, the racks of its replicas, sorted. racks is nil
+	// if no broker has a rack.
+	Topic(name string) (id kafka.TopicID, partitions int, racks [][]string, ok bool)
+	// Moving reports whether replicas of a topic are being moved.
+	Moving(name string) bool
+	// ID returns the ID of a topic.
+	ID(name string) (id kafka.TopicID, ok bool)
+	// Partitions returns the number of partitions; 0 if the topic does not exist.
+	Partitions(name string) int32
+	// Created returns the metadata offset at which a partition was created; NoOffset if unknown.
+	Created(name string, partition int32) kafka.Offset
+	// ByID returns the name of the topic with the ID.
+	ByID(id kafka.TopicID) (name string, ok bool)
+	// Names returns the names of all topics, including internal ones, sorted.
+	Names() []string
+	// Offset returns the metadata offset of the view. Views with equal offsets are equal.
+	Offset() kafka.Offset
+}
+
+// imageTopics is a view of a metadata image.
+type imageTopics struct{ img *metadata.Image }
+
+func (t imageTopics) Topic(name string) (id kafka.TopicID, partitions int, racks [][]string, ok bool) {
+	topic := t.img.Topic(name)
+	if topic == nil {
+		return id, 0, nil, false
+	}
+	return topic.ID, topic.Partitions.Len(), t.racks(topic), true
+}
+
+// racks returns the racks of each partition's replicas; nil if no broker has a rack. Replicas that a move adds count when it ends, so that it
+// causes one rebalance at most.
+func (t imageTopics) racks(topic *metadata.Topic) [][]string {
+	if !t.anyRack() {
+		return nil
+	}
+	all := make([][]string, 0, topic.Partitions.Len())
+	for p := range topic.Partitions.All() {
+		var racks []string
+		for _, id := range p.Settled(p.Replicas) {
+			if b := t.img.Broker(id); b != nil && b.Rack != "" {
+				racks = insertSorted(racks, b.Rack)
+			}
+		}
+		all = append(all, racks)
+	}
+	return all
+}
+
+func (t imageTopics) anyRack() bool {
+	for b := range t.img.Brokers() {
+		if b.Rack != "" {
+			return true
+		}
+	}
+	return false
+}
+
+func (t imageTopics) Moving(name string) bool {
+	if topic := t.img.Topic(name); topic != nil {
+		for p := range topic.Partitions.All() {
+			if p.Reassignment != nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (t imageTopics) ID(name string) (id kafka.TopicID, ok bool) {
+	topic := t.img.Topic(name)
+	if topic == nil {
+		return id, false
+	}
+	return topic.ID, true
+}
+
+func (t imageTopics) Partitions(name string) int32 {
+	topic := t.img.Topic(name)
+	if topic == nil {
+		return 0
+	}
+	return int32(topic.Partitions.Len())
+}
+
+func (t imageTopics) Created(name string, partition int32) kafka.Offset {
+	if topic := t.img.Topic(name); topic != nil {
+		if p := topic.Partitions.At(partition); p != nil && p.Creation() != nil {
+			return kafka.Offset(p.Creation().Offset)
+		}
+	}
+	return kafka.NoOffset
+}
+
+func (t imageTopics) ByID(id kafka.TopicID) (string, bool) {
+	topic := t.img.TopicByID(id)
+	if topic == nil {
+		return "", false
+	}
+	return topic.Name, true
+}
+
+func (t imageTopics) Names() []string {
+	names := make([]string, 0, t.img.TopicCount())
+	for topic := range t.img.Topics() {
+		names = append(names, topic.Name)
+	}
+	return names
+}
+
+func (t imageTopics) Offset() kafka.Offset { return kafka.Offset(t.img.Offset()) }
+
+// insertSorted adds s to the sorted list unless it is there.
+func insertSorted(list []string, s string) []string {
+	i, found := slices.BinarySearch(list, s)
+	if found {
+		return list
+	}
+	return slices.Insert(list, i, s)
+}
+
+// TopicsChanged makes the consumer groups that subscribe to any of the topics resolve their subscriptions again with the next heartbeat.
+// Nil stands for all topics.
+func (m *Machine) TopicsChanged(names []string) {
+	if len(names) > affectedMax {
+		names = nil
+	}
+	for _, g := range m.consumers { // in any order
+		if names == nil || g.affectedBy(names) {
+			g.stale = true
+		}
+	}
+}
+
+// affectedMax is the number of topics above which all groups count as affected, which is cheaper than checking.
+const affectedMax = 64
+
+// affectedBy reports whether the group may subscribe to any of the topics.
+func (g *consumerGroup) affectedBy(names []string) bool {
+	return len(g.regexes) > 0 || slices.ContainsFunc(names, g.subscribesTo)
+}
+
+func (s *Service) topics() Topics { return imageTopics{s.opts.Store.Image()} }
+
+// topicChanges are metadata changes that concern groups: created, deleted and extended topics and moved replicas. A broker may register
+// with another rack, which concerns all topics.
+type topicChanges struct {
+	names   map[string]struct{}
+	all     bool
+	deleted []*metadata.Topic
+	grown   map[string]struct{} // topics that may have new partitions
+	view    Topics              // of the metadata after the last change
+}
+
+func (c *topicChanges) empty() bool { return !c.all && len(c.names) == 0 }
+
+// merge adds later changes.
+func (c *topicChanges) merge(o *topicChanges) {
+	if c.all = c.all || o.all; c.all {
+		c.names = nil
+	} else if c.names == nil {
+		c.names = maps.Clone(o.names)
+	} else {
+		maps.Copy(c.names, o.names)
+	}
+	c.deleted = append(c.deleted, o.deleted...)
+	if c.grown == nil {
+		c.grown = map[string]struct{}{}
+	}
+	maps.Copy(c.grown, o.grown)
+	c.view = o.view
+}
+
+func (c *topicChanges) note(e metadata.Event) {
+	switch e := e.(type) {
+	case metadata.SnapshotInstalled:
+		for one := range metadata.Difference(e.Old, e.New) {
+			c.note(one)
+		}
+	case metadata.TopicCreated:
+		c.add(e.Topic)
+	case metadata.TopicDeleted:
+		c.add(e.Topic)
+		c.deleted = append(c.deleted, e.Topic)
+	case metadata.PartitionAssigned:
+		c.add(e.Topic)
+		addName(&c.grown, e.Topic)
+	case metadata.BrokerRegistered:
+		c.all = true
+	}
+}
+
+func (c *topicChanges) add(topic *metadata.Topic) {
+	addName(&c.names, topic)
+}
+
+func addName(to *map[string]struct{}, topic *metadata.Topic) {
+	if *to == nil {
+		*to = make(map[string]struct{})
+	}
+	(*to)[topic.Name] = struct{}{}
+}
+
+// pendingChanges has, for each partition of __consumer_offsets that this node leads, the changes that its machine has not processed. At
+// most one operation per partition is queued, so that a stalled shard needs only memory for the changes.
+type pendingChanges struct {
+	sync.Mutex
+	byPartition map[int32]*topicChanges
+}
+
+// topicsChanged passes changes to the groups that this node coordinates. A shard that loads later reads the current topics.
+func (s *Service) topicsChanged(c *topicChanges) {
+	if c.empty() {
+		return
+	}
+	for _, p := range s.runtime.Led() {
+		s.pendingChanges.Lock()
+		changes, queued := s.pendingChanges.byPartition[p]
+		if !queued {
+			changes = &topicChanges{}
+			s.pendingChanges.byPartition[p] = changes
+		}
+		changes.merge(c)
+		s.pendingChanges.Unlock()
+		if !queued {
+			s.runtime.Notify(p, func(m *Machine, tx *coordinator.Tx) { m.applyTopicChanges(tx, s.takeChanges(p)) }, func() { s.takeChanges(p) })
+		}
+	}
+}
+
+func (s *Service) takeChanges(partition int32) *topicChanges {
+	s.pendingChanges.Lock()
+	defer s.pendingChanges.Unlock()
+	changes := s.pendingChanges.byPartition[partition]
+	delete(s.pendingChanges.byPartition, partition)
+	return changes
+}
+
+func (m *Machine) applyTopicChanges(tx *coordinator.Tx, c *topicChanges) {
+	if c == nil {
+		return
+	}
+	for _, topic := range c.deleted {
+		m.TopicDeleted(tx, topic.Name, topic.ID)
+	}
+	if len(c.grown) > 0 {
+		m.partitionsAdded(tx, slices.Sorted(maps.Keys(c.grown)), c.view)
+	}
+	if c.all {
+		m.TopicsChanged(nil)
+	} else {
+		m.TopicsChanged(slices.Sorted(maps.Keys(c.names)))
+	}
+}

@@ -1,0 +1,273 @@
+package group
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/coord/coordinator"
+)
+
+// Offsets that are committed in a transaction (TxnOffsetCommit, KIP-447) are written to the log at once, in batches of their producer. They
+// take effect with the commit marker, which the shard writes in an operation. If a partition has several committed offsets, the last one in
+// the log counts, not the one that took effect last: a replay gives the same result.
+
+// transactions has the open transactions that commit offsets in this partition of __consumer_offsets.
+type transactions struct {
+	// written counts the records of offsets, starting from the log end offset. It gives each committed offset its place.
+	written   kafka.Offset
+	producers map[kafka.ProducerID]*producer
+	pending   map[groupPartition]int // number of open transactions with an offset of the partition
+}
+
+// groupPartition identifies a committed offset.
+type groupPartition struct {
+	group string
+	topicPartition
+}
+
+// producer has the same epochs as the producer's state in the partition's log, so that no operation writes a batch that the log would
+// reject.
+type producer struct {
+	epoch            kafka.ProducerEpoch
+	coordinatorEpoch int32
+	used             int64 // milliseconds
+	offsets          map[groupPartition]committed
+	check            *TransactionCheck
+}
+
+func newTransactions() transactions {
+	return transactions{producers: make(map[kafka.ProducerID]*producer), pending: make(map[groupPartition]int)}
+}
+
+// next returns the place of the next offset.
+func (t *transactions) next() kafka.Offset {
+	t.written++
+	return t.written
+}
+
+func (t *transactions) producer(id kafka.ProducerID) *producer {
+	p := t.producers[id]
+	if p == nil {
+		p = &producer{epoch: record.NoProducerEpoch, coordinatorEpoch: -1}
+		t.producers[id] = p
+	}
+	return p
+}
+
+// TransactionCheck identifies a request to the transaction coordinator whether the producer's transaction may begin in this partition; see
+// log.TransactionCheck.
+type TransactionCheck struct {
+	producer kafka.Producer
+	v2       bool
+}
+
+// TxnCommit is a TxnOffsetCommit request for topics that exist.
+type TxnCommit struct {
+	Commit
+	Producer kafka.Producer
+	V2       bool // the producer has a new epoch in each transaction (KIP-890)
+	// check is the one that the transaction coordinator confirmed; nil before that.
+	check *TransactionCheck
+}
+
+// TxnCommitted is the result of a TxnCommit: codes as those of Machine.Commit, or a check that the transaction coordinator has to confirm
+// first.
+type TxnCommitted struct {
+	Codes [][]int16
+	Check *TransactionCheck
+}
+
+// TxnCommit writes offsets in the producer's transaction. If the transaction is not open in this partition, it writes nothing and returns a
+// check.
+func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, error) {
+	p := m.txns.producer(r.Producer.ID)
+	p.used = tx.Millis()
+	switch {
+	case r.Producer.Epoch < p.epoch:
+		return TxnCommitted{}, kafka.ErrInvalidProducerEpoch.With("TxnOffsetCommit of %v for group %s: the current epoch is %d", r.Producer, r.Group, p.epoch)
+	case len(p.offsets) > 0 && p.epoch == r.Producer.Epoch:
+	case r.check == nil || p.check != r.check:
+		if r.check != nil { // a marker has ended the transaction meanwhile
+			return TxnCommitted{}, kafka.ErrTransactionAbortable.With("the transaction of %v was aborted", r.Producer)
+		}
+		p.check = &TransactionCheck{producer: r.Producer, v2: r.V2}
+		return TxnCommitted{Check: p.check}, nil
+	}
+	if err := m.validateTxnCommit(tx, &r.Commit); err != nil {
+		return TxnCommitted{}, err
+	}
+	p.epoch, p.check = r.Producer.Epoch, nil
+	codes := m.storeAs(tx, &r.Commit, func(topic string, c committed) { m.keepPending(r.Producer, r.Group, topic, c) })
+	tx.Within(r.Producer)
+	return TxnCommitted{Codes: codes}, nil
+}
+
+// validateTxnCommit checks the member if the request names one. Otherwise only the producer's epoch fences.
+func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
+	if c := m.consumers[r.Group]; c != nil {
+		if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
+			return nil
+		}
+		err := m.validateConsumerCommit(c, r)
+		if errors.Is(err, kafka.ErrStaleMemberEpoch) { // unknown to producers, which would stop for good instead of aborting the transaction
+			err = kafka.ErrIllegalGeneration.With("%v", err)
+		}
+		return err
+	}
+	g := m.groups[r.Group]
+	switch {
+	case g == nil && r.Generation < 0:
+		m.create(r.Group, tx.Millis())
+		return nil
+	case g == nil:
+		return kafka.ErrIllegalGeneration
+	case r.Generation < 0 && (g.state == Empty || r.MemberID == "" && r.InstanceID == nil): // a consumer without group membership, perhaps with group.instance.id
+		return nil
+	}
+	if err := g.validate(r.MemberID, r.InstanceID); err != nil {
+		return err
+	}
+	if r.Generation != g.generation {
+		return kafka.ErrIllegalGeneration.With("group %s is in generation %d", g.id, g.generation)
+	}
+	return nil
+}
+
+// keepPending keeps an offset until the producer's transaction ends.
+func (m *Machine) keepPending(of kafka.Producer, group, topic string, c committed) {
+	p := m.txns.producer(of.ID)
+	p.epoch = of.Epoch
+	at := groupPartition{group, topicPartition{topic, c.partition}}
+	if _, ok := p.offsets[at]; !ok {
+		m.txns.pending[at]++
+	}
+	if p.offsets == nil {
+		p.offsets = make(map[groupPartition]committed)
+	}
+	p.offsets[at] = c
+}
+
+// EndTransaction ends a producer's transaction in this partition with the marker of its coordinator. A v2 marker has a higher epoch than
+// the transaction.
+func (m *Machine) EndTransaction(tx *coordinator.Tx, of kafka.Producer, end record.EndTransaction, v2 bool) error {
+	p := m.txns.producer(of.ID)
+	p.used = tx.Millis()
+	switch {
+	case of.Epoch < p.epoch, v2 && of.Epoch == p.epoch && len(p.offsets) > 0:
+		return kafka.ErrInvalidProducerEpoch.With("transaction marker of %v: the current epoch is %d", of, p.epoch)
+	case v2 && of.Epoch == p.epoch:
+		return nil // repeated
+	case end.CoordinatorEpoch < p.coordinatorEpoch:
+		return kafka.ErrTransactionCoordinatorFenced.With("transaction marker of %v with coordinator epoch %d: the current one is %d", of, end.CoordinatorEpoch, p.coordinatorEpoch)
+	}
+	if p.check != nil && !(p.check.v2 && p.check.producer.Epoch == of.Epoch) {
+		p.check = nil
+	}
+	tx.End(of, end)
+	m.ended(of, end, tx.Millis())
+	return nil
+}
+
+// ended applies a marker that is in the log.
+func (m *Machine) ended(of kafka.Producer, end record.EndTransaction, millis int64) {
+	p := m.txns.producer(of.ID)
+	p.epoch, p.coordinatorEpoch, p.used = of.Epoch, end.CoordinatorEpoch, millis
+	for at, c := range p.offsets { // in any order: each has another partition
+		m.dropPending(p, at)
+		if end.Type != record.ControlCommit {
+			continue
+		}
+		if have := m.offset(at.group, at.topic, at.partition); have != nil && have.place > c.place {
+			continue
+		}
+		if m.groupOf(at.group) == nil {
+			m.create(at.group, c.commitTime).implied = true
+		}
+		m.putOffset(at.group, at.topic, c)
+	}
+	p.offsets = nil
+}
+
+func (m *Machine) dropPending(p *producer, at groupPartition) {
+	delete(p.offsets, at)
+	if m.txns.pending[at]--; m.txns.pending[at] <= 0 {
+		delete(m.txns.pending, at)
+	}
+}
+
+// unstable reports whether an open transaction has an offset of the partition.
+func (m *Machine) unstable(group, topic string, partition int32) bool {
+	return m.txns.pending[groupPartition{group, topicPartition{topic, partition}}] > 0
+}
+
+// forgetPending removes the group's offsets in open transactions for which drop is true, and returns their partitions.
+func (m *Machine) forgetPending(group string, drop func(topic string, c *committed) bool) (removed []topicPartition) {
+	for _, p := range m.txns.producers { // in any order: the result becomes tombstones of different keys
+		for at, c := range p.offsets {
+			if at.group == group && drop(at.topic, &c) {
+				m.dropPending(p, at)
+				removed = append(removed, at.topicPartition)
+			}
+		}
+	}
+	return removed
+}
+
+// replayMarker applies a transaction marker from the log.
+func (m *Machine) replayMarker(rec coordinator.Replayed) {
+	if rec.ProducerID == kafka.NoProducerID || len(rec.Key) < 4 || len(rec.Value) < 6 {
+		return
+	}
+	end := record.EndTransaction{Type: record.ControlType(binary.BigEndian.Uint16(rec.Key[2:])), CoordinatorEpoch: int32(binary.BigEndian.Uint32(rec.Value[2:]))}
+	if end.Type == record.ControlCommit || end.Type == record.ControlAbort {
+		m.ended(kafka.Producer{ID: rec.ProducerID, Epoch: rec.ProducerEpoch}, end, rec.Millis)
+	}
+}
+
+// producersKept is how long a producer without an open transaction is kept. The partition's log keeps it for a shorter time.
+const producersKept = 48 * time.Hour
+
+func (m *Machine) expireProducers(now int64) {
+	for id, p := range m.txns.producers {
+		if len(p.offsets) == 0 && now-p.used > producersKept.Milliseconds() {
+			delete(m.txns.producers, id)
+		}
+	}
+}
+
+// TxnCommit runs a TxnOffsetCommit and waits for the result. If the transaction is not open in the group's partition, it first calls agree,
+// which requests the consent of the transaction coordinator.
+func (s *Service) TxnCommit(ctx context.Context, r *TxnCommit, agree func(ctx context.Context) error) ([][]int16, error) {
+	try := func() (TxnCommitted, error) {
+		return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (TxnCommitted, error) { return m.TxnCommit(tx, r) }).Wait(ctx)
+	}
+	done, err := try()
+	if err != nil || done.Check == nil {
+		return done.Codes, err
+	}
+	if err := agree(ctx); err != nil {
+		return nil, err
+	}
+	r.check = done.Check
+	done, err = try()
+	return done.Codes, err
+}
+
+// EndTransaction ends a producer's transaction in a partition of __consumer_offsets.
+func (s *Service) EndTransaction(partition int32, p kafka.Producer, end record.EndTransaction, v2 bool) (wait func(context.Context) error) {
+	done := coordinator.Do(s.runtime, partition, func(m *Machine, tx *coordinator.Tx, done *coordinator.Promise[struct{}]) {
+		if err := m.EndTransaction(tx, p, end, v2); err != nil {
+			coordinator.Refuse(tx, done, err)
+			return
+		}
+		coordinator.Answer(tx, done, struct{}{})
+	})
+	return func(ctx context.Context) error {
+		_, err := done.Wait(ctx)
+		return err
+	}
+}

@@ -1,0 +1,279 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+)
+
+// View is the state of a group for the HTTP API, `chronik explain` and the metrics.
+type View struct {
+	Group      string
+	Type       string // classic or consumer
+	State      string
+	StateSince time.Time // zero if unknown
+	Epoch      int32     // generation or group epoch
+	Protocol   string    // or assignor
+	Members    []MemberView
+	Offsets    []OffsetView // by topic and partition
+	History    []Rebalance  // oldest first
+	WaitsFor   []string     // sentences
+	// Pending has the partitions, as TOPIC/PARTITION, whose offsets are in an open transaction.
+	Pending map[kafka.ProducerID][]string
+}
+
+// MemberView is a member of a View.
+type MemberView struct {
+	ID       string
+	Instance string // group.instance.id, "" for none
+	Client   string
+	Host     string
+	Epoch    int32          // member epoch or generation
+	Assigned map[string]int // number of partitions by topic; nil if unknown
+	Waits    string         // what the group waits for from this member
+}
+
+// OffsetView is a committed offset of a View.
+type OffsetView struct {
+	Topic     string
+	Partition int32
+	Offset    kafka.Offset
+	Committed time.Time
+	Metadata  string // from the client
+}
+
+// View returns the state of a group; ok is false if it does not exist.
+func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
+	limits := m.limits()
+	if g := m.groups[id]; g != nil {
+		v = g.view(now)
+	} else if g := m.consumers[id]; g != nil {
+		v = g.view(m.topics(), limits.Consumer(id).Assignors[0])
+	} else {
+		return View{}, false
+	}
+	m.viewOffsets(&v)
+	v.History, v.Pending = m.history.of(id), m.txns.pendingOf(id)
+	return v, true
+}
+
+// pendingOf returns View.Pending.
+func (t *transactions) pendingOf(group string) map[kafka.ProducerID][]string {
+	var pending map[kafka.ProducerID][]string
+	for id, p := range t.producers {
+		for at := range p.offsets {
+			if at.group != group {
+				continue
+			}
+			if pending == nil {
+				pending = map[kafka.ProducerID][]string{}
+			}
+			pending[id] = append(pending[id], fmt.Sprintf("%s/%d", at.topic, at.partition))
+		}
+		slices.Sort(pending[id])
+	}
+	return pending
+}
+
+// Views returns the state of all groups, sorted by ID, without history and waits. Members are empty.
+func (m *Machine) Views() []View {
+	var all []View
+	limits := m.limits()
+	for _, id := range m.groupIDs() {
+		v := View{Group: id, Type: classicType}
+		if g := m.groups[id]; g != nil {
+			v.State, v.Epoch, v.Protocol, v.Members = g.state.String(), g.generation, g.protocolName(), make([]MemberView, len(g.members))
+		} else {
+			g := m.consumers[id]
+			v.Type, v.State, v.Epoch, v.Protocol = consumerType, g.state(), g.epoch, g.assignor(limits.Consumer(id).Assignors[0])
+			v.Members = make([]MemberView, len(g.members))
+		}
+		m.viewOffsets(&v)
+		all = append(all, v)
+	}
+	return all
+}
+
+func (m *Machine) viewOffsets(v *View) {
+	for topic, c := range m.offsets[v.Group].all() {
+		v.Offsets = append(v.Offsets, OffsetView{topic, c.partition, c.offset, time.UnixMilli(c.commitTime), c.metadata})
+	}
+}
+
+func (g *classic) protocolName() string {
+	if g.protocol == nil {
+		return ""
+	}
+	return *g.protocol
+}
+
+func (g *classic) view(now time.Time) View {
+	v := View{Group: g.id, Type: classicType, State: g.state.String(), Epoch: g.generation, Protocol: g.protocolName()}
+	if g.stateSince > 0 {
+		v.StateSince = time.UnixMilli(g.stateSince)
+	}
+	var absent, unsynced []string
+	for _, mb := range g.members {
+		row := MemberView{ID: mb.id, Client: mb.clientID, Host: mb.clientHost, Epoch: g.generation, Assigned: assignedPartitions(mb.assignment)}
+		if mb.instance != nil {
+			row.Instance = *mb.instance
+		}
+		_, pending := g.pendingSync[mb.id]
+		switch {
+		case g.state == PreparingRebalance && mb.join == nil:
+			row.Waits = "its JoinGroup"
+			absent = append(absent, row.name())
+		case g.state == CompletingRebalance && mb.id == g.leader:
+			row.Waits = "the assignment, which it makes as the group's leader"
+			unsynced = append(unsynced, row.name()+" (the leader, which makes the assignment)")
+		case g.state == CompletingRebalance && pending && mb.sync == nil:
+			row.Waits = "its SyncGroup"
+		}
+		v.Members = append(v.Members, row)
+	}
+	left := time.Duration(g.rebalanceTimeout())*time.Millisecond - now.Sub(v.StateSince)
+	within := fmt.Sprintf("for another %v at most (the longest rebalance timeout of its members)", max(left, 0).Round(time.Second))
+	switch {
+	case len(absent) > 0:
+		v.WaitsFor = append(v.WaitsFor, fmt.Sprintf("%s to join again, %s", strings.Join(absent, ", "), within))
+	case g.state == PreparingRebalance && len(g.pendingJoin) > 0:
+		v.WaitsFor = append(v.WaitsFor, fmt.Sprintf("%d clients that were given a member ID to join with it", len(g.pendingJoin)))
+	case g.state == PreparingRebalance:
+		v.WaitsFor = append(v.WaitsFor, "more members of a new group (group.initial.rebalance.delay.ms)")
+	case len(unsynced) > 0:
+		v.WaitsFor = append(v.WaitsFor, fmt.Sprintf("the assignment of %s, %s", unsynced[0], within))
+	}
+	return v
+}
+
+func (mb *MemberView) name() string {
+	if mb.Instance != "" {
+		return mb.Instance
+	}
+	return mb.ID
+}
+
+// assignedPartitions counts the partitions in a consumer's assignment by topic; nil if it is invalid.
+func assignedPartitions(assignment []byte) map[string]int {
+	if len(assignment) == 0 {
+		return nil
+	}
+	a := kmsg.NewConsumerMemberAssignment()
+	if a.ReadFrom(assignment) != nil {
+		return nil
+	}
+	counts := make(map[string]int, len(a.Topics))
+	for i := range a.Topics {
+		counts[a.Topics[i].Topic] += len(a.Topics[i].Partitions)
+	}
+	return counts
+}
+
+// View returns the state of a group; ok is false if it does not exist. It fails if this node does not coordinate the group.
+func (s *Service) View(ctx context.Context, group string) (v View, ok bool, err error) {
+	p := do(s, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[*View]) {
+		var answer *View
+		if v, ok := m.View(group, tx.Now); ok {
+			answer = &v
+		}
+		coordinator.Answer(tx, p, answer)
+	})
+	answer, err := p.Wait(ctx)
+	if err != nil || answer == nil {
+		return View{}, false, err
+	}
+	return *answer, true, nil
+}
+
+// Views returns the groups that this node coordinates, except those of partitions that move meanwhile.
+func (s *Service) Views(ctx context.Context) []View {
+	all, _ := s.LoadedViews(ctx)
+	return all
+}
+
+// LoadedViews is Views. loaded reports whether the partition of a group has responded: then the group is in the list, or does not exist.
+func (s *Service) LoadedViews(ctx context.Context) (all []View, loaded func(group string) bool) {
+	led := s.runtime.Led()
+	promises := make([]*coordinator.Promise[[]View], len(led))
+	for i, partition := range led {
+		promises[i] = coordinator.Do(s.runtime, partition, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[[]View]) {
+			coordinator.Answer(tx, p, m.Views())
+		})
+	}
+	responded := map[int32]bool{}
+	for i, p := range promises {
+		if rows, err := p.Wait(ctx); err == nil {
+			all, responded[led[i]] = append(all, rows...), true
+		}
+	}
+	topic := s.opts.Store.Image().Topic(kafka.OffsetsTopic)
+	return all, func(group string) bool {
+		return topic == nil || responded[coordinator.PartitionFor(group, topic.Partitions.Len())]
+	}
+}
+
+func (g *consumerGroup) view(topics Topics, fallback string) View {
+	v := View{Group: g.id, Type: consumerType, State: g.state(), Epoch: g.epoch, Protocol: g.assignor(fallback)}
+	for _, id := range g.order {
+		mb := g.members[id]
+		row := MemberView{ID: id, Client: mb.clientID, Host: mb.clientHost, Epoch: mb.epoch, Assigned: map[string]int{}}
+		if mb.instance != nil {
+			row.Instance = *mb.instance
+		}
+		for i := range mb.assigned {
+			row.Assigned[topicName(topics, mb.assigned[i].topic)] += len(mb.assigned[i].partitions)
+		}
+		row.Waits = g.awaited(mb, topics)
+		if row.Waits != "" {
+			v.WaitsFor = append(v.WaitsFor, row.name()+": "+row.Waits)
+		}
+		v.Members = append(v.Members, row)
+	}
+	if g.epoch > g.targetEpoch && len(g.members) > 0 {
+		v.WaitsFor = append(v.WaitsFor, fmt.Sprintf("the next heartbeat of a member, with which the target assignment of epoch %d is computed", g.epoch))
+	}
+	return v
+}
+
+// awaited returns what the group waits for from a member.
+func (g *consumerGroup) awaited(mb *consumerMember, topics Topics) string {
+	switch {
+	case mb.away():
+		return "its return (a static member that has left temporarily)"
+	case mb.state == memberUnrevoked:
+		return "to revoke " + partitionNames(mb.pending, topics)
+	case mb.classic != nil && (mb.epoch < g.epoch || mb.state == memberUnreleased && !g.waits(mb)):
+		return "its JoinGroup"
+	case !mb.reconciledTo(g.targetEpoch):
+		return "its heartbeat"
+	}
+	return ""
+}
+
+// namesMax is the maximum number of partitions in a sentence.
+const namesMax = 10
+
+func partitionNames(h epochAssignment, topics Topics) string {
+	var names []string
+	for tp := range h.all {
+		if len(names) == namesMax {
+			return fmt.Sprintf("%s and %d more partitions", strings.Join(names, ", "), h.len()-namesMax)
+		}
+		names = append(names, fmt.Sprintf("%s-%d", topicName(topics, tp.Topic), tp.Partition))
+	}
+	return strings.Join(names, ", ")
+}
+
+func topicName(topics Topics, id kafka.TopicID) string {
+	if name, ok := topics.ByID(id); ok {
+		return name
+	}
+	return "a deleted topic (" + id.String() + ")"
+}

@@ -1,0 +1,38 @@
+package txn
+
+import (
+	"log/slog"
+	"reflect"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/coordinator"
+	"chronik/test/golden"
+)
+
+// Records and calls between nodes have the bytes in docs/internals/format/transaction-state.md.
+func TestFormats(t *testing.T) {
+	want := newTransaction("transactional-id", 1<<40)
+	want.producer.Epoch, want.lastEpoch, want.previous, want.next = 7, 6, 1<<39, 1<<41
+	want.timeout, want.status, want.version = 60_000, Ongoing, V2
+	want.started, want.updated = 1_700_000_000_000, 1_700_000_000_001
+	want.topics = []Topic{{"a", []int32{0, 1}}, {"b", []int32{2}}}
+	r := want.record()
+	r = coordinator.Record{Key: golden.Check(t, "key", r.Key), Value: golden.Check(t, "value", r.Value)}
+	m := New(nil, nil, nil, slog.New(slog.DiscardHandler))
+	if err := m.Replay(coordinator.Replayed{Record: r, ProducerID: kafka.NoProducerID}); err != nil || !reflect.DeepEqual(m.byID[want.id], want) {
+		t.Errorf("replayed %+v, %v; want %+v", m.byID[want.id], err, want)
+	}
+
+	add := &Add{ID: "transactional-id", Producer: kafka.Producer{ID: 1 << 40, Epoch: 7}, Topics: want.topics}
+	golden.Check(t, "AddPartitionsToTxn", add.message().AppendTo(nil))
+	markers := &Markers{ID: "transactional-id", Producer: kafka.Producer{ID: 1 << 40, Epoch: 7}, Commit: true, Epoch: 5, Version: V2, Topics: want.topics}
+	write := kmsg.NewPtrWriteTxnMarkersRequest()
+	write.Version = markersVersion
+	write.Markers = append(write.Markers, markers.message())
+	golden.Check(t, "WriteTxnMarkers", write.AppendTo(nil))
+	golden.Check(t, "methods", []byte{byte(peer.AddPartitionsToTxn), byte(peer.WriteTxnMarkers)})
+}

@@ -1,0 +1,370 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/coordinator"
+)
+
+// Markers describes the control records that end a transaction, one in each of its partitions.
+type Markers struct {
+	ID       string
+	Producer kafka.Producer
+	Commit   bool
+	Version  Version
+	Topics   []Topic
+	// Coordinator is the partition of __transaction_state, and Epoch its leader epoch. Partitions reject markers of earlier coordinators.
+	Coordinator int32
+	Epoch       kafka.LeaderEpoch
+}
+
+func (m *Markers) message() kmsg.WriteTxnMarkersRequestMarker {
+	row := kmsg.NewWriteTxnMarkersRequestMarker()
+	row.ProducerID, row.ProducerEpoch = int64(m.Producer.ID), int16(m.Producer.Epoch)
+	row.Committed, row.CoordinatorEpoch = m.Commit, int32(m.Epoch)
+	if m.Version >= V2 {
+		row.TransactionVersion = int8(m.Version)
+	}
+	for _, t := range m.Topics {
+		topic := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
+		topic.Topic, topic.Partitions = t.Name, t.Partitions
+		row.Topics = append(row.Topics, topic)
+	}
+	return row
+}
+
+// sendMarkers sends the markers once the outcome is committed.
+func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
+	markers := Markers{
+		ID: t.id, Producer: t.producer, Commit: t.status == PrepareCommit, Version: t.version, Topics: cloneTopics(t.topics), Epoch: tx.Epoch,
+	}
+	tx.OnCommit(func() { m.send(markers) })
+}
+
+// sender sends the markers of decided transactions to the leaders of their partitions until all are written. Markers for one broker share a
+// request if others are in flight.
+type sender struct {
+	node    kafka.BrokerID
+	store   metadata.Store
+	clock   clock.Clock
+	logger  *slog.Logger
+	write   func(ctx context.Context, to kafka.BrokerID, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error)
+	marked  func(*Markers, []Topic)
+	ctx     context.Context
+	running sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		to map[lane]*destination
+	}
+}
+
+// lane separates markers that are sent again from the others. Their partitions may lack replicas for long, and their requests wait for them.
+type lane struct {
+	broker kafka.BrokerID
+	again  bool
+}
+
+// destination is a broker with markers to send.
+type destination struct {
+	waiting  []*delivery
+	requests int
+}
+
+// delivery has the markers of one transaction for partitions with the same leader.
+type delivery struct {
+	Markers
+	tries int
+}
+
+const (
+	requestsMax  = 4 // in flight to one broker in each lane
+	writeTimeout = 10 * time.Second
+	retryMin     = 20 * time.Millisecond
+	retryMax     = time.Second
+)
+
+// send sends markers to the leaders of their partitions. It does not block.
+func (s *sender) send(m Markers) { s.route(&delivery{Markers: m}, false) }
+
+// route queues markers by leader. Partitions without a leader are retried. Unknown partitions are looked up again after a barrier, which
+// sets sure: then they were deleted and need no marker.
+func (s *sender) route(d *delivery, sure bool) {
+	if !s.current(d) {
+		return
+	}
+	image := s.store.Image()
+	led := map[kafka.BrokerID][]Topic{}
+	var later, gone []Topic
+	for _, t := range d.Topics {
+		topic := image.Topic(t.Name)
+		for _, index := range t.Partitions {
+			one := Topic{t.Name, []int32{index}}
+			switch {
+			case topic == nil || topic.Partitions.At(index) == nil:
+				gone = append(gone, one)
+			case topic.Partitions.At(index).Leader == kafka.NoLeader:
+				later = append(later, one)
+			default:
+				leader := topic.Partitions.At(index).Leader
+				led[leader] = append(led[leader], one)
+			}
+		}
+	}
+	for leader, topics := range led {
+		s.queue(leader, d.of(topics))
+	}
+	switch {
+	case len(gone) == 0:
+	case sure:
+		s.marked(&d.Markers, gone)
+	default: // this node's metadata may be outdated
+		s.begin(func() {
+			if err := s.store.Barrier(s.ctx); err == nil {
+				s.route(d.of(gone), true)
+				return
+			}
+			s.again(d.of(gone))
+		})
+	}
+	if len(later) > 0 {
+		s.again(d.of(later))
+	}
+}
+
+func (d *delivery) of(topics []Topic) *delivery {
+	part := *d
+	part.Topics = topics
+	return &part
+}
+
+// current reports whether this node still coordinates the transaction in the same leader epoch. Otherwise the new coordinator sends the
+// markers.
+func (s *sender) current(d *delivery) bool {
+	topic := s.store.Image().Topic(kafka.TransactionStateTopic)
+	if topic == nil || s.ctx.Err() != nil {
+		return false
+	}
+	p := topic.Partitions.At(d.Coordinator)
+	return p != nil && p.Leader == s.node && p.LeaderEpoch == d.Epoch
+}
+
+// again schedules a retry.
+func (s *sender) again(d *delivery) {
+	wait := min(retryMin<<min(d.tries, 10), retryMax)
+	d.tries++
+	if d.tries == 10 {
+		s.logger.Warn("transaction markers delayed", "transactional.id", d.ID, "topic", d.Topics[0].Name, "partition", d.Topics[0].Partitions[0])
+	}
+	s.clock.AfterFunc(wait, func() { s.begin(func() { s.route(d, false) }) })
+}
+
+// begin runs f in a goroutine, unless the sender is closed.
+func (s *sender) begin(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() == nil {
+		s.running.Go(f)
+	}
+}
+
+func (s *sender) queue(to kafka.BrokerID, d *delivery) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in := lane{to, d.tries > 0}
+	at := s.mu.to[in]
+	if at == nil {
+		at = &destination{}
+		s.mu.to[in] = at
+	}
+	at.waiting = append(at.waiting, d)
+	if at.requests < requestsMax && s.ctx.Err() == nil {
+		at.requests++
+		s.running.Go(func() { s.serve(to, at) })
+	}
+}
+
+// serve sends the queued markers for a broker until there are none.
+func (s *sender) serve(to kafka.BrokerID, at *destination) {
+	for {
+		s.mu.Lock()
+		batch := at.waiting
+		at.waiting = nil
+		if len(batch) == 0 || s.ctx.Err() != nil {
+			at.requests--
+			s.mu.Unlock()
+			return
+		}
+		s.mu.Unlock()
+		s.deliver(to, batch)
+	}
+}
+
+func (s *sender) deliver(to kafka.BrokerID, batch []*delivery) {
+	req := kmsg.NewPtrWriteTxnMarkersRequest()
+	req.Version = markersVersion
+	for _, d := range batch {
+		req.Markers = append(req.Markers, d.message())
+	}
+	ctx, cancel := context.WithCancel(s.ctx)
+	timer := s.clock.AfterFunc(writeTimeout, cancel)
+	resp, err := s.write(ctx, to, req)
+	timer.Stop()
+	cancel()
+	if err == nil && len(resp.Markers) != len(batch) {
+		err = errors.New("response has another number of markers than the request")
+	}
+	for i, d := range batch {
+		if err != nil {
+			s.logger.Debug("transaction markers not written", "broker", to, "transactional.id", d.ID, "error", err)
+			s.again(d)
+			continue
+		}
+		s.answered(d, resp.Markers[i].Topics)
+	}
+}
+
+// answered processes the result of each partition.
+func (s *sender) answered(d *delivery, topics []kmsg.WriteTxnMarkersResponseMarkerTopic) {
+	var written, failed []Topic
+	var last int16
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			one := Topic{t.Topic, []int32{p.Partition}}
+			switch p.ErrorCode {
+			case 0, kafka.ErrInvalidProducerEpoch.Code: // a later epoch in the log means that the marker was written
+				written = append(written, one)
+			case kafka.ErrTransactionCoordinatorFenced.Code:
+				return // a newer coordinator sends them
+			default:
+				failed, last = append(failed, one), p.ErrorCode
+			}
+		}
+	}
+	if len(written) > 0 {
+		s.marked(&d.Markers, written)
+	}
+	if len(failed) > 0 {
+		s.logger.Debug("transaction markers not written", "transactional.id", d.ID, "partitions", len(failed), "error", kafka.ByCode(last))
+		s.again(d.of(failed))
+	}
+}
+
+// Writer writes transaction markers into partitions that this node leads (WriteTxnMarkers).
+type Writer struct {
+	Store    metadata.Store
+	Replicas *replica.Manager
+	Clock    clock.Clock
+	// Offsets ends a transaction in a partition of __consumer_offsets through its group coordinator. The returned function waits for the
+	// commit.
+	Offsets func(partition int32, p kafka.Producer, m record.EndTransaction, v2 bool) (wait func(context.Context) error)
+}
+
+const (
+	// writeWait is the timeout for the commit of a marker.
+	writeWait = 5 * time.Second
+	// shareWait is how long committed markers wait for the others of their request. The sender repeats those.
+	shareWait = 500 * time.Millisecond
+)
+
+// pending is a marker that was appended and is not committed.
+type pending struct {
+	code *int16 // of the response
+	wait func(context.Context) error
+}
+
+// Write appends all markers and waits for their commit. The response has the order of the request.
+func (w *Writer) Write(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
+	deadline := w.Clock.Now().Add(writeWait)
+	var waits []pending
+	resp.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(req.Markers))
+	for i := range req.Markers {
+		m, out := &req.Markers[i], &resp.Markers[i]
+		out.ProducerID = m.ProducerID
+		out.Topics = make([]kmsg.WriteTxnMarkersResponseMarkerTopic, len(m.Topics))
+		for j, t := range m.Topics {
+			out.Topics[j].Topic = t.Topic
+			out.Topics[j].Partitions = make([]kmsg.WriteTxnMarkersResponseMarkerTopicPartition, len(t.Partitions))
+			for k, index := range t.Partitions {
+				answer := &out.Topics[j].Partitions[k]
+				answer.Partition = index
+				wait, err := w.append(m, t.Topic, index, deadline)
+				if err != nil {
+					answer.ErrorCode = kafka.CodeOf(err)
+				} else if wait != nil {
+					waits = append(waits, pending{&answer.ErrorCode, wait})
+				}
+			}
+		}
+	}
+	w.await(ctx, waits, deadline)
+	return resp
+}
+
+// await waits for the commits until the deadline, or shareWait longer than for the first one.
+func (w *Writer) await(ctx context.Context, waits []pending, deadline time.Time) {
+	for open := waits; len(open) > 0; {
+		within, cancel := context.WithCancel(ctx)
+		timer := w.Clock.AfterFunc(shareWait, cancel)
+		open = slices.DeleteFunc(open, func(p pending) bool {
+			err := p.wait(within)
+			waits := errors.Is(err, context.Canceled)
+			if waits {
+				err = kafka.ErrRequestTimedOut
+			}
+			*p.code = kafka.CodeOf(err)
+			return !waits
+		})
+		timer.Stop()
+		cancel()
+		if len(open) < len(waits) || ctx.Err() != nil || !w.Clock.Now().Before(deadline) {
+			return
+		}
+	}
+}
+
+// append appends one marker. wait is nil if the marker was written before.
+func (w *Writer) append(m *kmsg.WriteTxnMarkersRequestMarker, name string, index int32, deadline time.Time) (wait func(context.Context) error, err error) {
+	topic := w.Store.Image().Topic(name)
+	if topic == nil || topic.Partitions.At(index) == nil {
+		return nil, kafka.ErrUnknownTopicOrPartition
+	}
+	producer := kafka.Producer{ID: kafka.ProducerID(m.ProducerID), Epoch: kafka.ProducerEpoch(m.ProducerEpoch)}
+	end := record.EndTransaction{Type: record.ControlAbort, CoordinatorEpoch: m.CoordinatorEpoch}
+	if m.Committed {
+		end.Type = record.ControlCommit
+	}
+	v2 := Version(m.TransactionVersion) >= V2
+	if name == kafka.OffsetsTopic {
+		return w.Offsets(index, producer, end, v2), nil
+	}
+	p, err := w.Replicas.Partition(topic.TopicPartition(index))
+	if err != nil {
+		return nil, err
+	}
+	origin := record.FromCoordinator
+	if v2 {
+		origin = record.FromTransactionCoordinator
+	}
+	at, err := p.Append(replica.AppendRequest{
+		Batches: record.AppendEndTransaction(nil, producer.ID, producer.Epoch, end, w.Clock.Now().UnixMilli()),
+		Acks:    replica.AcksAll, Origin: origin, LeaderEpoch: kafka.NoLeaderEpoch,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) error { return p.Wait(ctx, replica.AcksAll, at, deadline) }, nil
+}

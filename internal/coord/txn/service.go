@@ -1,0 +1,280 @@
+package txn
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/coordinator"
+)
+
+// Options configure a Service. All fields except Call are required.
+type Options struct {
+	NodeID kafka.BrokerID
+	Store  metadata.Store
+	// Open returns the log of a partition that this node leads in the epoch.
+	Open   func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error)
+	Config *config.Live
+	Clock  clock.Clock
+	Logger *slog.Logger
+	IDs    *ProducerIDs
+	Writer *Writer
+	// Call calls another node; nil on a single node.
+	Call func(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error)
+}
+
+// Service is the node's transaction coordinator: it runs the shards of __transaction_state that this node leads. Methods that return a
+// promise queue an operation and do not block.
+type Service struct {
+	opts      Options
+	placement *coordinator.Placement[*Machine]
+	sender    *sender
+	cancel    context.CancelFunc
+	done      chan struct{}
+}
+
+// NewService returns a service that does nothing before Start.
+func NewService(o Options) *Service {
+	s := &Service{opts: o, done: make(chan struct{})}
+	ctx, cancel := context.WithCancel(context.Background())
+	s.cancel = cancel
+	s.sender = &sender{
+		node: o.NodeID, store: o.Store, clock: o.Clock, logger: o.Logger, write: s.write, marked: s.marked, ctx: ctx,
+	}
+	s.sender.mu.to = map[lane]*destination{}
+	rt := coordinator.New(coordinator.Options[*Machine]{
+		Topic: kafka.TransactionStateTopic,
+		New: func(partition int32) *Machine {
+			send := func(m Markers) { m.Coordinator = partition; s.sender.send(m) }
+			return New(s.limits, s.nextID, send, o.Logger.With("partition", partition))
+		},
+		Open: coordinator.OpenerOf(o.Store, kafka.TransactionStateTopic, o.Open), Clock: o.Clock, Logger: o.Logger,
+		BatchBytes: func() int { return min(s.recordMax(), coordinator.BatchBytesMax) },
+		BatchMax:   s.recordMax,
+	})
+	s.placement = &coordinator.Placement[*Machine]{NodeID: o.NodeID, Store: o.Store, Runtime: rt, Create: s.topic}
+	return s
+}
+
+// nextID returns a new producer ID; false if none is reserved. A transaction in the last epoch of its producer needs one to end, and there may be
+// no client whose InitProducerId would reserve a block.
+func (s *Service) nextID() (kafka.ProducerID, bool) {
+	id, ok := s.opts.IDs.Take()
+	if !ok {
+		s.sender.begin(func() { s.opts.IDs.Refill(s.sender.ctx) })
+	}
+	return id, ok
+}
+
+// Start follows the metadata until Close.
+func (s *Service) Start() {
+	go func() {
+		defer close(s.done)
+		s.placement.Follow(s.sender.ctx, "transactions", func(metadata.Batch) {})
+	}()
+}
+
+// Close unloads all transactions and waits for all goroutines.
+func (s *Service) Close() {
+	s.cancel()
+	<-s.done
+	s.placement.Runtime.Close()
+	s.sender.mu.Lock() // after this, begin starts no goroutine
+	//lint:ignore SA2001 waits for calls of begin
+	s.sender.mu.Unlock()
+	s.sender.running.Wait()
+}
+
+// recordOverhead is the size of a batch apart from its only record.
+const recordOverhead = 256
+
+func (s *Service) recordMax() int {
+	return max(int(s.opts.Config.Load().Topic.MaxMessageBytes), recordMin) - recordOverhead
+}
+
+func (s *Service) limits() Limits {
+	c := s.opts.Config.Load()
+	return Limits{Expiration: c.Transactions.IDExpiration, ExpirationScan: c.Transactions.IDExpirationScan, RecordMaxBytes: s.recordMax()}
+}
+
+// Coordinator returns the broker that coordinates a transactional ID, and creates __transaction_state if necessary. It blocks.
+func (s *Service) Coordinator(ctx context.Context, id string) (kafka.BrokerID, error) {
+	return s.placement.Find(ctx, id)
+}
+
+// LeaderOf returns the broker that coordinates a transactional ID according to the metadata, or NoLeader.
+func (s *Service) LeaderOf(id string) kafka.BrokerID { return s.placement.Leader(id) }
+
+func do[R any](s *Service, id string, op func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R])) *coordinator.Promise[R] {
+	return coordinator.DoFor(s.placement, id, op)
+}
+
+// Init runs an InitProducerId. It blocks until a producer ID is reserved and the result is committed.
+func (s *Service) Init(ctx context.Context, r *Init) (kafka.Producer, error) {
+	if longest := s.opts.Config.Load().Transactions.MaxTimeout; r.Timeout <= 0 || time.Duration(r.Timeout)*time.Millisecond > longest {
+		return kafka.Producer{}, kafka.ErrInvalidTransactionTimeout.With("transaction.timeout.ms is %d, must be between 1 and transaction.max.timeout.ms (%d)",
+			r.Timeout, longest.Milliseconds())
+	}
+	if err := s.opts.IDs.Reserve(ctx); err != nil {
+		return kafka.Producer{}, err
+	}
+	return do(s, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[kafka.Producer]) { m.Init(tx, r, p) }).Wait(ctx)
+}
+
+// End queues an EndTxn.
+func (s *Service) End(r *End) *coordinator.Promise[kafka.Producer] {
+	return do(s, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[kafka.Producer]) { m.End(tx, r, p) })
+}
+
+// Add queues an AddPartitionsToTxn for a transaction that this node coordinates.
+func (s *Service) Add(r *Add) *coordinator.Promise[struct{}] {
+	return do(s, r.ID, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[struct{}]) { m.Add(tx, r, p) })
+}
+
+// AddAnywhere runs Add on the node that coordinates the transaction. It blocks.
+func (s *Service) AddAnywhere(ctx context.Context, r *Add) error {
+	to := s.placement.Leader(r.ID)
+	switch {
+	case to == kafka.NoLeader:
+		return kafka.ErrCoordinatorNotAvailable.With("transactional ID %s has no coordinator", r.ID)
+	case to == s.opts.NodeID || s.opts.Call == nil:
+		_, err := s.Add(r).Wait(ctx)
+		return err
+	}
+	body, err := s.opts.Call(ctx, to, peer.AddPartitionsToTxn, r.message().AppendTo(nil))
+	if err != nil {
+		return kafka.ErrCoordinatorNotAvailable.With("coordinator of transactional ID %s (broker %d) did not respond: %v", r.ID, to, err)
+	}
+	return readAddAnswer(body)
+}
+
+// Describe queues a description of a transactional ID.
+func (s *Service) Describe(id string) *coordinator.Promise[Description] {
+	return do(s, id, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[Description]) {
+		if d, err := m.Describe(id); err != nil {
+			coordinator.Refuse(tx, p, err)
+		} else {
+			coordinator.Answer(tx, p, d)
+		}
+	})
+}
+
+// List queues a list of the transactional IDs that this node coordinates, with a promise for each partition.
+func (s *Service) List(want func(*Description) bool) []*coordinator.Promise[[]Description] {
+	return coordinator.DoAll(s.placement.Runtime, func(m *Machine) []Description { return m.List(want) })
+}
+
+// marked reports written markers to the machine. If the shard does not serve, it sends the markers again after loading.
+func (s *Service) marked(m *Markers, topics []Topic) {
+	s.placement.Runtime.Notify(m.Coordinator, func(machine *Machine, tx *coordinator.Tx) { machine.Marked(tx, m.ID, m.Producer, topics) }, func() {})
+}
+
+// write sends markers to a broker and returns its response.
+func (s *Service) write(ctx context.Context, to kafka.BrokerID, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
+	if to == s.opts.NodeID || s.opts.Call == nil {
+		return s.opts.Writer.Write(ctx, req), nil
+	}
+	body, err := s.opts.Call(ctx, to, peer.WriteTxnMarkers, req.AppendTo(nil))
+	if err != nil {
+		return nil, fmt.Errorf("WriteTxnMarkers at broker %d: %w", to, err)
+	}
+	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
+	return resp, resp.ReadFrom(body)
+}
+
+// Calls between nodes use Kafka's messages without a request header. Their versions are part of the protocol between nodes.
+const (
+	addVersion     = 5
+	markersVersion = 2
+)
+
+func (r *Add) message() *kmsg.AddPartitionsToTxnRequest {
+	req := kmsg.NewPtrAddPartitionsToTxnRequest()
+	req.Version = addVersion
+	t := kmsg.NewAddPartitionsToTxnRequestTransaction()
+	t.TransactionalID, t.ProducerID, t.ProducerEpoch, t.VerifyOnly = r.ID, int64(r.Producer.ID), int16(r.Producer.Epoch), r.VerifyOnly
+	for _, topic := range r.Topics {
+		row := kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
+		row.Topic, row.Partitions = topic.Name, topic.Partitions
+		t.Topics = append(t.Topics, row)
+	}
+	req.Transactions = []kmsg.AddPartitionsToTxnRequestTransaction{t}
+	return req
+}
+
+func readAddAnswer(body []byte) error {
+	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
+	resp.Version = addVersion
+	if err := resp.ReadFrom(body); err != nil {
+		return kafka.ErrCoordinatorNotAvailable.With("invalid response of the coordinator: %v", err)
+	}
+	return kafka.ByCode(resp.ErrorCode)
+}
+
+// AddOf returns the request for one transaction of a batched AddPartitionsToTxn. Only brokers send these: to verify the partitions of a v1
+// client, or to add those of a v2 client.
+func AddOf(t *kmsg.AddPartitionsToTxnRequestTransaction) *Add {
+	r := &Add{ID: t.TransactionalID, Producer: kafka.Producer{ID: kafka.ProducerID(t.ProducerID), Epoch: kafka.ProducerEpoch(t.ProducerEpoch)}, VerifyOnly: t.VerifyOnly, Version: V2}
+	for _, topic := range t.Topics {
+		r.Topics = append(r.Topics, Topic{topic.Topic, topic.Partitions})
+	}
+	return r
+}
+
+// OnCall registers the handlers for calls of other nodes.
+func (s *Service) OnCall(handle func(peer.Method, peer.Handler)) {
+	handle(peer.AddPartitionsToTxn, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+		req := kmsg.NewPtrAddPartitionsToTxnRequest()
+		req.Version = addVersion
+		if err := req.ReadFrom(body); err != nil || len(req.Transactions) != 1 {
+			return nil, kafka.ErrInvalidRequest
+		}
+		resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
+		_, err := s.Add(AddOf(&req.Transactions[0])).Wait(ctx)
+		resp.ErrorCode = kafka.CodeOf(err)
+		return resp.AppendTo(nil), nil
+	})
+	handle(peer.WriteTxnMarkers, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+		req := kmsg.NewPtrWriteTxnMarkersRequest()
+		req.Version = markersVersion
+		if err := req.ReadFrom(body); err != nil {
+			return nil, kafka.ErrInvalidRequest
+		}
+		return s.opts.Writer.Write(ctx, req).AppendTo(nil), nil
+	})
+}
+
+// recordMin is the smallest max.message.bytes of __transaction_state: Kafka's default.
+const recordMin = 1<<20 + 12
+
+// levelMin is the first level of the cluster at which all nodes support transactions.
+const levelMin level.Level = 1
+
+// Available reports whether all nodes of the cluster support transactions.
+func Available(image *metadata.Image) bool { return image.Level() >= levelMin }
+
+// topic returns the command that creates __transaction_state.
+func (s *Service) topic() metadata.CreateTopic {
+	c, image := s.opts.Config.Load(), s.opts.Store.Image()
+	return metadata.CreateTopic{
+		Name: kafka.TransactionStateTopic, ID: kafka.NewTopicID(), Internal: true,
+		Partitions:        coordinator.PartitionsOf(c.Transactions.Partitions, max(image.BrokerCount(), len(c.ClusterVoters))),
+		ReplicationFactor: c.Transactions.ReplicationFactor,
+		Config: map[string]string{
+			"cleanup.policy":    "compact",
+			"compression.type":  "uncompressed",
+			"segment.bytes":     fmt.Sprint(c.Transactions.SegmentBytes),
+			"max.message.bytes": fmt.Sprint(max(int(c.Topic.MaxMessageBytes), recordMin)),
+		},
+		Reason: "first use of a transaction coordinator",
+	}
+}

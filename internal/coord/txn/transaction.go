@@ -1,0 +1,148 @@
+package txn
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// Status is the state of a transactional ID, with the numbers in __transaction_state.
+type Status int8
+
+// Kafka also has Dead and PrepareEpochFence (6 and 7), but never stores them.
+const (
+	Empty          Status = 0
+	Ongoing        Status = 1
+	PrepareCommit  Status = 2
+	PrepareAbort   Status = 3
+	CompleteCommit Status = 4
+	CompleteAbort  Status = 5
+)
+
+var statusNames = [...]string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"}
+
+func (s Status) String() string { return statusNames[s] }
+
+// StatusOf returns the status with the name; false if there is none.
+func StatusOf(name string) (Status, bool) {
+	i := slices.Index(statusNames[:], name)
+	return Status(i), i >= 0
+}
+
+// Version is a client's version of the transaction protocol (the feature transaction.version).
+type Version int8
+
+// V1 clients add partitions with a request and keep their epoch. V2 clients (KIP-890) get a new epoch with each transaction.
+const (
+	V1 Version = 1
+	V2 Version = 2
+)
+
+// epochLast is the last epoch of a client. The next one is used only for fencing.
+const epochLast kafka.ProducerEpoch = math.MaxInt16 - 1
+
+// transaction is the state of one transactional ID.
+type transaction struct {
+	id       string
+	producer kafka.Producer
+	// lastEpoch is the epoch before the present one, to detect repeated requests; NoProducerEpoch if another client had it.
+	lastEpoch kafka.ProducerEpoch
+	previous  kafka.ProducerID // the producer ID before the present one
+	next      kafka.ProducerID // the producer ID after this transaction; NoProducerID if it does not change
+	timeout   int32            // milliseconds
+	status    Status
+	version   Version
+	topics    []Topic
+	started   int64 // milliseconds; -1 without a transaction
+	updated   int64
+	// uncommitted counts the InitProducerId records that are not committed. Meanwhile a repeated request gets no further epoch.
+	uncommitted int
+	deferred    []*deferred
+}
+
+func newTransaction(id string, producer kafka.ProducerID) *transaction {
+	return &transaction{
+		id: id, producer: kafka.Producer{ID: producer, Epoch: record.NoProducerEpoch}, lastEpoch: record.NoProducerEpoch,
+		previous: kafka.NoProducerID, next: kafka.NoProducerID, version: V1, started: -1,
+	}
+}
+
+// preparing reports whether the outcome is decided and markers are missing.
+func (t *transaction) preparing() bool { return t.status == PrepareCommit || t.status == PrepareAbort }
+
+// Topic has partitions of a topic in a transaction.
+type Topic struct {
+	Name       string
+	Partitions []int32 // sorted
+}
+
+func (t *transaction) find(topic string) (int, bool) {
+	return slices.BinarySearchFunc(t.topics, topic, func(have Topic, name string) int { return cmp.Compare(have.Name, name) })
+}
+
+// has reports whether the partition is in the transaction.
+func (t *transaction) has(topic string, partition int32) bool {
+	i, ok := t.find(topic)
+	if !ok {
+		return false
+	}
+	_, ok = slices.BinarySearch(t.topics[i].Partitions, partition)
+	return ok
+}
+
+// add adds partitions and reports whether any was new.
+func (t *transaction) add(topics []Topic) (added bool) {
+	for _, topic := range topics {
+		i, ok := t.find(topic.Name)
+		if !ok {
+			t.topics = slices.Insert(t.topics, i, Topic{Name: topic.Name})
+		}
+		for _, p := range topic.Partitions {
+			if j, ok := slices.BinarySearch(t.topics[i].Partitions, p); !ok {
+				t.topics[i].Partitions, added = slices.Insert(t.topics[i].Partitions, j, p), true
+			}
+		}
+	}
+	return added
+}
+
+// remove removes partitions whose markers are written.
+func (t *transaction) remove(topics []Topic) {
+	for _, topic := range topics {
+		i, ok := t.find(topic.Name)
+		if !ok {
+			continue
+		}
+		t.topics[i].Partitions = slices.DeleteFunc(t.topics[i].Partitions, func(p int32) bool { return slices.Contains(topic.Partitions, p) })
+		if len(t.topics[i].Partitions) == 0 {
+			t.topics = slices.Delete(t.topics, i, i+1)
+		}
+	}
+}
+
+// cloneTopics returns a deep copy.
+func cloneTopics(topics []Topic) []Topic {
+	all := make([]Topic, len(topics))
+	for i, t := range topics {
+		all[i] = Topic{t.Name, slices.Clone(t.Partitions)}
+	}
+	return all
+}
+
+// Description is the state of a transactional ID.
+type Description struct {
+	ID       string
+	Status   Status
+	Producer kafka.Producer
+	Timeout  int32   // milliseconds
+	Started  int64   // milliseconds since 1970; -1 without a transaction
+	Updated  int64   // milliseconds since 1970
+	Topics   []Topic // partitions without a marker
+}
+
+func (t *transaction) describe() Description {
+	return Description{ID: t.id, Status: t.status, Producer: t.producer, Timeout: t.timeout, Started: t.started, Updated: t.updated, Topics: cloneTopics(t.topics)}
+}

@@ -1,0 +1,131 @@
+package auth
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/cluster/metadata"
+)
+
+// Anonymous is Kafka's name for the principal of clients without authentication.
+const Anonymous = "User:ANONYMOUS"
+
+// Principal returns the name of a user in access rules and logs.
+func Principal(user string) string { return "User:" + user }
+
+// Options configure an Authenticator.
+type Options struct {
+	Security config.Security
+	// Image returns the current metadata, which have the cluster's users; nil means that there are none.
+	Image func() *metadata.Image
+	// Secret determines the salts of unknown users: it is the same on all nodes, and clients cannot know it.
+	Secret func() []byte
+	// Fetch returns the JWKS with the keys that verify tokens.
+	Fetch  func(ctx context.Context) ([]byte, error)
+	Clock  clock.Clock
+	Logger *slog.Logger // may be nil
+}
+
+// Authenticator authenticates the clients of one listener.
+type Authenticator struct {
+	opts    Options
+	scram   map[string]*scramMechanism
+	tokens  *tokenVerifier // nil without OAUTHBEARER
+	hashing chan struct{}  // slots for hashing passwords, which takes milliseconds
+}
+
+// New returns an Authenticator.
+func New(o Options) *Authenticator {
+	if o.Image == nil {
+		empty := metadata.Empty()
+		o.Image = func() *metadata.Image { return empty }
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	a := &Authenticator{opts: o, hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), scram: map[string]*scramMechanism{}}
+	for _, m := range []*scramMechanism{newScram256(a), newScram512(a)} {
+		a.scram[m.name] = m
+	}
+	if slices.Contains(o.Security.Mechanisms, config.OAuthBearer) {
+		a.tokens = newTokenVerifier(&a.opts)
+	}
+	return a
+}
+
+// Maintain starts an update of the issuer's keys if one is due; ctx ends it. The caller calls it
+// about once a second. It does not block.
+func (a *Authenticator) Maintain(ctx context.Context) {
+	if a.tokens != nil {
+		a.tokens.keys.maintain(ctx)
+	}
+}
+
+// Mechanisms returns the enabled SASL mechanisms, sorted.
+func (a *Authenticator) Mechanisms() []string { return a.opts.Security.Mechanisms }
+
+// FailureDelay returns the delay before a failed authentication is answered.
+func (a *Authenticator) FailureDelay() time.Duration { return a.opts.Security.FailureDelay }
+
+// exchange is the authentication of one client with one mechanism.
+type exchange interface {
+	// next takes a message of the client and returns the answer. The exchange ends when it returns an identity or an error, unless there is
+	// an answer beside the error, which the client has to acknowledge.
+	next(ctx context.Context, message []byte) (answer []byte, who *identity, err error)
+}
+
+// begin starts an exchange. The mechanism is enabled.
+func (a *Authenticator) begin(mechanism string) exchange {
+	switch mechanism {
+	case config.Plain:
+		return &plain{a}
+	case config.OAuthBearer:
+		return &bearer{verifier: a.tokens}
+	}
+	return &scramExchange{mechanism: a.scram[mechanism]}
+}
+
+// Failure is a failed authentication.
+type Failure struct {
+	Mechanism string
+	User      string // as the client claims; may be empty
+	Reason    string // for the log: it tells what clients must not learn, but no secrets; empty if it was already returned
+	Answer    string // for the client
+}
+
+func (f *Failure) Error() string {
+	if f.User == "" {
+		return fmt.Sprintf("%s: %s", f.Mechanism, f.Reason)
+	}
+	return fmt.Sprintf("%s, user %q: %s", f.Mechanism, f.User, f.Reason)
+}
+
+// wrongCredentials is the answer to every failed authentication with a password.
+const wrongCredentials = "authentication failed: wrong user name or password"
+
+func refuse(user, reason string) *Failure {
+	return &Failure{User: user, Reason: reason, Answer: wrongCredentials}
+}
+
+// checkAuthorizationID returns an error if a client wants to act as another user.
+func checkAuthorizationID(id, user string) error {
+	if id == "" || id == user {
+		return nil
+	}
+	return &Failure{User: user, Reason: "the authorization ID is another user", Answer: "authentication failed: the authorization ID differs from the user name"}
+}
+
+// printable reports whether a user name can be part of a principal.
+func printable(user string) bool {
+	return user != "" && len(user) <= maxUser && !strings.ContainsFunc(user, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\uFFFD' })
+}
+
+// maxUser is the length limit of user names, in bytes.
+const maxUser = 1024

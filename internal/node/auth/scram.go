@@ -1,0 +1,161 @@
+package auth
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/pbkdf2"
+	"crypto/sha256"
+	"crypto/sha512"
+	"crypto/subtle"
+	"encoding/base64"
+	"errors"
+	"hash"
+	"strings"
+	"sync"
+
+	"github.com/xdg-go/scram"
+
+	"chronik/internal/base/config"
+	"chronik/internal/cluster/metadata"
+)
+
+// usualForm is that of the credentials which `chronik user add` creates.
+var usualForm = metadata.ScramForm{Iterations: 8192, SaltBytes: 24}
+
+// scramMechanism is SCRAM-SHA-256 or SCRAM-SHA-512.
+type scramMechanism struct {
+	a         *Authenticator
+	name      string
+	hash      func() hash.Hash
+	generator scram.HashGeneratorFcn
+
+	configured sync.Map // credentials of the users in the configuration, by name
+}
+
+func newScram256(a *Authenticator) *scramMechanism {
+	return &scramMechanism{a: a, name: config.ScramSHA256, hash: sha256.New, generator: scram.SHA256}
+}
+
+func newScram512(a *Authenticator) *scramMechanism {
+	return &scramMechanism{a: a, name: config.ScramSHA512, hash: sha512.New, generator: scram.SHA512}
+}
+
+// account is a user's credential for one mechanism.
+type account struct {
+	metadata.ScramCredential
+	known bool // otherwise the credential is invented
+	grant *Grant
+}
+
+// find returns the credential of a user. For an unknown user it is invented, so that clients cannot
+// find out who exists. Inventing one for the others, too, makes both take the same time.
+func (m *scramMechanism) find(img *metadata.Image, user string, form metadata.UserForm) account {
+	like := m.invented(user, form)
+	if password, ok := m.a.opts.Security.Users[user]; ok {
+		last, _ := m.configured.Load(user)
+		c, _ := last.(metadata.ScramCredential)
+		if !bytes.Equal(c.Salt, like.Salt) || c.Iterations != like.Iterations {
+			c = m.derive(password, like.Salt, int(like.Iterations))
+			m.configured.Store(user, c)
+		}
+		return account{ScramCredential: c, known: true}
+	}
+	if c, ok := img.ScramCredential(user, m.name); ok {
+		return account{ScramCredential: c, known: true, grant: m.a.credentialGrant(user, m.name, c.Since)}
+	}
+	return account{ScramCredential: like}
+}
+
+func (m *scramMechanism) sign(key, text []byte) []byte {
+	mac := hmac.New(m.hash, key)
+	mac.Write(text)
+	return mac.Sum(nil)
+}
+
+// derive computes a credential from a password.
+func (m *scramMechanism) derive(password string, salt []byte, iterations int) metadata.ScramCredential {
+	salted, err := pbkdf2.Key(m.hash, password, salt, iterations, m.hash().Size())
+	if err != nil { // in FIPS mode, for a short salt
+		return metadata.ScramCredential{}
+	}
+	h := m.hash()
+	h.Write(m.sign(salted, []byte("Client Key")))
+	return metadata.ScramCredential{Salt: salt, StoredKey: h.Sum(nil), ServerKey: m.sign(salted, []byte("Server Key")), Iterations: int32(iterations)}
+}
+
+// scramExchange is an exchange with SCRAM: two messages. The library handles the first. It would refuse the second one of librdkafka before
+// 2.6.1, which sends its own part of the nonce twice (librdkafka#4895).
+type scramExchange struct {
+	mechanism *scramMechanism
+	user      string
+	stored    account
+	header    string // of the client's first message: channel binding and authorization ID
+	first     string // the rest of that message
+	challenge string // the answer to it: nonce, salt, iterations
+}
+
+func (e *scramExchange) next(_ context.Context, message []byte) ([]byte, *identity, error) {
+	if e.challenge == "" {
+		return e.begin(string(message))
+	}
+	signature, err := e.verify(string(message), &e.stored.ScramCredential)
+	switch {
+	case !e.stored.known:
+		return nil, nil, refuse(e.user, "unknown user")
+	case err != nil:
+		return nil, nil, refuse(e.user, err.Error())
+	}
+	return []byte("v=" + base64.StdEncoding.EncodeToString(signature)), &identity{user: e.user, grant: e.stored.grant}, nil
+}
+
+func (e *scramExchange) begin(message string) ([]byte, *identity, error) {
+	server, _ := e.mechanism.generator.NewServer(func(user string) (scram.StoredCredentials, error) { // the error is always nil
+		img := e.mechanism.a.opts.Image()
+		e.stored = e.mechanism.find(img, user, e.mechanism.a.formOf(img, user))
+		factors := scram.KeyFactors{Salt: string(e.stored.Salt), Iters: int(e.stored.Iterations)}
+		return scram.StoredCredentials{KeyFactors: factors, StoredKey: e.stored.StoredKey, ServerKey: e.stored.ServerKey}, nil
+	})
+	conversation := server.NewConversation()
+	challenge, err := conversation.Step(message)
+	e.user = conversation.Username()
+	if err != nil {
+		return nil, nil, refuse(e.user, "invalid message")
+	}
+	if err := checkAuthorizationID(conversation.AuthzID(), e.user); err != nil {
+		return nil, nil, err
+	}
+	binding, rest, _ := strings.Cut(message, ",")
+	id, first, _ := strings.Cut(rest, ",")
+	e.header, e.first, e.challenge = binding+","+id+",", first, challenge
+	return []byte(challenge), nil, nil
+}
+
+// verify checks the client's proof, and returns the server's signature. The proof covers the nonce, of which the server's part is new for
+// each exchange.
+func (e *scramExchange) verify(message string, c *metadata.ScramCredential) ([]byte, error) {
+	i := strings.LastIndex(message, ",p=")
+	if i < 0 {
+		return nil, errors.New("invalid message")
+	}
+	signed := message[:i]
+	proof, err := base64.StdEncoding.DecodeString(message[i+len(",p="):])
+	binding, rest, _ := strings.Cut(signed, ",")
+	nonce, _, _ := strings.Cut(rest, ",")
+	want, _, _ := strings.Cut(strings.TrimPrefix(e.challenge, "r="), ",")
+	if err != nil || binding != "c="+base64.StdEncoding.EncodeToString([]byte(e.header)) || !strings.HasPrefix(nonce, "r=") || !strings.HasSuffix(nonce[len("r="):], want) {
+		return nil, errors.New("invalid message or nonce")
+	}
+	text := []byte(e.first + "," + e.challenge + "," + signed)
+	key := e.mechanism.sign(c.StoredKey, text)
+	if len(proof) != len(key) {
+		return nil, errors.New("invalid message")
+	}
+	subtle.XORBytes(key, key, proof)
+	h := e.mechanism.hash()
+	h.Write(key)
+	if subtle.ConstantTimeCompare(h.Sum(nil), c.StoredKey) != 1 {
+		return nil, errors.New("wrong password")
+	}
+	return e.mechanism.sign(c.ServerKey, text), nil
+}

@@ -1,0 +1,107 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/cluster/metadata"
+)
+
+// clusterAddress returns the host and port at which other nodes reach this one. Without a configured host, it is the local address of a
+// connection to cluster.join.
+func (b *Broker) clusterAddress(ctx context.Context) (string, error) {
+	host, port := b.cfg.ClusterAdvertised()
+	if port == 0 {
+		port = portOf(b.clusterListener.Addr())
+	}
+	if host == "" {
+		if listening, _, err := config.SplitHostPort(b.clusterListener.Addr().String()); err == nil && !net.ParseIP(listening).IsUnspecified() {
+			host = listening
+		}
+	}
+	if host == "" && b.cfg.ClusterJoin != "" {
+		conn, err := b.deps.Dial(ctx, "tcp", b.cfg.ClusterJoin)
+		if err != nil {
+			return "", fmt.Errorf("connect to cluster.join=%s: %w; is that node running? To start without it, set cluster.advertise to this node's address",
+				b.cfg.ClusterJoin, err)
+		}
+		host, _, err = config.SplitHostPort(conn.LocalAddr().String())
+		_ = conn.Close()
+		if err != nil {
+			return "", err
+		}
+	}
+	if host == "" {
+		return "", fmt.Errorf("cluster.listen=%s listens on all interfaces: set cluster.advertise to the address at which other nodes reach this one", b.cfg.ClusterAddr())
+	}
+	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
+}
+
+// endpoints returns the advertised addresses. A single node leaves the host empty, so that clients get the one that they dialled. In a
+// cluster, other nodes advertise the address too, so that it must be complete.
+func (b *Broker) endpoints() []metadata.Endpoint {
+	var list []metadata.Endpoint
+	for i, l := range b.cfg.Kafka {
+		host, port := b.cfg.Advertised(i)
+		if port == 0 {
+			port = portOf(b.server.Addrs()[i])
+		}
+		if host == "" && b.peers != nil {
+			host = b.clientHost(b.server.Addrs()[i])
+		}
+		list = append(list, metadata.Endpoint{Listener: l.Name, Host: host, Port: port, TLS: l.TLS})
+	}
+	return list
+}
+
+// clientHost returns the host of a listener, or that of the cluster address if the listener has all interfaces.
+func (b *Broker) clientHost(addr net.Addr) string {
+	host, _, err := config.SplitHostPort(addr.String())
+	if err == nil && host != "" && !net.ParseIP(host).IsUnspecified() {
+		return host
+	}
+	host, _, _ = config.SplitHostPort(b.peers.Self().Address)
+	return host
+}
+
+// advertisedWait is the timeout of a connection to an advertised address.
+const advertisedWait = 3 * time.Second
+
+// checkAdvertised connects to the configured advertised addresses and warns about those that this node cannot reach: clients probably
+// cannot either, and would only time out.
+func (b *Broker) checkAdvertised() {
+	for i, l := range b.cfg.Kafka {
+		host, port := b.cfg.Advertised(i)
+		if host == "" {
+			continue // clients get the address that they dialled
+		}
+		if port == 0 {
+			port = portOf(b.server.Addrs()[i])
+		}
+		addr := net.JoinHostPort(host, strconv.Itoa(int(port)))
+		ctx, cancel := context.WithTimeout(b.ctx, advertisedWait)
+		conn, err := b.deps.Dial(ctx, "tcp", addr)
+		cancel()
+		if err == nil {
+			_ = conn.Close()
+			continue
+		}
+		if b.ctx.Err() != nil {
+			return
+		}
+		b.log.Warn("advertised address is unreachable from this node; check --advertise, DNS and the firewall, or omit --advertise to "+
+			"advertise the address that a client dialled", "advertised", addr, "listener", l.Given, "error", err)
+	}
+}
+
+func portOf(addr net.Addr) int32 {
+	if tcp, ok := addr.(*net.TCPAddr); ok {
+		return int32(tcp.Port)
+	}
+	_, port, _ := config.SplitHostPort(addr.String())
+	return port
+}

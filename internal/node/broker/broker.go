@@ -1,0 +1,476 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/level"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/lifecycle"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/cluster/stream"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/txn"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/api"
+	"chronik/internal/node/auditlog"
+	"chronik/internal/node/server"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/mirror"
+	"chronik/internal/remote/region"
+	"chronik/internal/remote/tier"
+	"chronik/internal/storage/store"
+	"chronik/internal/views/search"
+	"chronik/internal/views/table"
+)
+
+// Deps are the environment of a node.
+type Deps struct {
+	FS      vfs.FS
+	Clock   clock.Clock
+	Logger  *slog.Logger
+	Version string
+	Release string // the name of this release for other nodes; Version if empty
+	// Highest is the highest level that the node claims to support, so that simulations have older releases; 0 means level.Newest.
+	Highest level.Level
+	// Listen opens listening sockets; nil means net.Listen.
+	Listen func(network, address string) (net.Listener, error)
+	// Dial connects to other nodes and checks advertised addresses; nil means net.Dialer.DialContext.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Bucket replaces the bucket that the configuration names; nil to open that.
+	Bucket bucket.Bucket
+	// MirrorPoll is the longest time between two looks for changes of a followed cluster; 0 means the default of package mirror.
+	MirrorPoll time.Duration
+	// FirstUser of a new cluster; nil for none. A node that is alone adds it later, too, if there is no super user.
+	FirstUser *controller.FirstUser
+	// ResetFirstUser gives FirstUser its password and all rights again, likewise.
+	ResetFirstUser bool
+	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and returns it; nil means no limit.
+	OpenFiles func(wanted int) (limit int, err error)
+	// RecoverySyncs is that of store.Options.
+	RecoverySyncs int
+	// Unmounted returns the mount point at or above dir that /etc/fstab lists and that has nothing mounted, or ""; nil disables the check.
+	Unmounted func(dir string) string
+	// Fatal is called once, with the error that prevents the node from making data durable. Nothing is acknowledged after it, and the
+	// process must exit.
+	Fatal func(error)
+}
+
+func (d *Deps) release() level.Release {
+	r := level.This(cmp.Or(d.Release, d.Version))
+	r.Highest = cmp.Or(d.Highest, r.Highest)
+	return r
+}
+
+// Broker is a node.
+type Broker struct {
+	cfg  *config.Config // as given at start
+	live *config.Live
+	deps Deps
+	log  *slog.Logger
+
+	files   openFiles
+	newData bool // this process created the data directory
+
+	handlers    *api.Handlers
+	server      *server.Server
+	admin       *admin.Server
+	store       *store.Store
+	controller  *controller.Controller
+	replicas    *replica.Manager
+	bounds      *bounds.Finder
+	groups      *group.Service
+	txns        *txn.Service
+	balancer    *rebalance.Balancer // nil on a node without a cluster listener
+	bucket      bucket.Bucket       // nil without one, like remote and tables
+	remote      *tier.Reader
+	uploads     *tier.Manager   // nil without a bucket
+	backups     *backup.Service // nil without a bucket
+	sharing     *backup.Sharing
+	bucketState bucketState
+	publisher   *region.Publisher // nil without a bucket
+	mirror      *mirror.Service   // nil without a bucket
+	search      *search.Service
+	tables      *table.Service
+
+	// The following are nil on a node without a cluster listener.
+	clusterListener net.Listener
+	clusterTLS      *peer.TLS // nil without TLS
+	peers           *peer.Node
+	links           *controller.Links
+	streams         *stream.Streams
+	agent           *lifecycle.Agent
+	begin           controller.Start                        // the result of forming or joining the cluster
+	opened          atomic.Pointer[replica.Manager]         // replicas, for the agent's goroutine
+	cancelHandOver  atomic.Pointer[context.CancelCauseFunc] // see watchQuorum
+
+	incarnation [16]byte       // random, identifies this process
+	codecs      *record.Codecs // shared by the whole node, because its pools are large
+
+	state  atomic.Pointer[string] // why the node does not serve; nil while it does
+	broken atomic.Pointer[error]  // the argument of Fatal
+
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	done sync.WaitGroup
+}
+
+// New returns a node that is not started.
+func New(cfg *config.Config, deps Deps) *Broker {
+	if deps.Listen == nil {
+		deps.Listen = net.Listen
+	}
+	if deps.Dial == nil {
+		deps.Dial = new(net.Dialer).DialContext
+	}
+	deps.FS = vfs.Patient(deps.FS, deps.Clock, deps.Logger)
+	b := &Broker{cfg: cfg, live: config.NewLive(cfg), deps: deps, log: deps.Logger, codecs: new(record.Codecs)}
+	_, _ = rand.Read(b.incarnation[:]) // never fails
+	b.ctx, b.stop = context.WithCancel(context.Background())
+	b.setState("not started")
+	return b
+}
+
+func (b *Broker) setState(state string) { b.state.Store(&state) }
+
+// Start opens the node and returns once it serves clients. After an error, everything is closed.
+func (b *Broker) Start(ctx context.Context) error {
+	for _, step := range []struct {
+		state string
+		run   func(context.Context) error
+	}{
+		{"opening listeners", b.openListeners},
+		{"opening storage", b.openStorage},
+		{"forming or joining the cluster", b.joinCluster},
+		{"opening metadata", b.openMetadata},
+		{"opening partitions", b.openPartitions},
+		{"starting listeners", b.serve},
+		{"waiting for the controller to unfence this broker", b.ready},
+	} {
+		b.setState(step.state)
+		if err := step.run(ctx); err != nil {
+			b.abort()
+			return err
+		}
+	}
+	b.state.Store(nil)
+	return nil
+}
+
+// openListeners is the first step: a port in use is the most likely mistake, and is reported before any data is touched.
+func (b *Broker) openListeners(ctx context.Context) (err error) {
+	if err := b.checkProtection(); err != nil {
+		return err
+	}
+	if err := b.shareOpenFiles(); err != nil {
+		return err
+	}
+	if err := b.checkIssuerFiles(ctx); err != nil {
+		return err
+	}
+	audit, err := auditlog.Open(b.cfg.Access.AuditLog, int32(b.cfg.NodeID), b.deps.Clock, b.log.With("component", "audit"))
+	if err != nil {
+		return err
+	}
+	b.handlers = &api.Handlers{
+		Authorizer: api.NewAuthorizer(b.cfg.Access), Audit: audit,
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
+		Logger: b.log.With("component", "api"), APIs: api.Table(), Unreachable: b.connectionLost, Volume: func() (int64, int64, error) { return b.store.Volume() },
+	}
+	opts := server.Options{
+		Listeners: b.listeners(), Handlers: b.handlers, Clock: b.deps.Clock, Logger: b.log.With("component", "server"), Listen: b.deps.Listen,
+		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit,
+		Limits: server.Limits{
+			RequestBytes: b.cfg.RequestMaxBytes, PreAuthRequestBytes: b.cfg.UnauthenticatedMaxBytes,
+			RequestsInFlightBytes: b.cfg.RequestsInFlightMaxBytes, QueuedReplies: b.cfg.RepliesQueuedMax,
+			DecodedInFlightBytes: b.cfg.DecodedInFlightMaxBytes, ResponsesInFlightBytes: b.cfg.ResponsesInFlightMaxBytes,
+			Idle: b.cfg.ConnectionIdleMax, Handshake: b.cfg.HandshakeMax, WriteStall: b.cfg.WriteStallMax,
+		},
+	}
+	if b.server, err = server.New(opts); err != nil {
+		return inUse(err, "kafka")
+	}
+	if err := b.openCluster(); err != nil {
+		return err
+	}
+	return b.openHTTP(opts.Listeners)
+}
+
+func (b *Broker) openStorage(ctx context.Context) (err error) {
+	if err := b.checkMounted(); err != nil {
+		return err
+	}
+	b.store, err = store.Open(ctx, store.Options{
+		FS: b.deps.FS, Dir: b.cfg.DataDir, NodeID: b.cfg.NodeID, Config: b.cfg, Live: b.live, Clock: b.deps.Clock,
+		Logger: b.log.With("component", "store"), Codecs: b.codecs, Fatal: b.fatal, Name: b.topicName, OpenFiles: b.files.store,
+		RecoverySyncs: b.deps.RecoverySyncs,
+	})
+	if err != nil {
+		return b.locked(err)
+	}
+	b.writePid()
+	return nil
+}
+
+func (b *Broker) openMetadata(ctx context.Context) (err error) {
+	if b.controller, err = controller.Open(b.controllerOptions()); err != nil {
+		return err
+	}
+	if b.admin != nil {
+		b.admin.Attach(admin.Components{NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller})
+	}
+	b.handlers.Store = b.clientStore()
+	// The other nodes replicate metadata only to registered brokers: this one may be new, or may have been removed while it was stopped.
+	if b.peers != nil {
+		if err := b.register(ctx); err != nil {
+			return err
+		}
+	}
+	// Until the log is replayed, the image is that of the last snapshot, which may lack later configuration changes.
+	if err := b.controller.Barrier(ctx); err != nil {
+		return fmt.Errorf("replay the metadata: %w", err)
+	}
+	if err := b.store.SetClusterID(b.controller.Image().ClusterID()); err != nil {
+		return err
+	}
+	if err := b.checkRules(); err != nil {
+		return err
+	}
+	b.recordProtection()
+	b.warnClusterPort()
+	if err := b.handlers.RefreshConfig(); err != nil {
+		return fmt.Errorf("the dynamic broker configuration contradicts the configuration given at start: %w", err)
+	}
+	if b.peers != nil {
+		return nil
+	}
+	if err := b.register(ctx); err != nil {
+		return err
+	}
+	return b.resetFirstUser(ctx)
+}
+
+func (b *Broker) controllerOptions() controller.Options {
+	identity := b.store.Identity()
+	o := controller.Options{
+		FS: b.deps.FS, Dir: b.metadataDir(), NodeID: kafka.BrokerID(b.cfg.NodeID), Directory: identity.Directory,
+		ClusterID: identity.ClusterID, Joined: identity.ClusterID != "",
+		Defaults: decide.Defaults{
+			Partitions: b.cfg.NumPartitions, ReplicationFactor: max(0, b.cfg.DefaultReplicationFactor),
+			OffsetsReplicationFactor: max(0, b.cfg.OffsetsTopicReplicationFactor),
+			SyncInterval:             b.cfg.Topic.Sync == config.SyncInterval,
+		},
+		Liveness: decide.LivenessOptions{
+			Lease: b.cfg.BrokerLease, Balance: b.cfg.LeaderRebalance,
+			BalanceInterval: time.Duration(b.cfg.LeaderRebalanceSeconds) * time.Second,
+		},
+		Limits:    decide.Limits{Partitions: int(b.cfg.PartitionsMax)},
+		VoterLost: b.voterLost,
+		FirstUser: b.deps.FirstUser, WALFileBytes: b.cfg.MetadataWALFileBytes, Release: b.deps.release(),
+		Clock: b.deps.Clock, Logger: b.log.With("component", "controller"), Fatal: b.fatal,
+	}
+	if b.peers != nil { // otherwise the interfaces must stay nil
+		o.Transport, o.Start, o.ClusterAddress, o.LastHeard = b.links, b.begin, b.peers.Self().Address, b.peers.LastHeard
+		o.Peer = func(id kafka.BrokerID) (peer.Identity, bool) {
+			s, ok := b.peers.Status(id)
+			return s.Identity, ok
+		}
+	}
+	return o
+}
+
+// voterLost returns how long a voter may be down before another broker gets its vote: as long as its replicas stay.
+func (b *Broker) voterLost() time.Duration {
+	c := b.live.Load()
+	if !c.Rebalance {
+		return 0
+	}
+	return c.RebalanceLost
+}
+
+func (b *Broker) openPartitions(ctx context.Context) error {
+	b.replicas = replica.NewManager(replica.Options{
+		Metadata: b.controller, Store: b.store, Broker: kafka.BrokerID(b.cfg.NodeID), Config: b.cfg, Codecs: b.codecs,
+		Clock: b.deps.Clock, Logger: b.log.With("component", "replica"), Lease: b.leaseValid, BrokerEpoch: b.brokerEpoch,
+		LagMax: b.cfg.ReplicaLagMax, DamageChanged: b.damageChanged, Compare: b.compareReplica,
+	})
+	b.handlers.Replicas = b.replicas
+	if err := b.openBucket(); err != nil {
+		return err
+	}
+	if err := b.admitBucket(ctx); err != nil {
+		return err
+	}
+	b.answerComparisons()
+	if b.streams != nil {
+		b.replicas.SetStreams(b.streams)
+		b.streams.Start(b.replicas)
+	}
+	b.replicas.Start()
+	b.opened.Store(b.replicas)
+	if err := b.replicas.WaitApplied(ctx, b.controller.Image().Offset()); err != nil {
+		return fmt.Errorf("open partitions: %w", err)
+	}
+	b.startBounds()
+	b.groups = group.NewService(group.Options{
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), HasRecord: b.bounds.HasRecord, Config: b.live,
+		Clock: b.deps.Clock, Logger: b.log.With("component", "group"),
+	})
+	b.handlers.Groups = b.groups
+	b.groups.Start()
+	b.openTransactions()
+	return nil
+}
+
+func (b *Broker) openTransactions() {
+	ids := &txn.ProducerIDs{Allocate: b.controller.AllocateProducerIDs}
+	writer := &txn.Writer{Store: b.controller, Replicas: b.replicas, Clock: b.deps.Clock, Offsets: b.groups.EndTransaction}
+	o := txn.Options{
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), Config: b.live,
+		Clock: b.deps.Clock, Logger: b.log.With("component", "transactions"), IDs: ids, Writer: writer,
+	}
+	if b.peers != nil {
+		o.Call = b.peers.Call
+	}
+	b.txns = txn.NewService(o)
+	if b.peers != nil {
+		b.txns.OnCall(func(m peer.Method, h peer.Handler) { b.peers.Handle(m, h) })
+	}
+	b.handlers.Txns, b.handlers.Markers, b.handlers.IDs = b.txns, writer, ids
+	b.txns.Start()
+}
+
+func (b *Broker) serve(context.Context) error {
+	b.startBalancer()
+	b.startBackups()
+	b.startUploads()
+	b.startMirror()
+	b.startSearch()
+	b.answerTransactions()
+	if err := b.openTables(); err != nil {
+		return err
+	}
+	if b.admin != nil {
+		b.admin.Attach(admin.Components{
+			NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
+			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams, Tier: b.uploads, TierReader: b.remote, Search: b.search, LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
+			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
+			BucketProblems: b.BucketProblems,
+		})
+	}
+	cursor := b.controller.Subscribe("configuration", b.controller.Image().Offset())
+	b.refreshConfig() // it may have changed while the partitions were opened
+	b.done.Go(func() { b.followConfig(cursor) })
+	b.server.Start()
+	b.warnOpen()
+	b.done.Go(b.checkAdvertised)
+	return nil
+}
+
+// followConfig applies changes of the dynamic broker configuration, which clients may send to any node.
+func (b *Broker) followConfig(cursor *metadata.Cursor) {
+	defer cursor.Close()
+	for {
+		batch, err := cursor.Next(b.ctx)
+		if err != nil {
+			return
+		}
+		for _, event := range batch.Events {
+			switch e := event.(type) {
+			case metadata.ConfigChanged:
+				if e.Resource.Type != metadata.BrokerResource {
+					continue
+				}
+			case metadata.SnapshotInstalled:
+			default:
+				continue
+			}
+			b.refreshConfig()
+		}
+	}
+}
+
+func (b *Broker) refreshConfig() {
+	if err := b.handlers.RefreshConfig(); err != nil {
+		b.log.Error("dynamic broker configuration not applied", "error", err)
+	}
+}
+
+// Ready returns why the node does not serve; nil while it does.
+func (b *Broker) Ready() error {
+	if err := b.healthy(); err != nil {
+		return err
+	}
+	if state := b.state.Load(); state != nil {
+		return errors.New("not ready: " + *state)
+	}
+	return nil
+}
+
+func (b *Broker) healthy() error {
+	if err := b.broken.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (b *Broker) fatal(err error) {
+	if b.broken.CompareAndSwap(nil, &err) && b.deps.Fatal != nil {
+		b.deps.Fatal(err)
+	}
+}
+
+// topicName names a topic in messages of the storage, which has only IDs.
+func (b *Broker) topicName(id [16]byte) string {
+	if c := b.controller; c != nil {
+		if topic := c.Image().TopicByID(id); topic != nil {
+			return topic.Name
+		}
+	}
+	return kafka.TopicID(id).Hex()
+}
+
+// Serves returns the addresses that the node listens on, with the prefix tls://, sasl:// or sasl+tls:// if clients need it. httpAddr is empty if HTTP is off,
+// and has the prefix https:// with TLS.
+func (b *Broker) Serves() (kafkaAddrs []string, httpAddr string) {
+	for i, addr := range b.server.Addrs() {
+		kafkaAddrs = append(kafkaAddrs, b.cfg.Kafka[i].Scheme()+addr.String())
+	}
+	if b.admin != nil {
+		httpAddr = b.admin.Addr().String()
+		if b.cfg.HTTPS {
+			httpAddr = "https://" + httpAddr
+		}
+	}
+	return kafkaAddrs, httpAddr
+}
+
+// Image returns the current metadata. It must not be called before Start has returned.
+func (b *Broker) Image() *metadata.Image { return b.controller.Image() }
+
+func inUse(err error, key string) error {
+	if strings.Contains(err.Error(), "address already in use") {
+		return fmt.Errorf("%w: is another chronik or Kafka running? Stop it, or choose another address with --%s", err, key)
+	}
+	return err
+}

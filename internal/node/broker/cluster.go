@@ -1,0 +1,197 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"chronik/internal/base/certs"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/lifecycle"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/stream"
+)
+
+// joinCluster forms a cluster with the other voters or joins an existing one. A node without a cluster listener runs alone.
+func (b *Broker) joinCluster(ctx context.Context) error {
+	if err := b.openPeers(ctx); err != nil || b.peers == nil {
+		return err
+	}
+	b.links = controller.NewLinks(controller.LinksOptions{Peers: b.peers, Logger: b.log.With("component", "controller")})
+	b.streams = stream.New(stream.Options{
+		Peers: b.peers, BrokerEpoch: b.brokerEpoch, Clock: b.deps.Clock, Logger: b.log.With("component", "stream"),
+		Image: func() *metadata.Image { return b.controller.Image() }, Config: b.live, Syncs: b.store.Syncs,
+	})
+	b.peers.Watch(func(peer.Event) { b.watchQuorum() })
+	b.peers.Start()
+	var voters []controller.VoterAddress
+	for _, v := range b.cfg.ClusterVoters {
+		voters = append(voters, controller.VoterAddress{ID: kafka.BrokerID(v.ID), Address: v.Addr})
+	}
+	start, err := controller.Bootstrap(ctx, controller.BootstrapOptions{
+		Links: b.links, FS: b.deps.FS, Dir: b.metadataDir(), ClusterID: b.store.Identity().ClusterID, Voters: voters, Join: b.cfg.ClusterJoin, FirstUser: b.deps.FirstUser,
+		WALFileBytes: b.cfg.MetadataWALFileBytes, SetClusterID: b.store.SetClusterID, Clock: b.deps.Clock, Logger: b.log.With("component", "controller"),
+	})
+	if err != nil {
+		return fmt.Errorf("form or join the cluster: %w", err)
+	}
+	b.begin = start
+	return nil
+}
+
+// openCluster opens the listener for other nodes, together with those for clients; see openListeners.
+func (b *Broker) openCluster() (err error) {
+	addr := b.cfg.ClusterAddr()
+	if addr == "" {
+		return nil
+	}
+	if b.clusterTLS, err = b.openClusterTLS(); err != nil {
+		return err
+	}
+	if b.clusterListener, err = b.deps.Listen("tcp", addr); err != nil {
+		return inUse(fmt.Errorf("listen for other nodes on %s: %w", addr, err), "set cluster.listen")
+	}
+	if host, _, _ := config.SplitHostPort(b.clusterListener.Addr().String()); b.clusterTLS == nil && !net.ParseIP(host).IsLoopback() {
+		b.log.Warn("connections between nodes are neither encrypted nor authenticated: keep the cluster port in a private network, or set cluster.tls",
+			"address", addr)
+	}
+	return nil
+}
+
+// openClusterTLS loads the files for TLS between nodes; nil without TLS.
+func (b *Broker) openClusterTLS() (*peer.TLS, error) {
+	c := &b.cfg.ClusterTLS
+	if c.Mode == config.TLSOff {
+		return nil, nil
+	}
+	name := certs.NodeName(c.Name)
+	files, err := certs.Open(certs.Options{
+		Use: "cluster", Files: certs.Files{Cert: c.Cert, Key: c.Key, CA: c.CA}, Check: name.CheckNode(b.cfg.NodeID),
+		Clock: b.deps.Clock, Logger: b.log.With("component", "peer"),
+	})
+	if err != nil {
+		return nil, fmt.Errorf("TLS between nodes: %w", err)
+	}
+	return &peer.TLS{Files: files, Name: name, Required: c.Mode == config.TLSRequired}, nil
+}
+
+// certificates returns the certificate files that this node uses.
+func (b *Broker) certificates() []*certs.Source {
+	list := b.server.Certificates()
+	if b.clusterTLS != nil {
+		list = append(list, b.clusterTLS.Files)
+	}
+	return list
+}
+
+// openPeers creates b.peers. It accepts and opens connections only after Start, so that handlers can be registered before.
+func (b *Broker) openPeers(ctx context.Context) (err error) {
+	if b.clusterListener == nil {
+		return nil
+	}
+	address, err := b.clusterAddress(ctx)
+	if err != nil {
+		return err
+	}
+	identity := b.store.Identity()
+	b.peers, err = peer.New(peer.Options{
+		Self: peer.Identity{
+			Broker: kafka.BrokerID(b.cfg.NodeID), Directory: identity.Directory, Incarnation: b.incarnation,
+			ClusterID: identity.ClusterID, Address: address, Release: b.deps.release(),
+		},
+		Listener: b.clusterListener, Dial: b.deps.Dial, TLS: b.clusterTLS, Clock: b.deps.Clock, Logger: b.log.With("component", "peer"),
+		Limits: peer.Limits{Connections: b.files.peers, Handshakes: min(b.files.peers/2, 64)},
+	})
+	return err
+}
+
+// register registers the broker under a new broker epoch. Partitions that an earlier process of this node led get a new leader epoch.
+func (b *Broker) register(ctx context.Context) error {
+	cmd := metadata.RegisterBroker{
+		ID: kafka.BrokerID(b.cfg.NodeID), Incarnation: b.incarnation, Directory: b.store.Identity().Directory, Rack: b.cfg.Rack,
+		Endpoints: b.endpoints(), Unclean: b.store.Unclean(),
+	}
+	if b.peers == nil {
+		if _, err := b.controller.RegisterBroker(ctx, cmd); err != nil {
+			return fmt.Errorf("register broker %d: %w", cmd.ID, err)
+		}
+		return nil
+	}
+	cmd.ClusterAddress = b.peers.Self().Address
+	b.agent = lifecycle.New(lifecycle.Options{
+		Controller: b.controller, Registration: cmd, Lease: b.cfg.BrokerLease, Interval: b.cfg.HeartbeatInterval,
+		SyncAge: b.syncAge, DiskFull: b.store.DiskFull, Damaged: b.damaged, Clock: b.deps.Clock, Logger: b.log.With("component", "lifecycle"), Fatal: b.fatal,
+	})
+	if err := b.agent.Register(ctx); err != nil {
+		return fmt.Errorf("register broker %d: %w", cmd.ID, err)
+	}
+	b.agent.Start()
+	return nil
+}
+
+// ready waits until the controller has unfenced this broker.
+func (b *Broker) ready(ctx context.Context) error {
+	if b.agent == nil {
+		return nil
+	}
+	if err := b.agent.Ready(ctx); err != nil {
+		return fmt.Errorf("broker %d was not unfenced by the controller: %w", b.cfg.NodeID, err)
+	}
+	return nil
+}
+
+// syncAge returns the age of the oldest fdatasync in progress, of the write-ahead logs of data and metadata.
+func (b *Broker) syncAge() time.Duration { return max(b.store.SyncAge(), b.controller.SyncAge()) }
+
+// damaged returns the partitions whose local replica is known to be corrupt.
+func (b *Broker) damaged() []kafka.TopicPartition {
+	if replicas := b.opened.Load(); replicas != nil {
+		return replicas.Damaged()
+	}
+	return nil
+}
+
+// damageChanged sends a heartbeat with the new list to the controller.
+func (b *Broker) damageChanged() {
+	if b.agent != nil {
+		b.agent.Changed()
+	}
+}
+
+// leaseValid reports whether this node may serve reads and acks=1 as a leader. A single node always may.
+func (b *Broker) leaseValid() bool { return b.agent == nil || b.agent.LeaseValid() }
+
+const (
+	// silentAfter is the time without a message after which a connected broker counts as failed: three pings.
+	silentAfter = 750 * time.Millisecond
+	// electionTime is the longest election of a controller. After the lease and an election, the controller has fenced a failed broker.
+	electionTime = 2 * time.Second
+)
+
+// connectionLost reports whether a broker has recently disconnected or become silent, which is known before the controller fences it.
+func (b *Broker) connectionLost(id kafka.BrokerID) bool {
+	if b.peers == nil {
+		return false
+	}
+	s, ok := b.peers.Status(id)
+	if !ok || s.LastHeard.IsZero() {
+		return false
+	}
+	silence := b.deps.Clock.Now().Sub(s.LastHeard)
+	return silence < b.cfg.BrokerLease+electionTime && (!s.Connected || silence > silentAfter)
+}
+
+// brokerEpoch returns the epoch of this process's registration.
+func (b *Broker) brokerEpoch() kafka.BrokerEpoch {
+	if b.agent != nil {
+		return b.agent.BrokerEpoch()
+	}
+	if own := b.controller.Image().Broker(kafka.BrokerID(b.cfg.NodeID)); own != nil {
+		return own.Epoch
+	}
+	return -1
+}

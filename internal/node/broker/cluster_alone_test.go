@@ -1,0 +1,140 @@
+package broker
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/testing/testkit"
+)
+
+// Without a quorum, the remaining node responds to every request in bounded time: with a result, or with a retriable error, but never with
+// one that denies the existence of a topic or group.
+func TestClusterWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, "offsets.topic.num.partitions=3")
+	client := c.client(kgo.AllowAutoTopicCreation())
+	produceAll(t, client, "events", 0, 10)
+	c.awaitFullISR("events")
+	id := c.nodes[2].controller.Image().Topic("events").ID
+	c.stop(0)
+	c.stop(1)
+	n := c.nodes[2]
+	testkit.Eventually(t, "the lease expires", func() bool { return !n.leaseValid() })
+
+	type codeOf func(kmsg.Response) int16
+	request := func(t *testing.T, what string, atMost time.Duration, req kmsg.Request, codes codeOf, want ...*kerr.Error) {
+		t.Helper()
+		options := []kgo.Opt{}
+		if p, ok := req.(*kmsg.ProduceRequest); ok && p.Acks == 1 { // the client's setting overrides the request's
+			options = append(options, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+		}
+		client := c.client(options...)
+		began := time.Now()
+		code := codes(ask[kmsg.Response](t, client, 3, req))
+		took := time.Since(began)
+		ok := false
+		for _, w := range want {
+			ok = ok || w == nil && code == 0 || w != nil && code == w.Code
+		}
+		if !ok {
+			t.Errorf("%s: %v after %v", what, kerr.ErrorForCode(code), took)
+		}
+		if took > atMost+20*time.Second { // a busy machine; a hang takes a minute
+			t.Errorf("%s: took %v", what, took)
+		}
+	}
+	create := createRequest("new", 1)
+	create.TimeoutMillis = 1000
+	produce := func(topic string, id [16]byte, acks int16) kmsg.Request {
+		r := produceOnce(topic, id, "v")
+		r.Acks, r.TimeoutMillis = acks, 1000
+		return r
+	}
+	fetch := kmsg.NewPtrFetchRequest()
+	fetch.MaxWaitMillis, fetch.MaxBytes, fetch.SessionEpoch, fetch.ReplicaID = 100, 1<<20, -1, -1
+	ft := kmsg.NewFetchRequestTopic()
+	ft.Topic, ft.TopicID = "events", id
+	fp := kmsg.NewFetchRequestTopicPartition()
+	fp.PartitionMaxBytes = 1 << 20
+	ft.Partitions = append(ft.Partitions, fp)
+	fetch.Topics = append(fetch.Topics, ft)
+	find := kmsg.NewPtrFindCoordinatorRequest()
+	find.CoordinatorKeys = []string{"workers"}
+	offsets := kmsg.NewPtrOffsetFetchRequest()
+	offsets.Group = "workers"
+	offsets.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "workers", MemberEpoch: -1}}
+
+	metadataCode := func(r kmsg.Response) int16 { return r.(*kmsg.MetadataResponse).Topics[0].ErrorCode }
+	produceCode := func(r kmsg.Response) int16 { return r.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode }
+	createCode := func(r kmsg.Response) int16 { return r.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode }
+	t.Run("requests", func(t *testing.T) { // all at the same time, because many of them wait for a controller
+		for _, r := range []struct {
+			what   string
+			atMost time.Duration
+			req    kmsg.Request
+			codes  codeOf
+			want   []*kerr.Error
+		}{
+			{"metadata of a topic that exists", time.Second, metadataOf("events", false), metadataCode, []*kerr.Error{nil}},
+			{"metadata of an unknown topic", 2 * time.Second, metadataOf("nothing", false), metadataCode, []*kerr.Error{kerr.LeaderNotAvailable}},
+			{"auto-creation", 5 * time.Second, metadataOf("new", true), metadataCode, []*kerr.Error{kerr.LeaderNotAvailable}},
+			{"create topics", time.Second, create, createCode, []*kerr.Error{kerr.RequestTimedOut}},
+			{"produce, acks=all", time.Second, produce("events", id, -1), produceCode,
+				[]*kerr.Error{kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend, kerr.RequestTimedOut, kerr.NotLeaderForPartition}},
+			{"produce, acks=1, without a valid lease", time.Second, produce("events", id, 1), produceCode, []*kerr.Error{kerr.NotLeaderForPartition, kerr.RequestTimedOut}},
+			{"produce to an unknown topic", 2 * time.Second, produce("nothing", [16]byte{1}, -1), produceCode, []*kerr.Error{kerr.NotLeaderForPartition}},
+			{"fetch without a valid lease", time.Second, fetch, func(r kmsg.Response) int16 { return r.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode },
+				[]*kerr.Error{kerr.NotLeaderForPartition}},
+			{"find coordinator", 7 * time.Second, find, func(r kmsg.Response) int16 { return r.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode },
+				[]*kerr.Error{kerr.CoordinatorNotAvailable}},
+			{"offset fetch", 2 * time.Second, offsets, func(r kmsg.Response) int16 { return r.(*kmsg.OffsetFetchResponse).Groups[0].ErrorCode }, []*kerr.Error{kerr.NotCoordinator}},
+			{"producer ID", 5 * time.Second, kmsg.NewPtrInitProducerIDRequest(), func(r kmsg.Response) int16 { return r.(*kmsg.InitProducerIDResponse).ErrorCode },
+				[]*kerr.Error{nil, kerr.CoordinatorLoadInProgress}}, // the node may have IDs left of its last block
+		} {
+			t.Run(r.what, func(t *testing.T) {
+				t.Parallel()
+				request(t, r.what, r.atMost, r.req, r.codes, r.want...)
+			})
+		}
+	})
+
+	c.start(0) // restores the quorum
+	request(t, "create topics with a quorum", 20*time.Second, createRequest("later", 1), createCode, nil)
+	c.start(1)
+	produceAll(t, c.client(), "events", 10, 20)
+}
+
+// The last node to stop does not wait for a handover, even if its process has never been connected to one of the stopped nodes.
+func TestClusterLastNodeStopsAtOnce(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	client := c.client(kgo.AllowAutoTopicCreation())
+	produceAll(t, client, "t", 0, 5)
+	for _, i := range []int{1, 2, 0} {
+		c.stop(i)
+	}
+	var starting sync.WaitGroup
+	for _, i := range []int{0, 2} {
+		starting.Go(func() { c.start(i) })
+	}
+	starting.Wait()
+	if t.Failed() {
+		t.FailNow()
+	}
+	testkit.Eventually(t, "connections to node 2 fail", func() bool {
+		s, ok := c.nodes[0].peers.Status(2)
+		return ok && s.Err != nil
+	})
+	c.stop(2)
+	last := c.nodes[0]
+	c.stop(0)
+	if log := last.log.String(); strings.Contains(log, "no other node took over") {
+		t.Errorf("node 1 waited for a handover:\n%s", log)
+	}
+}

@@ -1,0 +1,79 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"strconv"
+	"strings"
+
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/store"
+)
+
+// Names in the data directory, beside those of package store.
+const (
+	pidName         = "chronik.pid"
+	metadataDirName = "metadata"
+)
+
+func (b *Broker) metadataDir() string { return path.Join(b.cfg.DataDir, metadataDirName) }
+func (b *Broker) pidFile() string     { return path.Join(b.cfg.DataDir, pidName) }
+
+// checkMounted returns an error if the data directory would be created below the mount point of a disk that is not mounted: the node would
+// start without its data.
+func (b *Broker) checkMounted() error {
+	_, err := b.deps.FS.Stat(path.Join(b.cfg.DataDir, store.IdentityName))
+	b.newData = errors.Is(err, fs.ErrNotExist)
+	point := ""
+	if b.deps.Unmounted != nil {
+		point = b.deps.Unmounted(b.cfg.DataDir)
+	}
+	if point == "" {
+		return nil
+	}
+	if b.newData {
+		return fmt.Errorf("no disk is mounted on %s, where /etc/fstab expects one, and %s has no data: mount the disk and start again; "+
+			"to create the data directory on the root file system instead, remove the line from /etc/fstab", point, b.cfg.DataDir)
+	}
+	b.log.Warn("no disk is mounted on a mount point listed in /etc/fstab; using the data directory found below it", "mount point", point, "dir", b.cfg.DataDir)
+	return nil
+}
+
+// NewData reports whether Start created the data directory or found it empty.
+func (b *Broker) NewData() bool { return b.newData }
+
+// writePid writes the process file, for scripts. The directory is protected by a lock instead, so that a node on a full disk starts without
+// this file.
+func (b *Broker) writePid() {
+	b.removePid()
+	f, err := b.deps.FS.Create(b.pidFile())
+	if err == nil {
+		_, err = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil {
+		b.log.Warn("process file not written", "file", b.pidFile(), "error", err)
+	}
+}
+
+func (b *Broker) removePid() { _ = b.deps.FS.Remove(b.pidFile()) }
+
+// locked adds the process that uses the data directory to the error of its lock.
+func (b *Broker) locked(err error) error {
+	if !errors.Is(err, vfs.ErrLocked) {
+		return err
+	}
+	who := "another process"
+	if f, openErr := b.deps.FS.Open(b.pidFile()); openErr == nil {
+		var text [20]byte
+		n, _ := f.ReadAt(text[:], 0)
+		_ = f.Close()
+		if pid := strings.TrimSpace(string(text[:n])); pid != "" {
+			who = "process " + pid
+		}
+	}
+	return fmt.Errorf("the data directory %s is in use by %s: stop it, or choose another directory with --data (%w)", b.cfg.DataDir, who, err)
+}

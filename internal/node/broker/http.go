@@ -1,0 +1,76 @@
+package broker
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+
+	"chronik/internal/base/config"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/server"
+)
+
+// openHTTP opens the HTTP server, which reports the state of the node while it starts.
+func (b *Broker) openHTTP(listeners []server.ListenerOptions) (err error) {
+	if b.cfg.HTTP == "" {
+		return nil
+	}
+	_, given := b.cfg.Given()[config.AuthorizeReadsKey]
+	o := admin.Options{
+		Addr: b.cfg.HTTP, Version: b.deps.Version, Logger: b.log.With("component", "http"), Listen: b.deps.Listen,
+		Ready: b.Ready, Healthy: b.healthy, Connections: b.files.http, Tokens: b.cfg.HTTPTokens, ClientCertificates: b.cfg.HTTPClientCA != "",
+		PrincipalRules: b.cfg.PrincipalRules, AuthorizeReads: b.cfg.HTTPAuthorizeReads, AuthorizeLoopback: b.cfg.HTTPAuthorizeReads && given,
+		ReadsAnonymously: b.readsAnonymously, Passwords: b.passwords(), Names: b.ownNames(), Audit: b.handlers.Audit,
+	}
+	for _, l := range listeners {
+		if l.Auth != nil && slices.Contains(l.Auth.Mechanisms(), config.OAuthBearer) {
+			o.Issuers = append(o.Issuers, l.Auth) // the listener keeps the issuer's keys up to date
+		}
+	}
+	if b.cfg.HTTPS {
+		files := server.TLSOptions{CertFile: b.cfg.TLSCert, KeyFile: b.cfg.TLSKey, MinVersion: b.cfg.TLSMin, MaxVersion: b.cfg.TLSMax, ClientCAFile: b.cfg.HTTPClientCA}
+		if o.ClientCertificates {
+			files.ClientAuth = config.CertificateRequested // reads need none
+		}
+		certificates, err := server.OpenCertificates(files, o.Logger)
+		if err != nil {
+			return fmt.Errorf("http: %w", err)
+		}
+		o.TLS, o.VerifyClient = certificates.Config(), certificates.VerifyClient
+	} else if (o.Tokens != "" || o.AuthorizeReads && len(o.Passwords) > 0) && !loopback(b.cfg.HTTP) {
+		o.Logger.Warn("clients send their tokens and passwords unencrypted; set http=https://host:port unless the network encrypts them", "address", b.cfg.HTTP)
+	}
+	if !given && o.AuthorizeReads && !loopback(b.cfg.HTTP) {
+		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the right to describe the cluster to read over HTTP; "+
+			"set http.reads.authorize=true to require it on this host, too (behind a proxy), or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)", "address", b.cfg.HTTP)
+	}
+	if b.admin, err = admin.New(o); err != nil {
+		return inUse(err, "http")
+	}
+	_, b.handlers.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())
+	b.admin.Start()
+	return nil
+}
+
+// ownNames returns the names by which programs on this machine may address the HTTP listener.
+func (b *Broker) ownNames() []string {
+	listens, _, _ := config.SplitHostPort(b.cfg.HTTP) // checked with the configuration
+	machine, _ := os.Hostname()                       // without it, clients use another name
+	names := []string{listens, machine}
+	for i := range b.cfg.Kafka {
+		advertised, _ := b.cfg.Advertised(i)
+		names = append(names, advertised)
+	}
+	return names
+}
+
+// loopback reports whether only processes on this machine reach the address.
+func loopback(addr string) bool {
+	host, _, err := config.SplitHostPort(addr)
+	if err != nil {
+		return false
+	}
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.IsLoopback()
+}

@@ -1,0 +1,124 @@
+package broker
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+
+	"chronik/internal/base/certs"
+	"chronik/internal/base/config"
+	"chronik/internal/base/textfile"
+)
+
+const (
+	keysBytesMax = 1 << 20
+	redirectsMax = 10
+)
+
+// issuerKeys is where the JWKS of a listener comes from.
+type issuerKeys config.OAuth
+
+// fetch returns the JWKS.
+func (k issuerKeys) fetch(ctx context.Context) ([]byte, error) {
+	body, err := k.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = body.Close() }()
+	text, err := io.ReadAll(io.LimitReader(body, keysBytesMax+1))
+	if err == nil && len(text) > keysBytesMax {
+		err = fmt.Errorf("more than %d bytes", keysBytesMax)
+	}
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", k.shown(), err)
+	}
+	return text, nil
+}
+
+// shown returns the URL for logs.
+func (k issuerKeys) shown() string { return config.URLWithoutCredentials(k.KeysURL) }
+
+func (k issuerKeys) open(ctx context.Context) (io.ReadCloser, error) {
+	if path, ok := config.FileOfURL(k.KeysURL); ok {
+		return os.Open(path)
+	}
+	roots, err := k.authorities()
+	if err != nil {
+		return nil, err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, k.KeysURL, nil)
+	if err != nil {
+		return nil, err
+	}
+	client := http.Client{CheckRedirect: checkRedirect, Transport: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	response, err := client.Do(request)
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		return nil, fmt.Errorf("%w; set %s to the file with that authority", err, config.IssuerCAKey)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode != http.StatusOK {
+		_ = response.Body.Close()
+		return nil, fmt.Errorf("%s returned %s", k.shown(), response.Status)
+	}
+	return response.Body, nil
+}
+
+// checkRedirect keeps a request that began with TLS from getting keys without it.
+func checkRedirect(next *http.Request, before []*http.Request) error {
+	if before[0].URL.Scheme == "https" && next.URL.Scheme != "https" {
+		return errors.New("redirected to an address without TLS")
+	}
+	if len(before) >= redirectsMax {
+		return fmt.Errorf("redirected %d times", redirectsMax)
+	}
+	return nil
+}
+
+// authorities returns those of the issuer's server; nil for those of the system. The file is read
+// each time, so that it can be replaced.
+func (k issuerKeys) authorities() (*x509.CertPool, error) {
+	if k.CA == "" {
+		return nil, nil
+	}
+	text, err := certs.ReadPEM(k.CA)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", config.IssuerCAKey, err)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s: %s has no PEM certificate", config.IssuerCAKey, k.CA)
+	}
+	return roots, nil
+}
+
+// checkIssuerFiles returns an error if a file that tokens depend on cannot be read. An issuer that
+// does not respond is no reason not to start.
+func (b *Broker) checkIssuerFiles(ctx context.Context) error {
+	for i, l := range b.cfg.Kafka {
+		s := b.cfg.SecurityOf(i)
+		if !l.SASL || !slices.Contains(s.Mechanisms, config.OAuthBearer) {
+			continue
+		}
+		keys := issuerKeys(s.OAuth)
+		_, err := keys.authorities()
+		if _, isFile := config.FileOfURL(keys.KeysURL); isFile {
+			_, err = keys.fetch(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("listener %s: the keys of OAUTHBEARER: %w", l.Given, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,141 @@
+package broker
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/group"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/mirror"
+)
+
+// startMirror follows another cluster if the metadata say so.
+func (b *Broker) startMirror() {
+	if b.peers != nil {
+		b.peers.Handle(peer.FollowOffsets, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+			var g backup.Group
+			if err := json.Unmarshal(body, &g); err != nil {
+				return nil, err
+			}
+			return nil, b.followHere(ctx, g)
+		})
+	}
+	if b.bucket == nil {
+		return
+	}
+	o := mirror.Options{
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Static: b.cfg, Partitions: b.replicas.Partitions, Commit: b.followOffsets, Keeps: b.keepsUser,
+		Fenced: b.backups.Fenced, Flush: b.flushPartition, Save: b.saveAll,
+		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.log.With("component", "region"),
+	}
+	if b.peers != nil {
+		o.Call = func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error) {
+			return b.peers.Call(ctx, to, peer.RegionStatus, request)
+		}
+	}
+	b.mirror = mirror.New(o)
+	if b.peers != nil {
+		b.peers.Handle(peer.RegionStatus, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+			return b.mirror.Handle(ctx, body)
+		})
+	}
+	b.done.Go(func() { b.mirror.Run(b.ctx) })
+}
+
+// Region returns how this cluster follows another one.
+func (b *Broker) Region(ctx context.Context) (*mirror.Status, error) { return b.mirror.Status(ctx) }
+
+// keepsUser reports whether a user is a super user of this cluster. Its password stays while this cluster follows another one.
+func (b *Broker) keepsUser(name string) bool {
+	return slices.Contains(b.cfg.Access.SuperUsers, "User:"+name) || slices.Contains(b.controller.Image().ACLs().SuperUsers(), "User:"+name)
+}
+
+// followOffsets commits the offsets that a group has in the followed cluster at its coordinator.
+func (b *Broker) followOffsets(ctx context.Context, g backup.Group) error {
+	coordinator, err := b.groups.Coordinator(ctx, string(g.ID))
+	switch {
+	case err != nil:
+		return err
+	case coordinator == kafka.BrokerID(b.cfg.NodeID):
+		return b.followHere(ctx, g)
+	case coordinator == kafka.NoLeader:
+		return kafka.ErrCoordinatorNotAvailable.With("group %s has no coordinator", g.ID)
+	}
+	body, err := json.Marshal(&g)
+	if err == nil {
+		_, err = b.peers.Call(ctx, coordinator, peer.FollowOffsets, body)
+	}
+	return err
+}
+
+// renewAfter is the age from which on a followed offset is committed again, so that it does not expire here while the group has members there.
+const renewAfter = 12 * time.Hour
+
+// followHere commits offsets of a group that this node coordinates. Of two commits the later one counts, whichever cluster it was made in. While the group has members here, their
+// commits count.
+func (b *Broker) followHere(ctx context.Context, g backup.Group) error {
+	if err := b.controller.Barrier(ctx); err != nil { // the topics may be new
+		return err
+	}
+	if b.controller.Image().Follows() == "" {
+		return kafka.ErrInvalidRequest.With("this cluster follows no other one any more: group %s keeps its offsets", g.ID)
+	}
+	v, _, err := b.groups.View(ctx, string(g.ID))
+	if err != nil {
+		return err
+	}
+	type place struct {
+		topic     string
+		partition int32
+	}
+	have := map[place]group.OffsetView{}
+	for _, o := range v.Offsets {
+		have[place{o.Topic, o.Partition}] = o
+	}
+	img, now := b.controller.Image(), b.deps.Clock.Now()
+	c := &group.Commit{Group: string(g.ID), Version: commitVersion, Generation: -1, RetentionMillis: -1, Copied: true}
+	for _, o := range g.Offsets {
+		at := o.Committed
+		if old, ok := have[place{o.Topic, o.Partition}]; ok && len(v.Members) > 0 {
+			continue
+		} else if ok {
+			was := old.Committed.UnixMilli()
+			same := old.Offset == o.Offset && old.Metadata == string(o.Metadata)
+			switch {
+			case at > was && !same, at == was && !same:
+			case same && now.Sub(old.Committed) > renewAfter:
+				at = now.UnixMilli()
+			default:
+				continue
+			}
+		}
+		topic := img.Topic(o.Topic)
+		if topic == nil {
+			continue
+		}
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
+		p.Partition, p.Offset, p.LeaderEpoch = o.Partition, int64(o.Offset), -1
+		if o.Metadata != "" {
+			p.Metadata = (*string)(&o.Metadata)
+		}
+		if n := len(c.Topics); n == 0 || c.Topics[n-1].Name != o.Topic {
+			c.Topics = append(c.Topics, group.CommitTopic{Name: o.Topic, ID: topic.ID})
+		}
+		t := &c.Topics[len(c.Topics)-1]
+		t.Partitions, t.Times = append(t.Partitions, p), append(t.Times, at)
+	}
+	if len(c.Topics) == 0 {
+		return nil
+	}
+	return b.commit(ctx, c)
+}
+
+// clientStore is the metadata for requests of clients.
+func (b *Broker) clientStore() metadata.Store { return mirror.Guard(b.controller, b.keepsUser) }

@@ -1,0 +1,76 @@
+package broker
+
+import (
+	"fmt"
+	"math"
+
+	"chronik/internal/base/config"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/server"
+)
+
+// openFiles divides the process's limit of open files, so that client connections never take descriptors that the node itself needs.
+type openFiles struct {
+	limit   int
+	store   int // segments and indexes
+	peers   int // connections from other nodes; about as many are opened to them
+	http    int
+	clients int
+}
+
+const (
+	filesOfNode = 96 // for write-ahead logs, synced directories, small files and listeners
+	filesMin    = 128
+	peersMax    = 512
+	httpMax     = 256
+	filesToGrow = 16 << 10 // requested in addition, because max.connections can be raised at run time
+)
+
+// openFilesWanted returns the limit that a configuration needs.
+func openFilesWanted(c *config.Config) int {
+	return int(min(int64(c.OpenFilesMax)+int64(c.MaxConnections)+filesOfNode+2*peersMax+httpMax+filesToGrow, math.MaxInt32))
+}
+
+// shareFiles divides a limit. Segments get files.open.max, or half of what the node itself does not need if clients would get too few.
+func shareFiles(limit int, c *config.Config) (openFiles, error) {
+	if limit < filesMin {
+		return openFiles{}, fmt.Errorf("the limit of open files is %d, and a node needs at least %d: raise it (ulimit -n, or LimitNOFILE= in a systemd unit)", limit, filesMin)
+	}
+	f := openFiles{limit: limit, peers: min(limit/16, peersMax), http: min(limit/16, httpMax)}
+	left := limit - min(filesOfNode, limit*3/8) - 2*f.peers - f.http
+	f.store = min(c.OpenFilesMax, max(left/2, left-c.MaxConnections))
+	f.clients = left - f.store
+	return f, nil
+}
+
+// shareOpenFiles raises the limit of the process as far as needed and permitted, and divides it.
+func (b *Broker) shareOpenFiles() (err error) {
+	limit := math.MaxInt32
+	if b.deps.OpenFiles != nil {
+		if limit, err = b.deps.OpenFiles(openFilesWanted(b.cfg)); err != nil {
+			return err
+		}
+	}
+	if b.files, err = shareFiles(limit, b.cfg); err != nil {
+		return err
+	}
+	if b.files.clients < b.cfg.MaxConnections || b.files.store < b.cfg.OpenFilesMax {
+		b.log.Warn("limit of open files is too low for the configuration; raise it (ulimit -n, or LimitNOFILE= in a systemd unit)",
+			"limit", limit, "files.open.max", b.cfg.OpenFilesMax, "files", b.files.store, "max.connections", b.cfg.MaxConnections, "connections", b.files.clients)
+	}
+	return nil
+}
+
+// quotas returns the current client quotas; nil before the metadata are open.
+func (b *Broker) quotas() *metadata.Quotas {
+	if b.controller == nil {
+		return nil
+	}
+	return b.controller.Image().Quotas()
+}
+
+// connectionLimits returns the current limits, which clients can change.
+func (b *Broker) connectionLimits() server.ConnectionLimits {
+	c := b.live.Load()
+	return server.ConnectionLimits{Total: c.MaxConnections, PerIP: c.MaxConnectionsPerIP, Overrides: c.ConnectionsPerIP, Files: b.files.clients, Rate: c.ConnectionRateMax}
+}

@@ -1,0 +1,64 @@
+package broker
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
+)
+
+// TestPlacedOverHTTP: what an operator has placed is shown, and only a release ends it.
+func TestPlacedOverHTTP(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, "http.admin.tokens="+tokenFile(t), "rebalance.enable=false")
+	n := c.nodes[0]
+	n.change(t, "POST /v1/topics", `{"name": "orders", "replicas": 1}`)
+	c.awaitFullISR("orders")
+	from := n.Image().Topic("orders").Partitions.At(0).Replicas[0]
+	shows := func(want bool) {
+		t.Helper()
+		for request, text := range map[string]string{
+			"GET /v1/topics/orders":    `"placed":true`,
+			"GET /v1/explain/orders/0": "chronikclusterreleaseorders/0",
+			"GET /v1/cluster":          `"emptied":true`,
+			"GET /v1/rebalance":        fmt.Sprintf(`"placed":{"topics":[{"name":"orders","partitions":[0]}],"emptied_nodes":[%d]}`, from),
+		} {
+			if _, body := n.httpRequest(t, request, ""); strings.Contains(strings.Join(strings.Fields(body), ""), text) != want {
+				t.Errorf("%s has %s: want %t: %s", request, text, want, body)
+			}
+		}
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "orders", ConfigNames: []string{api.PlacedKey}}}
+		resp := n.handlers.Call(testkit.Context(t, time.Minute), &api.Conn{}, "test", req).(*kmsg.DescribeConfigsResponse)
+		if got := *resp.Resources[0].Configs[0].Value; (got == "[0]") != want {
+			t.Errorf("%s is %s", api.PlacedKey, got)
+		}
+	}
+	n.change(t, "PATCH /v1/topics/orders", `{"replicas": 2}`) // the cluster chooses the node
+	shows(false)
+	n.change(t, "PUT /v1/moves/orders/0", fmt.Sprintf(`{"to": [%d, %d]}`, from%3+1, (from+1)%3+1))
+	shows(true)
+	n.wantRefused(t, map[string]string{
+		`PATCH /v1/rebalance {"release": {}}`:                             "400 INVALID_REQUEST release",
+		`PATCH /v1/rebalance {"release": {"all": true}, "enabled": true}`: "400 INVALID_REQUEST release",
+		`PATCH /v1/rebalance {"release": {"partitions": ["orders/1"]}}`:   "404 UNKNOWN_TOPIC_OR_PARTITION",
+		`PATCH /v1/rebalance {"release": {"nodes": [9]}}`:                 "404 BROKER_ID_NOT_REGISTERED",
+		`PATCH /v1/topics/orders {"replicas": 3}`:                         "409 INVALID_REPLICATION_FACTOR",
+	})
+	if _, body := n.httpRequest(t, "GET /v1/rebalance?release=orders", ""); !strings.Contains(strings.Join(strings.Fields(body), ""),
+		`"released":{"topics":[{"name":"orders","partitions":[0]}],"emptied_nodes":[]}`) {
+		t.Errorf("the plan of a release: %s", body)
+	}
+	release := fmt.Sprintf(`{"release": {"nodes": [%d]}}`, from)
+	n.change(t, "PATCH /v1/rebalance?dry_run=true", release)
+	shows(true)
+	if v := n.change(t, "PATCH /v1/rebalance", release); len(v.Released.Topics) != 1 || len(v.Released.Emptied) != 1 {
+		t.Errorf("released %+v", v.Released)
+	}
+	shows(false)
+}

@@ -1,0 +1,71 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/rebalance"
+)
+
+// usageVersion is that of the DescribeLogDirs messages between nodes. They are part of the format between nodes.
+const usageVersion = 4
+
+// startBalancer moves replicas between brokers while this node is the controller.
+func (b *Broker) startBalancer() {
+	if b.peers == nil {
+		return
+	}
+	b.peers.Handle(peer.DescribeLogDirs, func(context.Context, peer.Identity, []byte) ([]byte, error) {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		req.Version = usageVersion
+		return b.handlers.LogDirs(req).AppendTo(nil), nil
+	})
+	b.balancer = rebalance.New(rebalance.Options{
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Usage: b.usageOf, Config: b.live, Clock: b.deps.Clock,
+		Logger: b.log.With("component", "rebalance"),
+	})
+	b.done.Go(func() { b.balancer.Run(b.ctx) })
+}
+
+// usageOf returns what a broker has on its disk.
+func (b *Broker) usageOf(ctx context.Context, id kafka.BrokerID) (rebalance.Usage, error) {
+	var resp *kmsg.DescribeLogDirsResponse
+	if id == kafka.BrokerID(b.cfg.NodeID) {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		req.Version = usageVersion
+		resp = b.handlers.LogDirs(req)
+	} else {
+		body, err := b.peers.Call(ctx, id, peer.DescribeLogDirs, nil)
+		if err != nil {
+			return rebalance.Usage{}, fmt.Errorf("sizes of the replicas on broker %d: %w", id, err)
+		}
+		resp = kmsg.NewPtrDescribeLogDirsResponse()
+		resp.Version = usageVersion
+		if err := resp.ReadFrom(body); err != nil {
+			return rebalance.Usage{}, fmt.Errorf("sizes of the replicas on broker %d: %w", id, err)
+		}
+	}
+	img := b.controller.Image()
+	u := rebalance.Usage{Replicas: map[kafka.TopicPartition]int64{}}
+	for _, dir := range resp.Dirs {
+		if err := kafka.ByCode(dir.ErrorCode); err != nil {
+			return rebalance.Usage{}, fmt.Errorf("sizes of the replicas on broker %d: %w", id, err)
+		}
+		u.Disk.Capacity += dir.TotalBytes
+		u.Disk.Used += dir.TotalBytes - dir.UsableBytes
+		for _, t := range dir.Topics {
+			topic := img.Topic(t.Topic)
+			if topic == nil {
+				continue
+			}
+			for _, p := range t.Partitions {
+				u.Replicas[topic.TopicPartition(p.Partition)] = p.Size
+			}
+		}
+	}
+	return u, nil
+}

@@ -1,0 +1,38 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/region"
+)
+
+// fenceCheckMax limits how long a start waits for the bucket to say whether another cluster has taken over this one's directory.
+const fenceCheckMax = 3 * time.Second
+
+// packBackups lets packs be deleted only when other objects may be.
+type packBackups struct{ *backup.Service }
+
+func (p packBackups) Saved() metadata.Offset { return p.Deletable() }
+
+// startPublisher starts to publish new records for a second region, if the configuration says so.
+func (b *Broker) startPublisher() {
+	b.publisher = region.New(region.Options{
+		Bucket: b.backups.Guarded(), Metadata: b.controller, Backups: packBackups{b.backups}, Broker: kafka.BrokerID(b.cfg.NodeID), Config: b.live,
+		Partitions: func(yield func(region.Partition) bool) {
+			for _, p := range b.replicas.Partitions() {
+				if !yield(p) {
+					return
+				}
+			}
+		},
+		Upload: b.uploads.Upload, Pace: b.uploads.Pace, Refuse: b.replicas.RefuseTiered, Clock: b.deps.Clock, Logger: b.log.With("component", "region"),
+	})
+	ctx, cancel := context.WithTimeout(b.ctx, fenceCheckMax)
+	defer cancel()
+	b.publisher.Check(ctx)
+	b.done.Go(func() { b.publisher.Run(b.ctx) })
+}

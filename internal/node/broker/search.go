@@ -1,0 +1,99 @@
+package broker
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/node/auth"
+	"chronik/internal/views/search"
+)
+
+const (
+	// searchDir is the directory of the search index, below the data directory.
+	searchDir = "search"
+	// searchLevel is the cluster level from which on searches reach other nodes.
+	searchLevel = 4
+	// searchRecordBytes count as one more record in the load to which the index gives way.
+	searchRecordBytes = 1000
+)
+
+// startSearch answers searches and builds indexes.
+func (b *Broker) startSearch() {
+	o := search.Options{
+		Node: kafka.BrokerID(b.cfg.NodeID), Config: b.live, FS: b.deps.FS, Dir: path.Join(b.cfg.DataDir, searchDir), Codecs: b.codecs,
+		Clock: b.deps.Clock, Logger: b.log.With("component", "search"), DiskFull: b.store.DiskFull,
+		Written: func() (records int64) {
+			for _, p := range b.replicas.Partitions() {
+				records += int64(p.HighWatermark())
+			}
+			return records + b.store.Written()/searchRecordBytes
+		},
+		Leader: func(id kafka.TopicPartition) (kafka.BrokerID, bool) {
+			if p := b.controller.Image().Partition(id); p != nil {
+				return p.Leader, true
+			}
+			return kafka.NoLeader, false
+		},
+		Log: func(id kafka.TopicPartition) (search.Log, error) {
+			p, err := b.replicas.Partition(id)
+			if err != nil {
+				return nil, err
+			}
+			return p, nil
+		},
+		Indexed: func() (all []kafka.TopicPartition) {
+			for _, p := range b.replicas.Partitions() {
+				if p.Config().Search && !strings.HasPrefix(p.Topic(), "__") {
+					all = append(all, p.ID())
+				}
+			}
+			return all
+		},
+	}
+	if b.peers != nil {
+		o.Call = func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error) {
+			if level := b.controller.Image().Level(); level < searchLevel {
+				return nil, kafka.ErrUnsupportedVersion.With("searches reach other nodes from cluster level %d on, it is %d; see chronik cluster upgrade", searchLevel, level)
+			}
+			return b.peers.Call(ctx, to, peer.SearchRecords, request)
+		}
+	}
+	b.search = search.New(o)
+	if b.peers != nil {
+		b.peers.Handle(peer.SearchRecords, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+			return b.search.Handle(ctx, body)
+		})
+	}
+	b.search.Start()
+}
+
+// readsAnonymously reports whether a client at this address can read records over Kafka without authentication. Then it can over HTTP, too.
+func (b *Broker) readsAnonymously(client netip.Addr) bool {
+	for i := range b.cfg.Kafka {
+		if b.cfg.Authenticates(i) {
+			return false
+		}
+	}
+	return client.IsLoopback() || len(b.cfg.OpenToNetwork()) > 0
+}
+
+// passwords returns what checks passwords over HTTP: one authenticator for each set of users that
+// a listener has.
+func (b *Broker) passwords() []*auth.Authenticator {
+	var all []*auth.Authenticator
+	var seen []config.Passwords
+	for i, l := range b.cfg.Kafka {
+		s := b.cfg.SecurityOf(i)
+		if l.SASL && !slices.ContainsFunc(seen, func(users config.Passwords) bool { return maps.Equal(users, s.Users) }) {
+			seen, all = append(seen, s.Users), append(all, b.authenticator(s))
+		}
+	}
+	return all
+}

@@ -1,0 +1,51 @@
+package broker
+
+import (
+	"context"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/views/table"
+	"chronik/internal/views/table/registry"
+)
+
+// openTables starts to write the tables of topics into the bucket, if there is one.
+func (b *Broker) openTables() error {
+	if b.bucket == nil {
+		return nil
+	}
+	o := table.Options{
+		NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, Barrier: b.controller.Barrier, Config: b.live, Bucket: b.backups.Guarded(),
+		Log: table.Replicas{Manager: b.replicas}, Fenced: b.backups.Fenced, Clock: b.deps.Clock, Logger: b.log.With("component", "table"),
+	}
+	if strings.HasPrefix(b.cfg.Bucket, "s3:") {
+		o.ClientConfig = map[string]string{}
+		if region := b.cfg.Store.Region; region != "" {
+			o.ClientConfig["s3.region"], o.ClientConfig["client.region"] = region, region
+		}
+		if endpoint := b.cfg.Store.Endpoint; endpoint != "" {
+			o.ClientConfig["s3.endpoint"], o.ClientConfig["s3.path-style-access"] = endpoint, "true"
+		}
+	}
+	if b.peers != nil {
+		o.Call = func(ctx context.Context, to kafka.BrokerID, body []byte) ([]byte, error) {
+			return b.peers.Call(ctx, to, peer.Table, body)
+		}
+	}
+	if len(b.cfg.Registry.URLs) > 0 {
+		client, err := registry.NewClient(b.cfg.Registry)
+		if err != nil {
+			return err
+		}
+		o.Schemas = client
+	}
+	b.tables = table.New(o)
+	if b.peers != nil {
+		b.peers.Handle(peer.Table, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+			return b.tables.Answer(ctx, body)
+		})
+	}
+	b.tables.Start()
+	return nil
+}

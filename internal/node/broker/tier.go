@@ -1,0 +1,55 @@
+package broker
+
+import (
+	"fmt"
+	"path"
+
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/tier"
+)
+
+// cacheDir is the directory for records from the bucket, below the data directory.
+const cacheDir = "bucket-cache"
+
+// openBucket opens the bucket, if there is one, and what reads it for partitions.
+func (b *Broker) openBucket() (err error) {
+	if b.cfg.Bucket == "" {
+		return nil
+	}
+	c := bucket.ConfigFrom(b.cfg)
+	c.FS, c.Clock = b.deps.FS, b.deps.Clock
+	if b.bucket = b.deps.Bucket; b.bucket == nil {
+		if b.bucket, err = bucket.Open(c); err != nil {
+			return err
+		}
+		b.done.Go(b.checkBucket)
+	}
+	b.remote, err = tier.NewReader(tier.ReaderOptions{
+		Bucket: b.bucket, Directory: func() string { return b.controller.Image().BucketDirectory() },
+		FS: b.deps.FS, Dir: path.Join(b.cfg.DataDir, cacheDir), Config: b.live, Codecs: b.codecs,
+		Clock: b.deps.Clock, Logger: b.log.With("component", "tier"),
+	})
+	if err != nil {
+		return fmt.Errorf("open the bucket: %w", err)
+	}
+	b.replicas.SetRemote(b.remote)
+	return nil
+}
+
+// checkBucket logs why the bucket cannot be used, long before the first upload fails.
+func (b *Broker) checkBucket() {
+	if err := bucket.Verify(b.ctx, b.bucket); err != nil && b.ctx.Err() == nil {
+		b.log.Error("the bucket cannot be used; see chronik tier check", "error", err)
+	}
+}
+
+// closeBucket ends the reads and closes the bucket.
+func (b *Broker) closeBucket() error {
+	if b.remote != nil {
+		b.remote.Close()
+	}
+	if b.bucket != nil {
+		return b.bucket.Close()
+	}
+	return nil
+}

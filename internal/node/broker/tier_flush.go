@@ -1,0 +1,96 @@
+package broker
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+)
+
+const (
+	flushesMax = 32                     // partitions of one request that are flushed at the same time
+	flushPause = 100 * time.Millisecond // between two attempts, while there is no leader
+)
+
+// flushTier makes the leaders of a topic's partitions upload all records up to now, and saves a backup.
+func (b *Broker) flushTier(ctx context.Context, topic *metadata.Topic) error {
+	var mu sync.Mutex
+	var errs []error
+	var group sync.WaitGroup
+	slots := make(chan struct{}, flushesMax)
+	for p := range topic.Partitions.All() {
+		slots <- struct{}{}
+		group.Go(func() {
+			defer func() { <-slots }()
+			if err := b.flushPartition(ctx, topic.TopicPartition(p.Index)); err != nil {
+				mu.Lock()
+				errs = append(errs, err)
+				mu.Unlock()
+			}
+		})
+	}
+	group.Wait()
+	if len(errs) == 0 {
+		return b.saveFlushed(ctx)
+	}
+	first := kafka.ErrUnknownServerError
+	errors.As(errs[0], &first)
+	if len(errs) == 1 {
+		return first
+	}
+	return first.With("%s; %d more partitions failed", first.Msg, len(errs)-1)
+}
+
+// flushPartition flushes one partition, also through a change of its leader.
+func (b *Broker) flushPartition(ctx context.Context, id kafka.TopicPartition) error {
+	if follows := b.controller.Image().Follows(); follows != "" { // nobody here uploads them
+		return kafka.ErrPolicyViolation.With("this cluster follows cluster %s: upload the records there", follows)
+	}
+	for {
+		err := b.flushAt(ctx, id)
+		if !errors.Is(err, kafka.ErrNotLeaderOrFollower) && !errors.Is(err, peer.ErrNotSent) {
+			return err
+		}
+		t := b.deps.Clock.NewTimer(flushPause)
+		select {
+		case <-t.C():
+		case <-ctx.Done():
+			t.Stop()
+			return kafka.ErrRequestTimedOut.With("no leader flushed %s in time; last error: %v", id, err)
+		}
+	}
+}
+
+func (b *Broker) flushAt(ctx context.Context, id kafka.TopicPartition) error {
+	p := b.controller.Image().Partition(id)
+	switch {
+	case p == nil:
+		return kafka.ErrUnknownTopicOrPartition.With("partition %s was deleted", id)
+	case p.Leader == kafka.BrokerID(b.cfg.NodeID):
+		_, err := b.uploads.Flush(ctx, id)
+		return err
+	case p.Leader == kafka.NoLeader || b.peers == nil:
+		return kafka.ErrNotLeaderOrFollower.With("%s has no leader", id)
+	}
+	_, err := b.peers.Call(ctx, p.Leader, peer.FlushTier, binary.BigEndian.AppendUint32(id.Topic[:len(id.Topic):len(id.Topic)], uint32(id.Partition)))
+	return err
+}
+
+// answerFlush handles such calls of other nodes. The answer is the offset up to which the records are in the bucket.
+func (b *Broker) answerFlush(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
+	if len(body) != 20 {
+		return nil, fmt.Errorf("a FlushTier call has %d bytes, want 20", len(body))
+	}
+	id := kafka.TopicPartition{Topic: kafka.TopicID(body[:16]), Partition: int32(binary.BigEndian.Uint32(body[16:]))}
+	end, err := b.uploads.Flush(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return binary.BigEndian.AppendUint64(nil, uint64(end)), nil
+}

@@ -1,0 +1,42 @@
+package broker
+
+import (
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/remote/tier"
+)
+
+// startUploads starts to move closed segments to the bucket, if there is one.
+func (b *Broker) startUploads() {
+	if b.bucket == nil {
+		if b.live.Load().RegionPublishInterval > 0 {
+			b.log.Warn("region.publish.interval.ms has no effect on this node: set bucket")
+		}
+		return
+	}
+	b.uploads = tier.NewManager(tier.ManagerOptions{
+		Bucket: b.backups.Guarded(), Metadata: b.controller, Broker: kafka.BrokerID(b.cfg.NodeID), Config: b.live,
+		Partitions: func(yield func(tier.Partition) bool) {
+			for _, p := range b.replicas.Partitions() {
+				if !p.Mirrors() && !yield(p) { // the tier of a mirrored partition belongs to another cluster
+					return
+				}
+			}
+		},
+		Written: b.store.Written, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Confirm: b.backups.Confirm,
+		Saved: b.backups.Deletable, Clock: b.deps.Clock, Logger: b.log.With("component", "tier"),
+	})
+	b.uploads.Start()
+	b.handlers.Tier, b.handlers.FlushTier, b.handlers.FlushPartition = b.uploads, b.flushTier, b.flushPartition
+	if b.peers != nil {
+		b.peers.Handle(peer.FlushTier, b.answerFlush)
+	}
+	b.startPublisher()
+}
+
+// stopUploads interrupts uploads. The next leaders repeat them.
+func (b *Broker) stopUploads() {
+	if b.uploads != nil {
+		b.uploads.Close()
+	}
+}

@@ -1,0 +1,193 @@
+package quota
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+)
+
+// Resource is what a quota limits.
+type Resource int
+
+// The resources.
+const (
+	Produce   Resource = iota // bytes of requests per second
+	Fetch                     // bytes of responses per second
+	Requests                  // time to process requests, in percent
+	Mutations                 // created and deleted partitions per second
+	resources
+)
+
+var keys = [resources]string{metadata.ProducerByteRateQuota, metadata.ConsumerByteRateQuota, metadata.RequestPercentageQuota, metadata.ControllerMutationRateQuota}
+
+// Tracker measures the clients of a node.
+type Tracker struct {
+	base time.Time
+	mu   struct {
+		sync.Mutex
+		usages map[identity]*usage
+		quotas *metadata.Quotas // of the last call of Update
+		limit  int              // of usages, before those that are not in use are removed
+	}
+}
+
+// identity is a client whose use is measured. A quota for a user applies to all its client IDs together, and the other way round.
+type identity struct {
+	resource       Resource
+	user, clientID string
+	entity         metadata.QuotaEntity // that has the quota
+}
+
+// New returns a Tracker.
+func New(now time.Time) *Tracker {
+	t := &Tracker{base: now}
+	t.mu.usages, t.mu.limit = map[identity]*usage{}, usagesMin
+	return t
+}
+
+const usagesMin = 1000
+
+// Client has the quotas of a user and client ID. It does not change; nil has none.
+type Client struct {
+	quotas         *metadata.Quotas
+	user, clientID string
+	limits         [resources]limit
+}
+
+type limit struct {
+	rate  float64 // 0 means no quota
+	of    identity
+	usage atomic.Pointer[usage]
+}
+
+// Client returns the quotas of a user and client ID. It returns last, the result of the previous call, if nothing has changed.
+func (t *Tracker) Client(last *Client, q *metadata.Quotas, user, clientID string) *Client {
+	if q == nil || q.Len() == 0 {
+		return nil
+	}
+	if last != nil && last.quotas == q && last.user == user && last.clientID == clientID {
+		return last
+	}
+	c := &Client{quotas: q, user: user, clientID: clientID}
+	for r := range resources {
+		rate, e, ok := q.Client(keys[r], user, clientID)
+		if !ok {
+			continue
+		}
+		of := identity{resource: r, entity: e}
+		if !e.User.Absent() {
+			of.user = user
+		}
+		if !e.ClientID.Absent() {
+			of.clientID = clientID
+		}
+		c.limits[r].rate, c.limits[r].of = rate, of
+	}
+	return c
+}
+
+// Changed reports whether a client has other quotas in q than it had.
+func (t *Tracker) Changed(c *Client, q *metadata.Quotas) bool {
+	now := t.Client(c, q, c.user, c.clientID)
+	if now == nil {
+		return true
+	}
+	for r := range resources {
+		if now.limits[r].rate != c.limits[r].rate {
+			return true
+		}
+	}
+	return false
+}
+
+// Update forgets what clients have used beyond quotas that were removed or changed, so that it does
+// not count if such a quota is set again. It does nothing if q is that of the last call.
+func (t *Tracker) Update(q *metadata.Quotas, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if q == nil || q == t.mu.quotas {
+		return
+	}
+	t.mu.quotas = q
+	for of, u := range t.mu.usages {
+		if of.resource != connections {
+			u.add(0, q.Of(of.entity)[keys[of.resource]], now.Sub(t.base)) // a rate of 0 empties it
+		}
+	}
+}
+
+// Limited reports whether the client has a quota for a resource.
+func (c *Client) Limited(r Resource) bool { return c != nil && c.limits[r].rate > 0 }
+
+// Use adds to the client's use of a resource, and returns how long it must pause.
+func (t *Tracker) Use(c *Client, r Resource, amount float64, now time.Time) time.Duration {
+	if !c.Limited(r) {
+		return 0
+	}
+	return t.pause(&c.limits[r], amount, now)
+}
+
+// Left returns how much of a resource the client can use before it must pause. The client must have a quota for it.
+func (t *Tracker) Left(c *Client, r Resource, now time.Time) float64 {
+	return t.left(&c.limits[r], now)
+}
+
+// Wait returns how long the client must wait before it can use an amount of a resource at once, or what its quota allows in a second if that is less. The
+// client must have a quota for it.
+func (t *Tracker) Wait(c *Client, r Resource, amount float64, now time.Time) time.Duration {
+	l := &c.limits[r]
+	return l.over(t.add(l, 0, now) + min(amount, l.rate))
+}
+
+func (t *Tracker) pause(l *limit, amount float64, now time.Time) time.Duration {
+	return l.over(t.add(l, amount, now))
+}
+
+// over returns the time after which a level has fallen to that of the burst.
+func (l *limit) over(level float64) time.Duration {
+	return time.Duration(min(max(level/l.rate-burst.Seconds(), 0), pauseMax.Seconds()) * float64(time.Second))
+}
+
+func (t *Tracker) left(l *limit, now time.Time) float64 {
+	return max(0, l.rate*burst.Seconds()-t.add(l, 0, now))
+}
+
+// add returns the level of the client's usage.
+func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
+	for {
+		u := l.usage.Load()
+		if u == nil {
+			u = t.usage(l.of, now)
+			l.usage.Store(u)
+		}
+		if level, ok := u.add(amount, l.rate, now.Sub(t.base)); ok {
+			return level
+		}
+		l.usage.CompareAndSwap(u, nil) // removed meanwhile
+	}
+}
+
+// pauseMax keeps the results for tiny quotas within the range of a duration.
+const pauseMax = 24 * time.Hour
+
+// usage returns the measurement of a client.
+func (t *Tracker) usage(of identity, now time.Time) *usage {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if u := t.mu.usages[of]; u != nil {
+		return u
+	}
+	if len(t.mu.usages) >= t.mu.limit { // clients choose their IDs
+		for other, u := range t.mu.usages {
+			if u.remove(now.Sub(t.base)) {
+				delete(t.mu.usages, other)
+			}
+		}
+		t.mu.limit = max(usagesMin, 2*len(t.mu.usages))
+	}
+	u := &usage{}
+	t.mu.usages[of] = u
+	return u
+}

@@ -1,0 +1,202 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+const (
+	version = 1
+	// kept is the number of backups that stay in the bucket.
+	kept = 100
+	// backupBytesMax limits the size of a backup. A million partitions take about a third of it.
+	backupBytesMax = 1 << 30
+)
+
+// Entry describes a backup of the metadata. In its object, a snapshot of the image follows.
+type Entry struct {
+	Version int    `json:"version"`
+	Number  int64  `json:"number"`
+	Cluster string `json:"cluster"` // that wrote it
+	// Owners are the clusters that have used the directory, the current one last.
+	Owners     []string        `json:"owners"`
+	Written    int64           `json:"written"` // milliseconds since 1970
+	Offset     metadata.Offset `json:"offset"`  // of the image
+	Topics     int             `json:"topics"`
+	Partitions int             `json:"partitions"`
+	// Transactions is the ID of the topic with the states of transactions, hexadecimal: packs have its records, too. Empty if there is none.
+	Transactions string `json:"transactions,omitempty"`
+	// Retention is that of topics without keys of their own; nil if it is unknown.
+	Retention *Retention `json:"retention,omitempty"`
+	// Claim is the ID of the claim whose record is the last one of the image; empty if there is none.
+	Claim string `json:"claim,omitempty"`
+	// Restoring is the number of the backup from which the cluster is being restored; 0 if it is complete.
+	Restoring int64  `json:"restoring,omitempty"`
+	Bytes     int    `json:"bytes"`  // of the snapshot
+	Sum       string `json:"sha256"` // of the snapshot
+}
+
+// Owner is the cluster that may use the directory.
+func (e *Entry) Owner() string { return e.Owners[len(e.Owners)-1] }
+
+// chain is the sequence of backups in a directory of the bucket.
+type chain struct {
+	bucket    bucket.Bucket
+	directory string
+}
+
+const backupsElement = "/backups/"
+
+func (c *chain) prefix() string { return c.directory + backupsElement }
+
+func (c *chain) key(number int64) string { return fmt.Sprintf("%s%020d", c.prefix(), number) }
+
+// newest returns the last backup, nil if there is none. known is one that was found before, or nil: then the store lists only later ones, and it is returned itself
+// if there are none.
+func (c *chain) newest(ctx context.Context, known *Entry) (*Entry, error) {
+	number, after := int64(0), ""
+	if known != nil {
+		after = c.key(known.Number - 1)
+	}
+	for o, err := range c.bucket.List(ctx, c.prefix(), after) {
+		if err != nil {
+			return nil, err
+		}
+		if n, err := strconv.ParseInt(strings.TrimPrefix(o.Key, c.prefix()), 10, 64); err == nil {
+			number = max(number, n)
+		}
+	}
+	switch {
+	case known != nil && number == known.Number:
+		return known, nil
+	case known != nil && number == 0: // not all stores can continue after a key
+		last, err := c.newest(ctx, nil)
+		if err == nil && (last == nil || last.Number < known.Number) { // the list may be old
+			if _, err := c.entry(ctx, known.Number); err == nil {
+				return known, nil
+			}
+		}
+		return last, err
+	case number == 0:
+		return nil, nil
+	}
+	return c.entry(ctx, number)
+}
+
+// entry reads the description of a backup without its snapshot.
+func (c *chain) entry(ctx context.Context, number int64) (*Entry, error) {
+	head := make([]byte, 16<<10)
+	n, err := c.bucket.ReadAt(ctx, c.key(number), head, 0)
+	if n == 0 && err != nil {
+		return nil, err
+	}
+	e, _, err := decodeEntry(head[:n])
+	if err == nil && e.Number != number {
+		err = fmt.Errorf("it has the number %d", e.Number)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("backup %s/%s: %w", c.bucket.Name(), c.key(number), err)
+	}
+	return e, nil
+}
+
+// read returns a backup with its image.
+func (c *chain) read(ctx context.Context, number int64) (*Entry, *metadata.Image, error) {
+	content, err := bucket.ReadAll(ctx, c.bucket, c.key(number), backupBytesMax)
+	if err != nil {
+		return nil, nil, err
+	}
+	e, snapshot, err := decodeEntry(content)
+	var img *metadata.Image
+	if err == nil {
+		if len(snapshot) != e.Bytes || sum(snapshot) != e.Sum {
+			err = errors.New("it is damaged: its checksum does not match")
+		} else {
+			img, err = metadata.DecodeSnapshot(snapshot)
+		}
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("backup %s/%s: %w", c.bucket.Name(), c.key(number), err)
+	}
+	return e, img, nil
+}
+
+func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
+	line, rest, ok := bytes.Cut(b, []byte("\n"))
+	if !ok {
+		return nil, nil, errors.New("its first line does not end")
+	}
+	e = &Entry{}
+	if err := json.Unmarshal(line, e); err != nil {
+		return nil, nil, err
+	}
+	switch {
+	case e.Version != version:
+		return nil, nil, fmt.Errorf("format version %d is not supported; this release reads version %d", e.Version, version)
+	case len(e.Owners) == 0 || e.Number <= 0 || e.Bytes < 0:
+		return nil, nil, errors.New("it lacks its number or its owner")
+	}
+	return e, rest, nil
+}
+
+// add writes the next backup. It returns the entry that has the number: another one if that was written first.
+func (c *chain) add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, error) {
+	snapshot := img.EncodeSnapshot()
+	e.Version, e.Offset, e.Topics, e.Partitions = version, img.Offset(), img.TopicCount(), img.PartitionCount()
+	e.Bytes, e.Sum = len(snapshot), sum(snapshot)
+	if topic := img.Topic(kafka.TransactionStateTopic); topic != nil {
+		e.Transactions = topic.ID.Hex()
+	}
+	head, err := json.Marshal(&e)
+	if err != nil {
+		return nil, err
+	}
+	content := slices.Concat(head, []byte("\n"), snapshot)
+	switch err := c.bucket.Create(ctx, c.key(e.Number), bytes.NewReader(content), int64(len(content))); {
+	case errors.Is(err, bucket.ErrExists):
+		return c.entry(ctx, e.Number)
+	case err != nil:
+		return nil, err
+	}
+	return &e, nil
+}
+
+// pruneEvery is the number of backups after which old ones are looked for.
+const pruneEvery = 10
+
+// prune deletes old backups, but none from keep on.
+func (c *chain) prune(ctx context.Context, newest, keep int64) error {
+	var old []string
+	for o, err := range c.bucket.List(ctx, c.prefix(), "") {
+		if err != nil {
+			return err
+		}
+		if o.Key >= c.key(min(newest-kept, keep)) {
+			break
+		}
+		if _, err := strconv.ParseInt(strings.TrimPrefix(o.Key, c.prefix()), 10, 64); err == nil {
+			old = append(old, o.Key)
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	return c.bucket.Delete(ctx, old...)
+}
+
+func sum(b []byte) string {
+	s := sha256.Sum256(b)
+	return hex.EncodeToString(s[:])
+}

@@ -1,0 +1,221 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+// Copies of a cluster's disks have the ID of the cluster, so the owners of a backup cannot tell
+// them apart. Claims do. A claim is a small numbered object with a random ID that was committed to
+// the metadata first. A number is written once, and only the history whose metadata have the ID of
+// the newest claim may use the directory. A crash or a lost response changes nothing about that.
+
+const (
+	claimBytesMax = 4 << 10
+	// claimsKept is the least number of claims that stay in the bucket.
+	claimsKept = 10
+	// commitMax limits the wait for the record of a claim. The last node of a cluster that stops
+	// has no quorum, and saves its backup without a new claim.
+	commitMax = 2 * time.Second
+)
+
+var errNoQuorum = errors.New("the claim on the bucket was not committed")
+
+// claim is the content of a claim's object.
+type claim struct {
+	Version int            `json:"version"`
+	Number  int64          `json:"number"`
+	ID      string         `json:"id"` // hexadecimal
+	Node    kafka.BrokerID `json:"node"`
+	Written int64          `json:"written"` // milliseconds since 1970
+	Backup  int64          `json:"backup"`  // the number of the newest backup at that time
+	// Settled is false while the original may still run and take the directory back: the writer
+	// has started from a disk that was not closed, which may be a snapshot.
+	Settled bool `json:"settled"`
+
+	damaged error // why the object cannot be decoded; then only Number is set
+}
+
+// claims is the sequence of a cluster's claims in a directory.
+type claims struct {
+	bucket bucket.Bucket
+	prefix string
+}
+
+func (c *chain) claims(cluster string) claims {
+	return claims{c.bucket, c.directory + "/claims/" + cluster + "/"}
+}
+
+func (c claims) key(number int64) string { return fmt.Sprintf("%s%020d", c.prefix, number) }
+
+// numbers returns those of all claims.
+func (c claims) numbers(ctx context.Context) (all []int64, err error) {
+	for o, err := range c.bucket.List(ctx, c.prefix, "") {
+		if err != nil {
+			return nil, err
+		}
+		if n, err := strconv.ParseInt(strings.TrimPrefix(o.Key, c.prefix), 10, 64); err == nil && n > 0 && o.Key == c.key(n) {
+			all = append(all, n)
+		}
+	}
+	return all, nil
+}
+
+// newest returns the last claim, nil if there is none. known is one that was found before, or nil.
+func (c claims) newest(ctx context.Context, known *claim) (*claim, error) {
+	all, err := c.numbers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var number int64
+	for _, n := range all {
+		number = max(number, n)
+	}
+	if known != nil && number < known.Number { // the list may be old
+		switch _, err := c.bucket.Stat(ctx, c.key(known.Number)); {
+		case err == nil:
+			number = known.Number
+		case !errors.Is(err, bucket.ErrNotFound):
+			return nil, err
+		}
+	}
+	switch {
+	case number == 0:
+		return nil, nil
+	case known != nil && number == known.Number && known.damaged == nil:
+		return known, nil
+	}
+	content, err := bucket.ReadAll(ctx, c.bucket, c.key(number), claimBytesMax)
+	if errors.Is(err, bucket.ErrTooLarge) {
+		return &claim{Number: number, damaged: bucket.ErrTooLarge}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return decodeClaim(content, number), nil
+}
+
+func decodeClaim(content []byte, number int64) *claim {
+	c := &claim{}
+	err := json.Unmarshal(content, c)
+	_, valid := claimID(c.ID)
+	switch {
+	case err != nil:
+	case c.Version != version:
+		err = fmt.Errorf("format version %d is not supported; this release reads version %d", c.Version, version)
+	case c.Number != number || !valid:
+		err = errors.New("it lacks its number or its ID")
+	default:
+		return c
+	}
+	return &claim{Number: number, damaged: err}
+}
+
+func claimID(text string) (id [16]byte, ok bool) {
+	b, err := hex.DecodeString(text)
+	copy(id[:], b)
+	return id, err == nil && len(b) == len(id)
+}
+
+// recordOf returns the record of a claim; false if the claim is not of the image's history.
+func recordOf(img *metadata.Image, id string) (metadata.Claim, bool) {
+	if id, ok := claimID(id); ok {
+		return img.Claim(id)
+	}
+	return metadata.Claim{}, false
+}
+
+// prune deletes old claims.
+func (c claims) prune(ctx context.Context, newest int64) error {
+	all, err := c.numbers(ctx)
+	if err != nil {
+		return err
+	}
+	var old []string
+	for _, n := range all {
+		if n <= newest-claimsKept {
+			old = append(old, c.key(n))
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	return c.bucket.Delete(ctx, old...)
+}
+
+// commit adds a claim with a new ID to the metadata, and returns the ID.
+func (s *Service) commit(ctx context.Context, cmd metadata.ClaimBucket) (string, error) {
+	if s.o.Store.Controller() == kafka.NoLeader {
+		return "", fmt.Errorf("%w: the cluster has no controller", errNoQuorum)
+	}
+	_, _ = rand.Read(cmd.Claim.ID[:]) // never fails
+	limit := commitMax
+	if deadline, ok := ctx.Deadline(); ok { // the backup needs time, too
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if err := s.o.Store.ClaimBucket(ctx, cmd); err != nil {
+		return "", fmt.Errorf("%w: %w", errNoQuorum, err)
+	}
+	return hex.EncodeToString(cmd.Claim.ID[:]), nil
+}
+
+// claim writes the claim after the newest one that this node has seen. It fails if another history
+// has the newest one afterwards.
+func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) error {
+	next := claim{Version: version, Number: 1, Node: s.o.NodeID, Written: s.o.Clock.Now().UnixMilli(), Settled: settled}
+	if h := s.history(); h.claim != nil {
+		next.Number = h.claim.Number + 1
+	}
+	if last := s.known(c.directory); last != nil {
+		next.Backup = last.Number
+	}
+	s.unclaimed.Store(false)
+	var err error
+	if next.ID, err = s.commit(ctx, metadata.ClaimBucket{Claim: metadata.Claim{Number: next.Number}, Forced: forced}); err != nil {
+		return err
+	}
+	content, err := json.Marshal(&next)
+	if err != nil {
+		return err
+	}
+	all := c.claims(s.o.Store.Image().ClusterID())
+	err = c.bucket.Create(ctx, all.key(next.Number), bytes.NewReader(content), int64(len(content)))
+	if err != nil && !errors.Is(err, bucket.ErrExists) {
+		return err
+	}
+	// Success alone is no proof: the number may have been written and pruned during a long pause.
+	if _, err := s.look(ctx, c, 0); err != nil {
+		return err
+	}
+	if err := s.Fenced(); err != nil || next.Number%claimsKept != 0 {
+		return err
+	}
+	return all.prune(ctx, next.Number)
+}
+
+// claimForBackup claims the directory for the current metadata. So a copy that was made before the
+// changes in a backup cannot use the directory after it.
+func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
+	img := s.o.Store.Image()
+	if img.Level() < metadata.ClaimLevel || s.history().claimed >= img.Offset() {
+		return nil
+	}
+	if err := s.claim(ctx, c, s.settles(), false); !errors.Is(err, errNoQuorum) {
+		return err
+	}
+	return nil // readers compare the backup with their metadata instead
+}

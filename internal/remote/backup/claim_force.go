@@ -1,0 +1,152 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+)
+
+// Claim makes this history of the cluster the owner of the directory, although another history or
+// a restored cluster has written there, or objects are missing. It does nothing for the owner.
+func (s *Service) Claim(ctx context.Context) error {
+	if !s.takeTurn(ctx) {
+		return fmt.Errorf("wait for the bucket: %w", ctx.Err())
+	}
+	defer s.endTurn()
+	img := s.o.Store.Image()
+	c := &chain{s.o.Bucket, img.BucketDirectory()}
+	last, err := s.look(ctx, c, 0)
+	switch {
+	case err != nil:
+		return err
+	case img.Follows() != "":
+		return fmt.Errorf("this cluster follows cluster %s: to replace that, run `chronik region promote`", img.Follows())
+	case errors.Is(s.Fenced(), ErrFenced):
+		if last, err = s.takeBack(ctx, c, last); err != nil {
+			return err
+		}
+	}
+	if s.history().err == nil {
+		return s.Fenced()
+	}
+	if err := s.shared(); err != nil {
+		return err
+	}
+	s.o.Logger.Warn("claiming the directory in the bucket at an operator's request", "directory", c.directory, "problem", s.history().err)
+	if !s.takeLook(ctx) {
+		return ctx.Err()
+	}
+	s.mu.Lock()
+	s.mu.history.complete = true
+	s.mu.Unlock()
+	<-s.looking
+	if img.Level() >= metadata.ClaimLevel {
+		if err := s.overtake(ctx, c, last); err != nil {
+			return err
+		}
+		if err := s.claim(ctx, c, true, true); err != nil {
+			return err
+		}
+		last = s.known(c.directory)
+	}
+	next := Entry{Number: 1, Cluster: img.ClusterID(), Owners: []string{img.ClusterID()}, Written: s.o.Clock.Now().UnixMilli()}
+	if last != nil {
+		next.Number, next.Owners = last.Number+1, last.Owners
+	}
+	if err := s.add(ctx, c, next); err != nil {
+		return err
+	}
+	signal(s.changed)
+	return s.Fenced()
+}
+
+// takeBack makes this cluster the owner again after another one has replaced it, whose newest
+// backup is last. It returns the newest backup afterwards.
+func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, error) {
+	img := s.o.Store.Image()
+	if img.Level() < metadata.ClaimLevel {
+		return nil, fmt.Errorf("cluster %s has replaced this one, which needs level %d to take the directory back: run `chronik cluster upgrade`",
+			last.Owner(), metadata.ClaimLevel)
+	}
+	if err := s.shared(); err != nil {
+		return nil, err
+	}
+	if err := s.abandoned(ctx, c, last); err != nil {
+		return nil, err
+	}
+	s.o.Logger.Warn("taking the directory in the bucket back at an operator's request", "directory", c.directory, "cluster", last.Owner())
+	if err := s.overtake(ctx, c, last); err != nil {
+		return nil, err
+	}
+	if err := s.raiseEpochs(ctx); err != nil {
+		return nil, err
+	}
+	next := Entry{Number: last.Number + 1, Cluster: img.ClusterID(), Owners: append(slices.Clone(last.Owners), img.ClusterID()),
+		Written: s.o.Clock.Now().UnixMilli()}
+	if err := s.add(ctx, c, next); err != nil {
+		return nil, err
+	}
+	signal(s.changed)
+	return s.look(ctx, c, 0)
+}
+
+// abandoned returns an error if the owner of the directory seems to run. Its nodes write a report
+// in each interval, once its restore has ended.
+func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
+	all, err := reports(ctx, c.bucket, c.directory)
+	if err != nil {
+		return err
+	}
+	written, silence := last.Written, 2*s.o.Config.Load().BackupInterval
+	for _, r := range all {
+		written = max(written, r.Written)
+	}
+	if last.Restoring != 0 {
+		silence = max(silence, takeOverPause)
+	}
+	if left := silence - s.o.Clock.Now().Sub(time.UnixMilli(written)); left > 0 {
+		return fmt.Errorf("cluster %s has replaced this one, and used the bucket at %s: stop its nodes, and try again in %v",
+			last.Owner(), timeOf(written), left.Truncate(time.Second)+time.Second)
+	}
+	return nil
+}
+
+// overtake raises the leader epochs until one more rise puts them well above those in a backup of
+// another history, which may have had such rises itself. last may be nil.
+func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
+	if last == nil {
+		return nil
+	}
+	other, err := c.image(ctx, last)
+	if other == nil {
+		return err
+	}
+	for topic := range other.Topics() {
+		for theirs := range topic.Partitions.All() {
+			behind := func() bool {
+				own := s.o.Store.Image().Partition(topic.TopicPartition(theirs.Index))
+				return own != nil && !topic.Internal && theirs.LeaderEpoch-own.LeaderEpoch > metadata.PromotedEpochs/2
+			}
+			for behind() {
+				if err := s.raiseEpochs(ctx); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// raiseEpochs commits a forced claim that gets no object.
+func (s *Service) raiseEpochs(ctx context.Context) error {
+	cmd := metadata.ClaimBucket{Claim: metadata.Claim{Number: 1}, Forced: true}
+	if claims := s.o.Store.Image().Claims(); len(claims) > 0 {
+		cmd.Claim.Number = claims[len(claims)-1].Number
+	}
+	_, err := s.commit(ctx, cmd)
+	return err
+}

@@ -1,0 +1,126 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+)
+
+const (
+	// claimPause is the least time between two claims that no backup needs.
+	claimPause = 2 * time.Second
+	// probationMargin is added to the time in which a running original looks at the bucket.
+	probationMargin = 2 * time.Second
+)
+
+// keepClaim renews the claim between backups, on the controller's node: soon after an upload or a
+// start, so that copies from before are recognized, and against a copy that has started beside
+// this cluster.
+func (s *Service) keepClaim(ctx context.Context) {
+	for ctx.Err() == nil {
+		pause, wake := s.o.Config.Load().BackupInterval, s.renew
+		if s.claimDue() {
+			pause, wake = claimPause, nil
+			if err := s.renewClaim(ctx); err != nil && ctx.Err() == nil {
+				s.o.Logger.Debug("cannot renew the claim on the bucket; retrying", "error", err)
+			}
+		} else if h := s.history(); h.owned && !h.settled {
+			pause = claimPause
+		}
+		timer := s.o.Clock.NewTimer(pause)
+		select {
+		case <-timer.C():
+		case <-wake:
+		case <-ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// watchUploads notes the changes of the metadata that the next claim must not wait for.
+func (s *Service) watchUploads(ctx context.Context, cursor *metadata.Cursor) {
+	for {
+		batch, err := cursor.Next(ctx)
+		if err != nil {
+			return
+		}
+		if slices.ContainsFunc(batch.Events, func(event metadata.Event) bool {
+			switch event.(type) {
+			case metadata.TierChanged, metadata.BrokerRegistered:
+				return true
+			}
+			return false
+		}) {
+			s.urgent.Store(int64(s.o.Store.Image().Offset()))
+			signal(s.renew)
+		}
+	}
+}
+
+func (s *Service) claimDue() bool {
+	img, h := s.o.Store.Image(), s.history()
+	switch {
+	case img.Level() < metadata.ClaimLevel || img.Follows() != "" || s.o.Store.Controller() != s.o.NodeID:
+		return false
+	case errors.Is(h.err, errContested):
+		return true
+	case h.claim == nil || s.Fenced() != nil: // the first claim is that of a backup
+		return false
+	}
+	age := s.o.Clock.Now().Sub(time.UnixMilli(h.claim.Written)).Abs()
+	return int64(h.claimed) < s.urgent.Load() || !h.claim.Settled && s.settles() ||
+		s.unclaimed.Load() && age >= s.o.Config.Load().BackupInterval
+}
+
+func (s *Service) renewClaim(ctx context.Context) error {
+	if !s.takeTurn(ctx) {
+		return ctx.Err()
+	}
+	defer s.endTurn()
+	c := &chain{s.o.Bucket, s.o.Store.Image().BucketDirectory()}
+	if _, err := s.look(ctx, c, freshFor); err != nil || !s.claimDue() {
+		return err
+	}
+	if errors.Is(s.history().err, errContested) {
+		return s.object(ctx, c)
+	}
+	return s.claim(ctx, c, s.settles(), false)
+}
+
+// object takes the directory back from a copy whose claim is not settled.
+func (s *Service) object(ctx context.Context, c *chain) error {
+	h := s.history()
+	if !errors.Is(h.err, errContested) { // another look has ended meanwhile
+		return s.Fenced()
+	}
+	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
+	defer signal(s.changed) // the newest backup may be that of the copy
+	// The start of the copy has raised its leader epochs. Unless those here rise above them, its
+	// uploads, packs and commits of tables count as the later ones.
+	err := s.claim(ctx, c, true, s.contested != h.claim.Number)
+	if !errors.Is(err, errNoQuorum) {
+		s.contested = h.claim.Number
+	}
+	return err
+}
+
+// settles reports whether this node's next claim is final. A snapshot of a running node looks like
+// the disk of a killed one, so after such a start the original gets time to object. An orderly
+// restart does not end that time.
+func (s *Service) settles() bool {
+	h := s.history()
+	probation := s.o.Config.Load().BackupInterval*3/2 + probationMargin
+	doubtful := s.o.Unclean || h.claim != nil && !h.claim.Settled
+	return !doubtful || h.settled || h.owned && s.o.Clock.Now().Sub(h.ownedAt) >= probation
+}
+
+// signal never blocks: signals collapse.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,62 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+)
+
+// Confirm reads from the bucket which cluster owns the directory, and returns an error if it is another one, like [Service.Fenced]. Whatever was written to the bucket before
+// is there when another cluster takes the directory over later.
+func (s *Service) Confirm(ctx context.Context) error {
+	c := &chain{s.o.Bucket, s.o.Store.Image().BucketDirectory()}
+	if _, err := s.look(ctx, c, 0); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.confirmed = s.mu.learned
+	return cmp.Or(s.lostLocked(), s.mu.history.err)
+}
+
+// known returns the newest backup in a directory that this node has seen; nil if there is none.
+func (s *Service) known(directory string) *Entry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.directory != directory {
+		return nil
+	}
+	return s.mu.last
+}
+
+// interval returns the time between two steps: it is shorter while a second region follows.
+func (s *Service) interval() time.Duration {
+	c := s.o.Config.Load()
+	if c.RegionPublishInterval > 0 && s.o.Store.Image().Level() >= metadata.RegionLevel {
+		return min(c.BackupInterval, c.RegionPublishInterval)
+	}
+	return c.BackupInterval
+}
+
+// newest returns the last backup in the directory, and an error if another cluster owns that. It does not ask the bucket if Confirm has done so a
+// moment ago.
+func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
+	s.mu.Lock()
+	last, owned = s.mu.last, s.ownedLocked()
+	age := s.o.Clock.Now().UnixMilli() - s.mu.confirmed
+	// Copies rely on a look within one and a half intervals.
+	limit := min(s.interval(), s.o.Config.Load().BackupInterval/4)
+	recent := s.mu.failed == nil && s.mu.directory == c.directory && age >= 0 && age < limit.Milliseconds()
+	s.mu.Unlock()
+	if recent {
+		return last, owned, nil
+	}
+	if last, err = s.look(ctx, c, 0); err != nil {
+		return nil, nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return last, s.ownedLocked(), nil
+}

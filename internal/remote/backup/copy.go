@@ -1,0 +1,298 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// copier brings the metadata of this cluster to those of a backup. All steps can be repeated. In a restore they only add what is missing. In a cluster that
+// follows another one they also change what differs, and remove what the other one no longer has.
+type copier struct {
+	store  metadata.Store
+	from   *source
+	result *Result
+	static *config.Config // of this node; nil for the defaults
+	// held are the tiers that partitions get instead of those of the backup, whose objects have not all arrived; nil to keep their own.
+	held map[kafka.TopicPartition]*metadata.Tier
+	// follows: see above.
+	follows bool
+	// keeps reports whether a user's credentials are those of this cluster.
+	keeps func(user string) bool
+}
+
+func (c *copier) reason() string {
+	if c.follows {
+		return "as in the followed cluster"
+	}
+	return "restored"
+}
+
+// ownKeys are not part of what a cluster is restored from.
+var ownKeys = map[string]bool{metadata.BucketDirectoryKey: true, metadata.FollowsKey: true, metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true, metadata.SuperUsersKey: true}
+
+// changes returns how to change the configuration of a resource.
+func (c *copier) changes(have, want map[string]string) map[string]*string {
+	values := map[string]*string{}
+	for key, value := range want {
+		if old, ok := have[key]; !ownKeys[key] && (!ok || c.follows && old != value) {
+			values[key] = &value
+		}
+	}
+	for key := range have {
+		if _, ok := want[key]; !ok && c.follows && !ownKeys[key] {
+			values[key] = nil
+		}
+	}
+	return values
+}
+
+// config copies the configuration of all brokers and of groups. That of single brokers belongs to other nodes.
+func (c *copier) config(ctx context.Context) error {
+	brokers := metadata.Resource{Type: metadata.BrokerResource}
+	resources := map[metadata.Resource]bool{brokers: true}
+	for resource := range c.from.img.ConfiguredResources() {
+		resources[resource] = true
+	}
+	if c.follows {
+		for resource := range c.store.Image().ConfiguredResources() {
+			resources[resource] = true
+		}
+	}
+	for resource := range resources {
+		if resource.Type == metadata.BrokerResource && resource.Name != "" {
+			continue
+		}
+		want := c.from.img.Config(resource)
+		if resource == brokers {
+			want = withRetention(want, c.from.retention, c.static)
+		}
+		if err := c.setConfig(ctx, resource, cmp.Or(resource.Name, "all brokers"), want); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *copier) setConfig(ctx context.Context, resource metadata.Resource, name string, want map[string]string) error {
+	values := c.changes(c.store.Image().Config(resource), want)
+	if len(values) == 0 {
+		return nil
+	}
+	return c.result.fail("configuration of "+name, c.store.SetConfig(ctx, metadata.SetConfig{Resource: resource, Values: values, Reason: c.reason()}, false))
+}
+
+// access copies rules, users and quotas. Super users of a followed cluster are those of this one only after its promotion.
+func (c *copier) access(ctx context.Context) error {
+	for _, step := range []func(context.Context) error{c.rules, c.users, c.superUsers, c.quotas} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *copier) rules(ctx context.Context) error {
+	change := metadata.ChangeACLs{Reason: c.reason()}
+	want, have := map[acl.Rule]bool{}, map[acl.Rule]bool{}
+	for rule := range c.store.Image().ACLs().Rules() {
+		have[rule] = true
+	}
+	for rule := range c.from.img.ACLs().Rules() {
+		if want[rule] = true; !have[rule] {
+			change.Add = append(change.Add, rule)
+		}
+	}
+	for rule := range have {
+		if c.follows && !want[rule] {
+			change.Remove = append(change.Remove, rule)
+		}
+	}
+	if len(change.Add)+len(change.Remove) == 0 {
+		return nil
+	}
+	return c.result.fail("rules of access control", c.store.ChangeACLs(ctx, change))
+}
+
+func (c *copier) users(ctx context.Context) error {
+	users := metadata.ChangeScramCredentials{Reason: c.reason()}
+	img := c.store.Image()
+	for user, credential := range c.from.img.ScramCredentials() {
+		old, ok := img.ScramCredential(user.Name, user.Mechanism)
+		if !ok || c.follows && !c.keeps(user.Name) && !sameCredential(old, credential) {
+			users.Changes = append(users.Changes, metadata.ScramChange{User: user, Credential: credential})
+		}
+	}
+	for user := range img.ScramCredentials() {
+		if _, ok := c.from.img.ScramCredential(user.Name, user.Mechanism); !ok && c.follows && !c.keeps(user.Name) {
+			users.Changes = append(users.Changes, metadata.ScramChange{User: user})
+		}
+	}
+	if len(users.Changes) == 0 {
+		return nil
+	}
+	errs, err := c.store.ChangeScramCredentials(ctx, users)
+	for i := range errs {
+		err = cmp.Or(err, c.result.fail("user "+users.Changes[i].User.Name, errs[i]))
+	}
+	return c.result.fail("users", err)
+}
+
+// superUsers adds the other cluster's super users to those of this one.
+func (c *copier) superUsers(ctx context.Context) error {
+	have := c.store.Image().ACLs().SuperUsers()
+	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(have, c.from.img.ACLs().SuperUsers()))))
+	if c.follows || len(all) == len(have) {
+		return nil
+	}
+	list := strings.Join(all, ";")
+	return c.result.fail("super users", c.store.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
+		Values: map[string]*string{metadata.SuperUsersKey: &list}, Reason: c.reason()}, false))
+}
+
+func sameCredential(a, b metadata.ScramCredential) bool {
+	return a.Iterations == b.Iterations && bytes.Equal(a.Salt, b.Salt) && bytes.Equal(a.StoredKey, b.StoredKey) && bytes.Equal(a.ServerKey, b.ServerKey)
+}
+
+func (c *copier) quotas(ctx context.Context) error {
+	quotas := metadata.ChangeQuotas{Reason: c.reason()}
+	have := map[metadata.QuotaEntity]map[string]float64{}
+	for entity, values := range c.store.Image().Quotas().All() {
+		have[entity] = values
+	}
+	for entity, values := range c.from.img.Quotas().All() {
+		change := metadata.QuotaChange{Entity: entity, Values: map[string]*float64{}}
+		for key, value := range values {
+			if old, ok := have[entity][key]; !c.follows || !ok || old != value {
+				change.Values[key] = &value
+			}
+		}
+		for key := range have[entity] {
+			if _, ok := values[key]; !ok && c.follows {
+				change.Values[key] = nil
+			}
+		}
+		if len(change.Values) > 0 {
+			quotas.Changes = append(quotas.Changes, change)
+		}
+		delete(have, entity)
+	}
+	for entity, values := range have {
+		if c.follows {
+			change := metadata.QuotaChange{Entity: entity, Values: map[string]*float64{}}
+			for key := range values {
+				change.Values[key] = nil
+			}
+			quotas.Changes = append(quotas.Changes, change)
+		}
+	}
+	if len(quotas.Changes) == 0 {
+		return nil
+	}
+	errs, err := c.store.ChangeQuotas(ctx, quotas, false)
+	for i := range errs {
+		err = cmp.Or(err, c.result.fail("quotas of "+quotas.Changes[i].Entity.String(), errs[i]))
+	}
+	return c.result.fail("quotas", err)
+}
+
+func (c *copier) topics(ctx context.Context) error {
+	if c.follows {
+		if err := c.deleteTopics(ctx); err != nil {
+			return err
+		}
+	}
+	for topic := range c.from.topics() {
+		img := c.store.Image()
+		var err error
+		switch here := img.Topic(topic.Name); {
+		case here == nil:
+			err = c.createTopic(ctx, img, topic)
+		case c.follows, img.Restores() && here.ID == topic.ID: // a later backup may have arrived, with what was uploaded until then
+			err = c.changeTopic(ctx, here, topic)
+		default:
+			c.result.Failed = append(c.result.Failed, nameTaken(img, topic)...)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nameTaken returns why a topic with records in the bucket cannot be restored; nil if it can, or has been.
+func nameTaken(img *metadata.Image, topic *metadata.Topic) []string {
+	if img.Topic(topic.Name) == nil || img.TopicByID(topic.ID) != nil || !tiers(topic) {
+		return nil
+	}
+	return []string{fmt.Sprintf("topic %s: this cluster has another topic of that name", topic.Name)}
+}
+
+// tiers reports whether the topic has records in the bucket or may write them.
+func tiers(topic *metadata.Topic) bool {
+	for p := range topic.Partitions.All() {
+		if p.Tier != nil {
+			return true
+		}
+	}
+	return topic.Tiered()
+}
+
+func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *metadata.Topic) error {
+	cmd := metadata.CreateTopic{
+		Name: topic.Name, ID: topic.ID, Partitions: int32(topic.Partitions.Len()), Config: maps.Clone(topic.Config),
+		ReplicationFactor: int16(c.from.replicas(topic, target{img: img, static: c.static})), Reason: c.reason(),
+	}
+	if tiers(topic) {
+		if len(topic.Shares) > 0 { // a fork without records of its source is like any other topic, and the source may not exist
+			cmd.ForkOf, cmd.Shares = topic.ForkOf, topic.Shares
+		}
+		for p := range topic.Partitions.All() {
+			var tier metadata.Tier
+			if p.Tier != nil {
+				tier = *p.Tier
+			}
+			tier.LeaderEpoch = p.LeaderEpoch + metadata.PromotedEpochs
+			cmd.Tiers = append(cmd.Tiers, tier)
+		}
+	} else { // without its records, it is another topic
+		_, _ = rand.Read(cmd.ID[:]) // never fails
+	}
+	results := c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
+	for errors.Is(results[0].Err, kafka.ErrInvalidReplicationFactor) && int(cmd.ReplicationFactor) > max(1, topic.Partitions.At(0).ReplicationFactor()) {
+		cmd.ReplicationFactor-- // not all nodes take new replicas
+		results = c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
+	}
+	return c.result.fail("topic "+topic.Name, results[0].Err)
+}
+
+// producerIDs skips the producer IDs of the other cluster: its records contain them. A cluster that follows leaves the other one room for later ones.
+func (c *copier) producerIDs(ctx context.Context) error {
+	next := c.from.img.NextProducerID()
+	if c.store.Image().Level() >= metadata.RegionLevel {
+		if c.store.Image().NextProducerID() >= next+producerIDRoom/2 {
+			return nil
+		}
+		return c.store.SkipProducerIDs(ctx, next+producerIDRoom)
+	}
+	for c.store.Image().NextProducerID() < next {
+		if _, _, err := c.store.AllocateProducerIDs(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// producerIDRoom is the number of producer IDs that the followed cluster can allocate before this one skips more.
+const producerIDRoom kafka.ProducerID = 1 << 40

@@ -1,0 +1,97 @@
+package backup
+
+import (
+	"context"
+	"slices"
+
+	"chronik/internal/cluster/metadata"
+)
+
+// What a cluster that follows another one does with topics that it has already.
+
+// deleteTopics deletes topics that the followed cluster no longer has. Those without records in the bucket are only empty places for later records, and have other IDs.
+func (c *copier) deleteTopics(ctx context.Context) error {
+	for topic := range c.store.Image().Topics() {
+		if topic.Internal {
+			continue
+		}
+		there := c.from.img.Topic(topic.Name)
+		if there != nil && (there.ID == topic.ID || !tiers(there) && !tiers(topic)) {
+			continue
+		}
+		if err := c.result.fail("topic "+topic.Name, c.store.DeleteTopic(ctx, topic.ID)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeTopic brings a topic to the state of the followed cluster's.
+func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) error {
+	if here.ID != there.ID && tiers(there) {
+		return nil // it could not be deleted
+	}
+	if n := there.Partitions.Len(); n > here.Partitions.Len() {
+		err := c.store.CreatePartitions(ctx, metadata.CreatePartitions{Topic: there.Name, Count: int32(n), Reason: c.reason()}, false)
+		if err := c.result.fail("partitions of "+there.Name, err); err != nil {
+			return err
+		}
+		if here = c.store.Image().TopicByID(here.ID); here == nil {
+			return nil
+		}
+	}
+	if err := c.setConfig(ctx, metadata.Resource{Type: metadata.TopicResource, Name: there.Name}, there.Name, there.Config); err != nil {
+		return err
+	}
+	if here.ID != there.ID {
+		return nil
+	}
+	change := metadata.MirrorPartitions{Topic: here.ID, Reason: c.reason()}
+	for p := range there.Partitions.All() {
+		own := here.Partitions.At(p.Index)
+		if own == nil {
+			continue
+		}
+		m := metadata.MirrorPartition{Index: p.Index}
+		tier := p.Tier
+		if earlier, held := c.held[here.TopicPartition(p.Index)]; held {
+			tier = earlier
+		}
+		if tier != nil && !tier.Equal(own.Tier) {
+			m.Tier = tier
+		}
+		if own.LeaderEpoch < p.LeaderEpoch+metadata.PromotedEpochs/2 {
+			m.LeaderEpoch = p.LeaderEpoch + metadata.PromotedEpochs
+		}
+		if m.Tier != nil || m.LeaderEpoch > 0 {
+			change.Partitions = append(change.Partitions, m)
+		}
+	}
+	if len(change.Partitions) == 0 {
+		return nil
+	}
+	return c.result.fail("partitions of "+there.Name, c.store.MirrorPartitions(ctx, change))
+}
+
+// droppedTiers takes over the deletions in the bucket that the other cluster has not finished. Only the deletion of a topic begins one, so it creates a topic
+// with the same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet, or is being restored.
+func (c *copier) droppedTiers(ctx context.Context) error {
+	for d := range c.from.img.DroppedTiers() {
+		missing := func(fork *metadata.Topic) bool { return c.store.Image().TopicByID(fork.ID) == nil }
+		if c.store.Image().HasDroppedTier(d.Topic) || slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) { // then nothing would protect its records
+			continue
+		}
+		var err error
+		if c.store.Image().TopicByID(d.Topic) == nil {
+			err = c.store.CreateTopics(ctx, []metadata.CreateTopic{{Name: "deleted-" + d.Topic.Hex(), ID: d.Topic, Partitions: 1, ReplicationFactor: 1,
+				Config: map[string]string{metadata.RemoteStorageKey: "true"}, Reason: c.reason()}}, false)[0].Err
+		}
+		if err == nil {
+			err = c.store.DeleteTopic(ctx, d.Topic)
+		}
+		if err := c.result.fail("removal of the objects of the deleted topic "+d.Name, err); err != nil {
+			return err
+		}
+	}
+	return nil
+}

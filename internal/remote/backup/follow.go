@@ -1,0 +1,294 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+// Follower reads the backups of a cluster that this one follows, and brings this cluster to their state. One goroutine uses it.
+type Follower struct {
+	// Keeps reports whether a user's credentials stay those of this cluster.
+	Keeps func(user string) bool
+	// Static is the node's configuration without dynamic keys; nil for the defaults.
+	Static *config.Config
+	Clock  clock.Clock
+	// Lacks returns the key of an object that a tier needs for its records from an offset on, and that is not in the bucket; empty if there is none. It is
+	// called concurrently. nil: all objects count as present.
+	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
+	// Find compares the objects in the bucket with a backup; nil to trust the backup.
+	Find Finder
+
+	store     metadata.Store
+	chain     *chain
+	from      *source            // nil before the first Read
+	found     *Found             // beyond the backup; nil before a promotion has looked
+	reports   map[string]*Report // by key
+	damaged   []string           // what cannot be read of them
+	copied    int64              // the number of the last backup whose metadata were copied completely
+	committed map[Text]string    // what Groups last returned
+	awaited   map[kafka.TopicPartition]awaited
+}
+
+// NewFollower returns a Follower of the cluster with a directory in the bucket.
+func NewFollower(store metadata.Store, b bucket.Bucket, directory string) *Follower {
+	return &Follower{Clock: clock.System{}, store: store, chain: &chain{b, directory}, reports: map[string]*Report{}, committed: map[Text]string{}, Keeps: func(string) bool { return false }}
+}
+
+// Directory returns the directory that is followed.
+func (f *Follower) Directory() string { return f.chain.directory }
+
+// Entry describes the last backup that was read; nil if there is none.
+func (f *Follower) Entry() *Entry {
+	if f.from == nil {
+		return nil
+	}
+	return f.from.entry
+}
+
+// Saved describes the backup whose metadata Image returns. It must not be called before Read.
+func (f *Follower) Saved() *Entry { return f.from.saved }
+
+// Image returns the metadata of the last backup that was read; nil if there is none.
+func (f *Follower) Image() *metadata.Image {
+	if f.from == nil {
+		return nil
+	}
+	return f.from.img
+}
+
+// Read reads the newest backup and the newest reports of the nodes, as far as they have changed.
+func (f *Follower) Read(ctx context.Context) error {
+	newest, err := f.chain.newest(ctx, f.Entry())
+	switch {
+	case err != nil:
+		return err
+	case newest == nil:
+		return fmt.Errorf("%s has no backup of a cluster %s", f.chain.bucket.Name(), f.chain.directory)
+	}
+	if f.from != nil && newest.Number < f.from.entry.Number { // a copy of the bucket that is behind
+		newest = f.from.entry
+	}
+	from := f.from
+	if from == nil || from.entry.Number != newest.Number {
+		// The metadata of a cluster that is being restored are not complete.
+		if from, err = f.chain.backup(ctx, cmp.Or(newest.Restoring, newest.Number)); err != nil {
+			return err
+		}
+		from.entry = newest
+		if from.retention == nil && f.from != nil { // a node of an older release has become the controller
+			from.retention = f.from.retention
+		}
+	}
+	all, err := f.readReports(ctx)
+	if err != nil {
+		return err
+	}
+	next := *from
+	next.report(all)
+	if err := f.find(ctx, &next); err != nil {
+		return err
+	}
+	next.extend(f.found)
+	f.from = &next
+	return nil
+}
+
+// readReports returns the newest report of each node.
+func (f *Follower) readReports(ctx context.Context) ([]*Report, error) {
+	keys, err := newestReports(ctx, f.chain.bucket, f.chain.directory)
+	if err != nil {
+		return nil, err
+	}
+	known := map[string]*Report{}
+	var damaged []string
+	for _, key := range keys {
+		r := f.reports[key]
+		if r == nil {
+			r, err = readReport(ctx, f.chain.bucket, key)
+			if errors.Is(err, bucket.ErrNotFound) { // replaced meanwhile: the next Read finds the newer one
+				continue
+			}
+			if errors.Is(err, errDamaged) { // the others still count, also for a promotion
+				damaged = append(damaged, err.Error())
+				continue
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		known[key] = r
+	}
+	slices.Sort(damaged)
+	f.reports, f.damaged = known, damaged
+	return sortedReports(slices.Collect(maps.Values(known))), nil
+}
+
+// Copy brings this cluster's metadata to those of the last backup that was read. It returns what could not be copied. It does nothing if they were copied before.
+func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
+	if f.from == nil || f.copied == f.from.entry.Number || f.from.entry.Cluster == f.store.Image().ClusterID() && f.from.entry.Restoring == 0 {
+		return nil, nil
+	}
+	c := &copier{store: &followingStore{f.store, f.chain.directory}, from: f.from, result: &Result{}, follows: !f.store.Image().Restores(), keeps: f.Keeps, static: f.Static}
+	if err := f.holdBack(ctx, c); err != nil {
+		return nil, err
+	}
+	for _, step := range []func(context.Context) error{c.config, c.access, c.topics, c.droppedTiers, c.producerIDs} {
+		if err := step(ctx); err != nil {
+			return c.result.Failed, err
+		}
+	}
+	if len(c.result.Failed) == 0 && !f.Awaits() {
+		f.copied = f.from.entry.Number
+	}
+	return c.result.Failed, nil
+}
+
+// Log returns what the followed cluster last reported of a partition, and when, in milliseconds since 1970. ok is false if it did not.
+func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) {
+	if f.from == nil {
+		return l, 0, false
+	}
+	at := place{id.Topic.Hex(), id.Partition}
+	l, ok = f.from.known.logs[at]
+	return l, f.from.times[at], ok && l.End > l.Start
+}
+
+// Groups returns the groups whose offsets have changed since the last call, as far as they are of topics that this cluster has from the other one. end returns the end of the records
+// here: offsets above it are lowered to it, and their time by a millisecond, so that they count as older than the same offset later. Forget repeats a group.
+func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) []Group {
+	if f.from == nil {
+		return nil
+	}
+	img := f.store.Image()
+	var changed []Group
+	for _, id := range slices.Sorted(maps.Keys(f.from.known.offsets)) {
+		g := Group{ID: id}
+		for at, o := range f.from.known.offsets[id] {
+			topic := img.Topic(at.topic)
+			if topic == nil || f.from.img.TopicByID(topic.ID) == nil {
+				continue
+			}
+			last, ok := end(topic.TopicPartition(at.partition))
+			if !ok {
+				continue
+			}
+			if o.Offset > last {
+				o.Offset, o.Committed = last, o.Committed-1
+			}
+			g.Offsets = append(g.Offsets, o)
+		}
+		if len(g.Offsets) == 0 {
+			continue
+		}
+		sortOffsets(g.Offsets)
+		if state := fmt.Sprint(g.Offsets); f.committed[id] != state {
+			f.committed[id] = state
+			changed = append(changed, g)
+		}
+	}
+	return changed
+}
+
+// Damaged returns which reports of nodes are damaged. The offsets of their groups are not known.
+func (f *Follower) Damaged() []string { return f.damaged }
+
+// Repeat makes Groups return all groups again.
+func (f *Follower) Repeat() { clear(f.committed) }
+
+// Forget makes Groups return a group again.
+func (f *Follower) Forget(group Text) { delete(f.committed, group) }
+
+func sortOffsets(offsets []Offset) {
+	slices.SortFunc(offsets, func(a, b Offset) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+}
+
+// TakeOver makes this cluster the owner of the directory. Until Finish, another cluster would be restored from the last backup of the other one. It fails if a newer backup exists
+// than the last one that was read.
+func (f *Follower) TakeOver(ctx context.Context, now int64) error {
+	last, img := f.from.entry, f.store.Image()
+	next := Entry{Number: last.Number + 1, Cluster: img.ClusterID(), Owners: append(slices.Clone(last.Owners), img.ClusterID()), Written: now,
+		Restoring: cmp.Or(last.Restoring, last.Number)}
+	return f.add(ctx, next)
+}
+
+// Outcome is what a promotion has reached.
+type Outcome struct {
+	Logs     map[kafka.TopicPartition]Log      // of this cluster
+	Packs    map[kafka.TopicPartition][]Packed // of the replaced one
+	Aborted  []string                          // see Result
+	Failed   []string
+	Finished int64 // milliseconds since 1970
+}
+
+// Finish saves the result of the promotion or restore, and the metadata of this cluster, which owns
+// the directory.
+func (f *Follower) Finish(ctx context.Context, done Outcome) error {
+	last := f.from.entry
+	if last.Restoring == 0 {
+		return nil // an earlier attempt succeeded
+	}
+	from := *f.from
+	from.packs = done.Packs
+	r := from.result(f.chain.directory, target{img: f.store.Image(), static: f.Static, logs: done.Logs})
+	if err := (&copier{store: f.store, from: f.from, result: r}).superUsers(ctx); err != nil {
+		return err
+	}
+	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed, f.damaged), done.Finished
+	r.Aborted = slices.Compact(slices.Sorted(slices.Values(done.Aborted)))
+	if err := writeResult(ctx, f.chain, f.store.Image().ClusterID(), r); err != nil {
+		return err
+	}
+	return f.add(ctx, Entry{Number: last.Number + 1, Cluster: last.Cluster, Owners: last.Owners, Written: done.Finished})
+}
+
+func (f *Follower) add(ctx context.Context, e Entry) error {
+	written, err := f.chain.add(ctx, e, f.store.Image())
+	if err == nil && (written.Cluster != e.Cluster || written.Written != e.Written) {
+		err = fmt.Errorf("backup %d was written by cluster %s meanwhile", e.Number, written.Cluster)
+	}
+	return err
+}
+
+// Ownership says which cluster uses a directory in the bucket.
+type Ownership struct {
+	Owner string // the ID of the cluster that owns it
+	// Source is the cluster that has written the records: the owner, or the one that it is about to replace.
+	Source string
+	// Transactions is the ID of the source's topic with the states of transactions; zero if packs do not have them.
+	Transactions kafka.TopicID
+	// Saved is the time of the source's last backup, in milliseconds since 1970.
+	Saved int64
+}
+
+// ReadOwnership reads from the bucket which cluster uses a directory.
+func ReadOwnership(ctx context.Context, b bucket.Bucket, directory string) (o Ownership, err error) {
+	c := &chain{b, directory}
+	newest, err := c.newest(ctx, nil)
+	if err == nil && newest == nil {
+		err = fmt.Errorf("%s has no backup of a cluster %s", b.Name(), directory)
+	}
+	if err != nil {
+		return o, err
+	}
+	from := newest
+	if newest.Restoring != 0 {
+		if from, err = c.entry(ctx, newest.Restoring); err != nil {
+			return o, err
+		}
+	}
+	o.Owner, o.Source, o.Saved = newest.Owner(), from.Owner(), from.Written
+	o.Transactions = ParseTopicID(from.Transactions)
+	return o, nil
+}

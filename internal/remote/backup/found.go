@@ -1,0 +1,257 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/bucket"
+)
+
+// Found is how the objects in the bucket differ from what a backup names. Uploads are committed
+// in the metadata, so the last backup of a lost cluster lacks its last uploads.
+type Found struct {
+	Version int         `json:"version"`
+	Tiers   []FoundTier `json:"tiers"`   // that continue those of the backup; newer topics first
+	Skipped []Objects   `json:"skipped"` // beyond the backup, but not in Tiers
+	Missing []Objects   `json:"missing"` // that the backup names and the bucket does not have
+}
+
+// FoundTier is the tier of a partition with the objects that follow those of a backup.
+type FoundTier struct {
+	Topic       string            `json:"topic"` // its ID, hexadecimal
+	Name        string            `json:"name"`  // empty if it is not known
+	Partition   int32             `json:"partition"`
+	From        kafka.Offset      `json:"from"` // the first offset that the backup lacks
+	Start       kafka.Offset      `json:"start"`
+	End         kafka.Offset      `json:"end"`
+	Manifest    string            `json:"manifest"` // hexadecimal
+	Objects     int32             `json:"objects"`
+	Bytes       int64             `json:"bytes"`
+	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"` // of the last object
+}
+
+// Objects are those of a partition with the offsets From up to To.
+type Objects struct {
+	Topic     string       `json:"topic"` // its ID, hexadecimal
+	Name      string       `json:"name"`  // empty if it is not known
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"`
+	To        kafka.Offset `json:"to"`
+	Reason    string       `json:"reason,omitempty"` // why they are skipped
+	// Stale objects were never part of the log: their writer had lost the leadership before.
+	Stale bool `json:"stale,omitempty"`
+}
+
+// Search asks what a directory has beyond a backup.
+type Search struct {
+	Directory string
+	Image     *metadata.Image // of the backup
+	Saved     int64           // when it was written, in milliseconds since 1970
+	// Write lets the manifests of the found tiers be written. Without it, they do not exist.
+	Write bool
+}
+
+// Finder answers a Search.
+type Finder func(context.Context, Search) (*Found, error)
+
+// search returns what the bucket has beyond the source. Without take, all of it is skipped.
+func (s *source) search(ctx context.Context, find Finder, directory string, take, write bool) (*Found, error) {
+	if find == nil {
+		return &Found{Version: version}, nil
+	}
+	found, err := find(ctx, Search{Directory: directory, Image: s.img, Saved: s.saved.Written, Write: take && write})
+	if err != nil {
+		return nil, fmt.Errorf("look for uploads after backup %d: %w", s.saved.Number, err)
+	}
+	found.Version = version
+	for i := range found.Tiers {
+		t := &found.Tiers[i]
+		t.Name = cmp.Or(t.Name, s.known.names[t.Topic])
+		if !take {
+			found.Skipped = append(found.Skipped, Objects{Topic: t.Topic, Name: t.Name, Partition: t.Partition, From: t.From, To: t.End,
+				Reason: fmt.Sprintf("they are newer than the backup, and only a cluster at level %d takes such objects", SaveLevel)})
+		}
+	}
+	if !take {
+		found.Tiers = nil
+	}
+	return found, nil
+}
+
+func foundKey(directory, cluster string) string {
+	return directory + "/restores/" + cluster + ".found.json"
+}
+
+// FinalPacksKey returns the key of the list of the packs with which a cluster replaces another one.
+func FinalPacksKey(directory, cluster string) string {
+	return directory + "/restores/" + cluster + ".packs.json"
+}
+
+// find sets what a promotion takes beyond the backup. That is decided once, after this cluster has
+// become the owner and before logs are completed: the other cluster may upload more until it
+// notices, and a tier must not grow over the markers that end its transactions here.
+func (f *Follower) find(ctx context.Context, from *source) error {
+	img, b := f.store.Image(), f.chain.bucket
+	if f.found != nil || img.Promotes() == "" {
+		return nil
+	}
+	key := foundKey(f.chain.directory, img.ClusterID())
+	content, err := bucket.ReadAll(ctx, b, key, resultBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) {
+		if from.entry.Cluster != img.ClusterID() || from.entry.Restoring == 0 {
+			return nil
+		}
+		content, err = f.decide(ctx, from, key)
+	}
+	if err != nil {
+		return err
+	}
+	found := &Found{}
+	if err = json.Unmarshal(content, found); err == nil && found.Version != version {
+		err = fmt.Errorf("format version %d is not supported; this release reads version %d", found.Version, version)
+	}
+	if err != nil {
+		return fmt.Errorf("%s/%s: %w", b.Name(), key, err)
+	}
+	f.found = found
+	return nil
+}
+
+// decide searches, and writes the object that find reads.
+func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte, error) {
+	img, b := f.store.Image(), f.chain.bucket
+	_, err := b.Stat(ctx, FinalPacksKey(f.chain.directory, img.ClusterID())) // an older release may have begun
+	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
+		return nil, err
+	}
+	found, err := from.search(ctx, f.Find, f.chain.directory, err != nil && img.Level() >= SaveLevel, true)
+	if err != nil {
+		return nil, err
+	}
+	content, err := json.Marshal(found)
+	if err != nil {
+		return nil, err
+	}
+	return content, b.Create(ctx, key, bytes.NewReader(content), int64(len(content)))
+}
+
+// extend adds what was found to the image, as if the backup had been written later.
+func (s *source) extend(found *Found) {
+	if found == nil || s.found != nil {
+		return
+	}
+	s.found = found
+	for _, t := range found.Tiers {
+		id := ParseTopicID(t.Topic)
+		if s.img.TopicByID(id) == nil {
+			s.addTopic(id, t)
+		}
+		topic := s.img.TopicByID(id)
+		if topic == nil {
+			continue
+		}
+		if !topic.Tiered() {
+			s.enableTier(topic)
+		}
+		s.addPartitions(topic, t.Partition+1)
+		tier := metadata.Tier{Start: t.Start, End: t.End, Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: t.LeaderEpoch}
+		tier.Manifest = ParseTopicID(t.Manifest)
+		if old := s.img.Partition(topic.TopicPartition(t.Partition)).Tier; old != nil {
+			if old.End >= t.End { // a later backup has arrived
+				continue
+			}
+			tier.Generation = old.Generation
+		}
+		s.apply(&pb.Record{Kind: &pb.Record_TierChanged{TierChanged: &pb.TierChanged{TopicId: id[:], Index: t.Partition, Tier: metadata.TierMessage(&tier)}}})
+		s.apply(&pb.Record{Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{TopicId: id[:], Index: t.Partition, LeaderEpoch: int32(t.LeaderEpoch)}}})
+	}
+}
+
+// continued returns the partitions with found objects, if none is missing before these.
+func (s *source) continued() map[kafka.TopicPartition]bool {
+	all := map[kafka.TopicPartition]bool{}
+	if s.found == nil {
+		return all
+	}
+	for _, t := range s.found.Tiers {
+		all[kafka.TopicPartition{Topic: ParseTopicID(t.Topic), Partition: t.Partition}] = true
+	}
+	for _, o := range s.found.Missing {
+		delete(all, kafka.TopicPartition{Topic: ParseTopicID(o.Topic), Partition: o.Partition})
+	}
+	return all
+}
+
+func (s *source) apply(r *pb.Record) {
+	s.img, _ = s.img.Apply(s.img.Offset(), &pb.Entry{Records: []*pb.Record{r}})
+}
+
+// keepAll is the configuration of a topic whose own is not known.
+func keepAll() []*pb.ConfigEntry {
+	return []*pb.ConfigEntry{{Key: "cleanup.policy", Value: "delete"}, {Key: metadata.RemoteStorageKey, Value: "true"},
+		{Key: "retention.bytes", Value: "-1"}, {Key: "retention.ms", Value: "-1"}}
+}
+
+// topicNameMax is the length of the longest name of a topic.
+const topicNameMax = 249
+
+// addTopic adds a topic that is newer than the backup. It gets another name if its own is taken.
+func (s *source) addTopic(id kafka.TopicID, t FoundTier) {
+	name, as := t.Name, ""
+	if name == "" || s.img.Topic(name) != nil || s.img.Collision(name) != "" {
+		suffix := "-" + t.Topic
+		name = cmp.Or(name[:min(len(name), topicNameMax-len(suffix))], "restored") + suffix
+		as = " as " + name
+	}
+	partitions := t.Partition + 1
+	for at := range s.known.logs {
+		if at.topic == t.Topic {
+			partitions = max(partitions, at.partition+1)
+		}
+	}
+	created := &pb.TopicCreated{Name: name, Id: id[:], Config: keepAll()}
+	for range partitions {
+		created.Partitions = append(created.Partitions, &pb.Partition{})
+	}
+	s.apply(&pb.Record{Kind: &pb.Record_TopicCreated{TopicCreated: created}})
+	s.notes = append(s.notes, fmt.Sprintf("topic %s is newer than the backup: it is restored%s from its objects, with the partitions that are known to have records "+
+		"and without limits of retention; check its partitions and configuration", nameOr(t.Name, t.Topic), as))
+}
+
+func (s *source) enableTier(topic *metadata.Topic) {
+	s.apply(&pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{ResourceType: int32(metadata.TopicResource), ResourceName: topic.Name, Set: keepAll()}}})
+	s.notes = append(s.notes, fmt.Sprintf("topic %s got remote storage after the backup: it is restored without limits of retention; check its configuration", topic.Name))
+}
+
+// addPartitions lets a topic have at least count partitions.
+func (s *source) addPartitions(topic *metadata.Topic, count int32) {
+	have := int32(topic.Partitions.Len())
+	for index := have; index < count; index++ {
+		s.apply(&pb.Record{Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{TopicId: topic.ID[:], Index: index, Whole: &pb.Partition{}}}})
+	}
+	said := func(note string) bool { return strings.HasPrefix(note, "topic "+topic.Name+" ") }
+	if have < count && !slices.ContainsFunc(s.notes, said) {
+		s.notes = append(s.notes, fmt.Sprintf("topic %s got partitions after the backup: those after the last one with objects are missing; check their number", topic.Name))
+	}
+}
+
+// ParseTopicID decodes an ID as the objects of this package have it; zero if it is none.
+func ParseTopicID(digits string) (id kafka.TopicID) {
+	if b, err := hex.DecodeString(digits); err == nil && len(b) == len(id) {
+		id = kafka.TopicID(b)
+	}
+	return id
+}
+
+// nameOr returns the name of a topic for a report, or its ID if that is all that is known.
+func nameOr(name, id string) string { return cmp.Or(name, "(ID "+id+")") }

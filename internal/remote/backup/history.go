@@ -1,0 +1,309 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+var (
+	// ErrSuperseded means that a copy of this cluster's disks, or their original, has written to the
+	// directory in the bucket since the copy was made.
+	ErrSuperseded = errors.New("the bucket has a newer history of this cluster: these nodes run on a copy or on data that were rolled back, or a copy of them has used the bucket")
+	// ErrIncomplete means that the bucket lacks what this cluster has written.
+	ErrIncomplete = errors.New("the bucket is not the one that this cluster has used, or an incomplete copy of it")
+
+	errContested    = errors.New("a copy of this cluster has started with the same bucket; the controller takes the directory back")
+	errClaimDamaged = errors.New("the newest claim on the bucket is damaged")
+)
+
+const (
+	supersededAdvice = "This cluster neither writes nor deletes there, and refuses records for tiered topics. " +
+		"To continue the newer history, use its nodes, or run `chronik restore` on empty ones. " +
+		"To keep this one instead, as after a trial with a copy, stop the nodes of the other and run `chronik tier claim`. " +
+		"To keep both, set bucket to a copy of the bucket and run `chronik tier claim`"
+	replacedAdvice = "This cluster neither writes nor deletes there: connect its clients to that one. " +
+		"To give that one up with the records that only it has, stop its nodes and run `chronik tier claim` here"
+	incompleteAdvice = "This cluster neither writes nor deletes there. Correct the key bucket, or complete the copy. " +
+		"If the objects are lost, run `chronik tier claim`"
+)
+
+// history is what a node has found out about the writers of its directory that have the ID of its
+// cluster.
+type history struct {
+	directory string
+	err       error // why this cluster must not use the directory
+
+	claim    *claim          // the newest; nil if there is none
+	claimed  metadata.Offset // of its record; 0 if it is not of this history
+	backup   *Entry          // the newest; nil if there is none
+	foreign  string          // why it is not of this history; empty if it is
+	certain  bool            // it is of this history, whatever was found before
+	complete bool            // the bucket was seen to have the last uploads
+	emptied  bool            // it had backups, and has none any more
+
+	// Whether this process has seen a claim that was made after its start, since when, and whether a
+	// settled one.
+	owned   bool
+	ownedAt time.Time
+	settled bool
+}
+
+// saved returns the offset of the metadata in the newest backup; 0 unless it is of this history.
+func (h *history) saved() metadata.Offset {
+	if h.backup == nil || h.foreign != "" || h.err != nil {
+		return 0
+	}
+	return h.backup.Offset
+}
+
+func (s *Service) history() history {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.history
+}
+
+// look reads the newest backup and the newest claim, unless a look has begun less than maxAge before
+// the call, and returns the backup. Fenced has the conclusion.
+func (s *Service) look(ctx context.Context, c *chain, maxAge time.Duration) (*Entry, error) {
+	since := s.o.Clock.Now().Add(-maxAge)
+	if !s.takeLook(ctx) {
+		return nil, ctx.Err()
+	}
+	defer func() { <-s.looking }()
+	began := s.o.Clock.Now()
+	s.mu.Lock()
+	h, looked := s.mu.history, s.mu.looked
+	s.mu.Unlock()
+	if h.directory != c.directory {
+		h = history{directory: c.directory}
+	} else if looked.After(since) && !looked.After(began) {
+		return s.known(c.directory), nil
+	}
+	last, err := c.newest(ctx, s.known(c.directory))
+	if err != nil {
+		return nil, err
+	}
+	before := h.err
+	if last != nil && (last.Owner() != s.o.Store.Image().ClusterID() || last.Restoring != 0) {
+		h = history{directory: c.directory}
+	} else if err := s.judge(ctx, c, &h, last); err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	s.mu.history, s.mu.looked = h, began
+	s.learnLocked(c.directory, last)
+	s.mu.Unlock()
+	s.announce(before, &h)
+	return last, nil
+}
+
+// takeLook waits for a look in progress, which would overwrite a change of the history. It returns
+// false if ctx ends first.
+func (s *Service) takeLook(ctx context.Context) bool {
+	select {
+	case s.looking <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// added notes the backup that has the number which this node has tried to write; own says that it
+// has this node's image. It returns ErrFenced if another cluster owns the directory.
+func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool) error {
+	if !s.takeLook(ctx) {
+		return ctx.Err()
+	}
+	s.mu.Lock()
+	s.learnLocked(c.directory, written)
+	h, lost := &s.mu.history, s.ownedLocked()
+	if own && lost == nil && written.Restoring == 0 {
+		h.backup, h.foreign, h.certain = written, "", true
+	}
+	judged := own && h.err == nil
+	s.mu.Unlock()
+	<-s.looking
+	if judged || lost != nil {
+		return lost
+	}
+	_, err := s.look(ctx, c, 0)
+	return err
+}
+
+// announce tells those who depend on a new conclusion.
+func (s *Service) announce(before error, h *history) {
+	if errors.Is(h.err, errContested) || h.owned && !h.settled {
+		signal(s.renew)
+	}
+	if needsOperator(h.err) && !needsOperator(before) {
+		s.o.Logger.Error("this cluster is fenced from the bucket", "error", h.err)
+	}
+	if s.o.Changed != nil {
+		s.o.Changed()
+	}
+}
+
+func needsOperator(err error) bool {
+	return errors.Is(err, ErrSuperseded) || errors.Is(err, ErrIncomplete) || errors.Is(err, errClaimDamaged)
+}
+
+// judge brings h up to date. last is the newest backup, which has the ID of this cluster, or nil.
+func (s *Service) judge(ctx context.Context, c *chain, h *history, last *Entry) error {
+	newest, err := c.claims(s.o.Store.Image().ClusterID()).newest(ctx, h.claim)
+	if err != nil {
+		return err
+	}
+	if h.claim != nil && (newest == nil || newest.Number < h.claim.Number) || h.backup != nil && (last == nil || last.Number < h.backup.Number) {
+		h.complete = false // a mount has vanished, or the bucket was rolled back
+	}
+	h.emptied = last == nil && (h.emptied || h.backup != nil)
+	if err := s.judgeClaim(ctx, h, newest); err != nil {
+		return err
+	}
+	if h.err != nil {
+		h.backup = nil
+		return nil
+	}
+	if err := s.judgeBackup(ctx, c, h, last); err != nil || h.err != nil || h.complete {
+		return err
+	}
+	missing, err := s.missing(ctx, c, h)
+	if h.complete = err == nil && missing == ""; err == nil && missing != "" {
+		h.err = fmt.Errorf("%w: %s %s. %s", ErrIncomplete, s.o.Bucket.Name(), missing, incompleteAdvice)
+	}
+	return err
+}
+
+func (s *Service) judgeClaim(ctx context.Context, h *history, newest *claim) error {
+	h.claim, h.claimed, h.err = newest, 0, nil
+	if newest == nil {
+		return nil
+	}
+	where := fmt.Sprintf("claim %d in %s/%s", newest.Number, s.o.Bucket.Name(), h.directory)
+	if newest.damaged != nil {
+		h.err = fmt.Errorf("%w: %s: %w. If no copy of this cluster uses the bucket, run `chronik tier claim`", errClaimDamaged, where, newest.damaged)
+		return nil
+	}
+	if err := s.awaitRecord(ctx, newest.ID); err != nil {
+		return err
+	}
+	img := s.o.Store.Image()
+	record, ours := recordOf(img, newest.ID)
+	switch {
+	case ours:
+		h.claimed = record.Offset
+		if self := img.Broker(s.o.NodeID); self != nil && record.Offset > metadata.Offset(self.Epoch) {
+			if !h.owned {
+				h.owned, h.ownedAt = true, s.o.Clock.Now()
+			}
+			h.settled = h.settled || newest.Settled
+		}
+	case len(img.Claims()) > 0 && !slices.ContainsFunc(img.Claims(), func(c metadata.Claim) bool { return c.Number <= newest.Number }):
+		h.err = fmt.Errorf("%w: it ends with %s, and the cluster has made later ones. %s", ErrIncomplete, where, incompleteAdvice)
+	case h.owned && !newest.Settled:
+		h.err = errContested
+	default:
+		h.err = fmt.Errorf("%w: node %d of that history wrote %s at %s. %s", ErrSuperseded, newest.Node, where, timeOf(newest.Written), supersededAdvice)
+	}
+	return nil
+}
+
+// awaitRecord returns once this node has the record of a claim, or all that is committed.
+func (s *Service) awaitRecord(ctx context.Context, id string) error {
+	if _, ok := recordOf(s.o.Store.Image(), id); ok {
+		return nil
+	}
+	return s.catchUp(ctx)
+}
+
+// catchUpMax limits the wait for a quorum before another history is assumed.
+const catchUpMax = 5 * time.Second
+
+func (s *Service) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpMax)
+	defer cancel()
+	if err := s.o.Store.Barrier(ctx); err != nil {
+		return fmt.Errorf("compare the bucket with the metadata: %w", err)
+	}
+	return nil
+}
+
+// judgeBackup is called if there is no claim, or the newest one is of this history.
+func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *Entry) (err error) {
+	if last == nil {
+		h.backup, h.foreign = nil, ""
+		return nil
+	}
+	if h.backup == nil || h.backup.Number != last.Number || h.backup.Sum != last.Sum {
+		if h.foreign, h.certain, err = s.foreign(ctx, c, last); err != nil {
+			return err
+		}
+	}
+	h.backup = last
+	why := h.foreign
+	if why == "" && s.differed && !h.certain {
+		why = "it differed at an earlier start"
+	}
+	// A claim replaces the backups before it, and those of histories whose claims it has replaced.
+	replaced := h.claim != nil && (last.Number <= h.claim.Backup || last.Claim != "")
+	differs := why != "" && !replaced
+	if differs {
+		h.err = fmt.Errorf("%w: backup %d in %s/%s, of %s, is not of this one: %s. %s", ErrSuperseded, last.Number, s.o.Bucket.Name(), h.directory, timeOf(last.Written), why, supersededAdvice)
+	}
+	if differs == s.differed || s.o.SetDiffered == nil {
+		return nil
+	}
+	if err := s.o.SetDiffered(differs); err != nil { // the next look repeats it
+		s.o.Logger.Warn("cannot note on the disk whether the bucket has another history", "error", err)
+		return nil
+	}
+	s.differed = differs
+	return nil
+}
+
+// foreign returns why a backup is not of this history; empty if nothing shows that. certain means
+// that it has a claim of this history, or the registration of this process.
+func (s *Service) foreign(ctx context.Context, c *chain, e *Entry) (why string, certain bool, err error) {
+	if e.Claim != "" {
+		if err := s.awaitRecord(ctx, e.Claim); err != nil {
+			return "", false, err
+		}
+		if _, ok := recordOf(s.o.Store.Image(), e.Claim); ok {
+			return "", true, nil
+		}
+		return "the metadata lack its claim", false, nil
+	}
+	saved, err := c.image(ctx, e)
+	if err != nil {
+		return "", false, err
+	}
+	if divergence(e, saved, s.o.Store.Image()) != "" {
+		if err := s.catchUp(ctx); err != nil {
+			return "", false, err
+		}
+	}
+	img := s.o.Store.Image()
+	if why = divergence(e, saved, img); why != "" || saved == nil {
+		return why, false, nil
+	}
+	was, is := saved.Broker(s.o.NodeID), img.Broker(s.o.NodeID)
+	return "", was != nil && is != nil && was.Incarnation == is.Incarnation, nil
+}
+
+// image returns the metadata of a backup; nil if they are damaged. That must not prevent the next
+// backup.
+func (c *chain) image(ctx context.Context, e *Entry) (*metadata.Image, error) {
+	_, img, err := c.read(ctx, e.Number)
+	if unread := (*bucket.Error)(nil); errors.As(err, &unread) {
+		return nil, err
+	}
+	return img, nil
+}
+
+func timeOf(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }

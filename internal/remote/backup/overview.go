@@ -1,0 +1,143 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"chronik/internal/remote/bucket"
+)
+
+// resultBytesMax limits the description of a restore.
+const resultBytesMax = 256 << 20
+
+// Overview lists the clusters in the bucket.
+type Overview struct {
+	Bucket    string
+	Directory string   // of this cluster
+	Fenced    error    // why this cluster must not use it; nil if it may
+	Clusters  []*Saved // by directory
+}
+
+// Saved is a directory in the bucket with backups.
+type Saved struct {
+	Directory string
+	Entry     *Entry // the newest backup
+	Source    *Entry // the one that a restore uses: an earlier one while a restore is in progress
+	Objects   bool   // of topics exist, which may be newer than the backup
+	// Restored is the result of this cluster's restore from the directory; nil if it has not finished, or there was none.
+	Restored *Result
+	Unsaved  bool // this cluster has not saved what it took over yet
+}
+
+// Overview reads which clusters have backups in the bucket.
+func (s *Service) Overview(ctx context.Context) (*Overview, error) {
+	img := s.o.Store.Image()
+	o := &Overview{Bucket: s.o.Bucket.Name(), Directory: img.BucketDirectory(), Fenced: s.Fenced()}
+	for directory, err := range directories(ctx, s.o.Bucket) {
+		if err != nil {
+			return nil, err
+		}
+		saved, err := s.describe(ctx, directory, img.ClusterID())
+		if err != nil {
+			return nil, err
+		}
+		if saved != nil {
+			o.Clusters = append(o.Clusters, saved)
+		}
+	}
+	return o, nil
+}
+
+// Plan returns what a restore from the directory would do.
+func (s *Service) Plan(ctx context.Context, directory string) (*Result, error) {
+	c := &chain{s.o.Bucket, directory}
+	entry, err := c.newest(ctx, nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case entry == nil:
+		return nil, fmt.Errorf("%s has no backup of a cluster %s", s.o.Bucket.Name(), directory)
+	case entry.Restoring != 0:
+		entry.Number = entry.Restoring
+	}
+	from, err := s.inspect(ctx, c, entry.Number)
+	if err != nil {
+		return nil, err
+	}
+	img := s.o.Store.Image()
+	r := from.result(directory, target{img: img, static: s.o.Static})
+	for topic := range from.topics() {
+		if img.Follows() == "" || img.Restores() { // a cluster that follows replaces such topics
+			r.Failed = append(r.Failed, nameTaken(img, topic)...)
+		}
+	}
+	return r, nil
+}
+
+// describe returns what a directory has; nil if it has no backup.
+func (s *Service) describe(ctx context.Context, directory, cluster string) (*Saved, error) {
+	c := &chain{s.o.Bucket, directory}
+	entry, err := c.newest(ctx, nil)
+	if entry == nil || err != nil {
+		return nil, err
+	}
+	saved := &Saved{Directory: directory, Entry: entry, Source: entry}
+	if entry.Restoring != 0 {
+		if saved.Source, err = c.entry(ctx, entry.Restoring); err != nil {
+			return nil, err
+		}
+	}
+	for _, err := range s.o.Bucket.List(ctx, directory+"/topics/", "") {
+		if err != nil {
+			return nil, err
+		}
+		saved.Objects = true
+		break
+	}
+	saved.Restored, saved.Unsaved, err = Takeover(ctx, s.o.Bucket, directory, cluster)
+	return saved, err
+}
+
+// directories yields the top-level directories of the bucket. It lists one object of each.
+func directories(ctx context.Context, b bucket.Bucket) func(yield func(string, error) bool) {
+	return func(yield func(string, error) bool) {
+		for after := ""; ; {
+			directory := ""
+			for o, err := range b.List(ctx, "", after) {
+				if err != nil {
+					yield("", err)
+					return
+				}
+				if first, _, below := strings.Cut(o.Key, "/"); below {
+					directory = first
+					break
+				}
+			}
+			if directory == "" || !yield(directory, nil) {
+				return
+			}
+			after = directory + "0" // follows every key that begins with directory and a slash
+		}
+	}
+}
+
+func readResult(ctx context.Context, b bucket.Bucket, key string) (*Result, error) {
+	content, err := bucket.ReadAll(ctx, b, key, resultBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return nil, nil
+	}
+	r := &Result{}
+	if err == nil {
+		err = json.Unmarshal(content, r)
+	}
+	if err == nil && r.Version != version {
+		err = fmt.Errorf("format version %d is not supported; this release reads version %d", r.Version, version)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("result %s/%s: %w", b.Name(), key, err)
+	}
+	return r, nil
+}

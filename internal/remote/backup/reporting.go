@@ -1,0 +1,156 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/bucket"
+)
+
+// Local is what only one node knows.
+type Local struct {
+	Logs   []Log   // of the partitions that it leads
+	Groups []Group // that it coordinates
+	// Loaded reports whether Groups would have a group if it existed.
+	Loaded func(group string) bool
+	// Elsewhere reports whether another node coordinates a group.
+	Elsewhere func(group string) bool
+}
+
+// reported is what a node remembers of its last report.
+type reported struct {
+	at        time.Time
+	took      time.Duration
+	directory string // of groups; empty before the last report was read or written
+	groups    []Group
+	sum       [sha256.Size]byte // of groups
+	logs      []Log
+	former    map[place]time.Time // since when other nodes lead some of logs
+	left      map[Text]time.Time  // since when other nodes coordinate some of groups
+	key       string              // empty if others of this node may exist
+	postponed bool                // the node could not say what it has
+}
+
+// handOverMin is the least time for which a node still reports a group that another one coordinates.
+const handOverMin = 5 * time.Minute
+
+// report writes the report of this node, once in backup.interval.ms, when the offsets of groups have changed, or when
+// more logs have records. It takes at most a tenth of the time.
+func (s *Service) report(ctx context.Context, directory string) error {
+	began, last := s.o.Clock.Now(), &s.reported
+	passed := began.Sub(last.at)
+	if passed < 10*last.took {
+		return nil
+	}
+	local, ok := s.o.Report(ctx)
+	if last.postponed = !ok; !ok { // the last report is all that a restore has if the rest of the cluster is lost
+		return nil
+	}
+	if err := s.recall(ctx, directory); err != nil {
+		return err
+	}
+	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: s.withFormer(local.Logs, began)}
+	r.Groups = slices.Concat(local.Groups, s.unreported(&local, began))
+	slices.SortFunc(r.Groups, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
+	groups, err := json.Marshal(r.Groups)
+	if err != nil {
+		return err
+	}
+	sum := sha256.Sum256(groups)
+	if passed < s.o.Config.Load().BackupInterval && sum == last.sum && len(r.Logs) <= len(last.logs) {
+		return nil
+	}
+	earlier := last.key
+	last.key = ""
+	key, err := writeReport(ctx, s.o.Bucket, directory, r, earlier)
+	if err != nil {
+		return err
+	}
+	last.at, last.took, last.groups, last.sum, last.key = began, s.o.Clock.Now().Sub(began), r.Groups, sum, key
+	last.logs = r.Logs
+	return nil
+}
+
+// recall reads the groups and logs of the report that this node wrote before it started.
+func (s *Service) recall(ctx context.Context, directory string) error {
+	if s.reported.directory == directory {
+		return nil
+	}
+	var newest string
+	for o, err := range s.o.Bucket.List(ctx, nodePrefix(directory, s.o.NodeID), "") {
+		if err != nil {
+			return err
+		}
+		if isReport(o.Key) {
+			newest = o.Key
+		}
+	}
+	var own Report
+	if newest != "" {
+		r, err := readReport(ctx, s.o.Bucket, newest)
+		switch {
+		case errors.Is(err, errDamaged), errors.Is(err, bucket.ErrNotFound):
+		case err != nil:
+			return err
+		case r.Cluster == s.o.Store.Image().ClusterID(): // not one that this cluster has replaced
+			own = *r
+		}
+	}
+	s.reported = reported{directory: directory, groups: own.Groups, logs: own.Logs}
+	return nil
+}
+
+// unreported returns the groups of the last report that no newer one may have: this node still loads them, they have no coordinator, or their new
+// coordinator may not have written its report yet.
+func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
+	handOver := max(handOverMin, 3*s.o.Config.Load().BackupInterval)
+	left := map[Text]time.Time{}
+	for _, g := range s.reported.groups {
+		if local.Loaded(string(g.ID)) {
+			continue
+		}
+		if local.Elsewhere(string(g.ID)) {
+			since, ok := s.reported.left[g.ID]
+			if !ok {
+				since = now
+			}
+			if left[g.ID] = since; now.Sub(since) > handOver {
+				continue
+			}
+		}
+		kept = append(kept, g)
+	}
+	s.reported.left = left
+	return kept
+}
+
+// withFormer adds to the logs that this node leads those of its last report that no newer one may
+// have: they have no leader, or the new one may not have written its report yet.
+func (s *Service) withFormer(logs []Log, now time.Time) []Log {
+	img, handOver := s.o.Store.Image(), max(handOverMin, 3*s.o.Config.Load().BackupInterval)
+	led, former := make(map[place]bool, len(logs)), map[place]time.Time{}
+	for _, l := range logs {
+		led[place{l.Topic, l.Partition}] = true
+	}
+	for _, l := range s.reported.logs {
+		at := place{l.Topic, l.Partition}
+		p := img.Partition(kafka.TopicPartition{Topic: ParseTopicID(l.Topic), Partition: l.Partition})
+		if led[at] || p == nil {
+			continue
+		}
+		if p.Leader != kafka.NoLeader {
+			if former[at] = cmp.Or(s.reported.former[at], now); now.Sub(former[at]) > handOver {
+				continue
+			}
+		}
+		logs = append(logs, l)
+	}
+	s.reported.former = former
+	return logs
+}

@@ -1,0 +1,259 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+// source is what a cluster is restored from.
+type source struct {
+	entry     *Entry // the newest backup
+	saved     *Entry // the one with img; another one while a cluster is being restored
+	img       *metadata.Image
+	retention *Retention // that belongs to img
+	taken     *Report    // the logs that the cluster took over, until it has saved them; or nil
+	known     *merged
+	times     map[place]int64                   // of the reports of logs
+	reporters map[kafka.BrokerID]int64          // the times of the reports of the cluster's nodes
+	packs     map[kafka.TopicPartition][]Packed // nil if they are not used
+	found     *Found                            // that img was extended by; nil before that
+	notes     []string                          // about found
+}
+
+// Packed says what packs have of a partition, according to the newest one of a node.
+type Packed struct {
+	Start, End kafka.Offset // of the records in packs
+	Log        Log          // of the partition there
+	Written    int64        // the time, in milliseconds since 1970
+}
+
+// end returns where a partition ends in the packs that continue its tier, and what is known of its log.
+func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Offset, l Log, written int64) {
+	at := place{id.Topic.Hex(), id.Partition}
+	end, l, written = tier.End, s.known.logs[at], s.times[at]
+	packs := s.packs[id]
+	slices.SortFunc(packs, func(a, b Packed) int { return cmp.Compare(a.Start, b.Start) })
+	var last Packed // of the last leader; earlier ones only guess what it has
+	for _, p := range packs {
+		if p.Start <= max(end, p.Log.Start) {
+			end = max(end, p.End)
+		}
+		if cmp.Or(cmp.Compare(p.Log.LeaderEpoch, last.Log.LeaderEpoch), cmp.Compare(p.Written, last.Written)) > 0 {
+			last = p
+		}
+	}
+	if last.Log.End > l.End && last.Log.LeaderEpoch >= l.LeaderEpoch {
+		l, written = last.Log, last.Written
+	}
+	if !tier.Empty() && tier.End > l.End {
+		l.Start, l.End, written = max(l.Start, tier.Start), tier.End, s.saved.Written
+	}
+	return end, l, written
+}
+
+// backup reads a backup, without what the nodes know.
+func (c *chain) backup(ctx context.Context, number int64) (*source, error) {
+	entry, img, err := c.read(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	s := &source{entry: entry, saved: entry, img: img, retention: entry.Retention}
+	if len(entry.Owners) == 1 {
+		return s, nil
+	}
+	result, unsaved, err := Takeover(ctx, c.bucket, c.directory, entry.Cluster)
+	if unsaved {
+		s.taken = &Report{Written: result.Finished, Logs: result.Ends}
+	}
+	return s, err
+}
+
+func (c *chain) source(ctx context.Context, number int64) (*source, error) {
+	s, err := c.backup(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	all, err := reports(ctx, c.bucket, c.directory)
+	if err != nil {
+		return nil, err
+	}
+	s.report(all)
+	return s, nil
+}
+
+// report sets what the nodes know. Reports of removed nodes do not count, except those of a replaced
+// cluster whose groups this one may not have saved yet.
+func (s *source) report(all []*Report) {
+	replaced := func(r *Report) bool { return r.Cluster != "" && r.Cluster != s.saved.Cluster }
+	all = slices.DeleteFunc(all, func(r *Report) bool {
+		return r.Written < s.saved.Written && s.img.Broker(r.Node) == nil && !(replaced(r) && s.taken != nil && s.taken.Logs != nil)
+	})
+	s.reporters = map[kafka.BrokerID]int64{}
+	for _, r := range all {
+		if !replaced(r) {
+			s.reporters[r.Node] = r.Written
+		}
+	}
+	if s.taken != nil {
+		all = slices.Insert(all, 0, s.taken)
+	}
+	s.known, s.times = merge(all), map[place]int64{}
+	for _, r := range all {
+		for _, l := range r.Logs {
+			if at := (place{l.Topic, l.Partition}); s.known.logs[at] == l {
+				s.times[at] = r.Written
+			}
+		}
+	}
+}
+
+// inspect returns a backup with all that the bucket has beyond it, as far as this cluster takes that.
+func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source, error) {
+	from, err := c.source(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	at := s.o.Store.Image().Level()
+	found, err := from.search(ctx, s.o.Find, c.directory, at >= SaveLevel, false)
+	if err != nil {
+		return nil, err
+	}
+	from.extend(found)
+	if s.o.Published == nil {
+		return from, nil
+	}
+	if from.packs, err = s.o.Published(ctx, c.directory, from.saved.Owner()); err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
+		return from, err
+	}
+	for _, packs := range from.packs { // they only say what is lost
+		for i := range packs {
+			packs[i].Start, packs[i].End = 0, 0
+		}
+	}
+	return from, nil
+}
+
+// topics yields the users' topics, each fork after the topic that it was made from.
+func (s *source) topics() func(yield func(*metadata.Topic) bool) {
+	return func(yield func(*metadata.Topic) bool) {
+		for _, forks := range []bool{false, true} {
+			for topic := range s.img.Topics() {
+				if !topic.Internal && topic.ForkOf.IsZero() != forks && !yield(topic) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// beginRestore lets package mirror restore the cluster, which owns the directory: it follows the lost one and is promoted, so that it also gets the records
+// in packs.
+func (s *Service) beginRestore(ctx context.Context, c *chain) error {
+	img := s.o.Store.Image() // first: a restore that has ended since has changed the configuration
+	last, err := c.newest(ctx, nil)
+	if err == nil {
+		err = s.learn(c.directory, last)
+	}
+	if err != nil || last.Restoring == 0 {
+		return err
+	}
+	from, err := c.entry(ctx, last.Restoring)
+	if err != nil {
+		return err
+	}
+	s.o.Logger.Warn("restoring the cluster from the bucket", "directory", c.directory, "backup", last.Restoring, "cluster", from.Owner())
+	all := metadata.Resource{Type: metadata.BrokerResource}
+	return s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: all, Base: img.Offset(), Reason: "restoring the cluster", Values: map[string]*string{
+		metadata.FollowsKey: &c.directory, metadata.PromoteKey: new(from.Owner()), metadata.RestoresKey: new("true")}}, false)
+}
+
+// restore creates what a backup contains and this cluster lacks. It can be repeated. Below metadata.RestoreLevel, it does without packs.
+func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
+	from, err := s.inspect(ctx, c, number)
+	if err != nil {
+		return err
+	}
+	r := from.result(c.directory, target{img: s.o.Store.Image(), static: s.o.Static})
+	s.o.Logger.Warn("restoring the cluster from the bucket", "directory", c.directory, "backup", number, "topics", r.Topics, "groups", r.Groups)
+	to := &copier{store: s.o.Store, from: from, result: r, static: s.o.Static}
+	for _, step := range []func(context.Context) error{to.config, to.access, to.topics, to.droppedTiers, to.producerIDs, func(ctx context.Context) error { return s.restoreGroups(ctx, from, r) }} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	r.Finished = s.o.Clock.Now().UnixMilli()
+	if err := writeResult(ctx, c, s.o.Store.Image().ClusterID(), r); err != nil {
+		return err
+	}
+	s.o.Logger.Warn("the cluster is restored from the bucket", "directory", c.directory, "topics", r.Topics, "records", r.Records, "partitions with lost records", len(r.Lost), "failed", len(r.Failed))
+	return nil
+}
+
+// writeResult keeps the result of an earlier attempt.
+func writeResult(ctx context.Context, c *chain, cluster string, r *Result) error {
+	content, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	err = c.bucket.Create(ctx, resultKey(c.directory, cluster), bytes.NewReader(content), int64(len(content)))
+	if errors.Is(err, bucket.ErrExists) {
+		return nil
+	}
+	return err
+}
+
+func resultKey(directory, cluster string) string { return directory + "/restores/" + cluster + ".json" }
+
+// fail notes what could not be restored. Errors that may pass end the restore, which is repeated.
+func (r *Result) fail(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if k := (*kafka.Error)(nil); errors.As(err, &k) && !kerr.IsRetriable(kerr.ErrorForCode(k.Code)) {
+		r.Failed = append(r.Failed, fmt.Sprintf("%s: %v", what, err))
+		return nil
+	}
+	return fmt.Errorf("%s: %w", what, err)
+}
+
+// restoreGroups commits the offsets of groups in topics whose records were restored, at most the end of those.
+func (s *Service) restoreGroups(ctx context.Context, from *source, r *Result) error {
+	img := s.o.Store.Image()
+	for _, id := range slices.Sorted(maps.Keys(from.known.offsets)) {
+		g := Group{ID: id}
+		for at, o := range from.known.offsets[id] {
+			topic := img.Topic(at.topic)
+			if topic == nil || from.img.TopicByID(topic.ID) == nil {
+				continue
+			}
+			p := topic.Partitions.At(at.partition)
+			if p == nil || p.Tier == nil {
+				continue
+			}
+			if o.Offset > p.Tier.End {
+				o.Offset = p.Tier.End
+			}
+			g.Offsets = append(g.Offsets, o)
+		}
+		if len(g.Offsets) == 0 {
+			continue
+		}
+		sortOffsets(g.Offsets)
+		if err := r.fail("offsets of group "+string(id), s.o.Commit(ctx, g)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

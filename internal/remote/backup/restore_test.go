@@ -1,0 +1,348 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/bucket"
+)
+
+// testCluster decides commands like the real controller, which is node 1. Its nodes share the image.
+type testCluster struct {
+	metadata.Store // methods that no test uses panic
+	t              *testing.T
+	image          *metadata.Image
+	nodes          map[kafka.BrokerID]*Service
+	groups         map[kafka.BrokerID][]Group // by coordinator
+	committed      map[Text][]Offset
+	refuses        error // of commits
+}
+
+func newCluster(t *testing.T, b bucket.Bucket, id string, nodes ...kafka.BrokerID) *testCluster {
+	c := &testCluster{t: t, image: metadata.Empty(), nodes: map[kafka.BrokerID]*Service{}, groups: map[kafka.BrokerID][]Group{}, committed: map[Text][]Offset{}}
+	c.apply(&pb.Record{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: id, Level: 4}}})
+	for _, n := range nodes {
+		c.apply(&pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: &pb.BrokerRegistered{Id: int32(n), Incarnation: make([]byte, 16), Directory: make([]byte, 16)}}})
+		c.nodes[n] = New(Options{
+			NodeID: n, Store: c, Bucket: b, Config: config.NewLive(config.Default()), Clock: clock.System{}, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
+			Report: func(context.Context) (Local, bool) {
+				return Local{Groups: c.groups[n], Loaded: func(string) bool { return true }}, true
+			},
+			Commit: func(_ context.Context, g Group) error {
+				if c.refuses == nil {
+					c.committed[g.ID] = g.Offsets
+				}
+				return c.refuses
+			},
+		})
+	}
+	return c
+}
+
+func (c *testCluster) apply(records ...*pb.Record) {
+	c.image, _ = c.image.Apply(c.image.Offset()+1, &pb.Entry{TimeMs: time.Now().UnixMilli(), Records: records})
+}
+
+func (c *testCluster) run(cmd any) (decide.Decision, error) {
+	d, err := decide.State{Image: c.image, Limits: decide.Limits{Partitions: math.MaxInt32, PartitionsPerRequest: math.MaxInt32}}.Decide(cmd)
+	if err == nil && len(d.Records) > 0 {
+		c.apply(d.Records...)
+	}
+	return d, err
+}
+
+func (c *testCluster) Image() *metadata.Image     { return c.image }
+func (c *testCluster) Controller() kafka.BrokerID { return 1 }
+func (c *testCluster) SetConfig(_ context.Context, cmd metadata.SetConfig, _ bool) error {
+	_, err := c.run(cmd)
+	return err
+}
+
+func (c *testCluster) CreateTopics(_ context.Context, topics []metadata.CreateTopic, _ bool) []metadata.CreateTopicResult {
+	d, err := c.run(decide.CreateTopics{Topics: topics})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return d.Answer(c.image).([]metadata.CreateTopicResult)
+}
+
+// step lets a node do its work once.
+func (c *testCluster) step(node kafka.BrokerID) error { return c.nodes[node].step(c.t.Context()) }
+
+// restoreFrom does what chronik restore does.
+func (c *testCluster) restoreFrom(directory string) {
+	c.t.Helper()
+	err := c.SetConfig(c.t.Context(), metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: map[string]*string{metadata.BucketDirectoryKey: &directory}}, false)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *testCluster) wantRestored() {
+	c.t.Helper()
+	if c.image.Topic("orders") == nil {
+		c.t.Error("the topic was not restored")
+	}
+	if o := c.committed["readers\xff"]; len(o) != 1 || o[0].Offset != 5 || o[0].Metadata != "at \xfe" {
+		c.t.Errorf("restored offsets %+v", c.committed)
+	}
+	if err := c.nodes[1].Fenced(); err != nil {
+		c.t.Error(err)
+	}
+}
+
+// newLost returns a bucket with the backup of a cluster that had a topic, and a group on its second node.
+func newLost(t *testing.T) *bucket.Mem {
+	b := mem()
+	c := newCluster(t, b, "lost", 1, 2)
+	id := kafka.TopicID{7}
+	result := c.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id, Partitions: 1, ReplicationFactor: 1, Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
+	if result[0].Err != nil {
+		t.Fatal(result[0].Err)
+	}
+	at := kafka.TopicPartition{Topic: id}
+	if _, err := c.run(metadata.ChangeTier{Partition: at, LeaderEpoch: c.image.Partition(at).LeaderEpoch, Tier: metadata.Tier{End: 10, Manifest: [16]byte{1}}}); err != nil {
+		t.Fatal(err)
+	}
+	c.groups[2] = []Group{{ID: "readers\xff", Offsets: []Offset{{Topic: "orders", Offset: 5, Metadata: "at \xfe"}}}}
+	for n := range kafka.BrokerID(2) {
+		if err := c.step(n + 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return b
+}
+
+// A restore may fail half-way and begin again, on this node or on another one. Until it is complete, nothing that it reads may be replaced.
+func TestRestoreContinues(t *testing.T) {
+	b := newLost(t)
+	c := newCluster(t, b, "new", 1, 2)
+	c.restoreFrom("lost")
+	c.refuses = kafka.ErrCoordinatorNotAvailable
+	if err := c.step(1); !errors.Is(err, kafka.ErrCoordinatorNotAvailable) {
+		t.Fatalf("the first attempt: %v", err)
+	}
+	if err := c.step(2); err != nil {
+		t.Fatal(err)
+	}
+	for n, s := range c.nodes {
+		if s.Fenced() == nil {
+			t.Errorf("node %d may delete objects before the topics that need them are restored", n)
+		}
+	}
+	c.refuses = nil
+	if err := c.step(1); err != nil {
+		t.Fatal(err)
+	}
+	c.wantRestored()
+}
+
+// If the new cluster is lost as well before it was restored, another one is restored from the same backup.
+func TestRestoreAfterUnfinishedRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newLost(t)
+		c := newCluster(t, b, "first", 1)
+		c.restoreFrom("lost")
+		c.refuses = kafka.ErrCoordinatorNotAvailable
+		if err := c.step(1); err == nil {
+			t.Fatal("the restore is complete")
+		}
+		time.Sleep(time.Hour)
+		second := newCluster(t, b, "second", 1)
+		second.restoreFrom("lost")
+		if err := second.step(1); err != nil {
+			t.Fatal(err)
+		}
+		second.wantRestored()
+		if err := c.step(1); !errors.Is(err, ErrFenced) {
+			t.Errorf("the first cluster: %v", err)
+		}
+	})
+}
+
+// Of two new clusters that begin at the same time, one is restored. The other one does not take the directory away from it.
+func TestTwoRestoresAtOnce(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		b := newLost(t)
+		first, second := newCluster(t, b, "first", 1), newCluster(t, b, "second", 1)
+		first.restoreFrom("lost")
+		second.restoreFrom("lost")
+		chain := &chain{b, "lost"}
+		last, err := chain.newest(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		first.refuses = kafka.ErrCoordinatorNotAvailable
+		if err := first.step(1); err == nil {
+			t.Fatal("the restore is complete")
+		}
+		if late {
+			err = second.step(1)
+		} else {
+			err = second.nodes[1].lead(t.Context(), chain, last)
+		}
+		if !errors.Is(err, ErrFenced) {
+			t.Errorf("the second cluster: %v", err)
+		}
+		if err := second.step(1); err != nil || second.image.BucketDirectory() != "second" {
+			t.Errorf("the second cluster uses the directory %s, %v", second.image.BucketDirectory(), err)
+		}
+		first.refuses = nil
+		if err := first.step(1); err != nil {
+			t.Fatal(err)
+		}
+		first.wantRestored()
+	}
+}
+
+// In a replicated bucket, backups of the lost cluster may arrive after another one has replaced it. They neither take the directory away from that one nor undo its changes.
+func TestLateBackup(t *testing.T) {
+	b := newLost(t)
+	c, lost := newCluster(t, b, "new", 1), newCluster(t, b, "lost", 1)
+	c.restoreFrom("lost")
+	if err := c.step(1); err != nil {
+		t.Fatal(err)
+	}
+	c.wantRestored()
+	lost.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "deleted", ID: kafka.TopicID{8}, Partitions: 1, ReplicationFactor: 1}}, false)
+	chain := &chain{b, "lost"}
+	last, err := chain.newest(t.Context(), nil)
+	if err == nil {
+		_, err = chain.add(t.Context(), Entry{Number: last.Number + 5, Cluster: "lost", Owners: []string{"lost"}, Written: last.Written}, lost.image)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.step(1); err != nil {
+		t.Fatal(err)
+	}
+	now, err := chain.newest(t.Context(), nil)
+	if err != nil || now.Number != last.Number+6 || now.Cluster != "new" || now.Owner() != "new" || now.Restoring != 0 {
+		t.Errorf("the newest backup is %+v, %v", now, err)
+	}
+	if c.image.Topic("deleted") != nil {
+		t.Error("the cluster was restored again")
+	}
+	c.wantRestored()
+}
+
+// A late backup of the lost cluster does not end a restore that is not complete.
+func TestLateBackupDuringRestore(t *testing.T) {
+	b := newLost(t)
+	c := newCluster(t, b, "new", 1)
+	c.restoreFrom("lost")
+	c.refuses = kafka.ErrCoordinatorNotAvailable
+	if err := c.step(1); err == nil {
+		t.Fatal("the restore is complete")
+	}
+	chain := &chain{b, "lost"}
+	first, img, err := chain.read(t.Context(), 1)
+	if err == nil {
+		_, err = chain.add(t.Context(), Entry{Number: 7, Cluster: "lost", Owners: first.Owners, Written: first.Written}, img)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.refuses = nil
+	if err := c.step(1); err != nil {
+		t.Fatal(err)
+	}
+	c.wantRestored()
+}
+
+// A cluster that could not reach the bucket for a while may have lost its directory meanwhile.
+func TestFencedAfterOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, mem(), "old", 1)
+		if err := c.step(1); err != nil || c.nodes[1].Fenced() != nil {
+			t.Fatal(err, c.nodes[1].Fenced())
+		}
+		time.Sleep(time.Hour)
+		if c.nodes[1].Fenced() == nil {
+			t.Error("the cluster uses the bucket without knowing whether it may")
+		}
+		if err := c.step(1); err != nil || c.nodes[1].Fenced() != nil {
+			t.Error(err, c.nodes[1].Fenced())
+		}
+	})
+}
+
+// setBack is a clock that was set back.
+type setBack struct {
+	clock.System
+	by time.Duration
+}
+
+func (c setBack) Now() time.Time { return time.Now().Add(-c.by) }
+
+// What a cluster knew before its clock was set back counts no longer than otherwise, and it asks the bucket again.
+func TestFencedAfterClockChange(t *testing.T) {
+	c := newCluster(t, mem(), "old", 1)
+	s := c.nodes[1]
+	if err := c.step(1); err != nil || s.Confirm(t.Context()) != nil || s.Fenced() != nil {
+		t.Fatal(err, s.Fenced())
+	}
+	s.o.Clock = setBack{by: time.Hour}
+	if s.Fenced() == nil {
+		t.Error("the cluster uses the bucket without knowing whether it may")
+	}
+	if err := c.step(1); err != nil || s.Fenced() != nil {
+		t.Error(err, s.Fenced())
+	}
+}
+
+// Nodes that were removed know only old offsets. Those of the image, and nodes that are newer than it, count.
+func TestReportsOfRemovedNodes(t *testing.T) {
+	b := mem()
+	c := newCluster(t, b, "old", 1)
+	for node, written := range map[kafka.BrokerID]int64{1: 10, 2: 10, 3: math.MaxInt64} {
+		if _, err := writeReport(t.Context(), b, "old", &Report{Node: node, Written: written, Groups: []Group{{ID: Text('0' + rune(node)), Offsets: []Offset{{Topic: "t"}}}}}, ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	chain := &chain{b, "old"}
+	if _, err := chain.add(t.Context(), Entry{Number: 1, Cluster: "old", Owners: []string{"old"}, Written: 20}, c.image); err != nil {
+		t.Fatal(err)
+	}
+	s, err := chain.source(t.Context(), 1)
+	if err != nil || len(s.known.offsets) != 2 || s.known.offsets["2"] != nil {
+		t.Errorf("groups %v, %v, want those of the nodes 1 and 3", s.known, err)
+	}
+}
+
+// Backups of a large cluster, whose metadata change all the time, leave most of the time for other work.
+func TestSlowBackups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := mem()
+		c := newCluster(t, b, "own", 1)
+		b.SetFaults(bucket.Faults{BytesPerSecond: 20})
+		began := time.Now()
+		for time.Since(began) < 30*time.Minute {
+			c.apply(&pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource), Set: []*pb.ConfigEntry{{Key: "log.retention.ms", Value: "1"}}}}})
+			if err := c.step(1); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		b.SetFaults(bucket.Faults{})
+		last, err := (&chain{b, "own"}).newest(t.Context(), nil)
+		if err != nil || last == nil {
+			t.Fatal(last, err)
+		}
+		if each := time.Duration(last.Bytes/20) * time.Second; last.Number < 2 || time.Duration(last.Number)*each > 6*time.Minute {
+			t.Errorf("%d backups in half an hour, which take %v each", last.Number, each)
+		}
+	})
+}

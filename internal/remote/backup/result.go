@@ -1,0 +1,293 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Result describes a restore or a promotion.
+type Result struct {
+	Version   int    `json:"version"`
+	Directory string `json:"directory"`
+	Backup    int64  `json:"backup"` // its number
+	Saved     int64  `json:"saved"`  // when the backup was written, in milliseconds since 1970
+	Topics    int    `json:"topics"`
+	Groups    int    `json:"groups"`  // with restored offsets
+	Records   int64  `json:"records"` // offsets in the bucket
+	Lost      []Lost `json:"lost"`
+	// Failed are things that could not be restored.
+	Failed   []string `json:"failed"`
+	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while it runs
+	// Reported is the time up to which Lost is complete, in milliseconds since 1970; 0 if a node
+	// has not said what it had.
+	Reported int64     `json:"reported,omitempty"`
+	Empty    []string  `json:"empty,omitempty"`   // topics whose records were not in the bucket
+	Dropped  []Dropped `json:"dropped,omitempty"` // by group
+	Skipped  []Objects `json:"skipped,omitempty"` // in the bucket, but not restored
+	Notes    []string  `json:"notes,omitempty"`   // what an operator should check
+	// Aborted are the topics with committed transactions that were not published completely.
+	Aborted []string `json:"aborted,omitempty"`
+	// Ends are those of the tiered logs that the cluster has taken over; nil in a plan, and in the
+	// results of releases without level 8.
+	Ends []Log `json:"ends,omitzero"`
+}
+
+// Lost are records that the cluster had and the bucket has not: the offsets From up to To.
+type Lost struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"`
+	To        kafka.Offset `json:"to"`
+	Reported  int64        `json:"reported"` // when the original leader reported To, in milliseconds since 1970
+}
+
+// Dropped names the topics in which the offsets of a group are not restored, because their records
+// are not.
+type Dropped struct {
+	Group  Text     `json:"group"`
+	Topics []string `json:"topics"`
+}
+
+// target is the cluster that is restored.
+type target struct {
+	img    *metadata.Image
+	static *config.Config // nil for the defaults
+	// logs are those that it has once they are complete; nil for a plan.
+	logs map[kafka.TopicPartition]Log
+}
+
+// result returns what a restore has done, or would do.
+func (s *source) result(directory string, to target) *Result {
+	r := &Result{Version: version, Directory: directory, Backup: s.saved.Number, Saved: s.saved.Written, Lost: []Lost{}, Notes: slices.Clone(s.notes)}
+	if to.logs != nil {
+		r.Ends = []Log{}
+	}
+	ends := map[place]kafka.Offset{} // of the partitions whose records are restored
+	for topic := range s.topics() {
+		if to.logs != nil && tiers(topic) && to.img.TopicByID(topic.ID) == nil {
+			continue // it has failed, and its objects stay
+		}
+		r.Topics++
+		before := r.Records
+		for p := range topic.Partitions.All() {
+			if end := s.account(r, topic, p, to); tiers(topic) {
+				ends[place{topic.ID.Hex(), p.Index}] = end
+			}
+		}
+		if !topic.Tiered() && r.Records == before {
+			r.Empty = append(r.Empty, topic.Name)
+		}
+	}
+	s.accountObjects(r, ends, to)
+	s.accountNewer(r)
+	s.accountGroups(r, ends)
+	s.accountNodes(r)
+	r.Notes = append(r.Notes, s.replicaNotes(to)...)
+	if to.logs == nil && len(s.packs) > 0 && s.saved.Transactions != "" {
+		r.Notes = append(r.Notes, "transactions that were committed in the last seconds are aborted unless they are published completely; the result names their topics")
+	}
+	slices.Sort(r.Empty)
+	slices.SortStableFunc(r.Lost, func(a, b Lost) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.From, b.From))
+	})
+	return r
+}
+
+// account adds the restored and the lost records of a partition, and returns its end.
+func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target) kafka.Offset {
+	id, tier := topic.TopicPartition(p.Index), tierOf(p)
+	end, l, written := s.end(id, tier)
+	first := min(l.Start, end)
+	if own, ok := to.logs[id]; ok && tiers(topic) {
+		tier, first, end = tierOf(to.img.Partition(id)), own.Start, own.End
+		if end > 0 {
+			own.Topic, own.Partition = id.Topic.Hex(), id.Partition
+			r.Ends = append(r.Ends, own)
+		}
+	}
+	start := tier.Start
+	if tier.Empty() {
+		start = max(start, first)
+	}
+	r.Records += int64(max(0, end-start))
+	if !topic.Uploads() && end > tier.End {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster", topic.Name, p.Index, max(start, tier.End)))
+	}
+	if from := max(end, l.Start); l.End > from {
+		r.Lost = append(r.Lost, Lost{topic.Name, p.Index, from, l.End, written})
+	}
+	return end
+}
+
+func tierOf(p *metadata.Partition) metadata.Tier {
+	if p == nil || p.Tier == nil {
+		return metadata.Tier{}
+	}
+	return *p.Tier
+}
+
+// accountObjects adds the objects that are skipped or missing.
+func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to target) {
+	if s.found == nil {
+		return
+	}
+	for _, o := range s.found.Skipped {
+		o.Name = s.nameOf(o.Topic, o.Name)
+		if o.From = max(o.From, ends[place{o.Topic, o.Partition}]); o.From >= o.To { // packs had the records
+			continue
+		}
+		if r.Skipped = append(r.Skipped, o); !o.Stale {
+			r.lose(Lost{o.Name, o.Partition, o.From, o.To, s.saved.Written})
+		}
+	}
+	for _, o := range s.found.Missing {
+		if to.logs != nil { // a cluster that has followed keeps an earlier tier
+			tier := tierOf(to.img.Partition(kafka.TopicPartition{Topic: ParseTopicID(o.Topic), Partition: o.Partition}))
+			o.From, o.To = max(o.From, tier.Start), min(o.To, tier.End)
+		}
+		if name := s.nameOf(o.Topic, o.Name); o.From < o.To {
+			r.Records -= int64(o.To - o.From)
+			r.lose(Lost{name, o.Partition, o.From, o.To, s.saved.Written})
+			r.Notes = append(r.Notes, fmt.Sprintf("the bucket lacks the objects of %s/%d with the offsets %d to %d: consumers wait there until they arrive, "+
+				"or these records are deleted; see `chronik tier verify`", name, o.Partition, o.From, o.To-1))
+		}
+	}
+}
+
+// lose adds lost records. Ranges that touch become one.
+func (r *Result) lose(l Lost) {
+	for i := range r.Lost {
+		if x := &r.Lost[i]; x.Topic == l.Topic && x.Partition == l.Partition && l.From <= x.To && x.From <= l.To {
+			x.From, x.To = min(x.From, l.From), max(x.To, l.To)
+			return
+		}
+	}
+	r.Lost = append(r.Lost, l)
+}
+
+func (s *source) nameOf(id, name string) string {
+	if topic := s.img.TopicByID(ParseTopicID(id)); topic != nil {
+		return topic.Name
+	}
+	return nameOr(cmp.Or(name, s.known.names[id]), id)
+}
+
+// accountNewer adds the records of partitions that the backup does not have yet, as far as reports
+// and packs name them. Those that were named before the backup was written have been deleted.
+func (s *source) accountNewer(r *Result) {
+	all := slices.Collect(maps.Keys(s.packs))
+	for at := range s.known.logs {
+		all = append(all, kafka.TopicPartition{Topic: ParseTopicID(at.topic), Partition: at.partition})
+	}
+	slices.SortFunc(all, kafka.TopicPartition.Compare)
+	for _, id := range slices.Compact(all) {
+		if s.img.Partition(id) != nil || s.img.WasDeleted(id.Topic) {
+			continue
+		}
+		name := s.nameOf(id.Topic.Hex(), "")
+		_, l, written := s.end(id, metadata.Tier{})
+		if written >= s.saved.Written && l.End > l.Start && name != kafka.OffsetsTopic && name != kafka.TransactionStateTopic {
+			r.lose(Lost{name, id.Partition, l.Start, l.End, written})
+		}
+	}
+}
+
+// accountGroups counts the groups that continue, and names the offsets that are dropped.
+func (s *source) accountGroups(r *Result, ends map[place]kafka.Offset) {
+	for _, id := range slices.Sorted(maps.Keys(s.known.offsets)) {
+		var dropped []string
+		for at := range s.known.offsets[id] {
+			restored := false
+			if topic := s.img.Topic(at.topic); topic != nil {
+				_, restored = ends[place{topic.ID.Hex(), at.partition}]
+			}
+			if !restored {
+				dropped = append(dropped, at.topic)
+			}
+		}
+		if len(dropped) < len(s.known.offsets[id]) {
+			r.Groups++
+		}
+		if slices.Sort(dropped); len(dropped) > 0 {
+			r.Dropped = append(r.Dropped, Dropped{id, slices.Compact(dropped)})
+		}
+	}
+}
+
+// accountNodes sets the time up to which the nodes have said what they had.
+func (s *source) accountNodes(r *Result) {
+	var live []int64
+	complete := true
+	for b := range s.img.Brokers() {
+		switch written, ok := s.reporters[b.ID]; {
+		case b.Fenced: // others lead its partitions
+			r.Reported = max(r.Reported, written)
+		case ok:
+			live = append(live, written)
+		default:
+			complete = false
+			r.Notes = append(r.Notes, fmt.Sprintf("node %d of the lost cluster has left no report: the ends of its logs and the offsets of its groups may be unknown", b.ID))
+		}
+	}
+	switch {
+	case !complete:
+		r.Reported = 0
+	case len(live) > 0:
+		r.Reported = slices.Min(live)
+	}
+}
+
+// usualReplicas returns the number of replicas that a new topic gets.
+func (to target) usualReplicas() int {
+	n := to.img.DefaultReplicationFactor()
+	if to.static != nil && to.static.DefaultReplicationFactor > 0 {
+		n = to.static.DefaultReplicationFactor
+	}
+	return min(int(n), to.img.BrokerCount())
+}
+
+// replicas returns how many a topic gets: as many as it had, or the usual number if its cluster
+// was too small for that, or if the number is not known.
+func (s *source) replicas(topic *metadata.Topic, to target) int {
+	n := topic.Partitions.At(0).ReplicationFactor()
+	if usual := to.usualReplicas(); n == 0 || s.img.BrokerCount() < usual {
+		n = max(n, usual)
+	}
+	return min(n, to.img.BrokerCount())
+}
+
+// replicaNotes names the topics that have few replicas, or another number than before.
+func (s *source) replicaNotes(to target) (notes []string) {
+	var more, fewer, single []string
+	for topic := range s.topics() {
+		had, has := topic.Partitions.At(0).ReplicationFactor(), s.replicas(topic, to)
+		if here := to.img.Topic(topic.Name); here != nil {
+			has = here.Partitions.At(0).ReplicationFactor()
+		}
+		switch {
+		case has == 1 && to.img.BrokerCount() > 1:
+			single = append(single, topic.Name)
+		case has < had:
+			fewer = append(fewer, topic.Name)
+		case has > had && had > 0:
+			more = append(more, topic.Name)
+		}
+	}
+	note := func(topics []string, format string, args ...any) {
+		if slices.Sort(topics); len(topics) > 0 {
+			notes = append(notes, fmt.Sprintf(format, args...)+": "+strings.Join(topics, ", "))
+		}
+	}
+	nodes := to.img.BrokerCount()
+	note(single, "topics with one replica, although this cluster has %d nodes (`chronik topic alter TOPIC --replicas %d` adds more)", nodes, min(nodes, 3))
+	note(fewer, "topics with fewer replicas than before (`chronik topic alter TOPIC --replicas N` adds more, once there are enough nodes)")
+	note(more, "topics with more replicas than before, because this cluster has more nodes")
+	return notes
+}

@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"chronik/internal/base/level"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+// SaveLevel is the level from which on nodes save their reports on request, and a restore takes
+// what the last backup does not name.
+const SaveLevel level.Level = 8
+
+const (
+	// saveAttempts is how often a node tries to write an object whose key others take first.
+	saveAttempts = 10
+	// savePause lets the time advance that names a report.
+	savePause = 5 * time.Millisecond
+)
+
+var (
+	errOvertaken = errors.New("it was written by another node")
+	errNoLease   = errors.New("this node is cut off from its cluster")
+)
+
+// SaveMetadata returns once a backup has the metadata that this node has now. Any node can write
+// it: its image has only committed changes, and no number is written twice.
+func (s *Service) SaveMetadata(ctx context.Context) error {
+	want := s.o.Store.Image().Offset()
+	return s.atOnce(ctx, errOvertaken, func(c *chain) error {
+		s.wrote.took = 0
+		if err := s.lead(ctx, c, s.known(c.directory)); err != nil || s.Saved() >= want {
+			return err
+		}
+		return fmt.Errorf("the newest backup: %w", errOvertaken)
+	})
+}
+
+// SaveReport writes the ends of this node's logs and the offsets of its groups.
+func (s *Service) SaveReport(ctx context.Context) error {
+	return s.atOnce(ctx, bucket.ErrExists, func(c *chain) error {
+		s.reported.at = time.Time{}
+		if err := s.report(ctx, c.directory); err != nil || !s.reported.postponed {
+			return err
+		}
+		return errNoLease
+	})
+}
+
+// atOnce calls write between two steps of Run, if this cluster may write to its directory. It
+// repeats write after the error again.
+func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) error) (err error) {
+	img := s.o.Store.Image()
+	switch {
+	case img.Level() < metadata.TierLevel:
+		return nil
+	case img.Follows() != "":
+		return errRestoring
+	}
+	if !s.takeTurn(ctx) {
+		return fmt.Errorf("wait for the bucket: %w", ctx.Err())
+	}
+	defer s.endTurn()
+	c := &chain{s.o.Bucket, img.BucketDirectory()}
+	for range saveAttempts {
+		if err = s.Confirm(ctx); errors.Is(err, errContested) { // after a stop, it would be too late
+			err = s.object(ctx, c)
+		}
+		if err = cmp.Or(err, s.Fenced()); err != nil {
+			return err
+		}
+		if err = write(c); !errors.Is(err, again) {
+			break
+		}
+		<-s.o.Clock.NewTimer(savePause).C()
+	}
+	return err
+}
+
+// takeTurn returns false if ctx ends first. A mutex could not be waited for with a deadline.
+func (s *Service) takeTurn(ctx context.Context) bool {
+	select {
+	case s.turn <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (s *Service) endTurn() { <-s.turn }

@@ -1,0 +1,386 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+// Options of a Service.
+type Options struct {
+	NodeID kafka.BrokerID
+	Store  metadata.Store
+	Bucket bucket.Bucket
+	Config *config.Live
+	// Static is the node's configuration without dynamic keys; nil for the defaults.
+	Static *config.Config
+	// Report returns the logs and groups of this node; false while it is cut off from the cluster, and so serves none.
+	Report func(ctx context.Context) (Local, bool)
+	// Commit stores the offsets of a group without members, on any node.
+	Commit func(ctx context.Context, g Group) error
+	// Published returns what the packs of a cluster have; nil without packs.
+	Published func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]Packed, error)
+	// Find compares the objects in the bucket with a backup; nil to trust the backup.
+	Find Finder
+	// HasUpload reports whether the bucket has the last upload of a tier; nil: it has all.
+	HasUpload func(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error)
+	// Shared returns an error unless most voters have the same bucket; nil: they do.
+	Shared func() error
+	// Unclean means that the last process of this data directory did not stop in order.
+	Unclean bool
+	// Differed means that the newest backup was of another history when a process of this data
+	// directory last looked; SetDiffered stores it. Later changes of the metadata may hide that.
+	Differed    bool
+	SetDiffered func(bool) error
+	// Changed is called when Proven or Problem may have another result; it may be nil.
+	Changed func()
+	Clock   clock.Clock
+	Logger  *slog.Logger
+}
+
+// Service saves the metadata and the state of the node in the bucket at an interval, and restores a cluster if the metadata ask for it.
+type Service struct {
+	o  Options
+	mu struct {
+		sync.Mutex
+		directory string // that the following is known of; empty for none
+		learned   int64  // when it became known, in milliseconds since 1970
+		owner     string // the cluster that owns the directory; empty if there is no backup
+		restoring bool   // its topics are being restored
+		failed    error  // of the last attempt
+		last      *Entry // the newest backup; nil if there is none
+		confirmed int64  // when Confirm read it, in milliseconds since 1970
+		history   history
+		looked    time.Time // when the last complete look began
+	}
+	looking        chan struct{} // has one slot, which a look takes
+	differed       bool          // see Options; guarded by looking
+	changed, renew chan struct{} // wake Run and keepClaim
+	urgent         atomic.Int64  // offset of the metadata that the next claim has to include soon
+	unclaimed      atomic.Bool   // objects were written since the last claim
+	turn           chan struct{} // has one slot, which guards the following
+	reported       reported
+	contested      int64    // the number of the last claim of a copy for which the leader epochs rose
+	wrote          struct { // the last backup that this node has written
+		at   time.Time
+		took time.Duration
+	}
+}
+
+// ErrFenced means that another cluster has taken over the directory in the bucket.
+var ErrFenced = errors.New("another cluster was restored from this one and owns its directory in the bucket")
+
+var (
+	errOwnerUnknown = errors.New("it is not known which cluster owns the directory in the bucket")
+	// errRestoring protects objects of topics that do not exist yet: forks share them with topics that were restored before.
+	errRestoring = errors.New("the cluster is being restored from the bucket")
+)
+
+const (
+	// knownFor is how long the owner of the directory is known at least. A cluster that could not reach the bucket for longer may have lost it.
+	knownFor = 5 * time.Minute
+	// retryPause is the longest pause after a failure.
+	retryPause = 5 * time.Second
+	// slowBackup is the time beyond which backups are written less often, so that they take at most a tenth of the time.
+	slowBackup = 100 * time.Millisecond
+	// takeOverPause is the time after which a cluster whose restore has not finished may lose the directory to the next one.
+	takeOverPause = 5 * time.Minute
+)
+
+// New returns a Service; Run starts it.
+func New(o Options) *Service {
+	slot := func() chan struct{} { return make(chan struct{}, 1) }
+	return &Service{o: o, turn: slot(), looking: slot(), changed: slot(), renew: slot(), differed: o.Differed}
+}
+
+// Fenced returns an error if this cluster must neither write to its directory in the bucket nor delete objects there.
+func (s *Service) Fenced() error {
+	directory, unshared := s.o.Store.Image().BucketDirectory(), s.shared()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	age := time.Duration(s.o.Clock.Now().UnixMilli()-s.mu.learned) * time.Millisecond
+	if s.mu.directory != directory || s.mu.history.directory != directory || age.Abs() > max(knownFor, 2*s.o.Config.Load().BackupInterval) { // negative if the clock was set back
+		if s.mu.failed != nil {
+			return fmt.Errorf("%w: %w", errOwnerUnknown, s.mu.failed)
+		}
+		return errOwnerUnknown
+	}
+	if err := s.lostLocked(); err != nil {
+		return err
+	}
+	if s.mu.restoring {
+		return errRestoring
+	}
+	return cmp.Or(s.mu.history.err, unshared)
+}
+
+// ownedLocked returns ErrFenced if another cluster owns the directory.
+func (s *Service) ownedLocked() error {
+	if s.mu.owner != "" && s.mu.owner != s.o.Store.Image().ClusterID() {
+		return fmt.Errorf("%w: cluster %s", ErrFenced, s.mu.owner)
+	}
+	return nil
+}
+
+// lostLocked is ownedLocked for those who refuse records once the directory is lost: a cluster that has not taken it over yet has lost nothing.
+func (s *Service) lostLocked() error {
+	err := s.ownedLocked()
+	if err != nil && s.mu.last != nil && !slices.Contains(s.mu.last.Owners, s.o.Store.Image().ClusterID()) {
+		return errRestoring
+	}
+	if err != nil {
+		return fmt.Errorf("%w. %s", err, replacedAdvice)
+	}
+	return nil
+}
+
+// Saved returns the offset of the metadata in this cluster's newest backup, as far as this node knows; 0 if there is none.
+func (s *Service) Saved() metadata.Offset {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.history.saved()
+}
+
+// Run works until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	cursor := s.o.Store.Subscribe("backup", s.o.Store.Image().Offset())
+	uploads := s.o.Store.Subscribe("claim", s.o.Store.Image().Offset())
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	watch.Go(func() {
+		defer cursor.Close()
+		WatchDirectory(ctx, cursor, s.changed)
+	})
+	topics := s.o.Store.Subscribe("backup of topics", s.o.Store.Image().Offset())
+	watch.Go(func() { s.watchTopics(ctx, topics, s.changed) })
+	watch.Go(func() {
+		defer uploads.Close()
+		s.watchUploads(ctx, uploads)
+	})
+	watch.Go(func() { s.keepClaim(ctx) })
+	for ctx.Err() == nil && s.takeTurn(ctx) {
+		err := s.step(ctx)
+		s.note(ctx, err)
+		pause := s.interval()
+		if err != nil && !errors.Is(err, ErrFenced) || s.reported.postponed {
+			pause = min(pause, retryPause)
+		}
+		s.endTurn()
+		timer := s.o.Clock.NewTimer(pause)
+		select {
+		case <-timer.C():
+		case <-s.changed:
+		case <-ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// WatchDirectory signals that the configuration of all brokers has changed, and so maybe the directory in the bucket.
+func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed chan<- struct{}) {
+	for {
+		batch, err := cursor.Next(ctx)
+		if err != nil {
+			return
+		}
+		if slices.ContainsFunc(batch.Events, func(event metadata.Event) bool {
+			e, ok := event.(metadata.ConfigChanged)
+			return ok && e.Resource.Type == metadata.BrokerResource && e.Resource.Name == ""
+		}) {
+			select {
+			case changed <- struct{}{}:
+			default:
+			}
+		}
+	}
+}
+
+// note logs an error once, and its end.
+func (s *Service) note(ctx context.Context, err error) {
+	s.mu.Lock()
+	before := s.mu.failed
+	s.mu.failed = err
+	s.mu.Unlock()
+	switch {
+	case ctx.Err() != nil, needsOperator(err): // logged by announce
+	case err != nil && before != nil && before.Error() == err.Error():
+	case err != nil && errors.Is(s.Problem(), ErrFenced):
+		s.o.Logger.Error("this cluster is fenced from the bucket", "error", err)
+	case err != nil:
+		s.o.Logger.Warn("backup or restore failed; trying again", "error", err)
+	case before != nil:
+		s.o.Logger.Info("backups work again")
+	}
+}
+
+func (s *Service) step(ctx context.Context) error {
+	img := s.o.Store.Image()
+	if img.Level() < metadata.TierLevel {
+		return nil
+	}
+	c := &chain{s.o.Bucket, img.BucketDirectory()}
+	last, owned, err := s.newest(ctx, c)
+	if err != nil {
+		return err
+	}
+	if owned != nil && slices.Contains(last.Owners, img.ClusterID()) {
+		return fmt.Errorf("%w. %s", owned, replacedAdvice)
+	}
+	if owned == nil && (last == nil || last.Restoring == 0) && img.Follows() == "" {
+		if err := s.Fenced(); errors.Is(err, errNotCompared) { // Wake follows
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	if s.o.Store.Controller() == s.o.NodeID && img.Follows() == "" {
+		if err := s.lead(ctx, c, last); err != nil {
+			return err
+		}
+	}
+	if s.Fenced() != nil { // the controller has not taken over the directory yet, or still needs the reports of the original cluster
+		return nil
+	}
+	return s.report(ctx, c.directory)
+}
+
+// learn notes the newest backup in a directory. It returns ErrFenced if another cluster owns that.
+func (s *Service) learn(directory string, last *Entry) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.learnLocked(directory, last)
+	return s.ownedLocked()
+}
+
+func (s *Service) learnLocked(directory string, last *Entry) {
+	s.mu.directory, s.mu.learned = directory, s.o.Clock.Now().UnixMilli()
+	s.mu.owner, s.mu.restoring, s.mu.last = "", false, last
+	if last != nil {
+		s.mu.owner, s.mu.restoring = last.Owner(), last.Restoring != 0
+	}
+}
+
+// lead does the controller's part: it takes over the directory of another cluster, restores from it, and saves the metadata.
+func (s *Service) lead(ctx context.Context, c *chain, last *Entry) error {
+	img := s.o.Store.Image()
+	next := Entry{Number: 1, Cluster: img.ClusterID(), Owners: []string{img.ClusterID()}, Written: s.o.Clock.Now().UnixMilli()}
+	if last != nil {
+		next.Number, next.Owners, next.Restoring = last.Number+1, last.Owners, last.Restoring
+		if last.Owner() != img.ClusterID() {
+			next.Owners = append(slices.Clone(last.Owners), img.ClusterID())
+			late, err := restored(ctx, c, img)
+			if err != nil {
+				return err
+			}
+			if late {
+				s.o.Logger.Warn("ignoring a backup of the replaced cluster that arrived late", "directory", c.directory, "backup", last.Number, "cluster", last.Owner())
+				next.Restoring = 0
+				return s.add(ctx, c, next)
+			}
+			next.Restoring = cmp.Or(last.Restoring, last.Number) // the backups of an unfinished restore are not complete
+			if err := s.takeOver(ctx, c, last, next); err != nil {
+				return err
+			}
+			next.Number++
+		}
+	}
+	if next.Restoring != 0 && img.Level() >= metadata.RestoreLevel {
+		return s.beginRestore(ctx, c)
+	}
+	if next.Restoring != 0 {
+		if err := s.restore(ctx, c, next.Restoring); err != nil {
+			return fmt.Errorf("restore backup %d of %s: %w", next.Restoring, c.directory, err)
+		}
+		next.Restoring, next.Written = 0, s.o.Clock.Now().UnixMilli()
+	} else if last != nil && s.Saved() >= img.Offset() || s.wrote.took > slowBackup && s.o.Clock.Now().Sub(s.wrote.at) < 10*s.wrote.took {
+		return nil
+	} else if err := s.claimForBackup(ctx, c); err != nil {
+		return err
+	}
+	began := s.o.Clock.Now()
+	err := s.add(ctx, c, next)
+	s.wrote.at = s.o.Clock.Now()
+	s.wrote.took = s.wrote.at.Sub(began)
+	return err
+}
+
+// restored reports whether this cluster has replaced the one that owned its directory: then it has tiers, and the bucket has the result. If the newest backup does not
+// say so, it is one of the replaced cluster, which arrived late in a replicated bucket. To restore it would undo what has happened since. A restore that is not complete
+// has no result, but perhaps tiers.
+func restored(ctx context.Context, c *chain, img *metadata.Image) (bool, error) {
+	if !hasTiers(img) {
+		return false, nil
+	}
+	_, err := c.bucket.Stat(ctx, resultKey(c.directory, img.ClusterID()))
+	if errors.Is(err, bucket.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func hasTiers(img *metadata.Image) bool {
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if p.Tier != nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// takeOver makes this cluster the owner of the directory by writing next. If another new cluster was faster, this one returns to its own directory, so that
+// its next attempt does not take the directory away from the other one.
+func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entry) error {
+	var err error
+	if last.Restoring != 0 && next.Written-last.Written < takeOverPause.Milliseconds() {
+		err = fmt.Errorf("%w: cluster %s is being restored from it; if that has failed, try again in %v", ErrFenced, last.Owner(), takeOverPause)
+	} else {
+		err = s.add(ctx, c, next)
+	}
+	if !errors.Is(err, ErrFenced) {
+		return err
+	}
+	s.o.Logger.Warn("this cluster cannot be restored", "directory", c.directory, "error", err)
+	back := metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: map[string]*string{metadata.BucketDirectoryKey: nil},
+		Reason: "another cluster owns the directory"}
+	if e := s.o.Store.SetConfig(ctx, back, false); e != nil {
+		return fmt.Errorf("%w; reset %s: %w", err, metadata.BucketDirectoryKey, e)
+	}
+	return err
+}
+
+// add writes the next backup. It fails if another cluster has written it.
+func (s *Service) add(ctx context.Context, c *chain, e Entry) error {
+	e.Retention = retentionOf(s.o.Config.Load())
+	img := s.o.Store.Image()
+	if h := s.history(); h.claim != nil && h.claimed == img.Offset() {
+		e.Claim = h.claim.ID
+	}
+	written, err := c.add(ctx, e, img)
+	if err != nil {
+		return err
+	}
+	if err := s.added(ctx, c, written, written.Written == e.Written && written.Offset == img.Offset()); err != nil {
+		return err
+	}
+	if written.Written != e.Written { // another node of this cluster was faster
+		return fmt.Errorf("backup %d: %w", e.Number, errOvertaken)
+	}
+	if written.Number%pruneEvery != 0 {
+		return nil
+	}
+	return c.prune(ctx, written.Number, cmp.Or(written.Restoring, written.Number))
+}

@@ -1,0 +1,75 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// testStore is the metadata of a node that is not the controller.
+type testStore struct {
+	metadata.Store
+	image *metadata.Image
+}
+
+func (s *testStore) Image() *metadata.Image     { return s.image }
+func (s *testStore) Controller() kafka.BrokerID { return 2 }
+
+// TestFencedWhileRestoring: until all topics are restored, nobody may delete objects, because forks that are restored last share them. What was
+// known of another directory does not count.
+func TestFencedWhileRestoring(t *testing.T) {
+	ctx, b := t.Context(), mem()
+	img, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "new", Level: 4}}}}})
+	store := &testStore{image: img}
+	s := New(Options{NodeID: 1, Store: store, Bucket: b, Config: config.NewLive(config.Default()), Clock: clock.System{},
+		Report: func(context.Context) (Local, bool) { return Local{}, true }})
+	check := func(when string, fenced error, saved metadata.Offset) {
+		t.Helper()
+		if err := s.Fenced(); !errors.Is(err, fenced) || fenced == nil && err != nil {
+			t.Errorf("%s: %v, want %v", when, err, fenced)
+		}
+		if got := s.Saved(); got != saved {
+			t.Errorf("%s: the metadata are saved up to offset %d, want %d", when, got, saved)
+		}
+	}
+	step := func() {
+		t.Helper()
+		if err := s.step(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check("start", errOwnerUnknown, 0)
+	step()
+	check("no backup", nil, 0)
+
+	store.image, _ = img.Apply(2, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{
+		ResourceType: int32(metadata.BrokerResource), Set: []*pb.ConfigEntry{{Key: metadata.BucketDirectoryKey, Value: "lost"}}}}}}})
+	if store.image.BucketDirectory() != "lost" {
+		t.Fatalf("the cluster uses the directory %s", store.image.BucketDirectory())
+	}
+	check("another directory", errOwnerUnknown, 0)
+	c := &chain{b, "lost"}
+	for _, next := range []struct {
+		when   string
+		entry  Entry
+		fenced error
+		saved  metadata.Offset
+	}{
+		{"lost cluster", Entry{Cluster: "lost", Owners: []string{"lost"}}, errRestoring, 0},
+		{"restoring", Entry{Cluster: "new", Owners: []string{"lost", "new"}, Restoring: 1}, errRestoring, 0},
+		{"restored", Entry{Cluster: "new", Owners: []string{"lost", "new"}}, nil, 2},
+	} {
+		next.entry.Number = map[string]int64{"lost cluster": 1, "restoring": 2, "restored": 3}[next.when]
+		if _, err := c.add(ctx, next.entry, store.image); err != nil {
+			t.Fatal(err)
+		}
+		step()
+		check(next.when, next.fenced, next.saved)
+	}
+}

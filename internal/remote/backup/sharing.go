@@ -1,0 +1,368 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+// SharingOptions configure a Sharing.
+type SharingOptions struct {
+	NodeID kafka.BrokerID
+	Store  metadata.Store
+	Bucket bucket.Bucket // nil if the node has none
+	// Call passes a request to Answer of another node; nil on a node without a cluster listener.
+	Call func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
+	// Uses reports whether this node has proof that its bucket is the cluster's.
+	Uses func() bool
+	// Changed is called when Majority or Unanimous may have another result.
+	Changed func()
+	Clock   clock.Clock
+	Logger  *slog.Logger
+}
+
+// Sharing finds out which brokers have the bucket of this node. Names cannot tell: one directory may
+// have two, and two directories one. So the node writes a probe, an object with a random key, and
+// asks each new process of the others to look for it.
+type Sharing struct {
+	o    SharingOptions
+	wake chan struct{}
+	mu   struct {
+		sync.Mutex
+		// sights has the last answer of each broker. It counts until its next process has answered.
+		sights map[kafka.BrokerID]sight
+	}
+}
+
+// sight is what is known of another broker's bucket.
+type sight struct {
+	incarnation [16]byte
+	shares      bool
+	problem     string // why it does not
+	uses        bool   // it has proof that its own bucket is the cluster's
+	final       bool   // its process will not answer otherwise
+}
+
+// probeRequest and probeAnswer are part of the format between nodes.
+type (
+	probeRequest struct {
+		Key string `json:"key,omitempty"`
+		// Refused is, instead of a key, why the sender does not start.
+		Refused string `json:"refused,omitempty"`
+	}
+	probeAnswer struct {
+		Bucket string `json:"bucket"` // empty if the node has none
+		Found  bool   `json:"found"`
+		Error  string `json:"error,omitempty"` // of the bucket
+		// Passing means that the error may end by itself.
+		Passing bool `json:"passing,omitempty"`
+		Uses    bool `json:"uses"`
+	}
+)
+
+var (
+	// errNotCompared means that too few brokers have answered so far.
+	errNotCompared = errors.New("it is not known yet whether the other nodes have the same bucket")
+	errMinority    = errors.New("most voters do not have its bucket")
+)
+
+const (
+	// probePrefix names no directory: NFS remembers for a minute that one did not exist.
+	probePrefix   = "check-"
+	probeMax      = 10 * time.Second // for a round of questions
+	probePauseMin = 100 * time.Millisecond
+	probePauseMax = 30 * time.Second
+	refusalMax    = 4 << 10 // bytes
+)
+
+// NewSharing returns a Sharing; Run starts it.
+func NewSharing(o SharingOptions) *Sharing {
+	s := &Sharing{o: o, wake: make(chan struct{}, 1)}
+	s.mu.sights = map[kafka.BrokerID]sight{}
+	return s
+}
+
+// Admit returns an error if this node must not start: topics use the bucket, and the node has none,
+// or another one than a node that is known to have the right one. It tells the others why.
+func (s *Sharing) Admit(ctx context.Context) error {
+	img := s.o.Store.Image()
+	topic := UsesBucket(img)
+	if topic == "" {
+		return nil
+	}
+	var refusal string
+	if s.o.Bucket == nil {
+		refusal = noBucket(s.o.NodeID, topic)
+	} else if err := s.probe(ctx, s.unsure(img, true)); err != nil {
+		s.o.Logger.Debug("cannot compare the bucket with those of the other nodes; retrying", "error", err)
+	}
+	sights := s.sights()
+	for _, id := range slices.Sorted(maps.Keys(sights)) {
+		if v := sights[id]; !v.shares && v.uses && v.final && refusal == "" {
+			refusal = v.problem
+		}
+	}
+	if refusal == "" {
+		return nil
+	}
+	for b := range img.Brokers() {
+		if b.ID != s.o.NodeID && s.o.Call != nil {
+			_, _ = s.call(ctx, b.ID, probeRequest{Refused: refusal}) // only for their status
+		}
+	}
+	return errors.New(refusal)
+}
+
+func noBucket(id kafka.BrokerID, topic string) string {
+	return fmt.Sprintf("broker %d has no bucket, but topic %q uses one: set its key bucket to that of the cluster", id, topic)
+}
+
+// Run asks the other brokers until ctx ends.
+func (s *Sharing) Run(ctx context.Context) {
+	if s.o.Bucket == nil || s.o.Call == nil {
+		return
+	}
+	cursor := s.o.Store.Subscribe("bucket", s.o.Store.Image().Offset())
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	watch.Go(func() {
+		defer cursor.Close()
+		s.watch(ctx, cursor)
+	})
+	for pause := probePauseMin; ctx.Err() == nil; {
+		s.o.Changed()
+		if err := s.probe(ctx, s.unsure(s.o.Store.Image(), false)); err != nil && ctx.Err() == nil {
+			s.o.Logger.Debug("cannot compare the bucket with those of the other nodes; retrying", "error", err)
+		}
+		s.o.Changed()
+		timer := s.o.Clock.NewTimer(pause)
+		again := timer.C()
+		if len(s.unsure(s.o.Store.Image(), false)) == 0 {
+			again = nil
+		}
+		select {
+		case <-again:
+			if pause = min(2*pause, probePauseMax); errors.Is(s.Majority(), errNotCompared) {
+				pause = min(pause, retryPause)
+			}
+		case <-s.wake:
+			pause = probePauseMin
+		case <-ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+func (s *Sharing) watch(ctx context.Context, cursor *metadata.Cursor) {
+	for before := s.o.Store.Image(); ; {
+		if _, err := cursor.Next(ctx); err != nil {
+			return
+		}
+		img := s.o.Store.Image()
+		if !img.SameMembers(before) || img.Follows() != before.Follows() || img.Promotes() != before.Promotes() || img.Level() != before.Level() {
+			signal(s.wake)
+		}
+		before = img
+	}
+}
+
+func (s *Sharing) sights() map[kafka.BrokerID]sight {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.mu.sights)
+}
+
+// unsure returns the brokers to ask: those whose process has not found a probe. One that has
+// missed it is asked again, because a directory may be mounted later.
+func (s *Sharing) unsure(img *metadata.Image, fenced bool) (ask []*metadata.Broker) {
+	if s.o.Call == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a follower may be unable to write
+		return nil
+	}
+	sights := s.sights()
+	for b := range img.Brokers() {
+		v := sights[b.ID]
+		if b.ID != s.o.NodeID && (fenced || !b.Fenced) && (!v.shares || v.incarnation != b.Incarnation) {
+			ask = append(ask, b)
+		}
+	}
+	return ask
+}
+
+// probe asks brokers whether they find a new object.
+func (s *Sharing) probe(ctx context.Context, brokers []*metadata.Broker) error {
+	if len(brokers) == 0 {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, probeMax)
+	defer cancel()
+	key := probePrefix + rand.Text()
+	if err := s.o.Bucket.Create(limited, key, strings.NewReader("test"), 4); err != nil {
+		return err
+	}
+	errs := make([]error, len(brokers))
+	var asking sync.WaitGroup
+	for i, b := range brokers {
+		asking.Go(func() { errs[i] = s.ask(limited, b, key) })
+	}
+	asking.Wait()
+	limited, cancel = context.WithTimeout(context.WithoutCancel(ctx), commitMax) // also while the node stops
+	defer cancel()
+	return errors.Join(append(errs, s.o.Bucket.Delete(limited, key))...)
+}
+
+func (s *Sharing) ask(ctx context.Context, b *metadata.Broker, key string) error {
+	a, err := s.call(ctx, b.ID, probeRequest{Key: key})
+	if err != nil && b.Epoch > 0 && b.Release.Highest < metadata.ClaimLevel {
+		return s.askOld(ctx, b)
+	}
+	if err != nil {
+		return err
+	}
+	v := sight{incarnation: b.Incarnation, shares: a.Found, uses: a.Uses, final: a.Error == ""}
+	switch before := s.sights()[b.ID]; {
+	case a.Found:
+	case a.Passing && before.shares && before.incarnation == b.Incarnation: // it has asked meanwhile
+		return errors.New(a.Error)
+	case a.Error != "":
+		v.problem = fmt.Sprintf("broker %d cannot read its bucket: %s", b.ID, a.Error)
+	case a.Bucket != "":
+		names := map[kafka.BrokerID]string{b.ID: a.Bucket, s.o.NodeID: s.o.Bucket.Name()}
+		low, high := min(b.ID, s.o.NodeID), max(b.ID, s.o.NodeID) // both say the same
+		v.problem = fmt.Sprintf("brokers %d and %d do not share a bucket: they have %s and %s. Set the key bucket to the same store on all nodes; a directory must be shared",
+			low, high, names[low], names[high])
+	}
+	s.note(b.ID, v)
+	return nil
+}
+
+// askOld looks for a report of a broker whose release does not answer probes.
+func (s *Sharing) askOld(ctx context.Context, b *metadata.Broker) error {
+	for _, err := range s.o.Bucket.List(ctx, nodePrefix(s.o.Store.Image().BucketDirectory(), b.ID), "") {
+		if err == nil {
+			s.note(b.ID, sight{incarnation: b.Incarnation, shares: true})
+		}
+		return err
+	}
+	if !s.sights()[b.ID].shares {
+		s.note(b.ID, sight{incarnation: b.Incarnation, problem: fmt.Sprintf("broker %d has written nothing to %s, the bucket of broker %d: "+
+			"set the key bucket to the same store on all nodes", b.ID, s.o.Bucket.Name(), s.o.NodeID)})
+	}
+	return nil
+}
+
+func (s *Sharing) call(ctx context.Context, to kafka.BrokerID, r probeRequest) (a probeAnswer, err error) {
+	body, err := json.Marshal(r)
+	if err == nil {
+		body, err = s.o.Call(ctx, to, body)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &a)
+	}
+	return a, err
+}
+
+func (s *Sharing) note(id kafka.BrokerID, v sight) {
+	s.mu.Lock()
+	before := s.mu.sights[id]
+	s.mu.sights[id] = v
+	s.mu.Unlock()
+	if v.final && v.problem != "" && v.problem != before.problem {
+		s.o.Logger.Error("the nodes do not have the same bucket; replicas keep their copies of uploaded records", "error", v.problem)
+	}
+}
+
+// Answer handles a request of another node.
+func (s *Sharing) Answer(ctx context.Context, from kafka.BrokerID, incarnation [16]byte, request []byte) ([]byte, error) {
+	var r probeRequest
+	if err := json.Unmarshal(request, &r); err != nil {
+		return nil, fmt.Errorf("decode a probe of the bucket: %w", err)
+	}
+	var a probeAnswer
+	switch {
+	case r.Refused != "" && len(r.Refused) <= refusalMax:
+		s.note(from, sight{incarnation: incarnation, problem: r.Refused, final: true})
+		signal(s.wake)
+	case !strings.HasPrefix(r.Key, probePrefix):
+		return nil, fmt.Errorf("%.100q is not the key of a probe", r.Key)
+	case s.o.Bucket != nil:
+		ctx, cancel := context.WithTimeout(ctx, probeMax/2) // the sender has to learn of a failure
+		defer cancel()
+		_, err := s.o.Bucket.Stat(ctx, r.Key)
+		a = probeAnswer{Bucket: s.o.Bucket.Name(), Found: err == nil, Uses: s.o.Uses() && s.Majority() == nil}
+		if err != nil && !errors.Is(err, bucket.ErrNotFound) {
+			a.Error = strings.ReplaceAll(err.Error(), r.Key, probePrefix+"*") // the same for all who ask
+			a.Passing = errors.Is(err, bucket.ErrUnavailable) || ctx.Err() != nil
+		}
+		if a.Found {
+			s.note(from, sight{incarnation: incarnation, shares: true})
+			s.o.Changed()
+		}
+	}
+	return json.Marshal(a)
+}
+
+// Majority returns an error unless most voters are known to have the bucket of this node. Two
+// buckets cannot both have a majority.
+func (s *Sharing) Majority() error {
+	voters, sights := s.o.Store.Image().Voters(), s.sights()
+	sharing, differing := 0, 0
+	var problem string
+	for _, voter := range voters {
+		switch v := sights[voter.ID]; {
+		case voter.ID == s.o.NodeID || v.shares:
+			sharing++
+		case v.final && v.problem != "":
+			differing, problem = differing+1, v.problem
+		case v.final:
+			differing, problem = differing+1, fmt.Sprintf("broker %d has no bucket", voter.ID)
+		}
+	}
+	switch {
+	case len(voters) == 0 || sharing > len(voters)/2:
+		return nil
+	case len(voters)-differing > len(voters)/2:
+		return errNotCompared
+	}
+	return fmt.Errorf("broker %d writes nothing, because %w: %s", s.o.NodeID, errMinority, problem)
+}
+
+// Unanimous reports whether most voters and all live brokers have the bucket of this node, so that
+// each of them can read what a replica deletes.
+func (s *Sharing) Unanimous() bool {
+	sights := s.sights()
+	for b := range s.o.Store.Image().Brokers() {
+		if b.ID != s.o.NodeID && !b.Fenced && !sights[b.ID].shares {
+			return false
+		}
+	}
+	return s.Majority() == nil
+}
+
+// Problems returns which brokers have another bucket. A missing or failing one is a problem only if
+// a topic needs it: nodes get their first bucket one after another.
+func (s *Sharing) Problems() (problems []string) {
+	img, sights := s.o.Store.Image(), s.sights()
+	topic := sync.OnceValue(func() string { return UsesBucket(img) })
+	for b := range img.Brokers() {
+		switch v := sights[b.ID]; {
+		case v.final && v.problem != "", v.problem != "" && topic() != "":
+			problems = append(problems, v.problem)
+		case (v.final && !v.shares || b.ID == s.o.NodeID && s.o.Bucket == nil) && topic() != "":
+			problems = append(problems, noBucket(b.ID, topic()))
+		}
+	}
+	return problems
+}

@@ -1,0 +1,52 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/bucket"
+)
+
+// A node that returns with a bucket that fails, while that of the others works, is not known to
+// have theirs: a wrong path or endpoint looks like that.
+func TestNodeReturnsWithFailingBucket(t *testing.T) {
+	for _, faults := range []bucket.Faults{{Away: true}, {Timeout: 1, TimeoutAfter: time.Hour}} {
+		synctest.Test(t, func(t *testing.T) {
+			right, wrong := mem(), mem()
+			wrong.SetFaults(faults)
+			c := newCluster(t, right, "cluster", 1, 2)
+			var second *Sharing
+			sharing := func(id kafka.BrokerID, b bucket.Bucket) *Sharing {
+				return NewSharing(SharingOptions{NodeID: id, Store: c, Bucket: b, Uses: func() bool { return false }, Changed: func() {},
+					Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
+					Call: func(ctx context.Context, _ kafka.BrokerID, request []byte) ([]byte, error) {
+						answer, err := second.Answer(ctx, id, [16]byte{}, request)
+						return answer, cmp.Or(ctx.Err(), err)
+					}})
+			}
+			first := sharing(1, right)
+			c.apply(&pb.Record{Kind: &pb.Record_TopicCreated{TopicCreated: &pb.TopicCreated{Name: "orders", Id: []byte("0123456789abcdef"),
+				Config: keepAll(), Partitions: []*pb.Partition{{}}}}})
+			for i, b := range []*bucket.Mem{right, wrong, right} {
+				second = sharing(2, b)
+				c.apply(&pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: &pb.BrokerRegistered{Id: 2,
+					Incarnation: append(make([]byte, 15), byte(i)), Directory: make([]byte, 16), Release: &pb.Release{HighestLevel: int32(SaveLevel)}}}})
+				if err := first.probe(t.Context(), first.unsure(c.image, true)); err != nil {
+					t.Fatal(err)
+				}
+				problems := strings.Join(first.Problems(), "; ")
+				if strings.Contains(problems, "broker 2 cannot read its bucket") != (b == wrong) || first.sights()[2].shares != (b == right) {
+					t.Errorf("start %d: problems %q, known of node 2: %+v", i, problems, first.sights()[2])
+				}
+			}
+		})
+	}
+}

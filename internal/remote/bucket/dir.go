@@ -1,0 +1,282 @@
+package bucket
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"syscall"
+	"time"
+
+	"chronik/internal/base/vfs"
+)
+
+// uploads is the directory of unfinished files below that of the bucket. Keys cannot name it.
+const uploads = ".uploads"
+
+// dir keeps each object in a file below a directory, which can be on a network file system that several nodes use. A file is written
+// and synced in the directory uploads and then renamed, which fails if the object exists.
+type dir struct {
+	fs   vfs.FS
+	root string
+}
+
+// ErrNoDirectory is the cause of errors while the bucket's directory is missing. It is not created,
+// because it may be on a file system that is not mounted.
+var ErrNoDirectory = errors.New("the directory does not exist")
+
+func (d *dir) present() error {
+	info, err := d.fs.Stat(d.root)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return ErrNoDirectory
+	case err == nil && !info.Dir:
+		return syscall.ENOTDIR
+	}
+	return err
+}
+
+func (d *dir) Name() string { return "file://" + d.root }
+
+func (d *dir) Close() error { return nil }
+
+func (d *dir) Create(ctx context.Context, key string, content io.Reader, size int64) error {
+	return d.error("create", key, d.create(ctx, key, content, size))
+}
+
+func (d *dir) create(ctx context.Context, key string, content io.Reader, size int64) error {
+	name, err := d.file(key)
+	if err != nil {
+		return err
+	}
+	if err := d.present(); err != nil {
+		return err
+	}
+	if _, err := d.fs.Stat(name); err == nil {
+		return fs.ErrExist
+	}
+	return d.writeAs(ctx, name, content, size, d.fs.RenameNew)
+}
+
+func (d *dir) Replace(ctx context.Context, key string, content []byte) error {
+	name, err := d.file(key)
+	if err == nil {
+		err = d.present()
+	}
+	if err == nil {
+		err = d.writeAs(ctx, name, bytes.NewReader(content), int64(len(content)), d.fs.Rename)
+	}
+	return d.error("replace", key, err)
+}
+
+// writeAs writes a temporary file, and renames it to name.
+func (d *dir) writeAs(ctx context.Context, name string, content io.Reader, size int64, rename func(oldName, newName string) error) error {
+	if err := d.fs.MkdirAll(path.Join(d.root, uploads)); err != nil {
+		return err
+	}
+	temp := path.Join(d.root, uploads, rand.Text())
+	err := d.write(ctx, temp, content, size)
+	if err == nil {
+		err = d.publish(temp, name, rename)
+	}
+	if err != nil {
+		_ = d.fs.Remove(temp) // Sweep removes it later
+	}
+	return err
+}
+
+// write writes a new file durably, except for its name.
+func (d *dir) write(ctx context.Context, name string, content io.Reader, size int64) error {
+	f, err := d.fs.Create(name)
+	if err != nil {
+		return err
+	}
+	err = copyExactly(ctx, f, content, size)
+	if err == nil {
+		err = f.Sync()
+	}
+	if e := f.Close(); err == nil {
+		err = e
+	}
+	return err
+}
+
+func copyExactly(ctx context.Context, f vfs.File, content io.Reader, size int64) error {
+	buffer := make([]byte, min(1<<20, size+1))
+	for at := int64(0); ; {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		n, err := io.ReadFull(content, buffer[:min(int64(len(buffer)), size+1-at)])
+		if at+int64(n) > size {
+			return errLonger
+		}
+		if _, err := f.WriteAt(buffer[:n], at); err != nil {
+			return err
+		}
+		at += int64(n)
+		switch {
+		case err == nil:
+		case !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF):
+			return &contentError{err}
+		case at < size:
+			return &contentError{fmt.Errorf("%w after %d bytes, want %d", io.ErrUnexpectedEOF, at, size)}
+		default:
+			return nil
+		}
+	}
+}
+
+// publish gives a file its name, durably.
+func (d *dir) publish(temp, name string, rename func(oldName, newName string) error) error {
+	for attempt := 0; ; attempt++ {
+		err := d.fs.MkdirAll(path.Dir(name))
+		if err == nil {
+			err = rename(temp, name)
+		}
+		if err == nil {
+			break
+		}
+		if !errors.Is(err, fs.ErrNotExist) || attempt == 10 { // Delete may just have removed an empty directory
+			return err
+		}
+	}
+	for parent := path.Dir(name); ; parent = path.Dir(parent) {
+		if err := d.fs.SyncDir(parent); err != nil || parent == d.root {
+			return err
+		}
+	}
+}
+
+func (d *dir) ReadAt(ctx context.Context, key string, p []byte, offset int64) (int, error) {
+	n, err := d.readAt(ctx, key, p, offset)
+	if errors.Is(err, io.EOF) {
+		return n, io.EOF
+	}
+	return n, d.error("read", key, err)
+}
+
+func (d *dir) readAt(ctx context.Context, key string, p []byte, offset int64) (int, error) {
+	name, err := d.file(key)
+	if err == nil {
+		err = ctx.Err()
+	}
+	if err != nil {
+		return 0, err
+	}
+	f, err := d.fs.Open(name)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = f.Close() }()
+	return f.ReadAt(p, offset)
+}
+
+func (d *dir) Stat(_ context.Context, key string) (Object, error) {
+	name, err := d.file(key)
+	if err != nil {
+		return Object{}, d.error("stat", key, err)
+	}
+	info, err := d.fs.Stat(name)
+	if err == nil && info.Dir {
+		err = fs.ErrNotExist
+	}
+	if err != nil {
+		return Object{}, d.error("stat", key, err)
+	}
+	return Object{Key: key, Size: info.Size, Modified: info.Modified}, nil
+}
+
+func (d *dir) Delete(ctx context.Context, keys ...string) error {
+	changed := map[string]bool{}
+	for _, key := range keys {
+		name, err := d.file(key)
+		if err == nil {
+			err = ctx.Err()
+		}
+		if err == nil {
+			err = d.fs.Remove(name)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+			return d.error("delete", key, err)
+		}
+		changed[path.Dir(name)] = true
+	}
+	for parent := range changed {
+		for parent != d.root && d.fs.Remove(parent) == nil { // only an empty directory can be removed
+			parent = path.Dir(parent)
+		}
+		if err := d.fs.SyncDir(parent); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return d.error("delete", "", err)
+		}
+	}
+	return nil
+}
+
+// Sweep ignores prefix: files that are being written do not show their key.
+func (d *dir) Sweep(ctx context.Context, _ string, before time.Time) (int, error) {
+	removed := 0
+	names, err := d.fs.ReadDir(path.Join(d.root, uploads))
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, d.error("sweep", "", d.present())
+	}
+	for _, name := range names {
+		name = path.Join(d.root, uploads, name)
+		info, err := d.fs.Stat(name)
+		if err != nil || !info.Modified.Before(before) {
+			continue
+		}
+		if err := errors.Join(ctx.Err(), d.fs.Remove(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return removed, d.error("sweep", "", err)
+		}
+		removed++
+	}
+	return removed, d.error("sweep", "", err)
+}
+
+func (d *dir) file(key string) (string, error) {
+	if err := CheckKey(key); err != nil {
+		return "", &keyError{err}
+	}
+	return path.Join(d.root, key), nil
+}
+
+// error returns the Error for a failed call; nil if err is nil.
+func (d *dir) error(op, key string, err error) error {
+	if err == nil {
+		return nil
+	}
+	e := &Error{Op: op, Bucket: d.Name(), Key: key, Kind: ErrUnavailable, Err: err}
+	var bad *keyError
+	var content *contentError
+	switch {
+	case errors.As(err, &bad):
+		e.Kind = ErrMisconfigured
+	case errors.As(err, &content):
+		e.Kind = ErrContent
+	case errors.Is(err, ErrNoDirectory):
+		e.Advice = "create it, or mount its file system"
+	case errors.Is(err, fs.ErrExist):
+		e.Kind, e.Err = ErrExists, nil
+	case errors.Is(err, fs.ErrNotExist):
+		e.Kind, e.Err = ErrNotFound, nil
+		if gone := d.present(); gone != nil {
+			return d.error(op, key, gone)
+		}
+	case errors.Is(err, syscall.ENOTDIR) && key != "" && op != "create" && op != "replace":
+		e.Kind, e.Err = ErrNotFound, nil
+	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
+		e.Kind = ErrMisconfigured
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		e.Kind, e.Advice = ErrNotPermitted, "allow the user that runs chronik to read and write the directory and all files below it"
+	case errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.ENOSYS):
+		e.Kind, e.Advice = ErrMisconfigured, "use a file system that can rename a file without replacing another"
+	case vfs.NoSpace(err):
+		e.Advice = "free space on the file system of the bucket"
+	}
+	return e
+}

@@ -1,0 +1,119 @@
+package bucket
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/vfs"
+	"chronik/internal/testing/testkit"
+)
+
+func openMem(t *testing.T, fsys vfs.FS) Bucket {
+	t.Helper()
+	b, err := Open(Config{URL: "file:///bucket", FS: fsys})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// TestDirAfterPowerLoss cuts the power during random operations. What was acknowledged is there afterwards, and every object is whole.
+func TestDirAfterPowerLoss(t *testing.T) {
+	for seed := range testkit.Seeds(t, 300, 30) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		disk := vfs.NewMem(0)
+		if err := errors.Join(disk.MkdirAll("/bucket"), disk.SyncDir("/")); err != nil {
+			t.Fatal(err)
+		}
+		content := func(key string) []byte { return bytes.Repeat([]byte(key), 2000) }
+		want := map[string]bool{} // present or not; missing if it is unknown
+		for range 4 {
+			b := openMem(t, disk)
+			disk.KillAfter(1+rng.Int64N(60), rng)
+			for {
+				key := fmt.Sprintf("%d/%d/%d", rng.IntN(2), rng.IntN(2), rng.IntN(3))
+				var err error
+				present := rng.IntN(3) > 0
+				if present {
+					err = b.Create(t.Context(), key, bytes.NewReader(content(key)), int64(len(content(key))))
+				} else {
+					err = b.Delete(t.Context(), key)
+				}
+				if err != nil && !errors.Is(err, ErrExists) {
+					delete(want, key)
+					break // killed
+				}
+				want[key] = present
+			}
+			disk = disk.PowerLoss(rng)
+			b = openMem(t, disk)
+			found := map[string]bool{}
+			for o, err := range b.List(t.Context(), "", "") {
+				got, readErr := ReadAll(t.Context(), b, o.Key, 1<<20)
+				if err := errors.Join(err, readErr); err != nil || !bytes.Equal(got, content(o.Key)) {
+					t.Fatalf("seed %d: %s has %d bytes, %v", seed, o.Key, len(got), err)
+				}
+				found[o.Key] = true
+			}
+			for key, present := range want {
+				if found[key] != present {
+					t.Fatalf("seed %d: %s: present %v, want %v", seed, key, found[key], present)
+				}
+			}
+			if _, err := b.Sweep(t.Context(), "", time.Now().Add(time.Hour)); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			if left, err := disk.ReadDir("/bucket/" + uploads); len(left) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+				t.Fatalf("seed %d: %q is left of unfinished uploads, %v", seed, left, err)
+			}
+		}
+	}
+}
+
+// TestDirFailures checks the kinds of the file system's errors, and that a failed sync is not taken for success.
+func TestDirFailures(t *testing.T) {
+	disk := vfs.NewMem(0)
+	if err := disk.MkdirAll("/bucket"); err != nil {
+		t.Fatal(err)
+	}
+	faulty := vfs.NewFault(disk, clock.System{})
+	b := openMem(t, faulty)
+	for _, test := range []struct {
+		rule   vfs.Rule
+		kind   error
+		advice string
+	}{
+		{vfs.Rule{Op: vfs.OpSync, Err: syscall.EIO}, ErrUnavailable, "input/output error"},
+		{vfs.Rule{Op: vfs.OpSyncDir, Err: syscall.EIO}, ErrUnavailable, "input/output error"},
+		{vfs.Rule{Op: vfs.OpWrite, Err: syscall.ENOSPC}, ErrUnavailable, "free space on the file system"},
+		{vfs.Rule{Op: vfs.OpCreate, Err: syscall.EACCES}, ErrNotPermitted, "allow the user that runs chronik"},
+		{vfs.Rule{Op: vfs.OpRename, Err: syscall.EINVAL}, ErrMisconfigured, "use a file system that can rename"},
+	} {
+		remove := faulty.Add(test.rule)
+		err := b.Create(t.Context(), "a", strings.NewReader("x"), 1)
+		remove()
+		wantError(t, err, test.kind, b, "a")
+		if err != nil && !strings.Contains(err.Error(), test.advice) {
+			t.Errorf("%v; want %q", err, test.advice)
+		}
+		if err := b.Delete(t.Context(), "a"); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := disk.Rename("/bucket", "/unmounted"); err != nil {
+		t.Fatal(err)
+	}
+	err := b.Create(t.Context(), "a", strings.NewReader("x"), 1)
+	wantError(t, err, ErrUnavailable, b, "a")
+	if _, e := disk.Stat("/bucket"); !errors.Is(e, fs.ErrNotExist) || !strings.Contains(err.Error(), "mount its file system") {
+		t.Errorf("%v, %v", err, e)
+	}
+}

@@ -1,0 +1,277 @@
+package tier
+
+import (
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"path"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+)
+
+// cache keeps parts of objects: the newest in memory, the others in files. It forgets the least recently used ones. What a consumer has read to the end
+// while it was in memory is not written to a file, so that a fast consumer does not cost the disk anything. It is empty at each start, because
+// nothing is synced.
+type cache struct {
+	fs     vfs.FS
+	dir    string
+	config *config.Live
+	clock  clock.Clock
+	log    *slog.Logger
+	quiet  clock.LogLimit[string]
+	least  int64 // see cacheLeast
+
+	parts  lru[partKey, *cachedPart]
+	unread atomic.Int64 // bytes that were downloaded lately and are not used yet
+	coming atomic.Int64 // bytes that are being downloaded
+	files  atomic.Int64 // ever created; names the next one
+	sent   atomic.Int64 // files in responses
+	held   atomic.Int64 // uses of blocks in responses
+
+	memory struct {
+		sync.Mutex
+		parts []*cachedPart // oldest first
+		bytes int64         // that their blocks take
+		late  []*cachedPart // those in unread, oldest first, and some that were used since
+	}
+}
+
+// cachedPart is a part of an object: whole record batches.
+type cachedPart struct {
+	key    partKey
+	block  atomic.Pointer[block]  // nil once it is not in memory
+	path   atomic.Pointer[string] // nil unless it is in a file
+	size   int64
+	taken  int64        // memory for the block
+	sum    uint32       // CRC-32C of the file; set before path
+	intact atomic.Int64 // when the file was last compared with sum, in nanoseconds since 1970
+	end    kafka.Offset // where the next part begins
+	places []place
+	ahead  int       // see Reader.readAhead
+	since  time.Time // it was downloaded
+	used   atomic.Bool
+	missed atomic.Bool // it is no longer in cache.unread
+	read   atomic.Bool // to the end
+	filing atomic.Bool // toFile was called
+
+	modified atomic.Int64 // the file's modification time when it was last compared with sum
+}
+
+// place is the start of a batch. A part has at most one in placeStep bytes.
+type place struct {
+	offset   kafka.Offset
+	position int64
+}
+
+const placeStep = 16 << 10
+
+const (
+	// cacheLeast is the size of the cache if there is no more space, in bytes.
+	cacheLeast = 64 << 20
+	// freeShare times disk.free.min.bytes stay free. Below that, the store shortens the retention.
+	freeShare = 5
+	// memoryBytes limits what is in memory.
+	memoryBytes = 64 << 20
+	// sentMax is the number of files in responses beyond which records are copied.
+	sentMax = 64
+	// heldMax is the number of responses from memory beyond which parts move to files, because a response keeps the whole part until the client has taken it.
+	heldMax = 16
+	// wantedFor is how long a part that nobody has used counts as downloaded ahead. Its consumer may have gone away.
+	wantedFor = 30 * time.Second
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func openCache(o *ReaderOptions) (*cache, error) {
+	if err := o.FS.RemoveAll(o.Dir); err != nil {
+		return nil, fmt.Errorf("empty the cache of tiered records: %w", err)
+	}
+	if err := o.FS.MkdirAll(o.Dir); err != nil {
+		return nil, fmt.Errorf("create the cache of tiered records: %w", err)
+	}
+	return &cache{fs: o.FS, dir: o.Dir, config: o.Config, clock: o.Clock, log: o.Logger, least: cacheLeast}, nil
+}
+
+// get returns a part, or nil.
+func (c *cache) get(k partKey) *cachedPart {
+	p, _ := c.parts.get(k)
+	return p
+}
+
+// put adds a part whose batches were verified. end is where the next one begins.
+func (c *cache) put(k partKey, b *block, end kafka.Offset, ahead int) error {
+	p := &cachedPart{key: k, size: int64(len(b.batches)), taken: b.size(), end: end, ahead: ahead, since: c.clock.Now()}
+	for rest := b.batches; len(rest) > 0; {
+		batch, next, err := record.Next(rest)
+		if err != nil {
+			return err
+		}
+		at := p.size - int64(len(rest))
+		if n := len(p.places); n == 0 || at >= p.places[n-1].position+placeStep {
+			p.places = append(p.places, place{batch.BaseOffset(), at})
+		}
+		rest = next
+	}
+	b.hold()
+	p.block.Store(b)
+	c.fit()
+	c.expect(p)
+	for _, old := range c.parts.put(k, p, p.size) {
+		c.forget(old)
+	}
+	c.spill(p)
+	return nil
+}
+
+// forget releases what a part that left the cache has.
+func (c *cache) forget(p *cachedPart) {
+	c.use(p)
+	if b := p.block.Swap(nil); b != nil {
+		_ = b.Close()
+	}
+	if name := p.path.Swap(nil); name != nil {
+		_ = c.fs.Remove(*name) // readers have it open; the next start removes the rest
+	}
+}
+
+// spill adds a part to those in memory, and makes room for it: it drops the oldest ones that a consumer has read to the end, then moves others to files.
+func (c *cache) spill(p *cachedPart) {
+	c.memory.Lock()
+	c.memory.parts = append(c.memory.parts, p)
+	c.memory.bytes += p.taken
+	var old []*cachedPart
+	for c.memory.bytes > min(memoryBytes, c.least) && len(c.memory.parts) > 1 {
+		i := max(0, slices.IndexFunc(c.memory.parts[:len(c.memory.parts)-1], func(p *cachedPart) bool {
+			return p.read.Load() || p.block.Load() == nil || p.missed.Load() && !p.used.Load()
+		}))
+		c.memory.bytes -= c.memory.parts[i].taken
+		old = append(old, c.memory.parts[i])
+		c.memory.parts = slices.Delete(c.memory.parts, i, i+1)
+	}
+	c.memory.Unlock()
+	for _, p := range old {
+		if p.read.Load() && p.path.Load() == nil {
+			c.drop(p)
+		} else {
+			c.toFile(p)
+		}
+	}
+}
+
+// drop removes a part from the cache.
+func (c *cache) drop(p *cachedPart) {
+	c.parts.remove(p.key, p)
+	c.forget(p)
+}
+
+// toFile moves a part from memory to a file. It returns false if another call does so, or if that failed: then the part has to be downloaded again.
+func (c *cache) toFile(p *cachedPart) bool {
+	if !p.filing.CompareAndSwap(false, true) {
+		return false
+	}
+	b := p.block.Load()
+	if b == nil || !b.hold() {
+		return false
+	}
+	defer func() { _ = b.Close() }()
+	name := path.Join(c.dir, strconv.FormatInt(c.files.Add(1), 10))
+	p.sum = crc32.Checksum(b.batches, castagnoli)
+	if err := c.write(name, b.batches); err != nil {
+		_ = c.fs.Remove(name)
+		c.warn("cannot write to the cache of tiered records", err)
+		c.drop(p)
+		return false
+	}
+	p.path.Store(&name)
+	if c.get(p.key) != p { // forgotten while it was written
+		c.forget(p)
+		return false
+	}
+	if b := p.block.Swap(nil); b != nil {
+		_ = b.Close()
+	}
+	return true
+}
+
+func (c *cache) warn(message string, err error) {
+	if suppressed, ok := c.quiet.Allow(message, c.clock.Now()); ok {
+		c.log.Warn(message, "error", err, "suppressed", suppressed)
+	}
+}
+
+func (c *cache) write(name string, b []byte) error {
+	f, err := c.fs.Create(name)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(b, 0)
+	if e := f.Close(); err == nil {
+		err = e
+	}
+	return err
+}
+
+// fit sets the size of the cache: the configured one, or less if the disk has little space.
+func (c *cache) fit() {
+	now := c.config.Load()
+	limit := now.BucketCacheBytes
+	if free, err := c.fs.Free(c.dir); err == nil {
+		limit = min(limit, c.parts.size()+free-freeShare*now.FreeSpaceReserveBytes)
+	}
+	c.parts.setLimit(max(limit, c.least))
+}
+
+// expect counts a part as downloaded ahead, until it is used or too late.
+func (c *cache) expect(p *cachedPart) {
+	c.unread.Add(p.taken)
+	c.memory.Lock()
+	defer c.memory.Unlock()
+	c.memory.late = append(c.memory.late, p)
+	c.missLocked()
+}
+
+// missLocked ends the count of parts whose consumers have gone away. Otherwise they would end the reading ahead for all others.
+func (c *cache) missLocked() {
+	n, now := 0, c.clock.Now()
+	for ; n < len(c.memory.late) && (c.memory.late[n].missed.Load() || now.Sub(c.memory.late[n].since) > wantedFor); n++ {
+		c.miss(c.memory.late[n])
+	}
+	clear(c.memory.late[:n])
+	c.memory.late = c.memory.late[n:]
+}
+
+func (c *cache) miss(p *cachedPart) {
+	if p.missed.CompareAndSwap(false, true) {
+		c.unread.Add(-p.taken)
+	}
+}
+
+// use marks a part as used, and reports whether it is the first use.
+func (c *cache) use(p *cachedPart) bool {
+	first := p.used.CompareAndSwap(false, true)
+	c.miss(p)
+	return first
+}
+
+// crowded reports whether so much was downloaded ahead that more would not stay in memory until readers use it.
+func (c *cache) crowded() bool {
+	full := func() bool {
+		return c.unread.Load()+c.coming.Load()*3/2 > min(memoryBytes, c.least)*3/4 // parts do not fill their buffers
+	}
+	if !full() {
+		return false
+	}
+	c.memory.Lock()
+	defer c.memory.Unlock()
+	c.missLocked()
+	return full()
+}

@@ -1,0 +1,129 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+)
+
+const (
+	// dropRetry is the time between two looks for objects of a deleted topic. After a failure, the next one follows soon.
+	dropRetry = 10 * time.Minute
+	// dropSettle is the time after which no upload of a deleted topic can be in progress any more.
+	dropSettle = time.Hour
+)
+
+// dropping is what the controller's node knows of a deleted topic.
+type dropping struct {
+	next  time.Time       // of the next look for objects
+	img   *metadata.Image // what no fork uses according to it is deleted once a backup has it; nil before the next look
+	forks int             // that had records in the topic's objects at the last look
+}
+
+// dropTopics removes the objects of deleted topics while this node is the controller. The metadata list these topics until nothing is left. Once a
+// day it also removes the parts of interrupted uploads, which are not listed but cost space.
+func (m *Manager) dropTopics() {
+	t := m.o.Clock.NewTicker(m.o.Config.Load().RemoteTaskInterval)
+	defer t.Stop()
+	known := map[kafka.TopicID]*dropping{}
+	sweepAt := m.now().Add(sweepSpread)
+	for {
+		select {
+		case <-t.C():
+		case <-m.ctx.Done():
+			return
+		}
+		if m.o.Metadata.Controller() != m.o.Broker {
+			clear(known)
+			continue
+		}
+		img := m.o.Metadata.Image()
+		if img.Follows() != "" { // the followed cluster removes them
+			continue
+		}
+		if now := m.now(); !now.Before(sweepAt) && m.fenced() == nil {
+			sweepAt = now.Add(sweepInterval)
+			if _, err := m.o.Bucket.Sweep(m.ctx, img.BucketDirectory()+"/", now.Add(-abandonedAge)); err != nil && m.ctx.Err() == nil {
+				m.log.Warn("cannot remove the parts of interrupted uploads; the next attempt is tomorrow", "error", err)
+			}
+		}
+		maps.DeleteFunc(known, func(id kafka.TopicID, _ *dropping) bool { return !img.HasDroppedTier(id) })
+		for d := range img.DroppedTiers() {
+			if known[d.Topic] == nil {
+				known[d.Topic] = &dropping{}
+			}
+			m.dropNext(img, d, known[d.Topic])
+		}
+	}
+}
+
+// dropNext removes the objects of a deleted topic if it is time.
+func (m *Manager) dropNext(img *metadata.Image, d metadata.DroppedTier, s *dropping) {
+	forks := len(img.ForksOf(d.Topic))
+	if s.img == nil && (forks < s.forks || !m.now().Before(s.next)) {
+		s.img, s.forks = img, forks
+	}
+	if s.img == nil || !m.saved(s.img.Offset()) {
+		return
+	}
+	err := m.drop(m.ctx, s.img, d)
+	s.img, s.next = nil, m.now().Add(dropRetry)
+	if err == nil || m.ctx.Err() != nil {
+		return
+	}
+	s.next = time.Time{}
+	if _, ok := m.quiet.Allow("drop", m.now()); ok {
+		m.log.Warn("cannot remove the objects of a deleted topic; retrying", "topic", d.Name, "error", err)
+	}
+}
+
+// drop deletes the objects of a topic that no fork uses, and ends that if none is left.
+func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.DroppedTier) error {
+	if err := m.fenced(); err != nil {
+		return err
+	}
+	left := 0
+	var keys []string
+	remove := func() error {
+		if len(keys) == 0 {
+			return nil
+		}
+		if err := m.o.Bucket.Delete(ctx, keys...); err != nil {
+			return err
+		}
+		m.stats.deleted.Add(int64(len(keys)))
+		keys = keys[:0]
+		return nil
+	}
+	for o, err := range m.o.Bucket.List(ctx, archive.TopicPrefix(img.BucketDirectory(), d.Topic), "") {
+		if err != nil {
+			return err
+		}
+		name, ok := archive.ParseKey(o.Key)
+		if !ok || !name.Manifest && shared(img.SharesOf(name.Partition), name) {
+			left++
+			continue
+		}
+		if keys = append(keys, o.Key); len(keys) == deleteMax {
+			if err := remove(); err != nil {
+				return err
+			}
+		}
+	}
+	if err := remove(); err != nil {
+		return err
+	}
+	if left > 0 || len(img.ForksOf(d.Topic)) > 0 || m.now().Sub(d.Since) < dropSettle {
+		return nil
+	}
+	if err := m.o.Metadata.ForgetTier(ctx, d.Topic); err != nil && !errors.Is(err, kafka.ErrInvalidRequest) { // a fork was made meanwhile
+		return err
+	}
+	m.log.Info("removed the objects of a deleted topic from the bucket", "topic", d.Name, "topicId", d.Topic)
+	return nil
+}

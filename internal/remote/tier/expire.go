@@ -1,0 +1,185 @@
+package tier
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"math"
+	"strings"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+)
+
+// expire applies the retention of the whole log to the objects: first the tier's start moves, then they are deleted. Only what is committed
+// counts, and what follows it in the local log.
+func (r *turn) expire(ctx context.Context) error {
+	tier, c := r.tier(), r.config
+	if tier.Empty() {
+		return nil
+	}
+	if !c.RemoteStorage {
+		return r.withdraw(ctx, tier)
+	}
+	if c.KeepsAll || !c.CleanupPolicy.Delete {
+		return nil
+	}
+	limit := retention{now: r.m.now(), millis: c.RetentionMillis, bytes: c.RetentionBytes, excess: tier.Bytes + r.log.SizeFrom(tier.End) - c.RetentionBytes}
+	if h := &r.head; h.Key != "" && h.Start <= tier.Start && tier.Start < h.End && !limit.expires(h, h.MaxTimestamp) {
+		return nil
+	}
+	m, err := r.manifest(ctx, tier)
+	if err != nil {
+		return err
+	}
+	objects, bytes := m.Totals()
+	next := tier
+	var gone []archive.Object
+	r.head = archive.Object{}
+	for o, err := range r.m.manifests.all(ctx, m) {
+		if err != nil {
+			return err
+		}
+		if o.End > tier.Start { // otherwise DeleteRecords was called
+			last, err := r.lastTime(ctx, &o)
+			if err != nil {
+				return err
+			}
+			if !limit.expires(&o, last) {
+				r.head = o
+				r.head.MaxTimestamp = last // so that the next turns need no request
+				break
+			}
+		}
+		limit.excess -= o.Bytes
+		gone = append(gone, o)
+		objects--
+		bytes -= o.Bytes
+		next.Start = max(next.Start, o.End)
+	}
+	next.Objects, next.Bytes = int32(min(objects, math.MaxInt32)), bytes
+	if next == tier || r.reconfigured() {
+		return nil
+	}
+	if err := r.move(ctx, tier, next, "records expired in the bucket"); err != nil {
+		return err
+	}
+	r.remove(gone)
+	return nil
+}
+
+// retention decides which objects expire.
+type retention struct {
+	now           time.Time
+	millis, bytes int64 // negative for no limit
+	excess        int64 // bytes above the limit
+}
+
+func (l *retention) expires(o *archive.Object, lastTime int64) bool {
+	return l.millis >= 0 && l.now.UnixMilli()-lastTime > l.millis || l.bytes >= 0 && l.excess >= o.Bytes
+}
+
+// lastTime returns the largest timestamp of an object's records. If some have none, the time of the upload counts, too.
+func (r *turn) lastTime(ctx context.Context, o *archive.Object) (int64, error) {
+	if o.MaxTimestamp >= 0 && !o.Untimed || r.config.RetentionMillis < 0 {
+		return o.MaxTimestamp, nil
+	}
+	info, err := r.m.o.Bucket.Stat(ctx, o.Key)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return r.m.now().UnixMilli(), nil
+	}
+	return max(o.MaxTimestamp, info.Modified.UnixMilli()), err
+}
+
+// move changes the tier without an upload.
+func (r *turn) move(ctx context.Context, from, to metadata.Tier, reason string) error {
+	err := r.change(ctx, metadata.ChangeTier{Base: from.Manifest, Tier: to, Reason: reason})
+	if errors.Is(err, errRefused) {
+		if !r.leads() {
+			return errNotLeader
+		}
+		r.checkAt = time.Time{} // look again
+	}
+	return err
+}
+
+// withdraw removes all records from the bucket, because remote.storage.enable ended. The tier then is empty and ends at the first offset that all
+// replicas have, where the log starts from now on. So everything can be uploaded if the topic gets remote storage again.
+func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
+	if !r.config.RemoteDeleteOnDisable {
+		return nil
+	}
+	m, err := r.manifest(ctx, tier)
+	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
+		return err
+	}
+	if r.reconfigured() {
+		return nil
+	}
+	at := min(max(r.p.HighestStart(), tier.Start), tier.End)
+	next := metadata.Tier{Start: at, End: at}
+	_, _ = rand.Read(next.Manifest[:]) // an empty tier has no manifest, but uploads based on the old one must fail
+	if err := r.move(ctx, tier, next, "the topic has no remote storage any more"); err != nil {
+		return err
+	}
+	r.written, r.head = nil, archive.Object{}
+	r.retire(tier)
+	r.m.log.Info("deleting a partition's records from the bucket, because remote.storage.enable is false", "topic", r.p.Topic(), "partition", r.id.Partition,
+		"objects", tier.Objects, "bytes", tier.Bytes)
+	if m == nil {
+		return nil
+	}
+	var gone []archive.Object
+	for o, err := range r.m.manifests.all(ctx, m) {
+		if err != nil {
+			r.sweepAt = r.m.now() // a listing finds the rest
+			return err
+		}
+		gone = append(gone, o)
+	}
+	r.remove(gone)
+	return nil
+}
+
+// deleteMax is the number of objects that one request deletes.
+const deleteMax = 1000
+
+// remove lets objects be deleted that the tier does not contain any more. Those of other topics, and those that forks use, stay.
+func (r *turn) remove(objects []archive.Object) {
+	img := r.m.o.Metadata.Image()
+	prefix, shares := archive.PartitionPrefix(img.BucketDirectory(), r.id), img.SharesOf(r.id)
+	var keys []string
+	for _, o := range objects {
+		if name, ok := archive.ParseKey(o.Key); ok && strings.HasPrefix(o.Key, prefix) && !shared(shares, name) {
+			keys = append(keys, o.Key)
+		}
+	}
+	r.deleteAfter(0, keys...)
+}
+
+func (r *turn) delete(ctx context.Context, keys []string) error {
+	for len(keys) > 0 {
+		if err := r.m.fenced(); err != nil {
+			return err
+		}
+		n := min(len(keys), deleteMax)
+		if err := r.m.o.Bucket.Delete(ctx, keys[:n]...); err != nil {
+			return err
+		}
+		r.m.stats.deleted.Add(int64(n))
+		keys = keys[n:]
+	}
+	return nil
+}
+
+// shared reports whether a fork has records in the object with a name.
+func shared(shares []metadata.OffsetRange, name archive.Name) bool {
+	for _, s := range shares {
+		if name.Start < s.End && s.Start < name.End {
+			return true
+		}
+	}
+	return false
+}

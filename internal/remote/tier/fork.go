@@ -1,0 +1,279 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+)
+
+// Fork describes a topic that begins with the records of another one and shares its objects.
+type Fork struct {
+	Source *metadata.Topic
+	Name   string
+	ID     kafka.TopicID
+	// Before is a time in milliseconds since 1970: the fork ends before the first batch with a record of that time or later. Transactions that are
+	// open there count as aborted.
+	Before int64
+	// Upload uploads the records that a partition has now. It is called for partitions whose part in the bucket does not reach the time.
+	Upload func(context.Context, kafka.TopicPartition) error
+}
+
+// forksMax is the number of partitions that a fork prepares at the same time.
+const forksMax = 16
+
+// Fork writes the manifests of a fork, and returns the tiers that its partitions start with. If the topic is not created, Unfork deletes them.
+func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var mu sync.Mutex
+	var failed error // the first error, or one that says more than that the time is over
+	tiers := make([]metadata.Tier, f.Source.Partitions.Len())
+	slots := make(chan struct{}, forksMax)
+	var group sync.WaitGroup
+	for i := range tiers {
+		slots <- struct{}{}
+		group.Go(func() {
+			defer func() { <-slots }()
+			fp := forkedPartition{m: m, f: &f, from: f.Source.TopicPartition(int32(i)), to: kafka.TopicPartition{Topic: f.ID, Partition: int32(i)}}
+			tier, err := fp.fork(ctx)
+			mu.Lock()
+			defer mu.Unlock()
+			if tiers[i] = tier; err != nil {
+				cancel()
+				if failed == nil || ended(failed) && !ended(err) {
+					failed = err
+				}
+			}
+		})
+	}
+	group.Wait()
+	return tiers, failed
+}
+
+func ended(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// Unfork deletes the manifests of a fork that was not created.
+func (m *Manager) Unfork(ctx context.Context, id kafka.TopicID) error {
+	var keys []string
+	for o, err := range m.o.Bucket.List(ctx, archive.TopicPrefix(m.o.Metadata.Image().BucketDirectory(), id), "") {
+		if err != nil {
+			return err
+		}
+		keys = append(keys, o.Key)
+	}
+	for part := range slices.Chunk(keys, deleteMax) {
+		if err := m.o.Bucket.Delete(ctx, part...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// forkedPartition prepares one partition of a fork.
+type forkedPartition struct {
+	m        *Manager
+	f        *Fork
+	from, to kafka.TopicPartition
+
+	tier     metadata.Tier // of the source
+	manifest *archive.Manifest
+}
+
+func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
+	end, found, err := p.find(ctx)
+	if err == nil && !found { // the time is after what the bucket has
+		if err = p.f.Upload(ctx, p.from); err == nil {
+			if err = p.m.o.Metadata.Barrier(ctx); err == nil {
+				end, _, err = p.find(ctx)
+			}
+		}
+	}
+	if err != nil {
+		return metadata.Tier{}, err
+	}
+	tier := p.tier
+	if tier.End = end; end <= tier.Start {
+		return metadata.Tier{Start: end, End: end}, nil
+	}
+	undecided, err := p.undecided(ctx, end)
+	if err != nil {
+		return metadata.Tier{}, err
+	}
+	return p.write(ctx, tier, undecided)
+}
+
+// find loads the source's tier and returns the end of its records before the time. found is false if later records may follow the tier.
+func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found bool, err error) {
+	meta := p.m.o.Metadata.Image().Partition(p.from)
+	switch {
+	case meta == nil:
+		return 0, false, kafka.ErrUnknownTopicOrPartition.With("topic %s was deleted", p.f.Source.Name)
+	case meta.Tier == nil:
+		p.tier = metadata.Tier{}
+		return 0, false, nil
+	}
+	p.tier = *meta.Tier
+	if p.tier.Empty() {
+		return p.tier.End, false, nil
+	}
+	if p.manifest, err = p.m.manifests.get(ctx, archive.ManifestKey(p.m.o.Metadata.Image().BucketDirectory(), p.from, p.tier.Manifest)); err != nil {
+		return 0, false, err
+	}
+	for o, err := range p.objects(ctx, p.f.Before) {
+		if err != nil {
+			return 0, false, err
+		}
+		if o.MaxTimestamp < p.f.Before {
+			continue
+		}
+		for batch, err := range p.batches(ctx, &o, p.f.Before) {
+			if err != nil {
+				return 0, false, err
+			}
+			if batch.MaxTimestamp() >= p.f.Before && batch.Count() > 0 && batch.NextOffset() > p.tier.Start {
+				return max(batch.BaseOffset(), p.tier.Start), true, nil
+			}
+		}
+	}
+	return p.tier.End, false, nil
+}
+
+// objects yields the source's objects, except those in older manifests without a record that has at least the timestamp.
+func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[archive.Object, error] {
+	return func(yield func(archive.Object, error) bool) {
+		m := *p.manifest
+		m.Older = slices.DeleteFunc(slices.Clone(m.Older), func(o archive.Older) bool { return o.End <= p.tier.Start || o.MaxTimestamp < millis })
+		for o, err := range p.m.manifests.all(ctx, &m) {
+			if (err != nil || o.End > p.tier.Start) && !yield(o, err) {
+				return
+			}
+		}
+	}
+}
+
+// batches yields the batches of an object from the first interval on that has a record with at least a timestamp. A batch is valid until the next.
+// Each request reads more than the one before, because most callers need only the first batches.
+func (p *forkedPartition) batches(ctx context.Context, o *archive.Object, millis int64) iter.Seq2[record.Batch, error] {
+	return func(yield func(record.Batch, error) bool) {
+		r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
+		s, err := archive.Open(r, o.Size)
+		if err != nil {
+			yield(nil, fmt.Errorf("read %s: %w", o.Key, err))
+			return
+		}
+		i, ok := s.FindTime(millis)
+		for n := 1; ok && i < len(s.Intervals); n = min(2*n, intervalsMax) {
+			part := s.Intervals[i:min(i+n, len(s.Intervals))]
+			last := part[len(part)-1]
+			b := make([]byte, last.Position+last.Length-part[0].Position)
+			if read, err := r.ReadAt(b, part[0].Position); err != nil && read < len(b) {
+				yield(nil, fmt.Errorf("read %s: %w", o.Key, err))
+				return
+			}
+			for range part {
+				own := b[:s.Intervals[i].Length]
+				b = b[len(own):]
+				if err := s.Check(i, own); err != nil {
+					yield(nil, fmt.Errorf("read %s: %w", o.Key, err))
+					return
+				}
+				i++
+				for len(own) > 0 {
+					var batch record.Batch
+					if batch, own, err = record.Next(own); err == nil && batch.BaseOffset() >= o.End { // the object has more records than the topic
+						return
+					}
+					if !yield(batch, err) || err != nil {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// latest returns the largest timestamp of an object's batches before its end; NoTimestamp if there is none.
+func (p *forkedPartition) latest(ctx context.Context, o *archive.Object) (int64, error) {
+	r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
+	s, err := archive.Open(r, o.Size)
+	if err != nil {
+		return 0, fmt.Errorf("read %s: %w", o.Key, err)
+	}
+	latest, last := record.NoTimestamp, s.Find(o.End-1) // the interval that the end may divide
+	for _, i := range s.Intervals[:last] {
+		latest = max(latest, i.MaxTimestamp)
+	}
+	b := make([]byte, s.Intervals[last].Length)
+	if n, err := r.ReadAt(b, s.Intervals[last].Position); err != nil && n < len(b) {
+		return 0, fmt.Errorf("read %s: %w", o.Key, err)
+	}
+	if err := s.Check(last, b); err != nil {
+		return 0, fmt.Errorf("read %s: %w", o.Key, err)
+	}
+	for len(b) > 0 {
+		var batch record.Batch
+		if batch, b, err = record.Next(b); err != nil {
+			return 0, fmt.Errorf("read %s: %w", o.Key, err)
+		}
+		if batch.BaseOffset() < o.End && batch.Count() > 0 {
+			latest = max(latest, batch.MaxTimestamp())
+		}
+	}
+	return latest, nil
+}
+
+// intervalsMax is the largest number of intervals that are read with one request.
+const intervalsMax = bucket.PartSize / archive.IndexStep
+
+// write writes the fork's manifests. It shares only objects with the source, not manifests, which are deleted when others replace them.
+func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecided []archive.Undecided) (metadata.Tier, error) {
+	directory := p.m.o.Metadata.Image().BucketDirectory()
+	next := &archive.Manifest{Cluster: directory, Topic: p.f.Name, TopicID: p.to.Topic.Hex(), Partition: p.to.Partition, LeaderEpoch: tier.LeaderEpoch, Written: p.m.now().UnixMilli()}
+	for o, err := range p.m.manifests.all(ctx, p.manifest) {
+		if err != nil {
+			return tier, err
+		}
+		if o.End <= tier.Start {
+			continue
+		}
+		if o.Start >= tier.End {
+			break
+		}
+		if o.End > tier.End {
+			o.End = tier.End
+			if o.MaxTimestamp, err = p.latest(ctx, &o); err != nil {
+				return tier, err
+			}
+		}
+		o.Epochs = slices.DeleteFunc(slices.Clone(o.Epochs), func(e kafka.EpochOffset) bool { return e.Offset >= o.End })
+		o.Undecided = slices.DeleteFunc(slices.Clone(o.Undecided), func(t archive.Undecided) bool { return t.First >= o.End || slices.Contains(undecided, t) })
+		for _, t := range undecided {
+			if t.First < o.End {
+				o.Undecided = append(o.Undecided, t)
+			}
+		}
+		var older *archive.Manifest
+		if next, older = next.Extend(tier.Start, o); older != nil {
+			if _, err := p.m.manifests.create(ctx, directory, p.to, older); err != nil {
+				return tier, err
+			}
+		}
+	}
+	objects, bytes := next.Totals()
+	tier.Objects, tier.Bytes = int32(min(objects, math.MaxInt32)), bytes
+	var err error
+	tier.Manifest, err = p.m.manifests.create(ctx, directory, p.to, next)
+	return tier, err
+}

@@ -1,0 +1,87 @@
+package tier
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/archive"
+)
+
+// transactionMargin is the time by which the clocks of nodes may differ, and a transaction may outlast its limit.
+const transactionMargin = time.Minute
+
+// undecided returns the transactions that are open at an offset. None is older than transaction.max.timeout.ms, so that only the last objects matter. Markers tell which
+// these are: producers can give their records any timestamp.
+func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]archive.Undecided, error) {
+	var objects []archive.Object
+	for o, err := range p.objects(ctx, math.MinInt64) {
+		if err != nil {
+			return nil, err
+		}
+		if o.Start >= end {
+			break
+		}
+		if o.Transactions {
+			objects = append(objects, o)
+		}
+	}
+	c := p.m.o.Config.Load()
+	longest := (c.Transactions.MaxTimeout + transactionMargin).Milliseconds()
+	topic, _ := c.ResolveTopic(p.f.Source.Config) // has defaults for unknown keys
+	// The transactions began after from. The record at the offset may have a timestamp in the future, or wait for a transaction before it is uploaded.
+	from := max(min(p.f.Before, p.m.now().UnixMilli())-2*longest, 0) - topic.TimestampAfterMaxMillis
+	open, endedLater := map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
+	for _, o := range slices.Backward(objects) {
+		begun, ended, err := p.transactions(ctx, &o, end)
+		if err != nil {
+			return nil, err
+		}
+		before := int64(math.MaxInt64) // earlier objects were written before this time
+		for _, at := range ended {
+			from, before = max(from, at-longest), min(before, at)
+		}
+		if len(begun)+len(ended) == 0 { // a repaired manifest says of all objects that they have transactions
+			info, err := p.m.o.Bucket.Stat(ctx, o.Key)
+			if err != nil {
+				return nil, err
+			}
+			before = info.Modified.UnixMilli()
+		}
+		maps.DeleteFunc(begun, func(id kafka.ProducerID, _ kafka.Offset) bool { _, ok := endedLater[id]; return ok })
+		maps.Copy(open, begun)
+		maps.Copy(endedLater, ended)
+		if before < from {
+			break
+		}
+	}
+	var all []archive.Undecided
+	for _, id := range slices.Sorted(maps.Keys(open)) {
+		all = append(all, archive.Undecided{Producer: id, First: open[id]})
+	}
+	return all, nil
+}
+
+// transactions reads an object up to an offset. It returns where the transactions without a marker begin in it, and the time of each producer's last marker.
+func (p *forkedPartition) transactions(ctx context.Context, o *archive.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]int64, err error) {
+	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
+	for batch, err := range p.batches(ctx, o, math.MinInt64) {
+		if err != nil {
+			return nil, nil, err
+		}
+		if batch.BaseOffset() >= end {
+			break
+		}
+		switch _, began := open[batch.ProducerID()]; {
+		case batch.Control():
+			delete(open, batch.ProducerID())
+			ended[batch.ProducerID()] = batch.MaxTimestamp()
+		case batch.Transactional() && !began:
+			open[batch.ProducerID()] = batch.BaseOffset()
+		}
+	}
+	return open, ended, nil
+}

@@ -1,0 +1,322 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/storage/store"
+)
+
+// Metadata is what the manager uses of a metadata.Store.
+type Metadata interface {
+	Image() *metadata.Image
+	Controller() kafka.BrokerID
+	Barrier(ctx context.Context) error
+	ChangeTier(ctx context.Context, cmd metadata.ChangeTier) error
+	ForgetTier(ctx context.Context, id kafka.TopicID) error
+}
+
+// Partition is a partition of which this node has a replica.
+type Partition interface {
+	ID() kafka.TopicPartition
+	Topic() string
+	Config() *config.Topic
+	Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bool)
+	// LastStable returns the last stable offset, or an error if this node does not lead in the epoch.
+	LastStable(epoch kafka.LeaderEpoch) (kafka.Offset, error)
+	LocalStart() kafka.Offset
+	// HighestStart returns the highest local start of all replicas, as far as this node knows.
+	HighestStart() kafka.Offset
+	LogEnd() kafka.Offset
+	Log() (store.Reader, error)
+	// Seal closes the active segment, and returns the offset at which the next one begins.
+	Seal() (kafka.Offset, error)
+	// ScrubIfCorrupt searches the log for damage if err is that of a read that has found some.
+	ScrubIfCorrupt(err error)
+}
+
+// ManagerOptions configures a Manager.
+type ManagerOptions struct {
+	Bucket     bucket.Bucket
+	Metadata   Metadata
+	Partitions iter.Seq[Partition] // at least those that this node leads
+	Broker     kafka.BrokerID
+	Config     *config.Live
+	Written    func() int64 // bytes that producers and leaders have written to this node so far; nil if it does not matter
+	// Fenced returns an error unless the node has proof that its cluster owns the directory in the
+	// bucket: nothing may be written or deleted there. Barred returns it if it lasts. nil: never.
+	Fenced, Barred func() error
+	// Confirm asks the bucket: nil means that it was the cluster's when what was written before
+	// arrived. The field may be nil.
+	Confirm func(context.Context) error
+	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted that these metadata may name, because the
+	// cluster could be restored from them. nil: there are no backups.
+	Saved  func() metadata.Offset
+	Clock  clock.Clock
+	Logger *slog.Logger
+}
+
+const (
+	// checkInterval is the time between two looks for closed segments.
+	checkInterval = time.Second
+	// turnRetryMin is the first pause after a failure. It doubles up to remote.log.manager.task.interval.ms.
+	turnRetryMin = time.Second
+	// uploadAgeMax is the age from which on an uploaded object is not committed any more, so that a listing can tell abandoned objects.
+	uploadAgeMax = 12 * time.Hour
+	// abandonedAge is the age from which on an object that no manifest lists is deleted.
+	abandonedAge = 24 * time.Hour
+	// sweepInterval is the time between two listings of a partition's objects.
+	sweepInterval = 24 * time.Hour
+	// sweepSpread is the time over which the first listings are distributed after a node has become the leader of many partitions.
+	sweepSpread = time.Hour
+	// supersededAge is the time for which a manifest stays after another one has replaced it, because other nodes may be about to read it.
+	supersededAge = 5 * time.Minute
+)
+
+// Manager uploads closed segments of the partitions that this node leads, and removes from the bucket what has expired. On the controller's
+// node it also removes the objects of deleted topics.
+//
+// One goroutine looks for work. A limited number of others do it: one partition at a time each, one segment at most before the next partition
+// has its turn.
+type Manager struct {
+	o         ManagerOptions
+	log       *slog.Logger
+	manifests *manifests
+	pace      pacer
+	stats     counters
+	traffic   traffic
+	quiet     clock.LogLimit[string]
+
+	uploading   atomic.Int32 // segments
+	urgentUntil atomic.Int64 // nanoseconds since 1970
+
+	mu struct {
+		sync.Mutex
+		tasks   map[kafka.TopicPartition]*task
+		queue   []*task
+		workers int
+	}
+
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	done sync.WaitGroup
+}
+
+// counters are the parts of Stats that only grow.
+type counters struct {
+	objects, bytes, failures, lost, deleted atomic.Int64
+}
+
+// task is the work for one led partition. Manager.mu guards it, except for progress.
+type task struct {
+	p        Partition
+	epoch    kafka.LeaderEpoch
+	queued   bool // in the queue or running
+	seen     bool // led, as of the last look
+	flush    bool // somebody waits for an upload
+	flushing bool // the running turn began for that reason
+	status   Status
+
+	retryAt  time.Time
+	failures int // in a row
+	progress     // belongs to the goroutine that runs the task, and to Manager.mu while it is not queued
+}
+
+// progress is what the last turn of a task has left.
+type progress struct {
+	idleEnd kafka.Offset   // the log end at which nothing was to upload; NoOffset if something was
+	checkAt time.Time      // the next look at retention
+	sweepAt time.Time      // the next listing
+	head    archive.Object // the first that has not expired, with the time that counts for retention
+	written *written       // an object that is not committed
+	stamp   int64          // the time in the last manifest, so that no two are equal
+	retired []superseded   // ascending by time
+	// lostSince is when the bucket was first seen to lack a manifest; zero if it has all.
+	lostSince time.Time
+}
+
+// NewManager returns a manager that does nothing before Start.
+func NewManager(o ManagerOptions) *Manager {
+	m := &Manager{o: o, log: o.Logger, manifests: newManifests(o.Bucket)}
+	m.mu.tasks = map[kafka.TopicPartition]*task{}
+	m.ctx, m.stop = context.WithCancel(context.Background())
+	return m
+}
+
+// Start starts to follow the partitions.
+func (m *Manager) Start() {
+	m.done.Go(func() {
+		t := m.o.Clock.NewTicker(checkInterval)
+		defer t.Stop()
+		for {
+			select {
+			case <-t.C():
+				m.look()
+			case <-m.ctx.Done():
+				return
+			}
+		}
+	})
+	m.done.Go(m.dropTopics)
+}
+
+// Close interrupts uploads and returns when nothing runs any more. What was not committed is uploaded again by the next leader.
+func (m *Manager) Close() {
+	m.stop()
+	m.done.Wait()
+}
+
+func (m *Manager) fenced() error {
+	if m.o.Fenced == nil {
+		return nil
+	}
+	return m.o.Fenced()
+}
+
+// saved reports whether the newest backup of the metadata has everything up to an offset.
+func (m *Manager) saved(at metadata.Offset) bool { return m.o.Saved == nil || m.o.Saved() >= at }
+
+func (m *Manager) now() time.Time { return m.o.Clock.Now() }
+
+// look queues the partitions that have something to do.
+func (m *Manager) look() {
+	img, now := m.o.Metadata.Image(), m.now()
+	if m.o.Written != nil {
+		m.traffic.measure(now, m.o.Written())
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, t := range m.mu.tasks {
+		t.seen = false
+	}
+	var due []*task
+	for p := range m.o.Partitions {
+		if t := m.taskLocked(img, p, now); t != nil && !t.queued && m.due(t, now) {
+			due = append(due, t)
+		}
+	}
+	for id, t := range m.mu.tasks {
+		if !t.seen && !t.queued {
+			delete(m.mu.tasks, id)
+		}
+	}
+	slices.SortFunc(due, func(a, b *task) int { return cmp.Or(a.checkAt.Compare(b.checkAt), a.p.ID().Compare(b.p.ID())) })
+	for _, t := range due {
+		m.enqueueLocked(t)
+	}
+}
+
+// taskLocked returns the task of a partition; nil if this node does not lead it or it has no tier.
+func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *task {
+	_, epoch, led := p.Leader()
+	if !led {
+		return nil
+	}
+	id := p.ID()
+	if !p.Config().RemoteStorage {
+		if meta := img.Partition(id); meta == nil || meta.Tier == nil {
+			return nil
+		}
+	}
+	t := m.mu.tasks[id]
+	if t == nil || t.epoch != epoch && !t.queued {
+		t = &task{p: p, epoch: epoch, progress: progress{idleEnd: kafka.NoOffset, sweepAt: now.Add(spread(id, sweepSpread))}}
+		m.mu.tasks[id] = t
+	}
+	t.seen = true
+	return t
+}
+
+// spread returns a time below limit that depends on the partition.
+func spread(id kafka.TopicPartition, limit time.Duration) time.Duration {
+	n := uint64(id.Partition)
+	for _, b := range id.Topic {
+		n = n*1099511628211 + uint64(b)
+	}
+	return time.Duration(n % uint64(limit))
+}
+
+func (m *Manager) due(t *task, now time.Time) bool {
+	if now.Before(t.retryAt) && !t.flush {
+		return false
+	}
+	return t.flush || t.idleEnd != t.p.LogEnd() || !now.Before(t.checkAt) || !now.Before(t.sweepAt) ||
+		len(t.retired) > 0 && t.retired[0].due(m, now)
+}
+
+// enqueueLocked queues a task and starts another goroutine if necessary.
+func (m *Manager) enqueueLocked(t *task) {
+	t.queued = true
+	m.mu.queue = append(m.mu.queue, t)
+	if m.mu.workers < m.o.Config.Load().RemoteCopiers && m.ctx.Err() == nil {
+		m.mu.workers++
+		m.done.Go(m.work)
+	}
+}
+
+func (m *Manager) work() {
+	for {
+		m.mu.Lock()
+		if len(m.mu.queue) == 0 || m.ctx.Err() != nil || m.mu.workers > m.o.Config.Load().RemoteCopiers {
+			m.mu.workers--
+			m.mu.Unlock()
+			return
+		}
+		t := m.mu.queue[0]
+		m.mu.queue = m.mu.queue[1:]
+		t.flushing, t.flush = t.flush, false
+		m.mu.Unlock()
+		more, err := m.turn(t)
+		m.mu.Lock()
+		t.queued = false
+		m.finishLocked(t, err)
+		if t.flush || more {
+			m.enqueueLocked(t)
+		}
+		m.mu.Unlock()
+	}
+}
+
+// finishLocked records the result of a turn.
+func (m *Manager) finishLocked(t *task, err error) {
+	now, before := m.now(), t.status.Err
+	t.status.Err = err
+	if err == nil || m.ctx.Err() != nil {
+		t.failures, t.retryAt, t.status.Since = 0, time.Time{}, time.Time{}
+		return
+	}
+	if t.failures == 0 {
+		t.status.Since = now
+	}
+	if !errors.Is(before, kafka.ErrCorruptMessage) { // once: if that finds nothing, the next one would not, either
+		t.p.ScrubIfCorrupt(err)
+	}
+	pause := m.o.Config.Load().RemoteTaskInterval
+	if t.failures < 16 {
+		pause = min(pause, turnRetryMin<<t.failures)
+	}
+	t.failures++
+	t.retryAt = now.Add(pause/2 + spread(t.p.ID(), max(pause/2, 1)))
+	m.stats.failures.Add(1)
+	kind := t.p.ID().String()
+	if e := (*bucket.Error)(nil); errors.As(err, &e) {
+		kind = e.Op + e.Kind.Error() // one message for all partitions
+	}
+	if suppressed, ok := m.quiet.Allow(kind, now); ok {
+		m.log.Warn("cannot move a partition's segments to the bucket; retrying", "topic", t.p.Topic(), "partition", t.p.ID().Partition, "error", err,
+			"since", t.status.Since, "suppressed", suppressed)
+	}
+}

@@ -1,0 +1,126 @@
+package tier
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+)
+
+// manifestObjectsMax limits the objects in cached manifests. An object takes about 400 bytes.
+const manifestObjectsMax = 50_000
+
+// manifests reads and writes manifests, and keeps some in memory.
+type manifests struct {
+	bucket bucket.Bucket
+
+	mu      sync.Mutex
+	byKey   map[string]*archive.Manifest // immutable
+	objects int
+}
+
+func newManifests(b bucket.Bucket) *manifests {
+	return &manifests{bucket: b, byKey: map[string]*archive.Manifest{}}
+}
+
+// get returns the manifest with a key. The caller must not change it.
+func (c *manifests) get(ctx context.Context, key string) (*archive.Manifest, error) {
+	c.mu.Lock()
+	m := c.byKey[key]
+	c.mu.Unlock()
+	if m != nil {
+		return m, nil
+	}
+	m, err := c.read(ctx, key)
+	if err == nil {
+		c.keep(key, m)
+	}
+	return m, err
+}
+
+// read reads a manifest from the bucket even if it is in memory. The error is a *lostManifest if it is missing or damaged.
+func (c *manifests) read(ctx context.Context, key string) (*archive.Manifest, error) {
+	name, ok := archive.ParseKey(key)
+	if !ok || !name.Manifest {
+		return nil, fmt.Errorf("%q is not the key of a manifest", key)
+	}
+	b, err := bucket.ReadAll(ctx, c.bucket, key, archive.ManifestBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return nil, &lostManifest{err}
+	}
+	if err != nil {
+		return nil, err
+	}
+	m, err := archive.DecodeManifest(name.ID, b)
+	if err != nil {
+		return nil, &lostManifest{fmt.Errorf("%s/%s: %w", c.bucket.Name(), key, err)}
+	}
+	return m, nil
+}
+
+// create writes a manifest.
+func (c *manifests) create(ctx context.Context, cluster string, p kafka.TopicPartition, m *archive.Manifest) (archive.ID, error) {
+	b, id := m.Encode()
+	key := archive.ManifestKey(cluster, p, id)
+	if err := c.bucket.Create(ctx, key, bytes.NewReader(b), int64(len(b))); err != nil && !errors.Is(err, bucket.ErrExists) { // the name follows from the content
+		return id, err
+	}
+	c.keep(key, m)
+	return id, nil
+}
+
+func (c *manifests) keep(key string, m *archive.Manifest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, there := c.byKey[key]; there {
+		return
+	}
+	for other, old := range c.byKey { // any, because most are replaced by their successors anyway
+		if c.objects+len(m.Objects) <= manifestObjectsMax {
+			break
+		}
+		c.objects -= len(old.Objects)
+		delete(c.byKey, other)
+	}
+	c.byKey[key] = m
+	c.objects += len(m.Objects)
+}
+
+// forget removes a superseded manifest from memory.
+func (c *manifests) forget(key string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if m := c.byKey[key]; m != nil {
+		c.objects -= len(m.Objects)
+		delete(c.byKey, key)
+	}
+}
+
+// all yields the objects of a manifest in order. It reads older manifests when their turn comes.
+func (c *manifests) all(ctx context.Context, m *archive.Manifest) iter.Seq2[archive.Object, error] {
+	return func(yield func(archive.Object, error) bool) {
+		for _, part := range m.Older {
+			older, err := c.get(ctx, part.Key)
+			if err != nil {
+				yield(archive.Object{}, err)
+				return
+			}
+			for _, o := range older.Objects {
+				if !yield(o, nil) {
+					return
+				}
+			}
+		}
+		for _, o := range m.Objects {
+			if !yield(o, nil) {
+				return
+			}
+		}
+	}
+}

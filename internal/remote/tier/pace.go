@@ -1,0 +1,91 @@
+package tier
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// While producers write, uploads leave the disk, the network and the processors to them. The segments of partitions that grow alike are closed at the same
+// time, so uploads would come in bursts; they are spread instead, as long as they keep up.
+const (
+	// steadyRate, in bytes per second, and steadyShare of the rate at which the node's logs are written: the higher one is the limit for uploads that keep up.
+	steadyRate, steadyShare = 8 << 20, 1.25
+	// urgentRate and urgentShare are those for the others. With a second region, records are uploaded twice.
+	urgentRate, urgentShare = 32 << 20, 3
+	// urgentFor is how long all uploads are urgent after one was. They take turns, so that a slow one would hold up the others.
+	urgentFor = time.Second
+	// steadyMax is the number of uploads that may be slow at the same time. More would keep all the bucket's memory for parts from tables and backups.
+	steadyMax = 3
+	// creditMax is the time for which an unused rate remains. It makes up for timers that fire late.
+	creditMax = 5 * time.Millisecond
+)
+
+// rate returns the current limit for all uploads together, in bytes per second.
+func (m *Manager) rate(urgent bool) int64 {
+	c, now := m.o.Config.Load(), m.now().UnixNano()
+	if urgent || m.uploading.Load() > steadyMax || c.RegionPublishInterval != 0 {
+		m.urgentUntil.Store(now + int64(urgentFor))
+	}
+	rate, written := c.RemoteCopyBytesPerSecond, m.traffic.rate.Load()
+	switch {
+	case written <= 0:
+		return rate
+	case now < m.urgentUntil.Load():
+		return min(rate, max(urgentRate, urgentShare*written))
+	}
+	return min(rate, max(steadyRate, int64(steadyShare*float64(written))))
+}
+
+// awaited reports whether a flush waits for the turn of a partition, or other partitions do.
+func (m *Manager) awaited(id kafka.TopicPartition) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t := m.mu.tasks[id]
+	return len(m.mu.queue) > 0 || t != nil && (t.flush || t.flushing)
+}
+
+// traffic is the rate at which this node's logs are written, in bytes per second.
+type traffic struct {
+	rate atomic.Int64
+
+	// Used only by Manager.look.
+	at    time.Time
+	total int64
+}
+
+func (t *traffic) measure(now time.Time, total int64) {
+	if passed := now.Sub(t.at).Seconds(); passed > 0 && !t.at.IsZero() {
+		t.rate.Store(int64(float64(total-t.total) / passed))
+	}
+	t.at, t.total = now, total
+}
+
+// pacer limits the rate of all uploads together. The zero value is ready to use.
+type pacer struct {
+	mu   sync.Mutex
+	next time.Time // when more may be read
+}
+
+// wait returns once the next n bytes may follow at a rate in bytes per second.
+func (p *pacer) wait(ctx context.Context, m *Manager, n, rate int64) error {
+	if rate == math.MaxInt64 || n == 0 {
+		return nil
+	}
+	p.mu.Lock()
+	now := m.now()
+	if oldest := now.Add(-creditMax); p.next.Before(oldest) {
+		p.next = oldest
+	}
+	pause := p.next.Sub(now)
+	p.next = p.next.Add(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
+	p.mu.Unlock()
+	if pause > 0 && !m.sleep(ctx, pause) {
+		return ctx.Err()
+	}
+	return nil
+}

@@ -1,0 +1,63 @@
+package tier
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// transact appends a transaction of one record, and its marker.
+func (w *world) transact() {
+	leader, epoch := w.leader(), w.controller.current().Partition(w.id).LeaderEpoch
+	b := record.NewBuilder()
+	b.ProducerID, b.ProducerEpoch, b.BaseSequence, b.Transactional = 7, 0, 0, true
+	b.Add(time.Now().UnixMilli(), nil, []byte("value"))
+	marker := record.AppendEndTransaction(nil, 7, 1, record.EndTransaction{Type: record.ControlCommit}, time.Now().UnixMilli())
+	for _, batch := range [][]byte{b.Build(), marker} {
+		if _, err := leader.log.Append(batch, epoch, record.FromCoordinator); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	w.replicate(leader, leader.log.LogEnd())
+}
+
+// TestTransactionsArePublishedFirst: a second region must not find the end of a transaction in the tier before all nodes have published what belongs to
+// it.
+func TestTransactionsArePublishedFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		defer w.close()
+		c := *w.live.Load()
+		c.RegionPublishInterval = 5 * time.Second
+		w.live.Advance(1, &c)
+		uploaded := func(within time.Duration) bool {
+			end, err := w.leader().Seal()
+			if err != nil {
+				t.Fatal(err)
+			}
+			for began := time.Now(); time.Since(began) < within; time.Sleep(100 * time.Millisecond) {
+				if w.tier().End == end {
+					return true
+				}
+			}
+			return false
+		}
+		w.produce(3, 0)
+		if !uploaded(5 * time.Second) {
+			t.Error("records without transactions wait")
+		}
+		w.transact()
+		if uploaded(2 * c.RegionPublishInterval) {
+			t.Error("the end of a transaction is in the tier before it is published")
+		}
+		if !uploaded(5 * time.Second) {
+			t.Errorf("the tier still ends at offset %d", w.tier().End)
+		}
+		if w.tier().End != kafka.Offset(len(w.committed)) {
+			t.Errorf("the tier ends at offset %d of %d", w.tier().End, len(w.committed))
+		}
+	})
+}

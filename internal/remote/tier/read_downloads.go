@@ -1,0 +1,301 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/bucket"
+)
+
+// downloads runs jobs: one at a time for each key, remote.log.reader.threads in total, and those that clients wait for first. A failed
+// one can be repeated after a pause.
+type downloads struct {
+	o    *ReaderOptions
+	ctx  context.Context
+	done sync.WaitGroup
+
+	buffers  *pool
+	patience int // damagedFailures, or less in tests
+	bytes    atomic.Int64
+	failed   atomic.Int64
+	losses   atomic.Int64          // reads of objects that are missing or damaged
+	warned   clock.LogLimit[error] // by kind of bucket error
+
+	mu struct {
+		sync.Mutex
+		jobs          map[string]*job
+		wanted, ahead []*job // waiting; a job that became wanted is in both
+		running       int
+		next          time.Time // when the rate allows the next download
+	}
+}
+
+type job struct {
+	key      string
+	do       func(context.Context) error
+	state    jobState
+	wanted   bool
+	wake     []chan<- struct{} // signalled when a part is there, and at the end
+	failures int
+	err      error // of the last attempt
+	retry    time.Time
+}
+
+type jobState int8
+
+const (
+	jobWaiting jobState = iota
+	jobRunning
+	jobFailed
+	jobDone
+)
+
+const (
+	downloadRetryMin = 500 * time.Millisecond
+	downloadRetryMax = 10 * time.Second
+	// jobsMax limits the jobs that wait or have failed. Further ones are not started: the client asks again.
+	jobsMax = 10_000
+	// reportedFailures is the number of attempts after which clients get an error, if it will not disappear by itself.
+	reportedFailures = 2
+	// damagedFailures is the same for damaged objects. Consumers may end after CORRUPT_MESSAGE, so it takes longer than a passing fault of the store.
+	damagedFailures = 6
+)
+
+func newDownloads(ctx context.Context, o *ReaderOptions) *downloads {
+	d := &downloads{o: o, ctx: ctx, buffers: newPool(), patience: damagedFailures}
+	d.mu.jobs = map[string]*job{}
+	return d
+}
+
+// start starts a job that a client waits for, unless it is running or has just failed. It returns errPending, or an error for the client.
+// wake, which may be nil, is signalled at the job's end.
+func (d *downloads) start(key string, wake chan<- struct{}, do func(context.Context) error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	j := d.mu.jobs[key]
+	switch {
+	case d.ctx.Err() != nil || j == nil && !d.roomLocked():
+		return errPending
+	case j == nil:
+		j = &job{key: key}
+		d.mu.jobs[key] = j
+	case j.state == jobFailed && d.o.Clock.Now().Before(j.retry):
+		return d.clientError(j)
+	}
+	if j.state == jobFailed || j.do == nil {
+		j.state, j.do, j.wanted = jobWaiting, do, false
+	}
+	if !j.wanted {
+		j.wanted = true
+		d.mu.wanted = append(d.mu.wanted, j)
+		d.workLocked()
+	}
+	if wake != nil && !slices.Contains(j.wake, wake) {
+		j.wake = append(j.wake, wake)
+	}
+	return errPending
+}
+
+// startAhead starts a job that nobody waits for yet. It returns false if there is one with the key.
+func (d *downloads) startAhead(key string, do func(context.Context) error) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.mu.jobs[key] != nil || d.ctx.Err() != nil || !d.roomLocked() {
+		return false
+	}
+	j := &job{key: key, do: do}
+	d.mu.jobs[key] = j
+	d.mu.ahead = append(d.mu.ahead, j)
+	d.workLocked()
+	return true
+}
+
+// roomLocked reports whether another job can be added. It forgets old failures.
+func (d *downloads) roomLocked() bool {
+	if len(d.mu.jobs) < jobsMax {
+		return true
+	}
+	now := d.o.Clock.Now()
+	for key, j := range d.mu.jobs {
+		if j.state == jobFailed && !now.Before(j.retry) {
+			delete(d.mu.jobs, key)
+		}
+	}
+	return len(d.mu.jobs) < jobsMax
+}
+
+func (d *downloads) workLocked() {
+	if d.mu.running < d.o.Config.Load().RemoteReaders {
+		d.mu.running++
+		d.done.Go(d.work)
+	}
+}
+
+func (d *downloads) work() {
+	for {
+		j := d.take()
+		if j == nil {
+			return
+		}
+		d.finish(j, d.noteLoss(j.do(d.ctx)))
+	}
+}
+
+// take returns the next job, or nil if the goroutine has to end.
+func (d *downloads) take() *job {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, queue := range []*[]*job{&d.mu.wanted, &d.mu.ahead} {
+		for len(*queue) > 0 && d.ctx.Err() == nil && d.mu.running <= d.o.Config.Load().RemoteReaders {
+			j := (*queue)[0]
+			(*queue)[0] = nil
+			*queue = (*queue)[1:]
+			if j.state == jobWaiting {
+				j.state = jobRunning
+				return j
+			}
+		}
+	}
+	d.mu.running--
+	return nil
+}
+
+// hasFailed reports whether the last attempt of a job has failed.
+func (d *downloads) hasFailed(key string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	j := d.mu.jobs[key]
+	return j != nil && j.err != nil
+}
+
+// noteLoss counts an error if it is that of a lost object, and returns it.
+func (d *downloads) noteLoss(err error) error {
+	if lost(err) {
+		d.losses.Add(1)
+	}
+	return err
+}
+
+func (d *downloads) finish(j *job, err error) {
+	d.mu.Lock()
+	wake, before := j.wake, j.err
+	j.wake, j.err = nil, err
+	if err == nil {
+		j.state = jobDone
+		delete(d.mu.jobs, j.key)
+	} else {
+		j.state = jobFailed
+		if errors.Is(before, bucket.ErrUnavailable) && !errors.Is(err, bucket.ErrUnavailable) {
+			j.failures = 0 // the time for which the store was away says nothing about the object
+		}
+		j.failures++
+		j.retry = d.o.Clock.Now().Add(min(downloadRetryMin<<min(j.failures-1, 10), downloadRetryMax))
+	}
+	d.mu.Unlock()
+	if err != nil && d.ctx.Err() == nil {
+		d.failed.Add(1)
+		d.warn(j, err)
+	}
+	signal(wake)
+}
+
+// progress signals those that wait for a running job, because it has a part of what they may want. They ask again.
+func (d *downloads) progress(key string) {
+	d.mu.Lock()
+	var wake []chan<- struct{}
+	if j := d.mu.jobs[key]; j != nil {
+		wake, j.wake = j.wake, nil
+	}
+	d.mu.Unlock()
+	signal(wake)
+}
+
+// aheadFor returns how many spans to download ahead of a reader, after n were: more if it has come to wait for a running job.
+func (d *downloads) aheadFor(key string, n int) int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if j := d.mu.jobs[key]; j != nil && j.wanted {
+		return min(2*n, aheadMax)
+	}
+	return n
+}
+
+func signal(wake []chan<- struct{}) {
+	for _, w := range wake {
+		select {
+		case w <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (d *downloads) warn(j *job, err error) {
+	kind := errors.New("other")
+	var e *bucket.Error
+	if errors.As(err, &e) {
+		kind = e.Kind
+	}
+	if suppressed, ok := d.warned.Allow(kind, d.o.Clock.Now()); ok {
+		d.o.Logger.Warn("cannot download tiered records; their consumers wait", "error", err, "attempts", j.failures, "suppressed", suppressed)
+	}
+}
+
+// clientError returns what clients get after a failure. While the bucket is away they wait. Consumers retry after KAFKA_STORAGE_ERROR.
+func (d *downloads) clientError(j *job) error {
+	var damaged *damagedError
+	isDamaged := errors.As(j.err, &damaged)
+	switch {
+	case j.failures < reportedFailures || errors.Is(j.err, bucket.ErrUnavailable) || isDamaged && j.failures < d.patience:
+		return errPending
+	case isDamaged:
+		return kafka.ErrCorruptMessage.With("%v", j.err)
+	}
+	return kafka.ErrKafkaStorageError.With("cannot read from the bucket: %v", j.err)
+}
+
+// pace waits until the next n bytes may be downloaded (remote.log.manager.fetch.max.bytes.per.second).
+func (d *downloads) pace(n int64) error {
+	rate := d.o.Config.Load().RemoteFetchBytesPerSecond
+	if rate == math.MaxInt64 {
+		return d.ctx.Err()
+	}
+	d.mu.Lock()
+	now := d.o.Clock.Now()
+	begin := now
+	if d.mu.next.After(now) {
+		begin = d.mu.next
+	}
+	d.mu.next = begin.Add(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
+	d.mu.Unlock()
+	if begin == now {
+		return d.ctx.Err()
+	}
+	t := d.o.Clock.NewTimer(begin.Sub(now))
+	defer t.Stop()
+	select {
+	case <-t.C():
+		return nil
+	case <-d.ctx.Done():
+		return d.ctx.Err()
+	}
+}
+
+// waiting returns the number of jobs that wait or run.
+func (d *downloads) waiting() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n := 0
+	for _, j := range d.mu.jobs {
+		if j.state != jobFailed {
+			n++
+		}
+	}
+	return n
+}

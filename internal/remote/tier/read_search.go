@@ -1,0 +1,199 @@
+package tier
+
+import (
+	"context"
+	"iter"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/remote/archive"
+)
+
+// OffsetForTimestamp implements replica.Remote. It reads single intervals, not whole parts, and does not put them into the cache:
+// a client may ask for thousands of partitions and read none.
+func (r *Reader) OffsetForTimestamp(ctx context.Context, l replica.RemoteLog, millis int64, from, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
+	if millis == replica.TimestampMax {
+		var err error
+		if millis, err = r.maxTimestamp(ctx, l, from); err != nil || millis == record.NoTimestamp {
+			return kafka.TimestampOffset{}, false, err
+		}
+	}
+	for o, err := range r.objects(ctx, l, from, millis) {
+		if err != nil {
+			return kafka.TimestampOffset{}, false, err
+		}
+		if o.Start >= limit {
+			break
+		}
+		found, ok, err := r.searchObject(ctx, o, millis, from)
+		if err != nil || ok {
+			return found, ok && found.Offset < limit, err
+		}
+	}
+	return kafka.TimestampOffset{}, false, nil
+}
+
+// maxTimestamp returns the largest timestamp of the objects with records from an offset on; NoTimestamp if there is none.
+func (r *Reader) maxTimestamp(ctx context.Context, l replica.RemoteLog, from kafka.Offset) (int64, error) {
+	latest := int64(record.NoTimestamp)
+	err := r.await(ctx, func(wake chan<- struct{}) error {
+		_, err := r.object(l, l.Tier.End-1, wake) // the manifest that lists it lists all
+		return err
+	})
+	h, ok := r.heads.get(l.Partition)
+	if err != nil || !ok {
+		return latest, err
+	}
+	for _, o := range h.manifest.Older {
+		if o.End > from {
+			latest = max(latest, o.MaxTimestamp)
+		}
+	}
+	for i := range h.manifest.Objects {
+		if o := &h.manifest.Objects[i]; o.End > from {
+			latest = max(latest, o.MaxTimestamp)
+		}
+	}
+	return latest, nil
+}
+
+// objects yields the objects of a tier from an offset on that may have records with at least a timestamp.
+func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Offset, millis int64) iter.Seq2[*archive.Object, error] {
+	return func(yield func(*archive.Object, error) bool) {
+		for at := from; at < l.Tier.End; {
+			var o *archive.Object
+			err := r.await(ctx, func(wake chan<- struct{}) (err error) {
+				if h, ok := r.heads.get(l.Partition); ok && h.covers(l.Tier, at) {
+					at = skipOlder(h.manifest, at, millis)
+				}
+				o, err = r.object(l, at, wake)
+				return err
+			})
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			at = o.End
+			if o.MaxTimestamp >= millis && !yield(o, nil) {
+				return
+			}
+		}
+	}
+}
+
+// skipOlder returns the end of the older manifests with an offset that have no record with at least a timestamp.
+func skipOlder(m *archive.Manifest, at kafka.Offset, millis int64) kafka.Offset {
+	for i := range m.Older {
+		if o := &m.Older[i]; o.Start <= at && at < o.End && o.MaxTimestamp < millis && o.End < m.End() {
+			at = o.End
+		}
+	}
+	return at
+}
+
+// searchObject returns the first record of an object with at least an offset and a timestamp.
+func (r *Reader) searchObject(ctx context.Context, o *archive.Object, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
+	var s *archive.Segment
+	err = r.await(ctx, func(wake chan<- struct{}) (err error) {
+		s, err = r.segment(o, wake)
+		return err
+	})
+	if err != nil {
+		return found, false, err
+	}
+	if ctx.Err() != nil { // the caller wants only what is known
+		return found, false, r.timeout()
+	}
+	select {
+	case r.searches <- struct{}{}:
+		defer func() { <-r.searches }()
+	case <-ctx.Done():
+		return found, false, r.timeout()
+	}
+	for i := s.Find(max(from, o.Start)); i < len(s.Intervals); i++ {
+		at := s.Intervals[i]
+		if at.MaxTimestamp < millis {
+			continue
+		}
+		b := make([]byte, at.Length)
+		if err := r.readAt(ctx, o.Key, b, at.Position); err != nil {
+			return found, false, r.searchError(ctx, r.downloads.noteLoss(err))
+		}
+		if err := s.Check(i, b); err != nil {
+			return found, false, kafka.ErrCorruptMessage.With("%v", r.downloads.noteLoss(r.damaged(o.Key, err)))
+		}
+		if found, ok, err = r.searchBatches(b, millis, max(from, o.Start)); err != nil || ok {
+			return found, ok && found.Offset < o.End, err
+		}
+	}
+	return found, false, nil
+}
+
+func (r *Reader) searchBatches(b []byte, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
+	for len(b) > 0 {
+		batch, rest, err := record.Next(b)
+		if err != nil {
+			return found, false, err
+		}
+		b = rest
+		if batch.MaxTimestamp() < millis || batch.NextOffset() <= from {
+			continue
+		}
+		for rec, err := range r.o.Codecs.Records(batch, 0) {
+			if err != nil {
+				return found, false, err
+			}
+			if rec.Timestamp >= millis && rec.Offset >= from {
+				return kafka.TimestampOffset{Timestamp: rec.Timestamp, Offset: rec.Offset, LeaderEpoch: batch.LeaderEpoch()}, true, nil
+			}
+		}
+	}
+	return found, false, nil
+}
+
+func (r *Reader) timeout() error {
+	return kafka.ErrRequestTimedOut.With("the bucket %s did not answer in time", r.o.Bucket.Name())
+}
+
+func (r *Reader) searchError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return r.timeout()
+	}
+	return kafka.ErrKafkaStorageError.With("cannot search the bucket: %v", err)
+}
+
+// EpochAt implements replica.Remote.
+func (r *Reader) EpochAt(ctx context.Context, l replica.RemoteLog, offset kafka.Offset) (kafka.LeaderEpoch, error) {
+	var o *archive.Object
+	err := r.await(ctx, func(wake chan<- struct{}) (err error) {
+		o, err = r.object(l, offset, wake)
+		return err
+	})
+	found := kafka.NoLeaderEpoch
+	if err != nil {
+		return found, err
+	}
+	for _, e := range o.Epochs {
+		if e.Offset <= offset {
+			found = e.Epoch
+		}
+	}
+	return found, nil
+}
+
+// Epochs implements replica.Remote.
+func (r *Reader) Epochs(ctx context.Context, l replica.RemoteLog) ([]kafka.EpochOffset, error) {
+	var all []kafka.EpochOffset
+	for o, err := range r.objects(ctx, l, l.Tier.Start, record.NoTimestamp) {
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range o.Epochs {
+			if n := len(all); n == 0 || e.Epoch > all[n-1].Epoch {
+				all = append(all, e)
+			}
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,203 @@
+package tier
+
+import (
+	"context"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/remote/bucket"
+)
+
+// A store serves a whole object for a fraction of what the same bytes cost in ranges: it sends the file without copying it. So a consumer that reads on
+// gets one request for the rest of an object. The spans are still separate downloads, each begun when the consumer has reached the one before it. Between
+// two of them the request is idle, and the connection's buffers fill up. If the consumer stays away, the request ends.
+
+const (
+	// streamIdle is how long a request waits for the next span. A consumer that needs longer for a span gets ranges.
+	streamIdle = 2 * time.Second
+	// streamsIdleMax is the number of idle requests beyond which the oldest one ends, because each can fill some MB of the kernel's buffers.
+	streamsIdleMax = 8
+)
+
+// streams has the requests that run or are idle.
+type streams struct {
+	clock clock.Clock
+
+	mu   sync.Mutex
+	all  []*stream // oldest first
+	fast time.Time // the last response within nearDelay
+}
+
+// stream is a request for a span, or for the rest of an object from there on.
+type stream struct {
+	body   io.ReadCloser
+	of     *streams
+	object string
+	end    int64     // of the request
+	asked  time.Time // zero once there was a response
+
+	// Guarded by streams.mu.
+	at   int64       // the end of the span that is being read, or was read last
+	idle clock.Timer // nil while a span is being read
+	then func()      // starts the download of the following span
+}
+
+// open returns a request that begins with a part: one that is idle there, or a new one. A new one goes to the end of the object if whole is true.
+func (s *streams) open(ctx context.Context, b bucket.Bucket, p part, whole bool) *stream {
+	next := p.position() + p.rest()
+	if t := s.resume(p.object.Key, p.position(), next); t != nil {
+		return t
+	}
+	t := &stream{of: s, object: p.object.Key, at: next, end: next, asked: s.clock.Now()}
+	if whole {
+		t.end = max(next, p.object.Size)
+	}
+	t.body = bucket.Download(ctx, b, t.object, p.position(), t.end-p.position())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all = append(s.all, t)
+	return t
+}
+
+// resume returns the request that is idle at a position, to read up to another one; nil if there is none.
+func (s *streams) resume(object string, from, to int64) *stream {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.all {
+		if t.idle != nil && t.object == object && t.at == from {
+			t.idle.Stop()
+			t.idle, t.at = nil, to
+			return t
+		}
+	}
+	return nil
+}
+
+// follow lets then be called once a running request has read the span before p. It returns false if none goes on there.
+func (s *streams) follow(p part, then func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.all {
+		if t.idle == nil && t.object == p.object.Key && t.at == p.position() && t.end > t.at {
+			t.then = then
+			return true
+		}
+	}
+	return false
+}
+
+func (t *stream) Read(b []byte) (int, error) {
+	n, err := t.body.Read(b)
+	if n > 0 && !t.asked.IsZero() {
+		t.of.responded(t.of.clock.Now().Sub(t.asked))
+		t.asked = time.Time{}
+	}
+	return n, err
+}
+
+// pause is called when a span was read. It returns false if the request does not go on after it.
+func (t *stream) pause() bool {
+	if t.end == t.at {
+		return false
+	}
+	s := t.of
+	s.mu.Lock()
+	t.idle = s.clock.AfterFunc(streamIdle, func() { s.expire(t) })
+	then := t.then
+	t.then = nil
+	var oldest *stream
+	idle := 0
+	for _, t := range slices.Backward(s.all) {
+		if t.idle != nil {
+			idle++
+			oldest = t
+		}
+	}
+	s.mu.Unlock()
+	if idle > streamsIdleMax {
+		s.expire(oldest)
+	}
+	if then != nil {
+		then()
+	}
+	return true
+}
+
+// stop ends a request that is not idle.
+func (t *stream) stop() {
+	t.of.mu.Lock()
+	t.of.removeLocked(t)
+	t.of.mu.Unlock()
+	_ = t.body.Close()
+}
+
+// expire ends a request if it is idle.
+func (s *streams) expire(t *stream) {
+	s.mu.Lock()
+	expired := t.idle != nil && s.removeLocked(t)
+	s.mu.Unlock()
+	if expired {
+		t.idle.Stop()
+		_ = t.body.Close()
+	}
+}
+
+func (s *streams) removeLocked(t *stream) bool {
+	i := slices.Index(s.all, t)
+	if i >= 0 {
+		s.all = slices.Delete(s.all, i, i+1)
+	}
+	return i >= 0
+}
+
+// close ends the idle requests.
+func (s *streams) close() {
+	s.mu.Lock()
+	all := slices.Clone(s.all)
+	s.mu.Unlock()
+	for _, t := range all {
+		s.expire(t)
+	}
+}
+
+const (
+	// nearDelay is the time to the first byte of a response up to which a store is near: one connection is as fast as several.
+	nearDelay = 5 * time.Millisecond
+	// nearFor is how long one such response counts. While a store is busy, all of them take longer, and parallel ranges would only add to its work.
+	nearFor = time.Hour
+)
+
+// near reports whether the store is near.
+func (s *streams) near() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.fast.IsZero() && s.clock.Now().Sub(s.fast) < nearFor
+}
+
+// responded notes a response, whose first byte came after a delay.
+func (s *streams) responded(delay time.Duration) {
+	if delay > nearDelay {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fast = s.clock.Now()
+}
+
+// timed is an io.ReaderAt for the end of an object, that notes how long each read takes.
+type timed struct {
+	io.ReaderAt
+	of *streams
+}
+
+func (t timed) ReadAt(p []byte, offset int64) (int, error) {
+	began := t.of.clock.Now()
+	n, err := t.ReaderAt.ReadAt(p, offset)
+	if n > 0 {
+		t.of.responded(t.of.clock.Now().Sub(began))
+	}
+	return n, err
+}

@@ -1,0 +1,194 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+)
+
+// lostManifest is the error of a manifest that the bucket does not have any more, or has with other content.
+type lostManifest struct{ error }
+
+func (e *lostManifest) Unwrap() error { return e.error }
+
+// repairAfter is the time for which a manifest has to be lost before it is replaced. A store that fails may deny for a while that it has an object.
+const repairAfter = time.Minute
+
+// repair replaces a lost manifest by a new one, which it derives from the names and the ends of the objects. Without it, nothing more could be uploaded
+// or deleted, and no consumer could read from the bucket.
+func (r *turn) repair(ctx context.Context, lost *lostManifest) error {
+	now := r.m.now()
+	if r.lostSince.IsZero() {
+		r.lostSince = now
+	}
+	if now.Sub(r.lostSince) < repairAfter {
+		return lost
+	}
+	if err := r.m.o.Metadata.Barrier(ctx); err != nil {
+		return err
+	}
+	img, tier := r.m.o.Metadata.Image(), r.tier()
+	topic := img.TopicByID(r.id.Topic)
+	if topic == nil || tier.Empty() {
+		return errNotLeader
+	}
+	if end := sharedEnd(topic, r.id.Partition); tier.Generation == 0 && tier.Start < end {
+		return fmt.Errorf("%w; to continue this fork, delete its records before offset %d (DeleteRecords)", lost, end)
+	}
+	objects, err := r.rediscover(ctx, tier, lost)
+	if err != nil {
+		return err
+	}
+	next, err := r.list(ctx, tier, objects)
+	if err != nil {
+		return err
+	}
+	if err := r.move(ctx, tier, next, "the bucket has lost the list of objects"); err != nil {
+		return err
+	}
+	r.retire(tier)
+	r.m.log.Warn("the bucket has lost the list of a partition's objects; wrote a new one", "topic", r.p.Topic(), "partition", r.id.Partition, "objects", next.Objects, "error", lost)
+	return nil
+}
+
+// sharedEnd returns where the records of a fork end that are in objects of other topics.
+func sharedEnd(topic *metadata.Topic, partition int32) (end kafka.Offset) {
+	for _, s := range topic.Shares {
+		if int(partition) < len(s.Ends) {
+			end = max(end, s.Ends[partition])
+		}
+	}
+	return end
+}
+
+// segment is an object that may belong to the tier.
+type segment struct {
+	archive.Name
+	key    string
+	size   int64
+	object *archive.Object // nil until its end was read
+}
+
+// rediscover returns the objects of the tier.
+func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) ([]archive.Object, error) {
+	all, err := r.segments(ctx, tier)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		chosen, from := chain(all, tier)
+		if from > tier.Start {
+			return nil, fmt.Errorf("%w; the bucket does not list all objects with records before offset %d, either: if they are lost, delete these records to continue (DeleteRecords)", lost, from)
+		}
+		objects := make([]archive.Object, len(chosen))
+		var damaged *segment
+		for i, s := range chosen {
+			if err := r.open(ctx, s); err != nil {
+				return nil, err
+			}
+			if damaged = s; s.object == nil {
+				break
+			}
+			damaged, objects[i] = nil, *s.object
+		}
+		if damaged == nil {
+			return objects, nil
+		}
+		all = slices.DeleteFunc(all, func(s *segment) bool { return s == damaged })
+	}
+}
+
+// segments lists the objects with records of the tier, in the order of their starts.
+func (r *turn) segments(ctx context.Context, tier metadata.Tier) ([]*segment, error) {
+	var all []*segment
+	for o, err := range r.m.o.Bucket.List(ctx, archive.PartitionPrefix(r.directory(), r.id), "") {
+		if err != nil {
+			return nil, err
+		}
+		name, ok := archive.ParseKey(o.Key)
+		if ok && !name.Manifest && name.Epoch <= r.epoch && name.End > tier.Start && name.End <= tier.End {
+			all = append(all, &segment{Name: name, key: o.Key, size: o.Size})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *segment) int { return cmp.Compare(a.Start, b.Start) })
+	return all, nil
+}
+
+// open reads the end of an object. A damaged one is left without its description.
+func (r *turn) open(ctx context.Context, s *segment) error {
+	if s.object != nil {
+		return nil
+	}
+	if !r.leads() {
+		return errNotLeader
+	}
+	content, err := archive.Open(bucket.NewReader(ctx, r.m.o.Bucket, s.key), s.size)
+	if unread := (*bucket.Error)(nil); errors.As(err, &unread) {
+		return err
+	}
+	if err != nil {
+		r.m.log.Error("an object is damaged", "object", s.key, "error", err)
+		return nil
+	}
+	s.object = new(content.Object(s.key, s.size))
+	return nil
+}
+
+// chain returns the objects that follow one another up to the end of the tier, and where their records begin. Failed uploads may have left others: of two objects
+// that begin at the same offset, that of the later leader counts.
+func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Offset) {
+	best := map[kafka.Offset]*segment{} // by start: those from which on nothing is missing
+	for _, s := range slices.Backward(all) {
+		if other := best[s.Start]; (s.End == tier.End || best[s.End] != nil) && (other == nil || s.Epoch > other.Epoch) {
+			best[s.Start] = s
+		}
+	}
+	from = tier.End
+	for start := range best {
+		if from > tier.Start && start < from || start <= tier.Start && start > from {
+			from = start
+		}
+	}
+	for at := from; at < tier.End; at = best[at].End {
+		chosen = append(chosen, best[at])
+	}
+	return chosen, from
+}
+
+// list writes a manifest with objects, and returns the tier that names it.
+func (r *turn) list(ctx context.Context, tier metadata.Tier, objects []archive.Object) (next metadata.Tier, err error) {
+	r.stamp = max(r.stamp+1, r.m.now().UnixMilli())
+	m := &archive.Manifest{Cluster: r.directory(), Topic: r.p.Topic(), TopicID: r.id.Topic.Hex(), Partition: r.id.Partition, LeaderEpoch: r.epoch, Written: r.stamp}
+	for _, o := range objects {
+		var older *archive.Manifest
+		if m, older = m.Extend(tier.Start, o); older != nil {
+			if _, err := r.m.manifests.create(ctx, r.directory(), r.id, older); err != nil {
+				return next, err
+			}
+		}
+	}
+	next = metadata.Tier{Start: tier.Start, End: tier.End}
+	n, bytes := m.Totals()
+	next.Objects, next.Bytes = int32(min(n, math.MaxInt32)), bytes
+	next.Manifest, err = r.m.manifests.create(ctx, r.directory(), r.id, m)
+	return next, err
+}
+
+// repaired replaces a manifest if an error says that the bucket has lost it.
+func (r *turn) repaired(ctx context.Context, err error) error {
+	lost := (*lostManifest)(nil)
+	if !errors.As(err, &lost) {
+		r.lostSince = time.Time{}
+		return err
+	}
+	return r.repair(ctx, lost)
+}

@@ -1,0 +1,63 @@
+package tier
+
+import (
+	"fmt"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// Status describes the uploads of a partition that this node leads.
+type Status struct {
+	Pending int64     // bytes that are not in the bucket, with the active segment
+	Err     error     // why the last attempt failed; nil if it did not
+	Since   time.Time // of the first failure in a row
+}
+
+func (s Status) reason() string {
+	if s.Err != nil {
+		return fmt.Sprintf("uploads have failed since %s: %v", s.Since.UTC().Format(time.RFC3339), s.Err)
+	}
+	return "uploads are in progress, or a transaction is open"
+}
+
+// Status returns that of a partition; ok is false if this node does not lead it or it has no remote storage.
+func (m *Manager) Status(id kafka.TopicPartition) (s Status, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t := m.mu.tasks[id]; t != nil {
+		return t.status, true
+	}
+	return Status{}, false
+}
+
+// Stats are the counters of a Manager since its start, and sums over the partitions that this node leads.
+type Stats struct {
+	Objects  int64 // uploaded and committed
+	Bytes    int64 // of record batches in them
+	Lost     int64 // uploaded, but overtaken by another change
+	Deleted  int64
+	Failures int64 // turns of partitions that ended with an error
+
+	Pending int64 // bytes that are not in the bucket, with the active segments
+	Failing int   // partitions whose last attempt failed
+	// Behind is the time since which the partition that has failed for the longest time has failed; 0 if none fails.
+	Behind time.Duration
+}
+
+// Stats visits every partition: call it for a scrape, not for a request.
+func (m *Manager) Stats() Stats {
+	c := &m.stats
+	s := Stats{Objects: c.objects.Load(), Bytes: c.bytes.Load(), Lost: c.lost.Load(), Deleted: c.deleted.Load(), Failures: c.failures.Load()}
+	now := m.now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, t := range m.mu.tasks {
+		s.Pending += t.status.Pending
+		if t.status.Err != nil {
+			s.Failing++
+			s.Behind = max(s.Behind, now.Sub(t.status.Since))
+		}
+	}
+	return s
+}

@@ -1,0 +1,136 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"sort"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+)
+
+// sweep lists the partition's objects and lets those be deleted that are left over from failed uploads and deletions.
+//
+// Committed objects follow one another. So an object that begins before the end of the tier and is not in its manifest will never be in one:
+// it can go at once. One that begins there or later may be the next to be committed, unless it is older than any upload can be. Objects
+// of a later leader epoch are left alone, because this node may be the last to notice that it does not lead.
+func (r *turn) sweep(ctx context.Context) error {
+	if err := r.m.o.Metadata.Barrier(ctx); err != nil {
+		return err
+	}
+	tier := r.tier()
+	img := r.m.o.Metadata.Image() // after the tier: a later fork shares nothing before its start
+	m, err := r.manifest(ctx, tier)
+	if err != nil {
+		return err
+	}
+	if !r.leads() {
+		return errNotLeader
+	}
+	s := sweeper{r: r, tier: tier, manifest: m, shares: img.SharesOf(r.id), abandoned: r.m.now().Add(-abandonedAge)}
+	s.used = map[string]bool{archive.ManifestKey(img.BucketDirectory(), r.id, tier.Manifest): true}
+	for _, o := range m.Older {
+		s.used[o.Key] = true
+	}
+	for _, o := range r.retired {
+		s.used[o.key] = true
+	}
+	var keys []string
+	for o, err := range r.m.o.Bucket.List(ctx, archive.PartitionPrefix(img.BucketDirectory(), r.id), "") {
+		if err != nil {
+			return err
+		}
+		over, err := s.leftOver(ctx, o)
+		if err != nil {
+			return err
+		}
+		if over {
+			r.announce(o.Key)
+			keys = append(keys, o.Key)
+		}
+	}
+	r.deleteAfter(0, keys...)
+	return nil
+}
+
+// announce logs the deletion of records that a replaced cluster has uploaded and this one has not
+// taken. A cluster that still ran may have uploaded them after the restore has named the others.
+func (r *turn) announce(key string) {
+	name, _ := archive.ParseKey(key)
+	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
+		r.m.log.Warn("deleting an object of a replaced cluster that this one does not use", "topic", r.p.Topic(), "partition", r.id.Partition, "object", key)
+	}
+}
+
+// sweeper decides which objects are left over.
+type sweeper struct {
+	r         *turn
+	tier      metadata.Tier
+	manifest  *archive.Manifest
+	used      map[string]bool // manifests, and what is deleted later
+	shares    []metadata.OffsetRange
+	abandoned time.Time // objects from before are not part of an upload
+
+	part *archive.Manifest // the manifest that lists the objects from partStart to partEnd
+	from kafka.Offset
+	to   kafka.Offset
+}
+
+func (s *sweeper) leftOver(ctx context.Context, o bucket.Object) (bool, error) {
+	name, ok := archive.ParseKey(o.Key)
+	old := o.Modified.Before(s.abandoned)
+	switch {
+	case !ok, s.used[o.Key]: // or not written by chronik
+		return false, nil
+	case name.Manifest:
+		if !old {
+			return false, nil
+		}
+		return s.abandonedManifest(ctx, o.Key)
+	case name.Epoch > s.r.epoch || shared(s.shares, name):
+		return false, nil
+	case s.r.written != nil && s.r.written.Key == o.Key:
+		return false, nil
+	case name.Start >= s.tier.End:
+		return old, nil
+	case name.End <= s.tier.Start:
+		return true, nil
+	}
+	listed, err := s.listed(ctx, o.Key, name.Start)
+	return !listed, err
+}
+
+// abandonedManifest reports whether a manifest that is not in use will never be committed. Its age alone cannot tell, because this node's clock may be
+// wrong: the next leader may just have written it.
+func (s *sweeper) abandonedManifest(ctx context.Context, key string) (bool, error) {
+	m, err := s.r.m.manifests.read(ctx, key)
+	var failed *bucket.Error
+	if errors.As(err, &failed) && !errors.Is(err, bucket.ErrNotFound) {
+		return false, err
+	}
+	return err == nil && m.LeaderEpoch <= s.r.epoch, nil // one that cannot be decoded may be that of a later release
+}
+
+// listed reports whether the tier contains an object that begins at start. The calls come in the order of the starts.
+func (s *sweeper) listed(ctx context.Context, key string, start kafka.Offset) (bool, error) {
+	if s.part == nil || start < s.from || start >= s.to {
+		s.part, s.from, s.to = s.manifest, 0, s.tier.End
+		for _, older := range s.manifest.Older {
+			if start < older.End {
+				m, err := s.r.m.manifests.get(ctx, older.Key)
+				if err != nil {
+					return false, err
+				}
+				s.part, s.to = m, older.End
+				break
+			}
+			s.from = older.End
+		}
+	}
+	objects := s.part.Objects
+	i := sort.Search(len(objects), func(i int) bool { return objects[i].End > start })
+	return i < len(objects) && objects[i].Key == key, nil
+}

@@ -1,0 +1,174 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/storage/store"
+)
+
+// turn is one run of a task: a partition that this node leads in an epoch.
+type turn struct {
+	*progress
+	m      *Manager
+	p      Partition
+	id     kafka.TopicPartition
+	epoch  kafka.LeaderEpoch
+	stable kafka.Offset // the last stable offset
+	config *config.Topic
+	log    store.Reader
+}
+
+// errNotLeader ends a turn.
+var errNotLeader = errors.New("this node does not lead the partition any more")
+
+// turn does what is due for a partition, but uploads one object at most. more says that there is another one.
+func (m *Manager) turn(t *task) (more bool, err error) {
+	r := &turn{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
+	end := t.p.LogEnd()
+	if err := m.fenced(); err != nil {
+		return false, err
+	}
+	if r.stable, err = t.p.LastStable(t.epoch); err != nil {
+		return false, nil // the next look finds the new leader's task
+	}
+	if r.log, err = t.p.Log(); err != nil {
+		return false, err
+	}
+	more, err = r.run(t, end)
+	return more, r.ended(r.repaired(m.ctx, err))
+}
+
+// run does the work of a turn. end is the log end before it. What fails before the upload does not prevent it: a full disk, on which no segment can be
+// closed, has space again once the others are in the bucket.
+func (r *turn) run(t *task, end kafka.Offset) (more bool, err error) {
+	m := r.m
+	var failed error
+	if now := m.now(); !now.Before(t.checkAt) {
+		if failed = errors.Join(r.expire(m.ctx), r.sealIdle()); failed == nil {
+			t.checkAt = now.Add(m.o.Config.Load().RemoteTaskInterval)
+		}
+	}
+	waits := false
+	more, waits, err = r.upload(m.ctx)
+	dropped := r.dropRetired(m.ctx)
+	if err = errors.Join(err, failed); err != nil {
+		return more, err
+	}
+	t.idleEnd = kafka.NoOffset
+	if !more && !waits {
+		t.idleEnd = end
+	}
+	if dropped != nil {
+		return more, dropped
+	}
+	if now := m.now(); !more && !now.Before(t.sweepAt) {
+		if err := r.sweep(m.ctx); err != nil {
+			return false, err
+		}
+		t.sweepAt = now.Add(sweepInterval)
+	}
+	return more, nil
+}
+
+// ended returns nil for errors that only say that the turn is over.
+func (r *turn) ended(err error) error {
+	if errors.Is(err, errNotLeader) || r.m.ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// leads reports whether this node still leads in the epoch of the turn.
+func (r *turn) leads() bool {
+	_, epoch, led := r.p.Leader()
+	return led && epoch == r.epoch
+}
+
+// reconfigured reports whether the topic's configuration has changed during the turn, which may have waited long for the bucket.
+func (r *turn) reconfigured() bool { return *r.p.Config() != *r.config }
+
+// tier returns the partition's current tier; the zero value if there is none.
+func (r *turn) tier() metadata.Tier {
+	if meta := r.m.o.Metadata.Image().Partition(r.id); meta != nil && meta.Tier != nil {
+		return *meta.Tier
+	}
+	return metadata.Tier{}
+}
+
+// directory returns that of the cluster in the bucket.
+func (r *turn) directory() string { return r.m.o.Metadata.Image().BucketDirectory() }
+
+// manifest returns that of a tier; an empty one if the tier has no records.
+func (r *turn) manifest(ctx context.Context, tier metadata.Tier) (*archive.Manifest, error) {
+	if tier.Empty() {
+		return &archive.Manifest{}, nil
+	}
+	return r.m.manifests.get(ctx, archive.ManifestKey(r.directory(), r.id, tier.Manifest))
+}
+
+// Results of change.
+var (
+	errRefused = errors.New("the tier was changed by another leader or request")
+	// errUnknown means that a change may have been committed: nothing that it names may be deleted.
+	errUnknown = errors.New("it is unknown whether the change of the tier was committed")
+)
+
+// change commits a tier. If an outcome is unknown it repeats the command until it is known or the leader epoch ends.
+func (r *turn) change(ctx context.Context, cmd metadata.ChangeTier) error {
+	cmd.Partition, cmd.LeaderEpoch = r.id, r.epoch
+	doubt := false
+	for pause := turnRetryMin; ; pause = min(2*pause, 10*turnRetryMin) {
+		if err := r.m.fenced(); err != nil {
+			return fmt.Errorf("%w: %w", errUnknown, err)
+		}
+		err := r.m.o.Metadata.ChangeTier(ctx, cmd)
+		switch {
+		case err == nil:
+			return nil
+		case refuses(err) && sameRange(r.tier(), cmd.Tier):
+			return nil // an earlier attempt was committed
+		case refuses(err) && doubt:
+			return fmt.Errorf("%w: %w", errUnknown, err) // a later change may build on an earlier attempt
+		case refuses(err):
+			return fmt.Errorf("%w: %w", errRefused, err)
+		}
+		doubt = true
+		if !r.leads() || !r.m.sleep(ctx, pause) {
+			return fmt.Errorf("%w: %w", errUnknown, err)
+		}
+	}
+}
+
+func sameRange(a, b metadata.Tier) bool {
+	return a.Start == b.Start && a.End == b.End && a.Manifest == b.Manifest
+}
+
+// refuses reports whether an error of ChangeTier means that the command had no effect and never will.
+func refuses(err error) bool {
+	for _, e := range []error{kafka.ErrFencedLeaderEpoch, kafka.ErrInvalidUpdateVersion, kafka.ErrInvalidRequest, kafka.ErrUnknownTopicID,
+		kafka.ErrUnknownTopicOrPartition, kafka.ErrUnsupportedVersion} {
+		if errors.Is(err, e) {
+			return true
+		}
+	}
+	return false
+}
+
+// sleep returns false if ctx ends first.
+func (m *Manager) sleep(ctx context.Context, d time.Duration) bool {
+	t := m.o.Clock.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

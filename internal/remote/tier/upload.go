@@ -1,0 +1,286 @@
+package tier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sort"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/storage/log"
+)
+
+// written is an object in the bucket that is not committed yet.
+type written struct {
+	archive.Object
+	began time.Time // of the upload
+}
+
+// superseded is an object that the current metadata do not name.
+type superseded struct {
+	key   string
+	until time.Time       // it stays that long,
+	since metadata.Offset // and until a backup has the metadata of this offset
+}
+
+func (s *superseded) due(m *Manager, now time.Time) bool {
+	return !now.Before(s.until) && m.saved(s.since)
+}
+
+// upload uploads and commits the next closed segment below the last stable offset. It continues exactly where the tier ends, also if an
+// earlier leader's segment ended within one of this node's. more is true if it did, waits if a closed segment has to stay here for now.
+func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
+	if !r.uploads() {
+		r.report(0)
+		return false, false, nil
+	}
+	if r.written != nil { // the last turn may have failed because it wrote to a vanished mount
+		if _, err := r.m.o.Bucket.Stat(ctx, r.written.Key); errors.Is(err, bucket.ErrNotFound) {
+			r.written = nil
+		} else if err != nil {
+			return false, false, err
+		}
+	}
+	if r.written == nil {
+		s, ok, err := r.next()
+		if err != nil || !ok || s.End > r.stable || r.ahead(s) {
+			return false, ok, err
+		}
+		if r.written, err = r.write(ctx, s); err != nil {
+			return false, false, err
+		}
+	}
+	more, err = r.commit(ctx)
+	return more, !more, err
+}
+
+// publishMargin is added to the time in which all nodes publish what was committed: for the bucket, and for their clocks.
+const publishMargin = 2 * time.Second
+
+// ahead reports whether a closed segment may have the end of a transaction that other nodes have not published for a second region yet. If this
+// cluster were lost now, the other one would find the transaction committed in the tier, and nowhere else.
+func (r *turn) ahead(s log.Sealed) bool {
+	every := r.m.o.Config.Load().RegionPublishInterval
+	if every == 0 || r.since(r.log.LastWritten(s.Segment)) >= 2*every+publishMargin {
+		return false
+	}
+	return slices.ContainsFunc(r.log.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
+}
+
+// since returns the time since a segment was written. One from the future was written before the clock was set back: it does not wait for that time.
+func (r *turn) since(written time.Time) time.Duration { return r.m.now().Sub(written).Abs() }
+
+// sealIdle closes the active segment if nothing was written to it for segment.ms. Otherwise the last records before a pause would stay out of the
+// bucket until the next one arrives.
+func (r *turn) sealIdle() error {
+	if !r.uploads() {
+		return nil
+	}
+	if at, ok := r.log.ActiveWritten(); !ok || r.since(at).Milliseconds() <= r.config.SegmentMillis {
+		return nil
+	}
+	_, err := r.p.Seal()
+	return err
+}
+
+// uploads reports whether the topic's segments go to the bucket.
+func (r *turn) uploads() bool {
+	c := r.config
+	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact
+}
+
+// next returns the closed segment, or the rest of it, that follows the tier.
+func (r *turn) next() (log.Sealed, bool, error) {
+	tier, start := r.tier(), r.p.LocalStart()
+	from := tier.End
+	if tier.Empty() {
+		from = max(from, start)
+	}
+	if from < start {
+		return log.Sealed{}, false, fmt.Errorf("the log begins at offset %d, but the bucket has only the records before %d: what was between them is lost. "+
+			"To continue, delete the records before offset %d (DeleteRecords)", start, from, start)
+	}
+	r.report(r.log.SizeFrom(from))
+	return r.log.SealedFrom(from)
+}
+
+// report publishes how many bytes are not in the bucket.
+func (r *turn) report(pending int64) {
+	r.m.mu.Lock()
+	defer r.m.mu.Unlock()
+	if t := r.m.mu.tasks[r.id]; t != nil {
+		t.status.Pending = pending
+	}
+}
+
+// write creates the object of a closed segment.
+func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
+	began := r.m.now()
+	producers, err := r.log.ProducersAt(s.End)
+	if err != nil {
+		return nil, err
+	}
+	w, err := archive.NewWriter(r.log, archive.Range{Partition: r.id, Start: s.Start, End: s.End, Bytes: s.Bytes, Producers: producers})
+	if err != nil {
+		return nil, err
+	}
+	key := archive.NewSegmentKey(r.directory(), r.id, s.Start, s.End, r.epoch)
+	content := &source{ctx: ctx, r: r, w: w, segment: s, at: s.Position, dropped: s.Position, cold: began.Sub(r.log.LastWritten(s.Segment)) > coldAge}
+	r.m.uploading.Add(1)
+	err = r.m.o.Bucket.Create(ctx, key, content, w.Size())
+	r.m.uploading.Add(-1)
+	if err != nil {
+		r.discard(key) // it may exist
+		if errors.Is(err, errNotLeader) {
+			return nil, errNotLeader
+		}
+		return nil, err
+	}
+	return &written{w.Object(key), began}, nil
+}
+
+// commit adds the written object to the partition's manifest and commits that. done is false if the tier was changed meanwhile, so that the object does
+// not continue it.
+func (r *turn) commit(ctx context.Context) (done bool, err error) {
+	o := r.written
+	for {
+		tier := r.tier()
+		follows := o.Start == tier.End || tier.Empty() && o.Start >= tier.End
+		if tier.Empty() && r.p.LocalStart() >= o.End { // all of it was deleted meanwhile
+			follows = false
+		}
+		if !follows || !r.leads() || r.m.now().Sub(o.began) > uploadAgeMax {
+			r.abandon(o.Key)
+			return false, nil
+		}
+		old, next, err := r.extend(ctx, tier, o.Object)
+		if err == nil && r.m.o.Confirm != nil { // the commit lets replicas delete the records
+			err = r.m.o.Confirm(ctx)
+		}
+		if err != nil {
+			return false, err // the object stays for the next turn
+		}
+		err = r.change(ctx, metadata.ChangeTier{Base: tier.Manifest, Tier: next, Reason: "uploaded a segment"})
+		switch {
+		case err == nil:
+			r.written = nil
+			r.m.stats.objects.Add(1)
+			r.m.stats.bytes.Add(o.Bytes)
+			r.retire(tier)
+			r.removeBelow(next.Start, old)
+			return true, nil
+		case errors.Is(err, kafka.ErrFencedLeaderEpoch) && errors.Is(err, errRefused):
+			r.abandon(o.Key)
+			return false, errNotLeader
+		case errors.Is(err, errRefused):
+			r.discard(archive.ManifestKey(r.directory(), r.id, next.Manifest))
+			if r.tier() == tier { // not because of the tier: try again later
+				r.abandon(o.Key)
+				return false, err
+			}
+		default: // a listing finds what is left over
+			r.written = nil
+			return false, err
+		}
+	}
+}
+
+// extend writes the manifest with one more object. It returns the old one, and the tier that names the new one.
+func (r *turn) extend(ctx context.Context, tier metadata.Tier, o archive.Object) (old *archive.Manifest, next metadata.Tier, err error) {
+	if old, err = r.manifest(ctx, tier); err != nil {
+		return nil, next, err
+	}
+	next = metadata.Tier{Start: tier.Start, End: o.End}
+	if tier.Empty() {
+		next.Start = max(o.Start, r.p.LocalStart()) // records may have been deleted during the upload
+	}
+	head := *old
+	head.Cluster, head.Topic, head.TopicID, head.Partition = r.directory(), r.p.Topic(), r.id.Topic.Hex(), r.id.Partition
+	r.stamp = max(r.stamp+1, r.m.now().UnixMilli())
+	head.LeaderEpoch, head.Written = r.epoch, r.stamp
+	manifest, older := head.Extend(next.Start, o)
+	if older != nil {
+		if _, err := r.m.manifests.create(ctx, r.directory(), r.id, older); err != nil {
+			return nil, next, err
+		}
+	}
+	objects, bytes := manifest.Totals()
+	next.Objects, next.Bytes = int32(min(objects, math.MaxInt32)), bytes
+	next.Manifest, err = r.m.manifests.create(ctx, r.directory(), r.id, manifest)
+	return old, next, err
+}
+
+// removeBelow deletes the objects of a replaced manifest that end at or before the start of the tier.
+func (r *turn) removeBelow(start kafka.Offset, old *archive.Manifest) {
+	var gone []archive.Object
+	for _, o := range old.Objects {
+		if o.End <= start {
+			gone = append(gone, o)
+		}
+	}
+	r.remove(gone)
+	if len(old.Older) > 0 && old.Older[0].End <= start {
+		r.sweepAt = r.m.now() // a listing finds the objects of older manifests
+	}
+}
+
+// retire lets a tier's manifest be deleted, because it was replaced.
+func (r *turn) retire(old metadata.Tier) {
+	if old.Manifest == [16]byte{} {
+		return
+	}
+	key := archive.ManifestKey(r.directory(), r.id, old.Manifest)
+	r.m.manifests.forget(key)
+	r.deleteAfter(supersededAge, key)
+}
+
+// deleteAfter lets objects be deleted that the current metadata do not name, once they have an age and no backup needs them.
+func (r *turn) deleteAfter(age time.Duration, keys ...string) {
+	until, since := r.m.now().Add(age), r.m.o.Metadata.Image().Offset()
+	i := sort.Search(len(r.retired), func(i int) bool { return r.retired[i].until.After(until) })
+	added := make([]superseded, len(keys))
+	for n, key := range keys {
+		added[n] = superseded{key, until, since}
+	}
+	r.retired = slices.Insert(r.retired, i, added...)
+}
+
+// dropRetired deletes objects whose time has come.
+func (r *turn) dropRetired(ctx context.Context) error {
+	n, now := 0, r.m.now()
+	var keys []string
+	for n < len(r.retired) && r.retired[n].due(r.m, now) {
+		keys = append(keys, r.retired[n].key)
+		n++
+	}
+	if err := r.delete(ctx, keys); err != nil {
+		return err
+	}
+	r.retired = r.retired[n:]
+	return nil
+}
+
+// abandon deletes the written object, which was not committed for certain.
+func (r *turn) abandon(key string) {
+	r.written = nil
+	r.m.stats.lost.Add(1)
+	r.discard(key)
+}
+
+// discard deletes an object that no manifest will name. If that fails, a listing finds it later.
+func (r *turn) discard(key string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.m.ctx), discardMax)
+	defer cancel()
+	if err := r.m.o.Bucket.Delete(ctx, key); err != nil {
+		r.m.log.Debug("cannot delete an object that is not used; a listing finds it later", "object", key, "error", err)
+	}
+}
+
+// discardMax limits the deletion of an object that is not used. It also runs while the node stops.
+const discardMax = 2 * time.Second

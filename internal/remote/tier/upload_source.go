@@ -1,0 +1,48 @@
+package tier
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"chronik/internal/remote/archive"
+	"chronik/internal/storage/log"
+)
+
+const (
+	// coldAge is the time after its last write from which on a segment is probably not cached any more, and not kept in the cache.
+	coldAge = 5 * time.Minute
+	// dropBytes is the size of the steps in which a cold segment is dropped from the page cache.
+	dropBytes = 8 << 20
+)
+
+// source passes an object to the bucket at the configured rate, as long as this node leads the partition.
+type source struct {
+	ctx         context.Context
+	r           *turn
+	w           *archive.Writer
+	segment     log.Sealed
+	cold        bool
+	at, dropped int64 // positions in the segment: read, and dropped from the page cache
+}
+
+func (s *source) Read(p []byte) (int, error) {
+	if !s.r.leads() {
+		return 0, errNotLeader
+	}
+	n, err := s.w.Read(p)
+	s.at += int64(n)
+	if s.cold && (s.at-s.dropped >= dropBytes || err == io.EOF) {
+		s.r.log.DropCached(s.segment.Segment, s.dropped, s.at)
+		s.dropped = s.at
+	}
+	if waited := s.r.m.pace.wait(s.ctx, s.r.m, int64(n), s.r.m.rate(s.urgent())); waited != nil {
+		return 0, waited
+	}
+	return n, err
+}
+
+// urgent reports whether the upload is behind: the partition has as much again that is not in the bucket, or something waits for it.
+func (s *source) urgent() bool {
+	return s.r.log.SizeFrom(s.segment.End) >= s.segment.Bytes || s.r.m.awaited(s.r.id)
+}

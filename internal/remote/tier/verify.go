@@ -1,0 +1,338 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/archive"
+	"chronik/internal/remote/bucket"
+)
+
+// Finding is a difference between the bucket and the metadata.
+type Finding struct {
+	Kind      FindingKind
+	Topic     string // empty if the cluster has no such topic
+	Partition int32
+	Key       string
+	Detail    string
+}
+
+// FindingKind says what is wrong with an object.
+type FindingKind string
+
+// The kinds of findings.
+const (
+	Missing      FindingKind = "missing"
+	Damaged      FindingKind = "damaged"
+	Unreferenced FindingKind = "unreferenced" // no manifest lists it; it is deleted after a day
+)
+
+// Verified is the result of one part of a verification.
+type Verified struct {
+	Objects  int // that exist and have the right size
+	Bytes    int64
+	Findings []Finding
+	Next     string // where the next part begins; empty after the last one
+}
+
+// VerifyOptions says what to verify.
+type VerifyOptions struct {
+	Topic string // empty for all
+	Read  bool   // read all objects and compare their checksums
+	From  string // Verified.Next of the previous part
+	// Enough is the time after which the part ends. It may take longer by the time for one object or one listing.
+	Enough time.Duration
+}
+
+// verifier checks partitions one after another. Its position is a topic, a partition and an offset.
+type verifier struct {
+	m     *Manager
+	img   *metadata.Image
+	o     VerifyOptions
+	until time.Time
+	v     Verified
+}
+
+// Verify compares the objects in the bucket with the manifests and the metadata: a part at a time, in the order of topic IDs and partitions. Every
+// node can do it. After the last partition it looks for objects of unknown topics.
+func (m *Manager) Verify(ctx context.Context, o VerifyOptions) (Verified, error) {
+	if err := m.o.Metadata.Barrier(ctx); err != nil {
+		return Verified{}, err
+	}
+	c := &verifier{m: m, img: m.o.Metadata.Image(), o: o, until: m.now().Add(o.Enough)}
+	from, offset, err := parsePosition(o.From)
+	if err != nil {
+		return Verified{}, err
+	}
+	for _, id := range c.partitions() {
+		if id.Compare(from) < 0 {
+			continue
+		}
+		if id != from {
+			offset = 0
+		}
+		next, err := c.partition(ctx, id, offset)
+		if err != nil {
+			return c.v, err
+		}
+		switch {
+		case next > 0:
+			c.v.Next = position(id, next)
+			return c.v, nil
+		case m.now().After(c.until):
+			id.Partition++
+			c.v.Next = position(id, 0)
+			return c.v, nil
+		}
+	}
+	if o.Topic != "" {
+		return c.v, nil
+	}
+	return c.v, c.strangers(ctx)
+}
+
+func position(id kafka.TopicPartition, offset kafka.Offset) string {
+	return fmt.Sprintf("%s/%d/%d", id.Topic.Hex(), id.Partition, offset)
+}
+
+func parsePosition(s string) (id kafka.TopicPartition, offset kafka.Offset, err error) {
+	if s == "" {
+		return id, 0, nil
+	}
+	fields := strings.Split(s, "/")
+	if len(fields) == 3 {
+		if name, ok := archive.ParseKey(archive.ClusterPrefix("c") + fields[0] + "/" + fields[1] + "/" + archive.ID{}.String() + ".manifest"); ok {
+			n, err := strconv.ParseInt(fields[2], 10, 64)
+			if err == nil {
+				return name.Partition, kafka.Offset(n), nil
+			}
+		}
+	}
+	return id, 0, kafka.ErrInvalidRequest.With("%q is not the field next of an earlier response", s)
+}
+
+// partitions returns those with a tier, sorted.
+func (c *verifier) partitions() []kafka.TopicPartition {
+	var all []kafka.TopicPartition
+	for t := range c.img.Topics() {
+		for p := range t.Partitions.All() {
+			if (c.o.Topic == "" || t.Name == c.o.Topic) && (p.Tier != nil || t.Tiered()) {
+				all = append(all, kafka.TopicPartition{Topic: t.ID, Partition: p.Index})
+			}
+		}
+	}
+	slices.SortFunc(all, kafka.TopicPartition.Compare)
+	return all
+}
+
+func (c *verifier) report(id kafka.TopicPartition, kind FindingKind, key, format string, args ...any) {
+	f := Finding{Kind: kind, Partition: id.Partition, Key: key, Detail: fmt.Sprintf(format, args...)}
+	if t := c.img.TopicByID(id.Topic); t != nil {
+		f.Topic = t.Name
+	}
+	c.v.Findings = append(c.v.Findings, f)
+}
+
+// partition verifies the objects from an offset on. It returns the offset to continue from, 0 if it is done.
+func (c *verifier) partition(ctx context.Context, id kafka.TopicPartition, from kafka.Offset) (kafka.Offset, error) {
+	tier := c.tier(id)
+	dir := c.img.BucketDirectory()
+	listed := map[string]int64{} // sizes
+	var objects []archive.Object
+	if !tier.Empty() {
+		key := archive.ManifestKey(dir, id, tier.Manifest)
+		m, err := c.m.manifests.read(ctx, key)
+		if err == nil {
+			for o, failed := range c.m.manifests.all(ctx, m) {
+				if err = failed; err != nil {
+					break
+				}
+				if o.End > tier.Start {
+					objects = append(objects, o)
+				}
+			}
+		}
+		if missing, temporary := missingOrDamaged(err); err != nil && temporary {
+			return 0, err
+		} else if err != nil {
+			kind := Damaged
+			if missing {
+				kind = Missing
+			}
+			c.report(id, kind, key, "the list of the partition's objects cannot be read: %v", err)
+			return 0, nil
+		}
+	}
+	prefix := archive.PartitionPrefix(dir, id)
+	for o, err := range c.m.o.Bucket.List(ctx, prefix, "") {
+		if err != nil {
+			return 0, err
+		}
+		listed[o.Key] = o.Size
+		if from == 0 {
+			c.leftOver(id, tier, objects, o)
+		}
+	}
+	begun := false
+	for i := range objects {
+		o := &objects[i]
+		if o.Start < from {
+			continue
+		}
+		if c.o.Read && begun && c.m.now().After(c.until) {
+			return o.Start, nil
+		}
+		begun = true
+		if err := c.object(ctx, id, o, listed, strings.HasPrefix(o.Key, prefix)); err != nil {
+			return 0, err
+		}
+	}
+	return 0, nil
+}
+
+// tier returns the current one, because it changes while partitions are verified.
+func (c *verifier) tier(id kafka.TopicPartition) metadata.Tier {
+	if p := c.m.o.Metadata.Image().Partition(id); p != nil && p.Tier != nil {
+		return *p.Tier
+	}
+	return metadata.Tier{}
+}
+
+// leftOver reports an object that nothing refers to.
+func (c *verifier) leftOver(id kafka.TopicPartition, tier metadata.Tier, objects []archive.Object, o bucket.Object) {
+	name, ok := archive.ParseKey(o.Key)
+	if !ok || name.Manifest { // manifests are small and replaced with every upload
+		return
+	}
+	i, found := slices.BinarySearchFunc(objects, name.Start, func(o archive.Object, start kafka.Offset) int { return cmp.Compare(o.Start, start) })
+	if found && objects[i].Key == o.Key || shared(c.img.SharesOf(id), name) {
+		return
+	}
+	detail := "left over from a failed upload or deletion; it is deleted after a day"
+	if name.Start >= tier.End {
+		detail = "an upload in progress, or left over from a failed one"
+	}
+	c.report(id, Unreferenced, o.Key, "%s", detail)
+}
+
+// object verifies one object.
+func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *archive.Object, listed map[string]int64, own bool) error {
+	size, there := listed[o.Key]
+	if !own || !there { // an object of another topic, or one that was expired or listed late
+		info, err := c.m.o.Bucket.Stat(ctx, o.Key)
+		if errors.Is(err, bucket.ErrNotFound) {
+			if c.tier(id).Start < o.End { // otherwise it has expired meanwhile
+				c.report(id, Missing, o.Key, "offsets %d to %d", o.Start, o.End-1)
+			}
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		size = info.Size
+	}
+	if size != o.Size {
+		c.report(id, Damaged, o.Key, "it has %d bytes instead of %d", size, o.Size)
+		return nil
+	}
+	if c.o.Read {
+		if err := c.m.verifyContent(ctx, o); err != nil {
+			if _, temporary := missingOrDamaged(err); temporary {
+				return err
+			}
+			c.report(id, Damaged, o.Key, "%v", err)
+			return nil
+		}
+	}
+	c.v.Objects++
+	c.v.Bytes += o.Bytes
+	return nil
+}
+
+// missingOrDamaged reports whether an error is about the object itself: that it is missing, or else damaged. Others are temporary.
+func missingOrDamaged(err error) (missing, temporary bool) {
+	e := (*bucket.Error)(nil)
+	if !errors.As(err, &e) {
+		return false, errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+	}
+	missing = errors.Is(err, bucket.ErrNotFound)
+	return missing, !missing && !errors.Is(err, bucket.ErrChanged) && !errors.Is(err, bucket.ErrTooLarge)
+}
+
+// verifyBytes is how much of an object is read at once.
+const verifyBytes = 8 << 20
+
+// verifyContent reads an object and compares all checksums.
+func (m *Manager) verifyContent(ctx context.Context, o *archive.Object) error {
+	r := bucket.NewReader(ctx, m.o.Bucket, o.Key)
+	s, err := archive.Open(r, o.Size)
+	if err != nil {
+		return err
+	}
+	if _, err := s.ReadProducers(r); err != nil {
+		return err
+	}
+	if s.Bytes != o.Bytes || s.Start > o.Start || s.End < o.End {
+		return fmt.Errorf("it has the offsets %d to %d and %d bytes of records, not %d to %d and %d", s.Start, s.End-1, s.Bytes, o.Start, o.End-1, o.Bytes)
+	}
+	var buf []byte
+	for i := 0; i < len(s.Intervals); {
+		first, n := s.Intervals[i], i
+		length := int64(0)
+		for ; n < len(s.Intervals) && (n == i || length+s.Intervals[n].Length <= verifyBytes); n++ {
+			length += s.Intervals[n].Length
+		}
+		buf = slices.Grow(buf[:0], int(length))[:length]
+		if got, err := r.ReadAt(buf, first.Position); int64(got) < length {
+			if err == nil || errors.Is(err, io.EOF) {
+				err = io.ErrUnexpectedEOF
+			}
+			return err
+		}
+		for ; i < n; i++ {
+			x := s.Intervals[i]
+			if err := s.Check(i, buf[x.Position-first.Position:][:x.Length]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// strangers reports objects of topics that neither exist nor wait for their deletion.
+func (c *verifier) strangers(ctx context.Context) error {
+	prefix := archive.ClusterPrefix(c.img.BucketDirectory())
+	for after := ""; ; {
+		known := ""
+		for o, err := range c.m.o.Bucket.List(ctx, prefix, after) {
+			if err != nil {
+				return err
+			}
+			name, ok := archive.ParseKey(o.Key)
+			if ok && (c.img.TopicByID(name.Partition.Topic) != nil || c.img.HasDroppedTier(name.Partition.Topic)) {
+				known = archive.TopicPrefix(c.img.BucketDirectory(), name.Partition.Topic) + "~" // after all partitions
+				break
+			}
+			c.report(name.Partition, Unreferenced, o.Key, "the cluster has no such topic")
+			if len(c.v.Findings) >= findingsMax {
+				return nil
+			}
+		}
+		if known == "" {
+			return nil
+		}
+		after = known
+	}
+}
+
+// findingsMax limits the findings about unknown topics.
+const findingsMax = 10_000

@@ -1,0 +1,220 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// CleanOptions configures a compaction.
+type CleanOptions struct {
+	CleanLimits
+	DeleteRetention int64   // delete.retention.ms
+	MapBytes        int64   // memory for keys
+	MapLoad         float64 // maximum load factor of the key map, below 1
+	IOBytes         int     // approximate size of the buffers
+	// Pace is called before each read and write with its size. An error ends the compaction.
+	Pace func(bytes int64) error
+	// Found is called for each new damage, which the log already refuses to serve.
+	Found func(Damage)
+}
+
+// CleanResult is the result of a compaction.
+type CleanResult struct {
+	From, To       kafka.Offset // the part that is now compacted
+	Partial        bool         // the memory for keys was too small for all that could be compacted
+	BytesRead      int64        // the dirty part counts twice
+	BytesWritten   int64
+	BytesBefore    int64 // of all segments examined
+	BytesAfter     int64
+	RecordsBefore  int64
+	RecordsAfter   int64
+	Keyless        int64 // removed records without a key, from before the topic was compacted
+	SegmentsBefore int
+	SegmentsAfter  int
+	Keys           int // in the key map
+}
+
+// cleaner is the state of a compaction.
+type cleaner struct {
+	l      *Log
+	o      *CleanOptions
+	plan   Cleanable
+	reader cleanReader
+	filter record.Filter
+	keys   *offsetMap
+	txns   cleanedTransactions
+	last   map[kafka.ProducerID]lastOfProducer
+	out    *cleanOutput
+	r      CleanResult
+	now    int64
+
+	keep      record.Keep
+	discard   bool // the current batch: drop its records
+	expired   bool // the current batch: its delete horizon has passed
+	deletesTo kafka.Offset
+}
+
+// lastOfProducer is the part of a producer's state that must remain in the log.
+type lastOfProducer struct {
+	offset kafka.Offset // of its last record; NoOffset if only a marker is known
+	epoch  kafka.ProducerEpoch
+}
+
+// Clean compacts the log once, as far as the limits and the memory for keys permit: up to some offset, only the last record of
+// each key is kept. Offsets do not change, and batches only lose records. Reads, appends and everything else continue;
+// truncation and deletion take precedence. Only one compaction runs at a time.
+//
+// The options bound memory and I/O, except for larger single batches. Groups of segments are replaced from the oldest on, each
+// durably, so that a crash keeps part of the work.
+func (l *Log) Clean(o *CleanOptions) (CleanResult, error) {
+	l.cleaning <- struct{}{}
+	defer func() { <-l.cleaning }()
+	if o.Pace == nil {
+		o.Pace = func(int64) error { return nil }
+	}
+	if o.Found == nil {
+		o.Found = func(Damage) {}
+	}
+	c := cleaner{l: l, o: o, now: o.Now, filter: record.Filter{Codecs: l.codecs}}
+	var err error
+	if c.plan, err = l.Cleanable(&o.CleanLimits); err != nil {
+		return c.r, err
+	}
+	c.r.From, c.r.To = c.plan.From, c.plan.From
+	if c.plan.To <= c.plan.From {
+		return c.r, nil
+	}
+	err = c.run()
+	c.r.BytesRead = c.reader.n
+	if errors.Is(err, ErrClosed) { // a segment was deleted, or the log closed
+		return c.r, fmt.Errorf("%w (%w)", ErrOvertaken, err)
+	}
+	var broken *Corruption
+	if errors.As(err, &broken) || errors.Is(err, errDamaged) {
+		return c.r, fmt.Errorf("cannot compact %s until the damage is repaired: %w", l.o.Name, err)
+	}
+	return c.r, err
+}
+
+func (c *cleaner) run() error {
+	c.reader = cleanReader{l: c.l, o: c.o}
+	if err := c.l.checkSound(c.plan.segments); err != nil {
+		return err
+	}
+	aborted, err := c.l.AbortedTransactions(0, c.plan.To)
+	if err != nil {
+		return err
+	}
+	for _, s := range c.plan.segments { // readers of a replaced segment must not need its file
+		if err := c.l.loadAborted(s); err != nil {
+			return err
+		}
+	}
+	if err := c.mapKeys(aborted); err != nil {
+		return err
+	}
+	c.txns = newCleanedTransactions(aborted)
+	c.last = c.l.lastOfProducers()
+	err = c.rewrite()
+	if c.out != nil {
+		c.out.discard()
+	}
+	if err != nil {
+		return err
+	}
+	return c.finish()
+}
+
+// mapKeys fills the key map from the dirty part.
+func (c *cleaner) mapKeys(aborted []AbortedTransaction) error {
+	// Markers below the dirty part are not visited, so their transactions would never end.
+	aborted = slices.DeleteFunc(slices.Clone(aborted), func(a AbortedTransaction) bool { return a.LastOffset < c.plan.From })
+	c.txns = newCleanedTransactions(aborted)
+	c.keys = newOffsetMap(c.o.MapBytes, c.o.MapLoad, int64(c.plan.To-c.plan.From))
+	full := errors.New("full")
+	for i, s := range c.plan.segments {
+		if c.plan.ends[i] <= c.plan.From {
+			continue
+		}
+		err := c.reader.each(s, c.plan.generation, c.plan.From, func(b record.Batch) error {
+			if b.Control() {
+				return c.mapControl(b)
+			}
+			if c.txns.batch(b) {
+				return nil
+			}
+			room := true
+			err := c.filter.Each(b, func(e *record.Entry) bool {
+				if e.Key != nil && e.Offset >= c.plan.From {
+					room = c.keys.put(e.Key, e.Offset)
+				}
+				if room {
+					c.keys.latest = max(c.keys.latest, e.Offset)
+				}
+				return room
+			})
+			if err == nil && !room {
+				err = full
+			}
+			return err
+		})
+		if errors.Is(err, full) {
+			c.r.Partial = true
+			break
+		}
+		if err != nil {
+			return err
+		}
+		c.keys.latest = c.plan.ends[i] - 1
+	}
+	c.r.Keys = c.keys.n
+	c.r.To = max(c.plan.From, c.keys.latest+1)
+	return nil
+}
+
+func (c *cleaner) mapControl(b record.Batch) error {
+	m, err := c.l.readMarker(b)
+	if err == nil {
+		c.txns.marker(b, m)
+	}
+	return err
+}
+
+// lastOfProducers returns what must remain in the log of each producer with state: its last batch has the sequence number, its
+// last marker the epoch.
+func (l *Log) lastOfProducers() map[kafka.ProducerID]lastOfProducer {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last := make(map[kafka.ProducerID]lastOfProducer, len(l.mu.producers.byID))
+	for id, p := range l.mu.producers.byID {
+		e := lastOfProducer{offset: kafka.NoOffset, epoch: p.epoch}
+		if p.count > 0 {
+			e.offset = p.batches[p.count-1].lastOffset
+		}
+		last[id] = e
+	}
+	return last
+}
+
+// finish records up to where the log is compacted.
+func (c *cleaner) finish() error {
+	l := c.l
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	if err := l.usableLocked(false); err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	if l.mu.generation != c.plan.generation {
+		l.mu.Unlock()
+		return ErrOvertaken
+	}
+	l.mu.cleaner.firstDirty, l.mu.cleaner.dirty = max(l.mu.cleaner.firstDirty, c.r.To), true
+	l.mu.Unlock()
+	return l.writeCleaner()
+}

@@ -1,0 +1,146 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+)
+
+// CleanLimits says what may be compacted.
+type CleanLimits struct {
+	// Committed is the high watermark. Nothing at or above it, or above the last stable offset, is compacted.
+	Committed kafka.Offset
+	// Durable is the state from which a recovery would begin. Nothing below it is replayed.
+	Durable Checkpoint
+	Now     int64 // wall clock, milliseconds
+	MinLag  int64 // min.compaction.lag.ms
+	MaxLag  int64 // max.compaction.lag.ms; math.MaxInt64 for no limit
+}
+
+// Cleanable describes the next compaction.
+type Cleanable struct {
+	From       kafka.Offset // first offset that was never compacted
+	To         kafka.Offset // end of the segments that may be compacted now
+	DirtyBytes int64        // of the segments from From to To
+	TotalBytes int64        // including the earlier segments
+	// Overdue is by how much the oldest record that was never compacted exceeds MaxLag, in milliseconds; 0 if it does not.
+	Overdue int64
+	// Waiting is the size of the dirty segments that could be compacted with a later Durable.
+	Waiting int64
+
+	segments   []*segment // all up to To
+	ends       []kafka.Offset
+	generation uint64
+}
+
+// Ratio returns the share of the log that was never compacted, for comparison with min.cleanable.dirty.ratio.
+func (c *Cleanable) Ratio() float64 { return ratio(c.DirtyBytes, c.TotalBytes) }
+
+// RatioAhead returns Ratio including the waiting segments.
+func (c *Cleanable) RatioAhead() float64 {
+	return ratio(c.DirtyBytes+c.Waiting, c.TotalBytes+c.Waiting)
+}
+
+func ratio(dirty, total int64) float64 {
+	if total == 0 {
+		return 0
+	}
+	return float64(dirty) / float64(total)
+}
+
+// Cleanable returns what may be compacted: sealed segments completely below the last stable offset and the recovery state.
+// Segments with a record younger than min.compaction.lag.ms, and later ones, are excluded.
+func (l *Log) Cleanable(limits *CleanLimits) (Cleanable, error) {
+	l.mu.Lock()
+	if err := l.usableLocked(false); err != nil {
+		l.mu.Unlock()
+		return Cleanable{}, err
+	}
+	segments := slices.Clone(l.mu.segments)
+	c := Cleanable{From: max(l.mu.cleaner.firstDirty, l.mu.logStart), generation: l.mu.generation}
+	limit, logEnd := limits.Committed, l.mu.end
+	if first := l.mu.producers.firstUnstable(); first != kafka.NoOffset {
+		limit = min(limit, first)
+	}
+	l.mu.Unlock()
+	c.To = c.From
+	for i, s := range segments {
+		l.mu.Lock()
+		size, end := s.size, s.end
+		l.mu.Unlock()
+		if i == len(segments)-1 || end > limit {
+			break
+		}
+		dirty := end > c.From
+		if dirty {
+			young, err := l.within(s, limits)
+			if err != nil {
+				return c, err
+			}
+			if young {
+				break
+			}
+			if err := l.age(s, limits, &c); err != nil {
+				return c, err
+			}
+		}
+		// Equal is excluded, because a state can be the end of one segment or the start of the next.
+		if c.generation != limits.Durable.Generation || end >= limits.Durable.EndOffset {
+			if dirty && end < logEnd {
+				c.Waiting += size
+			}
+			continue
+		}
+		c.segments, c.ends = append(c.segments, s), append(c.ends, end)
+		c.TotalBytes += size
+		if dirty {
+			c.To = end
+			c.DirtyBytes += size
+		}
+	}
+	return c, nil
+}
+
+// within reports whether a segment has a record that is too young to be compacted.
+func (l *Log) within(s *segment, limits *CleanLimits) (bool, error) {
+	if limits.MinLag <= 0 {
+		return false, nil
+	}
+	if err := l.load(s); err != nil {
+		return false, err
+	}
+	return l.lastTime(s) > limits.Now-limits.MinLag, nil
+}
+
+// age updates Overdue for a segment.
+func (l *Log) age(s *segment, limits *CleanLimits, c *Cleanable) error {
+	if limits.MaxLag > limits.Now { // no record can be that old
+		return nil
+	}
+	if err := l.loadRollTimestamp(s); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if t := s.rollTimestamp; t > 0 {
+		c.Overdue = max(c.Overdue, limits.Now-limits.MaxLag-t)
+	}
+	return nil
+}
+
+// errDamaged ends a compaction, because damaged records must not be rewritten as valid ones.
+var errDamaged = errors.New("segment has damaged bytes")
+
+// checkSound returns an error if a segment is known to be damaged.
+func (l *Log) checkSound(segments []*segment) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range segments {
+		for _, d := range s.damaged {
+			return fmt.Errorf("compact %s: %w: %s", l.o.Name, errDamaged, d.Reason)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,95 @@
+package log
+
+import (
+	"encoding/binary"
+	"fmt"
+	"path"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+)
+
+// The cleaner's state (docs/internals/format/cleaner.md) is how far a log was compacted. If it is lost, the log counts as never
+// compacted, which only costs a pass over all of it.
+const (
+	cleanerName = "cleaner"
+	cleanerSize = 40
+)
+
+var cleanerFormat = vfs.Format{Magic: "chronCLN", Version: 1, HeaderSize: cleanerSize, Order: binary.BigEndian}
+
+// cleanerState is guarded by Log.mu.
+type cleanerState struct {
+	// firstDirty is the offset below which no key has two records. It must never be too high: a tombstone may be removed only
+	// if no older record of its key is left.
+	firstDirty kafka.Offset
+	// deletesBelow is the offset after the last tombstone or marker that was removed after its retention time. A replica that
+	// ends below it may have the deleted records, and cannot receive the tombstone.
+	deletesBelow kafka.Offset
+	dirty        bool // differs from the file
+}
+
+func (c cleanerState) encode(generation uint64) []byte {
+	be := binary.BigEndian
+	b := append(make([]byte, 0, cleanerSize+4), cleanerFormat.Magic...)
+	b = be.AppendUint16(b, cleanerFormat.Version)
+	b = append(b, 0, 0, 0, 0, 0, 0)
+	b = be.AppendUint64(b, generation)
+	b = be.AppendUint64(b, uint64(c.firstDirty))
+	b = be.AppendUint64(b, uint64(c.deletesBelow))
+	return cleanerFormat.Seal(b)
+}
+
+func decodeCleaner(b []byte) (c cleanerState, generation uint64, err error) {
+	if err := cleanerFormat.Check(b); err != nil {
+		return c, 0, err
+	}
+	be := binary.BigEndian
+	c = cleanerState{firstDirty: kafka.Offset(be.Uint64(b[24:])), deletesBelow: kafka.Offset(be.Uint64(b[32:]))}
+	if len(b) != cleanerSize+4 || c.firstDirty < 0 || c.deletesBelow < 0 {
+		return cleanerState{}, 0, fmt.Errorf("invalid fields or file size of %d bytes", len(b))
+	}
+	return c, be.Uint64(b[16:]), nil
+}
+
+func (l *Log) cleanerPath() string { return path.Join(l.o.Dir, cleanerName) }
+
+// openCleaner reads the state. If it is of another generation, the log may have been truncated since, so that only deletesBelow
+// is valid: those deletions were below the high watermark.
+func (l *Log) openCleaner() error {
+	if !l.mu.dirMade {
+		return nil
+	}
+	b, err := l.readFile(l.cleanerPath())
+	if err != nil || b == nil {
+		return err
+	}
+	c, generation, err := decodeCleaner(b)
+	if err != nil {
+		l.o.Logger.Warn("damaged compaction state; the log counts as never compacted", "partition", l.o.Name, "file", l.cleanerPath(), "reason", err)
+		c = cleanerState{deletesBelow: l.mu.end, dirty: true} // assume that all deletions were removed
+	} else if generation != l.mu.generation {
+		c.firstDirty, c.dirty = 0, true
+	}
+	c.firstDirty, c.deletesBelow = min(c.firstDirty, l.mu.end), min(c.deletesBelow, l.mu.end)
+	l.mu.cleaner = c
+	return nil
+}
+
+// cut updates the state after a truncation. The file must get the new generation.
+func (c *cleanerState) cut(end kafka.Offset) {
+	c.dirty = c.dirty || c.firstDirty > 0 || c.deletesBelow > 0
+	c.firstDirty, c.deletesBelow = min(c.firstDirty, end), min(c.deletesBelow, end)
+}
+
+// writeCleaner makes the state durable if it changed. The caller holds the maintenance slot.
+func (l *Log) writeCleaner() error {
+	return l.replaceIfDirty(l.cleanerPath(), &l.mu.cleaner.dirty, func() []byte { return l.mu.cleaner.encode(l.mu.generation) })
+}
+
+// FirstDirty returns the offset from which on the log was never compacted.
+func (l *Log) FirstDirty() kafka.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(l.mu.cleaner.firstDirty, l.mu.logStart)
+}

@@ -1,0 +1,267 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// Damage is a range of the log whose bytes have changed since they were written, found by a read, a scrub or when the log was opened.
+// It is not served.
+type Damage struct {
+	File     string
+	Position int64 // of the first byte
+	Length   int64
+	First    kafka.Offset
+	End      kafka.Offset // exclusive
+	// Differs means that the checksums are valid, but most other replicas have other records.
+	Differs bool
+	// Mendable means that only the bytes are lost: their checksum and what the log has derived from them are intact. See [Log.Mend].
+	Mendable bool
+	Reason   string
+}
+
+// Damaged returns the known damaged ranges, ascending.
+func (l *Log) Damaged() []Damage {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var all []Damage
+	for _, s := range l.mu.segments {
+		all = append(all, s.damaged...)
+	}
+	return all
+}
+
+// addDamage adds a range and reports whether it is new. It ignores the range if the log was truncated since generation, or the
+// segment has left the log.
+func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.generation != generation || l.mu.closed || !slices.Contains(l.mu.segments, s) {
+		return false
+	}
+	for _, known := range s.damaged {
+		if known.Position <= d.Position && known.Position+known.Length >= d.Position+d.Length && (d.Length > 0 || known.First <= d.First && known.End >= d.End) {
+			return false
+		}
+	}
+	// Replace ranges that are part of the new one.
+	s.damaged = slices.DeleteFunc(slices.Clone(s.damaged), func(known Damage) bool {
+		return known.Position >= d.Position && known.Position < d.Position+d.Length || known.Length <= 0 && known.First >= d.First && known.End <= d.End
+	})
+	i, _ := slices.BinarySearchFunc(s.damaged, d.Position, func(k Damage, at int64) int { return int(k.Position - at) })
+	s.damaged = slices.Insert(s.damaged, i, d)
+	if d.First <= s.base && d.End >= s.end { // like a lost segment, it is truncated or deleted without its index
+		s.loaded = true
+	}
+	return true
+}
+
+// closeDamaged ends the open interval if it is damaged, so that later appends can be verified.
+func (l *Log) closeDamaged(s *segment, generation uint64, d Damage) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.generation == generation && s.index.open.start <= d.Position {
+		s.closeIntervalLocked()
+	}
+}
+
+// refuse returns the error of a read from an offset in a damaged range. It is CORRUPT_MESSAGE, because consumers react to
+// KAFKA_STORAGE_ERROR by looking for another leader, and retry forever without reporting it to the application.
+func (l *Log) refuse(from kafka.Offset) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.mu.segments) == 0 {
+		return nil
+	}
+	i := max(l.segmentIndexLocked(from), 0) // segments before the first one may be missing
+	for _, d := range l.mu.segments[i].damaged {
+		if d.First <= from && from < d.End {
+			return l.damagedError(from, d)
+		}
+	}
+	return nil
+}
+
+// refuseGap returns the error of a read that passes over the offsets in [from, to), if some of them are missing because of damage.
+func (l *Log) refuseGap(from, to kafka.Offset) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.mu.segments[max(l.segmentIndexLocked(from), 0):] {
+		if s.base >= to {
+			break
+		}
+		for _, d := range s.damaged {
+			if from <= d.First && d.First < to {
+				return l.damagedError(d.First, d)
+			}
+		}
+	}
+	return nil
+}
+
+// unindexedLocked reports whether all of the segment is damaged, and no index describes it.
+func (s *segment) unindexedLocked() bool {
+	return s.loaded && len(s.damaged) > 0 && s.index.written+len(s.index.tail) == 0 && s.index.open.length == 0
+}
+
+func (l *Log) damagedError(from kafka.Offset, d Damage) error {
+	return kafka.ErrCorruptMessage.With("offset %d of %s lies in a damaged range, offsets %d to %d (%s, bytes %d to %d: %s); "+
+		"restore the file from a backup, or continue at offset %d", from, l.o.Name, d.First, d.End-1, d.File, d.Position, d.Position+d.Length-1, d.Reason, d.End)
+}
+
+// soundEndLocked returns the end of the undamaged part of the segment from a place on.
+func soundEndLocked(start place) place {
+	for _, d := range start.s.damaged {
+		if d.Position >= start.position {
+			return place{start.s, d.Position, d.First}
+		}
+	}
+	return place{start.s, start.s.size, start.s.end}
+}
+
+// readError converts the error of a read that found damaged bytes.
+func (l *Log) readError(err error) error {
+	if err == nil { // avoid the allocation below
+		return nil
+	}
+	var broken *Corruption
+	if errors.As(err, &broken) {
+		return fmt.Errorf("%w (%w)", kafka.ErrCorruptMessage.With("%s is damaged on this replica", l.o.Name), err)
+	}
+	return err
+}
+
+// cutDamageLocked drops the damage after a truncation to a position.
+func (s *segment) cutDamageLocked(position int64, end kafka.Offset) {
+	var kept []Damage
+	for _, d := range s.damaged {
+		if d.Position >= position {
+			break
+		}
+		d.Length, d.End = min(d.Length, position-d.Position), min(d.End, end)
+		d.Mendable = false // the truncation may compute a checksum from the damaged bytes
+		kept = append(kept, d)
+	}
+	s.damaged = kept
+}
+
+// A log also opens if bytes below the checkpoint are damaged. They become a damaged range, which is not served, while
+// everything before and after it is. What the batches in the range said about producers, transactions and epochs is lost,
+// unless a snapshot includes it.
+
+// openDamaged opens the active segment although its last interval is damaged, as err says.
+func (l *Log) openDamaged(s *segment, e *entry, position int64, err error) error {
+	var broken *Corruption
+	if l.o.Checkpoint == nil || !errors.As(err, &broken) {
+		return err
+	}
+	d := Damage{File: s.data.path, Position: int64(e.position), Length: int64(e.length), First: s.base + kafka.Offset(e.base), End: l.mu.end, Reason: broken.Error()}
+	s.end = d.First + 1
+	if e.end() >= position {
+		s.end = l.mu.end
+	}
+	s.damaged = append(s.damaged, d)
+	return nil
+}
+
+// endDamage sets the end of the last damaged range, once the next batch is known.
+func (s *segment) endDamage(next kafka.Offset) {
+	if n := len(s.damaged); n > 0 && s.damaged[n-1].Position+s.damaged[n-1].Length == s.size && next > s.damaged[n-1].First {
+		s.damaged[n-1].End = next
+	}
+}
+
+// damagedRest marks the range from the last valid batch to the checkpoint as damaged. Its index entry has an invalid checksum,
+// so that the damage is detected after the next start, too.
+func (l *Log) damagedRest(s *segment, position int64, err error) error {
+	var broken *Corruption
+	if l.o.Checkpoint == nil || !errors.As(err, &broken) || errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	d := Damage{File: s.data.path, Position: s.size, Length: position - s.size, First: s.end, End: l.mu.end, Reason: broken.Error()}
+	if d.Length <= 0 || d.First >= d.End {
+		return err
+	}
+	s.closeIntervalLocked()
+	s.index.open = interval{start: d.Position, length: d.Length, base: d.First}
+	s.closeIntervalLocked()
+	s.size, s.end = position, d.End
+	s.damaged = append(s.damaged, d)
+	return nil
+}
+
+// skipDamage moves a place in a damaged range to its end, and returns the end of the valid part from there.
+func (l *Log) skipDamage(at place, size int64) (from place, end int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range at.s.damaged {
+		if d.Position > at.position {
+			return at, min(size, d.Position)
+		}
+		if at.position < d.Position+d.Length {
+			at.s.passedOverLocked()
+			at = place{at.s, d.Position + d.Length, d.End}
+		}
+	}
+	return at, size
+}
+
+// afterDamage returns the end of the damaged range that contains an offset; false if there is none.
+func (l *Log) afterDamage(s *segment, offset kafka.Offset) (place, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range s.damaged {
+		if d.First <= offset && offset < d.End {
+			s.passedOverLocked()
+			return place{s, d.Position + d.Length, d.End}, true
+		}
+	}
+	return place{}, false
+}
+
+// ReplayDamaged marks the offsets from first to end (exclusive) as damaged during recovery, because bytes that the WAL refers
+// to have changed since they were synced. Replay continues after them. ErrNotAtEnd is returned as by Replay.
+func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, end kafka.Offset, reason string) (Damage, error) {
+	first = max(first, base) // a compacted range may begin its segment after a gap
+	if err := l.moveTo(base, position, first); err != nil {
+		return Damage{}, err
+	}
+	l.mu.Lock()
+	s := l.activeLocked()
+	l.mu.Unlock()
+	if err := l.reach(s, position+length); err != nil {
+		return Damage{}, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	d := Damage{File: s.data.path, Position: position, Length: length, First: first, End: end, Reason: reason}
+	if s.size == 0 {
+		s.rollTimestamp, s.rollKnown = record.NoTimestamp, true
+	}
+	s.closeIntervalLocked()
+	s.index.open = interval{start: position, length: length, base: first} // with an invalid checksum
+	s.closeIntervalLocked()
+	s.size, s.end = position+length, end
+	s.damaged = append(slices.Clone(s.damaged), d)
+	l.mu.end, l.mu.producers.end = end, end
+	return d, nil
+}
+
+// reach extends the file of a segment to a size, so that later writes follow it.
+func (l *Log) reach(s *segment, size int64) error {
+	file, err := s.data.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.data.releaseDirty()
+	have, err := file.Size()
+	if err != nil || have >= size {
+		return err
+	}
+	return file.Truncate(size)
+}

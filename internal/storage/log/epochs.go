@@ -1,0 +1,155 @@
+package log
+
+import (
+	"encoding/binary"
+	"fmt"
+	"path"
+	"slices"
+	"sort"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+)
+
+// epochHistory has the start of each leader epoch (KIP-101). Epochs and offsets both ascend.
+type epochHistory []kafka.EpochOffset
+
+// last returns the newest entry.
+func (h epochHistory) last() kafka.EpochOffset {
+	if len(h) == 0 {
+		return kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: kafka.NoOffset}
+	}
+	return h[len(h)-1]
+}
+
+// assign adds an epoch that begins at an offset, and removes contradicting entries: an epoch without records is replaced. It
+// reports whether the history changed.
+func (h *epochHistory) assign(e kafka.EpochOffset) bool {
+	if last := h.last(); len(*h) > 0 && last.Epoch == e.Epoch && e.Offset >= last.Offset {
+		return false
+	}
+	for n := len(*h); n > 0 && ((*h)[n-1].Epoch >= e.Epoch || (*h)[n-1].Offset >= e.Offset); n-- {
+		*h = (*h)[:n-1]
+	}
+	*h = append(*h, e)
+	return true
+}
+
+// truncateEnd removes the epochs that begin at or after end, and reports whether there were any.
+func (h *epochHistory) truncateEnd(end kafka.Offset) bool {
+	n := sort.Search(len(*h), func(i int) bool { return (*h)[i].Offset >= end })
+	changed := n < len(*h)
+	*h = (*h)[:n]
+	return changed
+}
+
+// truncateStart removes the epochs that end at or below start. The one that contains start keeps its original offset, so that
+// it differs from an epoch that begins at the log's end. Lookups take the log's start into account.
+func (h *epochHistory) truncateStart(start kafka.Offset) bool {
+	n := sort.Search(len(*h), func(i int) bool { return (*h)[i].Offset > start })
+	if n <= 1 {
+		return false
+	}
+	*h = slices.Clone((*h)[n-1:])
+	return true
+}
+
+// endOf returns the largest epoch that is not above the requested one, and the start of the next one, like Kafka's
+// OffsetForLeaderEpoch (KIP-279).
+func (h epochHistory) endOf(epoch kafka.LeaderEpoch, logStart, logEnd kafka.Offset) kafka.EpochOffset {
+	none := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: kafka.NoOffset}
+	if epoch == kafka.NoLeaderEpoch || len(h) == 0 {
+		return none
+	}
+	if h.last().Epoch == epoch {
+		return kafka.EpochOffset{Epoch: epoch, Offset: logEnd}
+	}
+	higher := sort.Search(len(h), func(i int) bool { return h[i].Epoch > epoch })
+	switch higher {
+	case len(h):
+		return none
+	case 0: // older than all known epochs: begin where this log does
+		return kafka.EpochOffset{Epoch: epoch, Offset: max(h[0].Offset, logStart)}
+	}
+	return kafka.EpochOffset{Epoch: h[higher-1].Epoch, Offset: h[higher].Offset}
+}
+
+// at returns the epoch of the record at offset.
+func (h epochHistory) at(offset kafka.Offset) kafka.LeaderEpoch {
+	n := sort.Search(len(h), func(i int) bool { return h[i].Offset > offset })
+	if n == 0 {
+		return kafka.NoLeaderEpoch
+	}
+	return h[n-1].Epoch
+}
+
+// The file has a header, the entries and a checksum (docs/internals/format/epochs.md).
+const (
+	epochsHeaderSize = 24
+	epochsEntrySize  = 12
+)
+
+var epochsFormat = vfs.Format{Magic: "chronEPO", Version: 1, HeaderSize: epochsHeaderSize, Order: binary.BigEndian}
+
+// encode returns the content of the file. The generation shows whether it includes the last truncation.
+func (h epochHistory) encode(generation uint64) []byte {
+	b := append(make([]byte, 0, epochsHeaderSize+len(h)*epochsEntrySize+4), epochsFormat.Magic...)
+	b = binary.BigEndian.AppendUint16(b, epochsFormat.Version)
+	b = append(b, 0, 0)
+	b = binary.BigEndian.AppendUint32(b, uint32(len(h)))
+	b = binary.BigEndian.AppendUint64(b, generation)
+	for _, e := range h {
+		b = binary.BigEndian.AppendUint32(b, uint32(e.Epoch))
+		b = binary.BigEndian.AppendUint64(b, uint64(e.Offset))
+	}
+	return epochsFormat.Seal(b)
+}
+
+func decodeEpochs(b []byte) (h epochHistory, generation uint64, err error) {
+	if err := epochsFormat.Check(b); err != nil {
+		return nil, 0, err
+	}
+	n := binary.BigEndian.Uint32(b[12:])
+	generation = binary.BigEndian.Uint64(b[16:])
+	if int64(len(b)) != epochsHeaderSize+int64(n)*epochsEntrySize+4 {
+		return nil, 0, fmt.Errorf("%d entries do not match the file size of %d bytes", n, len(b))
+	}
+	h = make(epochHistory, 0, n)
+	for i := range int(n) {
+		p := b[epochsHeaderSize+i*epochsEntrySize:]
+		e := kafka.EpochOffset{Epoch: kafka.LeaderEpoch(binary.BigEndian.Uint32(p)), Offset: kafka.Offset(binary.BigEndian.Uint64(p[4:]))}
+		if last := h.last(); e.Epoch < 0 || e.Offset < 0 || i > 0 && (e.Epoch <= last.Epoch || e.Offset <= last.Offset) {
+			return nil, 0, fmt.Errorf("entry %d is out of order", i)
+		}
+		h = append(h, e)
+	}
+	return h, generation, nil
+}
+
+func (l *Log) epochsPath() string { return path.Join(l.o.Dir, epochsName) }
+
+// syncEpochs writes the history if it changed. A log without a directory has at most one entry, which the store keeps, so that
+// empty partitions have no files. The caller holds the maintenance slot.
+func (l *Log) syncEpochs() error {
+	return l.replaceIfDirty(l.epochsPath(), &l.mu.epochsDirty, func() []byte { return l.mu.epochs.encode(l.mu.generation) })
+}
+
+// LastRecordEpoch returns the leader epoch of the last record of a log that is not open. ok is false if only opening the log shows it: the file
+// with the epochs is missing, damaged, or not as of the checkpoint.
+func LastRecordEpoch(fsys vfs.FS, dir string, c *Checkpoint) (epoch kafka.LeaderEpoch, ok bool) {
+	b, err := vfs.ReadFile(fsys, path.Join(dir, epochsName))
+	if err != nil {
+		return kafka.NoLeaderEpoch, false
+	}
+	h, generation, err := decodeEpochs(b)
+	if err != nil || generation != c.Generation {
+		return kafka.NoLeaderEpoch, false
+	}
+	epoch = h.at(c.EndOffset - 1)
+	return epoch, epoch != kafka.NoLeaderEpoch
+}
+
+// EndOfEpoch is EndOffsetForEpoch for a given history, for models of logs in tests.
+func EndOfEpoch(history []kafka.EpochOffset, epoch kafka.LeaderEpoch, logStart, logEnd kafka.Offset) kafka.EpochOffset {
+	return epochHistory(history).endOf(epoch, logStart, logEnd)
+}

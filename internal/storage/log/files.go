@@ -1,0 +1,290 @@
+package log
+
+import (
+	"fmt"
+	"sync"
+
+	"chronik/internal/base/vfs"
+)
+
+// Files is a bounded set of open files, shared by the logs of a node. Files are opened on demand, and closed if too many are
+// open and they are not in use.
+//
+// A file with unsynced writes is synced before it is closed, because the kernel reports a failed writeback only to descriptors
+// that were open at that time (fsync(2)).
+type Files struct {
+	fs     vfs.FS
+	limit  int
+	failed func(error)
+
+	mu struct {
+		sync.Mutex
+		open int
+		// Open files that are not in use, least recently used first: those with unsynced writes, and the others.
+		clean, dirty ring
+		flushing     chan struct{} // closed when the dirty files that are to be closed are synced; nil if none are
+		closed       bool
+		freeing      []vfs.File // without a name; see discard
+		freeingBytes int64      // their size
+		hurry        bool       // see Hurry
+	}
+}
+
+// NewFiles returns a set that keeps at most limit files open, unless more are in use. failed, which may be nil, is called if
+// the sync before closing a file fails; the next sync of that file fails, too.
+func NewFiles(fs vfs.FS, limit int, failed func(error)) *Files {
+	f := &Files{fs: fs, limit: max(limit, 8), failed: failed}
+	f.mu.clean.init()
+	f.mu.dirty.init()
+	return f
+}
+
+// Close closes the files, those in use when they are released. It does not sync.
+func (f *Files) Close() error {
+	f.mu.Lock()
+	f.mu.closed = true
+	victims := append(f.mu.clean.takeLocked(f.mu.clean.n), f.mu.dirty.takeLocked(f.mu.dirty.n)...)
+	f.mu.Unlock()
+	closeAll(victims)
+	return nil
+}
+
+// handle is a file of a log, whether it is open or not.
+type handle struct {
+	files *Files
+	path  string
+	// segment is set if the handle is that of a segment's data; see watchedFile.
+	segment *SegmentFile
+
+	// Guarded by Files.mu.
+	file     vfs.File      // nil if not open
+	opening  chan struct{} // closed when the file has been opened; nil unless it is being opened
+	refs     int
+	in       *ring // the ring of idle files that it is in; nil if in use or not open
+	next     *handle
+	prev     *handle
+	dirty    bool // written since the last sync began
+	synced   bool // not written since the last successful sync
+	removed  bool // unlinked: closed with the last reference, and never opened again
+	nameless bool // removed, and no name is left
+
+	syncing chan struct{} // one slot: serializes syncs
+	syncErr error         // of the first failed sync; guarded by syncing
+}
+
+func (f *Files) handle(path string) handle {
+	return handle{files: f, path: path, syncing: make(chan struct{}, 1)}
+}
+
+// sync makes what was written durable. After a failed sync, the kernel marks the pages clean and reports the error once.
+// Therefore syncs are serialized, and none succeeds after a failed one. opened is false if the file could not be opened.
+func (h *handle) sync() (opened bool, err error) {
+	h.syncing <- struct{}{}
+	defer func() { <-h.syncing }()
+	if h.syncErr != nil {
+		return true, h.syncErr
+	}
+	if h.settled() {
+		return true, nil
+	}
+	file, err := h.acquire()
+	if err != nil {
+		return false, err
+	}
+	h.clean()
+	err = file.Datasync()
+	if err != nil {
+		h.syncErr = fmt.Errorf("sync %s: %w", h.path, err)
+	}
+	h.releaseAfter(false, err == nil)
+	return true, h.syncErr
+}
+
+// settled reports whether the file is closed and needs no sync.
+func (h *handle) settled() bool {
+	h.files.mu.Lock()
+	defer h.files.mu.Unlock()
+	return h.file == nil && h.synced
+}
+
+// acquire returns the file, opened if necessary, and keeps it open until release.
+func (h *handle) acquire() (vfs.File, error) {
+	return h.open(func() (vfs.File, error) { return h.files.fs.OpenReadWrite(h.path) })
+}
+
+// create creates and acquires the file. An existing file is a leftover and is truncated, unless keep is set.
+func (h *handle) create(keep bool) (vfs.File, error) {
+	return h.open(func() (vfs.File, error) {
+		if file, err := h.files.fs.Create(h.path); err == nil {
+			return file, nil
+		}
+		file, err := h.files.fs.OpenReadWrite(h.path)
+		if err != nil {
+			// Return the error of creating the file.
+			return h.files.fs.Create(h.path)
+		}
+		if keep {
+			return file, nil
+		}
+		if err := file.Truncate(0); err != nil {
+			_ = file.Close()
+			return nil, err
+		}
+		return file, nil
+	})
+}
+
+func (h *handle) open(do func() (vfs.File, error)) (vfs.File, error) {
+	f := h.files
+	f.mu.Lock()
+	for h.file == nil && h.opening != nil {
+		wait := h.opening
+		f.mu.Unlock()
+		<-wait
+		f.mu.Lock()
+	}
+	if h.file != nil {
+		h.refs++
+		h.unlinkLocked()
+		file := h.file
+		f.mu.Unlock()
+		return file, nil
+	}
+	if h.removed || f.mu.closed {
+		f.mu.Unlock()
+		return nil, fmt.Errorf("open %s: %w", h.path, ErrClosed)
+	}
+	done := make(chan struct{})
+	h.opening = done
+	f.mu.open++
+	f.mu.Unlock()
+	f.makeRoom()
+
+	file, err := do()
+
+	f.mu.Lock()
+	h.opening = nil
+	if err != nil {
+		f.mu.open--
+		if h.removed && notExist(err) { // unlinked meanwhile
+			err = fmt.Errorf("open %s: %w", h.path, ErrClosed)
+		}
+	} else {
+		file = h.watch(file)
+		h.file = file
+		h.refs++
+	}
+	f.mu.Unlock()
+	close(done)
+	if err != nil {
+		return nil, err
+	}
+	return file, nil
+}
+
+// adopt gives the handle an open file that will be renamed to the handle's path, and acquires it.
+func (h *handle) adopt(file vfs.File) {
+	f := h.files
+	f.mu.Lock()
+	h.file, h.refs = h.watch(file), 1
+	f.mu.open++
+	f.mu.Unlock()
+	f.makeRoom()
+}
+
+// retire is remove, and then waits until no goroutine is opening the path for this handle, so that another file may take it.
+func (h *handle) retire() {
+	f := h.files
+	f.mu.Lock()
+	h.removed = true
+	for h.opening != nil {
+		wait := h.opening
+		f.mu.Unlock()
+		<-wait
+		f.mu.Lock()
+	}
+	victims := h.dropLocked()
+	f.mu.Unlock()
+	closeAll(victims)
+}
+
+// release ends the use of the file after acquire.
+func (h *handle) release() { h.releaseAfter(false, false) }
+
+// releaseDirty is release after writing to the file.
+func (h *handle) releaseDirty() { h.releaseAfter(true, false) }
+
+// releaseAfter releases the file after the caller has written to it, synced it, or neither.
+func (h *handle) releaseAfter(wrote, synced bool) {
+	f := h.files
+	f.mu.Lock()
+	h.dirty = h.dirty || wrote
+	h.synced = (h.synced || synced) && !h.dirty
+	h.refs--
+	if h.refs < 0 {
+		panic("log: file released twice: " + h.path)
+	}
+	var victims []vfs.File
+	var discarded vfs.File
+	if h.refs == 0 {
+		if h.removed || f.mu.closed {
+			if h.nameless {
+				discarded = h.file
+			} else {
+				victims = append(victims, h.file)
+			}
+			h.file = nil
+			f.mu.open--
+		} else {
+			h.linkLocked()
+			victims = f.mu.clean.takeLocked(f.mu.open - f.limit)
+		}
+	}
+	f.mu.Unlock()
+	closeAll(victims)
+	if discarded != nil {
+		f.discard(discarded)
+	}
+}
+
+// clean must be called before a sync: later writes make the file dirty again.
+func (h *handle) clean() {
+	h.files.mu.Lock()
+	h.dirty = false
+	h.files.mu.Unlock()
+}
+
+// remove marks the file as unlinked. Its users keep it open.
+func (h *handle) remove() {
+	f := h.files
+	f.mu.Lock()
+	h.removed = true
+	victims := h.dropLocked()
+	f.mu.Unlock()
+	closeAll(victims)
+}
+
+// forget closes the file without a sync unless it is in use. Nothing that was written to it may be needed.
+func (h *handle) forget() {
+	h.files.mu.Lock()
+	victims := h.dropLocked()
+	h.files.mu.Unlock()
+	closeAll(victims)
+}
+
+func (h *handle) dropLocked() []vfs.File {
+	if h.in == nil {
+		return nil
+	}
+	h.unlinkLocked()
+	file := h.file
+	h.file = nil
+	h.files.mu.open--
+	return []vfs.File{file}
+}
+
+func closeAll(files []vfs.File) {
+	for _, file := range files {
+		_ = file.Close() // synced, or not needed
+	}
+}

@@ -1,0 +1,198 @@
+package log
+
+import (
+	"path"
+	"strings"
+	"time"
+
+	"chronik/internal/base/vfs"
+)
+
+// File systems that tell the disk which blocks are free (the mount option discard) hold up all syncs for a fifth of a second when a gigabyte is
+// deleted at once. So a large file is deleted in steps: its name first, and then its blocks from the end, while it is still open. If the process
+// ends meanwhile, the file system frees the rest.
+const (
+	// freeAtOnce is the size up to which a file is deleted at once.
+	freeAtOnce = 4 << 20
+	// freeStep is also the alignment of steps. The kernel zeroes the rest of a folio that a truncation cuts, even if a socket has yet to send it.
+	freeStep = cachePiece
+	// freePause and freePauseMax are the bounds of the pause after a step.
+	freePause    = 4 * time.Millisecond
+	freePauseMax = 200 * time.Millisecond
+	// freeIdle is the length of a pause as a multiple of that of its step, during which syncs wait.
+	freeIdle = 20
+	// freeWithin limits the pauses: at the present rate, all that is left would be freed in this time. So the more is deleted, the higher the rate.
+	freeWithin = 10 * time.Second
+	// freeMax is the number of files that can wait for that. Others are deleted at once.
+	freeMax = 128
+)
+
+// deleteNames calls remove, which removes the names of segments' files, and lets the files' blocks be freed in steps once nobody reads them.
+func (l *Log) deleteNames(segments []*segment, remove func() error) error {
+	var held []*handle
+	for _, s := range segments {
+		l.mu.Lock()
+		size := s.size
+		l.mu.Unlock()
+		if size <= freeAtOnce || len(held) == freeMax {
+			continue
+		}
+		if _, err := s.data.acquire(); err == nil {
+			held = append(held, &s.data.handle)
+		}
+	}
+	for _, s := range segments {
+		s.data.remove()
+		s.indexFile.remove()
+	}
+	err := remove()
+	for _, h := range held {
+		if err == nil {
+			h.files.mu.Lock()
+			h.nameless = true
+			h.files.mu.Unlock()
+		}
+		h.release()
+	}
+	return err
+}
+
+// RemoveAll removes the directory of a log that is not open. Large files are deleted in steps.
+func (f *Files) RemoveAll(dir string) error {
+	names, _ := f.fs.ReadDir(dir)
+	var large []vfs.File
+	for _, name := range names {
+		if len(large) == freeMax || !strings.HasSuffix(name, dataSuffix) {
+			continue
+		}
+		large = f.appendLarge(large, path.Join(dir, name))
+	}
+	return f.discardAfter(f.fs.RemoveAll(dir), large)
+}
+
+// Remove removes a file that is not open. A large one is deleted in steps.
+func (f *Files) Remove(name string) error {
+	large := f.appendLarge(nil, name)
+	return f.discardAfter(f.fs.Remove(name), large)
+}
+
+// appendLarge opens a file if it has to be deleted in steps.
+func (f *Files) appendLarge(large []vfs.File, name string) []vfs.File {
+	if info, err := f.fs.Stat(name); err == nil && info.Size > freeAtOnce {
+		if file, err := f.fs.OpenReadWrite(name); err == nil {
+			return append(large, file)
+		}
+	}
+	return large
+}
+
+// discardAfter returns the result of the removal of files, which are discarded if it has succeeded.
+func (f *Files) discardAfter(err error, files []vfs.File) error {
+	for _, file := range files {
+		if err == nil {
+			f.discard(file)
+		} else {
+			_ = file.Close()
+		}
+	}
+	return err
+}
+
+// discard closes a file that is not needed, the last of a name that was removed.
+func (f *Files) discard(file vfs.File) {
+	size, err := file.Size()
+	f.mu.Lock()
+	wait := err == nil && !f.mu.closed && len(f.mu.freeing) < freeMax
+	if wait {
+		f.mu.freeing = append(f.mu.freeing, file)
+		f.mu.freeingBytes += size
+		if len(f.mu.freeing) == 1 {
+			go f.free()
+		}
+	}
+	f.mu.Unlock()
+	if !wait {
+		_ = file.Close()
+	}
+}
+
+// free frees and closes discarded files, one after the other. It ends when there are no more.
+func (f *Files) free() {
+	for {
+		f.mu.Lock()
+		file := f.mu.freeing[0]
+		f.mu.Unlock()
+		left := f.shrink(file)
+		_ = file.Close()
+		f.mu.Lock()
+		f.mu.freeingBytes -= left
+		f.mu.freeing[0] = nil
+		f.mu.freeing = f.mu.freeing[1:]
+		last := len(f.mu.freeing) == 0
+		f.mu.Unlock()
+		if last {
+			return
+		}
+	}
+}
+
+// shrink truncates a file without a name, step by step, and returns what is left of it. Errors only mean that closing it frees more at once.
+func (f *Files) shrink(file vfs.File) int64 {
+	size, err := file.Size()
+	if err != nil || f.ended() || vfs.HasName(file) || !f.syncRemoval(file.Name()) { // another name may be a user's backup
+		return size
+	}
+	for size > freeStep && !f.ended() {
+		began, step := time.Now(), (size-1)%freeStep+1
+		if file.Truncate(size-step) != nil {
+			return size
+		}
+		size -= step
+		time.Sleep(f.freed(step, time.Since(began)))
+	}
+	return size
+}
+
+// freed accounts for a step, and returns the pause after it.
+func (f *Files) freed(step int64, took time.Duration) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.freeingBytes -= step
+	if f.mu.hurry || len(f.mu.freeing) > freeMax/2 {
+		return freePause
+	}
+	return max(freePause, min(freeIdle*took, freeWithin/time.Duration(f.mu.freeingBytes/freeStep+1), freePauseMax))
+}
+
+// Hurry says whether the disk needs the space of deleted files so much that syncs may be delayed for it.
+func (f *Files) Hurry(hurry bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.hurry = hurry
+}
+
+// Freeing returns the size of deleted files whose blocks are still to be freed, in bytes.
+func (f *Files) Freeing() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.freeingBytes
+}
+
+func (f *Files) ended() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.closed
+}
+
+// syncRemoval makes the removal of a name durable: after a power loss the name must not lead to a part of the file.
+func (f *Files) syncRemoval(name string) bool {
+	dir := path.Dir(name)
+	err := f.fs.SyncDir(dir)
+	if notExist(err) { // it was removed with all its files
+		err = f.fs.SyncDir(path.Dir(dir))
+	}
+	if err != nil && !notExist(err) && !vfs.Temporary(err) && f.failed != nil {
+		f.failed(err)
+	}
+	return err == nil
+}

@@ -1,0 +1,325 @@
+package log
+
+import (
+	"io"
+	"log/slog"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+)
+
+// Log is the log of one partition.
+type Log struct {
+	o          Options
+	files      *Files
+	ownsFiles  bool
+	codecs     *record.Codecs
+	w          writer
+	notRenamed map[string]bool // files that are not renamed yet; for tools, which change nothing
+
+	// maintenance is a slot of one, held during the I/O of operations that exclude each other: syncs, snapshots, deleting
+	// segments and truncation. Appends do not take it.
+	maintenance chan struct{}
+
+	// cleaning is a slot of one, held by Clean for its whole duration. Close and Delete wait for Clean to give up. It is taken
+	// before maintenance.
+	cleaning chan struct{}
+
+	// indexing is a slot of one, held while an index file is written.
+	indexing chan struct{}
+
+	mu struct {
+		sync.Mutex
+		config      Config
+		segments    []*segment // ascending; the last one is active. Empty until the first append
+		logStart    kafka.Offset
+		end         kafka.Offset
+		generation  uint64
+		synced      Checkpoint // LogStart and Generation are set by syncedLocked
+		epochs      epochHistory
+		epochsDirty bool
+		producers   producers
+		checks      map[kafka.ProducerID]*TransactionCheck
+		refused     map[kafka.ProducerID]refusedBatch
+		snapshots   []kafka.Offset    // of the snapshot files, ascending
+		stale       []kafka.Offset    // snapshot files that FinishRecovery removes
+		pending     []pendingSnapshot // ascending
+		recent      recentBatches
+		hints       readHints
+		cleaner     cleanerState
+		cutting     bool   // a truncation was announced by StateAt and not done: no segment may be replaced
+		swaps       uint64 // see Swaps
+		recovering  bool   // until FinishRecovery
+		damageFile  []byte // content of the file "damage"; nil if there is none
+		failed      bool
+		closed      bool
+		dirMade     bool
+		unsyncedDir bool // the partition's directory was created and its parent is not synced
+	}
+}
+
+// writer is the state of the current change. Changes are serialized by the caller.
+type writer struct {
+	batches  []record.Batch
+	markers  []*marker
+	crcs     []uint32
+	staged   []staged
+	epochs   []kafka.EpochOffset // of the compacted range, not yet in the history
+	deletes  kafka.Offset        // CompactedRange.Deletes
+	indexBuf []byte
+	window   referenceWindow // for replay
+}
+
+// withDefaults sets the defaults.
+func (o Options) withDefaults() Options {
+	if o.Name == "" {
+		o.Name = o.Partition.String()
+	}
+	if o.Clock == nil {
+		o.Clock = clock.System{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.NewTextHandler(io.Discard, nil))
+	}
+	if o.Found == nil {
+		o.Found = func(Damage) {}
+	}
+	o.Config = o.Config.withDefaults()
+	return o
+}
+
+func (c Config) withDefaults() Config {
+	if c.SegmentBytes <= 0 {
+		c.SegmentBytes = 1 << 30
+	}
+	if c.SegmentMillis <= 0 {
+		c.SegmentMillis = 7 * 24 * 3600 * 1000
+	}
+	if c.RollBytes <= 0 {
+		c.RollBytes = math.MaxInt64
+	}
+	if c.RollMillis <= 0 {
+		c.RollMillis = math.MaxInt64
+	}
+	if c.IndexIntervalBytes <= 0 {
+		c.IndexIntervalBytes = 4096
+	}
+	return c
+}
+
+func newLog(o Options) *Log {
+	o = o.withDefaults()
+	l := &Log{o: o, files: o.Files, codecs: o.Codecs, maintenance: make(chan struct{}, 1), cleaning: make(chan struct{}, 1),
+		indexing: make(chan struct{}, 1)}
+	if l.files == nil {
+		l.files, l.ownsFiles = NewFiles(o.FS, 64, nil), true
+	}
+	if l.codecs == nil {
+		l.codecs = new(record.Codecs)
+	}
+	l.mu.config = o.Config
+	return l
+}
+
+// Reconfigure replaces the configuration for later appends.
+func (l *Log) Reconfigure(c Config) {
+	l.mu.Lock()
+	l.mu.config = c.withDefaults()
+	l.mu.Unlock()
+}
+
+// LogStart returns the first offset served.
+func (l *Log) LogStart() kafka.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.logStart
+}
+
+// LogEnd returns the offset of the next record.
+func (l *Log) LogEnd() kafka.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.end
+}
+
+// Generation returns the number of truncations and resets.
+func (l *Log) Generation() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.generation
+}
+
+// Size returns the log's size in bytes.
+func (l *Log) Size() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var n int64
+	for _, s := range l.mu.segments {
+		n += s.size
+	}
+	return n
+}
+
+// Segments returns the number of segments.
+func (l *Log) Segments() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.mu.segments)
+}
+
+// Epoch returns the last leader epoch and its start; NoLeaderEpoch if there is none.
+func (l *Log) Epoch() kafka.EpochOffset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.epochs.last()
+}
+
+// Epochs returns the history of leader epochs, ascending.
+func (l *Log) Epochs() []kafka.EpochOffset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.mu.epochs)
+}
+
+// EndOffsetForEpoch returns the largest epoch that is not above the requested one, and its end (KIP-101, KIP-279);
+// NoLeaderEpoch and NoOffset if it is unknown.
+func (l *Log) EndOffsetForEpoch(epoch kafka.LeaderEpoch) kafka.EpochOffset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.epochs.endOf(epoch, l.mu.logStart, l.mu.end)
+}
+
+// EpochForOffset returns the leader epoch of the record at offset; NoLeaderEpoch if it is unknown.
+func (l *Log) EpochForOffset(offset kafka.Offset) kafka.LeaderEpoch {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.epochs.at(offset)
+}
+
+// ExpireProducers drops producers whose last append is older than expiry, and returns their number.
+func (l *Log) ExpireProducers(now time.Time, expiry time.Duration) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.producers.expire(now.UnixMilli(), expiry.Milliseconds())
+}
+
+// Producers returns the number of producer IDs with state.
+func (l *Log) Producers() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.mu.producers.byID)
+}
+
+// OnHighWatermark updates the high watermark: transactions that ended below it do not limit the last stable offset.
+func (l *Log) OnHighWatermark(hw kafka.Offset) {
+	l.mu.Lock()
+	l.mu.producers.replicatedTo(hw)
+	l.mu.Unlock()
+}
+
+// FirstUnstable returns the first offset of a transaction that is open or ended above the high watermark; NoOffset if there is
+// none. The last stable offset is the minimum of it and the high watermark (KIP-98).
+func (l *Log) FirstUnstable() kafka.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	first := l.mu.producers.firstUnstable()
+	if first != kafka.NoOffset {
+		first = max(first, l.mu.logStart)
+	}
+	return first
+}
+
+// usableLocked returns why the log cannot be changed; nil if it can.
+func (l *Log) usableLocked(recovery bool) error {
+	switch {
+	case l.mu.closed:
+		return ErrClosed
+	case l.mu.failed:
+		return ErrFailed
+	case l.mu.recovering && !recovery:
+		return ErrRecovering
+	}
+	return nil
+}
+
+func (l *Log) usable(recovery bool) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.usableLocked(recovery)
+}
+
+// fail rejects all further changes, because the files differ from the log's state.
+func (l *Log) fail(err error) error {
+	l.mu.Lock()
+	l.mu.failed = true
+	l.mu.Unlock()
+	l.o.Logger.Error("partition log failed", "partition", l.o.Name, "dir", l.o.Dir, "error", err)
+	return err
+}
+
+// close stops a running compaction, and holds maintenance until done is called.
+func (l *Log) close() (segments []*segment, done func()) {
+	l.mu.Lock()
+	l.mu.closed = true
+	l.mu.Unlock()
+	l.cleaning <- struct{}{}
+	l.maintenance <- struct{}{}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.mu.segments), func() { <-l.maintenance; <-l.cleaning }
+}
+
+// Close closes the files without syncing them. For a clean shutdown, call Sync and Snapshot first.
+func (l *Log) Close() error {
+	segments, done := l.close()
+	defer done()
+	for _, s := range segments {
+		s.data.forget()
+		s.indexFile.forget()
+	}
+	if l.ownsFiles {
+		return l.files.Close()
+	}
+	return nil
+}
+
+// Delete closes the log and removes its directory. Readers keep the files that they have open.
+func (l *Log) Delete() error {
+	segments, done := l.close()
+	defer done()
+	l.mu.Lock()
+	l.mu.swaps++
+	l.mu.Unlock()
+	return l.deleteNames(segments, func() error { return l.o.FS.RemoveAll(l.o.Dir) })
+}
+
+// retryPause is the delay between attempts of retry.
+const retryPause = 100 * time.Millisecond
+
+// retry repeats do while it fails for lack of space or because too many files are open. It is for changes that must not be left
+// incomplete, because the files and the log's state would differ. It returns ErrClosed if the log is closed meanwhile; opening
+// the log again completes the change. During recovery it does not retry, because the recovery is repeated as a whole.
+func (l *Log) retry(do func() error) error {
+	for warned := false; ; warned = true {
+		err := do()
+		if !vfs.Temporary(err) || l.recovering() {
+			return err
+		}
+		if !warned {
+			l.o.Logger.Error("cannot change the partition's files; retrying until there is space and fewer files are open", "partition", l.o.Name, "dir", l.o.Dir, "error", err)
+		}
+		<-l.o.Clock.NewTimer(retryPause).C()
+		l.mu.Lock()
+		closed := l.mu.closed
+		l.mu.Unlock()
+		if closed {
+			return ErrClosed
+		}
+	}
+}

@@ -1,0 +1,155 @@
+package log
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// ErrNotMended means that the bytes of another replica do not replace a damaged range.
+var ErrNotMended = errors.New("not mended")
+
+// Mend overwrites a damaged range with the same batches from another replica, and syncs them. The checksum in the index proves that they are the bytes
+// that were written, so they may be from any replica. Nothing else changes. A crash leaves the range damaged or mended.
+func (l *Log) Mend(d Damage, batches []byte) error {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	if err := l.usable(false); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	i := slices.IndexFunc(l.mu.segments, func(s *segment) bool { return slices.Contains(s.damaged, d) })
+	var s *segment
+	if i >= 0 {
+		s = l.mu.segments[i]
+	}
+	l.mu.Unlock()
+	if s == nil || !d.Mendable || int64(len(batches)) != d.Length {
+		return l.notMended(d.First, d.End)
+	}
+	if err := l.overwrite(s, d, batches); err != nil {
+		return err
+	}
+	if _, err := s.data.sync(); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	i = slices.Index(s.damaged, d)
+	if i >= 0 {
+		s.damaged = slices.Delete(slices.Clone(s.damaged), i, i+1)
+	}
+	l.mu.hints.clear() // a damaged length may have led to a wrong place
+	left := slices.ContainsFunc(l.mu.segments, func(s *segment) bool { return len(s.damaged) > 0 })
+	l.mu.Unlock()
+	switch {
+	case i < 0: // it was passed over meanwhile
+		return l.notMended(d.First, d.End)
+	case left: // the list may stay as it is, because opening the log checks it
+		return nil
+	}
+	return l.writeDamage()
+}
+
+func (l *Log) notMended(first, end kafka.Offset) error {
+	return fmt.Errorf("offsets %d to %d of %s: %w", first, end-1, l.o.Name, ErrNotMended)
+}
+
+// overwrite writes the batches if they restore the checksum of their interval, which may have grown since the damage was found.
+func (l *Log) overwrite(s *segment, d Damage, batches []byte) error {
+	e, err := l.searchIndex(s, func(e entry) bool { return int64(e.position) <= d.Position })
+	if err == nil {
+		e, err = l.entryFrom(s, int64(e.position)) // with the checksum of the open interval
+	}
+	if err != nil {
+		return err
+	}
+	if int64(e.position) > d.Position || e.end() < d.Position+d.Length {
+		return l.notMended(d.First, d.End)
+	}
+	file, err := s.data.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.data.releaseDirty()
+	before, rest := make([]byte, d.Position-int64(e.position)), make([]byte, e.end()-d.Position-d.Length)
+	if err := errors.Join(readFull(file, s.data.path, before, int64(e.position)), readFull(file, s.data.path, rest, d.Position+d.Length)); err != nil {
+		return err
+	}
+	if checksum(slices.Concat(before, batches, rest)) != e.crc {
+		return l.notMended(d.First, d.End)
+	}
+	l.mu.Lock()
+	used := s.unverified.from < d.Position+d.Length && d.Position < s.unverified.to
+	l.mu.Unlock()
+	if used { // the state of producers may have come from a damaged header
+		old := make([]byte, d.Length)
+		if err := readFull(file, s.data.path, old, d.Position); err != nil {
+			return err
+		}
+		if !sameHeaders(old, batches) {
+			return l.notMended(d.First, d.End)
+		}
+	}
+	_, err = file.WriteAt(batches, d.Position)
+	return err
+}
+
+// sameHeaders reports whether the damaged copy of some batches has their headers, and their control records.
+func sameHeaders(damaged, batches []byte) bool {
+	for len(batches) > 0 {
+		b, rest, err := record.Next(batches)
+		if err != nil {
+			return false
+		}
+		n := record.HeaderSize
+		if b.Control() {
+			n = len(b)
+		}
+		if !bytes.Equal(b[:n], damaged[:n]) {
+			return false
+		}
+		batches, damaged = rest, damaged[len(b):]
+	}
+	return true
+}
+
+// span is a range of positions in a segment.
+type span struct{ from, to int64 }
+
+// add extends it to contain another range.
+func (s *span) add(from, to int64) {
+	if s.to == 0 || from < s.from {
+		s.from = from
+	}
+	s.to = max(s.to, to)
+}
+
+// entryFrom returns the first interval of a segment that begins at or after a position, or else the open one.
+func (l *Log) entryFrom(s *segment, position int64) (found entry, err error) {
+	l.mu.Lock()
+	n, open := s.index.written+len(s.index.tail), s.index.open
+	l.mu.Unlock()
+	found = entry{base: uint32(open.base - s.base), position: uint32(open.start), length: uint32(open.length), crc: open.crc}
+	sort.Search(n, func(i int) bool {
+		e, _, failed := l.entryAt(s, i)
+		if err = errors.Join(err, failed); int64(e.position) < position {
+			return false
+		}
+		found = e
+		return true
+	})
+	return found, err
+}
+
+// passedOverLocked records that state was derived from the segment without its damaged ranges, which their bytes alone would not restore.
+func (s *segment) passedOverLocked() {
+	s.damaged = slices.Clone(s.damaged)
+	for i := range s.damaged {
+		s.damaged[i].Mendable = false
+	}
+}

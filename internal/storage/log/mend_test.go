@@ -1,0 +1,173 @@
+package log
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"path"
+	"testing"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/testing/testkit"
+)
+
+func scrubbed(t *testing.T, l *Log) []Damage {
+	t.Helper()
+	if err := l.Scrub(&ScrubOptions{Pace: func(int64) error { return nil }, Found: func(Damage) {}}); err != nil {
+		t.Fatal(err)
+	}
+	return l.Damaged()
+}
+
+// TestMend flips a bit anywhere in an open log. Only the original bytes mend it, and they survive a power loss.
+func TestMend(t *testing.T) {
+	mem := vfs.NewMem(0)
+	o, _, all := filled(t, mem)
+	if err := errors.Join(mem.SyncDir("."), mem.SyncDir("data"), mem.SyncDir("data/partitions")); err != nil {
+		t.Fatal(err)
+	}
+	for seed := range testkit.Seeds(t, 60, 1) {
+		rng, fs := rand.New(rand.NewPCG(seed, 5)), mem.Clone()
+		o.FS = fs
+		l := openFresh(t, o)
+		s := l.mu.segments[rng.IntN(len(l.mu.segments))]
+		if err := fs.Corrupt(s.data.path, rng.Int64N(s.size), 1<<rng.IntN(8)); err != nil {
+			t.Fatal(err)
+		}
+		found := scrubbed(t, l)
+		if len(found) != 1 {
+			t.Fatalf("seed %d: damage %+v", seed, found)
+		}
+		d := found[0]
+		mustAppend(t, l, plain(1, 10, 1), 100) // its interval may grow
+		right := all[sizeBelow(all, d.First):sizeBelow(all, d.End)]
+		other := bytes.Clone(right)
+		record.Batch(other).SetLeaderEpoch(77)
+		for _, wrong := range [][]byte{nil, right[:len(right)-1], other} {
+			if err := l.Mend(d, wrong); !errors.Is(err, ErrNotMended) || len(l.Damaged()) != 1 {
+				t.Fatalf("seed %d: with other bytes: %v", seed, err)
+			}
+		}
+		if err := l.Mend(d, right); err != nil || len(scrubbed(t, l)) > 0 {
+			t.Fatalf("seed %d: %v; damage %+v", seed, err, l.Damaged())
+		}
+		o.FS, o.Unclean = fs.PowerLoss(rng), true
+		if l = openFresh(t, o); len(scrubbed(t, l)) > 0 || !bytes.Equal(readAll(t, l, 0, 500), all) {
+			t.Fatalf("seed %d: after a power loss, the damage is %+v", seed, l.Damaged())
+		}
+	}
+}
+
+// TestMendNeedsDerivedState: the state of producers may lack damage that was there when the log was opened.
+func TestMendNeedsDerivedState(t *testing.T) {
+	fs := vfs.NewMem(0)
+	o, _, all := filled(t, fs)
+	l := openFresh(t, o)
+	if err := fs.Corrupt(l.mu.segments[0].data.path, 100, 1); err != nil {
+		t.Fatal(err)
+	}
+	if len(scrubbed(t, l)) != 1 || l.Close() != nil {
+		t.Fatal("no damage")
+	}
+	l = openFresh(t, o)
+	d := scrubbed(t, l)[0]
+	if err := l.Mend(d, all[:d.Length]); !errors.Is(err, ErrNotMended) {
+		t.Errorf("%+v: %v", d, err)
+	}
+}
+
+// TestMendAfterReplay: opening a log reads the headers after the last snapshot, whether they are damaged or not.
+func TestMendAfterReplay(t *testing.T) {
+	const producerID = 50
+	for position, want := range map[int64]error{producerID: ErrNotMended, record.HeaderSize + 20: nil} {
+		fs := vfs.NewMem(0)
+		o, _, all := filled(t, fs)
+		names, err := fs.ReadDir(o.Dir)
+		for _, name := range names {
+			if path.Ext(name) == snapshotSuffix {
+				err = errors.Join(err, fs.Remove(path.Join(o.Dir, name)))
+			}
+		}
+		if err := errors.Join(err, fs.Corrupt(path.Join(o.Dir, SegmentName(0)), position, 1)); err != nil {
+			t.Fatal(err)
+		}
+		l := openFresh(t, o)
+		d := scrubbed(t, l)[0]
+		if err := l.Mend(d, all[:d.Length]); !errors.Is(err, want) {
+			t.Errorf("byte %d: %v, want %v", position, err, want)
+		}
+	}
+}
+
+// TestSealedSegmentIsCut cuts a segment at the end of each batch, which is no gap, and after that. Retention and a repair do not need its index.
+func TestSealedSegmentIsCut(t *testing.T) {
+	mem := vfs.NewMem(0)
+	o, _, all := filled(t, mem)
+	s := openFresh(t, o).mu.segments[1]
+	for i := range 2 * (s.end - s.base) {
+		offset := s.base + i/2
+		o.FS = mem.Clone()
+		f, err := o.FS.OpenReadWrite(s.data.path)
+		if err == nil {
+			err = errors.Join(f.Truncate(int64(sizeBelow(all, offset)-sizeBelow(all, s.base)+int(i%2))), f.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		l := openFresh(t, o)
+		if b, next, err := l.ReadCopy(nil, offset, 1, l.LogEnd(), true); err == nil {
+			t.Fatalf("cut at offset %d: a read returns %d bytes, and continues at %d", offset, len(b), next)
+		}
+		scrubbed(t, l)
+		checkMissing(t, l, s.base, s.end, all)
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		l = openFresh(t, o)
+		checkMissing(t, l, s.base, s.end, all)
+		if start, err := l.RetentionStart(time.Now(), -1, 0, l.LogEnd()); start != l.LogEnd() || err != nil {
+			t.Fatalf("cut at offset %d: retention ends at %d: %v", offset, start, err)
+		}
+		if _, err = l.StateAt(s.base); err == nil {
+			_, err = l.TruncateTo(s.base)
+		}
+		if err == nil {
+			_, err = l.AppendAt(all[sizeBelow(all, s.base):])
+		}
+		if err != nil || !bytes.Equal(readAll(t, l, 0, 500), all) {
+			t.Fatalf("cut at offset %d: other content after the repair: %v", offset, err)
+		}
+		verifyClean(t, l)
+	}
+}
+
+// TestEmptiedSegmentIsNoGap empties a segment of which a part was known to be damaged. Nothing passes over its offsets.
+func TestEmptiedSegmentIsNoGap(t *testing.T) {
+	fs := vfs.NewMem(0)
+	o, _, all := filled(t, fs)
+	l := openFresh(t, o)
+	s := l.mu.segments[1]
+	if err := fs.Corrupt(s.data.path, 100, 1); err != nil || len(scrubbed(t, l)) != 1 || l.Close() != nil {
+		t.Fatal("no damage", err)
+	}
+	if f, err := fs.OpenReadWrite(s.data.path); err != nil || f.Truncate(0) != nil || f.Close() != nil {
+		t.Fatal(err)
+	}
+	l = openFresh(t, o)
+	scrubbed(t, l)
+	checkMissing(t, l, s.base, s.end, all)
+	for name, err := range map[string]error{"a gap up to its end": l.refuseGap(s.base-1, s.end), "its verification": l.VerifyRange(s.base, s.end)} {
+		if !errors.Is(err, kafka.ErrCorruptMessage) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	if found, _, err := l.OffsetForTimestamp(s.maxTimestamp-20, l.LogEnd()); found.Offset != s.base || err != nil {
+		t.Errorf("a time in it has offset %d, want %d: %v", found.Offset, s.base, err)
+	}
+	if end, err := l.TruncateTo(s.base + 3); end != s.base || err != nil {
+		t.Errorf("after a truncation into it, the log ends at %d, want %d: %v", end, s.base, err)
+	}
+}

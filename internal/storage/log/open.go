@@ -1,0 +1,350 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+)
+
+// Open opens a log, which may be new. It determines the end, the epochs and the producers, and writes nothing. Until
+// FinishRecovery, only reads and replay are possible.
+func Open(o Options) (*Log, error) {
+	l := newLog(o)
+	if err := l.open(); err != nil {
+		_ = l.Close()
+		return nil, fmt.Errorf("open log of %s: %w", l.o.Name, err)
+	}
+	return l, nil
+}
+
+func (l *Log) open() error {
+	names, err := l.o.FS.ReadDir(l.o.Dir)
+	if err != nil && !notExist(err) {
+		return err
+	}
+	l.mu.dirMade = err == nil
+	l.mu.recovering = true
+	if names, err = l.finishSwap(names); err != nil {
+		return err
+	}
+	var bases []kafka.Offset
+	for _, name := range names {
+		if base, ok := parseName(name, dataSuffix); ok {
+			bases = append(bases, base)
+		}
+		if offset, ok := parseName(name, snapshotSuffix); ok {
+			l.mu.snapshots = append(l.mu.snapshots, offset)
+		}
+	}
+	// The process that created the directory may not have synced its name.
+	l.mu.unsyncedDir = l.mu.dirMade && (l.o.Unclean || len(bases) == 0)
+	slices.Sort(bases)
+	slices.Sort(l.mu.snapshots)
+	if err := l.openSegments(names, bases); err != nil {
+		return err
+	}
+	if err := l.openDamage(names); err != nil {
+		return err
+	}
+	if err := l.openEpochs(); err != nil {
+		return err
+	}
+	if err := l.openCleaner(); err != nil {
+		return err
+	}
+	if active := l.activeLocked(); active != nil {
+		if err := l.loadAborted(active); err != nil {
+			return err
+		}
+	}
+	return l.loadProducers(true)
+}
+
+// openSegments opens the segments up to the checkpoint's. Later ones wait for replay.
+func (l *Log) openSegments(names []string, bases []kafka.Offset) error {
+	c := l.o.Checkpoint
+	position := int64(-1) // end of the valid part
+	active := len(bases) - 1
+	var lost []kafka.Offset
+	if c != nil {
+		l.mu.logStart, l.mu.end, l.mu.generation = c.LogStart, c.EndOffset, c.Generation
+		l.mu.synced, position = *c, c.Position
+		var err error
+		if bases, lost, err = l.restore(c, names, bases); err != nil {
+			return err
+		}
+		there := false
+		if active, there = slices.BinarySearch(bases, c.Segment); !there {
+			active--
+		}
+	}
+	if l.o.Unclean && !l.o.Rewrites && active < len(bases) {
+		if err := l.syncAndDrop(bases[max(active, 0):]); err != nil {
+			return err
+		}
+	}
+	for i := range active + 1 {
+		if i < active && c != nil && bases[i+1] <= c.LogStart || i == active && c != nil && bases[i] != c.Segment && c.EndOffset <= c.LogStart {
+			continue // completely below the log's start: FinishRecovery removes it
+		}
+		s := l.newSegment(bases[i])
+		if slices.Contains(lost, bases[i]) {
+			s.lost(c.Segment)
+			if i < active {
+				s.end, s.damaged[0].End = bases[i+1], bases[i+1]
+			}
+		} else if i < active || c != nil && bases[i] != c.Segment {
+			info, err := l.o.FS.Stat(s.data.path)
+			if err != nil {
+				return err
+			}
+			s.size = info.Size
+			if i < active {
+				s.end = bases[i+1]
+			} else {
+				s.end = c.EndOffset
+			}
+		} else if err := l.openActive(s, position); err != nil {
+			return err
+		}
+		l.mu.segments = append(l.mu.segments, s)
+	}
+	return l.checkEnd()
+}
+
+// checkEnd compares the files with the checkpoint, or derives the state from them if there is none.
+func (l *Log) checkEnd() error {
+	c, s := l.o.Checkpoint, l.activeLocked()
+	switch {
+	case c == nil && s != nil:
+		l.mu.logStart, l.mu.end = l.mu.segments[0].base, s.end
+		l.mu.synced = Checkpoint{Segment: l.mu.segments[0].base, EndOffset: l.mu.segments[0].base}
+	case c != nil && s != nil && s.end < c.EndOffset && (s.size == c.Position || s.base != c.Segment):
+		s.end = c.EndOffset // a gap at the end
+	case c != nil && s != nil && s.end != c.EndOffset:
+		return &Corruption{File: s.data.path, Position: c.Position, Offset: s.end, Reason: fmt.Sprintf("segment ends at offset %d, but offset %d was synced", s.end, c.EndOffset)}
+	}
+	return nil
+}
+
+// syncAndDrop syncs the files that an unclean process left and drops them from the page cache, so that reads return what is on the
+// disk.
+func (l *Log) syncAndDrop(bases []kafka.Offset) error {
+	for _, base := range bases {
+		file, err := l.o.FS.OpenReadWrite(path.Join(l.o.Dir, fileName(base, dataSuffix)))
+		if err != nil {
+			return err
+		}
+		err = file.Datasync()
+		if err == nil {
+			err = file.DropCache(0, 0)
+		}
+		if cerr := file.Close(); err == nil {
+			err = cerr
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// openActive reads the active segment up to position: its index, the last interval, whose checksum must match, and the batches
+// after it. position -1 accepts every valid batch.
+func (l *Log) openActive(s *segment, position int64) error {
+	file, err := s.data.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.data.release()
+	size, err := file.Size()
+	if err != nil {
+		return err
+	}
+	indexed, err := l.extend(s, file, size, position)
+	if err != nil {
+		return err
+	}
+	discover := position < 0
+	if discover {
+		position, indexed = size, size
+	}
+	s.loaded = true
+	if position == 0 {
+		return nil // nothing was synced, so neither file can be trusted
+	}
+	written, last, err := l.readIndexEnd(s, indexed)
+	var broken *Corruption
+	switch {
+	case errors.As(err, &broken):
+		l.o.Logger.Warn("rebuilding an index from its segment", "partition", l.o.Name, "index", broken.File, "reason", broken.Reason)
+	case err != nil:
+		return err
+	case written > 0:
+		s.index = indexState{written: written, open: interval{start: last.end()}}
+		s.maxTimestamp, s.maxOffset = last.maxTimestamp, s.base+kafka.Offset(last.maxOffset)
+		if s.end, err = l.verifyInterval(s, file, &last, nil); err != nil {
+			if err = l.openDamaged(s, &last, position, err); err != nil {
+				return err
+			}
+		}
+		s.size = last.end()
+	}
+	if !discover && err == nil && s.size < position {
+		level := slog.LevelWarn
+		if l.o.Unclean {
+			level = slog.LevelInfo // a truncation may have shortened an interval
+		}
+		l.o.Logger.Log(context.Background(), level, "index ends before the synced end of its segment; rebuilding the rest", "partition", l.o.Name, "index", s.indexFile.path, "position", s.size)
+	}
+	r := batchReader{scanner: newScanner(s.data.path, file, s.size, position, s.end)}
+	defer r.close()
+	for {
+		b, at, err := r.nextWhole()
+		if err == nil && b != nil && !b.VerifyCRC() {
+			err = &Corruption{File: s.data.path, Position: at, Offset: b.BaseOffset(), Reason: "CRC mismatch in a batch"}
+		}
+		if discover && errors.As(err, &broken) {
+			l.o.Logger.Warn("ignoring the bytes after the end of the log", "partition", l.o.Name, "file", broken.File, "position", broken.Position, "offset", broken.Offset, "reason", broken.Reason)
+			s.tornBytes = size - at
+			return nil
+		}
+		if err != nil {
+			return l.damagedRest(s, position, err)
+		}
+		if b == nil {
+			return nil
+		}
+		s.endDamage(b.BaseOffset())
+		s.addLocked(b, crcOfBatch(b), l.mu.config.IndexIntervalBytes)
+	}
+}
+
+// readIndexEnd returns the number of entries of an index file that end at or below size, and the last of them. A missing file
+// has no entries.
+func (l *Log) readIndexEnd(s *segment, size int64) (written int, last entry, err error) {
+	file, err := s.indexFile.acquire()
+	if notExist(err) {
+		return 0, entry{}, nil
+	}
+	if err != nil {
+		return 0, entry{}, err
+	}
+	defer s.indexFile.release()
+	bytes, err := file.Size()
+	if err != nil || bytes == 0 {
+		return 0, entry{}, err
+	}
+	var head [indexHeaderSize]byte
+	if err := readFull(file, s.indexFile.path, head[:min(bytes, indexHeaderSize)], 0); err != nil {
+		return 0, entry{}, err
+	}
+	if err := checkIndexHeader(head[:min(bytes, indexHeaderSize)], s.base); err != nil {
+		return 0, entry{}, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: err.Error()}
+	}
+	// After the synced part there may be garbage; below it the entries are complete.
+	back := scanBuffers.Get().(*[]byte)
+	defer scanBuffers.Put(back)
+	n := lastBefore(int((bytes-indexHeaderSize)/indexEntrySize), func(i int) bool {
+		e, err := readEntry(s, file, i, *back)
+		if err != nil || e.end() > size {
+			return false
+		}
+		last = e
+		return true
+	})
+	return n + 1, last, nil
+}
+
+// verifyInterval compares an interval of a segment with its entry, checks each batch, and returns the offset after it.
+func (l *Log) verifyInterval(s *segment, file vfs.File, e *entry, buf []byte) (kafka.Offset, error) {
+	expect := s.base + kafka.Offset(e.base)
+	if err := beginsWithBatch(s, file, e); err != nil {
+		return 0, err
+	}
+	buf = slices.Grow(buf[:0], int(e.length))[:e.length]
+	if err := readFull(file, s.data.path, buf, int64(e.position)); err != nil {
+		return 0, err
+	}
+	corrupt := func(at int, format string, args ...any) error {
+		return &Corruption{File: s.data.path, Position: int64(e.position) + int64(at), Offset: expect, Reason: fmt.Sprintf(format, args...)}
+	}
+	whole := checksum(buf) == e.crc
+	for rest := buf; len(rest) > 0; {
+		at := len(buf) - len(rest)
+		b, more, err := record.Next(rest)
+		switch {
+		case err != nil:
+			return 0, corrupt(at, "invalid batch: %v", err)
+		case !b.VerifyCRC():
+			return 0, corrupt(at, "CRC mismatch in a batch")
+		case b.BaseOffset() < expect || b.LastOffsetDelta() < 0 || at == 0 && b.BaseOffset() != expect:
+			return 0, corrupt(at, "unexpected offset %d of a batch", b.BaseOffset())
+		}
+		expect, rest = b.NextOffset(), more
+	}
+	if !whole {
+		return 0, corrupt(0, "checksum mismatch in %d bytes of valid batches: a base offset or leader epoch has changed", e.length)
+	}
+	return expect, nil
+}
+
+// beginsWithBatch checks the header at the start of a large interval, which may be damage of any size, before all of it is read into memory.
+func beginsWithBatch(s *segment, file vfs.File, e *entry) error {
+	if e.length <= scrubChunk {
+		return nil
+	}
+	sc := newScanner(s.data.path, file, int64(e.position), e.end(), s.base+kafka.Offset(e.base))
+	defer sc.close()
+	_, _, err := sc.next()
+	return err
+}
+
+// openEpochs reads the history of leader epochs. If the file is missing or damaged, it is rebuilt from the batches as far as
+// possible.
+func (l *Log) openEpochs() error {
+	b, err := l.readFile(l.epochsPath())
+	if err != nil {
+		return err
+	}
+	generation := l.mu.generation
+	if b != nil {
+		if l.mu.epochs, generation, err = decodeEpochs(b); err != nil {
+			l.o.Logger.Warn("rebuilding the leader epochs from the batches", "partition", l.o.Name, "file", l.epochsPath(), "reason", err)
+		}
+	}
+	rebuild := b == nil || err != nil || l.o.Checkpoint == nil
+	if rebuild && len(l.mu.segments) > 0 {
+		// Without a checkpoint there may be batches after the last epoch in the file.
+		first := l.mu.segments[0].base
+		if len(l.mu.epochs) > 0 {
+			first = max(first, l.mu.epochs.last().Offset)
+		}
+		found := l.mu.epochs
+		if _, err := l.applyFrom(&producers{end: first, epochs: &found}, first, l.mu.end); err != nil {
+			return err
+		}
+		l.mu.epochs = found
+	}
+	dirty := rebuild || generation != l.mu.generation
+	// Epochs that begin at or after the end come from the checkpoint's owner, because the file may be newer, or older than the
+	// last truncation.
+	end := l.mu.end
+	if l.o.Checkpoint == nil {
+		end++
+	}
+	if c := l.o.Checkpoint; c != nil && generation < c.Generation && c.LogStart == c.EndOffset {
+		l.mu.epochs = nil // the file is from before a reset, or from an earlier log of the same name
+	}
+	dirty = l.mu.epochs.truncateEnd(end) || dirty
+	dirty = l.mu.epochs.truncateStart(l.mu.logStart) || dirty
+	l.mu.epochsDirty = l.mu.epochsDirty || dirty
+	return nil
+}

@@ -1,0 +1,239 @@
+package log
+
+import (
+	"errors"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+)
+
+// Slice is a part of a segment file. The caller must Release it.
+type Slice struct {
+	File     vfs.File
+	Position int64
+	Length   int64        // bytes; 0 if there is nothing to read and nothing to release
+	First    kafka.Offset // base offset of the first batch, or the requested offset if that is higher
+	Next     kafka.Offset // where to continue: there are no other batches below
+	Full     bool         // maxBytes ended it: another batch below limit follows in the same file
+	Swaps    uint64       // value of Log.Swaps at the time of the read
+
+	handle *handle
+	stop   kafka.Offset // at the end of the part
+}
+
+// Release releases the file. It must be called at most once.
+func (s *Slice) Release() {
+	if s.handle != nil {
+		s.handle.release()
+		s.handle = nil
+	}
+}
+
+// Crowded reports whether so many files are in use that this one should be released at once, after copying what is needed.
+func (s *Slice) Crowded() bool { return s.handle != nil && s.handle.files.crowded() }
+
+// Read returns complete batches for sendfile, from the one that contains offset from, or the next one if from is in a gap. It
+// returns up to maxBytes, below limit (the high watermark or the last stable offset), from one segment. With atLeastOne, the
+// first batch may be larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above its end.
+//
+// The batches are verified, unless they are trusted (trust.go). They end before damage; a read that
+// begins in it gets CORRUPT_MESSAGE.
+func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (Slice, error) {
+	for suspect := 0; ; {
+		generation := l.Generation()
+		s, err := l.read(from, maxBytes, limit, atLeastOne, false)
+		if err == nil && s.Length > 0 {
+			err = l.verify(s.handle.segment.seg, generation, s.Position, s.Position+s.Length)
+		}
+		if err == nil {
+			l.addHint(&s, generation)
+			return s, nil
+		}
+		s.Release()
+		if !l.repeats(&s, generation, err, &suspect) {
+			return Slice{}, l.unverified(err)
+		}
+	}
+}
+
+// repeats reports whether a read that has failed with err is tried again.
+func (l *Log) repeats(s *Slice, generation uint64, err error, suspect *int) bool {
+	if swaps, now := l.state(); now != generation || s.Length > 0 && swaps != s.Swaps {
+		return true
+	}
+	*suspect++
+	return errors.Is(err, errSuspect) && *suspect < suspectMax
+}
+
+// addHint notes the end of a verified read.
+func (l *Log) addHint(s *Slice, generation uint64) {
+	if s.Length == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.swaps == s.Swaps && l.mu.generation == generation {
+		l.mu.hints.add(batchPlace{offset: s.stop, base: s.handle.segment.seg.base, position: s.Position + s.Length})
+	}
+}
+
+// read is Read without the verification of the batches. With once, the search for the end adds nothing to the page cache: its read-ahead would bring in most of the log.
+func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (Slice, error) {
+	for {
+		swaps := l.Swaps()
+		start, stop, full, err := l.find(from, maxBytes, limit, atLeastOne, once)
+		s := Slice{First: start.offset, Next: max(from, min(stop.offset, limit)), Full: full, Swaps: swaps, stop: stop.offset}
+		if err == nil && start.s != nil {
+			s.handle = &start.s.data.handle
+			s.File, err = s.handle.acquire()
+			s.Position, s.Length = start.position, stop.position-start.position
+		}
+		if l.Swaps() != swaps { // the segment may have left the log: repeat
+			if err == nil {
+				s.Release()
+			}
+			continue
+		}
+		if err != nil {
+			if logStart := l.LogStart(); from < logStart { // deleted by retention meanwhile
+				err = kafka.ErrOffsetOutOfRange.With("offset %d of %s is below the log's start %d", from, l.o.Name, logStart)
+			}
+			return Slice{}, err
+		}
+		return s, nil
+	}
+}
+
+// state returns the counters that change when a place in the log may become invalid.
+func (l *Log) state() (swaps, generation uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.swaps, l.mu.generation
+}
+
+// readOnceMin is the size from which on ReadCopy adds nothing to the page cache, in bytes. A log that is copied to another node or to the bucket would
+// displace what consumers read. Less is usually the log's end.
+const readOnceMin = 64 << 10
+
+// ReadCopy appends the batches that Read would find to dst, because a truncation may still remove them. next is the offset to
+// continue from: no batch between the returned ones and next remains in the log. It is above from unless from has reached limit.
+func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error) {
+	for suspect := 0; ; {
+		generation := l.Generation()
+		s, err := l.read(from, maxBytes, limit, atLeastOne, maxBytes >= readOnceMin)
+		out := dst
+		if err == nil && s.Length > 0 {
+			n := len(dst)
+			out = slices.Grow(dst, int(s.Length))[:n+int(s.Length)]
+			if err = l.readVerified(&s, generation, out[n:]); err == nil {
+				l.addHint(&s, generation)
+			}
+			s.Release()
+		}
+		if l.Generation() != generation {
+			continue // truncated meanwhile: the bytes may be from two histories
+		}
+		if err == nil {
+			return out, s.Next, nil
+		}
+		if !l.repeats(&s, generation, err, &suspect) {
+			return dst, from, l.unverified(err)
+		}
+	}
+}
+
+// find returns the start and the end of a read, and whether maxBytes limited it. start.s is nil if there is nothing to read.
+func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (start, stop place, full bool, err error) {
+	l.mu.Lock()
+	logStart, end, closed, empty := l.mu.logStart, l.mu.end, l.mu.closed, len(l.mu.segments) == 0
+	l.mu.Unlock()
+	if closed {
+		return place{}, place{}, false, ErrClosed
+	}
+	if from < logStart || from > end {
+		return place{}, place{}, false, kafka.ErrOffsetOutOfRange.With("offset %d of %s is outside of [%d, %d]", from, l.o.Name, logStart, end)
+	}
+	limit = min(limit, end)
+	nothing := place{offset: from}
+	if from >= limit {
+		return nothing, nothing, false, nil
+	}
+	if empty {
+		return nothing, place{offset: limit}, false, nil
+	}
+	if err = l.refuse(from); err != nil {
+		return place{}, place{}, false, err
+	}
+	if start, err = l.lookUp(from, true); err != nil {
+		return place{}, place{}, false, err
+	}
+	if start.offset > from {
+		if err = l.refuseGap(from, min(start.offset, limit)); err != nil {
+			return place{}, place{}, false, err
+		}
+	}
+	if start.offset >= limit || l.atLogEnd(start) { // the remaining batches are above limit
+		return nothing, place{offset: limit}, false, nil
+	}
+	if err = l.refuse(start.offset); err != nil { // the gap ends in a damaged range
+		return place{}, place{}, false, err
+	}
+	if stop, full, err = l.findEnd(start, int64(maxBytes), limit, atLeastOne, once); err != nil {
+		return place{}, place{}, false, err
+	}
+	if stop.position <= start.position {
+		next, err := l.before(start, from, limit)
+		return nothing, next, full && next.offset < limit, err
+	}
+	return start, stop, full, nil
+}
+
+// before returns where to continue after a read that found nothing below limit. If the next batch is above limit, only a gap is
+// left below, although a hint may have given a lower offset for the place.
+func (l *Log) before(at place, from, limit kafka.Offset) (place, error) {
+	generation := l.Generation()
+	var head [record.HeaderSize]byte
+	if err := l.readHeader(at.s, at.position, head[:], false); err == nil && record.Batch(head[:]).BaseOffset() >= limit {
+		return place{offset: limit}, l.verifyScanned(at.s, generation, at.position, at.position)
+	}
+	return place{offset: from}, nil
+}
+
+// atLogEnd reports whether a place is the end of the log's last batch.
+func (l *Log) atLogEnd(at place) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return at.s == l.activeLocked() && at.position == at.s.size
+}
+
+// findEnd returns the batch boundary where a read from start ends, and whether maxBytes determined it.
+func (l *Log) findEnd(start place, maxBytes int64, limit kafka.Offset, atLeastOne, once bool) (end place, full bool, err error) {
+	l.mu.Lock()
+	stop := soundEndLocked(start)
+	l.mu.Unlock()
+	if limit < stop.offset {
+		at, err := l.lookUp(limit, true)
+		if err != nil {
+			return place{}, false, err
+		}
+		if at.s == start.s && at.position < stop.position { // otherwise the rest of this segment is below limit
+			stop = at
+		}
+	}
+	if stop.position-start.position <= maxBytes {
+		return stop, false, nil
+	}
+	cut, err := l.locatePosition(start.s, start.position+max(maxBytes, 0), once)
+	if err != nil || cut.position > start.position || !atLeastOne {
+		return cut, true, err
+	}
+	var head [record.HeaderSize]byte
+	if err := l.readHeader(start.s, start.position, head[:], once); err != nil {
+		return place{}, false, err
+	}
+	b := record.Batch(head[:])
+	first := place{start.s, start.position + int64(b.Size()), b.NextOffset()}
+	return first, first.position < stop.position, nil
+}

@@ -1,0 +1,254 @@
+package log
+
+import (
+	"fmt"
+	"hash/crc32"
+	"path"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+)
+
+func checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
+
+// Replay repeats an append from the WAL during recovery: batches with offsets, at their original position (Base and Position of
+// the placement). ErrNotAtEnd means that the log ends elsewhere or the epoch is below the last one: the operation is older than
+// the log's state and must be skipped.
+func (l *Log) Replay(batches []byte, base kafka.Offset, position int64) (Placement, error) {
+	return l.replay(batches, nil, base, position, replayBytes)
+}
+
+// replay repeats the append of batches, which may belong to a compacted range.
+func (l *Log) replay(batches []byte, s *CompactedRange, base kafka.Offset, position int64, mode writeMode) (Placement, error) {
+	if err := l.split(batches); err != nil {
+		return Placement{}, err
+	}
+	if err := l.checkNumbered(s); err != nil {
+		return Placement{}, err
+	}
+	if err := l.moveTo(base, position, l.w.batches[0].BaseOffset()); err != nil {
+		return Placement{}, err
+	}
+	return l.write(batches, mode)
+}
+
+// ReplayReference accepts bytes in the segment that the WAL identifies by position and checksum. It returns ErrNotAtEnd like
+// Replay, and a *Corruption if the bytes do not match.
+func (l *Log) ReplayReference(base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
+	return l.replayReference(nil, base, position, length, crc)
+}
+
+func (l *Log) replayReference(s *CompactedRange, base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
+	if length <= 0 || length > maxReference {
+		return Placement{}, fmt.Errorf("reference to %d bytes in %s: %w", length, l.o.Name, kafka.ErrCorruptMessage)
+	}
+	first := l.LogEnd()
+	if s != nil {
+		first = base // a compacted range may begin its segment after a gap; checked again with the batches
+	}
+	if err := l.reaches(base, position, first); err != nil {
+		return Placement{}, err
+	}
+	name := path.Join(l.o.Dir, fileName(base, dataSuffix))
+	corrupt := func(reason string) error {
+		return &Corruption{File: name, Position: position, Offset: l.LogEnd(), Reason: reason}
+	}
+	buf, err := l.readReference(name, position, length)
+	if err != nil {
+		return Placement{}, err
+	}
+	if int64(len(buf)) < length || checksum(buf) != crc {
+		return Placement{}, corrupt(fmt.Sprintf("%d bytes logged by reference do not match their checksum", length))
+	}
+	if err := l.split(buf); err != nil {
+		return Placement{}, corrupt(err.Error())
+	}
+	return l.replay(buf, s, base, position, bytesAreThere)
+}
+
+// maxReference bounds the bytes of one reference.
+const maxReference = 1 << 30
+
+// reaches checks that an append at the given place, with offset first, is the next one; ErrNotAtEnd if not.
+func (l *Log) reaches(base kafka.Offset, position int64, first kafka.Offset) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.usableLocked(true); err != nil {
+		return err
+	}
+	if !l.mu.recovering {
+		return fmt.Errorf("replay to %s after its recovery: %w", l.o.Name, ErrNotAtEnd)
+	}
+	s := l.activeLocked()
+	if s != nil && s.base == base && s.size == position || position == 0 && (base == l.mu.end || base == first && first > l.mu.end) {
+		return nil
+	}
+	return fmt.Errorf("byte %d of the segment at offset %d is not the end of %s (offset %d): %w", position, base, l.o.Name, l.mu.end, ErrNotAtEnd)
+}
+
+// moveTo starts a new segment if the original append did.
+func (l *Log) moveTo(base kafka.Offset, position int64, first kafka.Offset) error {
+	if err := l.reaches(base, position, first); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	s := l.activeLocked()
+	l.mu.Unlock()
+	if s != nil && s.base == base {
+		return nil
+	}
+	return l.rollAt(base)
+}
+
+// FinishRecovery ends replay: it truncates what follows the log's end in the files, and allows appends. Nothing it does must be
+// durable, because the next recovery would repeat it.
+func (l *Log) FinishRecovery() error {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	if err := l.usableLocked(true); err != nil || !l.mu.recovering {
+		l.mu.Unlock()
+		return err
+	}
+	end, active, made := l.mu.end, l.activeLocked(), l.mu.dirMade
+	sealed := active != nil && l.sealedLocked(active)
+	keep := map[string]bool{}
+	for _, s := range l.mu.segments {
+		keep[s.data.path], keep[s.indexFile.path], keep[s.abortedPath()] = true, true, true
+	}
+	gone := append(l.mu.stale, slices.DeleteFunc(slices.Clone(l.mu.snapshots), func(o kafka.Offset) bool { return o <= end })...)
+	l.mu.stale = nil
+	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(o kafka.Offset) bool { return o > end })
+	l.mu.Unlock()
+	if made {
+		if err := l.removeSnapshots(gone); err != nil {
+			return err
+		}
+		if len(gone) > 0 { // they must not reappear when another history reaches their offsets
+			if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
+				return err
+			}
+		}
+		if err := l.removeStrays(keep); err != nil {
+			return err
+		}
+	}
+	if active != nil && !sealed {
+		if err := l.cut(active); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	l.mu.recovering = false
+	l.w.window = referenceWindow{}
+	for _, s := range l.mu.segments {
+		if l.o.Unclean && s.base >= l.mu.synced.Segment {
+			s.changes++ // the last process may not have synced its name, index or truncation
+		}
+	}
+	l.mu.Unlock()
+	return nil
+}
+
+// removeStrays removes segment files that do not belong to the log, and temporary files.
+func (l *Log) removeStrays(keep map[string]bool) error {
+	names, err := l.o.FS.ReadDir(l.o.Dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		stray := path.Ext(name) == vfs.TempSuffix || path.Ext(name) == cleanedSuffix || name == swapName // a swap that counts is done
+		for _, suffix := range []string{dataSuffix, indexSuffix, abortedSuffix} {
+			if _, ok := parseName(name, suffix); ok {
+				stray = true
+			}
+		}
+		name = path.Join(l.o.Dir, name)
+		if stray && !keep[name] {
+			if err := removeFile(l.o.FS, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// cut truncates a segment's files to the log's state. A truncated file must be synced, because the size of a sealed segment is
+// that of its file.
+func (l *Log) cut(s *segment) error {
+	l.mu.Lock()
+	size, entries := s.size, int64(s.index.written)
+	s.tornBytes = 0
+	l.mu.Unlock()
+	changed, err := cutFile(&s.data.handle, size)
+	if err != nil {
+		return err
+	}
+	l.indexing <- struct{}{}
+	indexChanged, err := cutFile(&s.indexFile, indexHeaderSize+entries*indexEntrySize)
+	<-l.indexing
+	if changed || indexChanged {
+		l.mu.Lock()
+		s.changes++
+		l.mu.Unlock()
+	}
+	return err
+}
+
+func cutFile(h *handle, size int64) (changed bool, err error) {
+	file, err := h.acquire()
+	if notExist(err) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer h.releaseDirty()
+	if have, err := file.Size(); err != nil || have <= size {
+		return false, err
+	}
+	return true, file.Truncate(size)
+}
+
+// referenceWindow is a part of a segment that was read ahead. Small appends by reference are consecutive, and a recovery reads
+// them from a cold disk.
+type referenceWindow struct {
+	name string
+	at   int64
+	buf  []byte
+}
+
+const referenceWindowBytes = 1 << 20
+
+// readReference returns up to length bytes, fewer at the end of the file. They are valid until the next call. Replay does not
+// write to them.
+func (l *Log) readReference(name string, position, length int64) ([]byte, error) {
+	w := &l.w.window
+	if w.name == name && position >= w.at && position+length <= w.at+int64(len(w.buf)) {
+		return w.buf[position-w.at:][:length], nil
+	}
+	w.name, w.buf = "", w.buf[:0]
+	file, err := l.o.FS.Open(name)
+	if notExist(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }()
+	size, err := file.Size()
+	if err != nil || size <= position {
+		return nil, err
+	}
+	n := min(max(length, referenceWindowBytes), size-position)
+	if int64(cap(w.buf)) < n {
+		w.buf = make([]byte, n)
+	}
+	w.buf = w.buf[:n]
+	if err := readFull(file, name, w.buf, position); err != nil {
+		return nil, err
+	}
+	w.name, w.at = name, position
+	return w.buf[:min(length, n)], nil
+}

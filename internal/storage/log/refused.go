@@ -1,0 +1,59 @@
+package log
+
+import (
+	"maps"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// refusedBatch is a client's batch that was refused although nothing is wrong with it, as for lack of replicas. The client sends it again.
+type refusedBatch struct {
+	epoch    kafka.ProducerEpoch
+	sequence int32
+	at       int64 // wall clock, milliseconds
+}
+
+// refusedKept is how long producers send a batch again: the default of delivery.timeout.ms.
+const refusedKept = 2 * time.Minute
+
+// refusedMax is the number of refused batches from which on old ones are looked for.
+const refusedMax = 1000
+
+// NoteRefused notes that a client's batch was refused for now. A producer without state here may begin with any sequence number, because
+// its state may have expired. If a later batch did so, the refused one would be out of order forever.
+func (l *Log) NoteRefused(b record.Batch) {
+	if !b.HasProducerID() || b.BaseSequence() < 0 {
+		return
+	}
+	now := l.o.Clock.Now().UnixMilli()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.producers.byID[b.ProducerID()] != nil { // its state shows the order
+		return
+	}
+	if have, ok := l.mu.refused[b.ProducerID()]; ok && have.epoch == b.ProducerEpoch() && have.sequence < b.BaseSequence() {
+		return
+	}
+	if l.mu.refused == nil {
+		l.mu.refused = map[kafka.ProducerID]refusedBatch{}
+	}
+	if len(l.mu.refused) >= refusedMax {
+		maps.DeleteFunc(l.mu.refused, func(_ kafka.ProducerID, r refusedBatch) bool { return r.old(now) })
+	}
+	l.mu.refused[b.ProducerID()] = refusedBatch{b.ProducerEpoch(), b.BaseSequence(), now}
+}
+
+func (r *refusedBatch) old(now int64) bool { return now-r.at > refusedKept.Milliseconds() }
+
+// checkFirst rejects the first batch of a producer if an earlier one was refused and is still to come.
+func (l *Log) checkFirst(b record.Batch) error {
+	l.mu.Lock()
+	r, ok := l.mu.refused[b.ProducerID()]
+	l.mu.Unlock()
+	if !ok || r.epoch != b.ProducerEpoch() || b.BaseSequence() <= r.sequence || r.old(l.o.Clock.Now().UnixMilli()) {
+		return nil
+	}
+	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but %d was refused and comes first", b.ProducerID(), b.BaseSequence(), l.o.Name, r.sequence)
+}

@@ -1,0 +1,63 @@
+package log
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+)
+
+type setClock struct {
+	clock.System
+	now time.Time
+}
+
+func (c *setClock) Now() time.Time { return c.now }
+
+// TestRefusedBatchIsNotOvertaken checks that a producer without state here begins with the batch that was refused first.
+func TestRefusedBatchIsNotOvertaken(t *testing.T) {
+	o := options(vfs.NewMem(0), Config{})
+	at := &setClock{now: time.Unix(1_000_000, 0)}
+	o.Clock = at
+	l := openFresh(t, o)
+	refuse := func(id kafka.ProducerID, epoch kafka.ProducerEpoch, sequence int32) {
+		b := record.NewBuilder()
+		b.ProducerID, b.ProducerEpoch, b.BaseSequence = id, epoch, sequence
+		b.Add(1, nil, nil)
+		l.NoteRefused(b.Build())
+	}
+	check := func(id kafka.ProducerID, epoch kafka.ProducerEpoch, sequence int32, want *kafka.Error) {
+		t.Helper()
+		if _, err := produce(l, id, epoch, sequence, false); want == nil && err != nil || want != nil && !errors.Is(err, want) {
+			t.Fatalf("producer %d, epoch %d, sequence number %d: %v, want %v", id, epoch, sequence, err, want)
+		}
+	}
+	refuse(1, 0, 41)
+	refuse(1, 0, 40)
+	refuse(1, 0, 42)
+	check(1, 0, 41, kafka.ErrOutOfOrderSequenceNumber)
+	check(1, 0, 40, nil)
+	check(1, 0, 41, nil)
+	refuse(1, 0, 42) // the state shows the order
+	check(1, 0, 42, nil)
+	if len(l.mu.refused) != 0 {
+		t.Errorf("%d refused batches of a known producer", len(l.mu.refused))
+	}
+
+	refuse(2, 0, 0)
+	check(2, 1, 5, nil) // another epoch
+	refuse(3, 0, 0)
+	at.now = at.now.Add(refusedKept + time.Second)
+	check(3, 0, 1, nil) // the producer has given up the batch
+	for id := range kafka.ProducerID(2 * refusedMax) {
+		refuse(100+id, 0, 0)
+		at.now = at.now.Add(refusedKept / refusedMax * 2)
+	}
+	if n := len(l.mu.refused); n > refusedMax {
+		t.Errorf("%d refused batches are kept", n)
+	}
+}

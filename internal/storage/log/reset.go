@@ -1,0 +1,178 @@
+package log
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"chronik/internal/base/kafka"
+)
+
+// ResetState is the initial state of an empty log that continues another replica's log.
+type ResetState struct {
+	Offset kafka.Offset
+	// Epochs are the leader epochs that began at or below Offset.
+	Epochs []kafka.EpochOffset
+	// Producers is a snapshot of the producer state at Offset (docs/internals/format/producer-snapshot.md); empty if there is none.
+	Producers []byte
+}
+
+// ResetState returns the initial state for a replica that will receive this log's batches from its start. It excludes what
+// those batches contain: for a producer, it has only the state left by batches below the log's start.
+func (l *Log) ResetState() (ResetState, error) {
+	l.mu.Lock()
+	start, end := l.mu.logStart, l.mu.end
+	l.mu.Unlock()
+	aborted, err := l.AbortedTransactions(start, end)
+	if err != nil {
+		return ResetState{}, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b := ResetState{Offset: l.mu.logStart}
+	for _, e := range l.mu.epochs {
+		if e.Offset <= b.Offset {
+			b.Epochs = append(b.Epochs, e)
+		}
+	}
+	state := l.mu.producers.before(b.Offset, aborted)
+	if len(state.byID) > 0 {
+		b.Producers = state.encode(b.Offset, l.mu.generation)
+	}
+	return b, nil
+}
+
+// before returns the producer state at an earlier offset, as far as it can be derived. It excludes what later batches contain.
+// aborted lists the transactions aborted since then; those that were open at the offset are open in the result.
+func (s *producers) before(offset kafka.Offset, aborted []AbortedTransaction) producers {
+	state := producers{end: offset, byID: map[kafka.ProducerID]*producer{}}
+	for id, p := range s.byID {
+		q := *p
+		q.count = 0
+		for _, d := range p.batches[:p.count] {
+			if d.lastOffset < offset {
+				q.batches[q.count] = d
+				q.count++
+			}
+		}
+		if q.txnFirst >= offset {
+			q.txnFirst = kafka.NoOffset
+		}
+		clear(q.batches[q.count:])
+		if q.count > 0 || p.count == 0 || q.txnFirst != kafka.NoOffset {
+			state.byID[id] = &q
+		}
+	}
+	for _, a := range aborted {
+		if a.FirstOffset < offset && a.LastOffset >= offset {
+			q := state.get(a.ProducerID)
+			q.txnFirst = a.FirstOffset
+			state.put(a.ProducerID, &q)
+		}
+	}
+	return state
+}
+
+// Begin sets the initial state of an empty log, after Reset or during recovery. The error is CORRUPT_MESSAGE if the state is
+// invalid; then the log is unchanged.
+func (l *Log) Begin(b ResetState) error {
+	state, epochs, err := b.check()
+	if err != nil {
+		return fmt.Errorf("%w", kafka.ErrCorruptMessage.With("initial state of %s at offset %d: %v", l.o.Name, b.Offset, err))
+	}
+	if err := l.retry(l.makeDir); err != nil { // Sync writes the epochs only if there is a directory
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.usableLocked(true); err != nil {
+		return err
+	}
+	// During recovery there may be the file of a segment whose records are replayed later.
+	filled := slices.ContainsFunc(l.mu.segments, func(s *segment) bool { return s.size > 0 })
+	if l.mu.logStart != b.Offset || l.mu.end != b.Offset || filled {
+		return fmt.Errorf("%s cannot begin at offset %d because it has offsets %d to %d: %w", l.o.Name, b.Offset, l.mu.logStart, l.mu.end, ErrNotAtEnd)
+	}
+	l.mu.epochs, l.mu.epochsDirty = epochs, true
+	l.mu.producers = state
+	l.takeSnapshotLocked()
+	return nil
+}
+
+// Check returns why Begin would reject the state; nil if it would not.
+func (b ResetState) Check() error {
+	_, _, err := b.check()
+	return err
+}
+
+func (b ResetState) check() (producers, epochHistory, error) {
+	var epochs epochHistory
+	for _, e := range b.Epochs {
+		last := epochs.last()
+		if e.Epoch <= last.Epoch || e.Offset <= last.Offset || e.Offset > b.Offset {
+			return producers{}, nil, fmt.Errorf("leader epoch %d at offset %d is out of order", e.Epoch, e.Offset)
+		}
+		epochs = append(epochs, e)
+	}
+	state := producers{end: b.Offset}
+	if len(b.Producers) > 0 {
+		var err error
+		if state, _, err = decodeProducers(b.Producers, b.Offset); err != nil {
+			return producers{}, nil, fmt.Errorf("producer snapshot: %w", err)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(state.byID)) {
+		if first := state.byID[id].txnFirst; first >= b.Offset {
+			return producers{}, nil, fmt.Errorf("producer %d has an open transaction from offset %d", id, first)
+		}
+	}
+	return state, epochs, nil
+}
+
+// Reset removes everything and restarts the log, empty, at offset. It increments the generation.
+func (l *Log) Reset(offset kafka.Offset) error {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	return l.reset(offset)
+}
+
+func (l *Log) reset(offset kafka.Offset) error {
+	l.mu.Lock()
+	if err := l.usableLocked(true); err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	gone, snapshots, recovering := l.mu.segments, l.mu.snapshots, l.mu.recovering
+	l.mu.segments, l.mu.snapshots = nil, nil
+	l.mu.cutting = false
+	l.mu.logStart, l.mu.end = offset, offset
+	l.mu.generation++
+	l.mu.swaps++
+	l.mu.synced = Checkpoint{Segment: offset, EndOffset: offset}
+	l.mu.epochs, l.mu.epochsDirty = nil, true
+	l.mu.producers = producers{end: offset}
+	l.mu.cleaner.cut(offset)
+	l.mu.cleaner.firstDirty = 0
+	l.mu.recent.clear()
+	l.mu.hints.clear()
+	l.mu.pending = nil
+	l.mu.Unlock()
+	err := l.retry(func() error {
+		if err := l.removeSnapshots(snapshots); err != nil {
+			return err
+		}
+		for _, s := range slices.Backward(gone) {
+			if recovering {
+				s.data.forget()
+				s.indexFile.forget()
+			} else if err := l.unlink(s); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return l.fail(fmt.Errorf("reset %s: %w", l.o.Name, err))
+	}
+	return nil
+}

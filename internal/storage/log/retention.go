@@ -1,0 +1,127 @@
+package log
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// SetLogStart raises the log's start; nothing below it is served. An offset at or below the current start is ignored, one above
+// the end is OFFSET_OUT_OF_RANGE. Call DropBelowLogStart once the change is durable.
+func (l *Log) SetLogStart(offset kafka.Offset) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.usableLocked(true); err != nil {
+		return err
+	}
+	if offset > l.mu.end {
+		return kafka.ErrOffsetOutOfRange.With("log start %d of %s is above its end %d", offset, l.o.Name, l.mu.end)
+	}
+	if offset <= l.mu.logStart {
+		return nil
+	}
+	l.mu.logStart = offset
+	l.mu.epochsDirty = l.mu.epochs.truncateStart(offset) || l.mu.epochsDirty
+	l.mu.producers.replicatedTo(offset)
+	return nil
+}
+
+// DropBelowLogStart deletes the segments completely below the log's start, except the active one, and returns the bytes freed.
+// Readers keep the files open until they are done.
+func (l *Log) DropBelowLogStart() (int64, error) {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	if err := l.usableLocked(false); err != nil {
+		l.mu.Unlock()
+		return 0, err
+	}
+	n := 0
+	var freed int64
+	for n < len(l.mu.segments)-1 && l.mu.segments[n].end <= l.mu.logStart {
+		freed += l.mu.segments[n].size
+		n++
+	}
+	gone := slices.Clone(l.mu.segments[:n])
+	l.mu.segments = slices.Delete(l.mu.segments, 0, n)
+	if n > 0 {
+		l.mu.swaps++
+		if first := l.mu.segments[0]; l.mu.synced.Segment < first.base {
+			l.mu.synced.Segment, l.mu.synced.Position, l.mu.synced.EndOffset = first.base, 0, first.base
+		}
+	}
+	l.mu.Unlock()
+	for _, s := range gone {
+		if err := l.retry(func() error { return l.unlink(s) }); err != nil {
+			return 0, fmt.Errorf("delete segment of %s at offset %d: %w", l.o.Name, s.base, err)
+		}
+	}
+	_ = l.pruneSnapshots() // the next one tries again
+	return freed, nil
+}
+
+// RetentionStart returns the log start according to retention: after the oldest segments that end at or below limit (the high
+// watermark) and exceed the retention time (milliseconds) or the size of the log (bytes); negative values mean no limit. It
+// returns the current start if nothing is to be deleted. If the result is the log's end, the active segment is included: call
+// Roll before DropBelowLogStart. now is wall-clock time.
+func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.Offset) (kafka.Offset, error) {
+	l.mu.Lock()
+	start := l.mu.logStart
+	segments := slices.Clone(l.mu.segments)
+	excess := int64(0)
+	for _, s := range segments {
+		excess += s.size
+	}
+	l.mu.Unlock()
+	excess -= bytes
+	for _, s := range segments {
+		if err := l.load(s); err != nil {
+			return start, err
+		}
+		l.mu.Lock()
+		size, end := s.size, s.end
+		l.mu.Unlock()
+		if end > limit {
+			break
+		}
+		if size == 0 { // the newest segment, or one whose records are missing: it is deleted with the next one
+			continue
+		}
+		old := retention >= 0 && now.UnixMilli()-l.lastTime(s) > retention
+		many := bytes >= 0 && excess >= size
+		if !old && !many {
+			break
+		}
+		excess -= size
+		start = max(start, end)
+	}
+	return start, nil
+}
+
+// lastTime returns the largest timestamp of a loaded segment in milliseconds. If the segment begins without a timestamp, the
+// modification time of its file counts, too.
+func (l *Log) lastTime(s *segment) int64 {
+	l.mu.Lock()
+	largest := s.maxTimestamp
+	l.mu.Unlock()
+	if largest >= 0 && l.timed(s) {
+		return largest
+	}
+	info, err := l.o.FS.Stat(s.data.path)
+	if err != nil { // deleted or replaced meanwhile
+		return l.o.Clock.Now().UnixMilli()
+	}
+	return max(largest, info.Modified.UnixMilli())
+}
+
+// timed reports whether a segment begins with a timestamp, or cannot be read.
+func (l *Log) timed(s *segment) bool {
+	if l.loadRollTimestamp(s) != nil {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return s.rollTimestamp >= 0
+}

@@ -1,0 +1,277 @@
+package log
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+)
+
+// scrubChunk is the number of bytes that a scrub reads at once. It reads larger intervals whole.
+const scrubChunk = 1 << 20
+
+// cachePiece is the unit in which a scrub drops cached pages, in bytes. The kernel may cache pages in aligned folios of up to
+// this size, and drops only complete ones.
+const cachePiece = 2 << 20
+
+// scrubEntries is the number of index entries read at once.
+const scrubEntries = 512
+
+// ScrubOptions configures a pass over a log.
+type ScrubOptions struct {
+	// Pace is called before each read with its size. An error ends the pass.
+	Pace func(bytes int64) error
+	// Found is called for each new damage, which the log already refuses to serve.
+	Found func(Damage)
+	Buf   []byte // reusable buffer; may be nil
+}
+
+// Scrub compares every interval of the segments with its checksum. It may run concurrently with everything else: it holds no
+// lock during reads, and ignores what was truncated or deleted meanwhile.
+//
+// It drops sealed segments from the page cache piece by piece just before it reads them, so that it checks the disk and not the
+// memory. This brings used pages back into the cache; the unused ones were read once and are evicted first. The active segment
+// is read through the cache, and from the disk once it is sealed.
+func (l *Log) Scrub(o *ScrubOptions) error {
+	l.mu.Lock()
+	segments := slices.Clone(l.mu.segments)
+	l.mu.Unlock()
+	for i, s := range segments {
+		c := scrub{l: l, s: s, o: o, sealed: i < len(segments)-1}
+		err := c.run()
+		if c.found {
+			l.saveDamage()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// errStale ends the pass over a segment that has changed. The next pass checks the rest.
+var errStale = errors.New("the segment was truncated or deleted")
+
+// scrub is a pass over one segment.
+type scrub struct {
+	l          *Log
+	s          *segment
+	o          *ScrubOptions
+	sealed     bool
+	generation uint64
+	file       vfs.File
+	found      bool  // new damage
+	forgotten  int64 // position below which cached pages were dropped
+	next       int   // first entry not examined yet
+	most       int   // entries that are read at once; 0 for scrubEntries
+	entries    []entry
+	ends       []kafka.Offset // of the entries
+}
+
+func (c *scrub) run() error {
+	l, s := c.l, c.s
+	c.generation = l.Generation()
+	file, err := s.data.acquire()
+	if err != nil {
+		return c.whole(err)
+	}
+	defer s.data.release()
+	c.file = file
+	if err := l.load(s); err != nil {
+		return c.whole(err)
+	}
+	for repaired := false; ; {
+		err := c.gather()
+		if err != nil && !repaired && c.valid() {
+			// Rebuild it, like a read that needs the index.
+			repaired, c.next = true, 0
+			if err := l.rebuildIndex(s, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: err.Error()}); err != nil {
+				return c.whole(err)
+			}
+			continue
+		}
+		if err != nil {
+			return c.whole(err)
+		}
+		if len(c.entries) == 0 {
+			return nil
+		}
+		if err := c.check(); errors.Is(err, errStale) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// valid reports whether the segment still is as it was at the start of the pass.
+func (c *scrub) valid() bool {
+	c.l.mu.Lock()
+	defer c.l.mu.Unlock()
+	return !c.l.mu.closed && c.l.mu.generation == c.generation && slices.Contains(c.l.mu.segments, c.s)
+}
+
+// whole handles the error of a segment that cannot be examined. If the file is missing, or neither it nor an index can be read,
+// all of the segment is damaged. Any other error, such as too many open files or a full disk, does not concern the content and
+// ends the pass.
+func (c *scrub) whole(err error) error {
+	c.l.mu.Lock()
+	size, end := c.s.size, c.s.end
+	c.l.mu.Unlock()
+	var broken *Corruption
+	switch {
+	case errors.Is(err, errStale), errors.Is(err, ErrClosed), size == 0 && !errors.As(err, &broken):
+		return nil
+	case errors.As(err, &broken), notExist(err), errors.Is(err, syscall.EIO):
+		c.report(Damage{File: c.s.data.path, Length: size, First: c.s.base, End: end, Reason: err.Error()})
+		return nil
+	}
+	return err
+}
+
+func (c *scrub) report(d Damage) {
+	if c.l.addDamage(c.s, c.generation, d) {
+		c.found = true
+		c.l.closeDamaged(c.s, c.generation, d)
+		c.o.Found(d)
+	}
+}
+
+// gather collects the next entries, including those in memory and the open interval; none at the end.
+func (c *scrub) gather() error {
+	l, s, x := c.l, c.s, &c.s.index
+	c.entries, c.ends = c.entries[:0], c.ends[:0]
+	l.mu.Lock()
+	if l.mu.generation != c.generation {
+		l.mu.Unlock()
+		return errStale
+	}
+	written, first := x.written, c.next
+	if first >= written {
+		c.entries = append(c.entries, x.tail[min(first-written, len(x.tail)):]...)
+		// Treat the open interval, which has a checksum, as another entry.
+		if x.open.length > 0 && first <= written+len(x.tail) {
+			c.entries = append(c.entries, entry{base: uint32(x.open.base - s.base), position: uint32(x.open.start), length: uint32(x.open.length), crc: x.open.crc})
+		}
+		for i := range c.entries {
+			end := s.end
+			if i+1 < len(c.entries) {
+				end = s.base + kafka.Offset(c.entries[i+1].base)
+			}
+			c.ends = append(c.ends, end)
+		}
+		c.next = written + len(x.tail) + 1
+		l.mu.Unlock()
+		return nil
+	}
+	end := s.end
+	if len(x.tail) > 0 {
+		end = s.base + kafka.Offset(x.tail[0].base)
+	} else if x.open.length > 0 {
+		end = x.open.base
+	}
+	l.mu.Unlock()
+	return c.read(first, min(written-first, cmp.Or(c.most, scrubEntries)), written, end)
+}
+
+// read reads n entries from the file. The one after them, if there is one, shows where the last one ends.
+func (c *scrub) read(first, n, written int, end kafka.Offset) error {
+	file, err := c.s.indexFile.acquire()
+	if err != nil {
+		return err
+	}
+	defer c.s.indexFile.release()
+	more := min(n+1, written-first)
+	b, err := readEntries(c.s, file, first, more, make([]byte, more*indexEntrySize))
+	if err != nil {
+		return err
+	}
+	for i := range more {
+		e, err := entryIn(c.s, b[i*indexEntrySize:], first+i)
+		if err != nil {
+			return err
+		}
+		if i > 0 {
+			c.ends = append(c.ends, c.s.base+kafka.Offset(e.base))
+		}
+		if i < n {
+			c.entries = append(c.entries, e)
+		}
+	}
+	if len(c.ends) < len(c.entries) {
+		c.ends = append(c.ends, end)
+	}
+	c.next = first + n
+	return nil
+}
+
+// check reads the intervals of the entries, as many at once as fit in a chunk.
+func (c *scrub) check() error {
+	for from := 0; from < len(c.entries); {
+		to, length := from, int64(0)
+		for to < len(c.entries) && (to == from || length+int64(c.entries[to].length) <= scrubChunk) {
+			length += int64(c.entries[to].length)
+			to++
+		}
+		if err := beginsWithBatch(c.s, c.file, &c.entries[from]); err != nil { // only a single interval exceeds a chunk
+			length = 0
+		}
+		if err := c.o.Pace(length); err != nil {
+			return err
+		}
+		if !c.valid() {
+			return errStale
+		}
+		if length == 0 {
+			if err := c.again(&c.entries[from], c.ends[from]); err != nil {
+				return err
+			}
+			from = to
+			continue
+		}
+		c.o.Buf = slices.Grow(c.o.Buf[:0], int(length))[:length]
+		at := int64(c.entries[from].position)
+		if end := pieceEnd(at + length); c.sealed && end > c.forgotten {
+			_ = c.file.DropCache(c.forgotten, end-c.forgotten) // if this fails, the cached pages are checked
+			c.forgotten = end
+		}
+		whole := readFull(c.file, c.s.data.path, c.o.Buf, at) == nil
+		for rest := c.o.Buf; from < to; from++ {
+			e := &c.entries[from]
+			if !whole || checksum(rest[:e.length]) != e.crc {
+				if err := c.again(e, c.ends[from]); err != nil {
+					return err
+				}
+			}
+			rest = rest[e.length:]
+		}
+	}
+	return nil
+}
+
+func pieceEnd(at int64) int64 { return (at + cachePiece - 1) / cachePiece * cachePiece }
+
+// again reads an interval a second time, from the disk, before reporting damage, because the memory may be at fault. It returns errors that do not
+// concern the content.
+func (c *scrub) again(e *entry, end kafka.Offset) error {
+	from := int64(e.position) / cachePiece * cachePiece
+	_ = c.file.DropCache(from, pieceEnd(e.end())-from)
+	_, err := c.l.verifyInterval(c.s, c.file, e, nil)
+	if err == nil {
+		c.l.o.Logger.Warn("checksum mismatch in a segment disappeared on the second read: check memory and disk",
+			"partition", c.l.o.Name, "file", c.s.data.path, "position", e.position, "length", e.length)
+		return nil
+	}
+	var broken *Corruption
+	if !errors.As(err, &broken) {
+		return err
+	}
+	start := c.l.damageStart(c.s, c.file, e)
+	c.report(Damage{File: c.s.data.path, Position: start.position, Length: e.end() - start.position, First: start.offset, End: end,
+		Mendable: true, Reason: fmt.Sprintf("at byte %d: %s", broken.Position, broken.Reason)})
+	return nil
+}

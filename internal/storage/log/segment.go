@@ -1,0 +1,155 @@
+package log
+
+import (
+	"path"
+	"sort"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// SegmentFile is the data file of a segment, for syncing what was appended to it.
+type SegmentFile struct {
+	handle
+	log *Log
+	seg *segment
+}
+
+// Name returns the file's path.
+func (s *SegmentFile) Name() string { return s.path }
+
+// Sync makes the bytes written before the call durable, and the file's name if necessary. It succeeds if the file was deleted
+// meanwhile. An error is fatal to the process.
+func (s *SegmentFile) Sync() error {
+	return s.log.retry(func() error {
+		changes := s.log.changesOf(s.seg)
+		if opened, err := s.sync(); err != nil {
+			if !opened && s.gone() {
+				return nil
+			}
+			return err
+		}
+		if err := s.log.syncNames(s.seg, changes); err != nil && !s.gone() { // the directory is removed together with a deleted partition
+			return err
+		}
+		return nil
+	})
+}
+
+func (h *handle) gone() bool {
+	h.files.mu.Lock()
+	defer h.files.mu.Unlock()
+	return h.removed
+}
+
+// segment is a data file and its index. Log.mu guards the fields after the handles.
+type segment struct {
+	base        kafka.Offset
+	data        SegmentFile
+	indexFile   handle
+	abortedName string // path of the transaction index
+
+	size          int64        // bytes that belong to the log
+	end           kafka.Offset // exclusive
+	index         indexState
+	tornBytes     int64        // bytes after the end of a log that was opened without a checkpoint
+	rebuilt       int          // number of index rebuilds
+	loaded        bool         // index, maxTimestamp and maxOffset are known; else only base, size and end are
+	maxTimestamp  int64        // record.NoTimestamp if there is none
+	maxOffset     kafka.Offset // base offset of the first batch with it
+	rollTimestamp int64        // largest timestamp of the first batch, from which segment.ms counts; valid if rollKnown
+	rollKnown     bool
+	createdMillis int64    // when this process created or opened it
+	damaged       []Damage // not served; ascending, copied on write
+	unverified    span     // the batches whose headers were used without their checksums; see Mend
+	changes       uint32   // number of times that files were created or truncated
+	changesSynced uint32   // value of changes at the last sync of files and directory
+	uncached      int64    // position below which cached pages were dropped; see DropBehind
+	writtenBack   int64    // position below which WriteBack has begun to write
+	trust         trust
+
+	aborted       []AbortedTransaction // by the offset of their markers
+	abortedLoaded bool
+	abortedDirty  bool
+}
+
+func (l *Log) newSegment(base kafka.Offset) *segment {
+	s := &segment{
+		abortedName: l.segmentPath(base, abortedSuffix),
+		base:        base, end: base, maxTimestamp: record.NoTimestamp, maxOffset: base,
+		rollTimestamp: record.NoTimestamp, createdMillis: l.o.Clock.Now().UnixMilli(),
+		indexFile: l.files.handle(l.segmentPath(base, indexSuffix)),
+	}
+	s.data = SegmentFile{handle: l.files.handle(l.segmentPath(base, dataSuffix)), log: l, seg: s}
+	s.data.segment = &s.data
+	return s
+}
+
+func (s *segment) abortedPath() string { return s.abortedName }
+
+// segmentPath returns the path of a segment's file. For a read-only log it may be the compacted file that was not renamed yet.
+func (l *Log) segmentPath(base kafka.Offset, suffix string) string {
+	name := path.Join(l.o.Dir, fileName(base, suffix))
+	if l.notRenamed[name] {
+		name += cleanedSuffix
+	}
+	return name
+}
+
+// segmentIndexLocked returns the index of the last segment that begins at or below offset; -1 if there is none.
+func (l *Log) segmentIndexLocked(offset kafka.Offset) int {
+	segments := l.mu.segments
+	return sort.Search(len(segments), func(i int) bool { return segments[i].base > offset }) - 1
+}
+
+func (l *Log) activeLocked() *segment {
+	if n := len(l.mu.segments); n > 0 {
+		return l.mu.segments[n-1]
+	}
+	return nil
+}
+
+// sealedLocked reports whether the synced state ends after the segment. If so, syncs skip it, and nothing may be appended to
+// it. It can be the last segment if a power loss came before the name of the next one was synced.
+func (l *Log) sealedLocked(s *segment) bool { return s.base < l.mu.synced.Segment }
+
+// addLocked adds an appended batch to the segment's state.
+func (s *segment) addLocked(b record.Batch, crc uint32, intervalBytes int64) {
+	size := int64(b.Size())
+	x := &s.index
+	if size >= intervalBytes {
+		s.closeIntervalLocked() // a large batch is an interval of its own
+	}
+	if x.open.length == 0 {
+		x.open.base = b.BaseOffset()
+	}
+	if x.open.length == 0 {
+		x.open.crc = crc
+	} else {
+		x.open.crc = combineCRC(x.open.crc, crc, size)
+	}
+	x.open.length += size
+	if s.size == 0 {
+		s.rollTimestamp, s.rollKnown = b.MaxTimestamp(), true
+	}
+	s.size += size
+	s.end = b.NextOffset()
+	if t := b.MaxTimestamp(); t > s.maxTimestamp && b.Count() > 0 { // compaction may have removed all records of the batch
+		s.maxTimestamp, s.maxOffset = t, b.BaseOffset()
+	}
+	if x.open.length >= intervalBytes {
+		s.closeIntervalLocked()
+	}
+}
+
+// unlink removes a segment's files. Readers keep them open until they are done.
+func (l *Log) unlink(s *segment) error {
+	return l.deleteNames([]*segment{s}, func() error {
+		for _, name := range []string{s.indexFile.path, s.abortedPath(), s.data.path} {
+			if err := removeFile(l.o.FS, name); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,320 @@
+package log
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+)
+
+// A producer snapshot (docs/internals/format/producer-snapshot.md) is the producer state at an offset.
+const (
+	snapshotHeaderSize = 32
+	// snapshotsKept is the number of the last snapshots that are kept wherever they were taken; see unneededSnapshotsLocked.
+	snapshotsKept = 2
+	// pendingMax limits the snapshots that wait for the next sync, in bytes. The last one always does.
+	pendingMax = 1 << 20
+)
+
+var snapshotFormat = vfs.Format{Magic: "chronPRO", Version: 1, HeaderSize: snapshotHeaderSize, Order: binary.BigEndian}
+
+// encode returns the snapshot of the state at offset end, which is also the name of the file.
+func (s *producers) encode(end kafka.Offset, generation uint64) []byte {
+	be := binary.BigEndian
+	b := append(make([]byte, 0, snapshotHeaderSize+8+len(s.byID)*64), snapshotFormat.Magic...)
+	b = be.AppendUint16(b, snapshotFormat.Version)
+	b = append(b, 0, 0)
+	b = be.AppendUint32(b, uint32(len(s.byID)))
+	b = be.AppendUint64(b, uint64(end))
+	b = be.AppendUint64(b, generation)
+	for _, id := range slices.Sorted(maps.Keys(s.byID)) {
+		p := s.byID[id]
+		b = be.AppendUint64(b, uint64(id))
+		b = be.AppendUint16(b, uint16(p.epoch))
+		b = be.AppendUint32(b, uint32(p.coordinatorEpoch))
+		b = be.AppendUint64(b, uint64(p.lastTimestamp))
+		b = be.AppendUint64(b, uint64(p.lastAppend))
+		b = be.AppendUint64(b, uint64(p.txnFirst))
+		b = append(b, byte(p.count))
+		for _, d := range p.batches[:p.count] {
+			b = be.AppendUint32(b, uint32(d.lastSequence))
+			b = be.AppendUint32(b, uint32(d.offsetDelta))
+			b = be.AppendUint64(b, uint64(d.lastOffset))
+			b = be.AppendUint64(b, uint64(d.timestamp))
+		}
+	}
+	b = be.AppendUint32(b, uint32(len(s.unreplicated)))
+	for _, t := range s.unreplicated {
+		b = be.AppendUint64(b, uint64(t.id))
+		b = be.AppendUint64(b, uint64(t.first))
+		b = be.AppendUint64(b, uint64(t.last))
+	}
+	return snapshotFormat.Seal(b)
+}
+
+var errSnapshotShort = errors.New("entries do not match the file size")
+
+// decodeProducers decodes a snapshot of offset end.
+func decodeProducers(b []byte, end kafka.Offset) (s producers, generation uint64, err error) {
+	if err := snapshotFormat.Check(b); err != nil {
+		return producers{}, 0, err
+	}
+	be := binary.BigEndian
+	if at := kafka.Offset(be.Uint64(b[16:])); at != end {
+		return producers{}, 0, fmt.Errorf("snapshot of offset %d", at)
+	}
+	generation = be.Uint64(b[24:])
+	s = producers{end: end, byID: map[kafka.ProducerID]*producer{}}
+	n := be.Uint32(b[12:])
+	b = b[snapshotHeaderSize : len(b)-4]
+	const fixed = 8 + 2 + 4 + 8 + 8 + 8 + 1
+	for range n {
+		if len(b) < fixed {
+			return producers{}, 0, errSnapshotShort
+		}
+		id := kafka.ProducerID(be.Uint64(b))
+		p := producer{epoch: kafka.ProducerEpoch(be.Uint16(b[8:])), coordinatorEpoch: int32(be.Uint32(b[10:])),
+			lastTimestamp: int64(be.Uint64(b[14:])), lastAppend: int64(be.Uint64(b[22:])), txnFirst: kafka.Offset(be.Uint64(b[30:])), count: int8(b[38])}
+		b = b[fixed:]
+		if p.count < 0 || p.count > duplicateWindow || len(b) < int(p.count)*24 {
+			return producers{}, 0, errSnapshotShort
+		}
+		for i := range p.batches[:p.count] {
+			p.batches[i] = producedBatch{int32(be.Uint32(b)), int32(be.Uint32(b[4:])), kafka.Offset(be.Uint64(b[8:])), int64(be.Uint64(b[16:]))}
+			b = b[24:]
+		}
+		s.byID[id] = &p
+		if p.txnFirst != kafka.NoOffset {
+			s.begin(id, p.txnFirst)
+		}
+	}
+	if len(b) < 4 || int64(len(b)) != 4+24*int64(be.Uint32(b)) {
+		return producers{}, 0, errSnapshotShort
+	}
+	for b = b[4:]; len(b) > 0; b = b[24:] {
+		s.unreplicated = append(s.unreplicated, transaction{kafka.ProducerID(be.Uint64(b)), kafka.Offset(be.Uint64(b[8:])), kafka.Offset(be.Uint64(b[16:]))})
+	}
+	return s, generation, nil
+}
+
+func (l *Log) snapshotPath(offset kafka.Offset) string {
+	return path.Join(l.o.Dir, fileName(offset, snapshotSuffix))
+}
+
+// pendingSnapshot was taken where a segment begins or after a truncation, and the next sync writes it.
+type pendingSnapshot struct {
+	offset kafka.Offset
+	bytes  []byte
+}
+
+// Snapshot writes and syncs the producer state at the log's end. It does nothing if there is one for that offset, or if the log has no
+// files.
+func (l *Log) Snapshot() error {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	if err := l.usableLocked(false); err != nil || len(l.mu.segments) == 0 {
+		l.mu.Unlock()
+		return err
+	}
+	if !slices.Contains(l.mu.snapshots, l.mu.end) {
+		l.takeSnapshotLocked()
+	}
+	l.mu.Unlock()
+	return l.writeSnapshots()
+}
+
+// takeSnapshotLocked keeps the current state for the next writeSnapshots.
+func (l *Log) takeSnapshotLocked() {
+	l.mu.pending = append(pendingUpTo(l.mu.pending, l.mu.end-1), pendingSnapshot{l.mu.end, l.mu.producers.encode(l.mu.end, l.mu.generation)})
+	size := 0
+	for i, p := range slices.Backward(l.mu.pending) {
+		if size += len(p.bytes); size > pendingMax && i < len(l.mu.pending)-1 {
+			l.mu.pending = slices.Delete(l.mu.pending, 0, i+1)
+			return
+		}
+	}
+}
+
+// pendingUpTo drops the snapshots after an offset.
+func pendingUpTo(all []pendingSnapshot, offset kafka.Offset) []pendingSnapshot {
+	return slices.DeleteFunc(all, func(p pendingSnapshot) bool { return p.offset > offset })
+}
+
+// writeSnapshots writes the pending snapshots. The caller holds the maintenance slot.
+func (l *Log) writeSnapshots() error {
+	for wrote := false; ; wrote = true {
+		l.mu.Lock()
+		if len(l.mu.pending) == 0 {
+			l.mu.Unlock()
+			if wrote {
+				return l.pruneSnapshots()
+			}
+			return nil
+		}
+		p := l.mu.pending[0]
+		l.mu.Unlock()
+		if err := l.replaceFile(l.snapshotPath(p.offset), p.bytes); err != nil {
+			return err
+		}
+		l.mu.Lock()
+		l.mu.pending = slices.DeleteFunc(l.mu.pending, func(q pendingSnapshot) bool { return q.offset == p.offset })
+		if i, there := slices.BinarySearch(l.mu.snapshots, p.offset); !there {
+			l.mu.snapshots = slices.Insert(l.mu.snapshots, i, p.offset)
+		}
+		l.mu.Unlock()
+	}
+}
+
+// pruneSnapshots removes the snapshots that nobody needs. The caller holds the maintenance slot. After an error they stay known, because a truncation
+// has to remove those after it.
+func (l *Log) pruneSnapshots() error {
+	l.mu.Lock()
+	gone := l.unneededSnapshotsLocked()
+	l.mu.Unlock()
+	if len(gone) == 0 {
+		return nil
+	}
+	if err := l.removeSnapshots(gone); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(o kafka.Offset) bool { return slices.Contains(gone, o) })
+	return nil
+}
+
+// unneededSnapshotsLocked returns the offsets of all but the last snapshots, those for the start of each segment, and the last one up to the log's
+// start. As in Kafka, the producers are restored from there after a truncation. The segments do not have those whose records were all deleted.
+func (l *Log) unneededSnapshotsLocked() (gone []kafka.Offset) {
+	all, start := l.mu.snapshots, l.mu.logStart
+	for i, o := range all[:max(len(all)-snapshotsKept, 0)] {
+		at := l.segmentIndexLocked(o)
+		begins := at >= 0 && l.mu.segments[at].base == o
+		if o <= start && all[i+1] <= start || o > start && !begins {
+			gone = append(gone, o)
+		}
+	}
+	return gone
+}
+
+func (l *Log) removeSnapshots(offsets []kafka.Offset) error {
+	for _, o := range offsets {
+		if err := removeFile(l.o.FS, l.snapshotPath(o)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadProducers restores the producer state at the log's end from the newest valid snapshot and the following batches.
+func (l *Log) loadProducers(opening bool) error {
+	l.mu.Lock()
+	end := l.mu.end
+	var from kafka.Offset
+	if len(l.mu.segments) > 0 {
+		from = l.mu.segments[0].base
+	}
+	l.mu.Unlock()
+	state, err := l.newestSnapshot(opening)
+	if err != nil {
+		return err
+	}
+	from = max(from, state.end)
+	state.end = from
+	aborted, err := l.applyFrom(&state, from, end)
+	if err != nil {
+		return err
+	}
+	state.end = end
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.producers = state
+	for _, a := range aborted {
+		if i := l.segmentIndexLocked(a.LastOffset); i >= 0 {
+			s := l.mu.segments[i]
+			if n := len(s.aborted); n == 0 || s.aborted[n-1].LastOffset < a.LastOffset {
+				s.aborted, s.abortedDirty = append(s.aborted, a), true
+			}
+		}
+	}
+	return nil
+}
+
+// newestSnapshot returns the state of the newest valid snapshot up to the log's end; the zero value if there is none. When the log is opened, it
+// drops those that may belong to another history, their removal undone by a power loss: what is after the end, and, unless something was synced
+// since, what is from before the last reset. A sync of later records has made the removal durable.
+func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
+	l.mu.Lock()
+	offsets := slices.Clone(l.mu.snapshots)
+	for _, p := range l.mu.pending {
+		offsets = append(offsets, p.offset)
+	}
+	end, generation, first := l.mu.end, l.mu.generation, l.mu.end
+	check := opening && l.o.Checkpoint != nil
+	empty := check && end <= l.mu.logStart && l.o.Checkpoint.Position == 0 // perhaps nothing was synced since a reset
+	if len(l.mu.segments) > 0 {
+		first = l.mu.segments[0].base
+	}
+	l.mu.Unlock()
+	slices.Sort(offsets)
+	for _, o := range slices.Backward(slices.Compact(offsets)) {
+		if o > end {
+			if check { // replay may lead to another history
+				l.dropSnapshot(o)
+			}
+			continue
+		}
+		s, at, err := l.readSnapshot(o)
+		switch {
+		case err != nil:
+			return producers{}, err
+		case empty && at < generation: // one of the next generation is from after the truncation that follows
+			l.dropSnapshot(o)
+		case o < first: // what followed is deleted, perhaps with the end of a transaction that is open here
+		case s.byID != nil && newest.byID == nil:
+			newest = s
+		}
+		if newest.byID != nil && !empty {
+			break
+		}
+	}
+	return newest, nil
+}
+
+// readSnapshot returns the state of the snapshot at an offset and the generation in which it was taken; the zero value if it is damaged or was
+// removed.
+func (l *Log) readSnapshot(o kafka.Offset) (s producers, generation uint64, err error) {
+	var b []byte
+	l.mu.Lock()
+	for _, p := range l.mu.pending {
+		if p.offset == o {
+			b = p.bytes
+		}
+	}
+	l.mu.Unlock()
+	name := l.snapshotPath(o)
+	if b == nil {
+		if b, err = l.readFile(name); err != nil || b == nil {
+			return producers{}, 0, err
+		}
+	}
+	if s, generation, err = decodeProducers(b, o); err != nil {
+		l.o.Logger.Warn("damaged producer snapshot; using an older one or the segments", "partition", l.o.Name, "file", name, "error", err)
+		return producers{}, 0, nil
+	}
+	return s, generation, nil
+}
+
+// dropSnapshot schedules the removal of a snapshot file by FinishRecovery.
+func (l *Log) dropSnapshot(offset kafka.Offset) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(o kafka.Offset) bool { return o == offset })
+	l.mu.stale = append(l.mu.stale, offset)
+}

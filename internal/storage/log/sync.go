@@ -1,0 +1,207 @@
+package log
+
+import (
+	"errors"
+	"slices"
+
+	"chronik/internal/base/kafka"
+)
+
+// Synced returns the latest state in which every byte is synced.
+func (l *Log) Synced() Checkpoint {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.syncedLocked()
+}
+
+func (l *Log) syncedLocked() Checkpoint {
+	c := l.mu.synced
+	c.LogStart, c.Generation = l.mu.logStart, l.mu.generation
+	if len(l.mu.segments) == 0 {
+		c.Segment, c.Position, c.EndOffset = l.mu.end, 0, l.mu.end
+	}
+	// A sealed segment that is synced to its end may be deleted before the next one has a synced byte. So the state is reported
+	// as the start of the next one, unless the file may be longer on the disk, from before a truncation.
+	for i, s := range l.mu.segments[:max(len(l.mu.segments)-1, 0)] {
+		if next := l.mu.segments[i+1].base; s.base == c.Segment && s.size == c.Position && next == c.EndOffset && s.changes == s.changesSynced {
+			c.Segment, c.Position = next, 0
+		}
+	}
+	return c
+}
+
+// Unsynced returns the number of bytes that Sync would write.
+func (l *Log) Unsynced() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.unsyncedLocked()
+}
+
+func (l *Log) unsyncedLocked() int64 {
+	var n int64
+	for _, s := range l.mu.segments {
+		switch {
+		case s.base == l.mu.synced.Segment:
+			n += s.size - l.mu.synced.Position
+		case s.base > l.mu.synced.Segment:
+			n += s.size
+		}
+	}
+	return n
+}
+
+// Sync syncs everything appended before the call.
+func (l *Log) Sync() (Checkpoint, error) {
+	l.mu.Lock()
+	end, generation := l.mu.end, l.mu.generation
+	l.mu.Unlock()
+	for {
+		c, more, err := l.SyncOldest()
+		if err != nil || !more || c.EndOffset >= end || c.Generation != generation {
+			return c, err
+		}
+	}
+}
+
+// SyncData syncs the data and the names of all segments with unsynced bytes. It writes nothing else, so it needs no space, and
+// does not change Synced. An error is fatal to the process.
+func (l *Log) SyncData() error {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	segments := slices.Clone(l.mu.segments)
+	from := l.mu.synced.Segment
+	l.mu.Unlock()
+	for _, s := range segments {
+		if s.base < from {
+			continue
+		}
+		if err := s.data.Sync(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// SyncOldest syncs the oldest segment with unsynced bytes (data, index and name), the epoch history and the pending snapshots, and
+// returns the synced state. more reports whether there are other unsynced segments, or a gap before the log's end. An error is
+// fatal to the process.
+func (l *Log) SyncOldest() (c Checkpoint, more bool, err error) {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	if err := l.usableLocked(false); err != nil {
+		l.mu.Unlock()
+		return Checkpoint{}, false, err
+	}
+	s := l.oldestUnsyncedLocked()
+	at := s
+	if s != nil {
+		s.closeIntervalLocked()
+	} else if a := l.activeLocked(); a != nil && !l.sealedLocked(a) {
+		at = a // completely synced, but its end may have moved over a gap
+	}
+	var size int64
+	var end kafka.Offset
+	if at != nil {
+		size, end = at.size, at.end
+	}
+	l.mu.Unlock()
+	if s != nil {
+		if err := l.syncSegment(s); err != nil {
+			return Checkpoint{}, false, err
+		}
+	}
+	if err := l.syncEpochs(); err != nil {
+		return Checkpoint{}, false, err
+	}
+	if err := errors.Join(l.writeCleaner(), l.writeDamage()); err != nil {
+		return Checkpoint{}, false, err
+	}
+	if err := l.writeSnapshots(); err != nil {
+		return Checkpoint{}, false, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if at != nil {
+		l.mu.synced.Segment, l.mu.synced.Position, l.mu.synced.EndOffset = at.base, size, end
+	}
+	a := l.activeLocked()
+	gap := a != nil && !l.sealedLocked(a) && a.end > l.mu.synced.EndOffset // there may be no bytes after it
+	return l.syncedLocked(), l.unsyncedLocked() > 0 || gap, nil
+}
+
+// oldestUnsyncedLocked returns the first segment that needs a sync; nil if there is none.
+func (l *Log) oldestUnsyncedLocked() *segment {
+	for _, s := range l.mu.segments {
+		if s.base < l.mu.synced.Segment {
+			continue
+		}
+		position := int64(0)
+		if s.base == l.mu.synced.Segment {
+			position = l.mu.synced.Position
+		}
+		if s.size > position || s.changes != s.changesSynced || s.abortedDirty {
+			return s
+		}
+	}
+	return nil
+}
+
+// syncSegment syncs a segment's files. The caller holds the maintenance slot.
+func (l *Log) syncSegment(s *segment) error {
+	if _, err := l.flushIndex(s, nil); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	indexed, changes := s.index.written > 0, s.changes
+	l.mu.Unlock()
+	for _, h := range []*handle{&s.data.handle, &s.indexFile} {
+		if h == &s.indexFile && !indexed {
+			continue
+		}
+		if _, err := h.sync(); err != nil {
+			return err
+		}
+	}
+	if err := l.syncNames(s, changes); err != nil {
+		return err
+	}
+	return l.syncAborted(s)
+}
+
+// dropSegments is the number of segments that DropBehind examines, from the last one. The pages of older ones were dropped
+// before, or were not written by this process.
+const dropSegments = 4
+
+// dropOverlap is how far before the last position DropBehind begins, in bytes: file systems cache pages in folios of up to
+// that size and drop only complete ones.
+const dropOverlap = 2 << 20
+
+// DropBehind drops the cached pages of all but the last keep bytes of the log. Unsynced pages stay. This is an optimization:
+// errors are ignored.
+func (l *Log) DropBehind(keep int64) {
+	type stretch struct {
+		s        *segment
+		from, to int64
+	}
+	var list []stretch
+	l.mu.Lock()
+	for i := len(l.mu.segments) - 1; i >= max(len(l.mu.segments)-dropSegments, 0); i-- {
+		s := l.mu.segments[i]
+		if to := s.size - keep; to > s.uncached {
+			list = append(list, stretch{s, max(s.uncached-dropOverlap, 0), to})
+			s.uncached = to
+		}
+		keep = max(keep-s.size, 0)
+	}
+	l.mu.Unlock()
+	for _, d := range list {
+		file, err := d.s.data.acquire()
+		if err != nil {
+			continue
+		}
+		_ = file.DropCache(d.from, d.to-d.from)
+		d.s.data.release()
+	}
+}

@@ -1,0 +1,134 @@
+package log
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/vfs"
+)
+
+// forgetful records the DropCache calls.
+type forgetful struct {
+	*vfs.Mem
+	mu    sync.Mutex
+	drops []drop
+}
+
+type drop struct {
+	name     string
+	from, to int64
+}
+
+type forgetfulFile struct {
+	vfs.File
+	fs *forgetful
+}
+
+func (s *forgetful) wrap(f vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return forgetfulFile{f, s}, nil
+}
+
+func (s *forgetful) OpenReadWrite(name string) (vfs.File, error) {
+	return s.wrap(s.Mem.OpenReadWrite(name))
+}
+func (s *forgetful) Create(name string) (vfs.File, error) { return s.wrap(s.Mem.Create(name)) }
+
+func (f forgetfulFile) DropCache(offset, length int64) error {
+	f.fs.mu.Lock()
+	f.fs.drops = append(f.fs.drops, drop{f.Name(), offset, offset + length})
+	f.fs.mu.Unlock()
+	return f.File.DropCache(offset, length)
+}
+
+func (s *forgetful) take() []drop {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	drops := s.drops
+	s.drops = nil
+	return drops
+}
+
+// TestDropBehind checks that everything but the last bytes is dropped once, also across segments, and can still be read.
+func TestDropBehind(t *testing.T) {
+	const keep, overlap = 5 << 10, dropOverlap
+	fs := &forgetful{Mem: vfs.NewMem(0)}
+	l := openFresh(t, options(fs, Config{SegmentBytes: 8 << 10}))
+	covered := map[string]int64{} // dropped up to here, by file
+	var all []byte
+	step := func(what string) {
+		t.Helper()
+		l.DropBehind(keep)
+		for _, d := range fs.take() {
+			if d.from > covered[d.name] || d.to <= covered[d.name] || d.from < covered[d.name]-overlap {
+				t.Fatalf("%s: %+v after %d", what, d, covered[d.name])
+			}
+			covered[d.name] = d.to
+		}
+		left := l.Size()
+		l.mu.Lock()
+		segments := slices.Clone(l.mu.segments)
+		l.mu.Unlock()
+		for _, s := range segments {
+			left -= min(covered[s.data.path], s.size)
+		}
+		if want := min(l.Size(), keep); left != want {
+			t.Fatalf("%s: %d bytes of %d are left in the cache, want %d", what, left, l.Size(), want)
+		}
+		l.DropBehind(keep)
+		if again := fs.take(); len(again) > 0 {
+			t.Fatalf("%s: dropped again: %+v", what, again)
+		}
+	}
+	for i := range 40 {
+		batch := plain(1, 300+50*(i%7), int64(i))
+		mustAppend(t, l, batch, 0)
+		all = append(all, batch...)
+		if i%3 == 0 {
+			step("appended")
+		}
+	}
+	step("at the end")
+	if l.Segments() < 3 {
+		t.Fatalf("%d segments", l.Segments())
+	}
+	if got := readAll(t, l, 0, 1<<20); len(got) != len(all) {
+		t.Errorf("read back %d bytes of %d", len(got), len(all))
+	}
+}
+
+// TestSyncOfADeletedPartition checks that syncing a segment while its partition is deleted succeeds although the directory is
+// gone. With thousands of partitions this is bound to happen, and a failed sync would end the process.
+func TestSyncOfADeletedPartition(t *testing.T) {
+	fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
+	l := openFresh(t, options(fault, Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 4096}))
+	segment := mustAppend(t, l, plain(1, 10, 1), 0).Segment
+	deleted := false
+	fault.Add(vfs.Rule{Op: vfs.OpSyncDir, Hook: func(vfs.Operation, string) {
+		if !deleted {
+			deleted = true
+			if err := l.Delete(); err != nil {
+				t.Error(err)
+			}
+		}
+	}})
+	if err := segment.Sync(); err != nil || !deleted {
+		t.Errorf("deleted %v: %v", deleted, err)
+	}
+
+	// If the directory exists, a failed sync is an error.
+	broken := errors.New("broken")
+	fault.Clear()
+	l = openFresh(t, options(fault, Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 4096}))
+	segment = mustAppend(t, l, plain(1, 10, 1), 0).Segment
+	fault.Add(vfs.Rule{Op: vfs.OpSyncDir, Err: broken})
+	if err := segment.Sync(); !errors.Is(err, broken) {
+		t.Errorf("got %v", err)
+	}
+	_ = l.Close()
+}

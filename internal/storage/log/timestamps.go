@@ -1,0 +1,175 @@
+package log
+
+import (
+	"errors"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// OffsetForTimestamp returns the first record at or after the log's start and below limit whose timestamp is at least millis;
+// false if there is none.
+func (l *Log) OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
+	for suspect := 0; ; {
+		start, swaps, generation := l.LogStart(), l.Swaps(), l.Generation()
+		t, ok, err := l.offsetForTimestamp(millis, limit)
+		if !l.overtaken(start, swaps, err) && (err == nil || !l.repeats(&Slice{}, generation, err, &suspect)) {
+			return t, ok && err == nil, l.unverified(err)
+		}
+	}
+}
+
+// overtaken reports whether a segment was deleted or replaced during a search, which must then be repeated.
+func (l *Log) overtaken(start kafka.Offset, swaps uint64, err error) bool {
+	return l.Swaps() != swaps || (errors.Is(err, ErrClosed) || errors.Is(err, kafka.ErrOffsetOutOfRange)) && l.LogStart() > start
+}
+
+func (l *Log) offsetForTimestamp(millis int64, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
+	l.mu.Lock()
+	logStart := l.mu.logStart
+	segments := slices.Clone(l.mu.segments)
+	l.mu.Unlock()
+	missing := Damage{End: kafka.NoOffset} // the last records whose times are unknown
+	for _, s := range segments {
+		if err := l.load(s); err != nil {
+			return kafka.TimestampOffset{}, false, err
+		}
+		l.mu.Lock()
+		skip := s.maxTimestamp < millis || s.end <= logStart
+		if s.end > logStart && s.unindexedLocked() {
+			missing = Damage{First: max(s.base, logStart), End: s.end}
+		}
+		l.mu.Unlock()
+		if skip {
+			continue
+		}
+		t, ok, err := l.searchTimestamp(s, millis, logStart)
+		if ok && t.Offset == missing.End { // one of them may be the first, and a consumer must not skip it unnoticed
+			t.Offset = missing.First
+		}
+		if err != nil || ok {
+			return t, ok && t.Offset < limit, err
+		}
+	}
+	return kafka.TimestampOffset{}, false, nil
+}
+
+// searchTimestamp returns the first record of a segment with a timestamp of at least millis. The index skips the intervals
+// whose largest timestamp so far is lower.
+func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafka.TimestampOffset, bool, error) {
+	l.mu.Lock()
+	size, generation := s.size, l.mu.generation
+	l.mu.Unlock()
+	// The open interval may contain the current maximum, so it is never skipped.
+	e, err := l.searchIndex(s, func(e entry) bool { return e.length > 0 && e.maxTimestamp < millis })
+	if err != nil {
+		return kafka.TimestampOffset{}, false, err
+	}
+	file, err := s.data.acquire()
+	if err != nil {
+		return kafka.TimestampOffset{}, false, err
+	}
+	defer s.data.release()
+	r := batchReader{scanner: newScanner(s.data.path, file, e.end(), size, s.base+kafka.Offset(e.base))}
+	defer r.close()
+	for unverified := e.end(); ; {
+		b, at, err := r.next()
+		if err != nil {
+			return kafka.TimestampOffset{}, false, l.examine(s, generation, span{from: unverified}, err)
+		}
+		if b == nil {
+			return kafka.TimestampOffset{}, false, l.verify(s, generation, unverified, size)
+		}
+		if b.NextOffset() <= from {
+			unverified = r.position // deleted
+		}
+		if b.MaxTimestamp() < millis || b.NextOffset() <= from {
+			continue
+		}
+		if err := l.verify(s, generation, unverified, r.position); err != nil {
+			return kafka.TimestampOffset{}, false, err
+		}
+		unverified = r.position
+		r.rewind(at, b.BaseOffset())
+		if b, _, err = r.nextWhole(); err != nil {
+			return kafka.TimestampOffset{}, false, err
+		}
+		for rec, err := range l.codecs.Records(b, 0) {
+			if err != nil {
+				return kafka.TimestampOffset{}, false, err
+			}
+			if rec.Timestamp >= millis && rec.Offset >= from {
+				return kafka.TimestampOffset{Timestamp: rec.Timestamp, Offset: rec.Offset, LeaderEpoch: b.LeaderEpoch()}, true, nil
+			}
+		}
+	}
+}
+
+// MaxTimestamp returns the first record with the largest timestamp (ListOffsets -3, KIP-734); false if no record has a
+// timestamp.
+func (l *Log) MaxTimestamp() (kafka.TimestampOffset, bool, error) {
+	for suspect := 0; ; {
+		start, swaps, generation := l.LogStart(), l.Swaps(), l.Generation()
+		t, ok, err := l.findMaxTimestamp()
+		if !l.overtaken(start, swaps, err) && (err == nil || !l.repeats(&Slice{}, generation, err, &suspect)) {
+			return t, ok && err == nil, l.unverified(err)
+		}
+	}
+}
+
+func (l *Log) findMaxTimestamp() (kafka.TimestampOffset, bool, error) {
+	l.mu.Lock()
+	segments, generation := slices.Clone(l.mu.segments), l.mu.generation
+	l.mu.Unlock()
+	var best *segment
+	bestTimestamp := record.NoTimestamp
+	var bestOffset kafka.Offset
+	for _, s := range segments {
+		if err := l.load(s); err != nil {
+			return kafka.TimestampOffset{}, false, err
+		}
+		l.mu.Lock()
+		if s.size > 0 && s.maxTimestamp > bestTimestamp {
+			best, bestTimestamp, bestOffset = s, s.maxTimestamp, s.maxOffset
+		}
+		l.mu.Unlock()
+	}
+	if best == nil {
+		return kafka.TimestampOffset{}, false, nil
+	}
+	p, err := l.lookUp(bestOffset, true)
+	if err == nil {
+		err = l.verify(p.s, generation, p.position, min(p.position+1, p.s.sizeOf(l)))
+	}
+	if err != nil {
+		return kafka.TimestampOffset{}, false, err
+	}
+	file, err := p.s.data.acquire()
+	if err != nil {
+		return kafka.TimestampOffset{}, false, err
+	}
+	defer p.s.data.release()
+	r := batchReader{scanner: newScanner(p.s.data.path, file, p.position, p.s.sizeOf(l), p.offset)}
+	defer r.close()
+	b, _, err := r.nextWhole()
+	if b == nil || err != nil {
+		return kafka.TimestampOffset{}, false, err
+	}
+	found := kafka.TimestampOffset{Timestamp: record.NoTimestamp}
+	for rec, err := range l.codecs.Records(b, 0) {
+		if err != nil {
+			return kafka.TimestampOffset{}, false, err
+		}
+		if rec.Timestamp > found.Timestamp {
+			found = kafka.TimestampOffset{Timestamp: rec.Timestamp, Offset: rec.Offset, LeaderEpoch: b.LeaderEpoch()}
+		}
+	}
+	return found, found.Timestamp != record.NoTimestamp, nil
+}
+
+func (s *segment) sizeOf(l *Log) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return s.size
+}

@@ -1,0 +1,217 @@
+package log
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+)
+
+// A transaction index (docs/internals/format/index.md) lists the transactions whose abort markers are in the segment. It exists only if
+// there are any, and can be rebuilt from the log.
+const (
+	abortedHeaderSize = 24
+	abortedEntrySize  = 32
+)
+
+var abortedFormat = vfs.Format{Magic: "chronTXN", Version: 1, HeaderSize: abortedHeaderSize, Order: binary.BigEndian}
+
+func encodeAborted(list []AbortedTransaction, base kafka.Offset) []byte {
+	be := binary.BigEndian
+	b := append(make([]byte, 0, abortedHeaderSize+len(list)*abortedEntrySize+4), abortedFormat.Magic...)
+	b = be.AppendUint16(b, abortedFormat.Version)
+	b = append(b, 0, 0)
+	b = be.AppendUint32(b, uint32(len(list)))
+	b = be.AppendUint64(b, uint64(base))
+	for _, a := range list {
+		b = be.AppendUint64(b, uint64(a.ProducerID))
+		b = be.AppendUint64(b, uint64(a.FirstOffset))
+		b = be.AppendUint64(b, uint64(a.LastOffset))
+		b = be.AppendUint64(b, uint64(a.LastStable))
+	}
+	return abortedFormat.Seal(b)
+}
+
+func decodeAborted(b []byte, base kafka.Offset) ([]AbortedTransaction, error) {
+	if err := abortedFormat.Check(b); err != nil {
+		return nil, err
+	}
+	be := binary.BigEndian
+	n := be.Uint32(b[12:])
+	if kafka.Offset(be.Uint64(b[16:])) != base || int64(len(b)) != abortedHeaderSize+int64(n)*abortedEntrySize+4 {
+		return nil, fmt.Errorf("wrong segment or file size")
+	}
+	list := make([]AbortedTransaction, 0, n)
+	for b = b[abortedHeaderSize : len(b)-4]; len(b) > 0; b = b[abortedEntrySize:] {
+		list = append(list, AbortedTransaction{kafka.ProducerID(be.Uint64(b)), kafka.Offset(be.Uint64(b[8:])), kafka.Offset(be.Uint64(b[16:])), kafka.Offset(be.Uint64(b[24:]))})
+	}
+	return list, nil
+}
+
+// AbortedTransactions returns the aborted transactions with records in [from, to), in the order of their markers.
+func (l *Log) AbortedTransactions(from, to kafka.Offset) ([]AbortedTransaction, error) {
+	l.mu.Lock()
+	segments := slices.Clone(l.mu.segments[max(0, l.segmentIndexLocked(from)):])
+	l.mu.Unlock()
+	var found []AbortedTransaction
+	for _, s := range segments {
+		if err := l.loadAborted(s); err != nil {
+			return nil, err
+		}
+		l.mu.Lock()
+		list := s.aborted
+		l.mu.Unlock()
+		first, _ := slices.BinarySearchFunc(list, from, func(a AbortedTransaction, from kafka.Offset) int { return cmp.Compare(a.LastOffset, from) })
+		for _, a := range list[first:] { // in the order of their markers
+			if a.FirstOffset < to {
+				found = append(found, a)
+			}
+			if a.LastStable >= to {
+				return found, nil
+			}
+		}
+	}
+	return found, nil
+}
+
+// loadAborted reads a segment's transaction index, or rebuilds a damaged one.
+func (l *Log) loadAborted(s *segment) error {
+	l.mu.Lock()
+	loaded, end := s.abortedLoaded, s.end
+	l.mu.Unlock()
+	if loaded {
+		return nil
+	}
+	b, err := l.readFile(s.abortedPath())
+	if err != nil {
+		return err
+	}
+	var list []AbortedTransaction
+	var broken error
+	if b != nil {
+		if list, broken = decodeAborted(b, s.base); broken != nil {
+			l.o.Logger.Warn("rebuilding a damaged transaction index from the log", "partition", l.o.Name, "file", s.abortedPath(), "reason", broken)
+			if list, err = l.rebuildAborted(s); err != nil {
+				return err
+			}
+		}
+	}
+	n := len(list)
+	list = slices.DeleteFunc(list, func(a AbortedTransaction) bool { return a.LastOffset >= end })
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !s.abortedLoaded {
+		s.aborted, s.abortedLoaded = list, true
+		s.abortedDirty = len(list) < n || broken != nil
+	}
+	return nil
+}
+
+// rebuildAborted derives a segment's aborted transactions from the log up to its end.
+func (l *Log) rebuildAborted(s *segment) ([]AbortedTransaction, error) {
+	l.mu.Lock()
+	if len(l.mu.segments) == 0 { // the log was reset meanwhile
+		l.mu.Unlock()
+		return nil, nil
+	}
+	first, end := l.mu.segments[0].base, s.end
+	l.mu.Unlock()
+	all, err := l.applyFrom(&producers{end: first}, first, end)
+	return slices.DeleteFunc(all, func(a AbortedTransaction) bool { return a.LastOffset < s.base }), err
+}
+
+// syncAborted writes a segment's transaction index if it changed. The caller holds the maintenance slot.
+func (l *Log) syncAborted(s *segment) error {
+	return l.replaceIfDirty(s.abortedPath(), &s.abortedDirty, func() []byte { return encodeAborted(s.aborted, s.base) })
+}
+
+// applyFrom applies the batches in [from, end) to state, and returns the transactions that they abort.
+func (l *Log) applyFrom(state *producers, from, end kafka.Offset) ([]AbortedTransaction, error) {
+	var aborted []AbortedTransaction
+	now := l.o.Clock.Now().UnixMilli()
+	l.mu.Lock()
+	segments := slices.Clone(l.mu.segments)
+	l.mu.Unlock()
+	for _, s := range segments {
+		l.mu.Lock()
+		skip := s.end <= from || s.base >= end || s.size == 0
+		size := s.size
+		l.mu.Unlock()
+		if skip {
+			continue
+		}
+		at := place{s, 0, s.base}
+		if from > s.base {
+			var err error
+			if after, ok := l.afterDamage(s, from); ok {
+				at = after
+			} else if at, err = l.locate(from); err != nil {
+				start, ok := l.pass(s, err)
+				if !ok {
+					return nil, err
+				}
+				at = start
+			}
+			if at.s != s {
+				continue // no batch of it is left from there on
+			}
+		}
+		for {
+			var stop int64
+			if at, stop = l.skipDamage(at, size); at.position >= stop || at.offset >= end {
+				break
+			}
+			more, err := l.applySegment(state, at, stop, end, now)
+			aborted = append(aborted, more...)
+			if err != nil {
+				start, ok := l.pass(s, err)
+				if !ok {
+					return nil, err
+				}
+				at = start
+				continue
+			}
+			at = place{s, stop, s.base} // the end, or the start of damage, which skipDamage skips
+		}
+	}
+	return aborted, nil
+}
+
+func (l *Log) applySegment(state *producers, at place, size int64, end kafka.Offset, now int64) ([]AbortedTransaction, error) {
+	file, err := at.s.data.acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer at.s.data.release()
+	l.mu.Lock()
+	at.s.unverified.add(at.position, size)
+	l.mu.Unlock()
+	r := batchReader{scanner: newScanner(at.s.data.path, file, at.position, size, at.offset)}
+	defer r.close()
+	var aborted []AbortedTransaction
+	for {
+		b, position, err := r.next()
+		if err != nil || b == nil || b.BaseOffset() >= end {
+			return aborted, err
+		}
+		if state.epochs != nil && b.LeaderEpoch() > state.epochs.last().Epoch {
+			state.epochs.assign(kafka.EpochOffset{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()})
+		}
+		var m *marker
+		if b.Control() {
+			r.rewind(position, b.BaseOffset())
+			if b, _, err = r.nextWhole(); err != nil {
+				return nil, err
+			}
+			if m, err = l.readMarker(b); err != nil {
+				return nil, err
+			}
+		}
+		if a := state.apply(b, m, now); a != nil {
+			aborted = append(aborted, *a)
+		}
+	}
+}

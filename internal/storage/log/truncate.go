@@ -1,0 +1,305 @@
+package log
+
+import (
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+)
+
+// StartEpoch records that a leader epoch begins at offset, which must be the log's end. It is idempotent. The error is
+// ErrNotAtEnd for an older epoch or another offset.
+func (l *Log) StartEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.usableLocked(true); err != nil {
+		return err
+	}
+	last := l.mu.epochs.last()
+	if last.Epoch == epoch && last.Offset == offset {
+		return nil
+	}
+	if epoch <= last.Epoch || offset != l.mu.end {
+		return fmt.Errorf("epoch %d of %s cannot begin at offset %d: the log ends at %d in epoch %d: %w", epoch, l.o.Name, offset, l.mu.end, last.Epoch, ErrNotAtEnd)
+	}
+	if l.mu.epochs.assign(kafka.EpochOffset{Epoch: epoch, Offset: offset}) {
+		l.mu.epochsDirty = true
+	}
+	return nil
+}
+
+// StateAt returns the state after TruncateTo(offset), except for the generation, which the truncation increments. For a durable
+// truncation, call Sync, log this state, and truncate. Recovery opens the log in this state, whether or not the files were
+// truncated, and truncates again. The state refers to a position in a segment, so compaction replaces no segment until the
+// truncation. The caller serializes it with appends.
+func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	c := l.syncedLocked()
+	end := l.mu.end
+	err := l.usableLocked(false)
+	l.mu.cutting = err == nil && offset < end
+	l.mu.Unlock()
+	if err != nil || offset >= end {
+		return c, err
+	}
+	at := place{offset: offset}
+	if offset >= c.LogStart {
+		if at, err = l.cutAt(offset); err == nil && at.s != nil && at.offset >= c.LogStart {
+			_, err = l.indexBelow(at) // damage must not fail a truncation once it is logged
+		}
+		if err != nil {
+			l.mu.Lock()
+			l.mu.cutting = false
+			l.mu.Unlock()
+			return c, err
+		}
+		if at.s == nil { // no batch is left, but the offsets stay
+			c.Segment, c.Position, c.EndOffset = offset, 0, offset
+			return c, nil
+		}
+	}
+	if at.offset < c.LogStart { // nothing is left
+		start := min(offset, c.LogStart)
+		return Checkpoint{Segment: start, EndOffset: start, LogStart: start, Generation: c.Generation}, nil
+	}
+	c.Segment, c.Position, c.EndOffset = at.s.base, at.position, at.offset
+	return c, nil
+}
+
+// TruncateTo removes all batches that end above offset, so the new end, which it returns, may be lower. It always increments
+// the generation. Below the log's start it is a Reset.
+func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	if err := l.usableLocked(true); err != nil {
+		l.mu.Unlock()
+		return 0, err
+	}
+	logStart, end := l.mu.logStart, l.mu.end
+	l.mu.cutting = false
+	l.mu.Unlock()
+	if offset < logStart {
+		return offset, l.reset(offset)
+	}
+	if offset >= end {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.mu.generation++
+		l.mu.cleaner.cut(end)
+		keep := offset
+		if l.mu.recovering { // opened at StateAt(offset): only the epochs that began there are left to remove
+			keep = end
+		}
+		l.truncateEpochsLocked(keep)
+		l.mu.epochsDirty = true // the file has the generation
+		if len(l.mu.segments) > 0 {
+			l.takeSnapshotLocked() // the files of earlier ones have another generation, too
+		}
+		return end, nil
+	}
+	var at place
+	var index *segment
+	err := l.retry(func() (err error) {
+		if at, err = l.cutAt(offset); err != nil || at.s == nil || at.offset < logStart {
+			return err
+		}
+		if index, err = l.indexBelow(at); err != nil {
+			return err
+		}
+		return l.loadAborted(at.s) // later, the file would belong to another history
+	})
+	if err != nil {
+		return 0, err
+	}
+	if at.s == nil {
+		return offset, l.empty(offset)
+	}
+	if at.offset < logStart {
+		return logStart, l.reset(logStart)
+	}
+	if err = l.truncate(at, index); err == nil {
+		err = l.retry(func() error { return l.loadProducers(false) })
+	}
+	if err != nil {
+		return 0, l.fail(fmt.Errorf("truncate %s to offset %d: %w", l.o.Name, offset, err))
+	}
+	l.mu.Lock()
+	l.takeSnapshotLocked() // with the new generation
+	l.mu.Unlock()
+	return at.offset, nil
+}
+
+// cutAt returns the place where the log must end to be truncated to an offset: the start of the batch that contains it. If the
+// offset is in a gap, it is the end of the last batch below, and the log ends exactly at the offset, because the removed
+// offsets must not be reused. The place has no segment if no batch is left.
+func (l *Log) cutAt(offset kafka.Offset) (place, error) {
+	l.mu.Lock()
+	i := l.segmentIndexLocked(offset)
+	var damaged *segment
+	if i >= 0 && l.mu.segments[i].unindexedLocked() {
+		damaged = l.mu.segments[i]
+	}
+	l.mu.Unlock()
+	switch {
+	case i < 0:
+		return place{offset: offset}, nil
+	case damaged != nil: // its missing records must not become a gap
+		return place{damaged, 0, damaged.base}, nil
+	}
+	at, err := l.locate(offset)
+	if err != nil {
+		return place{}, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s := l.mu.segments[i]; at.s != s { // no batch is left up to the end of the segment
+		at = place{s, s.size, offset}
+	}
+	if at.position == at.s.size || at.offset > offset {
+		at.offset = offset
+	}
+	return at, nil
+}
+
+// empty removes all batches of a log without batches below offset, which becomes its end.
+func (l *Log) empty(offset kafka.Offset) error {
+	l.mu.Lock()
+	start, epochs := l.mu.logStart, l.mu.epochs
+	l.mu.Unlock()
+	if err := l.reset(offset); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.logStart, l.mu.epochs = start, epochs
+	l.truncateEpochsLocked(offset)
+	return nil
+}
+
+// indexBelow returns the index state of a segment that ends at a batch boundary.
+func (l *Log) indexBelow(at place) (*segment, error) {
+	s := at.s
+	e, err := l.searchIndex(s, func(e entry) bool { return e.length > 0 && e.end() <= at.position })
+	if err != nil {
+		return nil, err
+	}
+	if at.position > 0 {
+		if err := l.loadRollTimestamp(s); err != nil {
+			return nil, err
+		}
+	}
+	l.mu.Lock()
+	cut := &segment{base: s.base, size: e.end(), end: s.base + kafka.Offset(e.base), maxTimestamp: -1, maxOffset: s.base,
+		rollTimestamp: s.rollTimestamp, rollKnown: s.rollKnown, index: indexState{written: s.index.written, open: interval{start: e.end()}}}
+	for _, t := range s.index.tail {
+		if t.end() <= e.end() {
+			cut.index.tail = append(cut.index.tail, t)
+		}
+	}
+	l.mu.Unlock()
+	if e.length > 0 {
+		cut.maxTimestamp, cut.maxOffset = e.maxTimestamp, s.base+kafka.Offset(e.maxOffset)
+	}
+	if len(cut.index.tail) == 0 {
+		// The last remaining entry is in the file; later ones there are removed.
+		if cut.index.written, _, err = l.readIndexEnd(s, e.end()); err != nil {
+			return nil, err
+		}
+	}
+	if cut.size == at.position {
+		return cut, nil // without the file, which may be missing
+	}
+	file, err := s.data.acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer s.data.release()
+	intact := true
+	if !l.recovering() { // during recovery the file may have later bytes after the cut
+		if intact, err = l.intactBelow(s, file, cut.size, at.position); err != nil {
+			return nil, err
+		}
+	}
+	r := batchReader{scanner: newScanner(s.data.path, file, cut.size, at.position, cut.end)}
+	defer r.close()
+	for {
+		b, _, err := r.nextWhole()
+		if err != nil || b == nil {
+			if !intact { // a checksum of damaged bytes would make them look intact
+				cut.index.open.crc++
+			}
+			return cut, err
+		}
+		cut.addLocked(b, checksum(b), at.position+1) // do not close an interval: none ended here
+	}
+}
+
+// truncate ends the log at a batch boundary. The caller holds the maintenance slot, and serializes it with appends.
+func (l *Log) truncate(at place, cut *segment) error {
+	l.mu.Lock()
+	i := slices.Index(l.mu.segments, at.s)
+	gone := slices.Clone(l.mu.segments[i+1:])
+	l.mu.segments = l.mu.segments[:i+1]
+	s := at.s
+	s.size, s.end = at.position, at.offset
+	s.cutDamageLocked(at.position, at.offset)
+	s.trust.changed()
+	s.index, s.maxTimestamp, s.maxOffset = cut.index, cut.maxTimestamp, cut.maxOffset
+	if n := len(s.aborted); n > 0 {
+		s.aborted = slices.DeleteFunc(slices.Clone(s.aborted), func(a AbortedTransaction) bool { return a.LastOffset >= at.offset })
+		s.abortedDirty = s.abortedDirty || len(s.aborted) < n
+	}
+	l.mu.end = at.offset
+	l.mu.generation++
+	l.mu.swaps++
+	if c := &l.mu.synced; c.EndOffset > at.offset {
+		c.Segment, c.Position, c.EndOffset = s.base, at.position, at.offset
+	}
+	l.truncateEpochsLocked(at.offset)
+	l.mu.epochsDirty = true // the file has the generation
+	l.mu.cleaner.cut(at.offset)
+	l.mu.recent.clear()
+	l.mu.hints.clear()
+	l.mu.pending = pendingUpTo(l.mu.pending, at.offset)
+	snapshots := slices.DeleteFunc(slices.Clone(l.mu.snapshots), func(o kafka.Offset) bool { return o <= at.offset })
+	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(o kafka.Offset) bool { return o > at.offset })
+	recovering := l.mu.recovering
+	if recovering {
+		l.mu.stale = append(l.mu.stale, snapshots...)
+	}
+	l.mu.Unlock()
+	if recovering {
+		// Keep the bytes for later references in the WAL. FinishRecovery truncates the files.
+		for _, s := range gone {
+			s.data.forget()
+			s.indexFile.forget()
+		}
+		return nil
+	}
+	return l.retry(func() error {
+		if err := l.removeSnapshots(snapshots); err != nil {
+			return err
+		}
+		for _, s := range slices.Backward(gone) {
+			if err := l.unlink(s); err != nil {
+				return err
+			}
+		}
+		if err := l.ensureFile(s); err != nil {
+			return err
+		}
+		return l.cut(s)
+	})
+}
+
+// truncateEpochsLocked removes the epochs that begin at or after end, or all if nothing is left of the log, because the first
+// epoch begins no earlier than the log.
+func (l *Log) truncateEpochsLocked(end kafka.Offset) {
+	if end <= l.mu.logStart {
+		l.mu.epochs = nil
+	}
+	l.mu.epochs.truncateEnd(end)
+}

@@ -1,0 +1,174 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+)
+
+// Verify compares every byte up to the log's end with the checksums of the indexes and batches, and checks the small files. It
+// calls found for each fault. It serves `log verify` for a stopped node; for a running one there is [Log.Scrub]. The error is
+// an I/O error, not damage.
+func (l *Log) Verify(ctx context.Context, found func(*Corruption)) error {
+	l.mu.Lock()
+	segments := slices.Clone(l.mu.segments)
+	generation := l.mu.generation
+	l.mu.Unlock()
+	for i, s := range segments {
+		err := l.verifySegment(ctx, s, i == len(segments)-1, func(c *Corruption) {
+			if l.Generation() == generation && !s.data.gone() { // otherwise truncated or deleted meanwhile
+				found(c)
+			}
+		})
+		if err != nil && !s.data.gone() {
+			return err
+		}
+	}
+	l.maintenance <- struct{}{} // the small files must not be replaced meanwhile
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	snapshots := slices.Clone(l.mu.snapshots)
+	l.mu.Unlock()
+	check := func(name string, decode func([]byte) error) error {
+		b, err := l.readFile(name)
+		if err != nil || b == nil {
+			return err
+		}
+		if err := decode(b); err != nil {
+			found(&Corruption{File: name, Offset: kafka.NoOffset, Reason: err.Error()})
+		}
+		return nil
+	}
+	errs := []error{
+		check(l.epochsPath(), func(b []byte) error { _, _, err := decodeEpochs(b); return err }),
+		check(l.cleanerPath(), func(b []byte) error { _, _, err := decodeCleaner(b); return err }),
+	}
+	for _, o := range snapshots {
+		errs = append(errs, check(l.snapshotPath(o), func(b []byte) error { _, _, err := decodeProducers(b, o); return err }))
+	}
+	for _, s := range segments {
+		errs = append(errs, check(s.abortedPath(), func(b []byte) error { _, err := decodeAborted(b, s.base); return err }))
+	}
+	return errors.Join(errs...)
+}
+
+// verifySegment checks one segment: indexed intervals first, then the remaining batches.
+func (l *Log) verifySegment(ctx context.Context, s *segment, active bool, found func(*Corruption)) error {
+	file, err := s.data.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.data.release()
+	_ = file.DropCache(0, 0) // check the disk, not the memory
+	l.mu.Lock()
+	size, torn := s.size, s.tornBytes
+	l.mu.Unlock()
+	if torn > 0 {
+		found(&Corruption{File: s.data.path, Position: size, Offset: s.end, Reason: fmt.Sprintf("%d bytes after the last valid batch", torn)})
+	}
+	if have, err := file.Size(); err != nil {
+		return err
+	} else if have < size {
+		found(&Corruption{File: s.data.path, Position: have, Offset: kafka.NoOffset, Reason: fmt.Sprintf("file has %d bytes, want %d", have, size)})
+		return nil
+	}
+	position, offset, err := l.verifyIntervals(ctx, s, file, found)
+	if err != nil {
+		return err
+	}
+	r := batchReader{scanner: newScanner(s.data.path, file, position, size, offset)}
+	defer r.close()
+	var fault *Corruption
+	for {
+		b, at, err := r.nextWhole()
+		if errors.As(err, &fault) {
+			found(fault)
+			return nil
+		}
+		if err != nil || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+		if b == nil {
+			break
+		}
+		if !b.VerifyCRC() {
+			found(&Corruption{File: s.data.path, Position: at, Offset: b.BaseOffset(), Reason: "CRC mismatch in a batch"})
+		}
+	}
+	if !active && r.expect > s.end {
+		found(&Corruption{File: s.data.path, Position: size, Offset: r.expect, Reason: fmt.Sprintf("segment ends at offset %d, but the next one begins at %d", r.expect, s.end)})
+	}
+	return nil
+}
+
+// verifyIntervals checks the indexed part of a segment, and returns its end.
+func (l *Log) verifyIntervals(ctx context.Context, s *segment, file vfs.File, found func(*Corruption)) (int64, kafka.Offset, error) {
+	position, offset := int64(0), s.base
+	var fault *Corruption
+	buf := make([]byte, 0, 64<<10)
+	if err := l.load(s); errors.As(err, &fault) {
+		found(fault)
+		return 0, s.base, nil
+	} else if err != nil {
+		return 0, 0, err
+	}
+	for i := 0; ; i++ {
+		if err := ctx.Err(); err != nil {
+			return 0, 0, err
+		}
+		e, ok, err := l.entryAt(s, i)
+		if errors.As(err, &fault) {
+			found(fault) // the batches are checked instead
+			return position, offset, nil
+		}
+		if err != nil {
+			return 0, 0, err
+		}
+		if !ok {
+			return position, offset, nil
+		}
+		if int64(e.position) != position {
+			found(&Corruption{File: s.indexFile.path, Position: indexHeaderSize + int64(i)*indexEntrySize, Offset: offset, Reason: fmt.Sprintf("entry %d begins at byte %d, but the previous one ends at %d", i, e.position, position)})
+			return position, offset, nil
+		}
+		next, err := l.verifyInterval(s, file, &e, buf)
+		position = e.end()
+		switch {
+		case errors.As(err, &fault):
+			found(fault)
+			if after, ok, err := l.entryAt(s, i+1); err == nil && ok {
+				offset = s.base + kafka.Offset(after.base)
+			}
+		case err != nil:
+			return 0, 0, err
+		default:
+			offset = next
+		}
+	}
+}
+
+// entryAt returns an index entry from the file or from memory.
+func (l *Log) entryAt(s *segment, i int) (entry, bool, error) {
+	l.mu.Lock()
+	if n := i - s.index.written; n >= 0 {
+		var e entry
+		ok := n < len(s.index.tail)
+		if ok {
+			e = s.index.tail[n]
+		}
+		l.mu.Unlock()
+		return e, ok, nil
+	}
+	l.mu.Unlock()
+	file, err := s.indexFile.acquire()
+	if err != nil {
+		return entry{}, false, err
+	}
+	defer s.indexFile.release()
+	e, err := readEntry(s, file, i, make([]byte, indexEntrySize))
+	return e, true, err
+}

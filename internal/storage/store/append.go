@@ -1,0 +1,232 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/wal"
+)
+
+// ErrAppendFailed marks the error of an append that failed after its space was reserved. A leader resigns because of it.
+var ErrAppendFailed = errors.New("append failed")
+
+// Result is the result of an append.
+type Result struct {
+	BaseOffset    kafka.Offset
+	LastOffset    kafka.Offset // inclusive
+	LogAppendTime int64        // milliseconds since 1970; -1 unless the topic uses LogAppendTime
+	LogStart      kafka.Offset
+	Duplicate     bool // an idempotent producer repeated a batch: the offsets are those of the original
+}
+
+// EndOffset returns the offset after the last record.
+func (r Result) EndOffset() kafka.Offset { return r.LastOffset + 1 }
+
+// Append appends validated batches as the leader of epoch, in the order of the calls: it assigns offsets in place, writes the
+// batches to the page cache and submits them to the WAL. It does not wait for the disk; see OnDurable. The caller may reuse
+// batches. Errors are those of log.Append and KAFKA_STORAGE_ERROR. After an error nothing was appended; it matches ErrAppendFailed
+// if the append was attempted.
+func (p *Partition) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
+	return p.appendLed(batches, epoch, origin, byLeader)
+}
+
+// AppendHeld is Append for a caller that has more to append. It has to call RequestCommit then.
+func (p *Partition) AppendHeld(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
+	return p.appendLed(batches, epoch, origin, byHeldLeader)
+}
+
+func (p *Partition) appendLed(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin, by appender) (Result, error) {
+	return p.append(operation{kind: opAppend}, batches, by, func(l *log.Log) (log.Placement, error) {
+		if epoch < p.fence {
+			return log.Placement{}, fmt.Errorf("append to %s in leader epoch %d, the current one is %d: %w", p.name(), epoch, p.fence, log.ErrNotAtEnd)
+		}
+		return l.Append(batches, epoch, origin)
+	})
+}
+
+// Follow ends leadership: it waits for the running append, and later appends of older epochs are rejected. Until StartEpoch,
+// retention follows the leader's log start.
+func (p *Partition) Follow(epoch kafka.LeaderEpoch) {
+	p.lockAppend()
+	defer p.unlockAppend()
+	p.fence = max(p.fence, epoch)
+	p.leads.Store(false)
+	p.follows.Store(true)
+	p.mirrors.Store(false)
+}
+
+// Mirror starts leadership with the records of another cluster: AppendReplicated and AppendCompacted append them with their leader epochs. Unlike StartEpoch it
+// adds no epoch to the log.
+func (p *Partition) Mirror(epoch kafka.LeaderEpoch) {
+	p.lockAppend()
+	defer p.unlockAppend()
+	p.fence = max(p.fence, epoch)
+	p.leads.Store(true)
+	p.follows.Store(false)
+	p.mirrors.Store(true)
+}
+
+// AppendReplicated appends a leader's batches at the log end; log.ErrNotAtEnd if they do not start there. With hold, the caller has
+// to make them durable by calling Commit. After an error, some of the batches may have been appended.
+func (p *Partition) AppendReplicated(batches []byte, hold bool) (Result, error) {
+	head, rest := log.CutUntimed(batches)
+	if len(rest) == 0 {
+		return p.appendReplicated(batches, hold)
+	}
+	first, err := p.appendReplicated(head, false) // not held: the caller does not commit after an error
+	if err != nil {
+		return first, err
+	}
+	r, err := p.appendReplicated(rest, hold)
+	r.BaseOffset = first.BaseOffset
+	return r, err
+}
+
+func (p *Partition) appendReplicated(batches []byte, hold bool) (Result, error) {
+	p.leads.Store(p.mirrors.Load())
+	by := byFollower
+	if hold {
+		by = byHeldFollower
+	}
+	r, err := p.append(operation{kind: opAppend}, batches, by, func(l *log.Log) (log.Placement, error) { return l.AppendAt(batches) })
+	if err == nil {
+		p.replicated(int64(len(batches)))
+	}
+	return r, err
+}
+
+// AppendCompacted appends a range of a leader's compacted log at the log end; log.ErrNotAtEnd if it does not start there. The
+// caller may reuse the range.
+func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
+	p.leads.Store(p.mirrors.Load())
+	return p.append(operation{kind: opAppendCompacted, epochs: s.Epochs, deletes: s.Deletes}, s.Batches, byFollower, func(l *log.Log) (log.Placement, error) {
+		at, err := l.AppendCompacted(s)
+		at.BaseOffset = s.From
+		return at, err
+	})
+}
+
+// Commit syncs what was submitted to the WAL for all partitions, if possible on the caller's goroutine; see wal.Commit.
+func (p *Partition) Commit() { p.s.wal.Commit() }
+
+// RequestCommit is Commit without waiting; see wal.Request.
+func (p *Partition) RequestCommit() { p.s.wal.Request() }
+
+// appender is who appends.
+type appender int
+
+const (
+	byLeader       appender = iota
+	byHeldLeader            // calls RequestCommit
+	byFollower              // with the batches of a leader
+	byHeldFollower          // likewise, and calls Commit
+)
+
+func (a appender) leads() bool { return a == byLeader || a == byHeldLeader }
+func (a appender) holds() bool { return a == byHeldLeader || a == byHeldFollower }
+
+func (p *Partition) append(op operation, batches []byte, by appender, write func(*log.Log) (log.Placement, error)) (Result, error) {
+	p.lockAppend()
+	defer p.unlockAppend()
+	if err := p.usable(); err != nil {
+		return Result{}, err
+	}
+	l, err := p.opened()
+	if err != nil {
+		return Result{}, storageError(err)
+	}
+	if err := p.s.reserve(int64(len(batches))); err != nil {
+		return Result{}, err
+	}
+	at, err := write(l)
+	if err != nil {
+		if err = p.appendError(err); errors.Is(err, ErrAppendFailed) {
+			p.markDirty() // a clean stop has to sync the truncation of what was written
+		}
+		return Result{}, err
+	}
+	r := Result{BaseOffset: at.BaseOffset, LastOffset: at.EndOffset - 1, LogAppendTime: at.LogAppendTime, LogStart: p.LogStart(), Duplicate: at.Duplicate}
+	if at.Duplicate {
+		return r, nil
+	}
+	if at.Rolled {
+		p.rolled()
+	}
+	op.id, op.generation = p.id, at.Generation
+	op.segment, op.position, op.length, op.crc = at.Base, at.Position, uint32(at.Length), at.CRC
+	op.first, op.end = at.BaseOffset, at.EndOffset
+	p.segment.Store(at.Segment)
+	p.markDirty()
+	p.logEnd.Store(int64(at.EndOffset))
+	lazy := p.lazy.Load() && (!by.leads() || p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch()))
+	p.head = op.encode(p.head[:0])
+	e := wal.Entry{Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds()}
+	if at.Length > 0 { // else there are no bytes to refer to
+		e.Reference = at.Segment
+	}
+	if _, err := p.s.submitEntry(&e); err != nil {
+		return Result{}, fmt.Errorf("%w (%w)", err, ErrAppendFailed)
+	}
+	p.sinceSnapshot.Add(at.Length)
+	p.s.appended(at.Length)
+	p.s.writeBack.appended(p, at.Length)
+	if lazy {
+		p.advance(int64(at.EndOffset))
+	}
+	return r, nil
+}
+
+// appendError maps an error of the log or the file system.
+func (p *Partition) appendError(err error) error {
+	var protocol *kafka.Error
+	switch {
+	case errors.As(err, &protocol), errors.Is(err, log.ErrNotAtEnd):
+		return err
+	case vfs.NoSpace(err):
+		return fmt.Errorf("%w (%w)", kafka.ErrKafkaStorageError.With("no space left for partition %s: free space in %s", p.name(), p.s.o.Dir), ErrAppendFailed)
+	}
+	if vfs.TooManyOpen(err) {
+		return fmt.Errorf("%w (%w)", kafka.ErrKafkaStorageError.With("cannot append to partition %s: too many open files; raise the limit (ulimit -n)", p.name()), ErrAppendFailed)
+	}
+	p.s.o.Logger.Error("append failed", "partition", p.name(), "error", err)
+	p.s.failIfSync(err)
+	return fmt.Errorf("%w (%w)", storageError(err), ErrAppendFailed)
+}
+
+// storageError maps an error without a protocol code to KAFKA_STORAGE_ERROR.
+func storageError(err error) error {
+	var protocol *kafka.Error
+	if errors.As(err, &protocol) {
+		return err
+	}
+	return fmt.Errorf("%w", kafka.ErrKafkaStorageError.With("%v", err))
+}
+
+// markDirty must be called after the write and before the submission; see the package's invariants.
+func (p *Partition) markDirty() {
+	if p.dirty.Swap(true) {
+		return
+	}
+	s := p.s
+	s.dirtyCount.Add(1)
+	s.mu.Lock()
+	s.mu.dirty = append(s.mu.dirty, p)
+	s.mu.Unlock()
+}
+
+// forgetDeletedLocked removes deleted partitions from the dirty list once they may be half of it. Otherwise they would remain in
+// memory until the next checkpoint, which is far away on a node with few writes.
+func (s *Store) forgetDeletedLocked() {
+	if s.mu.deleted++; s.mu.deleted < 256 || 2*s.mu.deleted < len(s.mu.dirty) {
+		return
+	}
+	s.mu.deleted = 0
+	before := len(s.mu.dirty)
+	s.mu.dirty = slices.DeleteFunc(s.mu.dirty, func(p *Partition) bool { return s.mu.partitions[p.id] != p })
+	s.dirtyCount.Add(int64(len(s.mu.dirty) - before))
+}

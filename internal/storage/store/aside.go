@@ -1,0 +1,134 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+
+	"chronik/internal/storage/log"
+)
+
+// A log whose files are missing or damaged opens with damaged ranges (package log). If it does not open at all, its directory is moved to
+// damaged/, and everything in it is missing. In both cases package replica fills the log from its leader, and then the moved files are deleted.
+
+// setAside moves the partition's files away.
+func (p *Partition) setAside(why error) error {
+	fsys, dir := p.s.o.FS, path.Join(p.s.o.Dir, damagedDir)
+	from, to := p.s.partitionDir(p.id), path.Join(dir, fmt.Sprintf("%s.%d", p.id, p.s.wal.Next()))
+	err := fsys.MkdirAll(dir)
+	if err == nil {
+		err = fsys.Rename(from, to)
+	}
+	for _, changed := range []string{dir, path.Dir(from), p.s.o.Dir} {
+		if err == nil {
+			err = fsys.SyncDir(changed)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("set the files of partition %s aside; if the file system is damaged, check it with fsck: %w", p.name(), err)
+	}
+	p.aside.Store(true)
+	p.s.o.Logger.Error("a partition's log does not open; its files were moved. In a cluster, the partition is filled from another replica, and then they are deleted. "+
+		"Otherwise stop the node, repair the files or restore them from a backup, and move them back",
+		"partition", p.name(), "from", from, "to", to, "error", why)
+	return nil
+}
+
+// asideOf returns the directories with files that were set aside, by partition.
+func (s *Store) asideOf() (map[string][]string, error) {
+	dir := path.Join(s.o.Dir, damagedDir)
+	names, err := s.o.FS.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	found := map[string][]string{}
+	for _, name := range names {
+		id, _, _ := strings.Cut(name, ".")
+		found[id] = append(found[id], path.Join(dir, name))
+	}
+	return found, nil
+}
+
+// Aside reports whether files of the partition were set aside.
+func (p *Partition) Aside() bool { return p.aside.Load() }
+
+// DropAside deletes the files that were set aside, because the partition is complete again.
+func (p *Partition) DropAside() error {
+	if !p.aside.Load() {
+		return nil
+	}
+	found, err := p.s.asideOf()
+	for _, name := range found[p.id.String()] {
+		err = errors.Join(err, p.s.o.FS.RemoveAll(name))
+	}
+	if err == nil {
+		p.aside.Store(false)
+	}
+	return err
+}
+
+// checkDirectories opens the logs whose directory is missing, so that they count as damaged from the start.
+func (s *Store) checkDirectories() error {
+	names, err := s.o.FS.ReadDir(path.Join(s.o.Dir, partitionsDir))
+	if err != nil {
+		return err
+	}
+	aside, err := s.asideOf()
+	if err != nil {
+		return err
+	}
+	there := make(map[string]bool, len(names))
+	for _, name := range names {
+		there[name] = true
+	}
+	for _, p := range s.Partitions() {
+		name := p.id.String()
+		p.aside.Store(len(aside[name]) > 0)
+		if there[name] || p.mu.state.synced.EndOffset == p.LogStart() {
+			continue
+		}
+		if _, err := p.opened(); err != nil {
+			s.o.Logger.Error("cannot open a partition without files; retrying when it is used", "partition", p.name(), "error", err)
+		}
+	}
+	return nil
+}
+
+// checkAnyFiles returns an error if all of several partitions have lost their directories: another file system may belong there.
+func (s *Store) checkAnyFiles(names []string) error {
+	filled := 0
+	for _, p := range s.Partitions() {
+		if p.LogEnd() > p.LogStart() {
+			filled++
+		}
+	}
+	if len(names) > 0 || filled < 2 {
+		return nil
+	}
+	dir := path.Join(s.o.Dir, partitionsDir)
+	return s.errorf("%s is empty, but %d partitions have records: if it is a mount point, mount its disk. Otherwise: %w",
+		dir, filled, missing("their files", path.Join(s.o.Dir, checkpointName)))
+}
+
+// checkFiles opens the log if its newest segment is missing or too short. It is called before a replica offers its records to a leader, which
+// would otherwise count it as complete until the damage is found.
+func (p *Partition) checkFiles() {
+	if p.log.Load() != nil || p.checked.Swap(true) {
+		return
+	}
+	p.mu.Lock()
+	c := p.mu.state.synced
+	p.mu.Unlock()
+	if c.Position == 0 {
+		return
+	}
+	info, err := p.s.o.FS.Stat(path.Join(p.s.partitionDir(p.id), log.SegmentName(c.Segment)))
+	if err == nil && info.Size >= c.Position || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	if _, err := p.opened(); err != nil {
+		p.s.o.Logger.Error("cannot open a partition with missing files", "partition", p.name(), "error", err)
+	}
+}

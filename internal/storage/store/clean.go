@@ -1,0 +1,328 @@
+package store
+
+import (
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
+)
+
+const (
+	// cleanPauseStep limits a pause for the I/O rate, after which compaction checks whether it has to stop.
+	cleanPauseStep = 100 * time.Millisecond
+	// cleanLook limits a pause between compactions, after which the configuration is read again.
+	cleanLook = 15 * time.Second
+	// cleanRetry is the pause after a failed compaction of a log.
+	cleanRetry = 10 * time.Minute
+)
+
+// cleaners compact the logs of partitions with cleanup.policy=compact, of leaders and followers alike. Replicas compact
+// independently, because their records below the high watermark are equal. log.cleaner.threads goroutines each compact the dirtiest
+// log, and rest for log.cleaner.backoff.ms if there is none.
+//
+// Only segments below a durable checkpoint are compacted, because replay must not need them. If only that prevents a compaction, a
+// checkpoint is written.
+type cleaners struct {
+	runs     atomic.Int64
+	failures atomic.Int64
+	read     atomic.Int64 // bytes
+	written  atomic.Int64
+	removed  atomic.Int64 // records
+	dropped  atomic.Int64 // bytes by which the logs have shrunk
+	running  atomic.Int64
+
+	mu struct {
+		sync.Mutex
+		threads     int // running
+		busy        map[*Partition]bool
+		ratioMax    float64 // as of the last search for the dirtiest log
+		uncleanable int
+		overdue     int64     // milliseconds
+		next        time.Time // the earliest time of the next read or write
+		rate        float64   // the rate for which next was computed
+		spaceWarned bool
+	}
+}
+
+var errCleanStopped = errors.New("compaction stopped")
+
+// keepCleaners runs log.cleaner.threads goroutines, also after that number changes.
+func (s *Store) keepCleaners() {
+	defer s.background.Done()
+	for ; !s.stopping(); s.pause(cleanLook) {
+		s.clean.mu.Lock()
+		for s.clean.mu.threads < s.o.Live.Load().CleanerThreads {
+			s.clean.mu.threads++
+			s.background.Add(1)
+			go s.cleanLoop()
+		}
+		s.clean.mu.Unlock()
+	}
+}
+
+// surplusCleaner reports whether the calling cleaner has to end because there are too many.
+func (s *Store) surplusCleaner() bool {
+	s.clean.mu.Lock()
+	defer s.clean.mu.Unlock()
+	surplus := s.clean.mu.threads > s.o.Live.Load().CleanerThreads
+	if surplus {
+		s.clean.mu.threads--
+	}
+	return surplus
+}
+
+func (s *Store) cleanLoop() {
+	defer s.background.Done()
+	s.cleanRest()
+	for !s.stopping() && s.failed() == nil && !s.surplusCleaner() {
+		if !s.Clean() {
+			s.cleanRest()
+		}
+	}
+}
+
+// cleanRest waits for log.cleaner.backoff.ms, and follows its changes.
+func (s *Store) cleanRest() {
+	begun := s.o.Clock.Now()
+	for !s.stopping() {
+		rest := s.o.Live.Load().CleanerBackoff - s.o.Clock.Now().Sub(begun)
+		if rest <= 0 {
+			return
+		}
+		s.pause(min(rest, cleanLook))
+	}
+}
+
+// Clean compacts the dirtiest log that needs it. It returns false if there is none.
+func (s *Store) Clean() bool {
+	p, c, needsCheckpoint := s.dirtiest()
+	if p == nil && needsCheckpoint {
+		if s.Checkpoint() == nil {
+			p, c, _ = s.dirtiest()
+		}
+	}
+	if p == nil {
+		return false
+	}
+	defer func() {
+		s.clean.mu.Lock()
+		delete(s.clean.mu.busy, p)
+		s.clean.mu.Unlock()
+	}()
+	return p.clean(c)
+}
+
+// dirtiest returns the log with the largest uncompacted share that needs compaction, marked as busy, or nil. needsCheckpoint reports that
+// another log could be compacted after a checkpoint.
+func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool) {
+	var ratioMax float64
+	var overdue int64
+	uncleanable := 0
+	list := s.Partitions()
+	s.clean.mu.Lock()
+	busy := make(map[*Partition]bool, len(s.clean.mu.busy))
+	for b := range s.clean.mu.busy {
+		busy[b] = true
+	}
+	s.clean.mu.Unlock()
+	for _, q := range list {
+		if s.stopping() {
+			return nil, c, false
+		}
+		if !q.compacts() || q.highWatermark.Load() <= 0 || q.LogEnd() == q.LogStart() || q.usable() != nil {
+			continue
+		}
+		found, err := q.cleanable()
+		if errors.Is(err, errUncleanable) {
+			uncleanable++
+		}
+		if err != nil {
+			continue
+		}
+		ratioMax, overdue = max(ratioMax, found.Ratio()), max(overdue, found.Overdue)
+		least := q.topic().MinCleanableDirtyRatio
+		due := found.DirtyBytes > 0 && (found.Overdue > 0 || found.Ratio() > least)
+		needsCheckpoint = needsCheckpoint || !due && found.Waiting > 0 && (found.Overdue > 0 || found.RatioAhead() > least)
+		if due && !busy[q] && (p == nil || found.Ratio() > c.Ratio()) {
+			p, c = q, found
+		}
+	}
+	s.clean.mu.Lock()
+	defer s.clean.mu.Unlock()
+	m := &s.clean.mu
+	m.ratioMax, m.uncleanable, m.overdue = ratioMax, uncleanable, overdue
+	if p != nil && m.busy[p] { // another goroutine took it
+		return nil, c, false
+	}
+	if p != nil {
+		if m.busy == nil {
+			m.busy = map[*Partition]bool{}
+		}
+		m.busy[p] = true
+	}
+	return p, c, needsCheckpoint
+}
+
+// compacts reports whether the topic's configuration allows compaction.
+func (p *Partition) compacts() bool {
+	c := p.topic()
+	return c.CleanupPolicy.Compact && !c.KeepsAll
+}
+
+var errUncleanable = errors.New("log cannot be compacted")
+
+// cleanable returns what could be compacted, or errUncleanable if the log is damaged or its last compaction failed recently.
+func (p *Partition) cleanable() (log.Cleanable, error) {
+	if until := p.uncleanable.Load(); until != 0 {
+		// If it is further ahead than cleanRetry, the clock was set back.
+		if ahead := time.Duration(until - p.s.o.Clock.Now().UnixNano()); ahead > 0 && ahead <= cleanRetry {
+			return log.Cleanable{}, errUncleanable
+		}
+		p.uncleanable.Store(0)
+	}
+	l, err := p.opened()
+	if err != nil {
+		return log.Cleanable{}, errUncleanable
+	}
+	if len(l.Damaged()) > 0 {
+		return log.Cleanable{}, errUncleanable
+	}
+	limits := p.cleanLimits()
+	return l.Cleanable(&limits)
+}
+
+func (p *Partition) cleanLimits() log.CleanLimits {
+	c := p.topic()
+	limits := log.CleanLimits{
+		Committed: kafka.Offset(p.highWatermark.Load()), Now: p.s.o.Clock.Now().UnixMilli(),
+		MinLag: c.MinCompactionLagMillis, MaxLag: c.MaxCompactionLagMillis,
+	}
+	if at := p.checkpointed.Load(); at != nil {
+		limits.Durable = *at
+	}
+	return limits
+}
+
+// clean compacts a partition's log once. It returns true if another pass may follow immediately.
+func (p *Partition) clean(c log.Cleanable) bool {
+	s, topic, cfg := p.s, p.topic(), p.s.o.Live.Load()
+	l, err := p.opened()
+	if err != nil || !s.roomToClean(p, &c) {
+		return false
+	}
+	n := max(cfg.CleanerThreads, 1)
+	s.clean.running.Add(1)
+	begun := s.o.Clock.Now()
+	r, err := l.Clean(&log.CleanOptions{
+		CleanLimits: p.cleanLimits(), DeleteRetention: topic.DeleteRetentionMillis,
+		MapBytes: cfg.CleanerDedupeBytes / int64(n), MapLoad: cfg.CleanerLoadFactor, IOBytes: cfg.CleanerIOBytes / n,
+		Pace: p.cleanPace, Found: p.damaged,
+	})
+	s.clean.running.Add(-1)
+	s.clean.read.Add(r.BytesRead)
+	s.clean.written.Add(r.BytesWritten)
+	if err != nil {
+		p.cleanFailed(err)
+		return false
+	}
+	s.clean.runs.Add(1)
+	s.clean.removed.Add(r.RecordsBefore - r.RecordsAfter)
+	s.clean.dropped.Add(r.BytesBefore - r.BytesAfter)
+	s.o.Logger.Info("compacted", "partition", p.name(), "from", int64(r.From), "to", int64(r.To), "partial", r.Partial,
+		"bytesBefore", r.BytesBefore, "bytesAfter", r.BytesAfter, "recordsBefore", r.RecordsBefore, "recordsAfter", r.RecordsAfter,
+		"segmentsBefore", r.SegmentsBefore, "segmentsAfter", r.SegmentsAfter, "keys", r.Keys, "took", s.o.Clock.Now().Sub(begun))
+	if r.Keyless > 0 {
+		s.o.Logger.Warn("compaction removed records without a key, which were written before cleanup.policy was compact", "partition", p.name(), "records", r.Keyless)
+	}
+	return r.To > r.From
+}
+
+// cleanFailed handles an error of a compaction.
+func (p *Partition) cleanFailed(err error) {
+	s := p.s
+	switch {
+	case errors.Is(err, errCleanStopped), errors.Is(err, log.ErrClosed), errors.Is(err, log.ErrOvertaken), p.deleting.Load():
+		return
+	case errors.Is(err, log.ErrFailed):
+		s.fail(err) // the files are in an intermediate state that only reopening can resolve
+		return
+	}
+	s.failIfSync(err)
+	s.clean.failures.Add(1)
+	p.uncleanable.Store(s.o.Clock.Now().Add(cleanRetry).UnixNano())
+	if vfs.Temporary(err) {
+		s.o.Logger.Warn("compaction deferred: no space left, or too many open files", "partition", p.name(), "dir", s.o.Dir, "error", err)
+		return
+	}
+	s.o.Logger.Error("compaction failed; the log grows until a retry succeeds", "partition", p.name(), "retryAfter", cleanRetry, "error", err)
+}
+
+// roomToClean checks for the space of one segment, which a compaction writes before it removes others.
+func (s *Store) roomToClean(p *Partition, c *log.Cleanable) bool {
+	free, err := s.o.FS.Free(s.o.Dir)
+	if err != nil {
+		return false
+	}
+	enough := free-s.o.Config.FreeSpaceReserveBytes >= min(c.TotalBytes, int64(p.topic().SegmentBytes))
+	s.clean.mu.Lock()
+	warned := s.clean.mu.spaceWarned
+	s.clean.mu.spaceWarned = !enough
+	s.clean.mu.Unlock()
+	if !enough && !warned {
+		s.o.Logger.Warn("compaction deferred: no space left", "partition", p.name(), "dir", s.o.Dir, "free", free)
+	}
+	return enough
+}
+
+// cleanPace waits until n more bytes may be read or written. All cleaners share one rate.
+func (p *Partition) cleanPace(n int64) error {
+	s := p.s
+	for {
+		rate := s.o.Live.Load().CleanerBytesPerSecond
+		if s.stopping() || p.deleting.Load() || s.failed() != nil || !p.compacts() {
+			return errCleanStopped
+		}
+		if rate >= math.MaxFloat64 || rate <= 0 {
+			return nil
+		}
+		now := s.o.Clock.Now()
+		s.clean.mu.Lock()
+		if rate != s.clean.mu.rate {
+			s.clean.mu.rate, s.clean.mu.next = rate, now
+		}
+		wait := s.clean.mu.next.Sub(now)
+		if wait <= 0 {
+			if -wait > time.Second || s.clean.mu.next.IsZero() {
+				s.clean.mu.next = now // unused time is not made up for
+			}
+			s.clean.mu.next = s.clean.mu.next.Add(time.Duration(float64(n) / rate * float64(time.Second)))
+		}
+		s.clean.mu.Unlock()
+		if wait <= 0 {
+			return nil
+		}
+		s.pause(min(wait, cleanPauseStep))
+	}
+}
+
+// noteCheckpoints sets the partitions' durable checkpoints.
+func (s *Store) noteCheckpoints(c *checkpoint) {
+	for i := range c.partitions {
+		e := &c.partitions[i]
+		p := s.Partition(e.id)
+		if p == nil {
+			continue
+		}
+		if e.synced.EndOffset == e.synced.LogStart { // nothing to compact
+			p.checkpointed.Store(nil)
+		} else if old := p.checkpointed.Load(); old == nil || *old != e.synced {
+			synced := e.synced // not a pointer into c, which would keep all of it in memory
+			p.checkpointed.Store(&synced)
+		}
+	}
+}

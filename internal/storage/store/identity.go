@@ -1,0 +1,108 @@
+package store
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"path"
+
+	"chronik/internal/base/vfs"
+)
+
+// Identity is the content of the file "node" (docs/internals/format/node.md).
+type Identity struct {
+	Directory [16]byte // random, drawn when the directory was created: after a disk was wiped it is another one
+	NodeID    int32
+	ClusterID string // empty before a cluster is formed or joined
+}
+
+const (
+	clusterIDMax  = 255
+	nodeFixedSize = 8 + 4 + 16 + 4 + 2
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+var nodeFormat = vfs.Format{Magic: "CHRNNODE", Version: 1, HeaderSize: nodeFixedSize, Order: binary.LittleEndian}
+
+func (id Identity) encode() []byte {
+	b := append([]byte(nil), nodeFormat.Magic...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(nodeFormat.Version))
+	b = append(b, id.Directory[:]...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(id.NodeID))
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(id.ClusterID)))
+	b = append(b, id.ClusterID...)
+	return nodeFormat.Seal(b)
+}
+
+func decodeIdentity(b []byte) (id Identity, err error) {
+	if err := nodeFormat.Check(b); err != nil {
+		return id, err
+	}
+	body := b[:len(b)-4]
+	copy(id.Directory[:], b[12:])
+	id.NodeID = int32(binary.LittleEndian.Uint32(b[28:]))
+	n := int(binary.LittleEndian.Uint16(b[32:]))
+	if nodeFixedSize+n != len(body) {
+		return id, fmt.Errorf("cluster ID of %d bytes does not fit a file of %d bytes", n, len(b))
+	}
+	id.ClusterID = string(body[nodeFixedSize:])
+	return id, nil
+}
+
+// openIdentity reads the identity, or creates one for a new directory.
+func openIdentity(fsys vfs.FS, dir string, nodeID int32) (Identity, error) {
+	name := path.Join(dir, IdentityName)
+	b, err := vfs.ReadFile(fsys, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		// It is the first durable file of a directory: if there are others, it is missing.
+		found, err := anyOf(fsys, dir, checkpointName, walDir, metadataDir, partitionsDir)
+		if err == nil && found != "" {
+			err = missing(name, found)
+		}
+		if err != nil {
+			return Identity{}, err
+		}
+		id := Identity{NodeID: nodeID}
+		_, _ = rand.Read(id.Directory[:]) // never fails
+		return id, vfs.ReplaceFile(fsys, path.Join(dir, IdentityName), id.encode())
+	}
+	if err != nil {
+		return Identity{}, err
+	}
+	id, err := decodeIdentity(b)
+	if err != nil {
+		return id, fmt.Errorf("%s: %w", name, err)
+	}
+	if id.NodeID != nodeID {
+		return id, fmt.Errorf("%s belongs to node.id %d, but this node has node.id %d: use another data directory, or restore node.id", dir, id.NodeID, nodeID)
+	}
+	return id, nil
+}
+
+// SetClusterID durably sets the cluster that the directory belongs to. It cannot be changed afterwards.
+func (s *Store) SetClusterID(id string) error {
+	s.mu.Lock()
+	now := s.identity
+	s.mu.Unlock()
+	if now.ClusterID == id {
+		return nil
+	}
+	if now.ClusterID != "" {
+		return s.errorf("belongs to cluster %s, not to %s", now.ClusterID, id)
+	}
+	if len(id) > clusterIDMax {
+		return s.errorf("cluster ID has %d bytes, at most %d are allowed", len(id), clusterIDMax)
+	}
+	now.ClusterID = id
+	if err := vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, IdentityName), now.encode()); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.identity = now
+	s.mu.Unlock()
+	return nil
+}

@@ -1,0 +1,235 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"syscall"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/wal"
+)
+
+// Open opens or creates a data directory, and recovers from an unclean end of the last process. It returns vfs.ErrLocked if another
+// process uses it, and a *wal.CorruptionError or *log.Corruption for damage that a crash cannot explain.
+func Open(ctx context.Context, o Options) (*Store, error) {
+	o.setDefaults()
+	s := &Store{
+		o: o, creating: make(chan struct{}, 1), syncSlot: make(chan struct{}, 1), syncWanted: make(chan struct{}, 1), rolled: make(chan struct{}, 1), stop: make(chan struct{}),
+		cacheDrops: make(chan *Partition, cacheQueue),
+	}
+	s.scrub.wake = make(chan struct{}, 1)
+	s.writeBack.init(o.WriteBackBytes)
+	s.mu.partitions = map[kafka.TopicPartition]*Partition{}
+	if err := s.open(ctx); err != nil {
+		if s.wal != nil {
+			_ = s.wal.Close()
+		}
+		s.release()
+		return nil, err
+	}
+	if !o.NoBackground {
+		s.background.Add(6)
+		go s.spaceLoop()
+		go s.syncLoop()
+		go s.writeBackLoop()
+		go s.cacheLoop()
+		go s.retentionLoop()
+		go s.scrubLoop()
+		if o.Config.CleanerEnabled {
+			s.background.Add(1)
+			go s.keepCleaners()
+		}
+	}
+	return s, nil
+}
+
+func (s *Store) open(ctx context.Context) error {
+	fsys, dir := s.o.FS, s.o.Dir
+	if err := makeDirs(fsys, dir); err != nil {
+		return fmt.Errorf("make data directory: %w", err)
+	}
+	lock, err := fsys.Lock(path.Join(dir, lockName))
+	if errors.Is(err, vfs.ErrLocked) {
+		return s.errorf("in use by another chronik process: %w", err)
+	}
+	if err != nil {
+		return fmt.Errorf("lock data directory: %w", err)
+	}
+	s.lock = lock
+	for _, name := range []string{IdentityName, checkpointName} { // unfinished writes of earlier releases
+		_ = fsys.Remove(path.Join(dir, name+".new"))
+	}
+	if s.identity, err = openIdentity(fsys, dir, s.o.NodeID); err != nil {
+		return err
+	}
+	c, err := s.openCheckpoint()
+	if err != nil {
+		return err
+	}
+	s.boot = fsys.Boot()
+	s.findReserve()
+	s.files = log.NewFiles(fsys, s.o.OpenFiles, s.fail)
+	if s.wal, err = s.openWAL(c); err != nil {
+		return err
+	}
+	if err := s.checkWAL(); err != nil {
+		return err
+	}
+	s.unclean = !s.wal.Clean() && s.wal.Next() > 1
+	if !s.unclean {
+		s.cleanStart = s.wal.Next()
+	}
+	if err := s.recoverRetrying(ctx, c); err != nil {
+		return err
+	}
+	if err := s.removeUnlogged(); err != nil {
+		return err
+	}
+	return s.checkDirectories()
+}
+
+// makeDirs creates the directories. Until the identity is written, directories that already exist may not be durable either.
+func makeDirs(fsys vfs.FS, dir string) error {
+	if _, err := fsys.Stat(path.Join(dir, IdentityName)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := fsys.MkdirAll(path.Join(dir, partitionsDir)); err != nil {
+		return err
+	}
+	if err := fsys.SyncDir(dir); err != nil {
+		return err
+	}
+	for d := dir; d != path.Dir(d); d = path.Dir(d) {
+		if err := fsys.SyncDir(path.Dir(d)); err != nil && !unsyncable(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// unsyncable reports whether a parent directory cannot be synced at all, as opposed to a failed sync: it is unreadable, or its file
+// system is read-only or has no fsync, like squashfs and autofs. None of its names can be waiting to be written.
+func unsyncable(err error) bool {
+	for _, known := range []error{fs.ErrPermission, syscall.EINVAL, syscall.EROFS, syscall.ENOTSUP, syscall.ENOSYS} {
+		if errors.Is(err, known) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *Store) openWAL(c *checkpoint) (*wal.Log, error) {
+	cfg := s.o.Config
+	o := wal.Options{
+		FS: s.o.FS, Dir: path.Join(s.o.Dir, walDir), FileSize: cfg.WALFileBytes,
+		FilesMax: int(max(cfg.WALMaxBytes/max(cfg.WALFileBytes, 1), 2)), ReferenceBytes: cfg.WALReferenceMinBytes,
+		From: c.from, Clock: s.o.Clock, Logger: s.o.Logger, Fatal: s.fail, OnFull: s.onWALFull,
+		LazyDelay: cfg.SyncInterval, Remove: s.files.Remove,
+	}
+	if c.clean {
+		o.Clean = c.from
+	}
+	return wal.Open(o)
+}
+
+// onWALFull requests a checkpoint, which lets the WAL reuse files.
+func (s *Store) onWALFull() {
+	s.walFull.Store(true)
+	s.wantSync()
+}
+
+// Close syncs everything and closes the store, so that the next Open has nothing to replay. Appends must have ended. After a
+// failure it only releases the files and returns the error.
+func (s *Store) Close() error {
+	s.mu.Lock()
+	if s.mu.closed {
+		s.mu.Unlock()
+		return nil
+	}
+	s.mu.closed = true
+	s.mu.Unlock()
+	s.drain()
+	close(s.stop)
+	s.background.Wait()
+	err := s.shutdown()
+	if failed := s.failed(); failed != nil {
+		err = failed
+	}
+	s.release()
+	return err
+}
+
+// drain waits until the WAL is durable, while checkpoints can still make room in it. It does not wait for space on the disk.
+func (s *Store) drain() {
+	for s.wal.Waits() == nil && !s.syncDeferred.Load() {
+		ctx, cancel := context.WithTimeout(context.Background(), drainStep)
+		err := s.wal.WaitDurable(ctx, s.wal.Next()-1)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return
+		}
+		if s.o.NoBackground && s.walFull.Load() {
+			if err := s.syncOnce(); err != nil {
+				return
+			}
+		}
+	}
+}
+
+// shutdown writes a clean checkpoint, if everything was synced.
+func (s *Store) shutdown() error {
+	s.syncSlot <- struct{}{}
+	defer func() { <-s.syncSlot }()
+	if s.failed() != nil {
+		return errors.Join(s.wal.Close(), s.closeLogs())
+	}
+	s.closing.Store(true)
+	_, err := s.syncLogs()
+	if err != nil && s.wal.Durable() < s.wal.Next() {
+		s.wal.Abort(err) // it may be full, and there will be no checkpoint to make room
+	}
+	c := checkpoint{clean: true}
+	for _, p := range s.Partitions() {
+		p.checkpointInto(&c, s.wal.Next())
+	}
+	if e := s.wal.Close(); err == nil {
+		err = e
+	}
+	if e := s.closeLogs(); err == nil {
+		err = e
+	}
+	if err != nil {
+		return err
+	}
+	c.from = s.wal.Next()
+	return vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, checkpointName), c.encode())
+}
+
+func (s *Store) closeLogs() error {
+	var errs []error
+	for _, p := range s.Partitions() {
+		p.opening.Take()
+		if l := p.log.Load(); l != nil {
+			errs = append(errs, l.Close())
+		}
+		p.opening.Free()
+	}
+	return errors.Join(errs...)
+}
+
+// release releases the resources of Open, the lock last.
+func (s *Store) release() {
+	if s.files != nil {
+		_ = s.files.Close()
+	}
+	if s.lock != nil {
+		_ = s.lock.Close()
+	}
+}
+
+var _ wal.Reference = (*log.SegmentFile)(nil)

@@ -1,0 +1,122 @@
+package store
+
+import (
+	"log/slog"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+)
+
+// Options configure a Store.
+type Options struct {
+	FS     vfs.FS
+	Dir    string
+	NodeID int32
+	// Config has sizes, limits and intervals; nil for the defaults.
+	Config *config.Config
+	// Live is Config with later changes by clients, for the keys of compaction; nil if there are none.
+	Live   *config.Live
+	Clock  clock.Clock
+	Logger *slog.Logger
+	// Codecs may be shared with the validation of requests; nil for separate ones.
+	Codecs *record.Codecs
+	// Fatal is called once, with the error because of which nothing can be made durable: the process must stop.
+	Fatal func(error)
+	// Name returns a topic's name for messages; nil: its ID is used.
+	Name func(id [16]byte) string
+	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
+	OpenFiles int
+	// RecoverySyncs is the number of logs up to which a recovery syncs them and writes a checkpoint, which keeps the next one short; 0 means 256,
+	// a negative number none.
+	RecoverySyncs int
+	// ReplayBytes is the memory for records of the WAL that a recovery gathers, in bytes; 0 means 64 MiB.
+	ReplayBytes int64
+	// WriteBackBytes are appended before they are written to the disk ahead of their sync; 0 means 64 KiB.
+	WriteBackBytes int64
+	// NoBackground disables background retention, syncs and checkpoints. For tests.
+	NoBackground bool
+}
+
+// IdentityName is the first file that is created in a data directory.
+const IdentityName = "node"
+
+const (
+	lockName       = "lock"
+	checkpointName = "checkpoint"
+	unloggedName   = "unlogged"
+	walDir         = "wal"
+	partitionsDir  = "partitions"
+	damagedDir     = "damaged"
+
+	// checkpointStepBytes are logged between checkpoints while few partitions are dirty.
+	checkpointStepBytes = 128 << 20
+	// checkpointStepPerPartition raises it if many partitions are dirty, because a sync of few bytes costs the same.
+	checkpointStepPerPartition = 256 << 10
+	// syncParallel is the number of logs that are synced at a time: file systems commit concurrent syncs together.
+	syncParallel = 16
+	// recoveryParallel is the number of logs that a recovery opens and syncs at a time.
+	recoveryParallel = 32
+	// recoverySyncs is the default of Options.RecoverySyncs.
+	recoverySyncs = 256
+	// replayBytes is the default of Options.ReplayBytes.
+	replayBytes = 64 << 20
+	// snapshotBytes of appends lead to a snapshot of the producers at the next checkpoint. It limits what opening a log has to
+	// read.
+	snapshotBytes = 32 << 20
+	// closeSnapshotBytes is snapshotBytes for Close: the next start, perhaps of a node under load, reads less than that of each log.
+	closeSnapshotBytes = 1 << 20
+	// spaceStepBytes are granted to appends between two checks of the free space.
+	spaceStepBytes = 16 << 20
+
+	// spaceRetry is the pause after a background sync that found no space.
+	spaceRetry = time.Second
+
+	// retentionParts is the number of segments into which the retained log is divided. Retention removes one at a time, so at most
+	// one of them exceeds the limits. Segments are not rolled below rollBytesMin, nor more often than retention runs, which would
+	// gain nothing.
+	retentionParts = 8
+	rollBytesMin   = 1 << 20
+	// retentionPause delays a retention check that was requested by a new segment, because others may follow.
+	retentionPause = time.Second
+
+	// drainStep is the time after which Close checks again whether waiting for the WAL makes sense.
+	drainStep = 50 * time.Millisecond
+
+	defaultRetentionInterval = 5 * time.Minute
+)
+
+func (o *Options) setDefaults() {
+	if o.Config == nil {
+		o.Config = config.Default()
+	}
+	if o.Live == nil {
+		o.Live = config.NewLive(o.Config)
+	}
+	if o.OpenFiles == 0 {
+		o.OpenFiles = o.Config.OpenFilesMax
+	}
+	if o.RecoverySyncs == 0 {
+		o.RecoverySyncs = recoverySyncs
+	}
+	if o.ReplayBytes == 0 {
+		o.ReplayBytes = replayBytes
+	}
+	if o.WriteBackBytes == 0 {
+		o.WriteBackBytes = writeBackUnit
+	}
+	if o.Clock == nil {
+		o.Clock = clock.System{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Codecs == nil {
+		o.Codecs = &record.Codecs{}
+	}
+	if o.Fatal == nil {
+		o.Fatal = func(error) {}
+	}
+}

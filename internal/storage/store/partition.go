@@ -1,0 +1,375 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/wal"
+)
+
+// Partition is the storage of one partition. Its log is opened when it is first needed; until then its state is that of the
+// checkpoint.
+type Partition struct {
+	s      *Store
+	id     kafka.TopicPartition
+	stream wal.Stream
+
+	appending chan struct{}     // one-slot: order of appends, held over the write
+	head      []byte            // guarded by appending: buffer for the head of a WAL record
+	fence     kafka.LeaderEpoch // guarded by appending: a leader's appends of older epochs are rejected
+	unlogged  *unloggedSlot     // guarded by appending: nil before the first append with sync=interval
+	uncut     kafka.LeaderEpoch // guarded by appending: no batch of this epoch or a later one was truncated
+	changing  clock.Slot        // truncation, reset, log start, deletion; taken before appending
+	opening   clock.Slot
+
+	log            atomic.Pointer[log.Log]
+	config         atomic.Pointer[config.Topic] // shared with other partitions
+	logEnd         atomic.Int64
+	durable        atomic.Int64
+	logStart       atomic.Int64
+	highWatermark  atomic.Int64 // the high watermark; retention, DeleteRecords and zero-copy reads stay below it
+	dirty          atomic.Bool
+	deleting       atomic.Bool
+	configured     atomic.Bool                     // config is that of the topic
+	leads          atomic.Bool                     // led here, as of the last StartEpoch, Follow or replicated append
+	follows        atomic.Bool                     // followed here: retention follows the leader
+	mirrors        atomic.Bool                     // led here with the records of another cluster
+	lazy           atomic.Bool                     // sync = interval
+	segment        atomic.Pointer[log.SegmentFile] // last segment appended to
+	sinceSnapshot  atomic.Int64                    // bytes appended since the last snapshot of the producers
+	sinceWriteBack atomic.Int64                    // bytes appended since the partition was last queued for writeBackLoop
+	sinceCacheDrop atomic.Int64                    // bytes replicated since the partition was last queued for dropCache
+	retentionDue   atomic.Bool                     // it has a new segment since the last retention
+	fetched        atomic.Bool                     // read since the last dropCache
+	tier           atomic.Pointer[tierRange]       // what the bucket has; nil for nothing
+	onDurable      atomic.Pointer[func(end kafka.Offset)]
+	onDamaged      atomic.Pointer[func()]
+	onScrubbed     atomic.Pointer[func(pace func(bytes int64) error)]
+	scrubbed       atomic.Int64                   // time of the last complete scrub, nanoseconds since 1970; 0 if there was none
+	checkpointed   atomic.Pointer[log.Checkpoint] // as of the durable checkpoint
+	aside          atomic.Bool                    // files of the partition were set aside; see setAside
+	checked        atomic.Bool                    // see checkFiles
+	retained       atomic.Pointer[retained]       // see mayExpire
+	uncleanable    atomic.Int64                   // time of the next attempt after a failed compaction, nanoseconds since 1970; 0 if none failed
+
+	late   *plan // guarded by opening: records of the WAL that the recovery has left; nil if there are none
+	synced bool  // guarded by opening: this process has synced the files since the recovery
+
+	mu struct {
+		sync.Mutex
+		state      partitionState // as of the opening of the log, which has the current state afterwards
+		changeFrom wal.LSN        // at most the LSN of a change that is logged and not applied yet; 0 if there is none
+		err        error          // why the partition accepts nothing more
+	}
+}
+
+// partitionState is the state of a partition in the checkpoint.
+type partitionState struct {
+	created wal.LSN // LSN of the creation: older records belong to an earlier partition with the same ID
+	synced  log.Checkpoint
+	epoch   kafka.EpochOffset // the last leader epoch
+}
+
+// newState returns the state of a created partition. Its generation is higher than those of an earlier partition with the same ID,
+// because each of them took a WAL record. So the log does not accept that partition's files if a power loss restores them.
+func newState(created wal.LSN) partitionState {
+	return partitionState{
+		created: created, synced: log.Checkpoint{Generation: uint64(created)},
+		epoch: kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch},
+	}
+}
+
+func (s *Store) newPartition(id kafka.TopicPartition, st partitionState) *Partition {
+	p := &Partition{
+		s: s, id: id,
+		appending: make(chan struct{}, 1),
+		fence:     kafka.NoLeaderEpoch,
+	}
+	p.mu.state = st
+	unknown := s.o.Config.Topic
+	unknown.KeepsAll = true // the topic may keep what the defaults delete
+	p.config.Store(s.configs.Of(unknown))
+	p.logEnd.Store(int64(st.synced.EndOffset))
+	p.durable.Store(int64(st.synced.EndOffset))
+	p.logStart.Store(int64(st.synced.LogStart))
+	p.stream.OnDurable = p.advance
+	return p
+}
+
+// ID returns the topic ID and the partition number.
+func (p *Partition) ID() kafka.TopicPartition { return p.id }
+
+func (p *Partition) name() string {
+	if p.s.o.Name != nil {
+		if n := p.s.o.Name(p.id.Topic); n != "" {
+			return fmt.Sprintf("%s-%d", n, p.id.Partition)
+		}
+	}
+	return p.id.String()
+}
+
+// LogStart returns the first offset that can be read.
+func (p *Partition) LogStart() kafka.Offset { return kafka.Offset(p.logStart.Load()) }
+
+// LogEnd returns the offset of the next record.
+func (p *Partition) LogEnd() kafka.Offset { return kafka.Offset(p.logEnd.Load()) }
+
+// DurableEnd returns the offset below which everything is on the disk; with sync=interval, in the page cache.
+func (p *Partition) DurableEnd() kafka.Offset { return kafka.Offset(p.durable.Load()) }
+
+// OnDurable sets the function that receives each new durable end. It is called once per group commit on the WAL's completion path,
+// where it must not block or call the store; with sync=interval also from within Append. Set it before the first append.
+func (p *Partition) OnDurable(f func(end kafka.Offset)) { p.onDurable.Store(&f) }
+
+// OnDamaged sets the function that is called when damage was found. It must not block or call the store.
+func (p *Partition) OnDamaged(f func()) { p.onDamaged.Store(&f) }
+
+// OnScrubbed sets the function that the background scrub calls after it has verified the partition. It has to call pace before each read, and
+// to end on its error.
+func (p *Partition) OnScrubbed(f func(pace func(bytes int64) error)) { p.onScrubbed.Store(&f) }
+
+// Scrubbed returns when the checksums of all records were last verified; zero if not since the start.
+func (p *Partition) Scrubbed() time.Time {
+	if t := p.scrubbed.Load(); t != 0 {
+		return time.Unix(0, t)
+	}
+	return time.Time{}
+}
+
+// MarkDamaged makes records a damaged range although their checksums are valid, because other replicas have other records.
+func (p *Partition) MarkDamaged(first, end kafka.Offset, reason string) error {
+	l, err := p.opened()
+	if err != nil {
+		return storageError(err)
+	}
+	d, added, err := l.MarkDamaged(first, end, reason)
+	if added {
+		p.damaged(d)
+	}
+	return err
+}
+
+// Mend overwrites a damaged range with the batches of another replica; see [log.Log.Mend].
+func (p *Partition) Mend(d log.Damage, batches []byte) error {
+	l, err := p.opened()
+	if err == nil {
+		err = l.Mend(d, batches)
+		p.s.failIfSync(err)
+	}
+	return err
+}
+
+// Damaged returns the known damaged ranges, if the log is open. Those below its start matter only to compaction, which reads whole segments.
+func (p *Partition) Damaged() []log.Damage {
+	l := p.log.Load()
+	if l == nil {
+		return nil
+	}
+	return slices.DeleteFunc(l.Damaged(), func(d log.Damage) bool { return d.End <= l.LogStart() && !p.topic().CleanupPolicy.Compact })
+}
+
+// advance is called on the WAL's completion path: everything below end is durable.
+func (p *Partition) advance(end int64) {
+	for {
+		old := p.durable.Load()
+		if end <= old {
+			return
+		}
+		if p.durable.CompareAndSwap(old, end) {
+			break
+		}
+	}
+	if f := p.onDurable.Load(); f != nil {
+		(*f)(kafka.Offset(end))
+	}
+}
+
+// SetHighWatermark sets the offset that limits retention, DeleteRecords and zero-copy reads.
+func (p *Partition) SetHighWatermark(offset kafka.Offset) {
+	p.highWatermark.Store(int64(offset))
+	if l := p.log.Load(); l != nil {
+		l.OnHighWatermark(offset)
+	}
+}
+
+func (p *Partition) reconfigure(c config.Topic) {
+	p.lazy.Store(c.Sync == config.SyncInterval)
+	shared := p.s.configs.Of(c)
+	p.config.Store(shared)
+	p.configured.Store(true)
+	if l := p.log.Load(); l != nil {
+		l.Reconfigure(p.s.logConfig(shared))
+	}
+}
+
+func (s *Store) logConfig(c *config.Topic) log.Config {
+	segmentMillis := c.SegmentMillis
+	if c.CleanupPolicy.Compact { // only closed segments can be compacted (KIP-354)
+		segmentMillis = min(segmentMillis, c.MaxCompactionLagMillis)
+	}
+	l := log.Config{
+		SegmentBytes: int64(c.SegmentBytes), SegmentMillis: segmentMillis,
+		IndexIntervalBytes: int64(c.IndexIntervalBytes), VerifyTransactions: s.o.Config.Transactions.Verify,
+	}
+	millis, bytes := c.RetentionMillis, c.RetentionBytes
+	if c.RemoteStorage {
+		millis, bytes = c.LocalRetention()
+	}
+	if c.CleanupPolicy.Delete && millis >= 0 {
+		l.RollMillis = max(millis/retentionParts, s.retentionInterval().Milliseconds(), 1)
+	}
+	if c.CleanupPolicy.Delete && bytes >= 0 {
+		l.RollBytes = max(bytes/retentionParts, rollBytesMin)
+	}
+	return l
+}
+
+func (p *Partition) lockAppend()   { p.appending <- struct{}{} }
+func (p *Partition) unlockAppend() { <-p.appending }
+
+func (p *Partition) lockChange(ctx context.Context) error { return p.changing.TakeOrEnd(ctx) }
+func (p *Partition) unlockChange()                        { p.changing.Free() }
+
+// usable returns an error if the partition accepts nothing more.
+func (p *Partition) usable() error {
+	if p.deleting.Load() {
+		return kafka.ErrUnknownTopicOrPartition.With("partition %s was deleted", p.name())
+	}
+	if err := p.s.failed(); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.err
+}
+
+// opened returns the partition's log, and opens it if necessary.
+func (p *Partition) opened() (*log.Log, error) {
+	if l := p.log.Load(); l != nil {
+		return l, nil
+	}
+	p.opening.Take()
+	defer p.opening.Free()
+	if l := p.log.Load(); l != nil {
+		return l, nil
+	}
+	if err := p.usable(); err != nil {
+		return nil, err
+	}
+	l, err := p.openCurrent()
+	if err != nil {
+		p.s.failIfSync(err)
+		return nil, err
+	}
+	p.use(l)
+	return l, nil
+}
+
+// use makes an open log available. The caller has the opening slot.
+func (p *Partition) use(l *log.Log) {
+	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
+	p.log.Store(l)
+	p.late = nil
+	// Until now, others could not change the log, nor see its damage.
+	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
+	l.Reconfigure(p.s.logConfig(p.topic()))
+	if f := p.onDamaged.Load(); f != nil && len(l.Damaged()) > 0 {
+		(*f)()
+	}
+}
+
+// openCurrent opens the log at its end. The caller has the opening slot.
+func (p *Partition) openCurrent() (*log.Log, error) {
+	p.mu.Lock()
+	st := p.mu.state
+	p.mu.Unlock()
+	var l *log.Log
+	var err error
+	if p.late != nil {
+		l, err = p.late.open(st.epoch)
+	} else {
+		l, err = p.openLog(&st, false)
+	}
+	if err == nil {
+		err = l.FinishRecovery()
+	}
+	if err == nil { // a deletion that a crash reverted
+		_, err = l.DropBelowLogStart()
+	}
+	if err != nil && l != nil {
+		_ = l.Close()
+	}
+	return l, err
+}
+
+// openLog opens the log at a synced state. rewrites says that the caller will write all later bytes again.
+func (p *Partition) openLog(st *partitionState, rewrites bool) (*log.Log, error) {
+	l, err := p.openFiles(st, rewrites)
+	if err != nil {
+		return nil, fmt.Errorf("open partition %s: %w", p.name(), err)
+	}
+	for _, d := range l.Damaged() {
+		p.damaged(d)
+	}
+	// Only the checkpoint may know an epoch without records. Earlier epochs are in the log's history unless they were truncated,
+	// later ones in the WAL.
+	return l, p.addEpoch(l, st.epoch)
+}
+
+// addEpoch starts an epoch at the log's end, unless the log has it or a later one.
+func (p *Partition) addEpoch(l *log.Log, e kafka.EpochOffset) error {
+	if e.Epoch <= l.Epoch().Epoch || e.Offset != l.LogEnd() {
+		return nil
+	}
+	if err := l.StartEpoch(e.Epoch, e.Offset); err != nil {
+		return fmt.Errorf("open partition %s: epoch %d at offset %d: %w", p.name(), e.Epoch, e.Offset, err)
+	}
+	return nil
+}
+
+// openFiles opens the log. If that is impossible because of damage, it sets the files aside, and all records are missing.
+func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, error) {
+	o := log.Options{
+		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.s.logConfig(p.topic()),
+		Clock: p.s.o.Clock, Logger: p.s.o.Logger, Files: p.s.files, Codecs: p.s.o.Codecs,
+		Checkpoint: &st.synced, Found: p.damaged,
+		// Without synced bytes, the files may be left over from a failed append.
+		Unclean: p.s.unclean && !p.synced || st.synced.Position == 0, Rewrites: rewrites,
+	}
+	l, err := log.Open(o)
+	if vfs.Unreadable(err) { // a single error proves no damage
+		l, err = log.Open(o)
+	}
+	var broken *log.Corruption
+	if !errors.As(err, &broken) && !vfs.Unreadable(err) || p.deleting.Load() {
+		return l, err
+	}
+	if aside := p.setAside(err); aside != nil {
+		return nil, errors.Join(err, aside)
+	}
+	return log.Open(o)
+}
+
+func (p *Partition) removeFiles() error {
+	p.opening.Take() // the log may be about to be opened
+	l := p.log.Load()
+	p.opening.Free()
+	aside := p.DropAside() // they may be unreadable
+	if l != nil {
+		return errors.Join(aside, l.Delete())
+	}
+	return errors.Join(aside, p.s.files.RemoveAll(p.s.partitionDir(p.id)))
+}
+
+// topic returns the topic's configuration, which must not be modified.
+func (p *Partition) topic() *config.Topic { return p.config.Load() }

@@ -1,0 +1,264 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/testing/testkit"
+)
+
+const freeMin = 64 << 10
+
+// smallDisk is a store on a disk with little space. The test calls checkSpace.
+func smallDisk(t *testing.T, retention int64) (*vfs.Mem, *Store) {
+	fs := vfs.NewMem(0)
+	s := openStore(t, fs, func(o *Options) {
+		o.NoBackground = true
+		o.Config.FreeSpaceReserveBytes, o.Config.DiskFullRetentionMillis = freeMin, retention
+		o.Config.Topic.SegmentBytes, o.Config.Topic.RetentionMillis = 8<<10, -1
+	})
+	t.Cleanup(func() { _ = s.Close() })
+	return fs, s
+}
+
+// leave leaves some bytes free.
+func leave(t *testing.T, fs *vfs.Mem, bytes int64) {
+	t.Helper()
+	fs.SetCapacity(fs.Used() + bytes)
+	if free, err := fs.Free("data"); err != nil || free < bytes-8192 || free > bytes {
+		t.Fatalf("%d bytes free instead of %d, %v", free, bytes, err)
+	}
+}
+
+// The disk counts as full at twice disk.free.min.bytes, and recovers at three times.
+func TestDiskFullIsReported(t *testing.T) {
+	fs, s := smallDisk(t, -1)
+	for _, step := range []struct {
+		free int64
+		full bool
+	}{{10 * freeMin, false}, {5 * freeMin / 2, false}, {3 * freeMin / 2, true}, {5 * freeMin / 2, true}, {4 * freeMin, false}} {
+		leave(t, fs, step.free)
+		s.checkSpace(true)
+		if s.DiskFull() != step.full {
+			t.Errorf("%d bytes free: full %v", step.free, s.DiskFull())
+		}
+	}
+}
+
+// The reserve file is written while there is space, and deleted when other programs have used all of it.
+func TestReserveFile(t *testing.T) {
+	fs, s := smallDisk(t, -1)
+	size := func() int64 {
+		info, err := fs.Stat(path.Join("data", reserveName))
+		if err != nil {
+			return 0
+		}
+		return info.Size
+	}
+	leave(t, fs, 20*freeMin)
+	s.checkSpace(false)
+	if size() != 0 {
+		t.Error("written by a node that has just started")
+	}
+	s.checkSpace(true)
+	if size() != freeMin/reserveShare {
+		t.Fatalf("the reserve file has %d bytes", size())
+	}
+	file, err := fs.OpenReadWrite(path.Join("data", reserveName))
+	if err != nil || file.Truncate(100) != nil || file.Close() != nil {
+		t.Fatal(err)
+	}
+	s.findReserve() // as after a stop while it was written
+	if s.checkSpace(true); size() != freeMin/reserveShare {
+		t.Fatalf("an incomplete reserve file has %d bytes", size())
+	}
+	leave(t, fs, 4<<10)
+	s.checkSpace(true)
+	if free, _ := fs.Free("data"); size() != 0 || free < freeMin/reserveShare {
+		t.Errorf("on a full disk the reserve file has %d bytes, %d are free", size(), free)
+	}
+	s.checkSpace(true)
+	if size() != 0 {
+		t.Error("written again on a full disk")
+	}
+}
+
+// On a nearly full disk, the largest topic loses its oldest records first, but none that is younger than disk.full.retention.ms, and only if
+// the key is set.
+func TestRetentionIsShortened(t *testing.T) {
+	hour := int64(time.Hour / time.Millisecond)
+	for _, test := range []struct {
+		retention    int64
+		wanted       int64
+		large, small bool // loses records
+	}{
+		{-1, 1 << 20, false, false},
+		{hour, 10 << 10, true, false},
+		{hour, 1 << 20, true, true},
+		{1 << 50, 1 << 20, false, false},
+	} {
+		t.Run(fmt.Sprint(test), func(t *testing.T) {
+			_, s := smallDisk(t, test.retention)
+			small, large, followed := create(t, s, 1), create(t, s, 2), create(t, s, 3)
+			for _, p := range []*Partition{small, large, followed} {
+				if err := p.StartEpoch(background, 1); err != nil {
+					t.Fatal(err)
+				}
+				for i := range 40 {
+					produce(t, p, 1, 1000, fmt.Sprint(i)) // in 1970
+					if p != small {
+						produce(t, p, 1, 1000, fmt.Sprint(i))
+					}
+				}
+				waitDurable(t, p)
+				p.SetHighWatermark(p.LogEnd())
+			}
+			followed.Follow(2)
+			s.shortenRetention(test.wanted)
+			if large.LogStart() > 0 != test.large || small.LogStart() > 0 != test.small || followed.LogStart() > 0 {
+				t.Errorf("the logs start at %d, %d and %d", large.LogStart(), small.LogStart(), followed.LogStart())
+			}
+			if test.wanted < 1<<20 && large.LogStart() > 40 {
+				t.Errorf("more was deleted than necessary: up to offset %d", large.LogStart())
+			}
+		})
+	}
+}
+
+// If the records in the bucket expire while a log is shortened because of them, those that are only on the disk stay.
+func TestShortenWhileTheTierExpires(t *testing.T) {
+	_, s := smallDisk(t, -1)
+	p := create(t, s, 1)
+	if err := p.StartEpoch(background, 1); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 40 {
+		produce(t, p, 1, 1000, fmt.Sprint(i))
+	}
+	waitDurable(t, p)
+	p.SetHighWatermark(p.LogEnd())
+	p.SetTier(20, 20)
+	freed, err := p.shorten(1<<20, 0, &tierRange{End: 20})
+	if err != nil || freed == 0 || p.LogStart() > 20 {
+		t.Errorf("freed %d bytes, %v; the log starts at offset %d", freed, err, p.LogStart())
+	}
+}
+
+// A start that waits for space and is given up does not count as a clean stop: the next one recovers everything.
+func TestGivenUpStartIsNotClean(t *testing.T) {
+	mem := vfs.NewMem(0)
+	s := openStore(t, mem, nil)
+	p := create(t, s, 1)
+	for i := range 20 {
+		produce(t, p, 0, 1000, fmt.Sprint(i))
+	}
+	waitDurable(t, p)
+	mem = mem.PowerLoss(nil)
+	_ = s.Close()
+	synctest.Test(t, func(t *testing.T) {
+		fault := vfs.NewFault(mem, clock.System{})
+		noSpace(fault)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := Open(ctx, Options{FS: fault, Dir: "data", NodeID: 1, Config: testConfig()}); !vfs.NoSpace(err) {
+			t.Errorf("start on a full disk: %v", err)
+		}
+	})
+	s = openStore(t, mem, nil)
+	defer s.Close()
+	if p = s.Partition(id(1)); !s.Unclean() || p.LogEnd() != kafka.Offset(20) || len(content(t, p)) != 20 {
+		t.Errorf("unclean %v, log end %d", s.Unclean(), p.LogEnd())
+	}
+}
+
+func noSpace(fault *vfs.Fault) {
+	fault.Add(vfs.Rule{Path: "partitions", Op: vfs.OpCreate | vfs.OpWrite | vfs.OpMkdir, Err: syscall.ENOSPC})
+}
+
+// stuckTruncations is a file system on which the blocks of deleted files are not freed until release is closed.
+type stuckTruncations struct {
+	vfs.FS
+	release chan struct{}
+}
+
+type stuckFile struct {
+	vfs.File
+	release chan struct{}
+}
+
+func (s stuckTruncations) Create(name string) (vfs.File, error) {
+	f, err := s.FS.Create(name)
+	if err != nil || path.Ext(name) != ".log" {
+		return f, err
+	}
+	return stuckFile{f, s.release}, nil
+}
+
+func (stuckTruncations) Free(string) (int64, error)     { return 1 << 30, nil }
+func (stuckTruncations) Capacity(string) (int64, error) { return 2 << 30, nil }
+
+func (s stuckTruncations) OpenReadWrite(name string) (vfs.File, error) {
+	f, err := s.FS.OpenReadWrite(name)
+	if err != nil {
+		return nil, err
+	}
+	return stuckFile{f, s.release}, nil
+}
+
+func (f stuckFile) Truncate(size int64) error {
+	<-f.release
+	return f.File.Truncate(size)
+}
+
+// The balancer must not move more replicas off a disk because those that have left it are still being freed.
+func TestVolumeCountsDeletedFilesAsFree(t *testing.T) {
+	fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
+	s := openStore(t, fs, func(o *Options) { o.Dir, o.Config.Topic.SegmentBytes = t.TempDir(), 1<<30 })
+	defer func() { _ = s.Close() }()
+	defer close(fs.release)
+	p := create(t, s, 1)
+	const size = 8 << 20
+	produce(t, p, 0, size, "large")
+	waitDurable(t, p)
+	if err := s.DeletePartition(background, id(1)); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, "the deleted file counts as usable", func() bool {
+		_, usable, err := s.Volume()
+		return err == nil && usable >= 1<<30+size
+	})
+}
+
+// Files of the write-ahead log that are not reused are as large as segments, and are freed like them.
+func TestWALFilesAreFreedInSteps(t *testing.T) {
+	const fileSize = 5 << 20
+	fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
+	s := openStore(t, fs, func(o *Options) {
+		o.Dir, o.NoBackground = t.TempDir(), true
+		o.Config.WALFileBytes, o.Config.WALMaxBytes, o.Config.WALReferenceMinBytes, o.Config.Topic.SegmentBytes = fileSize, 6*fileSize, 1<<30, 1<<30
+	})
+	defer func() { _ = s.Close() }()
+	defer close(fs.release)
+	p := create(t, s, 1)
+	for _, files := range append([]int64{5}, slices.Repeat([]int64{1}, 16)...) { // some time after the burst, fewer are kept
+		for until := s.wal.Stats().Files + files; s.wal.Stats().Files < until; {
+			produce(t, p, 0, 500_000, "record")
+			waitDurable(t, p)
+		}
+		if err := s.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if s.files.Freeing() == 0 {
+		t.Error("no file is being freed")
+	}
+}

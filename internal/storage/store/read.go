@@ -1,0 +1,165 @@
+package store
+
+import (
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/storage/log"
+)
+
+// Reader is the read-only side of a partition's log. *log.Log implements it and documents the methods.
+type Reader interface {
+	ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error)
+	OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.TimestampOffset, bool, error)
+	MaxTimestamp() (kafka.TimestampOffset, bool, error)
+	AbortedTransactions(from, to kafka.Offset) ([]log.AbortedTransaction, error)
+	ProducerStates() []log.ProducerState
+	Size() int64
+	SealedFrom(from kafka.Offset) (s log.Sealed, ok bool, err error)
+	SizeFrom(offset kafka.Offset) int64
+	LastWritten(segment kafka.Offset) time.Time
+	ActiveWritten() (at time.Time, ok bool)
+	DropCached(segment kafka.Offset, from, to int64)
+	ProducersAt(offset kafka.Offset) ([]byte, error)
+
+	EndOffsetForEpoch(epoch kafka.LeaderEpoch) kafka.EpochOffset
+	EpochForOffset(offset kafka.Offset) kafka.LeaderEpoch
+	EpochsIn(from, to kafka.Offset) []kafka.EpochOffset
+	ResetState() (log.ResetState, error)
+
+	FirstDirty() kafka.Offset
+	DeletesRemovedBelow() kafka.Offset
+	Swaps() uint64
+	VerifyRange(from, to kafka.Offset) error
+	Fingerprints(from, to kafka.Offset, n int) (all []log.Fingerprint, gaps bool, err error)
+}
+
+// Log returns the log for reading. It opens the log if necessary, so it may wait for the disk.
+func (p *Partition) Log() (Reader, error) {
+	l, err := p.opened()
+	if err != nil {
+		return nil, storageError(err) // not l: a nil pointer in an interface is not nil
+	}
+	return l, nil
+}
+
+// Read returns batches for sendfile; see log.Log.Read. limit must not exceed the high watermark, because records above it may be
+// truncated.
+func (p *Partition) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (log.Slice, error) {
+	l, err := p.opened()
+	if err != nil {
+		return log.Slice{}, storageError(err)
+	}
+	p.wasFetched()
+	return l.Read(from, maxBytes, limit, atLeastOne)
+}
+
+// Epoch returns the last leader epoch and its start.
+func (p *Partition) Epoch() kafka.EpochOffset {
+	if l := p.log.Load(); l != nil {
+		return l.Epoch()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.state.epoch
+}
+
+// LastRecordEpoch returns the leader epoch of the last record, or NoLeaderEpoch if the log is empty. It avoids opening the log,
+// because ten thousand partitions start to follow, or are followed, when a node starts.
+func (p *Partition) LastRecordEpoch() kafka.LeaderEpoch {
+	end := p.LogEnd()
+	if end == p.LogStart() {
+		return kafka.NoLeaderEpoch
+	}
+	p.checkFiles()
+	if last := p.Epoch(); last.Epoch != kafka.NoLeaderEpoch && last.Offset < end {
+		return last.Epoch
+	}
+	if epoch, ok := p.closedEpoch(end); ok {
+		return epoch
+	}
+	l, err := p.opened()
+	if err != nil {
+		p.s.o.Logger.Error("cannot read leader epochs", "partition", p.name(), "error", err)
+		return kafka.NoLeaderEpoch
+	}
+	return l.EpochForOffset(end - 1)
+}
+
+// closedEpoch returns the leader epoch of the last record before end from the file with the epochs. ok is false if the log is open, or if only
+// opening it shows the epoch.
+func (p *Partition) closedEpoch(end kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
+	p.opening.Take()
+	defer p.opening.Free()
+	p.mu.Lock()
+	synced := p.mu.state.synced
+	p.mu.Unlock()
+	if p.late != nil {
+		return p.late.lastRecord, true
+	}
+	if p.log.Load() != nil || synced.EndOffset != end {
+		return kafka.NoLeaderEpoch, false
+	}
+	return log.LastRecordEpoch(p.s.o.FS, p.s.partitionDir(p.id), &synced)
+}
+
+// Bytes returns the size of the segments. It avoids opening the log, because the sizes of all partitions are asked for at once.
+func (p *Partition) Bytes() (int64, error) {
+	if l := p.log.Load(); l != nil {
+		return l.Size(), nil
+	}
+	p.opening.Take()
+	defer p.opening.Free()
+	if l := p.log.Load(); l != nil {
+		return l.Size(), nil
+	}
+	p.mu.Lock()
+	synced := p.mu.state.synced
+	p.mu.Unlock()
+	bytes, err := log.SizeOf(p.s.o.FS, p.s.partitionDir(p.id), &synced)
+	if err != nil {
+		return 0, storageError(err)
+	}
+	if p.late != nil {
+		bytes += p.late.bytes
+	}
+	return bytes, nil
+}
+
+// FirstUnstable returns the first offset of a transaction that is undecided, or was decided above the high watermark; NoOffset if
+// there is none.
+func (p *Partition) FirstUnstable() kafka.Offset {
+	if p.LogEnd() == p.LogStart() {
+		return kafka.NoOffset
+	}
+	l, err := p.opened()
+	if err != nil { // assume that no transaction is decided
+		p.s.o.Logger.Error("cannot read transactions", "partition", p.name(), "error", err)
+		return p.LogStart()
+	}
+	return l.FirstUnstable()
+}
+
+// NoteRefused notes that a client's batch was refused for now; see log.Log.NoteRefused.
+func (p *Partition) NoteRefused(b record.Batch) {
+	if l, err := p.opened(); err == nil {
+		l.NoteRefused(b)
+	}
+}
+
+// BeginTransactionCheck starts to verify that a producer may begin a transaction here; see log.Log.BeginTransactionCheck.
+func (p *Partition) BeginTransactionCheck(producer kafka.Producer, v2 bool) (*log.TransactionCheck, error) {
+	l, err := p.opened()
+	if err != nil {
+		return nil, storageError(err)
+	}
+	return l.BeginTransactionCheck(producer, v2), nil
+}
+
+// EndTransactionCheck completes the check with the coordinator's answer.
+func (p *Partition) EndTransactionCheck(c *log.TransactionCheck, agreed bool) {
+	if l := p.log.Load(); l != nil {
+		l.EndTransactionCheck(c, agreed)
+	}
+}

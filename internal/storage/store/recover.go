@@ -1,0 +1,235 @@
+package store
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/wal"
+)
+
+// recovery is the state of one recovery.
+type recovery struct {
+	survey
+	s          *Store
+	gathered   int64        // bytes of records that are not applied yet
+	partitions int          // changed by replay
+	bytes      atomic.Int64 // of the replayed batches
+	diverged   atomic.Bool  // a log ends before a reference that did not reach the disk, or after the records in the WAL
+	deferred   bool         // logs are left to the next checkpoint; see finish
+}
+
+// recoverRetrying retries the recovery while the disk is too full for what replay has to write again.
+func (s *Store) recoverRetrying(ctx context.Context, c *checkpoint) error {
+	var last error
+	for warned := false; ; warned = true {
+		err := s.recover(ctx, c)
+		if err == nil {
+			return nil
+		}
+		if !vfs.Temporary(err) {
+			return errors.Join(err, last) // ctx may have ended
+		}
+		last = err
+		if vfs.NoSpace(err) {
+			s.dropReserve()
+		}
+		if !warned {
+			s.o.Logger.Error("recovery is waiting: no space left in the data directory, or too many open files", "dir", s.o.Dir, "error", err)
+		}
+		if err := s.closeLogs(); err != nil {
+			return err
+		}
+		s.mu.partitions, s.mu.dirty = map[kafka.TopicPartition]*Partition{}, nil
+		s.dirtyCount.Store(0)
+		t := s.o.Clock.NewTimer(spaceRetry)
+		select {
+		case <-t.C():
+		case <-ctx.Done():
+			t.Stop()
+			return errors.Join(ctx.Err(), err)
+		}
+	}
+}
+
+// recover replays the WAL. Nothing that it finds counts as durable before it is synced again.
+func (s *Store) recover(ctx context.Context, c *checkpoint) error {
+	started := s.o.Clock.Now()
+	r := recovery{s: s, survey: newSurvey(c)}
+	if !s.wal.Clean() {
+		if err := s.wal.Replay(c.from, r.add); err != nil {
+			return err
+		}
+	}
+	for id, pl := range r.plans {
+		if pl.deleted {
+			if err := s.o.FS.RemoveAll(s.partitionDir(id)); err != nil {
+				return err
+			}
+			continue
+		}
+		pl.p = s.newPartition(id, pl.partitionState)
+		s.mu.partitions[id] = pl.p
+	}
+	if err := s.removeUnknown(c); err != nil {
+		return err
+	}
+	if !s.unclean {
+		s.noteCheckpoints(c)
+		return nil
+	}
+	if err := r.findUnlogged(); err != nil {
+		return err
+	}
+	if err := s.wal.Replay(c.from, func(rec wal.Record) error { return r.gather(ctx, rec) }); err != nil {
+		return err
+	}
+	if err := r.finish(ctx); err != nil {
+		return err
+	}
+	if err := r.checkpoint(); err != nil {
+		return err
+	}
+	s.o.Logger.Info("recovered after an unclean shutdown", "records", r.records, "partitions", r.partitions, "bytes", r.bytes.Load(), "took", s.o.Clock.Now().Sub(started))
+	return nil
+}
+
+// removeUnknown removes directories without a partition: deletions that a power loss reverted, and creations that did not become
+// durable. It needs a checkpoint to know the partitions.
+func (s *Store) removeUnknown(c *checkpoint) error {
+	if c.from <= 1 {
+		return nil
+	}
+	dir := path.Join(s.o.Dir, partitionsDir)
+	names, err := s.o.FS.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return missing(dir, path.Join(s.o.Dir, checkpointName))
+	}
+	if err != nil {
+		return err
+	}
+	if err := s.checkAnyFiles(names); err != nil {
+		return err
+	}
+	known := make(map[string]bool, len(s.mu.partitions))
+	for id := range s.mu.partitions {
+		known[id.String()] = true
+	}
+	for _, name := range names {
+		topic, _, ok := strings.Cut(name, "-")
+		if _, err := hex.DecodeString(topic); known[name] || !ok || err != nil || len(topic) != 32 {
+			continue
+		}
+		s.o.Logger.Info("removing a directory without a partition", "directory", name)
+		if err := s.o.FS.RemoveAll(path.Join(s.o.Dir, partitionsDir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish completes the replay: it truncates the logs to their ends and syncs everything again. If there are many logs, which would take seconds,
+// those are left to a checkpoint in the background, and most of them are not even opened (late.go). Their new records are in the WAL: until then,
+// another recovery would replay them again.
+func (r *recovery) finish(ctx context.Context) error {
+	var now, late []*plan
+	for _, pl := range r.plans {
+		switch {
+		case pl.deleted:
+		case pl.canWait():
+			late = append(late, pl)
+		case len(pl.records) > 0 || pl.rebased || pl.log != nil || pl.unlogged != nil:
+			now = append(now, pl)
+		}
+	}
+	r.deferred = len(now)+len(late) > max(r.s.o.RecoverySyncs, 0)
+	if !r.deferred || !r.s.hasRoom(r.gathered) {
+		now, late = append(now, late...), nil
+	}
+	if err := each(ctx, now, r.apply); err != nil {
+		return err
+	}
+	if err := each(ctx, now, r.applyUnlogged); err != nil {
+		return err
+	}
+	if r.diverged.Load() { // it needs a checkpoint
+		if err := each(ctx, late, r.apply); err != nil {
+			return err
+		}
+		r.deferred, now, late = false, append(now, late...), nil
+	}
+	now = slices.DeleteFunc(now, func(pl *plan) bool { return pl.log == nil })
+	r.partitions = len(now) + len(late)
+	for _, pl := range late {
+		if err := pl.postpone(); err != nil {
+			return err
+		}
+	}
+	return each(ctx, now, func(pl *plan) error { return pl.settle(r.deferred && !pl.referenced) })
+}
+
+// checkpoint lets the next replay start here. If the disk is full it is deferred, because the recovered records are durable without
+// it.
+func (r *recovery) checkpoint() error {
+	s := r.s
+	if r.deferred {
+		s.retrySync() // in the background, so that the next recovery is short
+		return nil
+	}
+	if s.dirtyCount.Load() == 0 {
+		err := s.writeCheckpoint(s.wal.Durable())
+		// A reference that did not reach the disk must not be replayed again: the WAL's next group says that everything before it
+		// is synced, which would turn it into damage. And only a checkpoint knows the records that the WAL lacks.
+		if err == nil || !vfs.Temporary(err) || r.diverged.Load() {
+			return err
+		}
+	} else if r.diverged.Load() {
+		return &fs.PathError{Op: "write", Path: path.Join(s.o.Dir, checkpointName), Err: syscall.ENOSPC}
+	}
+	s.o.Logger.Warn("recovered without a checkpoint: no space left; retrying", "dir", s.o.Dir)
+	s.syncDeferred.Store(true)
+	s.retrySync()
+	return nil
+}
+
+func (pl *plan) settle(deferred bool) error {
+	if err := pl.log.FinishRecovery(); err != nil {
+		return err
+	}
+	if _, err := pl.log.DropBelowLogStart(); err != nil {
+		return err
+	}
+	if deferred {
+		pl.p.markDirty()
+		pl.ends()
+		return nil
+	}
+	_, err := pl.log.Sync()
+	if err != nil && vfs.Temporary(err) {
+		// There is no space for indexes or snapshots. The records are durable in the WAL and the segments, as long as the WAL is
+		// not released.
+		pl.p.markDirty()
+		err = pl.log.SyncData()
+	}
+	if err != nil {
+		return fmt.Errorf("sync partition %s: %w", pl.p.id, err)
+	}
+	pl.ends()
+	return nil
+}
+
+// ends sets the partition's offsets to those of the recovered log.
+func (pl *plan) ends() {
+	pl.p.logEnd.Store(int64(pl.log.LogEnd()))
+	pl.p.durable.Store(int64(pl.log.LogEnd()))
+	pl.p.logStart.Store(int64(pl.log.LogStart()))
+}

@@ -1,0 +1,230 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/wal"
+)
+
+// gather is the second pass over the WAL. It keeps the records until those of a partition can be applied together: in the order of the WAL, ten thousand
+// logs would be opened, synced and closed again and again.
+func (r *recovery) gather(ctx context.Context, rec wal.Record) error {
+	op, _, err := decodeOperation(rec)
+	if err != nil {
+		return err
+	}
+	pl := r.plans[op.id]
+	if pl == nil || pl.deleted || rec.LSN < pl.created || !pl.needs(&op) {
+		return nil
+	}
+	before := len(pl.records)
+	pl.records.add(rec)
+	if r.gathered += int64(len(pl.records) - before); r.gathered > r.s.o.ReplayBytes {
+		return r.applyLargest(ctx)
+	}
+	return nil
+}
+
+// needs reports whether the partition's state may lack an operation.
+func (pl *plan) needs(op *operation) bool {
+	if op.generation != pl.generation {
+		return false // in the synced state, or truncated
+	}
+	switch op.kind {
+	case opAppend, opAppendCompacted:
+		return op.end > pl.synced.EndOffset
+	case opEpoch:
+		return true
+	case opTruncate:
+		return pl.synced.Generation < op.generation
+	case opReset:
+		return pl.synced.EndOffset == op.offset && (len(op.reset.Epochs) > 0 || len(op.reset.Producers) > 0)
+	}
+	return false
+}
+
+// applyLargest applies the records of the partitions that have most of them, until half of the memory is free.
+func (r *recovery) applyLargest(ctx context.Context) error {
+	var list []*plan
+	for _, pl := range r.plans {
+		if len(pl.records) > 0 {
+			list = append(list, pl)
+		}
+	}
+	slices.SortFunc(list, func(a, b *plan) int {
+		return cmp.Or(cmp.Compare(len(b.records), len(a.records)), a.p.id.Compare(b.p.id))
+	})
+	n := 0
+	for ; r.gathered > r.s.o.ReplayBytes/2; n++ {
+		r.gathered -= int64(len(list[n].records))
+	}
+	return each(ctx, list[:n], r.apply)
+}
+
+// apply applies the gathered records of a partition.
+func (r *recovery) apply(pl *plan) error {
+	err := pl.replay(r)
+	pl.records = nil
+	if err == nil && pl.rebased {
+		_, err = r.open(pl)
+	}
+	if pl.log != nil {
+		pl.p.log.Store(pl.log)
+	}
+	return err
+}
+
+// replay applies the gathered records. It opens the log if necessary.
+func (pl *plan) replay(r *recovery) error {
+	return pl.records.each(func(rec wal.Record) error {
+		op, batches, err := decodeOperation(rec)
+		if err != nil {
+			return err
+		}
+		switch op.kind {
+		case opAppend, opAppendCompacted:
+			err = r.applyAppend(pl, rec, &op, batches)
+		case opEpoch:
+			err = r.applyEpoch(pl, &op)
+		case opTruncate:
+			err = r.applyTruncate(pl, &op)
+		case opReset:
+			err = r.applyReset(pl, &op)
+		}
+		if err != nil {
+			return fmt.Errorf("replay WAL record %d (%s of partition %s): %w", rec.LSN, opNames[op.kind], op.id, err)
+		}
+		return nil
+	})
+}
+
+// each calls do for all plans, several at a time. It ends early after an error.
+func each(ctx context.Context, list []*plan, do func(*plan) error) error {
+	slices.SortFunc(list, func(a, b *plan) int { return a.p.id.Compare(b.p.id) })
+	work := make(chan *plan)
+	errs := make([]error, min(recoveryParallel, len(list)))
+	var wait sync.WaitGroup
+	for i := range errs {
+		wait.Go(func() {
+			for pl := range work {
+				if errs[i] == nil {
+					errs[i] = do(pl)
+				}
+			}
+		})
+	}
+	for _, pl := range list {
+		if ctx.Err() != nil {
+			break
+		}
+		work <- pl
+	}
+	close(work)
+	wait.Wait()
+	return errors.Join(append(errs, ctx.Err())...)
+}
+
+func (r *recovery) open(pl *plan) (*log.Log, error) {
+	if pl.log != nil {
+		return pl.log, nil
+	}
+	l, err := pl.p.openLog(&pl.partitionState, !pl.referenced)
+	if err != nil {
+		return nil, err
+	}
+	pl.log = l
+	return l, nil
+}
+
+func (r *recovery) applyAppend(pl *plan, rec wal.Record, op *operation, batches []byte) error {
+	if pl.ended {
+		return nil
+	}
+	l, err := r.open(pl)
+	if err != nil {
+		return err
+	}
+	if op.end <= l.LogEnd() {
+		return nil
+	}
+	if rec.ByReference {
+		if op.kind == opAppendCompacted {
+			_, err = l.ReplayCompactedReference(op.compactedRange(nil), op.segment, op.position, int64(op.length), op.crc)
+		} else {
+			_, err = l.ReplayReference(op.segment, op.position, int64(op.length), op.crc)
+		}
+		var damage *log.Corruption
+		if errors.As(err, &damage) && rec.LSN >= r.referencesUntil {
+			// Neither this append nor anything after it was acknowledged.
+			pl.ended = true
+			r.diverged.Store(true)
+			r.s.o.Logger.Info("log ends before records that did not reach the disk", "partition", op.id, "offset", op.first)
+			return nil
+		}
+		if damage != nil { // synced and damaged since: another replica may have it
+			var d log.Damage
+			if d, err = l.ReplayDamaged(op.segment, op.position, int64(op.length), op.first, op.end, damage.Error()); err == nil {
+				pl.p.damaged(d)
+			}
+		}
+	} else if op.kind == opAppendCompacted {
+		_, err = l.ReplayCompacted(op.compactedRange(batches), op.segment, op.position)
+	} else {
+		_, err = l.Replay(batches, op.segment, op.position)
+	}
+	if err != nil {
+		return fmt.Errorf("offset %d to %d, the log ends at %d: %w", op.first, op.end, l.LogEnd(), err)
+	}
+	r.bytes.Add(int64(op.length))
+	return nil
+}
+
+func (r *recovery) applyEpoch(pl *plan, op *operation) error {
+	if !pl.appends && pl.log == nil {
+		if op.epoch > pl.epoch.Epoch && op.offset == pl.synced.EndOffset {
+			pl.epoch = kafka.EpochOffset{Epoch: op.epoch, Offset: op.offset}
+			pl.p.mu.state.epoch = pl.epoch
+		}
+		return nil
+	}
+	l, err := r.open(pl)
+	if err != nil {
+		return err
+	}
+	if op.epoch <= l.Epoch().Epoch || pl.ended || op.offset < l.LogEnd() {
+		return nil // the state is newer than the operation
+	}
+	if err := l.StartEpoch(op.epoch, op.offset); !errors.Is(err, log.ErrNotAtEnd) {
+		return err
+	}
+	return nil // it started after an offset to which the log was truncated later
+}
+
+func (r *recovery) applyTruncate(pl *plan, op *operation) error {
+	l, err := r.open(pl)
+	if err != nil {
+		return err
+	}
+	_, err = l.TruncateTo(op.offset)
+	return err
+}
+
+// applyReset restores the state of a reset. The plan already has its offset. If the log is not empty, its state is newer and was
+// synced completely.
+func (r *recovery) applyReset(pl *plan, op *operation) error {
+	l, err := r.open(pl)
+	if err != nil {
+		return err
+	}
+	if err = l.Begin(op.reset); errors.Is(err, log.ErrNotAtEnd) {
+		return nil
+	}
+	return err
+}

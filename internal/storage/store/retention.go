@@ -1,0 +1,258 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+)
+
+func (s *Store) retentionInterval() time.Duration {
+	if d := s.o.Config.RetentionCheckInterval; d > 0 {
+		return d
+	}
+	return defaultRetentionInterval
+}
+
+func (s *Store) retentionLoop() {
+	defer s.background.Done()
+	t := s.o.Clock.NewTicker(s.retentionInterval())
+	defer t.Stop()
+	for {
+		select {
+		case <-t.C():
+			s.ApplyRetention()
+		case <-s.rolled:
+			s.pause(retentionPause)
+			s.retainDue()
+		case <-s.stop:
+			return
+		}
+	}
+}
+
+// rolled requests retention for a partition with retention.bytes that has a new segment. Until the next regular check it could grow
+// far above the limit.
+func (p *Partition) rolled() {
+	if c := p.topic(); c.CleanupPolicy.Delete && c.RetentionBytes >= 0 {
+		p.retainSoon()
+	}
+}
+
+// retainSoon requests retention before the next regular check.
+func (p *Partition) retainSoon() {
+	if p.follows.Load() {
+		return
+	}
+	p.retentionDue.Store(true)
+	select {
+	case p.s.rolled <- struct{}{}:
+	default:
+	}
+}
+
+func (s *Store) retainDue() {
+	for _, p := range s.Partitions() {
+		select {
+		case <-s.stop:
+			return
+		default:
+		}
+		if p.retentionDue.Swap(false) {
+			p.retain()
+		}
+	}
+}
+
+// ApplyRetention deletes segments of all partitions with cleanup.policy=delete, below their high watermarks: according to retention.ms and
+// retention.bytes, or to local.retention.ms and local.retention.bytes if the records are in the bucket. A follower's log start follows its
+// leader's. It also removes producers that have been silent for producer.id.expiration.ms.
+func (s *Store) ApplyRetention() {
+	for _, p := range s.Partitions() {
+		select {
+		case <-s.stop:
+			return
+		default:
+		}
+		p.expireProducers()
+		p.retain()
+	}
+}
+
+// expireProducers returns how many idempotent producers were removed.
+func (p *Partition) expireProducers() int {
+	if l := p.log.Load(); l != nil && p.configured.Load() { // before that, the node lacks its dynamic keys, too
+		return l.ExpireProducers(p.s.o.Clock.Now(), p.s.o.Live.Load().ProducerIDExpiration)
+	}
+	return 0
+}
+
+func (p *Partition) retain() {
+	if err := p.applyRetention(); err != nil && !errors.Is(err, kafka.ErrUnknownTopicOrPartition) {
+		p.s.o.Logger.Warn("retention failed", "partition", p.name(), "error", err)
+	}
+}
+
+func (p *Partition) applyRetention() error {
+	c := p.topic()
+	if !c.CleanupPolicy.Delete || c.KeepsAll || p.LogEnd() == p.LogStart() || p.follows.Load() {
+		return nil
+	}
+	if p.log.Load() == nil && !p.mayExpire(c) {
+		return nil
+	}
+	l, err := p.opened()
+	if err != nil {
+		return err
+	}
+	tier := p.tier.Load()
+	millis, bytes, limit := p.retentionLimits(c, tier)
+	start, err := l.RetentionStart(p.s.o.Clock.Now(), millis, bytes, limit)
+	if err != nil || start <= p.LogStart() {
+		return err
+	}
+	if p.topic() != c || p.tier.Load() != tier { // changed while the log was opened or read
+		p.retainSoon()
+		return nil
+	}
+	if start == l.LogEnd() {
+		// Every record has expired: the active segment can be removed, too, after a roll.
+		if err := p.roll(l); err != nil {
+			return err
+		}
+	}
+	return p.SetLogStart(context.Background(), start)
+}
+
+// retentionLimits returns the retention of what is on the disk, and the offset from which on nothing is deleted. While the bucket has records of the
+// partition, nothing is deleted that would leave a gap after them: what is not uploaded stays here until all of them have expired.
+func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, bytes int64, limit kafka.Offset) {
+	highWatermark := kafka.Offset(p.highWatermark.Load())
+	if tier.Empty() {
+		return c.RetentionMillis, c.RetentionBytes, highWatermark
+	}
+	millis, bytes = c.RetentionMillis, c.RetentionBytes
+	if c.RemoteStorage {
+		millis, bytes = c.LocalRetention()
+	}
+	return millis, bytes, min(highWatermark, p.s.releasable(tier))
+}
+
+// HoldTiered says whether the disk must keep records that are in the bucket: there is no proof that
+// all nodes can read them there.
+func (s *Store) HoldTiered(hold bool) {
+	if s.holdsTiered.Swap(hold) && !hold {
+		for _, p := range s.Partitions() {
+			if !p.tier.Load().Empty() {
+				p.retainSoon()
+			}
+		}
+	}
+}
+
+// releasable returns the offset below which the disk need not keep the records of a partition whose
+// tier is not empty.
+func (s *Store) releasable(tier *tierRange) kafka.Offset {
+	if s.holdsTiered.Load() {
+		return tier.Start
+	}
+	return tier.End
+}
+
+// retained says until when retention deletes nothing from a closed log, with its configuration and what the bucket had.
+type retained struct {
+	config *config.Topic
+	tier   *tierRange
+	until  int64 // milliseconds since 1970
+}
+
+// mayExpire reports whether there may be something to delete from a log that is not open. Most partitions of a node are idle, and open logs need
+// memory. A closed log does not change, so it is looked at once, and then when its oldest segment has expired.
+func (p *Partition) mayExpire(c *config.Topic) bool {
+	now, tier := p.s.o.Clock.Now().UnixMilli(), p.tier.Load()
+	if r := p.retained.Load(); r != nil && r.config == c && r.tier == tier && now < r.until {
+		return false
+	}
+	p.opening.Take()
+	defer p.opening.Free()
+	if p.log.Load() != nil || p.late != nil {
+		return p.late == nil // after the next checkpoint
+	}
+	p.mu.Lock()
+	synced := p.mu.state.synced
+	p.mu.Unlock()
+	oldest, ok := log.OldestOf(p.s.o.FS, p.s.partitionDir(p.id), &synced)
+	if !ok {
+		return true
+	}
+	millis, bytes, limit := p.retentionLimits(c, tier)
+	if oldest.End > limit {
+		return false
+	}
+	if bytes >= 0 {
+		all, err := log.SizeOf(p.s.o.FS, p.s.partitionDir(p.id), &synced)
+		if err != nil || all-bytes >= oldest.Bytes {
+			return true
+		}
+	}
+	r := &retained{c, tier, math.MaxInt64}
+	if millis >= 0 {
+		if now-oldest.Time > millis {
+			return true
+		}
+		r.until = clock.AddMillis(oldest.Time, millis)
+	}
+	p.retained.Store(r)
+	return false
+}
+
+// tierRange is the part of a log that is in the bucket. It is immutable.
+type tierRange struct{ Start, End kafka.Offset }
+
+// Empty reports whether the range, which may be nil, has no records.
+func (t *tierRange) Empty() bool { return t == nil || t.Start == t.End }
+
+// SetTier says that the bucket has the offsets from start up to end. It never blocks.
+func (p *Partition) SetTier(start, end kafka.Offset) {
+	var t *tierRange
+	if start < end {
+		t = &tierRange{start, end}
+	}
+	if old := p.tier.Load(); old != nil && t != nil && *old == *t {
+		return // retention compares the pointers
+	}
+	if old := p.tier.Swap(t); !t.Empty() && (old.Empty() || old.End < t.End) {
+		p.retainSoon() // the disk no longer needs what was uploaded
+	}
+}
+
+// Seal closes the active segment, and returns the offset at which the next one begins.
+func (p *Partition) Seal() (kafka.Offset, error) {
+	l, err := p.opened()
+	if err != nil {
+		return 0, storageError(err)
+	}
+	p.lockAppend()
+	defer p.unlockAppend()
+	return p.LogEnd(), p.rollLocked(l)
+}
+
+func (p *Partition) roll(l *log.Log) error {
+	p.lockAppend()
+	defer p.unlockAppend()
+	return p.rollLocked(l)
+}
+
+// rollLocked is called with the append slot taken.
+func (p *Partition) rollLocked(l *log.Log) error {
+	if err := p.usable(); err != nil {
+		return err
+	}
+	defer p.markDirty()
+	return l.Roll()
+}

@@ -1,0 +1,279 @@
+package store
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+)
+
+const (
+	// scrubDelay is the pause before the first scrub, so that it does not compete with the start of the node.
+	scrubDelay = 10 * time.Minute
+	// scrubRateMin is the rate for little data, in bytes per second: spread over a whole interval, damage would be found late.
+	scrubRateMin = 1 << 20
+	// scrubNowRate is the rate of requested passes if the background scrub is disabled.
+	scrubNowRate = 32 << 20
+	// scrubOpenBytes is the cost of opening a partition's log, for the rate.
+	scrubOpenBytes = 64 << 10
+)
+
+var errScrubStopped = errors.New("scrub stopped")
+
+// scrubber is the scrub: one goroutine that reads all segments and verifies their checksums. In the background, a pass is spread over
+// log.scrub.interval.ms, within log.scrub.bytes.per.second and scrubRateMin. A requested pass has the full rate, and ends the one that is in
+// progress. Damage is logged and counted, and the log does not serve it. That is not persistent: after a restart the next pass finds it again.
+// Each pass starts at a different partition, so that it reaches all of them on a node that restarts often.
+type scrubber struct {
+	bytes  atomic.Int64 // read
+	passes atomic.Int64 // completed, over all partitions
+	damage atomic.Int64 // ranges found
+	state  atomic.Pointer[ScrubState]
+	wanted atomic.Pointer[scrubRequest] // the last one
+	wake   chan struct{}                // a slot of one: wanted has changed
+
+	// Used only by the goroutine.
+	serving *scrubRequest // the last one that was started
+	rate    int64         // bytes per second
+	next    time.Time
+	buf     []byte
+}
+
+// scrubRequest is a request for a pass.
+type scrubRequest struct {
+	id   string
+	only *kafka.TopicID // nil for all topics
+}
+
+// ScrubNow verifies all partitions, or those of one topic, without delay. ScrubState has the request once they are verified.
+func (s *Store) ScrubNow(request string, only *kafka.TopicID) {
+	s.scrub.wanted.Store(&scrubRequest{request, only})
+	select {
+	case s.scrub.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (s *Store) scrubLoop() {
+	defer s.background.Done()
+	interval := s.o.Config.ScrubInterval
+	due := s.o.Clock.Now().Add(min(scrubDelay, interval))
+	for {
+		request := s.awaitScrub(due)
+		if s.stopping() {
+			return
+		}
+		begun := s.o.Clock.Now()
+		if s.scrubPass(request) {
+			due = begun.Add(interval)
+		}
+		if soon := s.o.Clock.Now().Add(time.Second); due.Before(soon) {
+			due = soon
+		}
+	}
+}
+
+// awaitScrub returns a new request, or nil when the background pass is due or the store is closed.
+func (s *Store) awaitScrub(due time.Time) *scrubRequest {
+	var fires <-chan time.Time
+	if s.o.Config.ScrubBytesPerSecond > 0 {
+		t := s.o.Clock.NewTimer(due.Sub(s.o.Clock.Now()))
+		defer t.Stop()
+		fires = t.C()
+	}
+	for {
+		if r := s.scrub.wanted.Load(); r != s.scrub.serving {
+			s.scrub.serving = r
+			return r
+		}
+		select {
+		case <-fires:
+			return nil
+		case <-s.stop:
+			return nil
+		case <-s.scrub.wake:
+		}
+	}
+}
+
+// ScrubState describes the passes of the scrub.
+type ScrubState struct {
+	Running bool
+	Started time.Time // the last pass; zero if none has
+	Ended   time.Time // the last complete pass over all partitions
+	Request string    // the last one that is complete
+	// Bytes is the size of the partitions of the last pass, and Read how much of it was read.
+	Bytes, Read int64
+
+	from int64 // scrubber.bytes at the start of the pass
+}
+
+// ScrubState returns the current state.
+func (s *Store) ScrubState() ScrubState {
+	state := s.scrub.state.Load()
+	if state == nil {
+		return ScrubState{}
+	}
+	now := *state
+	if now.Running {
+		now.Read = min(s.scrub.bytes.Load()-now.from, now.Bytes)
+	}
+	return now
+}
+
+func (s *Store) stopping() bool {
+	select {
+	case <-s.stop:
+		return true
+	default:
+		return false
+	}
+}
+
+// scrubPass reads all partitions once, or those of a request. It reports whether all partitions were read.
+func (s *Store) scrubPass(request *scrubRequest) (all bool) {
+	list := s.Partitions()
+	if request != nil && request.only != nil {
+		list = slices.DeleteFunc(list, func(p *Partition) bool { return p.id.Topic != *request.only })
+	}
+	c, now, state := &s.scrub, s.o.Clock.Now(), s.ScrubState()
+	state.Running, state.Started, state.Bytes, state.Read, state.from = true, now, 0, 0, c.bytes.Load()
+	for _, p := range list {
+		if l := p.log.Load(); l != nil {
+			state.Bytes += l.Size()
+		}
+	}
+	c.rate, c.next = s.scrubRate(request, state.Bytes), now
+	c.state.Store(&state)
+	first := 0
+	if len(list) > 0 {
+		first = int(uint64(now.UnixNano()) % uint64(len(list)))
+	}
+	for i := range list {
+		if s.scrubEnds() != nil {
+			break
+		}
+		list[(first+i)%len(list)].scrub()
+	}
+	c.buf = nil
+	ended := s.ScrubState()
+	ended.Running = false
+	if s.scrubEnds() == nil {
+		if all = request == nil || request.only == nil; all {
+			ended.Ended = s.o.Clock.Now()
+			c.passes.Add(1)
+		}
+		if request != nil {
+			ended.Request = request.id
+		}
+	}
+	c.state.Store(&ended)
+	return all
+}
+
+// scrubRate returns the rate of a pass over the given number of bytes.
+func (s *Store) scrubRate(request *scrubRequest, bytes int64) int64 {
+	cfg := s.o.Config
+	if request != nil {
+		if cfg.ScrubBytesPerSecond == 0 {
+			return scrubNowRate
+		}
+		return cfg.ScrubBytesPerSecond
+	}
+	spread := int64(float64(bytes) / max(cfg.ScrubInterval.Seconds(), 1e-3))
+	return max(min(max(spread, scrubRateMin), cfg.ScrubBytesPerSecond), 1)
+}
+
+// scrubEnds returns errScrubStopped if the pass in progress has to end.
+func (s *Store) scrubEnds() error {
+	if s.stopping() || s.failed() != nil || s.scrub.wanted.Load() != s.scrub.serving {
+		return errScrubStopped
+	}
+	return nil
+}
+
+// scrub reads one partition. Empty ones cost nothing.
+func (p *Partition) scrub() {
+	if p.usable() != nil {
+		return
+	}
+	if p.LogEnd() == p.LogStart() {
+		p.scrubbed.Store(p.s.o.Clock.Now().UnixNano())
+		return
+	}
+	s := p.s
+	if p.log.Load() == nil && s.scrubPace(scrubOpenBytes) != nil {
+		return
+	}
+	l, err := p.opened()
+	if err != nil {
+		var broken *log.Corruption
+		if errors.As(err, &broken) && !p.deleting.Load() {
+			p.damaged(log.Damage{File: broken.File, Position: broken.Position, First: broken.Offset, End: kafka.NoOffset, Reason: broken.Reason})
+		}
+		return
+	}
+	o := log.ScrubOptions{Buf: s.scrub.buf, Found: p.damaged, Pace: func(n int64) error {
+		err := s.scrubPace(n)
+		if err == nil {
+			s.scrub.bytes.Add(n)
+		}
+		return err
+	}}
+	err = l.Scrub(&o)
+	s.scrub.buf = o.Buf
+	if err != nil {
+		if !errors.Is(err, errScrubStopped) {
+			s.o.Logger.Warn("scrub of a partition failed", "partition", p.name(), "error", err)
+		}
+		return
+	}
+	p.scrubbed.Store(s.o.Clock.Now().UnixNano())
+	if f := p.onScrubbed.Load(); f != nil {
+		(*f)(s.scrubPace)
+	}
+}
+
+// scrubPace waits until the next n bytes may be read.
+func (s *Store) scrubPace(n int64) error {
+	c := &s.scrub
+	now := s.o.Clock.Now()
+	if d := c.next.Sub(now); d > 0 {
+		s.pause(d)
+	} else {
+		c.next = now // unused time is not made up for
+	}
+	if err := s.scrubEnds(); err != nil {
+		return err
+	}
+	c.next = c.next.Add(time.Duration(float64(n) / float64(c.rate) * float64(time.Second)))
+	return nil
+}
+
+func (p *Partition) damaged(d log.Damage) {
+	p.s.scrub.damage.Add(1)
+	p.s.o.Logger.Error("damaged range in a segment; it is no longer served. In a cluster it is repaired from another replica. Otherwise restore the file from a "+
+		"backup while the node is stopped, let consumers skip the range, or delete it with DeleteRecords. Check the disk",
+		"partition", p.name(), "file", d.File, "position", d.Position, "bytes", d.Length,
+		"firstOffset", int64(d.First), "endOffset", int64(d.End), "reason", d.Reason)
+	if f := p.onDamaged.Load(); f != nil {
+		(*f)()
+	}
+}
+
+// Scrub reads the partition's log immediately, because a read has found damage.
+func (p *Partition) Scrub() error {
+	l, err := p.opened()
+	if err != nil {
+		return storageError(err)
+	}
+	return l.Scrub(&log.ScrubOptions{Found: p.damaged, Pace: func(int64) error {
+		if p.s.stopping() {
+			return errScrubStopped
+		}
+		return nil
+	}})
+}

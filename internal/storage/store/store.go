@@ -1,0 +1,199 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+	"chronik/internal/storage/wal"
+)
+
+// ErrClosed is returned by a closed store.
+var ErrClosed = errors.New("store is closed")
+
+// Store is the storage of a node. Its methods are safe for concurrent use.
+type Store struct {
+	o          Options
+	lock       io.Closer
+	identity   Identity
+	wal        *wal.Log
+	files      *log.Files
+	space      space
+	pressure   pressure
+	scrub      scrubber
+	clean      cleaners
+	configs    config.TopicSet
+	boot       string // see vfs.FS.Boot
+	unclean    bool
+	cleanStart wal.LSN // the WAL's position at a clean start; 0 after an unclean shutdown
+
+	mu struct {
+		sync.Mutex
+		partitions map[kafka.TopicPartition]*Partition
+		dirty      []*Partition // partitions with unsynced appends, oldest first
+		deleted    int          // partitions deleted since dirty was last filtered
+		closed     bool
+		unlogged   unloggedSlots
+		// creatingFrom is at most the LSN of a creation that is logged and not in partitions yet; 0 if there is none.
+		creatingFrom wal.LSN
+	}
+	fatal atomic.Pointer[error]
+
+	written         atomic.Int64 // bytes appended since Open
+	sinceCheckpoint atomic.Int64 // bytes logged, including those by reference
+	dirtyCount      atomic.Int64
+	checkpoints     atomic.Int64
+	creating        chan struct{} // one-slot: creation of a partition
+	syncSlot        chan struct{} // one-slot: syncs of segments and checkpoints
+	syncWanted      chan struct{}
+	rolled          chan struct{}   // to retentionLoop
+	cacheDrops      chan *Partition // to cacheLoop
+	writeBack       writeBack
+	stop            chan struct{}
+	background      sync.WaitGroup
+	walFull         atomic.Bool
+	closing         atomic.Bool // Close syncs the logs
+	syncDeferred    atomic.Bool // the last background sync found no space
+	holdsTiered     atomic.Bool // see HoldTiered
+}
+
+// Unclean reports whether the last process did not shut down cleanly: with sync=interval, records that a follower acknowledged may be
+// missing, and after a power loss those of a leader, too.
+func (s *Store) Unclean() bool { return s.unclean }
+
+// Identity returns the identity of the data directory.
+func (s *Store) Identity() Identity { return s.identity }
+
+// CreatePartition creates a partition, or reconfigures the existing one. It does not wait for the disk: the creation becomes
+// durable no later than any operation on the partition.
+func (s *Store) CreatePartition(id kafka.TopicPartition, c config.Topic) (*Partition, error) {
+	s.creating <- struct{}{}
+	defer func() { <-s.creating }()
+	s.mu.Lock()
+	p, closed := s.mu.partitions[id], s.mu.closed
+	s.mu.creatingFrom = s.wal.Next() // a checkpoint without the partition must not start after its creation
+	s.mu.Unlock()
+	defer s.created(nil)
+	if p != nil && p.deleting.Load() {
+		return nil, kafka.ErrKafkaStorageError.With("partition %s is being deleted; try again", id)
+	}
+	if p != nil {
+		p.reconfigure(c)
+		return p, nil
+	}
+	if closed {
+		return nil, ErrClosed
+	}
+	lsn, err := s.submit(&operation{kind: opCreate, id: id})
+	if err != nil {
+		return nil, err
+	}
+	p = s.newPartition(id, newState(lsn))
+	p.reconfigure(c)
+	s.created(p)
+	return p, nil
+}
+
+// created ends a creation; p is nil if it failed.
+func (s *Store) created(p *Partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.creatingFrom = 0
+	if p != nil {
+		s.mu.partitions[p.id] = p
+	}
+}
+
+// Partition returns a partition, or nil.
+func (s *Store) Partition(id kafka.TopicPartition) *Partition {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.partitions[id]
+}
+
+// Partitions returns all partitions, sorted.
+func (s *Store) Partitions() []*Partition {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := make([]*Partition, 0, len(s.mu.partitions))
+	for _, p := range s.mu.partitions {
+		list = append(list, p)
+	}
+	slices.SortFunc(list, func(a, b *Partition) int { return a.id.Compare(b.id) })
+	return list
+}
+
+// Reconfigure changes the configuration of a partition, if it exists.
+func (s *Store) Reconfigure(id kafka.TopicPartition, c config.Topic) {
+	if p := s.Partition(id); p != nil {
+		p.reconfigure(c)
+	}
+}
+
+// DeletePartition durably logs the deletion and then removes the files. Readers keep the files that they have open. It is no error
+// if the partition does not exist.
+func (s *Store) DeletePartition(ctx context.Context, id kafka.TopicPartition) error {
+	p := s.Partition(id)
+	if p == nil {
+		return nil
+	}
+	if err := p.lockChange(ctx); err != nil {
+		return err
+	}
+	defer p.unlockChange()
+	p.lockAppend()
+	defer p.unlockAppend()
+	if s.Partition(id) != p {
+		return nil
+	}
+	p.deleting.Store(true)
+	op := operation{kind: opDelete, id: id}
+	lsn, err := s.submit(&op)
+	if err != nil {
+		return err
+	}
+	// From here on the deletion takes place even if the caller stops waiting.
+	if err := s.wal.WaitDurable(context.WithoutCancel(ctx), lsn); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	delete(s.mu.partitions, id)
+	s.forgetDeletedLocked()
+	s.mu.unlogged.release(p.unlogged)
+	s.mu.Unlock()
+	return p.removeFiles()
+}
+
+func (s *Store) partitionDir(id kafka.TopicPartition) string {
+	return path.Join(s.o.Dir, partitionsDir, id.String())
+}
+
+// fail handles the first error after which the disk cannot be trusted.
+func (s *Store) fail(err error) {
+	if s.fatal.CompareAndSwap(nil, &err) {
+		if s.wal != nil {
+			s.wal.Abort(err) // stop acknowledgements, and end waits for space in the WAL
+		}
+		s.o.Fatal(err)
+	}
+}
+
+// failed returns the error because of which nothing can be made durable, or nil.
+func (s *Store) failed() error {
+	if err := s.fatal.Load(); err != nil {
+		return kafka.ErrKafkaStorageError.With("storage failed: %v", *err)
+	}
+	return nil
+}
+
+func (s *Store) errorf(format string, args ...any) error {
+	return fmt.Errorf("data directory %s: %w", s.o.Dir, fmt.Errorf(format, args...))
+}

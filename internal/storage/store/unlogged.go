@@ -1,0 +1,176 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"path"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
+)
+
+// With sync=interval an append is acknowledged while only its segment has it, in the page cache. That survives a kill, but the WAL's pending group does not.
+// So the file "unlogged" (docs/internals/format/node.md) names the logs to which a leader appends in this way, and their recovery continues after the WAL's end.
+//
+// It does so only in the same boot of the machine, so the file needs no sync. After a power loss each segment has kept something else, such as the commit
+// marker of a transaction whose records another one has lost. Without an ID of the boot, only the WAL counts.
+
+const (
+	unloggedMagic     = "CHRNUNLG\x01\x00" // with the version
+	unloggedEntrySize = 16 + 4 + 8 + 4
+)
+
+// unloggedEntry says that the batches of a leader epoch in one generation of a log are its records, whether the WAL has them or not.
+type unloggedEntry struct {
+	id         kafka.TopicPartition
+	generation uint64
+	epoch      kafka.LeaderEpoch
+}
+
+func (e *unloggedEntry) encode(b []byte) []byte {
+	b = append(b, e.id.Topic[:]...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(e.id.Partition))
+	b = binary.LittleEndian.AppendUint64(b, e.generation)
+	return binary.LittleEndian.AppendUint32(b, uint32(e.epoch))
+}
+
+func unloggedHeader(boot string) []byte {
+	return append(binary.LittleEndian.AppendUint16([]byte(unloggedMagic), uint16(len(boot))), boot...)
+}
+
+// decodeUnlogged returns the entries of a file that was written in the given boot.
+func decodeUnlogged(b []byte, boot string) (entries []unloggedEntry) {
+	b, same := bytes.CutPrefix(b, unloggedHeader(boot))
+	for d := (decoder{b: b}); same && len(d.b) >= unloggedEntrySize; {
+		var e unloggedEntry
+		copy(e.id.Topic[:], d.take(16))
+		e.id.Partition, e.generation, e.epoch = int32(d.u32()), d.u64(), kafka.LeaderEpoch(d.u32())
+		entries = append(entries, e)
+	}
+	return entries
+}
+
+// unloggedSlot is the place of a partition's entry in the file.
+type unloggedSlot struct {
+	index   int
+	written unloggedEntry
+}
+
+// unloggedSlots assigns the places.
+type unloggedSlots struct {
+	count int
+	free  []int
+}
+
+func (u *unloggedSlots) take() *unloggedSlot {
+	if n := len(u.free); n > 0 {
+		index := u.free[n-1]
+		u.free = u.free[:n-1]
+		return &unloggedSlot{index: index}
+	}
+	u.count++
+	return &unloggedSlot{index: u.count - 1}
+}
+
+func (u *unloggedSlots) release(slot *unloggedSlot) {
+	if slot != nil {
+		u.free = append(u.free, slot.index)
+	}
+}
+
+// noteUnlogged writes the partition's entry, once for each generation and leader epoch. If it returns false, the append has to wait for the WAL. The caller
+// has the appending slot.
+func (p *Partition) noteUnlogged(generation uint64, epoch kafka.LeaderEpoch) bool {
+	if p.s.boot == "" {
+		return true
+	}
+	if epoch < p.uncut { // if a write to the disk fails, truncated batches reappear, and only the epoch tells them from new ones
+		return false
+	}
+	if p.unlogged == nil {
+		p.s.mu.Lock()
+		p.unlogged = p.s.mu.unlogged.take()
+		p.s.mu.Unlock()
+	}
+	e := unloggedEntry{p.id, generation, epoch}
+	if p.unlogged.written == e {
+		return true
+	}
+	if err := p.s.writeUnlogged(p.unlogged.index, e); err != nil {
+		p.s.o.Logger.Debug("acknowledging an append after its sync, although sync=interval", "partition", p.name(), "error", err)
+		return false
+	}
+	p.unlogged.written = e
+	return true
+}
+
+func (s *Store) writeUnlogged(index int, e unloggedEntry) error {
+	name := path.Join(s.o.Dir, unloggedName)
+	file, err := s.o.FS.Create(name)
+	if errors.Is(err, fs.ErrExist) {
+		file, err = s.o.FS.OpenReadWrite(name)
+	}
+	if err != nil {
+		return err
+	}
+	header := unloggedHeader(s.boot)
+	if _, err = file.WriteAt(header, 0); err == nil { // whoever created the file may not have come that far
+		_, err = file.WriteAt(e.encode(nil), int64(len(header)+index*unloggedEntrySize))
+	}
+	return errors.Join(err, file.Close())
+}
+
+// removeUnlogged removes the file of the last process, after the recovery.
+func (s *Store) removeUnlogged() error {
+	name, err := anyOf(s.o.FS, s.o.Dir, unloggedName)
+	if name == "" {
+		return err
+	}
+	return s.o.FS.Remove(name)
+}
+
+// findUnlogged marks the plans of logs that have an entry, and bytes after their last record in the WAL.
+func (r *recovery) findUnlogged() error {
+	fsys := r.s.o.FS
+	b, err := vfs.ReadFile(fsys, path.Join(r.s.o.Dir, unloggedName))
+	if vfs.Unreadable(err) {
+		r.s.o.Logger.Error("cannot recover the unsynced records of topics with sync=interval", "error", err)
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, e := range decodeUnlogged(b, r.s.boot) {
+		pl := r.plans[e.id]
+		if pl == nil || pl.deleted || pl.generation != e.generation {
+			continue
+		}
+		end := pl.synced
+		if pl.last.Generation == pl.generation && pl.last.EndOffset > end.EndOffset {
+			end = pl.last
+		}
+		if log.MayContinue(fsys, r.s.partitionDir(e.id), end) {
+			pl.unlogged, pl.referenced = &e, true
+		}
+	}
+	return nil
+}
+
+// applyUnlogged continues a log after the records in the WAL.
+func (r *recovery) applyUnlogged(pl *plan) error {
+	if pl.unlogged == nil || pl.ended {
+		return nil
+	}
+	l, err := r.open(pl)
+	if err != nil {
+		return err
+	}
+	pl.p.log.Store(l)
+	n, err := l.ReplayUnlogged(pl.unlogged.epoch)
+	if n > 0 {
+		r.bytes.Add(n)
+		r.diverged.Store(true)
+	}
+	return err
+}

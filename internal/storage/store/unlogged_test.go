@@ -1,0 +1,128 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/vfs"
+)
+
+// neverLogged lets the WAL write no append with sync=interval by itself.
+func neverLogged(o *Options) {
+	o.Config.Topic.Sync, o.Config.SyncInterval, o.Config.Topic.SegmentBytes = config.SyncInterval, time.Hour, 8<<10
+	lateOptions(o)
+}
+
+// leadUnlogged appends to a new partition, in several segments. The WAL has only the first record.
+func leadUnlogged(t *testing.T, s *Store) (want []string) {
+	p := create(t, s, 0)
+	if err := p.StartEpoch(background, 1); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 30 {
+		want = append(want, fmt.Sprint(i))
+		produce(t, p, 1, 1000, want[i])
+		if i > 0 {
+			continue
+		}
+		if err := s.wal.WaitDurable(background, s.wal.Next()-1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if p.DurableEnd() != 30 {
+		t.Fatalf("acknowledged up to offset %d", p.DurableEnd())
+	}
+	return want
+}
+
+// With sync=interval a kill loses nothing. What the next start has found survives a power loss, and so do later records.
+func TestIntervalSurvivesKill(t *testing.T) {
+	mem := vfs.NewMem(0)
+	s := openStore(t, mem, neverLogged)
+	want := leadUnlogged(t, s)
+	mem = mem.Kill()
+	_ = s.Close()
+	s = openStore(t, mem, lateOptions)
+	sameContent(t, s, [][]string{want})
+	p := s.Partition(id(0))
+	if err := p.StartEpoch(background, 2); err != nil {
+		t.Fatal(err)
+	}
+	produce(t, p, 2, 10, "later")
+	waitDurable(t, p)
+	mem = mem.PowerLoss(nil)
+	_ = s.Close()
+	s = openStore(t, mem, nil)
+	defer s.Close()
+	sameContent(t, s, [][]string{append(want, "later")})
+}
+
+// After a power loss the WAL alone decides, whatever has reached the disk: it ends at one instant for all partitions.
+func TestIntervalAfterPowerLoss(t *testing.T) {
+	mem := vfs.NewMem(0)
+	s := openStore(t, mem, neverLogged)
+	want := leadUnlogged(t, s)[:1]
+	mem = mem.Kill()
+	_ = s.Close()
+	for seed := range uint64(40) {
+		s := openStore(t, mem.Clone().PowerLoss(rand.New(rand.NewPCG(seed, 0))), nil)
+		if got := content(t, s.Partition(id(0))); !slices.Equal(got, want) {
+			t.Errorf("seed %d: %v, want %v", seed, got, want)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// withoutBoot is a machine that cannot tell a kill from a power loss.
+type withoutBoot struct{ vfs.FS }
+
+func (withoutBoot) Boot() string { return "" }
+
+// If it is unknown what the page cache has kept, the node starts with the records in the WAL.
+func TestIntervalWithoutKnowledge(t *testing.T) {
+	for name, wrap := range map[string]func(vfs.FS) vfs.FS{
+		"no boot ID": func(fs vfs.FS) vfs.FS { return withoutBoot{fs} },
+		"unreadable file": func(fs vfs.FS) vfs.FS {
+			fault := vfs.NewFault(fs, clock.System{})
+			fault.Add(vfs.Rule{Path: unloggedName, Op: vfs.OpRead, Err: syscall.EIO})
+			return fault
+		},
+	} {
+		mem := vfs.NewMem(0)
+		s := openStore(t, wrap(mem), neverLogged)
+		want := leadUnlogged(t, s)[:1]
+		mem = mem.Kill()
+		_ = s.Close()
+		s = openStore(t, wrap(mem), nil)
+		if got := content(t, s.Partition(id(0))); !slices.Equal(got, want) {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// An append that a kill could lose is not acknowledged before its sync.
+func TestIntervalWithoutEntry(t *testing.T) {
+	mem := vfs.NewMem(0)
+	fault := vfs.NewFault(mem, clock.System{})
+	s := openStore(t, fault, neverLogged)
+	p := create(t, s, 0)
+	fault.Add(vfs.Rule{Path: unloggedName, Err: syscall.ENOSPC})
+	produce(t, p, 0, 10, "a")
+	waitDurable(t, p)
+	mem = mem.PowerLoss(nil)
+	_ = s.Close()
+	s = openStore(t, mem, nil)
+	defer s.Close()
+	sameContent(t, s, [][]string{{"a"}})
+}

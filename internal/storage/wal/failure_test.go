@@ -1,0 +1,123 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"os"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/vfs"
+	"chronik/internal/testing/testkit"
+)
+
+func TestFailedSyncIsFatal(t *testing.T) {
+	var fatal atomic.Int32
+	fs := &failing{FS: vfs.NewMem(0)}
+	l := open(t, fs, func(o *Options) { o.Fatal = func(error) { fatal.Add(1) } })
+	if _, err := l.Append(context.Background(), []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	fs.sync.Store(true)
+	if _, err := l.Append(context.Background(), []byte("b")); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("append after a failed sync: %v", err)
+	}
+	fs.sync.Store(false)
+	if _, err := l.Append(context.Background(), []byte("c")); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("append to a failed log: %v", err)
+	}
+	if err := l.Close(); !errors.Is(err, syscall.EIO) { // waits for the writer, which calls Fatal after the appends have failed
+		t.Fatalf("close: %v", err)
+	}
+	if fatal.Load() != 1 {
+		t.Fatalf("Fatal was called %d times", fatal.Load())
+	}
+}
+
+// TestFailedSyncOfASpareIsFatal checks that a failed sync is fatal even for an empty spare file, because the kernel reports it
+// once and the next sync of the directory would seem to succeed. A lack of space for a spare file is harmless.
+func TestFailedSyncOfASpareIsFatal(t *testing.T) {
+	for _, c := range []struct {
+		rule  vfs.Rule
+		fatal int32
+	}{
+		{vfs.Rule{Path: "00000002.wal", Op: vfs.OpSync, Times: 1, Err: syscall.EIO}, 1},
+		{vfs.Rule{Path: "wal", Op: vfs.OpSyncDir, Times: 1, Err: syscall.EIO}, 1},
+		{vfs.Rule{Path: "00000002.wal", Op: vfs.OpWrite, Times: 1, Err: syscall.ENOSPC}, 0},
+	} {
+		var fatal atomic.Int32
+		fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
+		l, err := Open(Options{FS: fault, Dir: "wal", FileSize: 1 << 20, Fatal: func(error) { fatal.Add(1) }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.Append(context.Background(), []byte("a")); err != nil {
+			t.Fatal(err)
+		}
+		fault.Add(c.rule)
+		if _, err := l.Append(context.Background(), make([]byte, 2*growingEnough)); err != nil && c.fatal == 0 {
+			t.Fatal(err)
+		}
+		for limit := testkit.NewLimit(10 * time.Second); fatal.Load() < c.fatal && !limit.Over(); {
+			time.Sleep(time.Millisecond)
+		}
+		l.Close()
+		if fatal.Load() != c.fatal {
+			t.Errorf("%v of %s: Fatal was called %d times", c.rule.Err, c.rule.Path, fatal.Load())
+		}
+	}
+}
+
+func TestNoSpaceHeals(t *testing.T) {
+	fs := &failing{FS: vfs.NewMem(0)}
+	l := open(t, fs, nil)
+	defer l.Close()
+	if _, err := l.Append(context.Background(), []byte("a")); err != nil {
+		t.Fatal(err)
+	}
+	fs.space.Store(true)
+	lsn, err := l.Submit(&Entry{Head: []byte("b")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for l.Waits() == nil {
+		time.Sleep(time.Millisecond)
+	}
+	fs.space.Store(false)
+	if err := l.WaitDurable(context.Background(), lsn); err != nil || l.Waits() != nil {
+		t.Fatal(err, l.Waits())
+	}
+}
+
+// failing injects EIO in syncs and ENOSPC in writes.
+type failing struct {
+	vfs.FS
+	sync, space atomic.Bool
+}
+
+type failingFile struct {
+	vfs.File
+	fs *failing
+}
+
+func (f *failing) Create(name string) (vfs.File, error) {
+	in, err := f.FS.Create(name)
+	return failingFile{in, f}, err
+}
+
+func (f failingFile) Datasync() error {
+	if f.fs.sync.Load() {
+		return syscall.EIO
+	}
+	return f.File.Datasync()
+}
+
+func (f failingFile) WriteAt(b []byte, at int64) (int, error) {
+	if f.fs.space.Load() {
+		return 0, &os.PathError{Op: "write", Path: f.Name(), Err: syscall.ENOSPC}
+	}
+	return f.File.WriteAt(b, at)
+}

@@ -1,0 +1,275 @@
+package wal
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"path"
+	"sync"
+	"time"
+
+	"chronik/internal/base/vfs"
+)
+
+const (
+	suffix   = ".wal"
+	dropStep = 1 << 20
+)
+
+// file is a file of the log. The writer owns header, position and growing while the file is the last live one.
+type file struct {
+	header
+	f        vfs.File
+	name     string
+	size     int64 // bytes preallocated or used before: writing below does not grow the file
+	position int64 // start of the next group
+	growing  bool  // not preallocated
+}
+
+// dropWritten drops synced pages from the page cache after n more bytes were written, a step at a time. Only a start reads them. It stays a step behind,
+// because the kernel has to interrupt all processors for pages that are new.
+func (f *file) dropWritten(n int64) {
+	from, to := (f.position-n)/dropStep-1, f.position/dropStep-1
+	if from = max(from, 0); from < to {
+		_ = f.f.DropCache(from*dropStep, (to-from)*dropStep) // an optimization
+	}
+}
+
+// files is the set of files of a log. Only the writer adds to live, and only Release removes from it.
+type files struct {
+	mu struct {
+		sync.Mutex
+		live    []*file // files with needed records, in order; the last one is being written
+		spare   []*file // preallocated files without needed records
+		making  bool
+		closed  bool
+		retryAt time.Time
+		peak    int   // the most live files lately
+		peakAt  int64 // Stats.Files at that time
+	}
+	scanned   []scannedFile // files found by Open, for Replay
+	number    uint64        // the last one assigned; owned by the writer
+	nextName  int           // guarded by mu
+	dirSynced bool          // the name of the directory is synced; owned by the writer
+	wake      chan struct{} // wakes makeSpares
+	released  chan struct{} // wakes the writer after Release
+}
+
+// fileFor returns the file for a group of n bytes from LSN first on, starting a new one if necessary.
+func (l *Log) fileFor(n int64, first LSN) (*file, error) {
+	fs := &l.files
+	for {
+		fs.mu.Lock()
+		var f *file
+		if i := len(fs.mu.live) - 1; i >= 0 {
+			f = fs.mu.live[i]
+		}
+		fits := f != nil && f.f != nil && (f.position+n <= max(f.size, l.o.FileSize))
+		full := len(fs.mu.live) >= l.o.FilesMax
+		if fits && (full || !f.growing || len(fs.mu.spare) == 0) {
+			fs.mu.Unlock()
+			return f, nil
+		}
+		if !full {
+			next := fs.takeSpareLocked(n)
+			fs.mu.Unlock()
+			return l.startFile(next, first)
+		}
+		fs.mu.Unlock()
+		l.stats.fullWaits.Add(1)
+		if !l.awaitRelease() {
+			return nil, ErrClosed
+		}
+	}
+}
+
+// awaitRelease waits until files are released. It returns false if the log ends first. It asks for that again and again, because the owner may not be
+// able to release any before a referenced file is synced.
+func (l *Log) awaitRelease() bool {
+	for {
+		l.o.OnFull()
+		t := l.o.Clock.NewTimer(fullRetry)
+		select {
+		case <-l.files.released:
+			t.Stop()
+			return true
+		case <-l.stop:
+			t.Stop()
+			return false
+		case <-t.C():
+		}
+	}
+}
+
+func (fs *files) takeSpareLocked(n int64) *file {
+	for i, f := range fs.mu.spare {
+		if headerBlock+n <= f.size {
+			fs.mu.spare = append(fs.mu.spare[:i], fs.mu.spare[i+1:]...)
+			return f
+		}
+	}
+	return nil
+}
+
+// startFile assigns the next number to a spare file, or to a new and growing one, and makes its header durable.
+func (l *Log) startFile(f *file, first LSN) (*file, error) {
+	fs := &l.files
+	if f == nil {
+		name := fs.newName()
+		err := l.whileFull("create", name, func() (err error) {
+			f, err = l.create(name)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		f.growing = true
+	}
+	fs.number++
+	f.header = header{number: fs.number, salt: newSalt(), first: first}
+	f.position = headerBlock
+	block := make([]byte, headerBlock)
+	f.header.encode(block)
+	if err := l.writeAt(f, block, 0); err != nil {
+		return nil, err
+	}
+	sync := f.f.Datasync
+	if f.growing {
+		sync = f.f.Sync
+	}
+	if err := sync(); err != nil {
+		return nil, fmt.Errorf("sync write-ahead log %s: %w", f.name, err)
+	}
+	if err := l.syncNames(f.growing); err != nil {
+		return nil, err
+	}
+	fs.mu.Lock()
+	var last vfs.File // completely synced; reopened for reuse
+	if i := len(fs.mu.live) - 1; i >= 0 {
+		last, fs.mu.live[i].f = fs.mu.live[i].f, nil
+	}
+	fs.mu.live = append(fs.mu.live, f)
+	fs.mu.Unlock()
+	if last != nil {
+		_ = last.Close()
+	}
+	l.stats.files.Add(1)
+	return f, nil
+}
+
+// syncNames makes the name of a new file durable, and, once, that of the directory.
+func (l *Log) syncNames(newFile bool) error {
+	var dirs []string
+	if newFile {
+		dirs = append(dirs, l.o.Dir)
+	}
+	if !l.files.dirSynced {
+		dirs = append(dirs, path.Dir(l.o.Dir))
+	}
+	for _, dir := range dirs {
+		if err := l.whileFull("sync directory of", dir, func() error { return l.o.FS.SyncDir(dir) }); err != nil {
+			return err
+		}
+	}
+	l.files.dirSynced = true
+	return nil
+}
+
+func (l *Log) create(name string) (*file, error) {
+	p := path.Join(l.o.Dir, name)
+	f, err := l.o.FS.Create(p)
+	if err != nil {
+		return nil, err
+	}
+	return &file{f: f, name: p}, nil
+}
+
+func (fs *files) newName() string {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	fs.nextName++
+	return fmt.Sprintf("%08d%s", fs.nextName, suffix)
+}
+
+func newSalt() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return binary.LittleEndian.Uint64(b[:]) | 1
+}
+
+// Release allows the reuse of files whose records are all below lsn.
+func (l *Log) Release(lsn LSN) {
+	fs := &l.files
+	var free []*file
+	fs.mu.Lock()
+	// As many files as lately will be needed again, and a new one costs the disk as much as its records. The calls are irregular while replicas are copied.
+	if used := l.stats.files.Load(); len(fs.mu.live) >= fs.mu.peak || used-fs.mu.peakAt > 2*int64(min(l.o.FilesMax, defaultFilesMax)) {
+		fs.mu.peak, fs.mu.peakAt = len(fs.mu.live), used
+	}
+	keep := max(spareFilesMin, fs.mu.peak)
+	for len(fs.mu.live) >= 2 && fs.mu.live[1].first <= lsn {
+		free = append(free, fs.mu.live[0])
+		fs.mu.live = fs.mu.live[1:]
+	}
+	fs.mu.Unlock()
+	for _, f := range free {
+		l.reuse(f, keep, l.o.Remove)
+	}
+	if len(free) > 0 {
+		signal(fs.released)
+	}
+}
+
+// reuse keeps a file without needed records as a spare one, or removes it if there are enough.
+func (l *Log) reuse(f *file, enough int, remove func(name string) error) {
+	fs := &l.files
+	if f.size == l.o.FileSize && f.f == nil {
+		if in, err := l.o.FS.OpenReadWrite(f.name); err == nil {
+			f.f = in
+		}
+	}
+	fs.mu.Lock()
+	keep := f.f != nil && !fs.mu.closed && f.size == l.o.FileSize && len(fs.mu.spare) < enough
+	if keep {
+		fs.mu.spare = append(fs.mu.spare, f)
+	}
+	fs.mu.Unlock()
+	if !keep {
+		l.remove(f, remove)
+	}
+}
+
+// remove deletes a file that is not needed. If that fails or is not synced, it only costs space.
+func (l *Log) remove(f *file, remove func(name string) error) {
+	if f.f != nil {
+		_ = f.f.Close()
+	}
+	if err := remove(f.name); err != nil {
+		l.o.Logger.Warn("cannot remove an unused write-ahead log file", "file", f.name, "error", err)
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func (fs *files) close() error {
+	fs.mu.Lock()
+	fs.mu.closed = true
+	lists := [][]*file{fs.mu.live, fs.mu.spare}
+	fs.mu.live, fs.mu.spare = nil, nil
+	fs.mu.Unlock()
+	var errs []error
+	for _, list := range lists {
+		for _, f := range list {
+			if f.f != nil {
+				errs = append(errs, f.f.Close())
+			}
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,215 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+)
+
+// LSN is the number of a record, from 1, for the lifetime of the directory.
+type LSN uint64
+
+var (
+	// ErrClosed is returned after Close.
+	ErrClosed = errors.New("write-ahead log is closed")
+	// ErrWaits is returned by Waits while the log cannot write, for lack of disk space or because too many files are open.
+	ErrWaits = errors.New("write-ahead log cannot write")
+)
+
+// Stream is a sequence of entries that become durable in order, such as a partition of the store. Set OnDurable before the
+// first Submit. It is called in order, at most once for each group with entries of the stream, with the End of the last one
+// that is durable. It must not block and must not call the log.
+type Stream struct {
+	OnDurable func(end int64)
+
+	// Guarded by Log.mu.
+	group      uint64  // the last group with an entry of the stream
+	slot       int     // index in that group's members
+	bytes      int64   // size of its bodies in that group
+	referenced LSN     // of its last record by reference
+	unsynced   *member // its last one in a written group whose references are not synced yet
+}
+
+// Reference is a file with the bodies of entries that the log stores by reference. Sync makes its content and name durable. It
+// may be called until the entries are durable.
+type Reference interface {
+	Sync() error
+}
+
+// Entry is a record to submit. Submit copies what it needs.
+type Entry struct {
+	// The record is Head followed by Body, or Head alone if it is stored by reference.
+	Head, Body []byte
+	// Reference is the file where Head locates Body; nil to always store Body in the log.
+	Reference Reference
+	Stream    *Stream // may be nil
+	End       int64   // for Stream.OnDurable
+	// A Lazy entry does not request a sync. It is written with the next group that does, or after Options.LazyDelay.
+	Lazy bool
+	// AwaitCommit says that the submitter calls Commit or Request soon, so that the entry does not request a sync either.
+	AwaitCommit bool
+}
+
+// Log is an open write-ahead log. It is safe for concurrent use.
+type Log struct {
+	o     Options
+	files files
+	clean bool // as Open found it
+	stats counters
+
+	mu struct {
+		sync.Mutex
+		filling  *group   // the pending group
+		free     []*group // without buffers
+		buffers  [][]byte // free ones
+		buffered int      // buffers allocated so far
+		writing  bool     // a group is being written, by the writer or a caller of Commit
+		turns    int      // how often the writer woke up or yielded; for tests
+		sequence uint64
+		next     LSN // the LSN of the next record
+		durable  LSN // all below are durable
+		written  LSN // all below are durable, apart from what they refer to
+		err      error
+		closed   bool
+		lazySet  bool          // the timer is running
+		wake     chan struct{} // closed when durable, written or err changes; nil if no call waits
+	}
+	work      *sync.Cond // the writer waits for a group to write
+	room      *sync.Cond // submitters wait for space in a group
+	lazyTimer clock.Timer
+	yieldAt   time.Time // the writer does not yield before
+
+	references      chan *group // to the completer, in order
+	inCompleter     atomic.Int64
+	uncalled        atomic.Int64          // groups in the completer whose callbacks for streams without references are pending
+	called          chan struct{}         // signals that uncalled is 0
+	referencesUntil atomic.Uint64         // references below this LSN are synced
+	waits           atomic.Pointer[error] // why nothing can be written, or nil
+	stop            chan struct{}         // closed by Close and by fail
+	done            sync.WaitGroup
+}
+
+// Submit appends an entry to the pending group and returns its LSN without waiting for the disk. It blocks only while the log
+// is full. After an error, which means that the log failed or was closed, it is unknown whether the entry was written.
+func (l *Log) Submit(e *Entry) (LSN, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	g, err := l.fillingLocked(len(e.Head) + len(e.Body))
+	if err != nil {
+		return 0, err
+	}
+	byReference := false
+	if s := e.Stream; s != nil {
+		m := g.joinLocked(s)
+		s.bytes += int64(len(e.Body))
+		m.end = e.End
+		if e.Reference != nil && l.o.ReferenceBytes >= 0 && s.bytes >= l.o.ReferenceBytes {
+			byReference = true
+			g.referLocked(m, e.Reference)
+			s.referenced = l.mu.next
+		}
+	}
+	g.addRecord(e.Head, e.Body, byReference)
+	lsn := l.mu.next
+	l.mu.next++
+	if e.Lazy && len(g.buf) < l.o.GroupBytesMax/4 {
+		l.armLazyLocked()
+		return lsn, nil
+	}
+	g.wanted = true
+	if !e.AwaitCommit {
+		l.urgeLocked(g)
+	}
+	return lsn, nil
+}
+
+// urgeLocked requests that the writer writes a group.
+func (l *Log) urgeLocked(g *group) {
+	if !g.urgent {
+		g.urgent = true
+		l.work.Signal()
+	}
+}
+
+// Append submits a record and waits until it is durable.
+func (l *Log) Append(ctx context.Context, record []byte) (LSN, error) {
+	lsn, err := l.Submit(&Entry{Head: record})
+	if err != nil {
+		return 0, err
+	}
+	return lsn, l.WaitDurable(ctx, lsn)
+}
+
+// WaitDurable returns once the record with that LSN, and all before it, are durable.
+func (l *Log) WaitDurable(ctx context.Context, lsn LSN) error { return l.wait(ctx, lsn, nil) }
+
+// WaitAfter returns once the record with that LSN, and all entries of the stream before it, are durable. It does not wait for
+// the references of other streams.
+func (l *Log) WaitAfter(ctx context.Context, s *Stream, lsn LSN) error { return l.wait(ctx, lsn, s) }
+
+func (l *Log) wait(ctx context.Context, lsn LSN, s *Stream) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.mu.durable <= lsn && (s == nil || l.mu.written <= lsn || s.referenced >= l.mu.durable) {
+		if l.mu.err != nil {
+			return l.mu.err
+		}
+		if g := l.mu.filling; g != nil && lsn >= g.first {
+			l.urgeLocked(g)
+		}
+		if l.mu.wake == nil {
+			l.mu.wake = make(chan struct{})
+		}
+		wake := l.mu.wake
+		l.mu.Unlock()
+		select {
+		case <-wake:
+			l.mu.Lock()
+		case <-ctx.Done():
+			l.mu.Lock()
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+func (l *Log) wakeLocked() {
+	if l.mu.wake != nil {
+		close(l.mu.wake)
+		l.mu.wake = nil
+	}
+}
+
+// Next returns the LSN of the next record.
+func (l *Log) Next() LSN {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.next
+}
+
+// Durable returns the LSN below which every record is durable.
+func (l *Log) Durable() LSN {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.durable
+}
+
+// Waits returns ErrWaits with the cause while the log cannot write. Check it before assigning an offset.
+func (l *Log) Waits() error {
+	if why := l.waits.Load(); why != nil {
+		return fmt.Errorf("%w: %w", ErrWaits, *why)
+	}
+	return nil
+}
+
+// Err returns why the log failed, ErrClosed after Close, or nil.
+func (l *Log) Err() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.err
+}

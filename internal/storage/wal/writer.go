@@ -1,0 +1,345 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+
+	"chronik/internal/base/vfs"
+)
+
+var errRecordTooLarge = fmt.Errorf("record exceeds the limit of %d bytes of the write-ahead log", recordBytesMax)
+
+// write is the writer goroutine. It writes and syncs each pending group, and completes it or passes it to the completer.
+func (l *Log) write() {
+	defer l.done.Done()
+	defer close(l.references)
+	for g := l.take(); g != nil; g = l.take() {
+		ok := l.writeAndComplete(g)
+		l.endWriting()
+		if !ok {
+			return
+		}
+	}
+}
+
+// Commit makes the pending group durable, including entries of other submitters. If no group is being written, it does so on
+// the caller's goroutine, which avoids a switch to the writer. If one is, or if the group is already requested or has
+// references, Commit requests it from the writer and returns at once. It does nothing if all entries are lazy.
+func (l *Log) Commit() {
+	l.mu.Lock()
+	g := l.mu.filling
+	if g == nil || !g.wanted || l.mu.err != nil {
+		l.mu.Unlock()
+		return
+	}
+	if l.mu.writing || g.urgent || len(g.refs) > 0 || l.inCompleter.Load() > 0 {
+		l.urgeLocked(g)
+		l.mu.Unlock()
+		return
+	}
+	l.beginLocked()
+	l.mu.Unlock()
+	l.writeAndComplete(g)
+	l.endWriting()
+}
+
+// Request makes the writer sync the pending group, unless all its entries are lazy. It returns at once.
+func (l *Log) Request() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if g := l.mu.filling; g != nil && g.wanted {
+		l.urgeLocked(g)
+	}
+}
+
+// beginLocked takes the pending group for writing.
+func (l *Log) beginLocked() {
+	l.mu.filling, l.mu.writing = nil, true
+	l.room.Broadcast()
+}
+
+func (l *Log) endWriting() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.writing = false
+	// Without a reason, the writer would wake up for nothing after each Commit, and another processor with it.
+	if g := l.mu.filling; g != nil && g.urgent || l.mu.closed || l.mu.err != nil {
+		l.work.Signal()
+	}
+}
+
+// writeAndComplete writes a group and starts its completion. It returns false if the log failed.
+func (l *Log) writeAndComplete(g *group) bool {
+	if len(g.refs) > 0 { // the completer syncs them in parallel
+		l.inCompleter.Add(1)
+		l.references <- g
+	}
+	deferred := len(g.refs) > 0
+	if err := l.writeGroup(g); err != nil {
+		l.fail(err)
+		if deferred {
+			g.walDone <- struct{}{}
+		}
+		return false
+	}
+	if l.inCompleter.Load() > 0 {
+		l.mu.Lock()
+		l.freeBufferLocked(g)
+		l.mu.Unlock()
+	}
+	for deferred && l.uncalled.Load() > 0 {
+		<-l.called // else the completer would make the group's callbacks, and those of later ones, after the sync of the references
+	}
+	// Callbacks must not delay the next group. If one waits, the completer makes the callbacks, and also the later ones until
+	// it has caught up, which keeps them in order.
+	behind := l.inCompleter.Load() > 0
+	if g.direct = l.uncalled.Load() > 0 || !behind && l.waiting(); g.direct {
+		l.uncalled.Add(1)
+	} else {
+		l.completeDirect(g)
+	}
+	switch {
+	case deferred:
+		g.walDone <- struct{}{}
+	case behind || g.direct:
+		l.inCompleter.Add(1)
+		g.walDone <- struct{}{}
+		l.references <- g
+	default:
+		l.finish(g)
+	}
+	return true
+}
+
+// waiting reports whether the next group has been requested.
+func (l *Log) waiting() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.filling != nil && l.mu.filling.urgent
+}
+
+// take returns the next requested group, or nil when the log ends.
+func (l *Log) take() *group {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	yielded := false
+	for ; ; l.mu.turns++ {
+		g := l.mu.filling
+		requested := g != nil && g.count > 0 && (g.urgent || l.mu.closed)
+		switch {
+		case l.mu.writing: // Commit is writing a group, and signals when done
+			l.work.Wait()
+		case l.mu.err != nil, l.mu.closed && !requested:
+			return nil
+		case !requested:
+			l.work.Wait()
+		case !yielded:
+			yielded = true
+			l.yieldLocked()
+		default:
+			l.beginLocked()
+			return g
+		}
+	}
+}
+
+// yieldLocked lets goroutines that are about to submit run first, so that their entries share the sync. Without any this takes no time. If others
+// compute so long that it delays the group, it takes at most a hundredth of the time.
+func (l *Log) yieldLocked() {
+	began := l.o.Clock.Now()
+	if began.Before(l.yieldAt) {
+		return
+	}
+	l.mu.Unlock()
+	runtime.Gosched()
+	l.mu.Lock()
+	if now := l.o.Clock.Now(); now.Sub(began) >= yieldMax {
+		l.yieldAt = now.Add(100 * now.Sub(began))
+	}
+}
+
+// writeGroup writes and syncs a group.
+func (l *Log) writeGroup(g *group) error {
+	padded := align(int64(len(g.buf)))
+	f, err := l.fileFor(padded, g.first)
+	if err != nil {
+		return err
+	}
+	sealGroup(g.buf, f.header, g.count, g.first, LSN(l.referencesUntil.Load()))
+	// A write that ends inside a page which is not cached would have to read it from the disk first.
+	whole := max(padded, min((f.position+padded+pageSize-1)&^(pageSize-1), f.size)-f.position)
+	g.buf = append(g.buf, make([]byte, int(whole)-len(g.buf))...)
+	if err := l.writeAt(f, g.buf, f.position); err != nil {
+		return err
+	}
+	started := l.stats.syncStarted(l.o.Clock.Now())
+	if err := f.f.Datasync(); err != nil {
+		return fmt.Errorf("sync write-ahead log %s: %w", f.name, err)
+	}
+	l.stats.syncEnded(started, l.o.Clock.Now(), g.count, int(padded))
+	f.position += padded
+	l.askForSpare(f)
+	f.dropWritten(padded)
+	return nil
+}
+
+// writeAt retries while there is no space. That is safe because the same bytes go to the same place and no sync has failed.
+func (l *Log) writeAt(f *file, b []byte, at int64) error {
+	return l.whileFull("write", f.name, func() error {
+		_, err := f.f.WriteAt(b, at)
+		return err
+	})
+}
+
+func (l *Log) whileFull(what, name string, do func() error) error {
+	for warned := false; ; warned = true {
+		err := do()
+		if err == nil {
+			if warned {
+				l.waits.Store(nil)
+				l.o.Logger.Info("write-ahead log resumed", "file", name)
+			}
+			return nil
+		}
+		if !vfs.Temporary(err) {
+			return fmt.Errorf("%s write-ahead log %s: %w", what, name, err)
+		}
+		if !warned {
+			l.waits.Store(&err)
+			l.o.Logger.Error("write-ahead log is blocked: no space left on the disk, or too many open files", "file", name, "error", err)
+		}
+		if !l.sleep(spaceRetry) {
+			return fmt.Errorf("%s write-ahead log %s: %w", what, name, err)
+		}
+	}
+}
+
+// completeDirect makes the callbacks of the streams that do not depend on references. A stream whose references of an earlier
+// group are not synced yet gets its callback with them, and so does not wait for the references of the groups in between.
+func (l *Log) completeDirect(g *group) {
+	l.mu.Lock()
+	for i := range g.members {
+		switch m := &g.members[i]; {
+		case m.lastRef != nil:
+			m.stream.unsynced = m
+		case m.stream.unsynced != nil:
+			m.behind, m.stream.unsynced.end, m.stream.unsynced.extended = true, m.end, true
+		}
+	}
+	l.mu.Unlock()
+	for i := range g.members {
+		if m := &g.members[i]; m.lastRef == nil && !m.behind {
+			m.stream.OnDurable(m.end)
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.written = g.end()
+	l.wakeLocked()
+}
+
+// completeReferenced makes the callbacks of a member whose references are synced. Later groups leave theirs to it until it is
+// done, which keeps them in order.
+func (l *Log) completeReferenced(m *member) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for more := true; more; more = m.extended {
+		end := m.end
+		m.extended = false
+		l.mu.Unlock()
+		m.stream.OnDurable(end)
+		l.mu.Lock()
+	}
+	if m.stream.unsynced == m {
+		m.stream.unsynced = nil
+	}
+}
+
+// complete is the completer goroutine. It syncs referenced files and finishes groups in order. Groups that arrive during a sync
+// share the next one, which covers all that was written before they arrived.
+func (l *Log) complete() {
+	defer l.done.Done()
+	var groups []*group
+	var refs []Reference
+	for g := range l.references {
+		if len(g.refs) == 0 {
+			l.completed(g, nil)
+			continue
+		}
+		groups = append(groups[:0], g)
+		for range len(l.references) {
+			groups = append(groups, <-l.references)
+		}
+		refs = refs[:0]
+		for _, g := range groups {
+			for _, ref := range g.refs {
+				if !slices.Contains(refs, ref) {
+					refs = append(refs, ref)
+				}
+			}
+		}
+		err := l.syncReferences(refs)
+		clear(refs)
+		for _, g := range groups {
+			l.completed(g, err)
+		}
+	}
+}
+
+// completed finishes a group in the completer once the writer has synced it. err is the result of syncing its references.
+func (l *Log) completed(g *group, err error) {
+	<-g.walDone
+	if err != nil {
+		l.fail(err)
+	}
+	if g.direct {
+		if l.Err() == nil {
+			l.completeDirect(g)
+		}
+		if l.uncalled.Add(-1) == 0 {
+			signal(l.called)
+		}
+	}
+	l.finish(g)
+	l.inCompleter.Add(-1)
+}
+
+func (l *Log) syncReferences(refs []Reference) error {
+	l.stats.referenceSyncs.Add(int64(len(refs)))
+	if len(refs) == 1 {
+		return refs[0].Sync()
+	}
+	errs := make([]error, len(refs))
+	var wait sync.WaitGroup
+	for i, ref := range refs {
+		wait.Go(func() { errs[i] = ref.Sync() })
+	}
+	wait.Wait()
+	return errors.Join(errs...)
+}
+
+// finish ends a group that is completely on the disk, in order. It does nothing once the log has failed, because the failed
+// sync may belong to a reference of an earlier group.
+func (l *Log) finish(g *group) {
+	if l.Err() != nil {
+		return
+	}
+	l.referencesUntil.Store(uint64(g.end()))
+	for i := range g.members {
+		if m := &g.members[i]; m.lastRef != nil {
+			l.completeReferenced(m)
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.durable = g.end()
+	l.wakeLocked()
+	l.freeBufferLocked(g)
+	if len(l.mu.free) < freeGroupsMax {
+		g.reset()
+		l.mu.free = append(l.mu.free, g)
+	}
+}

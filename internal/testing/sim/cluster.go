@@ -1,0 +1,171 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/testing/sim/simnet"
+)
+
+// cluster is a run: machines, network, clients and results.
+type cluster struct {
+	plan   *plan
+	site   int // 1 for a second cluster
+	net    *simnet.Network
+	nodes  []*node
+	trace  *trace
+	bucket *bucket.Mem // nil if the plan needs none
+	// compacted are the compacted partitions. Replicas compact independently, so only their folded contents are equal.
+	compacted map[string]bool
+	tiered    map[string]bool             // partitions whose old segments may be in the bucket alone
+	replicas  map[string][]kafka.BrokerID // by partition, at the end
+
+	background sync.WaitGroup // goroutines started by later
+	mu         struct {
+		sync.Mutex
+		failures []string
+		over     bool
+		clients  int
+		slowest  time.Duration // of convergence
+	}
+}
+
+func newCluster(p *plan) (*cluster, error) {
+	c := &cluster{plan: p, trace: newTrace(), compacted: map[string]bool{}, tiered: map[string]bool{}, replicas: map[string][]kafka.BrokerID{}}
+	c.trace.alarm = func(line string) { c.fail("a log message shows a violation: %s", line) }
+	c.net = simnet.New(simnet.Options{
+		Seed: p.seed, DelayMin: p.delayMin, DelayMax: p.delayMax, SlowOneIn: p.slowOneIn, SlowMax: p.slowMax,
+	})
+	if p.tiered || p.tables {
+		c.bucket = bucket.NewMem(clock.System{}, p.seed)
+		c.bucket.SetFaults(bucket.Faults{SlowDown: 0.1, Timeout: 0.05, TimeoutAfter: time.Second, Lost: 0.1, Half: 0.05, DelayMax: 50 * time.Millisecond})
+	}
+	return c, c.addNodes()
+}
+
+// another returns a second cluster with the same network and bucket.
+func (c *cluster) another(p *plan) (*cluster, error) {
+	other := &cluster{plan: p, site: 1, net: c.net, trace: c.trace, bucket: c.bucket, compacted: map[string]bool{}, tiered: map[string]bool{}, replicas: map[string][]kafka.BrokerID{}}
+	other.mu.clients = clientsMax / 2
+	return other, other.addNodes()
+}
+
+func (c *cluster) addNodes() error {
+	p := c.plan
+	var voters []string
+	for id := 1; id <= p.nodes-p.joiners; id++ {
+		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, c.nodeIP(id), clusterPort))
+	}
+	for id := 1; id <= p.nodes; id++ {
+		member := []string{"cluster.voters=" + strings.Join(voters, ",")}
+		if id > len(voters) {
+			member = []string{fmt.Sprintf("cluster.join=%s:%d", c.nodeIP(id-len(voters)), clusterPort), fmt.Sprintf("cluster.listen=%s:%d", c.nodeIP(id), clusterPort)}
+		}
+		cfg, err := config.Load(config.Sources{Set: slices.Concat([]string{
+			"data=" + dataDir, "http=", fmt.Sprintf("kafka=%s:%d", c.nodeIP(id), kafkaPort), fmt.Sprintf("node.id=%d", id),
+			"wal.file.bytes=1048576", "wal.max.bytes=8388608", "metadata.wal.file.bytes=1048576", "checkpoint.bytes=1048576",
+			"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=2", "group.min.session.timeout.ms=1000",
+			"group.consumer.min.session.timeout.ms=1000", "group.consumer.session.timeout.ms=3000",
+			"group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=400",
+			"log.cleaner.backoff.ms=200", "log.cleaner.min.cleanable.ratio=0.01", "log.cleaner.min.compaction.lag.ms=2000", "log.cleaner.max.compaction.lag.ms=3000",
+			"log.cleaner.delete.retention.ms=5000", "log.scrub.interval.ms=1000", "disk.free.min.bytes=1048576",
+		}, member, p.set)})
+		if err != nil {
+			return err
+		}
+		g := newGate()
+		n := &node{cluster: c, id: id, ip: c.nodeIP(id), cfg: cfg, gate: g, clock: &nodeClock{gate: g}, turn: make(chan struct{}, 1), disk: vfs.NewMem(0)}
+		n.absent.Store(id > len(voters))
+		n.old.Store(p.upgrades)
+		n.turn <- struct{}{}
+		c.nodes = append(c.nodes, n)
+	}
+	return nil
+}
+
+// clientsMax is the maximum number of clients of a run.
+const clientsMax = 64
+
+func (c *cluster) nodeIP(id int) string { return fmt.Sprintf("10.0.%d.%d", 10*c.site, id) }
+
+func clientIP(id int) string { return fmt.Sprintf("10.0.1.%d", id) }
+
+// fail records a violated invariant.
+func (c *cluster) fail(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	c.trace.note("VIOLATION: %s", text)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.mu.failures) < 20 {
+		c.mu.failures = append(c.mu.failures, text)
+	}
+}
+
+func (c *cluster) failures() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.failures
+}
+
+func (c *cluster) ended() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.over
+}
+
+// later runs f after d, unless the run has ended.
+func (c *cluster) later(d time.Duration, f func()) {
+	c.background.Go(func() {
+		time.Sleep(d)
+		if !c.ended() {
+			f()
+		}
+	})
+}
+
+// clientMachine returns a machine for one client, and the client's name.
+func (c *cluster) clientMachine() (*simnet.Process, string) {
+	c.mu.Lock()
+	c.mu.clients++
+	id := c.mu.clients
+	c.mu.Unlock()
+	return c.net.Host(clientIP(id)).Boot(), fmt.Sprintf("client-%d", id)
+}
+
+// client creates a Kafka client on its own machine.
+func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
+	process, name := c.clientMachine()
+	return c.clientOn(process, name, opts...)
+}
+
+// clientOn creates a Kafka client in a process.
+func (c *cluster) clientOn(process *simnet.Process, name string, opts ...kgo.Opt) (*kgo.Client, error) {
+	var seeds []string
+	for _, n := range c.nodes {
+		seeds = append(seeds, fmt.Sprintf("%s:%d", n.ip, kafkaPort))
+	}
+	return kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(seeds...), kgo.ClientID(name),
+		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			return process.Dial(ctx, network, address)
+		}),
+		kgo.MetadataMinAge(100 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
+		kgo.RetryBackoffFn(func(tries int) time.Duration { return min(time.Duration(tries)*50*time.Millisecond, time.Second) }),
+		kgo.RequestTimeoutOverhead(3 * time.Second), kgo.RetryTimeout(10 * time.Second),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}, opts...)...)
+}

@@ -1,0 +1,216 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/record"
+)
+
+// Outage is the cost of the failure of one of three nodes, on fake time without other load.
+type Outage struct {
+	Fault string
+	Node  int
+	// Cluster is the longest time from the failure to an acknowledgement with acks=all, over all partitions and all
+	// live nodes as source of metadata.
+	Cluster time.Duration
+	// Misled is the last time, from the failure, at which a live node returned the failed one as a leader.
+	Misled time.Duration
+	// Clients is the longest time for a record of a franz-go producer: Cluster plus the client's timeouts.
+	Clients  time.Duration
+	Failures []string
+	Trace    []byte
+}
+
+// failovers are the measured faults with the limits of their cost.
+var failovers = []struct {
+	kind faultKind
+	// cluster bounds Outage.Cluster. An ended process is fenced at once. A silent one keeps its lease of 2 s. If it was
+	// also the controller, an election (1 to 2 s) comes first, and up to 1.1 s of the lease may remain.
+	cluster time.Duration
+	// misled bounds Outage.Misled: the time in which a live node notices the failure.
+	misled time.Duration
+	// clients bounds Outage.Clients: Cluster or the request timeout of 2 s, whichever is longer, plus up to six
+	// connection attempts of 250 ms each. 0 means not checked: a paused machine still accepts connections, so each
+	// attempt takes a request timeout.
+	clients time.Duration
+}{
+	{faultKill, 250 * time.Millisecond, 50 * time.Millisecond, time.Second},
+	{faultTerminate, 250 * time.Millisecond, 50 * time.Millisecond, time.Second},
+	{faultPower, 3200 * time.Millisecond, time.Second, 5 * time.Second},
+	{faultPause, 3200 * time.Millisecond, time.Second, 0},
+	{faultIsolate, 3200 * time.Millisecond, time.Second, 5 * time.Second},
+	{faultIsolateAll, 3200 * time.Millisecond, time.Second, 5 * time.Second},
+}
+
+// producersEach is the number of producers per partition. Each requests metadata from the nodes in its own order, which
+// franz-go derives from the time at which the client is created.
+const producersEach = 8
+
+// RunFailover makes a node fail and return while producers send single records to each of six partitions. It must be
+// called in a bubble of testing/synctest.
+func RunFailover(seed uint64, kind faultKind, id int) Outage {
+	p := &plan{seed: seed, nodes: 3, partitions: 6, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3), delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond}
+	out := Outage{Fault: kind.String(), Node: id}
+	c, err := newCluster(p)
+	if err != nil {
+		out.Failures = []string{err.Error()}
+		return out
+	}
+	m := &nemesis{cluster: c}
+	m.each((*node).start)
+	if c.converge("at the start") && c.createMainTopic() && c.converge("with its topic") {
+		m.measure(fault{kind: kind, node: id, lasts: 8 * time.Second}, &out)
+	}
+	c.mu.Lock()
+	c.mu.over = true
+	c.mu.Unlock()
+	m.each(func(n *node) { n.crash(nil, false) })
+	c.background.Wait()
+	out.Failures, out.Trace = c.failures(), c.trace.bytes()
+	return out
+}
+
+func (m *nemesis) measure(f fault, out *Outage) {
+	ctx, stop := context.WithCancel(context.Background())
+	var producers, askers sync.WaitGroup
+	var mu sync.Mutex
+	for i := range m.plan.partitions * producersEach {
+		producers.Go(func() {
+			time.Sleep(time.Duration(i) * time.Microsecond)
+			took := m.produceOn(ctx, partition{topic, int32(i % m.plan.partitions)})
+			mu.Lock()
+			out.Clients = max(out.Clients, took)
+			mu.Unlock()
+		})
+	}
+	time.Sleep(2 * time.Second)
+	m.trace.note("nemesis: %s n%d for %v", f.kind, f.node, f.lasts)
+	failed := time.Now()
+	for _, n := range m.nodes {
+		for p := range int32(m.plan.partitions) {
+			if n.id == f.node {
+				continue
+			}
+			process, name := m.clientMachine()
+			askers.Go(func() {
+				a := newCaller(m.cluster, process, name)
+				misled := a.produceVia(n.id, f.node, p)
+				mu.Lock()
+				out.Cluster = max(out.Cluster, time.Since(failed))
+				if !misled.IsZero() {
+					out.Misled = max(out.Misled, misled.Sub(failed))
+				}
+				mu.Unlock()
+			})
+		}
+	}
+	end := faultKinds[f.kind].begin(m, f, rand.New(rand.NewPCG(m.plan.seed, 1)))
+	time.Sleep(f.lasts)
+	m.trace.note("nemesis: end of %s n%d", f.kind, f.node)
+	end()
+	askers.Wait()
+	m.converge("after the fault")
+	time.Sleep(3 * time.Second)
+	stop()
+	producers.Wait()
+}
+
+// produceVia requests a partition's leader from one node and sends it a record, until one is acknowledged. It returns
+// when the node last returned the failed one as leader; zero for never.
+func (c *caller) produceVia(node, failed int, p int32) (misled time.Time) {
+	defer c.close()
+	for !c.ended() {
+		leader, id, err := c.leaderOf(node, p)
+		if leader == failed {
+			misled = time.Now()
+		} else if err == nil {
+			if err = c.produceTo(leader, id, p); err == nil {
+				return misled
+			}
+		}
+		c.trace.note("partition %d, by node %d: leader %d, %v", p, node, leader, err)
+		time.Sleep(20 * time.Millisecond)
+	}
+	return misled
+}
+
+func (c *caller) leaderOf(node int, p int32) (leader int, id [16]byte, err error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Version = 12
+	one := kmsg.NewMetadataRequestTopic()
+	one.Topic = kmsg.StringPtr(topic)
+	req.Topics = append(req.Topics, one)
+	resp, err := c.call(node, req, 5*time.Second)
+	if err != nil {
+		return -1, id, err
+	}
+	t := resp.(*kmsg.MetadataResponse).Topics[0]
+	if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
+		return -1, id, err
+	}
+	for _, row := range t.Partitions {
+		if row.Partition == p {
+			return int(row.Leader), t.TopicID, kerr.ErrorForCode(row.ErrorCode)
+		}
+	}
+	return -1, id, fmt.Errorf("unknown partition %d", p)
+}
+
+func (c *caller) produceTo(leader int, id [16]byte, p int32) error {
+	b := record.NewBuilder()
+	b.Add(time.Now().UnixMilli(), nil, []byte("asked"))
+	req := kmsg.NewPtrProduceRequest()
+	req.Version, req.Acks, req.TimeoutMillis = 13, -1, 5_000
+	t := kmsg.NewProduceRequestTopic()
+	t.TopicID = id
+	row := kmsg.NewProduceRequestTopicPartition()
+	row.Partition, row.Records = p, b.Build()
+	t.Partitions = append(t.Partitions, row)
+	req.Topics = append(req.Topics, t)
+	resp, err := c.call(leader, req, 6*time.Second)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
+}
+
+// produceOn sends single records until ctx ends and returns the longest time for one.
+func (m *nemesis) produceOn(ctx context.Context, p partition) (worst time.Duration) {
+	process, name := m.clientMachine()
+	client, err := m.clientOn(process, name, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.ProduceRequestTimeout(500*time.Millisecond), kgo.RequestTimeoutOverhead(1500*time.Millisecond),
+		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
+			defer cancel()
+			return process.Dial(ctx, network, address)
+		}))
+	if err != nil {
+		m.fail("producer: %v", err)
+		return 0
+	}
+	defer client.Close()
+	for i := 0; ctx.Err() == nil; i++ {
+		began := time.Now()
+		if _, err := produceOne(context.Background(), client, p, fmt.Sprint(i)); err != nil {
+			m.fail("record %d of %s: %v", i, p, err)
+		}
+		if took := time.Since(began); took > worst {
+			worst = took
+			if took > 100*time.Millisecond {
+				m.trace.note("record %d of %s took %v", i, p, took)
+			}
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return worst
+}

@@ -1,0 +1,279 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/api"
+	"chronik/internal/remote/bucket"
+)
+
+// mistakes is a run in which an operator starts copies of a cluster, or gives nodes wrong buckets.
+type mistakes struct {
+	rng      *rand.Rand
+	round    uint64 // counts the seeds with this kind of mistake
+	original *site
+	sites    []*site
+	owner    atomic.Pointer[site] // whose objects are live
+	kills    int
+	acked    int
+}
+
+// site is a cluster with its own network, and the records that it has acknowledged.
+type site struct {
+	*cluster
+	records []string
+	barred  atomic.Bool // it must not change the original's bucket
+}
+
+// mistakeKinds are selected by the seed. Those that are marked need a cluster of several nodes, or
+// claims in the metadata.
+var mistakeKinds = []struct {
+	name            string
+	run             func(*mistakes)
+	several, claims bool
+}{
+	{name: "a copy starts beside the original", run: (*mistakes).copyBeside},
+	{name: "a rollback", run: (*mistakes).rollback},
+	{name: "a snapshot starts beside the idle original", run: (*mistakes).freshSnapshot, claims: true},
+	{name: "one node has another bucket or none", run: (*mistakes).oneWrongBucket, several: true},
+	{name: "all nodes get another bucket", run: (*mistakes).allWrongBuckets},
+	{name: "the mount of the bucket vanishes", run: (*mistakes).vanishedMount},
+}
+
+// RunMistakes runs a seed with an operator's mistake, while nodes are killed and the bucket fails.
+// No live object may be deleted, the owner is never fenced, and whoever is fenced is told so. It
+// must be called in a bubble of testing/synctest.
+func RunMistakes(seed uint64) Report {
+	kind, round := mistakeKinds[seed%uint64(len(mistakeKinds))], seed/uint64(len(mistakeKinds))
+	p := &plan{seed: seed, nodes: 3, partitions: 1, tiered: true, syncTime: slices.Repeat([]time.Duration{time.Millisecond}, 3),
+		delayMin: 50 * time.Microsecond, delayMax: time.Millisecond,
+		set: []string{"bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=1000", "backup.interval.ms=2000"}}
+	if kind.claims { // much longer than a start, as in production
+		p.set[len(p.set)-1] = fmt.Sprint("backup.interval.ms=", rareBackups.Milliseconds())
+	}
+	if round%2 == 0 && !kind.several {
+		p.nodes = 1
+	}
+	if round%4 >= 2 && !kind.claims {
+		p.highest = metadata.ClaimLevel - 1
+	}
+	m := &mistakes{rng: rand.New(rand.NewPCG(seed, 0x6d6973)), round: round}
+	p.tables = m.rng.IntN(2) == 0
+	if m.rng.IntN(3) == 0 {
+		p.set = append(p.set, "region.publish.interval.ms=1000")
+	}
+	c, err := newCluster(p)
+	if err != nil {
+		return Report{Seed: seed, Failures: []string{err.Error()}}
+	}
+	c.bucket.SetFaults(bucket.Faults{})
+	c.trace.note("plan: %s; %d nodes, highest level %d, %v", kind.name, p.nodes, p.highest, p.set)
+	began := time.Now()
+	m.original = m.add(c, c.bucket)
+	m.owner.Store(m.original)
+	kind.run(m)
+	var failures []string
+	for _, s := range m.sites {
+		s.mu.Lock()
+		s.mu.over = true
+		s.mu.Unlock()
+		s.kill()
+		s.background.Wait()
+		failures = append(failures, s.failures()...)
+	}
+	return Report{Seed: seed, Failures: failures, Acked: m.acked, Kills: m.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+}
+
+func (m *mistakes) add(c *cluster, b *bucket.Mem) *site {
+	s := &site{cluster: c}
+	for _, n := range c.nodes {
+		n.bucket = &watchedBucket{b, m, s}
+	}
+	m.sites = append(m.sites, s)
+	return s
+}
+
+// snapshot returns a stopped cluster with copies of the original's disks at this moment.
+func (m *mistakes) snapshot() *site {
+	from := m.original
+	c, _ := newCluster(from.plan) // it has succeeded before
+	c.trace = from.trace
+	c.trace.note("the disks are copied")
+	for i, n := range from.nodes {
+		unlock := n.lock()
+		c.nodes[i].disk, c.nodes[i].starts = n.disk.Clone(), 100*len(m.sites)
+		unlock()
+	}
+	s := m.add(c, from.bucket)
+	s.records = slices.Clone(from.records)
+	return s
+}
+
+// begin starts the original, and uploads records.
+func (m *mistakes) begin() bool {
+	return m.original.start() && m.original.createTopics() && m.work(m.original, 2)
+}
+
+// work writes and uploads records. In between, nodes are killed while the bucket fails.
+func (m *mistakes) work(s *site, rounds int) bool {
+	for range rounds {
+		if !m.write(s) {
+			return false
+		}
+		share := m.rng.Float64() / 2
+		m.original.bucket.SetFaults([]bucket.Faults{{}, {Lost: share}, {SlowDown: share}, {Away: true}, {DelayMax: time.Second}}[m.rng.IntN(5)])
+		f := fault{node: 1 + m.rng.IntN(s.plan.nodes), kind: []faultKind{faultKill, faultPower, faultTerminate, faultKillAll}[m.rng.IntN(4)]}
+		time.Sleep(between(m.rng, 0, 3*time.Second))
+		s.trace.note("nemesis: %s n%d", f.kind, f.node)
+		m.kills++
+		if end := faultKinds[f.kind].begin(&nemesis{cluster: s.cluster}, f, m.rng); end != nil {
+			end()
+		}
+		time.Sleep(between(m.rng, 0, 3*time.Second))
+		m.original.bucket.SetFaults(bucket.Faults{})
+		if !s.start() || !s.wantProblem("") {
+			return false
+		}
+	}
+	return m.write(s)
+}
+
+// write produces records, and returns when they are in the bucket.
+func (m *mistakes) write(s *site) bool {
+	if err := m.produce(s); err != nil {
+		s.fail("produce: %v", err)
+		return false
+	}
+	return s.flush()
+}
+
+func (s *site) flush() bool {
+	return s.alter("flush", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
+		return adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: api.FlushKey, Value: new("true")}}, topic)
+	})
+}
+
+func (m *mistakes) produce(s *site) error {
+	client, err := s.client()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for range 3 {
+		value := fmt.Sprint("record ", m.acked)
+		if err := client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
+			return err
+		}
+		m.acked++
+		s.records = append(s.records, value)
+	}
+	return nil
+}
+
+// settleTime is longer than a node takes to notice a change in the bucket and to act on it.
+const settleTime = 12 * time.Second
+
+// finish checks that the owner works, and has all its records although the disks have dropped them.
+func (m *mistakes) finish(s *site) {
+	if !m.write(s) {
+		return
+	}
+	time.Sleep(settleTime)
+	s.wantProblem("")
+	s.wantRecords()
+	for _, n := range s.nodes {
+		if start := n.localStart(); start == 0 {
+			s.fail("node %d still has the first records on its disk", n.id)
+		}
+	}
+}
+
+func (s *site) start() bool {
+	(&nemesis{cluster: s.cluster}).healAll()
+	return s.converge("after a start")
+}
+
+func (s *site) kill() {
+	(&nemesis{cluster: s.cluster}).each(func(n *node) { n.crash(nil, false) })
+}
+
+func (s *site) stop() {
+	(&nemesis{cluster: s.cluster}).each(func(n *node) { n.stop(20 * time.Second) })
+}
+
+func (s *site) createTopics() bool {
+	config := s.plan.remote(true)
+	config["retention.ms"], config["segment.ms"] = new("-1"), new("3000")
+	return s.alter("create the topic", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
+		_, err := adm.CreateTopic(ctx, 1, int16(s.plan.nodes), config, topic)
+		return nil, err
+	})
+}
+
+func (s *site) deleteTopic() bool {
+	return s.alter("delete the topic", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
+		_, err := adm.DeleteTopic(ctx, topic)
+		return nil, err
+	})
+}
+
+func (s *site) claim() bool {
+	return s.alter("claim the bucket", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
+		return adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: api.ClaimKey, Value: new("true")}})
+	})
+}
+
+// alter repeats a request until it succeeds.
+func (s *site) alter(what string, send func(context.Context, *kadm.Client) (kadm.AlterConfigsResponses, error)) bool {
+	client, err := s.client()
+	if err != nil {
+		s.fail("%s: %v", what, err)
+		return false
+	}
+	defer client.Close()
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(500 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		var results kadm.AlterConfigsResponses
+		results, err = send(ctx, kadm.NewClient(client))
+		cancel()
+		if err == nil && len(results) > 0 && results[0].Err != nil {
+			err = fmt.Errorf("%w: %s", results[0].Err, results[0].ErrMessage)
+		}
+		if s.trace.note("%s: %v", what, err); err == nil {
+			return true
+		}
+	}
+	s.fail("%s: %v", what, err)
+	return false
+}
+
+// wantProblem checks that each node that serves reports a problem with the bucket that contains a
+// text, or none.
+func (s *site) wantProblem(text string) bool {
+	for _, n := range s.nodes {
+		problems := strings.Join(n.bucketProblems(), "; ")
+		if n.image() != nil && (!strings.Contains(problems, text) || text == "" && problems != "") {
+			s.fail("invariant 31: node %d reports %q about the bucket, want %q", n.id, problems, text)
+			return false
+		}
+	}
+	return true
+}
+
+func (s *site) wantRecords() {
+	if logs := s.readAll(topic, 1, kgo.ReadUncommitted()); logs != nil && !slices.Equal(logs[0], s.records) {
+		s.fail("invariant 1: the topic has %q, want %q", logs[0], s.records)
+	}
+}

@@ -1,0 +1,265 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"path"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/broker"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/testing/sim/simnet"
+)
+
+const (
+	kafkaPort, clusterPort = 9092, 9291
+	dataDir                = "/data"
+	// closeLimit is how long a process may take to end after its disk and network are gone.
+	closeLimit = time.Minute
+)
+
+// node is a machine: a disk, a host in the network, a clock, and the running process, if any.
+type node struct {
+	cluster *cluster
+	id      int
+	ip      string
+	cfg     *config.Config
+	bucket  bucket.Bucket // replaces that of the cluster; nil for none
+	gate    *gate
+	clock   *nodeClock
+	absent  atomic.Bool // it has not been added yet
+	old     atomic.Bool // its processes are of an older release
+
+	turn   chan struct{} // holds one token, which is needed to start or end processes; a mutex would stop fake time
+	disk   *vfs.Mem      // the disk of the next process; guarded by turn
+	starts int           // guarded by turn
+	mu     struct {
+		sync.Mutex
+		run *incarnation // nil if none runs
+	}
+}
+
+// incarnation is one process of a node.
+type incarnation struct {
+	node    *node
+	number  int
+	disk    *vfs.Mem
+	faults  *vfs.Fault
+	process *simnet.Process
+	broker  *broker.Broker
+	cancel  context.CancelFunc
+	started chan struct{} // closed when Start has returned
+	err     error         // of Start; valid after started
+}
+
+func (inc *incarnation) String() string {
+	return fmt.Sprintf("%c%d.%d", "nrstu"[inc.node.cluster.site], inc.node.id, inc.number)
+}
+
+func (n *node) lock() (unlock func()) {
+	<-n.turn
+	return func() { n.turn <- struct{}{} }
+}
+
+// start starts a process unless one is running.
+func (n *node) start() {
+	defer n.lock()()
+	if n.running() != nil || n.absent.Load() || n.cluster.ended() {
+		return
+	}
+	n.starts++
+	inc := &incarnation{node: n, number: n.starts, disk: n.disk, started: make(chan struct{})}
+	inc.process = n.cluster.net.Host(n.ip).Boot()
+	slow := vfs.NewFault(n.disk, clock.System{})
+	slow.Add(vfs.Rule{Op: vfs.OpSync | vfs.OpSyncDir, Delay: n.cluster.plan.syncTime[n.id-1]})
+	inc.faults = vfs.NewFault(slow, clock.System{})
+	gated := vfs.NewFault(inc.faults, clock.System{})
+	gated.Add(vfs.Rule{Hook: func(vfs.Operation, string) { n.gate.wait() }})
+	s := sockets{n.gate, inc.process}
+	deps := broker.Deps{
+		FS: gated, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial,
+		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
+		RecoverySyncs: -(inc.number % 2), // every other process leaves the logs that it recovers closed
+	}
+	if deps.Highest = n.cluster.plan.highest; n.old.Load() {
+		deps.Highest = oldLevel
+	}
+	if n.bucket != nil {
+		deps.Bucket = n.bucket
+	} else if b := n.cluster.bucket; b != nil {
+		deps.Bucket = b
+	}
+	inc.broker = broker.New(n.cfg, deps)
+	ctx, cancel := context.WithCancel(context.Background())
+	inc.cancel = cancel
+	n.setRunning(inc)
+	n.cluster.trace.note("%s starts", inc)
+	go func() {
+		defer close(inc.started)
+		if inc.err = inc.broker.Start(ctx); inc.err != nil {
+			n.cluster.trace.note("%s: start: %v", inc, inc.err)
+			n.cluster.later(0, inc.exit)
+		} else {
+			n.cluster.trace.note("%s serves", inc)
+		}
+	}()
+}
+
+// fatal is the node's handler of fatal errors: the process exits, and a supervisor restarts it.
+func (inc *incarnation) fatal(err error) {
+	inc.node.cluster.trace.note("%s: fatal: %v", inc, err)
+	inc.node.cluster.later(0, inc.exit)
+}
+
+func (inc *incarnation) exit() {
+	n := inc.node
+	unlock := n.lock()
+	if n.running() == inc {
+		n.crashLocked(nil, false)
+		n.cluster.later(time.Second, n.start)
+	}
+	unlock()
+}
+
+func (n *node) running() *incarnation {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.mu.run
+}
+
+func (n *node) setRunning(inc *incarnation) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.run = inc
+}
+
+// crash kills the process. With power the machine loses power, and rng selects the unsynced writes that are lost. It
+// returns when all goroutines of the process have ended.
+func (n *node) crash(rng *rand.Rand, power bool) {
+	defer n.lock()()
+	n.crashLocked(rng, power)
+}
+
+func (n *node) crashLocked(rng *rand.Rand, power bool) {
+	inc := n.running()
+	n.setRunning(nil)
+	if inc == nil {
+		if power {
+			n.cluster.trace.note("n%d loses power while it is down", n.id)
+			n.disk = n.disk.PowerLoss(rng)
+		}
+		return
+	}
+	if power {
+		n.cluster.trace.note("%s loses power", inc)
+		n.disk = inc.disk.PowerLoss(rng)
+		inc.process.PowerOff()
+	} else {
+		n.cluster.trace.note("%s is killed", inc)
+		n.disk = inc.disk.Kill()
+		inc.process.Kill()
+	}
+	inc.end(0)
+}
+
+// stop ends the process as SIGTERM does.
+func (n *node) stop(limit time.Duration) {
+	defer n.lock()()
+	inc := n.running()
+	if inc == nil {
+		return
+	}
+	n.cluster.trace.note("%s receives SIGTERM", inc)
+	inc.end(limit)
+	n.setRunning(nil)
+	n.disk = inc.disk.Kill()
+	inc.process.Kill()
+}
+
+func (n *node) replaceDisk() {
+	defer n.lock()()
+	n.crashLocked(nil, false)
+	n.disk = vfs.NewMem(0)
+}
+
+// corrupt flips a bit in a random segment.
+func (n *node) corrupt(rng *rand.Rand) {
+	defer n.lock()()
+	disk := n.disk
+	if inc := n.running(); inc != nil {
+		disk = inc.disk
+	}
+	var segments []string
+	dirs, _ := disk.ReadDir(path.Join(dataDir, "partitions"))
+	for _, dir := range dirs {
+		names, _ := disk.ReadDir(path.Join(dataDir, "partitions", dir))
+		for _, name := range names {
+			file := path.Join(dataDir, "partitions", dir, name)
+			if info, err := disk.Stat(file); err == nil && info.Size > 0 && strings.HasSuffix(name, ".log") {
+				segments = append(segments, file)
+			}
+		}
+	}
+	if len(segments) == 0 {
+		return
+	}
+	file := segments[rng.IntN(len(segments))]
+	info, _ := disk.Stat(file)
+	at := rng.Int64N(info.Size)
+	n.cluster.trace.note("n%d: flipped a bit in byte %d of %d of %s: %v", n.id, at, info.Size, file, disk.Corrupt(file, at, 1<<rng.IntN(8)))
+}
+
+func (n *node) roomAgain() {
+	defer n.lock()()
+	if inc := n.running(); inc != nil {
+		inc.disk.SetCapacity(0)
+	}
+	n.disk.SetCapacity(0)
+}
+
+// end waits until the incarnation's goroutines have ended. Its disk and network may be gone already.
+func (inc *incarnation) end(limit time.Duration) {
+	n := inc.node
+	n.gate.set(false)
+	inc.faults.Clear()
+	inc.cancel()
+	stuck := time.AfterFunc(closeLimit, func() {
+		n.cluster.fail("%s: goroutines still run %v after the process ended", inc, closeLimit)
+	})
+	<-inc.started
+	if inc.err == nil {
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
+		err := inc.broker.Close(ctx)
+		cancel()
+		if err != nil && limit > 0 {
+			n.cluster.trace.note("%s: close: %v", inc, err)
+		}
+	}
+	stuck.Stop()
+	n.cluster.trace.note("%s has ended", inc)
+}
+
+// image returns the node's metadata image, nil while it does not serve.
+func (n *node) image() *metadata.Image {
+	inc := n.running()
+	if inc == nil {
+		return nil
+	}
+	select {
+	case <-inc.started:
+		if inc.err == nil {
+			return inc.broker.Image()
+		}
+	default:
+	}
+	return nil
+}

@@ -1,0 +1,293 @@
+package sim
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+// regions are two clusters with one bucket. The second one replaces the first.
+type regions struct {
+	*workload // of the first cluster
+	second    *cluster
+	reader    *workload // of the second cluster, while it follows
+	rng       *rand.Rand
+	repeaters []*repeater
+	restores  bool // the second cluster begins after the loss of the first one
+	plain     bool // there are no transactions, whose states would hold back the lag that is shown
+	kills     int
+	quiet     bool // producers stop before that, so that everything is in the bucket
+}
+
+// RunRegion runs a seed in which a second cluster follows the first one, or is restored from its bucket, while nodes of both are killed and the bucket fails. What the first
+// one acknowledged before the lag that was shown must be in the second one, once and in order, and transactions are complete or absent. It must be called in a bubble of
+// testing/synctest.
+func RunRegion(seed uint64) Report {
+	rng := rand.New(rand.NewPCG(seed, 0x726567))
+	p := &plan{seed: seed, nodes: 3, partitions: 2, tiered: true, followed: true, syncTime: slices.Repeat([]time.Duration{time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond}, 3),
+		delayMin: 50 * time.Microsecond, delayMax: time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond,
+		set: []string{"bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=2000", "backup.interval.ms=1000"}}
+	if p.publishes = rng.IntN(4) > 0; p.publishes {
+		p.set = append(p.set, "region.publish.interval.ms=1000")
+	}
+	q := *p
+	q.nodes = 1 + 2*rng.IntN(2)
+	c, err := newCluster(p)
+	if err != nil {
+		return Report{Seed: seed, Failures: []string{err.Error()}}
+	}
+	r := &regions{workload: newWorkload(c, newHistory(c)), rng: rng, restores: seed%4 == 3, plain: seed%3 == 2, quiet: rng.IntN(2) == 0 || !p.publishes}
+	if r.second, err = c.another(&q); err != nil {
+		return Report{Seed: seed, Failures: []string{err.Error()}}
+	}
+	r.reader = newWorkload(r.second, newHistory(r.second))
+	defer r.reader.cancel()
+	c.trace.note("plan: %d nodes in the second cluster, publishes %v, restores %v, quiet %v", q.nodes, p.publishes, r.restores, r.quiet)
+	began := time.Now()
+	r.run()
+	r.cancel()
+	for _, c := range []*cluster{c, r.second} {
+		c.mu.Lock()
+		c.mu.over = true
+		c.mu.Unlock()
+		for _, n := range c.nodes {
+			n.crash(nil, false)
+		}
+		c.background.Wait()
+	}
+	r.running.Wait()
+	return Report{Seed: seed, Failures: append(c.failures(), r.second.failures()...), Acked: r.acked, Kills: r.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+}
+
+func (r *regions) startTransactions() bool {
+	if !r.plain {
+		return r.workload.startTransactions()
+	}
+	_, ok := r.cluster.createTopic(txnTopic, txnPartitions, r.plan.remote(true))
+	return ok
+}
+
+func (r *regions) run() {
+	first, second := &nemesis{cluster: r.cluster}, &nemesis{cluster: r.second}
+	first.each((*node).start)
+	if !r.converge("at the start") || !r.createMainTopic() || !r.startTransactions() {
+		return
+	}
+	for id := 1; id <= 2; id++ {
+		w := newRepeater(r.workload, id)
+		r.repeaters = append(r.repeaters, w)
+		r.spawn(id, w.run)
+	}
+	if !r.restores && !r.follow() {
+		return
+	}
+	if !r.restores && r.plan.publishes {
+		r.reader.txns.read = map[string]string{}
+		r.reader.spawn(104, r.reader.readTransactions)
+	}
+	shown := r.endure(first, second)
+	first.each(func(n *node) { n.crash(nil, false) })
+	r.trace.note("the first cluster is lost; the second one has everything up to %v", shown.Format(time.StampMilli))
+	r.cancel()
+	r.lose()
+	r.bucket.SetFaults(bucket.Faults{})
+	second.healAll()
+	r.reader.stop(time.Minute)
+	r.running.Wait()
+	if !r.replace() || !r.second.converge("after the promotion") {
+		return
+	}
+	r.check(shown)
+}
+
+// startSecond starts the second cluster, and sets keys of all its brokers.
+func (r *regions) set(values ...string) bool {
+	client, err := r.second.client()
+	if err != nil {
+		r.fail("%v", err)
+		return false
+	}
+	defer client.Close()
+	var changes []kadm.AlterConfig
+	for i := 0; i < len(values); i += 2 {
+		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: values[i], Value: &values[i+1]})
+	}
+	for began := time.Now(); ; time.Sleep(200 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		result, err := kadm.NewClient(client).AlterBrokerConfigs(ctx, changes)
+		cancel()
+		if err == nil {
+			err = result[0].Err
+		}
+		if err == nil {
+			return true
+		}
+		r.trace.note("set %v: %v", values, err)
+		if time.Since(began) > time.Minute {
+			r.fail("set %v: %v", values, err)
+			return false
+		}
+	}
+}
+
+// follow starts the second cluster and lets it follow the first one.
+func (r *regions) follow() bool {
+	(&nemesis{cluster: r.second}).each((*node).start)
+	if !r.second.converge("the second cluster") || !r.set(metadata.FollowsKey, r.nodes[0].image().ClusterID()) {
+		return false
+	}
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(100 * time.Millisecond) {
+		if image := r.second.nodes[0].image(); image != nil && image.Topic(topic) != nil && image.Topic(txnTopic) != nil {
+			return true
+		}
+	}
+	r.fail("the second cluster has no topics a minute after it began to follow")
+	return false
+}
+
+// endure injects faults, and returns the time up to which the second cluster last said that it had everything.
+func (r *regions) endure(first, second *nemesis) (shown time.Time) {
+	for range 4 + r.rng.IntN(6) {
+		r.kills++
+		m := first
+		if r.rng.IntN(3) == 0 && !r.restores {
+			m = second
+		}
+		f := fault{node: 1 + r.rng.IntN(m.plan.nodes), lasts: between(r.rng, 0, 3*time.Second)}
+		f.kind = []faultKind{faultKill, faultKill, faultPower, faultTerminate, faultKillAll}[r.rng.IntN(5)]
+		share := r.rng.Float64() / 2
+		r.bucket.SetFaults([]bucket.Faults{{}, {}, {SlowDown: share}, {Lost: share}, {Half: share}, {Away: true}, {DelayMax: time.Second}}[r.rng.IntN(7)])
+		r.trace.note("nemesis: %s n%d of cluster %d for %v", f.kind, f.node, m.site, f.lasts)
+		end := faultKinds[f.kind].begin(m, f, r.rng)
+		time.Sleep(f.lasts)
+		if end != nil {
+			end()
+		}
+		time.Sleep(between(r.rng, 0, 2*time.Second))
+		shown = r.shown(shown)
+	}
+	if r.rng.IntN(2) == 0 || r.restores || r.quiet || !r.plan.publishes { // otherwise it is lost while it recovers from the last fault
+		r.bucket.SetFaults(bucket.Faults{})
+		first.healAll()
+		second.healAll()
+		r.converge("before its loss")
+	}
+	if r.quiet {
+		r.cancel()
+		r.running.Wait()
+		time.Sleep(15 * time.Second)
+		return time.Now()
+	}
+	time.Sleep(between(r.rng, 0, 5*time.Second))
+	return r.shown(shown)
+}
+
+// shown returns the time up to which the second cluster has everything, as an operator sees it.
+func (r *regions) shown(before time.Time) time.Time {
+	for _, n := range r.second.nodes {
+		inc := n.running()
+		if inc == nil || n.image() == nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+		status, err := inc.broker.Region(ctx)
+		cancel()
+		if err == nil && status.Applied > 0 {
+			r.trace.note("the second cluster has everything up to %v", time.UnixMilli(status.Applied).Format(time.StampMilli))
+			return time.UnixMilli(status.Applied)
+		}
+	}
+	return before
+}
+
+// replace promotes or restores the second cluster.
+func (r *regions) replace() bool {
+	id := r.directory()
+	if r.restores {
+		(&nemesis{cluster: r.second}).each((*node).start)
+		if !r.second.converge("the new cluster") || !r.set(metadata.BucketDirectoryKey, id) {
+			return false
+		}
+	} else if !r.set(metadata.PromoteKey, id) {
+		return false
+	}
+	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(100 * time.Millisecond) {
+		image := r.second.nodes[0].image()
+		if image != nil && image.Follows() == "" && image.Topic(topic) != nil && image.Topic(txnTopic) != nil {
+			return true
+		}
+	}
+	r.fail("the second cluster has not replaced the first one after 5 minutes")
+	return false
+}
+
+// directory returns that of the first cluster, which may be lost.
+func (r *regions) directory() string {
+	for o, err := range r.bucket.List(context.Background(), "", "") {
+		if err != nil {
+			break
+		}
+		if directory, rest, _ := strings.Cut(o.Key, "/"); strings.HasPrefix(rest, "backups/") && !strings.Contains(directory, r.own()) {
+			return directory
+		}
+	}
+	r.fail("there is no backup of the first cluster")
+	return ""
+}
+
+func (r *regions) own() string {
+	for _, n := range r.second.nodes {
+		if image := n.image(); image != nil {
+			return image.ClusterID()
+		}
+	}
+	return "none"
+}
+
+// check compares the second cluster with what clients of the first one know.
+func (r *regions) check(shown time.Time) {
+	logs := r.second.readAll(topic, r.plan.partitions, kgo.ReadUncommitted())
+	if logs == nil {
+		return
+	}
+	for _, w := range r.repeaters {
+		w.check(r.second, logs, shown)
+	}
+	visible := r.second.readAll(txnTopic, txnPartitions, kgo.ReadCommitted())
+	there := map[string]int{}
+	for _, log := range visible {
+		for _, value := range log {
+			there[value]++
+		}
+	}
+	for value, by := range r.reader.txns.read {
+		if there[value] == 0 {
+			r.fail("invariant 12: %s received record %s in the second cluster, where it belongs to no committed transaction after the promotion", by, value)
+		}
+	}
+	for _, t := range r.txns.all {
+		n := 0
+		for _, value := range t.values {
+			if there[value] > 1 {
+				r.fail("invariant 9: transactional record %s exists %d times after the promotion", value, there[value])
+			}
+			n += min(there[value], 1)
+		}
+		switch {
+		case n > 0 && n < len(t.values):
+			r.fail("invariant 11: %d of %d records of %v exist after the promotion", n, len(t.values), t)
+		case t.outcome == committed && n == 0 && t.ended.Before(shown):
+			r.fail("invariant 1: %v was committed at %v, but is missing; the second cluster had everything up to %v", t, t.ended.Format(time.StampMilli), shown.Format(time.StampMilli))
+		case t.outcome == aborted && n > 0:
+			r.fail("invariant 12: %v was not committed, but exists after the promotion", t)
+		}
+	}
+}

@@ -1,0 +1,295 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/api"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+)
+
+const (
+	// generations is the number of clusters in a run.
+	generations = 4
+	// localTopic has no remote storage.
+	localTopic = "local"
+	// packsSwept is a time after which a cluster would have deleted packs that it does not need.
+	packsSwept = 25 * time.Minute
+)
+
+// succession is a run in which each cluster replaces the one before it.
+type succession struct {
+	rng       *rand.Rand
+	all       []*cluster
+	now       *cluster // the one that accepts writes
+	directory string
+	stalls    bool // now cannot upload
+	topics    map[string]*written
+	groups    map[string]*committedAt // by the name of the group, which is that of its topic
+	acked     int
+	kills     int
+}
+
+// written is a topic with one partition, as its producer knows it.
+type written struct {
+	values []string
+	times  []time.Time // of the acknowledgements
+	safe   int         // records that the bucket was said to have
+}
+
+// committedAt is the last commit of a group.
+type committedAt struct {
+	offset int64
+	time   time.Time
+	safe   bool
+}
+
+// RunSuccession runs a seed in which clusters are stopped or lost one after another, also while they
+// save what they took over. Each is restored from the bucket, or has followed and is promoted. What
+// was said to be in the bucket must be in the next cluster, and each result must be true. It must be
+// called in a bubble of testing/synctest.
+func RunSuccession(seed uint64) Report {
+	s := &succession{rng: rand.New(rand.NewPCG(seed, 0x737563)), topics: map[string]*written{}, groups: map[string]*committedAt{}}
+	first, err := newCluster(s.plan(seed, false))
+	if err != nil {
+		return Report{Seed: seed, Failures: []string{err.Error()}}
+	}
+	began := time.Now()
+	s.all, s.now = []*cluster{first}, first
+	first.bucket.SetFaults(bucket.Faults{})
+	if s.start(first) {
+		s.directory = first.nodes[0].image().ClusterID()
+		for len(s.all) < generations && len(first.failures()) == 0 && s.replace() {
+		}
+	}
+	var failures []string
+	for _, c := range s.all {
+		c.mu.Lock()
+		c.mu.over = true
+		c.mu.Unlock()
+		for _, n := range c.nodes {
+			n.crash(nil, false)
+		}
+		c.background.Wait()
+		failures = append(failures, c.failures()...)
+	}
+	return Report{Seed: seed, Failures: failures, Acked: s.acked, Kills: s.kills, Took: time.Since(began), Digest: first.trace.digest(), Trace: first.trace.bytes()}
+}
+
+func (s *succession) fail(format string, args ...any) {
+	s.all[0].fail("cluster %d: %s", s.now.site, fmt.Sprintf(format, args...))
+}
+
+// plan draws a cluster. One that stalls writes no records to the bucket.
+func (s *succession) plan(seed uint64, stalls bool) *plan {
+	p := &plan{seed: seed, nodes: []int{1, 1, 3}[s.rng.IntN(3)], tiered: true, syncTime: slices.Repeat([]time.Duration{time.Millisecond}, 3),
+		delayMin: 50 * time.Microsecond, delayMax: time.Millisecond,
+		set: []string{"bucket=file:///bucket", "auto.create.topics.enable=false", "log.scrub.interval.ms=3600000", "log.cleaner.backoff.ms=15000",
+			fmt.Sprint("backup.interval.ms=", []int{1000, 60_000}[s.rng.IntN(2)])}}
+	if p.publishes = !stalls && s.rng.IntN(3) > 0; p.publishes {
+		p.set = append(p.set, "region.publish.interval.ms=1000")
+	}
+	if stalls {
+		p.set = append(p.set, "remote.log.manager.copy.max.bytes.per.second=1")
+	}
+	return p
+}
+
+func (s *succession) start(c *cluster) bool {
+	c.trace.note("plan: cluster %d has %d nodes and %v", c.site, c.plan.nodes, c.plan.set)
+	(&nemesis{cluster: c}).each((*node).start)
+	return c.converge(fmt.Sprint("cluster ", c.site))
+}
+
+// replace lets the current cluster work and end, and the next one take over.
+func (s *succession) replace() bool {
+	old, stalls := s.now, len(s.all) < generations-1 && s.rng.IntN(3) == 0
+	next := &cluster{plan: s.plan(old.plan.seed, stalls), site: len(s.all), net: old.net, trace: old.trace, bucket: old.bucket}
+	next.mu.clients = 50 * next.site
+	if err := next.addNodes(); err != nil {
+		s.fail("%v", err)
+		return false
+	}
+	s.all = append(s.all, next)
+	follows := s.rng.IntN(2) == 0
+	keys := &regions{workload: &workload{cluster: old}, second: next}
+	if follows && (!s.start(next) || !keys.set(metadata.FollowsKey, s.directory)) {
+		return false
+	}
+	id := old.nodes[0].image().ClusterID()
+	if !s.work() {
+		return false
+	}
+	lost := time.Now()
+	uploaded := s.uploaded()
+	switch {
+	case follows && !keys.set(metadata.PromoteKey, id), !follows && !(s.start(next) && keys.set(metadata.BucketDirectoryKey, s.directory)):
+		return false
+	}
+	s.now, s.stalls = next, stalls
+	result := s.await()
+	return result != nil && s.check(result, lost, uploaded) && s.awaitSaved()
+}
+
+// work writes and commits, and then stops or loses the cluster.
+func (s *succession) work() bool {
+	c := s.now
+	client, err := c.client(kgo.ProducerLinger(0))
+	if err != nil {
+		s.fail("%v", err)
+		return false
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	rounds := s.rng.IntN(4)
+	if c.site == 0 {
+		rounds++
+	}
+	for round := range rounds {
+		if err := s.round(ctx, client, fmt.Sprintf("t%d-%d", c.site, round)); err != nil {
+			s.fail("%v", err)
+			return false
+		}
+	}
+	if s.stalls && c.plan.nodes == 1 {
+		time.Sleep(packsSwept)
+	}
+	time.Sleep(between(s.rng, 0, 2*time.Second))
+	if s.rng.IntN(3) == 0 {
+		c.trace.note("cluster %d is stopped", c.site)
+		s.groupsAreSafe()
+		for _, n := range c.nodes {
+			n.stop(30 * time.Second)
+		}
+	} else {
+		c.trace.note("cluster %d is lost", c.site)
+		s.kills++
+		(&nemesis{cluster: c}).each(func(n *node) { n.crash(nil, false) })
+	}
+	return true
+}
+
+// round creates a topic, writes to all topics, and sometimes flushes one.
+func (s *succession) round(ctx context.Context, client *kgo.Client, name string) error {
+	adm := kadm.NewClient(client)
+	config := map[string]*string{metadata.RemoteStorageKey: new("true"), "retention.ms": new("-1")}
+	if s.rng.IntN(2) == 0 {
+		config["segment.ms"] = new("1000")
+	}
+	for _, name := range []string{localTopic, name} {
+		if s.topics[name] != nil {
+			continue
+		}
+		own := config
+		if name == localTopic {
+			own = nil
+		}
+		if _, err := adm.CreateTopic(ctx, 1, -1, own, name); err != nil {
+			return fmt.Errorf("create topic %s: %w", name, err)
+		}
+		s.topics[name] = &written{}
+	}
+	names := slices.Sorted(maps.Keys(s.topics))
+	for range 3 {
+		for _, name := range names {
+			if err := s.write(ctx, client, name); err != nil {
+				return err
+			}
+		}
+		time.Sleep(between(s.rng, 0, 1500*time.Millisecond))
+	}
+	if name = names[1+s.rng.IntN(len(names)-1)]; s.stalls || s.rng.IntN(3) > 0 {
+		return nil
+	}
+	results, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: api.FlushKey, Value: new("true")}}, name)
+	if err != nil || results[0].Err != nil {
+		return fmt.Errorf("flush %s: %v, %+v", name, err, results)
+	}
+	s.topics[name].safe = len(s.topics[name].values)
+	s.groupsAreSafe()
+	return nil
+}
+
+func (s *succession) groupsAreSafe() {
+	for _, g := range s.groups {
+		g.safe = true
+	}
+}
+
+// write appends a record to a topic, and lets its group commit that.
+func (s *succession) write(ctx context.Context, client *kgo.Client, name string) error {
+	w := s.topics[name]
+	value := fmt.Sprintf("%s/%d of cluster %d|%01000d", name, len(w.values), s.now.site, 0)
+	r, err := client.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte(value)}).First()
+	if err != nil || r.Offset != int64(len(w.values)) {
+		return fmt.Errorf("record %d of %s has the offset %d, %v", len(w.values), name, r.Offset, err)
+	}
+	w.values, w.times = append(w.values, value), append(w.times, time.Now())
+	s.acked++
+	offsets := kadm.Offsets{}
+	offsets.AddOffset(name, 0, r.Offset+1, -1)
+	if err := kadm.NewClient(client).CommitAllOffsets(ctx, name, offsets); err != nil {
+		return fmt.Errorf("commit in %s: %w", name, err)
+	}
+	s.groups[name] = &committedAt{offset: r.Offset + 1, time: time.Now()}
+	return nil
+}
+
+// await returns the result of the restore or promotion. Meanwhile the bucket fails and nodes are killed.
+func (s *succession) await() *backup.Result {
+	c := s.now
+	id := c.nodes[0].image().ClusterID()
+	if s.rng.IntN(2) == 0 {
+		c.bucket.SetFaults(bucket.Faults{SlowDown: 0.05, Lost: 0.1, DelayMax: 100 * time.Millisecond})
+		for range 2 {
+			time.Sleep(between(s.rng, 0, 2*time.Second))
+			n := c.nodes[s.rng.IntN(len(c.nodes))]
+			s.kills++
+			n.crash(nil, false)
+			n.start()
+		}
+		c.bucket.SetFaults(bucket.Faults{})
+	}
+	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(100 * time.Millisecond) {
+		result, _, err := backup.Takeover(context.Background(), c.bucket, s.directory, id)
+		if image := c.nodes[0].image(); err == nil && result != nil && image != nil && image.Follows() == "" {
+			c.trace.note("cluster %d has taken over: %+v", c.site, result)
+			if !c.converge("after the takeover") {
+				return nil
+			}
+			return result
+		}
+	}
+	s.fail("it has not replaced the one before it after 5 minutes")
+	return nil
+}
+
+// awaitSaved waits until the cluster says that the bucket has what it took over, unless it cannot upload.
+func (s *succession) awaitSaved() bool {
+	id := s.now.nodes[0].image().ClusterID()
+	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(100 * time.Millisecond) {
+		if _, unsaved, err := backup.Takeover(context.Background(), s.now.bucket, s.directory, id); err == nil && !unsaved {
+			s.groupsAreSafe()
+			return true
+		}
+		if s.stalls {
+			return true
+		}
+	}
+	s.fail("it has not saved what it took over after 5 minutes")
+	return false
+}
+
+// end returns the number of a topic's records as an offset.
+func (w *written) end() kafka.Offset { return kafka.Offset(len(w.values)) }

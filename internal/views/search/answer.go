@@ -1,0 +1,170 @@
+package search
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/views/search/query"
+)
+
+// Handle answers a request of another node.
+func (s *Service) Handle(ctx context.Context, body []byte) ([]byte, error) {
+	var r Request
+	if err := json.Unmarshal(body, &r); err != nil {
+		return nil, kafka.ErrInvalidRequest.With("search: %v", err)
+	}
+	a, err := s.answer(ctx, &r)
+	if err != nil {
+		return nil, err
+	}
+	return encode(a), nil
+}
+
+// answer searches partitions that this node leads, until the request's time or its limits are reached.
+func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
+	q, err := query.Parse(r.Query)
+	if err != nil {
+		return nil, kafka.ErrInvalidRequest.With("%v", err)
+	}
+	soon, cancel := context.WithTimeout(ctx, time.Duration(r.Millis)*time.Millisecond)
+	defer cancel()
+	late, cancelLate := context.WithTimeout(ctx, time.Duration(r.Millis)*time.Millisecond+lookUpExtra)
+	defer cancelLate()
+	a := &Answer{Parts: make([]PartAnswer, len(r.Parts))}
+	began := s.o.Clock.Now()
+	var size atomic.Int64
+	scans := make([]scan, len(r.Parts))
+	queue := make(chan *scan, len(scans))
+	for i, p := range r.Parts {
+		a.Parts[i].From, a.Parts[i].To = p.From, p.To
+		scans[i] = scan{s: s, q: q, ask: r, part: p, answer: &a.Parts[i], size: &size, soon: soon, late: late, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst}
+		queue <- &scans[i]
+	}
+	work := func(readers chan *reader) {
+		var workers sync.WaitGroup
+		for range min(cap(readers), len(r.Parts)) {
+			workers.Go(func() { searchAll(ctx, queue, readers) })
+		}
+		workers.Wait()
+	}
+	running, done := context.WithCancel(soon)
+	var spare sync.WaitGroup
+	if len(r.Parts) > cap(s.readers) {
+		spare.Go(func() {
+			if s.staysIdle(running) {
+				work(s.spares)
+			}
+		})
+	}
+	work(s.readers)
+	done()
+	spare.Wait()
+	s.outages.judge(scans, began, s.o.Clock.Now())
+	for i := range scans {
+		scans[i].finish()
+	}
+	return a, ctx.Err()
+}
+
+// searchAll runs scans until the queue is empty. One that comes to the bucket queues again, so that it waits only after the others have read the disk.
+func searchAll(ctx context.Context, queue chan *scan, readers chan *reader) {
+	for {
+		select {
+		case c := <-queue:
+			c.readers = readers
+			if c.search(ctx); errors.Is(c.err, errBucket) && !c.patient {
+				c.patient = true
+				queue <- c
+			}
+		default:
+			return
+		}
+	}
+}
+
+// search searches the partition, or continues to.
+func (c *scan) search(ctx context.Context) {
+	if !c.take() {
+		return
+	}
+	defer c.release()
+	if !c.begun {
+		c.err = c.begin(ctx)
+		c.begun = c.err == nil
+	}
+	if c.begun {
+		part, wide := c.part, c.wide
+		c.err = c.run(ctx)
+		c.delivered = c.delivered || c.patient && (c.part != part || c.wide != wide)
+	}
+	if c.err != nil && !errors.Is(c.err, errBucket) && c.soon.Err() == nil {
+		c.answer.Error = c.err.Error()
+	}
+}
+
+// take gets a reader. It returns false if the time of the request has passed.
+func (c *scan) take() bool {
+	select {
+	case c.r = <-c.readers:
+	case <-c.soon.Done():
+	}
+	if c.soon.Err() != nil {
+		c.release()
+	}
+	return c.r != nil
+}
+
+func (c *scan) release() {
+	if c.r != nil {
+		c.readers <- c.r
+		c.r = nil
+	}
+}
+
+// begin determines the range to search, as far as it can without the bucket.
+func (c *scan) begin(ctx context.Context) (err error) {
+	if c.log, err = c.s.o.Log(c.part.id()); err != nil {
+		return err
+	}
+	o, err := c.log.Snapshot(kafka.NoLeaderEpoch)
+	if err != nil {
+		return err
+	}
+	p := &c.part
+	asked, answer := *p, *c.answer
+	if p.To < 0 {
+		p.To = o.LastStable
+	}
+	p.From = max(p.From, o.LogStart)
+	p.To = max(min(p.To, o.LastStable), p.From)
+	if c.q.Expression(p.Partition).IsNone() {
+		p.From, p.To = max(asked.From, 0), max(asked.From, 0)
+	} else {
+		c.answer.Held = asked.To < 0 && o.LastStable < o.HighWatermark
+	}
+	c.answer.From, c.answer.To, c.local = p.From, p.To, o.LocalStart
+	if c.wide = asked.From < 0 && c.ask.Since != NoTime && p.From < p.To; !c.wide {
+		return nil
+	}
+	if err = c.narrow(atOnce(ctx)); err != nil && o.LogStart < o.LocalStart {
+		err = c.narrowOnDisk()
+	}
+	if err != nil {
+		*p, *c.answer = asked, answer
+	}
+	return err
+}
+
+// finish completes the answer.
+func (c *scan) finish() {
+	a := c.answer
+	a.LeftFrom, a.LeftTo, a.Done = c.part.From, c.part.To, c.begun && c.part.From >= c.part.To
+	if c.wide && !a.Done {
+		a.LeftFrom = -1
+	}
+}

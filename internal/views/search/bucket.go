@@ -1,0 +1,180 @@
+package search
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+)
+
+// errBucket means that the next step needs something that the bucket has not delivered yet.
+var errBucket = errors.New("the bucket has not answered in time")
+
+const (
+	// bucketRetry is the interval at which a read from the bucket is repeated if nothing wakes it.
+	bucketRetry = time.Second
+	// bucketPatience is how long a bucket that delivers nothing may hold up the work on this node's disk.
+	bucketPatience = 5 * time.Second
+	// lookUpExtra is how much longer than its request a repeated look-up of a timestamp may take. It is less than the caller's patience.
+	lookUpExtra = 3 * time.Second
+)
+
+// awaitRecords waits until a pending read is worth repeating.
+func awaitRecords(ctx context.Context, c clock.Clock, wake <-chan struct{}) error {
+	retry := c.NewTimer(bucketRetry)
+	defer retry.Stop()
+	select {
+	case <-wake:
+	case <-retry.C():
+	case <-ctx.Done():
+		return errBucket
+	}
+	return nil
+}
+
+// atOnce returns a context with which a log answers only what it knows without waiting for the bucket.
+func atOnce(ctx context.Context) context.Context {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return ctx
+}
+
+// await runs f, which waits for the bucket, until the time of the request has passed. Meanwhile other searches can use the reader.
+func (c *scan) await(f func(context.Context) error) error {
+	if !c.patient {
+		return errBucket
+	}
+	c.release()
+	err := f(c.soon)
+	if !c.take() {
+		c.waited = true
+		return errBucket
+	}
+	return err
+}
+
+// narrow lets the range begin at the first record since Request.Since.
+func (c *scan) narrow(ctx context.Context) error {
+	first, err := c.log.OffsetForTimestamp(ctx, c.ask.Since, replica.ReadCommitted, kafka.NoLeaderEpoch)
+	if err != nil {
+		return err
+	}
+	p := &c.part
+	if first.Offset < 0 {
+		p.From, c.answer.From = p.To, c.answer.To
+	} else {
+		p.From = max(p.From, first.Offset)
+		p.To, c.answer.From = max(p.To, p.From), p.From
+	}
+	c.wide = false
+	return nil
+}
+
+// narrowOnDisk finds the first record since Request.Since among those on the disk. Timestamps are in any order, so the bucket may have others.
+func (c *scan) narrowOnDisk() error {
+	disk, err := c.log.Log()
+	if err != nil {
+		return err
+	}
+	first, found, err := disk.OffsetForTimestamp(c.ask.Since, c.part.To)
+	if err != nil {
+		return err
+	}
+	o, err := c.log.Snapshot(kafka.NoLeaderEpoch) // afterwards: files may have been deleted meanwhile
+	if err != nil {
+		return err
+	}
+	if !found {
+		first.Offset = c.part.To
+	}
+	c.local, c.first = o.LocalStart, max(first.Offset, o.LocalStart)
+	return nil
+}
+
+// narrowInBucket is narrow for a scan that has come to the bucket. If that cannot tell, its part of the range is left out.
+func (c *scan) narrowInBucket() error {
+	if !c.ask.Oldest {
+		c.part.To = max(c.part.From, min(c.part.To, c.local))
+	}
+	err := c.await(func(soon context.Context) error {
+		if c.s.outages.has(c.part.id()) { // unlike a download, the look-up begins anew in each call
+			return c.narrow(c.late)
+		}
+		return c.narrow(soon)
+	})
+	if err == nil || errors.Is(err, errBucket) || errors.Is(err, kafka.ErrOffsetNotAvailable) || moved(err) {
+		return err
+	}
+	c.skipBucket(err.Error())
+	return nil
+}
+
+// skipBucket names the part of the range that is only in the bucket as missing, and removes it from what is left.
+func (c *scan) skipBucket(reason string) {
+	p := &c.part
+	if end := min(p.To, c.local); p.From < end {
+		c.answer.Missing = append(c.answer.Missing, Missing{Partition: p.Partition, From: p.From, To: end, Reason: reason})
+		p.From = end
+	}
+	if c.wide {
+		p.From, c.wide = max(p.From, min(c.first, p.To)), false
+	}
+}
+
+// outages knows how long searches of partitions have waited for the bucket in vain. A single call is too short to tell.
+type outages struct {
+	mu   sync.Mutex
+	byID map[kafka.TopicPartition]outage
+}
+
+type outage struct {
+	waited time.Duration
+	last   time.Time
+}
+
+func (o *outages) has(id kafka.TopicPartition) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	_, known := o.byID[id]
+	return known
+}
+
+// outageGap is the time without a wait after which an outage is forgotten. It is longer than a round of a search.
+const outageGap = 2 * patience
+
+// judge is called with the scans of a call that has ended. If the bucket has delivered nothing for too long, they continue without it.
+func (o *outages) judge(scans []scan, began, now time.Time) {
+	waited, delivered := false, false
+	for i := range scans {
+		waited, delivered = waited || scans[i].waited, delivered || scans[i].delivered
+	}
+	if !waited && !delivered {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	maps.DeleteFunc(o.byID, func(_ kafka.TopicPartition, a outage) bool { return now.Sub(a.last) > outageGap })
+	for i := range scans {
+		c := &scans[i]
+		id := c.part.id()
+		if delivered {
+			delete(o.byID, id)
+		}
+		if delivered || !errors.Is(c.err, errBucket) {
+			continue
+		}
+		a := o.byID[id]
+		a.waited += min(now.Sub(began), now.Sub(a.last)) // searches may wait at the same time
+		o.byID[id] = outage{a.waited, now}
+		// A download may only be slow: it has all the time of the search unless records on the disk wait for it.
+		if a.waited >= bucketPatience && (c.wide || c.ask.Oldest && c.part.To > c.local) {
+			c.skipBucket(fmt.Sprintf("the bucket has not answered for %v", bucketPatience))
+		}
+	}
+}

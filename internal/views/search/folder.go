@@ -1,0 +1,167 @@
+package search
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/views/search/index"
+)
+
+// indexFile is a file of the index. Its name has all that is needed to choose it.
+type indexFile struct {
+	start, end kafka.Offset
+	epoch      kafka.LeaderEpoch // of the record before end
+	blocks     int
+	older      bool // of an older release; see renew.go
+}
+
+// indexSuffix has the version of the rules, so that no release opens the files of another.
+var indexSuffix = fmt.Sprintf("-v%d.index", index.Rules)
+
+const olderSuffix = ".index"
+
+func (f indexFile) name() string {
+	suffix := indexSuffix
+	if f.older {
+		suffix = olderSuffix
+	}
+	return fmt.Sprintf("%020d-%020d-%d-%d%s", f.start, f.end, f.epoch, f.blocks, suffix)
+}
+
+func parseIndexName(name string) (f indexFile, ok bool) {
+	f.older = !strings.HasSuffix(name, indexSuffix)
+	n, err := fmt.Sscanf(name, "%d-%d-%d-%d", &f.start, &f.end, &f.epoch, &f.blocks)
+	return f, err == nil && n == 4 && f.name() == name && f.start < f.end
+}
+
+// folder is the directory with the index of a partition.
+type folder struct {
+	fs  vfs.FS
+	dir string
+
+	mu struct {
+		sync.Mutex
+		read  bool
+		files []indexFile // sorted, without overlaps; replaced, never changed
+		older []indexFile // those of an older release, which are not in files; sorted, replaced
+	}
+}
+
+// folder returns the directory of a partition's index, which need not exist.
+func (s *Service) folder(id kafka.TopicPartition) *folder {
+	s.folders.Lock()
+	defer s.folders.Unlock()
+	f := s.folders.byID[id]
+	if f == nil {
+		f = &folder{fs: s.o.FS, dir: path.Join(s.o.Dir, id.String())}
+		s.folders.byID[id] = f
+	}
+	return f
+}
+
+// files returns the files of the index. It reads the directory at the first call.
+func (f *folder) files() ([]indexFile, error) {
+	f.mu.Lock()
+	read, files := f.mu.read, f.mu.files
+	f.mu.Unlock()
+	if read {
+		return files, nil
+	}
+	names, err := f.fs.ReadDir(f.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var all, found, older []indexFile
+	for _, name := range names {
+		if file, ok := parseIndexName(name); ok {
+			all = append(all, file)
+		}
+	}
+	slices.SortFunc(all, func(a, b indexFile) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.end, a.end)) })
+	for _, file := range all { // a process that ended while it joined files has left both the result and its parts
+		if file.older {
+			older = append(older, file)
+		} else if n := len(found); n == 0 || found[n-1].end <= file.start {
+			found = append(found, file)
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.mu.read {
+		f.mu.read, f.mu.files, f.mu.older = true, found, older
+	}
+	return f.mu.files, nil
+}
+
+// older returns the files of an older release.
+func (f *folder) older() []indexFile {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.older
+}
+
+// replace adds a file to the list, in place of those that it overlaps, which it returns unless they have its name.
+func (f *folder) replace(file indexFile) (replaced []indexFile) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	files := make([]indexFile, 0, len(f.mu.files)+1)
+	for _, other := range f.mu.files {
+		switch {
+		case other == file:
+		case other.start < file.end && file.start < other.end:
+			replaced = append(replaced, other)
+		default:
+			files = append(files, other)
+		}
+	}
+	files = append(files, file)
+	slices.SortFunc(files, func(a, b indexFile) int { return cmp.Compare(a.start, b.start) })
+	f.mu.files = files
+	return replaced
+}
+
+func without(files, removed []indexFile) []indexFile {
+	return slices.DeleteFunc(slices.Clone(files), func(file indexFile) bool { return slices.Contains(removed, file) })
+}
+
+// remove deletes files of the index.
+func (f *folder) remove(files ...indexFile) error {
+	f.mu.Lock()
+	f.mu.files, f.mu.older = without(f.mu.files, files), without(f.mu.older, files)
+	f.mu.Unlock()
+	var errs []error
+	for _, file := range files {
+		if err := f.fs.Remove(path.Join(f.dir, file.name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// around returns the file that has an offset or, if there is none, the bounds of the gap around it, within limits.
+func around(files []indexFile, offset, low, high kafka.Offset) (file indexFile, found bool, from, to kafka.Offset) {
+	i, _ := slices.BinarySearchFunc(files, offset, func(f indexFile, o kafka.Offset) int {
+		if f.end <= o {
+			return -1
+		}
+		return 1
+	})
+	if i < len(files) && files[i].start <= offset {
+		return files[i], true, max(low, files[i].start), min(high, files[i].end)
+	}
+	if i > 0 {
+		low = max(low, files[i-1].end)
+	}
+	if i < len(files) {
+		high = min(high, files[i].start)
+	}
+	return indexFile{}, false, low, high
+}

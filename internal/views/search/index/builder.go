@@ -1,0 +1,160 @@
+package index
+
+import (
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/views/search/text"
+)
+
+// BlocksMax is the number of blocks of a file. A builder needs 8 KiB for each, and up to 16 KiB for the values of its fields.
+const BlocksMax = 1024
+
+// blockMax is the size of keys and values at which a block ends although its filter is not full, in bytes. A search reads whole blocks.
+const blockMax = 1 << 20
+
+// Block is a range of offsets whose records have a filter of their own. It begins where the previous one ends.
+type Block struct {
+	End          kafka.Offset
+	MinTimestamp int64 // of its records, milliseconds
+	MaxTimestamp int64
+	Bytes        int32 // size of the batches that have its records
+}
+
+// Builder builds the index of a range of offsets. It reuses its memory, at most 40 MiB.
+type Builder struct {
+	Records int64
+	Bytes   int64 // of the batches
+
+	start   kafka.Offset
+	blocks  []Block
+	filters []*[filterWords]uint64 // more than blocks if there was a larger range before
+	values  [][]byte               // as values.appendTo returns them; as many as filters
+
+	open   Filter // of the last block, which has not ended
+	fields values
+	block  Block
+	filled bool // block has records
+	size   int  // of their keys and values
+	batch  int32
+}
+
+// Reset begins a range.
+func (b *Builder) Reset(start kafka.Offset) {
+	b.Records, b.Bytes, b.start, b.blocks, b.batch = 0, 0, start, b.blocks[:0], 0
+	b.fields.reset()
+	b.next()
+}
+
+// next begins a block.
+func (b *Builder) next() {
+	b.open = Filter{}
+	b.fields.next()
+	b.block, b.filled, b.size = Block{Bytes: b.batch}, false, 0
+}
+
+// Batch says that the next records are in a batch of this size.
+func (b *Builder) Batch(size int) {
+	b.batch = int32(size)
+	b.block.Bytes += b.batch
+	b.Bytes += int64(size)
+}
+
+// Blocks returns the number of blocks that have ended.
+func (b *Builder) Blocks() int { return len(b.blocks) }
+
+// Full reports whether the range has as many blocks as it can have. Then it must end.
+func (b *Builder) Full() bool { return len(b.blocks) == BlocksMax }
+
+// Add adds a record. words are its words.
+func (b *Builder) Add(r *record.View, words *text.Splitter) {
+	b.open.Add(words)
+	b.fields.add(words)
+	if !b.filled {
+		b.block.MinTimestamp, b.block.MaxTimestamp, b.filled = r.Timestamp, r.Timestamp, true
+	}
+	b.block.MinTimestamp, b.block.MaxTimestamp = min(b.block.MinTimestamp, r.Timestamp), max(b.block.MaxTimestamp, r.Timestamp)
+	b.Records++
+	if b.size += len(r.Key) + len(r.Value); b.open.full() || b.size >= blockMax {
+		b.end(r.Offset + 1)
+	}
+}
+
+func (b *Builder) end(next kafka.Offset) {
+	b.block.End = next
+	n := b.put(b.block, &b.open.bits)
+	b.values[n] = appendMark(b.fields.appendTo(b.values[n]), longPrefixes)
+	if b.open.hasPairs() {
+		b.values[n] = appendMark(b.values[n], allPairs)
+	}
+	b.next()
+}
+
+func (b *Builder) put(block Block, bits *[filterWords]uint64) (n int) {
+	n = len(b.blocks)
+	if n == len(b.filters) {
+		b.filters = append(b.filters, new([filterWords]uint64))
+		b.values = append(b.values, nil)
+	}
+	*b.filters[n], b.values[n] = *bits, b.values[n][:0]
+	b.blocks = append(b.blocks, block)
+	return n
+}
+
+// End ends the range. There are no other records below next.
+func (b *Builder) End(next kafka.Offset) {
+	switch n := len(b.blocks); {
+	case b.filled && !b.Full():
+		b.end(next)
+	case n > 0:
+		b.blocks[n-1].End = next
+	default: // a range without records, such as one of markers
+		b.end(next)
+	}
+}
+
+// Append adds the blocks of a range that follows. It returns an error if the file is damaged.
+func (b *Builder) Append(r *Range) error {
+	n := len(b.blocks)
+	for i := range r.Blocks {
+		b.put(r.Blocks[i], new([filterWords]uint64))
+	}
+	b.Records += r.Records
+	b.Bytes += r.Bytes
+	var columns [64]uint64
+	row := make([]byte, r.width)
+	for word := range filterWords {
+		for group := 0; group < len(r.Blocks); group += 64 {
+			for bit := range 64 {
+				if err := r.row(word*64+bit, row); err != nil {
+					return err
+				}
+				columns[bit] = wordOf(row[group/8:])
+			}
+			transpose(&columns)
+			for i := range min(64, len(r.Blocks)-group) {
+				b.filters[n+group+i][word] = columns[i]
+			}
+		}
+	}
+	return b.appendValues(r, n)
+}
+
+// wordOf returns up to eight bytes of a row as the bits of 64 columns.
+func wordOf(row []byte) (x uint64) {
+	for i := range min(8, len(row)) {
+		x |= uint64(row[i]) << (8 * i)
+	}
+	return x
+}
+
+// transpose exchanges rows and columns: bit i of word k becomes bit k of word i.
+func transpose(m *[64]uint64) {
+	mask := uint64(1<<32 - 1)
+	for j := 32; j != 0; j, mask = j>>1, mask^mask<<(j>>1) {
+		for k := 0; k < 64; k = (k + j + 1) &^ j {
+			t := (m[k]>>j ^ m[k+j]) & mask
+			m[k] ^= t << j
+			m[k+j] ^= t
+		}
+	}
+}

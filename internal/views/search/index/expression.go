@@ -1,0 +1,234 @@
+package index
+
+import (
+	"slices"
+
+	"chronik/internal/views/search/text"
+)
+
+// Expression says which blocks may have a record that matches a query, and also which blocks have only such records: these are what a negation
+// excludes.
+type Expression struct {
+	kind  kind
+	term  Term
+	word  uint64 // hash
+	of    []Expression
+	field text.FieldName // or the mark
+	test  Test
+	span  span
+	once  bool // only for blocks in which no record has the field more than once
+}
+
+// Test decides about a record that has only one field.
+type Test func(*text.Splitter) bool
+
+type kind uint8
+
+const (
+	unknown kind = iota // any block may have matching records: the zero value
+	every
+	none
+	has       // a term, and perhaps a word
+	hasMarked // a term that only blocks with a mark are sure to have
+	and
+	or
+	not
+	some // nothing is known about blocks that have only matching records
+	// Conditions on a field. A block that has all texts of the field is tested with them; the kinds differ in what others tell.
+	fieldWords
+	fieldExists
+	fieldBlank
+	fieldSpan
+	fieldEither // one of several conditions on the field, which are there, too
+)
+
+// Every matches all records, None matches none.
+var (
+	Every = Expression{kind: every}
+	None  = Expression{kind: none}
+)
+
+// IsNone reports whether no block matches, whatever its records are.
+func (e Expression) IsNone() bool { return e.kind == none }
+
+// Word matches records with a folded word anywhere.
+func Word(word string) Expression {
+	hash := text.Hash(word)
+	return Expression{kind: has, term: wordTerm(hash), word: hash}
+}
+
+// Prefix matches records with a word that begins with a folded prefix.
+func Prefix(prefix string) Expression {
+	if len(prefix) < prefixShort {
+		return Expression{}
+	}
+	head := text.Head([]byte(prefix))
+	short := Expression{kind: has, term: prefixTerm(head, prefixShort)}
+	if len(prefix) < prefixLong {
+		return short
+	}
+	long := Expression{kind: hasMarked, field: longPrefixes, term: prefixTerm(head, prefixLong)}
+	if len(prefix) == prefixLong {
+		long = Or(long, Word(prefix))
+	}
+	return And(short, long)
+}
+
+// Pairs matches records in which each of some folded words is followed by the next one somewhere.
+func Pairs(words []string) Expression {
+	var all []Expression
+	for i := 1; i < len(words); i++ {
+		if !hasDigit(text.Head([]byte(words[i-1]))) && !hasDigit(text.Head([]byte(words[i]))) {
+			all = append(all, Expression{kind: hasMarked, field: allPairs, term: wordTerm(text.Pair(text.Hash(words[i-1]), text.Hash(words[i])))})
+		}
+	}
+	return Some(And(all...))
+}
+
+// Some matches some of the records that match an expression.
+func Some(e Expression) Expression {
+	if e.kind == none || e.kind == unknown {
+		return e
+	}
+	return Expression{kind: some, of: []Expression{e}}
+}
+
+// In matches records with a field that has all words of a list, begins with a prefix unless it is "", and passes the test.
+func In(field text.FieldName, words []string, prefix string, test Test) Expression {
+	all := []Expression{{kind: has, term: wordTerm(uint64(field))}, Prefix(prefix)}
+	for _, word := range words {
+		found := Word(word)
+		all = append(all, found)
+		if field != text.Value && !rare(text.Head([]byte(word))) {
+			all = append(all, Expression{kind: has, term: wordTerm(field.With(found.word))})
+		}
+	}
+	return Expression{kind: fieldWords, field: field, test: test, of: []Expression{And(all...)}}
+}
+
+// PhraseIn is like [In] for consecutive words.
+func PhraseIn(field text.FieldName, words []string, prefix string, test Test) Expression {
+	e := In(field, words, prefix, test)
+	e.of[0] = And(e.of[0], Pairs(words))
+	return e
+}
+
+// Exists matches records with a field, whatever its value.
+func Exists(field text.FieldName) Expression {
+	scalar := Expression{kind: fieldExists, field: field, test: func(*text.Splitter) bool { return true }, of: inFilter(field)}
+	return Or(scalar, Some(Expression{kind: has, term: wordTerm(containerOf(field))}))
+}
+
+// Blank matches records with a field whose text has no words, and passes the test.
+func Blank(field text.FieldName, test Test) Expression {
+	return Expression{kind: fieldBlank, field: field, test: test, of: inFilter(field)}
+}
+
+// Between matches records with a field that is a number within bounds, as the test does. low and
+// high are the first and the last place whose text.Number.Text passes it. With low above high, a
+// rounded number may still pass.
+func Between(field text.FieldName, low, high text.Number, test Test) Expression {
+	return Expression{kind: fieldSpan, field: field, test: test, span: span{low, high}, of: inFilter(field)}
+}
+
+func inFilter(field text.FieldName) []Expression {
+	return []Expression{{kind: has, term: wordTerm(uint64(field))}}
+}
+
+// Not matches records that an expression does not match.
+func Not(e Expression) Expression {
+	switch e.kind {
+	case every:
+		return None
+	case none:
+		return Every
+	case unknown:
+		return e
+	case not:
+		return e.of[0]
+	}
+	return Expression{kind: not, of: []Expression{e}}
+}
+
+// And matches records that match all expressions.
+func And(all ...Expression) Expression {
+	e := Expression{kind: and}
+	for _, other := range all {
+		switch other.kind {
+		case none:
+			return None
+		case every:
+		case and:
+			e.of = append(e.of, other.of...)
+		default:
+			e.of = append(e.of, other)
+		}
+	}
+	e.within()
+	return e.simplified(Every)
+}
+
+// within adds the conditions that the only number of a field has to pass together, such as amount:>5 AND amount:<9.
+func (e *Expression) within() {
+	spans := map[text.FieldName][]Expression{}
+	for _, other := range e.of {
+		if other.kind == fieldSpan && !other.once {
+			spans[other.field] = append(spans[other.field], other)
+		}
+	}
+	for field, all := range spans {
+		if len(all) < 2 {
+			continue
+		}
+		both := Expression{kind: fieldSpan, field: field, once: true, span: all[0].span, of: inFilter(field), test: func(s *text.Splitter) bool {
+			return !slices.ContainsFunc(all, func(other Expression) bool { return !other.test(s) })
+		}}
+		for _, other := range all {
+			both.span = span{max(both.span.low, other.span.low), min(both.span.high, other.span.high)}
+		}
+		e.of = append(e.of, both)
+	}
+}
+
+// Or matches records that match one of the expressions.
+func Or(all ...Expression) Expression {
+	e := Expression{kind: or}
+	for _, other := range all {
+		switch other.kind {
+		case every:
+			return Every
+		case none:
+		default:
+			e.of = append(e.of, other)
+		}
+	}
+	e.either()
+	return e.simplified(None)
+}
+
+// either adds the conditions that all texts of a field together may pass, such as level:(info OR warn).
+func (e *Expression) either() {
+	tests := map[text.FieldName][]Test{}
+	for _, other := range e.of {
+		if other.test != nil {
+			tests[other.field] = append(tests[other.field], other.test)
+		}
+	}
+	for field, some := range tests {
+		if len(some) > 1 {
+			e.of = append(e.of, Expression{kind: fieldEither, field: field, test: func(s *text.Splitter) bool {
+				return slices.ContainsFunc(some, func(test Test) bool { return test(s) })
+			}})
+		}
+	}
+}
+
+func (e Expression) simplified(empty Expression) Expression {
+	switch len(e.of) {
+	case 0:
+		return empty
+	case 1:
+		return e.of[0]
+	}
+	return e
+}

@@ -1,0 +1,134 @@
+package index
+
+import (
+	"math"
+	"math/bits"
+
+	"chronik/internal/views/search/text"
+)
+
+// Gaps say where a set of numbers has none, in one byte for most numbers: the distance to the next number, rounded to 5 bits. So the set seems
+// to have about 2% of the numbers between its own, whatever their distribution is. The first byte is the unit of the distances, as a power of two.
+
+// jump precedes a unit (1 byte) and a number (8): where numbers become sparse or dense.
+const jump = 0xff
+
+const (
+	near    = 64 // numbers that determine the unit, and after which it is determined again
+	unitMax = 57 // the distances of all numbers fit
+)
+
+// distances has the smallest distance that a byte stands for, and how many there are, in units.
+var distances = func() (table [jump]struct{ from, count uint64 }) {
+	for c := range uint64(jump) {
+		table[c].from, table[c].count = c, 1
+		if c >= 32 {
+			table[c].from, table[c].count = (32+c&31)<<(c>>5-1), 1<<(c>>5-1)
+		}
+	}
+	return table
+}()
+
+// distanceByte returns the byte that stands for a distance; jump if there is none.
+func distanceByte(distance uint64) byte {
+	if distance < 32 {
+		return byte(distance)
+	}
+	e := bits.Len64(distance) - 5
+	return byte(min(jump, uint64(e)<<5|distance>>(e-1)&31))
+}
+
+// covered returns the numbers for which a byte stands, without the end. next is the end of those before.
+func covered(next text.Number, c, unit byte) (first, end text.Number) {
+	d := &distances[c]
+	first = next + text.Number(d.from<<unit)
+	if end = first + text.Number(d.count<<unit); end < first {
+		end = math.MaxUint64
+	}
+	return first, end
+}
+
+// appendGaps appends the gaps of sorted, different numbers.
+func appendGaps(dst []byte, sorted []text.Number) []byte {
+	start := len(dst)
+	for coarser := 0; ; coarser++ {
+		hidden := 4 << (2 * coarser) // at most so many numbers are in what a byte covers
+		unit, next := unitOf(sorted, coarser), sorted[0]+1
+		dst = append(dst[:start], unit)
+		check := near
+		for i, n := range sorted {
+			if n < next {
+				continue
+			}
+			c := distanceByte(uint64(n-next) >> unit)
+			if i >= check {
+				check = i + near
+				if u := unitOf(sorted[i:], coarser); u+1 < unit || u > unit+2 {
+					c = jump
+				}
+			}
+			if c != jump {
+				if _, end := covered(next, c, unit); i+hidden >= len(sorted) || sorted[i+hidden] >= end {
+					dst = append(dst, c)
+					next = end
+					continue
+				}
+			}
+			unit, next = unitOf(sorted[i:], coarser), n+1
+			dst = le.AppendUint64(append(dst, jump, unit), uint64(n))
+		}
+		if len(dst)-start <= len(sorted)+len(sorted)/8+16 {
+			return dst
+		}
+	}
+}
+
+// unitOf returns a unit with which most distances between the first numbers are rounded to 5 bits.
+func unitOf(sorted []text.Number, coarser int) byte {
+	var lengths [65]int
+	sorted = sorted[:min(len(sorted), near)]
+	for i, n := range sorted[1:] {
+		lengths[bits.Len64(uint64(n-sorted[i]))]++
+	}
+	length := 0
+	for seen := lengths[0]; seen < len(sorted)/2; seen += lengths[length] {
+		length++
+	}
+	return byte(min(unitMax, max(0, length-6)+2*coarser))
+}
+
+// covers reads gaps: it goes through the ranges of numbers that they cover, from first on and without end. The first one is the smallest number.
+type covers struct {
+	rest       []byte
+	unit       byte
+	first, end text.Number
+}
+
+func coversOf(gaps []byte, smallest text.Number) covers {
+	return covers{rest: gaps[1:], unit: gaps[0], first: smallest, end: smallest + 1}
+}
+
+// next returns false if there are no more ranges.
+func (c *covers) next() bool {
+	if len(c.rest) == 0 {
+		return false
+	}
+	if b := c.rest[0]; b != jump {
+		c.first, c.end = covered(c.end, b, c.unit)
+		c.rest = c.rest[1:]
+		return true
+	}
+	c.unit, c.first = c.rest[1], text.Number(le.Uint64(c.rest[2:]))
+	c.end, c.rest = c.first+1, c.rest[10:]
+	return true
+}
+
+// mayHave reports whether the numbers may include one from low to high. These are between the smallest and the largest of them, without the two.
+func mayHave(gaps []byte, smallest, low, high text.Number) bool {
+	for c := coversOf(gaps, smallest); c.next() && c.first <= high; {
+		if c.end > low {
+			return true
+		}
+	}
+	return false
+}

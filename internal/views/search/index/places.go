@@ -1,0 +1,167 @@
+package index
+
+import (
+	"bytes"
+	"slices"
+
+	"chronik/internal/views/search/text"
+)
+
+// Places say in which parts of a block the numbers of a field are. So a search for records that have numbers in two spans passes over the blocks that
+// have such numbers only in different records. There is a list of places for the smallest number and for each range that the gaps cover.
+
+const (
+	blockParts = 127
+	anywhere   = 127  // instead of a part: in many parts, or unknown
+	another    = 0x80 // this bit is set if the list has another part
+	listMax    = 8
+	placesMax  = 6 << 10 // bytes, of all fields of a block
+)
+
+// placed is a number with the record that has it.
+type placed struct {
+	number text.Number
+	record int32 // counted in the block, from 1 on; 0 if unknown
+}
+
+// placesOf returns the name under which a block has the places of a field.
+func placesOf(field text.FieldName) text.FieldName { return text.FieldName(field.With(6)) }
+
+// appendPlaces appends the places of sorted numbers with their gaps, in a block with so many records. It appends nothing if they would say little.
+func appendPlaces(dst []byte, numbers []placed, gaps []byte, records int) []byte {
+	before, lists := len(dst), 0
+	c := coversOf(gaps, numbers[0].number)
+	for more := true; more; more = c.next() {
+		start := len(dst)
+		for len(numbers) > 0 && numbers[0].number < c.end {
+			place := byte(anywhere)
+			if n := int(numbers[0].record); n > 0 {
+				place = byte((n - 1) * blockParts / records)
+			}
+			dst = append(dst, place)
+			numbers = numbers[1:]
+		}
+		dst = dst[:start+closeList(dst[start:])]
+		lists++
+	}
+	if bytes.Count(dst[before:], []byte{anywhere}) > lists/2 {
+		return dst[:before]
+	}
+	return dst
+}
+
+// closeList removes what is not needed from a list, and returns its length.
+func closeList(list []byte) int {
+	slices.Sort(list)
+	list = slices.Compact(list)
+	last := len(list) - 1
+	if last >= listMax || list[last] == anywhere {
+		list[0] = anywhere
+		return 1
+	}
+	for i := range list[:last] {
+		list[i] |= another
+	}
+	return len(list)
+}
+
+// places is a set of parts of a block.
+type places [2]uint64
+
+var everywhere = places{^uint64(0), ^uint64(0)}
+
+// placesIn returns where numbers in a span may be.
+func placesIn(lists, gaps []byte, smallest text.Number, s span) (found places) {
+	c := coversOf(gaps, smallest)
+	for more := true; more && c.first <= s.high; more = c.next() {
+		for last := false; !last; lists = lists[1:] {
+			place := lists[0] &^ another
+			last = lists[0] < another
+			switch {
+			case c.end <= s.low:
+			case place == anywhere:
+				return everywhere
+			default:
+				found[place>>6] |= 1 << (place & 63)
+			}
+		}
+	}
+	return found
+}
+
+// spans returns the conditions on numbers of which a record has to meet one; nil if the expression may match others.
+func (e *Expression) spans() (spans []Expression) {
+	if e.kind == fieldSpan {
+		return []Expression{*e}
+	}
+	if e.kind != or {
+		return nil
+	}
+	for _, other := range e.of {
+		switch other.kind {
+		case fieldSpan:
+			spans = append(spans, other)
+		case fieldEither: // only combines them
+		default:
+			return nil
+		}
+	}
+	return spans
+}
+
+// together removes the blocks in which no record can have numbers in all spans.
+func (r *Range) together(all []Expression, blocks []byte) error {
+	var conditions [][]Expression
+	for i := range all {
+		if spans := all[i].spans(); spans != nil {
+			conditions = append(conditions, spans)
+		}
+	}
+	if len(conditions) < 2 {
+		return nil
+	}
+	left := slices.Repeat([]places{everywhere}, len(r.Blocks))
+	for _, spans := range conditions {
+		one := make([]places, len(r.Blocks))
+		for i := range spans {
+			if err := r.addPlaces(one, &spans[i]); err != nil {
+				return err
+			}
+		}
+		for i := range left {
+			left[i][0] &= one[i][0]
+			left[i][1] &= one[i][1]
+		}
+	}
+	for i := range left {
+		if left[i] == (places{}) {
+			blocks[i/8] &^= 1 << (i % 8)
+		}
+	}
+	return nil
+}
+
+// addPlaces adds to the places of each block those with numbers in a span.
+func (r *Range) addPlaces(to []places, e *Expression) error {
+	blocks, err := r.find(*e, false)
+	if err != nil {
+		return err
+	}
+	contents := make([][]byte, len(r.Blocks))
+	if err := r.column(e.field, func(block int, content []byte) { contents[block] = content }); err != nil {
+		return err
+	}
+	found := slices.Repeat([]places{everywhere}, len(r.Blocks))
+	err = r.column(placesOf(e.field), func(block int, lists []byte) {
+		if content := contents[block]; !e.once || content[0]&single != 0 {
+			found[block] = placesIn(lists, content[17:], text.Number(le.Uint64(content[1:])), e.span.widened(content[0], 1))
+		}
+	})
+	for i := range found {
+		if blocks[i/8]>>(i%8)&1 == 1 {
+			to[i][0] |= found[i][0]
+			to[i][1] |= found[i][1]
+		}
+	}
+	return err
+}

@@ -1,0 +1,366 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"path"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/views/search/index"
+	"chronik/internal/views/search/text"
+)
+
+const (
+	indexInterval = time.Second // between looks for new records
+	sweepInterval = time.Minute // between looks for files to delete
+	buildRetry    = time.Minute // after an error, such as a damaged range of the log
+	// rangeFirst is the number of records that are assumed to fit into one index file, until one of the partition is full.
+	rangeFirst = 500_000
+)
+
+// indexer builds indexes. It belongs to one goroutine.
+type indexer struct {
+	s       *Service
+	r       reader
+	words   text.Splitter
+	builder index.Builder
+	pace    pace
+	perFile map[kafka.TopicPartition]kafka.Offset // offsets of the last full file
+	small   map[kafka.TopicPartition]kafka.Offset // last stable offsets at which a log had too few records without an index
+	later   map[kafka.TopicPartition]time.Time    // when to try again after an error
+
+	renewLater map[kafka.TopicPartition]time.Time // likewise, for files of older releases
+	renewPause time.Time                          // of all partitions: the bucket may be away
+}
+
+func newIndexer(s *Service) *indexer {
+	return &indexer{s: s, r: reader{codecs: s.o.Codecs, since: NoTime}, pace: pace{s: s}, perFile: map[kafka.TopicPartition]kafka.Offset{},
+		small: map[kafka.TopicPartition]kafka.Offset{}, later: map[kafka.TopicPartition]time.Time{}, renewLater: map[kafka.TopicPartition]time.Time{}}
+}
+
+func (s *Service) index() {
+	x := newIndexer(s)
+	var swept time.Time
+	for s.ctx.Err() == nil {
+		if now := s.o.Clock.Now(); now.Sub(swept) >= sweepInterval {
+			x.sweep()
+			swept = now
+		}
+		if more := x.pass(s.ctx); !more && !wait(s.ctx, s.o.Clock, indexInterval) {
+			return
+		}
+	}
+}
+
+// pass builds at most one file for each partition. It returns whether there is more to do.
+func (x *indexer) pass(ctx context.Context) (more bool) {
+	x.measure()
+	for _, id := range x.s.o.Indexed() {
+		if ctx.Err() != nil || x.s.o.Clock.Now().Before(x.later[id]) {
+			continue
+		}
+		l, err := x.s.o.Log(id)
+		if err != nil {
+			continue
+		}
+		built, err := x.partition(ctx, id, l)
+		if err != nil && ctx.Err() == nil && !moved(err) {
+			x.later[id] = x.s.o.Clock.Now().Add(buildRetry)
+			x.s.o.Logger.Warn("cannot build the search index; trying again later", "partition", id, "error", err)
+		}
+		if built {
+			x.measure()
+		}
+		more = more || built && err == nil
+	}
+	return more
+}
+
+// moved reports whether an error means that a partition has another leader or leader epoch, or was deleted.
+func moved(err error) bool {
+	return errors.Is(err, kafka.ErrNotLeaderOrFollower) || errors.Is(err, kafka.ErrFencedLeaderEpoch) || errors.Is(err, kafka.ErrUnknownTopicOrPartition)
+}
+
+// measure updates the number of records without an index.
+func (x *indexer) measure() {
+	var lag int64
+	for _, id := range x.s.o.Indexed() {
+		l, err := x.s.o.Log(id)
+		if err != nil {
+			continue
+		}
+		files, err := x.s.folder(id).files()
+		if o, lost := l.Snapshot(kafka.NoLeaderEpoch); lost == nil && err == nil {
+			lag += unindexed(files, o.LocalStart, o.LastStable)
+		}
+	}
+	x.s.stats.unindexed.Store(lag)
+}
+
+// partition builds a file for the newest records without an index, if there are enough.
+func (x *indexer) partition(ctx context.Context, id kafka.TopicPartition, l Log) (built bool, err error) {
+	o, err := l.Snapshot(kafka.NoLeaderEpoch)
+	if err != nil { // another node leads
+		return false, err
+	}
+	f := x.s.folder(id)
+	files, err := f.files()
+	if err != nil {
+		return false, err
+	}
+	if files, err = x.current(ctx, f, files, l, o); err != nil {
+		return false, err
+	}
+	if x.s.o.DiskFull() {
+		return false, nil
+	}
+	from, to, ok := x.gap(id, files, l, o)
+	if !ok {
+		return x.renew(ctx, id, l, o)
+	}
+	err = x.extend(ctx, id, l, o, from, to)
+	return err == nil, err
+}
+
+// extend adds a file to the index, for a range or for its first part.
+func (x *indexer) extend(ctx context.Context, id kafka.TopicPartition, l Log, o replica.Snapshot, from, to kafka.Offset) error {
+	file, err := x.build(ctx, id, l, o.LeaderEpoch, from, to)
+	if err != nil {
+		return err
+	}
+	f := x.s.folder(id)
+	if err := f.remove(f.replace(file)...); err != nil {
+		return err
+	}
+	return x.join(ctx, f, file)
+}
+
+// current deletes files below the log's start, and those of records that the log lost.
+func (x *indexer) current(ctx context.Context, f *folder, files []indexFile, l Log, o replica.Snapshot) ([]indexFile, error) {
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // if the log has lost a file's epoch, it asks the bucket
+	defer cancel()
+	ends := map[kafka.LeaderEpoch]kafka.Offset{}
+	var old []indexFile
+	for _, file := range files {
+		end, known := ends[file.epoch]
+		if file.end <= o.LocalStart { // only the bucket can tell; searches ask it
+			end, known = file.end, true
+		}
+		if !known {
+			e, err := l.EndOffsetForEpoch(ctx, file.epoch, o.LeaderEpoch)
+			if err != nil {
+				return nil, err
+			}
+			if end = e.Offset; e.Epoch != file.epoch {
+				end = kafka.NoOffset
+			}
+			ends[file.epoch] = end
+		}
+		if file.end <= o.LogStart || file.end > end {
+			old = append(old, file)
+		}
+	}
+	if len(old) == 0 {
+		return files, nil
+	}
+	if err := f.remove(old...); err != nil {
+		return nil, err
+	}
+	return f.files()
+}
+
+func unindexed(files []indexFile, from, to kafka.Offset) int64 {
+	left := int64(to - from)
+	for _, f := range files {
+		left -= int64(max(0, min(f.end, to)-max(f.start, from)))
+	}
+	return max(0, left)
+}
+
+// gap returns the newest range on this node's disk without an index that is worth one.
+func (x *indexer) gap(id kafka.TopicPartition, files []indexFile, l Log, o replica.Snapshot) (from, to kafka.Offset, ok bool) {
+	for to = o.LastStable; to > o.LocalStart; to = from {
+		file, found, start, _ := around(files, to-1, o.LocalStart, to)
+		if from = start; found {
+			from = file.start
+			continue
+		}
+		if to == o.LastStable && !x.enough(id, l, from, to) {
+			continue
+		}
+		if perFile := cmp.Or(x.perFile[id], rangeFirst); to-from > 2*perFile { // the newest records first: most searches are for them
+			from = to - perFile
+		}
+		return from, to, true
+	}
+	return 0, 0, false
+}
+
+// enough reports whether the records at the end of a log are worth an index. It reads no records.
+func (x *indexer) enough(id kafka.TopicPartition, l Log, from, to kafka.Offset) bool {
+	if x.small[id] == to {
+		return false
+	}
+	res, err := l.Fetch(replica.FetchRequest{From: from, MaxBytes: x.s.unindexedMin, MinOneBatch: true, Isolation: replica.ReadCommitted,
+		LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch})
+	if err != nil {
+		return false
+	}
+	size := res.Records.Len()
+	res.Records.Release()
+	if size >= x.s.unindexedMin || res.Full || res.More || res.Pending {
+		return true
+	}
+	x.small[id] = to
+	return false
+}
+
+// build writes an index file for a range, or for its first part if a file cannot have more. It fails if the leader epoch ends meanwhile, because an unclean
+// election may have replaced records that it has read.
+func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, leader kafka.LeaderEpoch, from, to kafka.Offset) (indexFile, error) {
+	b := &x.builder
+	b.Reset(from)
+	x.pace.start()
+	var invalid error
+	err := x.read(ctx, l, from, to, func(batch record.Batch, data []byte) bool {
+		b.Batch(len(batch))
+		invalid = batch.Views(data, func(r *record.View) bool {
+			if r.Offset < from || r.Offset >= to {
+				return r.Offset < to
+			}
+			x.words.Split(r)
+			if b.Add(r, &x.words); b.Full() {
+				to = r.Offset + 1
+			}
+			return !b.Full()
+		})
+		return invalid == nil && !b.Full() && x.pace.pause(ctx)
+	})
+	if err = errors.Join(err, invalid, ctx.Err()); err != nil {
+		return indexFile{}, err
+	}
+	b.End(to)
+	epoch, err := epochAt(ctx, l, leader, to)
+	if err != nil {
+		return indexFile{}, err
+	}
+	if b.Full() {
+		x.perFile[id] = to - from
+	}
+	x.s.stats.records.Add(b.Records)
+	x.s.stats.bytes.Add(b.Bytes)
+	return x.write(id, indexFile{start: from, end: to, epoch: epoch, blocks: b.Blocks()})
+}
+
+// read is reader.read with waits for the bucket: records may leave the disk while they are indexed.
+func (x *indexer) read(ctx context.Context, l Log, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
+	wake := make(chan struct{}, 1)
+	for advanced := x.s.o.Clock.Now(); ; {
+		next, err := x.r.read(ctx, l, from, to, math.MaxInt, wake, visit)
+		if !errors.Is(err, errBucket) {
+			return err
+		}
+		if now := x.s.o.Clock.Now(); next > from {
+			from, advanced = next, now
+		} else if now.Sub(advanced) >= bucketPatience {
+			return err
+		}
+		if err := awaitRecords(ctx, x.s.o.Clock, wake); err != nil {
+			return err
+		}
+	}
+}
+
+// epochAt returns the leader epoch of the record before an offset. leader is the current one.
+func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Offset) (kafka.LeaderEpoch, error) {
+	disk, err := l.Log()
+	if err != nil {
+		return kafka.NoLeaderEpoch, err
+	}
+	found := disk.EpochForOffset(end - 1)
+	if o, err := l.Snapshot(leader); err != nil || end > o.LocalStart && found != kafka.NoLeaderEpoch {
+		return found, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // the record has left the disk
+	defer cancel()
+	for epoch := leader; ; {
+		// The largest epoch below this one ends where the next one begins.
+		before, err := l.EndOffsetForEpoch(ctx, epoch-1, leader)
+		if err != nil {
+			return kafka.NoLeaderEpoch, err
+		}
+		if before.Epoch == kafka.NoLeaderEpoch || before.Offset < end {
+			return epoch, nil
+		}
+		epoch = before.Epoch
+	}
+}
+
+// write writes the builder's file. A crash leaves no file with the final name, except for a damaged one after a power failure.
+func (x *indexer) write(id kafka.TopicPartition, file indexFile) (indexFile, error) {
+	f := x.s.folder(id)
+	name := path.Join(f.dir, file.name())
+	if err := f.fs.MkdirAll(f.dir); err != nil {
+		return file, err
+	}
+	if err := f.fs.Remove(name + vfs.TempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return file, err
+	}
+	out, err := f.fs.Create(name + vfs.TempSuffix)
+	if err != nil {
+		return file, err
+	}
+	if err = errors.Join(x.builder.Write(out, id, file.epoch), out.Close()); err == nil {
+		err = f.fs.Rename(name+vfs.TempSuffix, name)
+	}
+	if err != nil {
+		_ = f.fs.Remove(name + vfs.TempSuffix)
+		return file, fmt.Errorf("write search index: %w", err)
+	}
+	return file, nil
+}
+
+// join joins a new file with those next to it that are hardly larger, so that there are few files and each block is rewritten a few times at most.
+func (x *indexer) join(ctx context.Context, f *folder, file indexFile) error {
+	for ctx.Err() == nil {
+		files, err := f.files()
+		if err != nil {
+			return err
+		}
+		i := slices.Index(files, file)
+		if i < 1 || files[i-1].end != file.start || files[i-1].blocks > 2*file.blocks || files[i-1].blocks+file.blocks > index.BlocksMax {
+			return nil
+		}
+		x.builder.Reset(files[i-1].start)
+		var id kafka.TopicPartition
+		for _, part := range files[i-1 : i+1] {
+			r, err := index.Open(f.fs, path.Join(f.dir, part.name()))
+			if err == nil {
+				id = r.Partition
+				err = errors.Join(x.builder.Append(r), r.Close())
+			}
+			if err != nil {
+				x.s.indexFailed(id, part, err)
+				return nil
+			}
+		}
+		both, err := x.write(id, indexFile{start: files[i-1].start, end: file.end, epoch: file.epoch, blocks: x.builder.Blocks()})
+		if err != nil {
+			return err
+		}
+		if err := f.remove(f.replace(both)...); err != nil {
+			return err
+		}
+		file = both
+	}
+	return ctx.Err()
+}

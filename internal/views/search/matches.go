@@ -1,0 +1,43 @@
+package search
+
+import (
+	"slices"
+
+	"chronik/internal/base/record"
+)
+
+// matches collects the matching records of a part, in the order of their offsets. It keeps at most about twice as much as the answer has room for,
+// however large and many the records are.
+type matches struct {
+	ask     *Request
+	room    int // records that the answer may still have
+	records []Record
+	size    int  // of records, in bytes
+	more    bool // others were left out
+}
+
+func (m *matches) add(v *record.View) {
+	if v.Timestamp < m.ask.Since || v.Timestamp >= m.ask.Until || m.ask.Oldest && m.more {
+		return
+	}
+	if m.ask.Oldest && (len(m.records) == m.room || m.size >= m.ask.Bytes) {
+		m.more = true
+		return
+	}
+	r := recordOf(v)
+	m.records, m.size = append(m.records, r), m.size+r.size()
+	if !m.ask.Oldest && (len(m.records) >= 2*m.room || m.size >= 2*m.ask.Bytes) {
+		m.keepLast()
+	}
+}
+
+// keepLast drops the records before the last ones that fill the answer.
+func (m *matches) keepLast() {
+	n, size := 0, 0 // that stay
+	for n < min(len(m.records), m.room) && size < m.ask.Bytes {
+		n++
+		size += m.records[len(m.records)-n].size()
+	}
+	m.more = m.more || n < len(m.records)
+	m.records, m.size = slices.Delete(m.records, 0, len(m.records)-n), size
+}

@@ -1,0 +1,141 @@
+package search
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"math"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// The messages of the peer method SearchRecords are JSON (docs/internals/format/peer.md). Bytes are in base64.
+
+// NoTime stands for no limit in Since.
+const NoTime = math.MinInt64
+
+// Request asks a node to search partitions that it leads.
+type Request struct {
+	Query  string `json:"query"`
+	Since  int64  `json:"since"` // timestamps in milliseconds; since <= timestamp < until
+	Until  int64  `json:"until"`
+	Oldest bool   `json:"oldest"` // begin with the oldest records
+	Limit  int    `json:"limit"`  // records of each partition
+	Bytes  int    `json:"bytes"`  // size of the answer, exceeded by at most a few records
+	Millis int    `json:"millis"` // time to search
+	Parts  []Part `json:"parts"`
+}
+
+// Part is a range of offsets of a partition.
+type Part struct {
+	Topic     topicID      `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"` // -1 for the start of the log, or the first record since Request.Since
+	To        kafka.Offset `json:"to"`   // -1 for the last stable offset
+}
+
+func (p *Part) id() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: kafka.TopicID(p.Topic), Partition: p.Partition}
+}
+
+// Answer has a PartAnswer for each Part.
+type Answer struct {
+	Parts []PartAnswer `json:"parts"`
+}
+
+// PartAnswer is the result for one partition, as far as it was searched.
+type PartAnswer struct {
+	Records []Record     `json:"records"` // in the order of the search
+	From    kafka.Offset `json:"from"`    // the range to search at the beginning of the call
+	To      kafka.Offset `json:"to"`
+	Done    bool         `json:"done"` // all of it was searched
+	// What is left of it.
+	LeftFrom kafka.Offset `json:"left_from"`
+	LeftTo   kafka.Offset `json:"left_to"`
+	Read     int64        `json:"read"` // offsets whose records were compared; the index excluded the others
+	Missing  []Missing    `json:"missing"`
+	Error    string       `json:"error"` // why the search did not start or continue
+	// Held says that an open transaction begins at To, and hides all later records.
+	Held bool `json:"held,omitempty"`
+}
+
+// Missing is a range of offsets that could not be searched.
+type Missing struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"` // -1 if unknown
+	To        kafka.Offset `json:"to"`
+	Reason    string       `json:"reason"`
+}
+
+// Record is a matching record.
+type Record struct {
+	Topic     string       `json:"-"`
+	Partition int32        `json:"-"`
+	Offset    kafka.Offset `json:"offset"`
+	Timestamp int64        `json:"timestamp"` // milliseconds since 1970
+	Key       []byte       `json:"key"`
+	Value     []byte       `json:"value"`
+	Headers   []Header     `json:"headers"`
+	// ValueSize is the length of the value if it is larger than ValueMax. Then Value is its beginning.
+	ValueSize int `json:"value_size,omitempty"`
+}
+
+// Header is a record's header.
+type Header struct {
+	Name  []byte `json:"name"`
+	Value []byte `json:"value"`
+}
+
+// ValueMax is the number of bytes of a value that a search returns.
+const ValueMax = 1 << 20
+
+// recordOf copies a record.
+func recordOf(v *record.View) Record {
+	r := Record{Offset: v.Offset, Timestamp: v.Timestamp, Key: clone(v.Key), Value: v.Value}
+	if len(v.Value) > ValueMax {
+		r.Value, r.ValueSize = v.Value[:ValueMax], len(v.Value)
+	}
+	r.Value = clone(r.Value)
+	for name, value := range v.Headers() {
+		r.Headers = append(r.Headers, Header{clone(name), clone(value)})
+	}
+	return r
+}
+
+// clone keeps the difference between null and empty.
+func clone(b []byte) []byte {
+	if b == nil {
+		return nil
+	}
+	return append(make([]byte, 0, len(b)), b...)
+}
+
+func (r *Record) size() int {
+	n := 100 + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		n += len(h.Name) + len(h.Value)
+	}
+	return n
+}
+
+// topicID is in hexadecimal digits.
+type topicID kafka.TopicID
+
+func (id topicID) MarshalText() ([]byte, error) { return []byte(hex.EncodeToString(id[:])), nil }
+
+func (id *topicID) UnmarshalText(b []byte) error {
+	if len(b) != 2*len(id) {
+		return hex.ErrLength
+	}
+	_, err := hex.Decode(id[:], b)
+	return err
+}
+
+func encode(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // plain structs
+	}
+	return b
+}

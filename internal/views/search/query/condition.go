@@ -1,0 +1,262 @@
+package query
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"chronik/internal/views/search/index"
+	"chronik/internal/views/search/text"
+)
+
+// condition is a part of a query.
+type condition interface {
+	matches(s *text.Splitter, partition int32) bool
+	expression(partition int32) index.Expression
+	// needles returns what is in the text of all matching records.
+	needles() []clause
+	// fieldsOnly reports whether matches needs no words.
+	fieldsOnly() bool
+}
+
+type (
+	and []condition
+	or  []condition
+	not struct{ condition }
+)
+
+func (all and) matches(s *text.Splitter, partition int32) bool {
+	for _, c := range all {
+		if !c.matches(s, partition) {
+			return false
+		}
+	}
+	return true
+}
+
+func (all and) expression(partition int32) index.Expression {
+	return index.And(expressions(all, partition)...)
+}
+
+func (all and) needles() (found []clause) {
+	for _, c := range all {
+		found = append(found, c.needles()...)
+	}
+	return found
+}
+
+func (all or) matches(s *text.Splitter, partition int32) bool {
+	for _, c := range all {
+		if c.matches(s, partition) {
+			return true
+		}
+	}
+	return false
+}
+
+func (all or) expression(partition int32) index.Expression {
+	return index.Or(expressions(all, partition)...)
+}
+
+// needles returns a clause with those of the rarest clause of each condition.
+func (all or) needles() []clause {
+	var either clause
+	for _, c := range all {
+		best := chosen(c.needles())
+		if len(best) == 0 {
+			return nil
+		}
+		either = append(either, best[0]...)
+	}
+	return []clause{either}
+}
+
+func (all and) fieldsOnly() bool { return onlyFields(all) }
+func (all or) fieldsOnly() bool  { return onlyFields(all) }
+
+func onlyFields(all []condition) bool {
+	return !slices.ContainsFunc(all, func(c condition) bool { return !c.fieldsOnly() })
+}
+
+func expressions(all []condition, partition int32) (e []index.Expression) {
+	for _, c := range all {
+		e = append(e, c.expression(partition))
+	}
+	return e
+}
+
+func (n not) matches(s *text.Splitter, partition int32) bool {
+	return !n.condition.matches(s, partition)
+}
+
+func (n not) expression(partition int32) index.Expression {
+	return index.Not(n.condition.expression(partition))
+}
+
+func (n not) needles() []clause { return nil }
+
+func (n not) fieldsOnly() bool { return n.condition.fieldsOnly() }
+
+// inPartitions matches the records of one partition.
+type inPartition int32
+
+func (p inPartition) matches(_ *text.Splitter, partition int32) bool { return partition == int32(p) }
+
+func (p inPartition) expression(partition int32) index.Expression {
+	if partition == int32(p) {
+		return index.Every
+	}
+	return index.None
+}
+
+func (p inPartition) needles() []clause { return nil }
+
+func (p inPartition) fieldsOnly() bool { return true }
+
+// anywhere is the field of conditions without one.
+const anywhere text.FieldName = 0
+
+// phrase matches consecutive words.
+type phrase struct {
+	field  text.FieldName
+	words  []string // folded, at least one
+	hashes []uint64
+	prefix bool // the last word only begins so
+}
+
+func newPhrase(field text.FieldName, words []string, prefix bool) *phrase {
+	p := &phrase{field: field, words: words, prefix: prefix}
+	for _, w := range words {
+		p.hashes = append(p.hashes, text.Hash(w))
+	}
+	return p
+}
+
+func (p *phrase) matches(s *text.Splitter, _ int32) bool {
+	if p.field == anywhere {
+		return p.in(s, s.Words)
+	}
+	for i := range s.Fields {
+		if f := &s.Fields[i]; f.Name == p.field && p.in(s, s.Words[f.From:f.To]) {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *phrase) in(s *text.Splitter, words []text.Word) bool {
+	for i := range len(words) - len(p.words) + 1 {
+		if p.at(s, words[i:]) {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *phrase) at(s *text.Splitter, words []text.Word) bool {
+	last := len(p.words) - 1
+	for i, hash := range p.hashes {
+		if p.prefix && i == last {
+			return s.HasPrefix(&words[i], p.words[i])
+		}
+		if words[i].Hash != hash {
+			return false
+		}
+	}
+	return true
+}
+
+func (p *phrase) expression(int32) index.Expression {
+	words, prefix := p.words, ""
+	if last := len(words) - 1; p.prefix {
+		words, prefix = words[:last], words[last]
+	}
+	if p.field != anywhere {
+		return index.PhraseIn(p.field, words, prefix, alone(p))
+	}
+	if len(words) == 1 && !p.prefix {
+		return index.Word(words[0])
+	}
+	all := []index.Expression{index.Prefix(prefix), index.Pairs(words)}
+	for _, w := range words {
+		all = append(all, index.Word(w))
+	}
+	return index.Some(index.And(all...)) // some records with these words: they have to be consecutive
+}
+
+// alone returns a test whether a condition matches a record that has only the field of the condition.
+func alone(c condition) index.Test {
+	return func(one *text.Splitter) bool { return c.matches(one, 0) }
+}
+
+func (p *phrase) fieldsOnly() bool { return false }
+
+// needles leaves out words that are not ASCII, because a text has several forms of them.
+func (p *phrase) needles() (found []clause) {
+	for i, w := range p.words {
+		if !isASCII(w) {
+			continue
+		}
+		n := needle{text: []byte(w)}
+		if i+1 < len(p.words) && isASCII(p.words[i+1]) {
+			n.next, n.more = before([]byte(p.words[i+1])), len(p.words[i+1])
+		}
+		found = append(found, clause{n})
+	}
+	return found
+}
+
+func isASCII(word string) bool {
+	return strings.IndexFunc(word, func(r rune) bool { return r >= utf8.RuneSelf }) < 0
+}
+
+// equal matches a field that is exactly a text.
+type equal struct {
+	field text.FieldName
+	text  []byte
+	words *phrase // nil if the text has none
+}
+
+func (e *equal) matches(s *text.Splitter, _ int32) bool {
+	for i := range s.Fields {
+		if f := &s.Fields[i]; f.Name == e.field && bytes.Equal(s.TextOf(f), e.text) {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *equal) expression(int32) index.Expression {
+	if e.words == nil {
+		return index.Blank(e.field, alone(e))
+	}
+	return index.In(e.field, e.words.words, "", alone(e))
+}
+
+func (e *equal) fieldsOnly() bool { return true }
+
+func (e *equal) needles() []clause {
+	if e.words == nil {
+		return nil
+	}
+	return e.words.needles()
+}
+
+// exists matches records that have a field.
+type exists text.FieldName
+
+func (e exists) matches(s *text.Splitter, _ int32) bool {
+	for i := range s.Fields {
+		if s.Fields[i].Name == text.FieldName(e) {
+			return true
+		}
+	}
+	return slices.Contains(s.Containers, text.FieldName(e))
+}
+
+func (e exists) expression(int32) index.Expression { return index.Exists(text.FieldName(e)) }
+
+func (e exists) fieldsOnly() bool { return true }
+
+func (e exists) needles() []clause { return nil }

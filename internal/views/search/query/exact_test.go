@@ -1,0 +1,168 @@
+package query
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/views/search/index"
+	"chronik/internal/views/search/text"
+)
+
+// indexOf returns an index with one block.
+func indexOf(t *testing.T, values []string) *index.Range {
+	var b index.Builder
+	var words text.Splitter
+	for i, value := range values {
+		v := record.View{Offset: kafka.Offset(i), Value: []byte(value)}
+		words.Split(&v)
+		b.Add(&v, &words)
+	}
+	b.End(kafka.Offset(len(values)))
+	fs := vfs.NewMem(0)
+	f, err := fs.Create("index")
+	if err == nil {
+		err = b.Write(f, kafka.TopicPartition{}, 1)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := index.Open(fs, "index")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = file.Close() })
+	return file
+}
+
+// expect checks which values each query finds, by their positions, and that the index agrees.
+func expect(t *testing.T, values []string, queries map[string]string) {
+	t.Helper()
+	b := record.NewBuilder()
+	for _, value := range values {
+		b.Add(1, nil, []byte(value))
+	}
+	batch, file := record.Batch(b.Build()), indexOf(t, values)
+	for query, want := range queries {
+		q, err := Parse(query)
+		if err != nil {
+			t.Fatalf("%s: %v", query, err)
+		}
+		var got []string
+		err = (&Scanner{Query: q}).Scan(batch, batch.Records(), 0, math.MaxInt64, func(v *record.View) { got = append(got, fmt.Sprint(v.Offset)) })
+		if err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%s finds %v (%v), want [%s]", query, got, err, want)
+		}
+		if blocks, err := file.Matching(q.Expression(0)); err != nil || want != "" && blocks[0]&1 == 0 {
+			t.Errorf("%s: the index excludes the records (%v)", query, err)
+		}
+	}
+}
+
+func TestLargeNumbers(t *testing.T) {
+	var values []string
+	for i := range 10 { // more texts than the index keeps of a field, all at one place
+		values = append(values, fmt.Sprintf(`{"id":123456789012345678%d,"n":-123456789012345678%[1]d,"wei":"1%077d"}`, i, i))
+	}
+	expect(t, values, map[string]string{
+		"id:1234567890123456785..1234567890123456785":         "5",
+		"id:>1234567890123456788":                             "9",
+		"id:>=1234567890123456788":                            "8 9",
+		"id:<1234567890123456781":                             "0",
+		"id:<=1.234567890123456781e18":                        "0 1",
+		"id:>1234567890123456783 AND id:<1234567890123456785": "4",
+		"id:>1234567890123456783 AND n:>-1234567890123456785": "4",
+		"NOT id:>=1234567890123456781":                        "0",
+		"NOT id:<=1234567890123456788":                        "9",
+		"NOT id:<1234567890123456800 OR NOT n:<0":             "",
+		"n:<-1234567890123456788":                             "9",
+		fmt.Sprintf("wei:>1%077d", 8):                         "9",
+	})
+	values = nil
+	for i := range 10 {
+		values = append(values, fmt.Sprintf(`{"n":%d}`, i+2))
+	}
+	expect(t, append(values, `{"n":1.99999999999999999999}`), map[string]string{"n:<2": "10", "NOT n:>=2": "10", "n:2..2": "0"})
+	expect(t, values, map[string]string{"n:<2.00000000000000000001": "0", "NOT n:>=2.00000000000000000001": "0"})
+}
+
+func TestFieldExists(t *testing.T) {
+	values := []string{`{"error":{"code":5}}`, `{"error":[{"code":5}]}`, `{"error":[]}`, `{"error":{}}`, `{"a":{"error":[[]]}}`, `{"error":{},broken`}
+	expect(t, values, map[string]string{"error:*": "0 1 2 3", "NOT error:*": "4 5", "error.code:*": "0 1", "a.error:*": "4", `error=""`: "", "error:code": ""})
+	expect(t, []string{`{"error":null}`, `{"error":{}}`}, map[string]string{"error:*": "0 1", "NOT error:*": ""})
+}
+
+func TestDeepDocuments(t *testing.T) {
+	deep := func(n int) string { return strings.Repeat(`{"a":[`, n) + `"x\ny"` + strings.Repeat("]}", n) }
+	values := []string{`{"id":7,"a":` + deep(40) + `}`, `{"a":` + deep(5000) + `,"id":7}`, `{"r":{"attributes":{"k8s.pod.name":"web"}}}`}
+	expect(t, values, map[string]string{"id:7": "0 1", "y": "0 1", strings.Repeat("a.", 40) + "a:x": "0", "r.attributes.k8s.pod.name:web": "2"})
+}
+
+func TestFullCaseFolding(t *testing.T) {
+	values := []string{"Straße", "STRASSE", `{"STRA\u1e9eE":"stra\u00dfe"}`, "İstanbul", "I\u0307STANBUL", "istanbul", "DİYARBAKIR", "Diyarbakır", "oﬃce", "ΑΊΜΑ αι\u0301μα"}
+	expect(t, values, map[string]string{
+		"strasse": "0 1 2", "STRAẞE": "0 1 2", "stras*": "0 1 2", "off*": "8", "strasse:STRASSE": "2", "value=Straße": "0",
+		"istanbul": "3 4 5", "İSTANBUL": "3 4 5", "diyarbakır": "6 7", "office": "8", `"αίμα αίμα"`: "9",
+	})
+}
+
+// Each character that folds to ASCII is found at each position, plain and escaped.
+func TestBeforeHidden(t *testing.T) {
+	for r := rune(utf8.RuneSelf); r < 0x10000; r++ {
+		if folded := text.Fold([]byte(string(r))); folded[0] >= utf8.RuneSelf && r != '\u0307' {
+			continue
+		}
+		for _, at := range []int{0, 7, 4093, 4095, 4096, 9000} {
+			for _, hider := range []string{string(r), fmt.Sprintf(`\u%04x`, r)} {
+				for _, after := range []int{0, 40} {
+					data := strings.Repeat("é", at/2) + strings.Repeat("x", at%2) + hider + strings.Repeat("x", after)
+					if got := beforeHidden([]byte(data), hidingLeads("i"+string(r))); got != at {
+						t.Fatalf("%+q at %d is found at %d", hider, at, got)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestBeginningsOfTimes(t *testing.T) {
+	values := []string{`{"at":"2026-12-24T08:00:00Z"}`, `{"at":"2026-12-24 08:00:00"}`, `{"at":"2026-12-25T08:00:00.120Z"}`, `{"at":"2026-12-24T08:01Z"}`, "2026-12-245"}
+	expect(t, values, map[string]string{
+		"2026-12-24": "0 1 3", "at:2026-12-24": "0 1 3", `"2026-12-25"`: "2", "NOT at:2026-12-24": "2 4", "at:2026-12": "0 1 2 3", "2026-12-02": "",
+		"2026-12-24T08:00:00": "0", "at:2026-12-24T08:01": "3", "at:2026-12-24T08": "0 3", "2026-12-25T08:00:00.120": "2", "at=2026-12-24": "",
+	})
+}
+
+func TestHints(t *testing.T) {
+	for query, want := range map[string]string{
+		"a or b": "capital letters", "level:(a Or b)": "capital letters", "not a": "capital letters",
+		"a -b": "write NOT b", "a !b": "write NOT b", "a -level:info": "write NOT level:info",
+		"n!=5": "write NOT n=5", "n !=5": "write NOT FIELD=5", "n<>5": "write NOT n=5", "n==5": "write n=5",
+		"n>5": "write n:>5", "n<=5": "write n:<=5", "n:[1 TO 5]": "amount:5..9",
+		"n:!=5": "write NOT n:5", "o.level:-info": "write NOT o.level:info", "n:-5": "write n:-5..-5", "n:-5..-5": "",
+		`a OR b`: "", `a "or" b`: "", `a "-b"`: "", "gateway-7 -5": "", "state:or": "", "n:>=5": "", `"n!"=5`: "", "a->b": "", "id=YQ==": "",
+	} {
+		q, err := Parse(query)
+		if err != nil {
+			t.Fatalf("%s: %v", query, err)
+		}
+		found := slices.ContainsFunc(q.Hints(), func(h string) bool { return strings.Contains(h, want) })
+		if found != (want != "") {
+			t.Errorf("%s has the hints %q, want %q", query, q.Hints(), want)
+		}
+	}
+}
+
+func TestMinusBeforeGroup(t *testing.T) {
+	for _, query := range []string{`a -"b c"`, "a -(b OR c)", "!(a)"} {
+		if _, err := Parse(query); err == nil || !strings.Contains(err.Error(), "write NOT") {
+			t.Errorf("%s: %v", query, err)
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package query
+
+import (
+	"strconv"
+	"strings"
+
+	"chronik/internal/views/search/text"
+)
+
+// fieldOf is a field that a query names. The zero value stands for the whole record.
+type fieldOf struct {
+	partition bool
+	forms     []text.FieldName // of its path; see formsOf
+	name      []byte           // of a field in a JSON document; see endOfName
+}
+
+func (f *fieldOf) known() bool { return len(f.forms) > 0 }
+
+// on returns a condition on the field, whatever form its path has.
+func (f *fieldOf) on(in func(text.FieldName) condition) condition {
+	switch len(f.forms) {
+	case 0:
+		return in(anywhere)
+	case 1:
+		return in(f.forms[0])
+	}
+	var all inForms
+	for _, form := range f.forms {
+		all.or = append(all.or, in(form))
+	}
+	return all
+}
+
+// inForms is a condition with several forms, such as those of a field's path.
+type inForms struct{ or }
+
+// needles are those of the first form, whose names and words are part of the others.
+func (f inForms) needles() []clause { return f.or[0].needles() }
+
+// The numbers of names in a path up to which all forms are sought, and up to which the last names
+// may be one with dots.
+const (
+	formsMax  = 4
+	dottedMax = 16
+)
+
+// formsOf returns the fields with a path in an object. Names may have dots: {"log":{"level":1}} and {"log.level":1} have the same path.
+func formsOf(object text.FieldName, path []string) (forms []text.FieldName) {
+	for ; len(path) > dottedMax; path = path[1:] {
+		object = object.Of([]byte(path[0]))
+	}
+	if len(path) > formsMax {
+		return append(formsOf(object.Of([]byte(path[0])), path[1:]), object.Of([]byte(strings.Join(path, "."))))
+	}
+	for i := range path {
+		inner := object.Of([]byte(strings.Join(path[:i+1], ".")))
+		if i+1 == len(path) {
+			return append(forms, inner)
+		}
+		forms = append(forms, formsOf(inner, path[i+1:])...)
+	}
+	return forms
+}
+
+// nameOf returns the field with a path. key, value, header and partition are parts of the record; all other names are of the value's JSON document.
+func (p *parser) nameOf(start int, path []string) (fieldOf, error) {
+	f, inner := text.FieldName(0), path
+	switch strings.ToLower(path[0]) {
+	case "partition":
+		if len(path) == 1 {
+			return fieldOf{partition: true}, nil
+		}
+	case "key":
+		f, inner = text.Key, path[1:]
+	case "value":
+		if inner = path[1:]; len(inner) == 0 {
+			f = text.Value
+		}
+	case "header":
+		if len(path) == 1 || len(path) == 2 && path[1] == "" {
+			return fieldOf{}, p.fail(start, "the header's name is missing; write header.NAME:value")
+		}
+		f, inner = text.Header([]byte(strings.Join(path[1:], "."))), nil
+	}
+	for _, name := range inner {
+		if name == "" {
+			return fieldOf{}, p.fail(start, "a part of the field's name is empty; write for example order.customer:42")
+		}
+	}
+	n := len(inner)
+	if n == 0 {
+		return fieldOf{forms: []text.FieldName{f}}, nil
+	}
+	return fieldOf{forms: formsOf(f, inner), name: endOfName(inner[n-1])}, nil
+}
+
+// fieldValue reads what follows a field's name. prefix is the name with the colon or equals sign.
+func (p *parser) fieldValue(name fieldOf, prefix string) (condition, error) {
+	operator := p.text[p.at]
+	p.at++
+	start := p.at
+	if name.partition {
+		number, err := strconv.ParseInt(p.run(), 10, 32)
+		if err != nil || number < 0 {
+			return nil, p.fail(start, "want the number of a partition, such as partition:0")
+		}
+		return inPartition(number), nil
+	}
+	if operator == '=' {
+		return p.equalTo(&name)
+	}
+	p.name = name
+	defer func() { p.name, p.field = fieldOf{}, "" }()
+	if start < len(p.text) && p.text[start] == '(' {
+		p.field = prefix
+		return p.group()
+	}
+	return p.value()
+}
+
+// equalTo reads the exact text of a field.
+func (p *parser) equalTo(name *fieldOf) (condition, error) {
+	start, given := p.at, ""
+	if p.at < len(p.text) && p.text[p.at] == '"' {
+		var err error
+		if given, err = p.quoted(); err != nil {
+			return nil, err
+		}
+	} else if given = p.run(); given == "" {
+		return nil, p.fail(start, "a value is missing after the equals sign; for example key=4711, or key=\"\" for an empty key")
+	}
+	words := text.Words(given)
+	return name.on(func(field text.FieldName) condition {
+		e := &equal{field: field, text: []byte(given)}
+		if len(words) > 0 {
+			e.words = newPhrase(field, words, false)
+		}
+		return e
+	}), nil
+}

@@ -1,0 +1,310 @@
+package search
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"sync/atomic"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/views/search/index"
+	"chronik/internal/views/search/query"
+)
+
+// Sizes of the parts in which a range is searched, in bytes. The batches at their ends are read twice; and a search reads a part to its end, although it
+// may have enough records before.
+const (
+	partMin = 2 << 20
+	partMax = 8 << 20
+)
+
+// scan searches a partition from one end to the other, part by part.
+type scan struct {
+	s      *Service
+	log    Log
+	q      *query.Query
+	ask    *Request
+	part   Part // From and To are what is left
+	answer *PartAnswer
+	size   *atomic.Int64   // of the answers for all partitions, in bytes
+	soon   context.Context // ends when the time of the request has passed
+	late   context.Context // ends lookUpExtra later
+	files  []indexFile     // that can be used
+	epochs map[kafka.LeaderEpoch]kafka.Offset
+	window kafka.Offset // offsets of a part
+	bytes  float64      // size of an offset's records in the last part
+	begun  bool
+	err    error // with which it has stopped
+
+	readers chan *reader
+	r       *reader // nil while the scan waits
+
+	local     kafka.Offset // the records before it are only in the bucket
+	wide      bool         // the bucket has yet to say where the records since Request.Since begin
+	first     kafka.Offset // while wide: where they begin on the disk
+	patient   bool         // it may wait for the bucket
+	waited    bool         // until the time of the request had passed
+	delivered bool         // the bucket has let it advance
+}
+
+const (
+	windowFirst = 2000 // small, because most searches for frequent words find enough in it
+	windowMin   = 256  // the smallest range that counts as unreadable
+)
+
+// run searches until it has enough records or bytes, all is searched, or ctx ends.
+func (c *scan) run(ctx context.Context) error {
+	files, err := c.s.folder(c.part.id()).files()
+	if err != nil {
+		c.s.o.Logger.Warn("cannot read the search index", "partition", c.part.id(), "error", err)
+	}
+	c.files = files
+	for c.part.From < c.part.To && !c.enough() {
+		if err := c.step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// step searches at the edge of what is left.
+func (c *scan) step(ctx context.Context) error {
+	low, edge := c.part.From, c.part.To-1
+	switch {
+	case c.wide && (c.ask.Oldest || c.part.To <= c.first):
+		return c.narrowInBucket()
+	case c.wide:
+		low = max(low, c.first)
+	case c.ask.Oldest:
+		edge = c.part.From
+	}
+	file, found, from, to := around(c.files, edge, low, c.part.To)
+	if !found {
+		return c.next(ctx, from, to)
+	}
+	valid, err := c.valid(ctx, file)
+	if valid {
+		return c.indexed(ctx, file, from, to)
+	}
+	if err == nil {
+		c.ignore(file)
+	}
+	return err
+}
+
+func (c *scan) enough() bool {
+	return len(c.answer.Records) >= c.ask.Limit || c.size.Load() >= int64(c.ask.Bytes) || c.soon.Err() != nil
+}
+
+// ignore searches the range of an index file without it.
+func (c *scan) ignore(file indexFile) {
+	c.files = slices.DeleteFunc(slices.Clone(c.files), func(f indexFile) bool { return f == file })
+}
+
+// valid reports whether the log has the records of an index file. It may have others after an unclean election.
+func (c *scan) valid(ctx context.Context, f indexFile) (bool, error) {
+	if _, known := c.epochs[f.epoch]; !known {
+		c.epochs[f.epoch] = kafka.NoOffset // after an error, the records are read without the index
+		ask := func(ctx context.Context) error {
+			e, err := c.log.EndOffsetForEpoch(ctx, f.epoch, kafka.NoLeaderEpoch)
+			if err == nil && e.Epoch == f.epoch {
+				c.epochs[f.epoch] = e.Offset
+			}
+			return err
+		}
+		if ask(atOnce(ctx)) != nil && f.end <= c.local && errors.Is(c.await(ask), errBucket) {
+			delete(c.epochs, f.epoch)
+			return false, errBucket
+		}
+	}
+	return f.end <= c.epochs[f.epoch], nil
+}
+
+// next searches the next part of a range.
+func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
+	if c.ask.Oldest {
+		to = min(to, from+c.window)
+	} else {
+		from = max(from, to-c.window)
+		if from < c.local && c.local < to { // what is on the disk does not wait for the bucket
+			from = c.local
+		}
+	}
+	window := c.window
+	bytes, err := c.read(ctx, from, to)
+	switch {
+	case err != nil:
+	case c.window < window: // reduced by read
+	case bytes < partMin && to-from == window:
+		c.window *= 4
+	case bytes > partMax:
+		c.window = max(c.window/2, 1)
+	}
+	return err
+}
+
+// indexed searches a range that has an index: it reads only what may have matching records.
+func (c *scan) indexed(ctx context.Context, file indexFile, from, to kafka.Offset) error {
+	ranges, err := c.matching(file, from, to)
+	if err != nil {
+		c.ignore(file)
+		c.s.indexFailed(c.part.id(), file, err)
+		return nil
+	}
+	for _, r := range ranges {
+		for {
+			from, to := max(r.from, c.part.From), min(r.to, c.part.To)
+			if from >= to {
+				break
+			}
+			if err := c.next(ctx, from, to); err != nil {
+				return err
+			}
+			if c.enough() {
+				return nil
+			}
+		}
+	}
+	c.advance(from, to, false)
+	return nil
+}
+
+// offsets is a range of offsets.
+type offsets struct{ from, to kafka.Offset }
+
+// matching returns the parts of [from, to) that may have matching records, in the order of the search.
+func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error) {
+	r, err := index.Open(c.s.o.FS, path.Join(c.s.folder(c.part.id()).dir, file.name()))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = r.Close() }()
+	if r.Partition != c.part.id() || r.Start != file.start || r.End != file.end || r.Epoch != file.epoch {
+		return nil, index.ErrDamaged
+	}
+	found, err := r.Matching(c.q.Expression(c.part.Partition))
+	if err != nil {
+		return nil, err
+	}
+	var ranges []offsets
+	start := r.Start
+	for i, b := range r.Blocks {
+		if found[i/8]>>(i%8)&1 == 1 && b.MaxTimestamp >= c.ask.Since && b.MinTimestamp < c.ask.Until && start < to && b.End > from {
+			next := offsets{max(from, start), min(to, b.End)}
+			if n := len(ranges); n > 0 && ranges[n-1].to == next.from { // batches in two blocks are read once
+				ranges[n-1].to = next.to
+			} else {
+				ranges = append(ranges, next)
+			}
+		}
+		start = b.End
+	}
+	if !c.ask.Oldest {
+		slices.Reverse(ranges)
+	}
+	return ranges, nil
+}
+
+// read compares the records in [from, to), which is next to what was searched before, apart from what the index excludes. Afterwards it is not
+// part of what is left, except for records that the answer has no room for.
+func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err error) {
+	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records)}
+	large := false
+	var invalid error
+	err = c.batches(ctx, from, to, func(b record.Batch, data []byte) bool {
+		if bytes += len(b); bytes > 2*partMax && b.BaseOffset() > from { // the records are larger than those before: again, with fewer
+			c.window, large = max((b.BaseOffset()-from)/4, 1), true
+			return false
+		}
+		invalid = c.r.scan.Scan(b, data, from, to, found.add)
+		return invalid == nil && (!c.ask.Oldest || !found.more)
+	})
+	if errors.Is(err, errBucket) {
+		return bytes, err
+	}
+	c.bytes = float64(bytes) / float64(to-from)
+	if large {
+		return bytes, nil
+	}
+	c.answer.Read += int64(to - from)
+	if err = errors.Join(err, invalid); err != nil {
+		if noted, err := c.unreadable(from, to, err); !noted {
+			return bytes, err
+		}
+		found.records, found.more = nil, false
+	}
+	if !c.ask.Oldest {
+		found.keepLast()
+		slices.Reverse(found.records)
+	}
+	more := found.more
+	for _, r := range found.records {
+		c.answer.Records = append(c.answer.Records, r)
+		if c.size.Add(int64(r.size())) >= int64(c.ask.Bytes) {
+			more = true
+			break
+		}
+	}
+	c.advance(from, to, more)
+	return bytes, nil
+}
+
+// batches is reader.read with waits for the bucket, after which the scan may have another reader.
+func (c *scan) batches(ctx context.Context, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
+	if from < c.local && !c.patient { // otherwise downloads would start for all partitions at once
+		return errBucket
+	}
+	wake := make(chan struct{}, 1)
+	for again := false; ; again = true {
+		c.r.scan.Query, c.r.scan.Partition, c.r.since = c.q, c.part.Partition, c.ask.Since
+		next, err := c.r.read(ctx, c.log, from, to, int(c.bytes*float64(to-from)), wake, visit)
+		if !errors.Is(err, errBucket) {
+			return err
+		}
+		c.delivered = c.delivered || again && next > from
+		if err := c.await(func(ctx context.Context) error { return awaitRecords(ctx, c.s.o.Clock, wake) }); err != nil {
+			return err
+		}
+		from = next
+	}
+}
+
+// advance removes a range from what is left. With more, the answer has only some of its records.
+func (c *scan) advance(from, to kafka.Offset, more bool) {
+	if n := len(c.answer.Records); more && n > 0 {
+		if last := c.answer.Records[n-1].Offset; c.ask.Oldest {
+			to = last + 1
+		} else {
+			from = last
+		}
+	}
+	if c.ask.Oldest {
+		c.part.From = max(c.part.From, to)
+	} else {
+		c.part.To = min(c.part.To, from)
+	}
+}
+
+// unreadable decides how a search continues after an error. With noted, it passes over the range. Otherwise it tries again, unless there is an error.
+func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error) {
+	if c.soon.Err() != nil {
+		return false, c.soon.Err()
+	}
+	s, lost := c.log.Snapshot(kafka.NoLeaderEpoch)
+	switch {
+	case lost != nil: // another node leads
+		return false, lost
+	case from < s.LogStart: // expired meanwhile
+		c.part.From = min(max(c.part.From, s.LogStart), c.part.To)
+		return false, nil
+	case errors.Is(err, kafka.ErrOffsetNotAvailable): // until this node knows that it is in the bucket
+		return false, err
+	case to-from > windowMin && c.window > windowMin:
+		c.window = max((to-from)/4, windowMin)
+		return false, nil
+	}
+	c.answer.Missing = append(c.answer.Missing, Missing{Partition: c.part.Partition, From: from, To: to, Reason: err.Error()})
+	return true, nil
+}

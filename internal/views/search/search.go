@@ -1,0 +1,389 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/views/search/query"
+)
+
+// Limits of a search.
+const (
+	LimitMax    = 10_000
+	resultBytes = 64 << 20 // of the records of a result
+	// patience is how long a search waits for a leader that responds.
+	patience = 5 * time.Second
+	retry    = 100 * time.Millisecond
+)
+
+// Topic is a topic to search.
+type Topic struct {
+	Name       string
+	ID         kafka.TopicID
+	Partitions int32
+}
+
+// Search is a search over topics.
+type Search struct {
+	Topics []Topic
+	Query  string
+	Since  int64 // NoTime for no limit; Since <= timestamp < Until
+	Until  int64
+	Limit  int           // number of records, 1 to LimitMax
+	Oldest bool          // return the oldest matching records, the oldest first, instead of the newest
+	Time   time.Duration // after which the result has what was found
+}
+
+// Result is the result of a search. Records are in the order of their offsets within a partition, and of their timestamps otherwise.
+type Result struct {
+	Records []Record
+	More    bool // there may be more matching records: a limit was reached
+	Covered []Covered
+	Missing []Missing // ranges that could not be searched
+	Hints   []string  // about the query (query.Query.Hints), and about open transactions
+	Time    time.Duration
+}
+
+// Covered is a range of offsets that was searched.
+type Covered struct {
+	Topic     string
+	Partition int32
+	From, To  kafka.Offset
+	Read      int64 // offsets whose records were compared; the index excluded the others
+}
+
+// running is a search in progress.
+type running struct {
+	*Search
+	s     *Service
+	parts []*partition
+	limit int
+	more  bool
+}
+
+// partition is a partition in a search.
+type partition struct {
+	topic    string
+	left     Part
+	from, to kafka.Offset // all that was to be searched; -1 if unknown
+	records  []Record
+	read     int64
+	missing  []Missing
+	done     bool
+	held     bool      // an open transaction begins at to
+	heard    time.Time // of the last answer without an error
+	stalls   int       // calls in which it was the first, and in which nothing advanced
+}
+
+// ErrBusy is returned if too many searches are in progress.
+var ErrBusy = errors.New("too many searches in progress on this node")
+
+// Search searches the topics on all nodes. It returns an error only if the search is invalid, ctx has ended, or there are too many searches.
+func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
+	q, err := query.Parse(a.Query)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case s.searches <- struct{}{}:
+		defer func() { <-s.searches }()
+	default:
+		return nil, fmt.Errorf("%w (the limit is %d)", ErrBusy, searchesMax)
+	}
+	s.stats.searches.Add(1)
+	s.stats.running.Add(1)
+	defer s.stats.running.Add(-1)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	start := s.o.Clock.Now()
+	r := &running{Search: a, s: s, limit: a.Limit}
+	for _, t := range a.Topics {
+		for p := range t.Partitions {
+			r.parts = append(r.parts, &partition{topic: t.Name, left: Part{Topic: topicID(t.ID), Partition: p, From: -1, To: -1}, from: -1, to: -1, heard: start})
+		}
+	}
+	for ctx.Err() == nil {
+		waits := r.round(ctx)
+		r.merge()
+		now := s.o.Clock.Now()
+		if !slices.ContainsFunc(r.parts, func(p *partition) bool { return !p.done }) {
+			break
+		}
+		if now.Sub(start) >= a.Time {
+			r.giveUp(fmt.Sprintf("the search reached its time limit of %v", a.Time))
+			break
+		}
+		if waits {
+			wait(ctx, s.o.Clock, retry)
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	result := r.result(s.o.Clock.Now().Sub(start))
+	result.Hints = slices.Concat(q.Hints(), r.heldHints())
+	return result, nil
+}
+
+// heldHints names the partitions whose last records an open transaction has kept from the search.
+func (r *running) heldHints() []string {
+	held := slices.DeleteFunc(slices.Clone(r.parts), func(p *partition) bool { return !p.held })
+	if len(held) == 0 || r.Oldest && r.more {
+		return nil
+	}
+	p := held[0]
+	hint := fmt.Sprintf("an open transaction holds back the records of %s/%d from offset %d on", p.topic, p.left.Partition, p.to)
+	if len(held) > 1 {
+		hint += fmt.Sprintf(", one of %d such partitions", len(held))
+	}
+	return []string{hint + "; they were not searched"}
+}
+
+// round asks the leaders of all partitions that are not done. waits is set if none of them made progress.
+func (r *running) round(ctx context.Context) (waits bool) {
+	byLeader := map[kafka.BrokerID][]*partition{}
+	now := r.s.o.Clock.Now()
+	waits = true
+	for _, p := range r.parts {
+		if p.done {
+			continue
+		}
+		leader, exists := r.s.o.Leader(p.left.id())
+		if !exists {
+			p.fail("the topic was deleted", now, true)
+			continue
+		}
+		if leader == kafka.NoLeader {
+			p.fail("the partition has no leader", now, false)
+			continue
+		}
+		byLeader[leader] = append(byLeader[leader], p)
+	}
+	var calls sync.WaitGroup
+	progress := make(chan bool, len(byLeader))
+	for leader, parts := range byLeader {
+		calls.Go(func() { progress <- r.ask(ctx, leader, parts) })
+	}
+	calls.Wait()
+	for range byLeader {
+		waits = !<-progress && waits
+	}
+	return waits
+}
+
+// ask sends a request to a leader and takes its answer. It returns false if there was no progress.
+func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*partition) (progress bool) {
+	q := &Request{Query: r.Query, Since: r.Since, Until: r.Until, Oldest: r.Oldest, Limit: r.limit, Bytes: r.s.callBytes, Millis: int(r.s.callTime.Milliseconds())}
+	slices.SortStableFunc(parts, func(a, b *partition) int { return cmp.Compare(a.stalls, b.stalls) })
+	for _, p := range parts {
+		q.Parts = append(q.Parts, p.left)
+	}
+	answer, err := r.s.call(ctx, leader, q)
+	now := r.s.o.Clock.Now()
+	if err == nil && len(answer.Parts) != len(parts) {
+		err = errors.New("invalid response")
+	}
+	if err != nil {
+		for _, p := range parts {
+			p.fail(fmt.Sprintf("node %d: %v", leader, err), now, errors.Is(err, kafka.ErrUnsupportedVersion))
+		}
+		return false
+	}
+	stalled := true
+	for i, p := range parts {
+		if a := &answer.Parts[i]; a.Error != "" {
+			p.take(a)
+			p.fail(fmt.Sprintf("node %d: %s", leader, a.Error), now, false)
+		} else {
+			p.heard, progress = now, true
+			p.take(a)
+		}
+		stalled = stalled && !p.done && p.left == q.Parts[i]
+	}
+	if stalled { // the first one may wait for an object in the bucket that the others do not need
+		parts[0].stalls++
+	}
+	return progress
+}
+
+func (s *Service) call(ctx context.Context, to kafka.BrokerID, q *Request) (*Answer, error) {
+	if to == s.o.Node {
+		return s.answer(ctx, q)
+	}
+	if s.o.Call == nil {
+		return nil, errors.New("this node has no connection to it")
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.callTime+patience)
+	defer cancel()
+	body, err := s.o.Call(ctx, to, encode(q))
+	if err != nil {
+		return nil, err
+	}
+	a := new(Answer)
+	return a, json.Unmarshal(body, a)
+}
+
+// take adds an answer.
+func (p *partition) take(a *PartAnswer) {
+	if p.to < 0 { // -1 again if the leader had no time for it
+		p.to, p.held = a.To, a.Held
+	}
+	if p.left.From < 0 && a.From >= 0 { // the log's start, until the leader knows where the time range begins
+		p.from = a.From
+	}
+	p.left.From, p.left.To, p.done = a.LeftFrom, a.LeftTo, a.Done
+	p.read += a.Read
+	p.records = append(p.records, a.Records...)
+	p.missing = append(p.missing, a.Missing...)
+}
+
+// fail notes that a partition cannot be searched now, and gives up if that has lasted for too long.
+func (p *partition) fail(reason string, now time.Time, final bool) {
+	if final || now.Sub(p.heard) >= patience {
+		p.miss(reason)
+	}
+}
+
+// miss ends the search of a partition.
+func (p *partition) miss(reason string) {
+	p.missing = append(p.missing, Missing{From: max(p.left.From, p.from), To: p.left.To, Reason: reason})
+	p.done = true
+}
+
+func (r *running) giveUp(reason string) {
+	for _, p := range r.parts {
+		if !p.done {
+			p.miss(reason)
+		}
+	}
+}
+
+// place is the position of a record in the result: by timestamp, but never before a record that precedes it in its partition.
+type place struct {
+	time  int64
+	part  int
+	index int
+}
+
+func (r *running) compare(a, b place) int {
+	byTime := cmp.Compare(a.time, b.time)
+	if !r.Oldest {
+		byTime = -byTime
+	}
+	return cmp.Or(byTime, cmp.Compare(a.part, b.part), cmp.Compare(a.index, b.index))
+}
+
+// places returns the places of all records, sorted, and for each partition the first place that its next record can have.
+func (r *running) places() (all, next []place) {
+	for i, p := range r.parts {
+		last := place{time: math.MinInt64, part: i}
+		if !r.Oldest {
+			last.time = math.MaxInt64
+		}
+		for j := range p.records {
+			if t := p.records[j].Timestamp; r.Oldest {
+				last.time = max(last.time, t)
+			} else {
+				last.time = min(last.time, t)
+			}
+			last.index = j
+			all = append(all, last)
+		}
+		last.index = len(p.records)
+		next = append(next, last)
+	}
+	slices.SortFunc(all, r.compare)
+	return all, next
+}
+
+// merge drops the records beyond the limits, and ends the search in partitions that can only have such records.
+func (r *running) merge() {
+	all, next := r.places()
+	size := 0
+	for i, p := range all {
+		if size += r.parts[p.part].records[p.index].size(); size > resultBytes && i > 0 {
+			r.limit = min(r.limit, i)
+			break
+		}
+	}
+	if len(all) < r.limit {
+		return
+	}
+	last := all[r.limit-1]
+	keep := make([]int, len(r.parts))
+	for _, p := range all[:r.limit] {
+		keep[p.part]++
+	}
+	for i, p := range r.parts {
+		if len(p.records) > keep[i] || !p.done && r.compare(next[i], last) > 0 {
+			r.more = true
+			p.stop(keep[i])
+		}
+	}
+}
+
+// stop ends the search of a partition. Only the first records are kept.
+func (p *partition) stop(keep int) {
+	p.records, p.done = slices.Clip(p.records[:keep]), true
+}
+
+// result returns the records in order, and what was searched.
+func (r *running) result(took time.Duration) *Result {
+	out := &Result{More: r.more, Time: took, Records: []Record{}}
+	all, _ := r.places()
+	for _, at := range all {
+		p := r.parts[at.part]
+		found := p.records[at.index]
+		found.Topic, found.Partition = p.topic, p.left.Partition
+		out.Records = append(out.Records, found)
+	}
+	for _, p := range r.parts {
+		c := Covered{Topic: p.topic, Partition: p.left.Partition, From: p.from, To: p.to, Read: p.read}
+		if r.Oldest {
+			c.To = max(p.left.From, c.From)
+		} else {
+			c.From = min(max(p.left.To, c.From), c.To)
+		}
+		for _, m := range joined(p.missing) {
+			if m.From <= c.From && c.From < m.To {
+				c.From = m.To
+			}
+		}
+		if c.From < c.To {
+			c.Read = min(c.Read, int64(c.To-c.From)) // some are read again after an interruption
+			out.Covered = append(out.Covered, c)
+		}
+		for _, m := range p.missing {
+			m.Topic, m.Partition = p.topic, p.left.Partition
+			out.Missing = append(out.Missing, m)
+		}
+	}
+	out.Missing = joined(out.Missing)
+	return out
+}
+
+// joined joins ranges that are next to each other.
+func joined(all []Missing) (joined []Missing) {
+	slices.SortStableFunc(all, func(a, b Missing) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.From, b.From))
+	})
+	for _, m := range all {
+		if n := len(joined); n > 0 {
+			if last := &joined[n-1]; last.Topic == m.Topic && last.Partition == m.Partition && last.To == m.From && last.To >= 0 {
+				last.To = m.To
+				continue
+			}
+		}
+		joined = append(joined, m)
+	}
+	return joined
+}

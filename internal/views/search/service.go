@@ -1,0 +1,137 @@
+package search
+
+import (
+	"context"
+	"log/slog"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/storage/store"
+)
+
+// Log is a partition's log. *[replica.Partition] implements it and documents the methods.
+type Log interface {
+	Snapshot(epoch kafka.LeaderEpoch) (replica.Snapshot, error)
+	Fetch(replica.FetchRequest) (replica.FetchResult, error)
+	OffsetForTimestamp(ctx context.Context, timestamp int64, isolation replica.Isolation, epoch kafka.LeaderEpoch) (kafka.TimestampOffset, error)
+	EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error)
+	Log() (store.Reader, error)
+}
+
+// Options configure a Service.
+type Options struct {
+	Node kafka.BrokerID
+	// Leader returns the leader of a partition, NoLeader if there is none; exists is false if the topic was deleted.
+	Leader func(kafka.TopicPartition) (leader kafka.BrokerID, exists bool)
+	Config *config.Live
+	// Log returns the log of a partition of which this node has a replica.
+	Log func(kafka.TopicPartition) (Log, error)
+	// Indexed returns the partitions of which this node has a replica and whose topics have an index.
+	Indexed func() []kafka.TopicPartition
+	// Call sends a request to Service.Handle of another node; nil on a node without peers.
+	Call   func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
+	FS     vfs.FS
+	Dir    string // for the index; it belongs to the service
+	Codecs *record.Codecs
+	Clock  clock.Clock
+	Logger *slog.Logger
+	// Written returns the number of records in all logs of this node, where large ones count as several. While it grows quickly, indexes are built slowly,
+	// and searches use only half of the processors.
+	Written func() int64
+	// DiskFull reports whether the disk is nearly full. Then no index is built.
+	DiskFull func() bool
+}
+
+// Service searches partitions and builds their indexes.
+type Service struct {
+	o        Options
+	readers  chan *reader  // free ones: as many scans run at the same time
+	spares   chan *reader  // likewise, for the other processors while the node is idle
+	searches chan struct{} // slots of searches that this node has received
+	folders  struct {
+		sync.Mutex
+		byID map[kafka.TopicPartition]*folder
+	}
+	outages outages
+	stats   counters
+	// unindexedMin is the size of the records at the end of a log from which on they get an index, in bytes. Less is read quickly.
+	unindexedMin int
+	callBytes    int // size of the records in an answer: connections between nodes also carry heartbeats
+	callTime     time.Duration
+
+	ctx  context.Context
+	stop context.CancelFunc
+	done sync.WaitGroup
+}
+
+// searchesMax is the number of searches that a node coordinates at the same time.
+const searchesMax = 16
+
+// New returns a service. It answers searches at once; Start also builds indexes.
+func New(o Options) *Service {
+	s := &Service{o: o, unindexedMin: 1 << 20, callBytes: 2 << 20, callTime: time.Second, searches: make(chan struct{}, searchesMax)}
+	processors := runtime.GOMAXPROCS(0)
+	s.readers = make(chan *reader, max(1, processors/2))
+	s.spares = make(chan *reader, processors-cap(s.readers))
+	for _, readers := range []chan *reader{s.readers, s.spares} {
+		for range cap(readers) {
+			readers <- &reader{codecs: o.Codecs}
+		}
+	}
+	s.folders.byID = map[kafka.TopicPartition]*folder{}
+	s.outages.byID = map[kafka.TopicPartition]outage{}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	return s
+}
+
+// Start builds indexes until Close.
+func (s *Service) Start() { s.done.Go(s.index) }
+
+// Close ends searches and the building of indexes.
+func (s *Service) Close() {
+	s.stop()
+	s.done.Wait()
+}
+
+type counters struct {
+	searches, running                       atomic.Int64
+	records, bytes, damaged, unindexed, own atomic.Int64
+}
+
+// Stats are counters since the start of the node, and the state of the index.
+type Stats struct {
+	Searches  int64 // received by this node
+	Running   int64
+	Records   int64 // indexed
+	Bytes     int64 // of indexed record batches
+	Damaged   int64 // index files that were deleted and rebuilt
+	Unindexed int64 // records of partitions led by this node that have no index yet
+	Size      int64 // of the index on this node's disk, in bytes
+}
+
+// Stats returns the current counters.
+func (s *Service) Stats() Stats {
+	c := &s.stats
+	return Stats{Searches: c.searches.Load(), Running: c.running.Load(), Records: c.records.Load(), Bytes: c.bytes.Load(), Damaged: c.damaged.Load(),
+		Unindexed: c.unindexed.Load(), Size: c.own.Load()}
+}
+
+// wait returns false if ctx ended before d had passed.
+func wait(ctx context.Context, c clock.Clock, d time.Duration) bool {
+	t := c.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

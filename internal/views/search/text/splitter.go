@@ -1,0 +1,129 @@
+package text
+
+import (
+	"bytes"
+	"strings"
+
+	"chronik/internal/base/record"
+)
+
+// Word is a word of a record.
+type Word struct {
+	Hash uint64 // 0 between the parts of a record, which no phrase spans
+	// Head is the first 8 bytes of the folded word, the first one lowest.
+	Head     uint64
+	from, to int32 // the word before folding; see Splitter.text
+}
+
+// Field is a named text of a record: its key, its value, a header, or a scalar of a JSON document in one of them.
+type Field struct {
+	Name     FieldName
+	From, To int32 // its words: Splitter.Words[From:To]
+	start    int32 // of its text; see Splitter.text
+	end      int32
+}
+
+// Splitter holds the words and fields of one record. The zero value is ready to use. It reuses memory and is not safe for concurrent use.
+type Splitter struct {
+	Words  []Word
+	Fields []Field
+	// Containers are the fields of JSON documents whose value is an object or an array.
+	Containers []FieldName
+	// FieldsOnly leaves out the words, which takes less than half of the time.
+	FieldsOnly bool
+
+	// The texts of the record count as one after the other: key, value and headers, and copies of strings whose escapes were decoded. They
+	// are valid until the record's memory is reused.
+	texts  []span
+	length int32
+	spare  []byte // for decoded strings
+	folded []byte
+	open   []container
+	names  [namesKept]knownName
+}
+
+type span struct {
+	start int32
+	text  []byte
+}
+
+// Split replaces the words and fields by those of another record.
+func (s *Splitter) Split(r *record.View) {
+	s.reset()
+	if r.Key != nil {
+		s.part(Key, r.Key)
+	}
+	if r.Value != nil {
+		s.part(Value, r.Value)
+	}
+	for name, value := range r.Headers() {
+		s.part(Header(name), value)
+	}
+}
+
+func (s *Splitter) reset() {
+	s.Words, s.Fields, s.texts, s.spare, s.length = s.Words[:0], s.Fields[:0], s.texts[:0], s.spare[:0], 0
+	s.Containers = s.Containers[:0]
+}
+
+// One replaces the words and fields by those of a single field with a text, which is not read as JSON.
+func (s *Splitter) One(name FieldName, text []byte) {
+	s.reset()
+	start := s.add(text)
+	s.words(text, start)
+	s.Fields = append(s.Fields, Field{Name: name, To: int32(len(s.Words)), start: start, end: start + int32(len(text))})
+}
+
+// part adds the key, the value or a header.
+func (s *Splitter) part(name FieldName, text []byte) {
+	if len(s.Words) > 0 {
+		s.Words = append(s.Words, Word{})
+	}
+	start := s.add(text)
+	field, words, containers := len(s.Fields), len(s.Words), len(s.Containers)
+	s.Fields = append(s.Fields, Field{Name: name, From: int32(words), start: start, end: start + int32(len(text))})
+	body := documentOf(text)
+	escapes := body != nil && bytes.IndexByte(body, '\\') >= 0
+	if !escapes {
+		s.words(text, start)
+	}
+	if body != nil && !s.document(body, start+int32(len(text)-len(body)), rootOf(name), words, escapes) {
+		s.Fields, s.Containers = s.Fields[:field+1], s.Containers[:containers]
+		if escapes {
+			s.Words = s.Words[:words]
+			s.words(text, start)
+		}
+	}
+	s.Fields[field].To = int32(len(s.Words))
+}
+
+// add makes a text addressable.
+func (s *Splitter) add(text []byte) (start int32) {
+	start = s.length
+	s.texts = append(s.texts, span{start, text})
+	s.length += int32(len(text))
+	return start
+}
+
+func (s *Splitter) text(from, to int32) []byte {
+	for i := len(s.texts) - 1; i >= 0; i-- {
+		if t := &s.texts[i]; t.start <= from {
+			return t.text[from-t.start : to-t.start]
+		}
+	}
+	return nil
+}
+
+// TextOf returns the text of a field: the bytes of the key, the value or the header, or the decoded text of a JSON scalar.
+func (s *Splitter) TextOf(f *Field) []byte { return s.text(f.start, f.end) }
+
+// HasPrefix reports whether a word begins with a folded prefix.
+func (s *Splitter) HasPrefix(w *Word, prefix string) bool {
+	if w.Hash == 0 {
+		return false
+	}
+	if n := uint(len(prefix)); n <= 8 {
+		return n == 0 || (w.Head^Head([]byte(prefix)))<<(64-8*n) == 0
+	}
+	return w.Head == Head([]byte(prefix)) && strings.HasPrefix(string(Fold(s.text(w.from, w.to))), prefix)
+}

@@ -1,0 +1,152 @@
+package table
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/views/table/iceberg"
+)
+
+// renamed is a bucket under another name, like a complete copy of it.
+type renamed struct {
+	bucket.Bucket
+	name string
+}
+
+func (r renamed) Name() string { return r.name }
+
+func newHistory(t *testing.T, seed uint64, interval string) *history {
+	h := &history{rng: rand.New(rand.NewPCG(seed, 0)), bucket: bucket.NewMem(clock.System{}, seed)}
+	h.cluster = newCluster(t, h.bucket, 3, map[string]string{"chronik.table.interval.ms": interval})
+	return h
+}
+
+// at returns the table, all of whose snapshots must name only that bucket.
+func (h *history) at(t *testing.T, name string) *iceberg.Table {
+	t.Helper()
+	last, err := iceberg.Load(t.Context(), renamed{h.bucket, name}, Directory(h.bus.Image(), h.bus.Image().Topic("orders")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range last.Meta.Snapshots {
+		files, err := last.Files(t.Context(), &s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range append(files, iceberg.DataFile{Path: s.ManifestList}, iceberg.DataFile{Path: last.MetadataLocation()}) {
+			if !strings.HasPrefix(f.Path, name+"/") {
+				t.Fatalf("the table in %s names %s", name, f.Path)
+			}
+		}
+	}
+	return last
+}
+
+// TestCopiedBucket moves a table from bucket to bucket while requests fail. Some copies lack the
+// newest data file. Each record stays in the table once, also after the sweeps of the next days.
+func TestCopiedBucket(t *testing.T) {
+	for seed := range testkit.Seeds(t, 1, 1) {
+		bubble(t, func(t *testing.T) {
+			h := newHistory(t, seed, "1800000")
+			for i, name := range []string{"s3://a", "s3://b/copy", "file:///c", "s3://a"} {
+				h.view = func(kafka.BrokerID) bucket.Bucket { return renamed{h.bucket, name} }
+				h.bucket.SetFaults(bucket.Faults{SlowDown: 0.02, Lost: 0.05})
+				h.start(1)
+				for range 4 {
+					h.produceSome()
+					time.Sleep(30 * time.Minute)
+				}
+				h.bucket.SetFaults(bucket.Faults{})
+				time.Sleep(time.Hour)
+				h.kill(1)
+				last := h.at(t, name)
+				h.check(t)
+				if files, err := last.Files(t.Context(), last.Meta.Snapshot()); err != nil {
+					t.Fatal(err)
+				} else if i == 1 {
+					if err := h.bucket.Delete(t.Context(), last.Key(files[0].Path)); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			h.start(1)
+			time.Sleep(5 * 24 * time.Hour)
+			h.kill(1)
+			h.check(t)
+			if h.bucket.Calls("delete") < 2 {
+				t.Error("no sweep has run")
+			}
+		})
+	}
+}
+
+// TestLeaderWithAnotherBucket: the table gets no path of another bucket. Another name of the same
+// bucket is no obstacle.
+func TestLeaderWithAnotherBucket(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := newHistory(t, 1, "5000")
+		var other bucket.Bucket = bucket.NewMem(clock.System{}, 1)
+		h.view = func(id kafka.BrokerID) bucket.Bucket {
+			if id == 2 {
+				return renamed{other, "file:///other"}
+			}
+			return h.bucket
+		}
+		h.lead(1, 2)
+		h.produce(1, json1(`{"id":1}`))
+		s := h.start(1)
+		defer h.kill(1)
+		h.start(2)
+		time.Sleep(2 * time.Minute)
+		if status := s.Statuses()[0]; status.Rows > 0 || !strings.Contains(status.Error, "set the same bucket on all nodes") {
+			t.Errorf("%+v", status)
+		}
+		h.kill(2)
+		other = h.bucket
+		h.start(2)
+		defer h.kill(2)
+		time.Sleep(2 * time.Minute)
+		h.at(t, h.bucket.Name())
+		h.check(t)
+	})
+}
+
+// TestTableOfOlderRelease: its delta-encoded files need Spark's other reader, also if no record
+// follows. A path that it has committed under another name of the bucket is rewritten.
+func TestTableOfOlderRelease(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := newHistory(t, 1, "600000")
+		dir := Directory(h.bus.Image(), h.bus.Image().Topic("orders"))
+		if err := h.bucket.Replace(t.Context(), dir+"/data/1.parquet", nil); err != nil {
+			t.Fatal(err)
+		}
+		files := []iceberg.DataFile{{Path: "file:///mount/" + dir + "/data/1.parquet", Format: "PARQUET", Records: 1}}
+		if _, err := iceberg.Create(h.bucket, dir).Append(t.Context(), files, iceberg.Change{Now: time.Now()}); err != nil {
+			t.Fatal(err)
+		}
+		h.start(1)
+		defer h.kill(1)
+		time.Sleep(2 * time.Hour)
+		if last := h.at(t, h.bucket.Name()); last.Meta.Properties[vectorizedProperty] != "false" || last.Version != 3 {
+			t.Errorf("version %d has the properties %v", last.Version, last.Meta.Properties)
+		}
+	})
+}
+
+func TestNewTableAllowsVectorizedReads(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := newHistory(t, 1, "5000")
+		h.start(1)
+		defer h.kill(1)
+		time.Sleep(time.Minute)
+		if last := h.at(t, h.bucket.Name()); last.Meta.Properties[vectorizedProperty] != "true" || last.Version != 1 {
+			t.Errorf("version %d has the properties %v", last.Version, last.Meta.Properties)
+		}
+	})
+}

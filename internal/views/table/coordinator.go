@@ -1,0 +1,472 @@
+package table
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/views/table/iceberg"
+	"chronik/internal/views/table/schema"
+)
+
+const (
+	// stateMax is the age at which the table is loaded again before a commit. A coordinator that was suspended for longer must not continue
+	// from an old version: its successors may already have been deleted.
+	stateMax = time.Hour
+	// cycleMax bounds one commit, and collectMax the time for its files. Partitions whose leader needs longer wait for the next one.
+	cycleMax   = 10 * time.Minute
+	collectMax = cycleMax / 2
+	// retryMax is the longest pause after a failure.
+	retryMax = 30 * time.Second
+	// schemaRounds is how often leaders are asked for a file with more columns before what does not fit is kept whole.
+	schemaRounds = 4
+)
+
+// Properties of the table.
+const (
+	offsetsProperty = "chronik.offsets" // the next offset of each partition: 0:1200,1:1187
+	skippedProperty = "chronik.skipped" // offsets that retention had deleted before they were written
+	wholeProperty   = "chronik.whole"   // values that kafka.value holds, because some field has no column
+	topicProperty   = "chronik.topic"
+	// unmatchedProperty: values that have no schema or do not match it
+	unmatchedProperty = "chronik.unmatched"
+)
+
+// coordinator commits the table of one topic.
+type coordinator struct {
+	s     *Service
+	topic kafka.TopicID
+	name  string
+	dir   string
+	log   *slog.Logger
+	ctx   context.Context
+	stop  context.CancelFunc
+
+	// The following belong to run.
+	table    *iceberg.Table // nil if it has to be loaded
+	loadedAt time.Time
+	hinted   int                    // the version that this coordinator has told engines without a catalog; 0 after the table was loaded
+	next     map[int32]kafka.Offset // of the table, or after records that do not belong into it
+	epochs   epochs
+	swept    time.Time
+	awaited  time.Time // since when files of a copied table are missing; zero if none are
+	strayed  bool      // a sweep has found a path outside of the table's location
+
+	mu struct {
+		sync.Mutex
+		status Status
+	}
+}
+
+// Status is the state of a table as its coordinator knows it.
+type Status struct {
+	Topic string `json:"topic"`
+	// LagRecords is the number of offsets that are committed in the log but not in the table, at the last check; -1 before the first one.
+	LagRecords int64 `json:"lag_records"`
+	// Complete is when the table last had all committed records; zero if it never had.
+	Complete  time.Time `json:"complete"`
+	Rows      int64     `json:"rows"`
+	Files     int64     `json:"files"`
+	Bytes     int64     `json:"bytes"`
+	Skipped   int64     `json:"skipped"`
+	Whole     int64     `json:"whole"`
+	Unmatched int64     `json:"unmatched"`
+	Error     string    `json:"error,omitempty"` // of the last attempt
+}
+
+// Lag returns for how long the table has lacked records.
+func (s *Status) Lag(now time.Time) time.Duration {
+	if s.LagRecords <= 0 && s.Error == "" || s.Complete.IsZero() {
+		return 0
+	}
+	return now.Sub(s.Complete)
+}
+
+func newCoordinator(s *Service, t *metadata.Topic, dir string) *coordinator {
+	c := &coordinator{s: s, topic: t.ID, name: t.Name, dir: dir, log: s.o.Logger.With("topic", t.Name)}
+	c.ctx, c.stop = context.WithCancel(s.ctx)
+	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
+	c.swept = c.mu.status.Complete.Add(time.Hour - sweepInterval) // not at every change of the leader
+	return c
+}
+
+// Status returns the status after the last attempt.
+func (c *coordinator) Status() Status {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.status
+}
+
+// run commits at each interval until the context ends.
+func (c *coordinator) run() {
+	defer c.stop()
+	failures := 0
+	for {
+		began := c.s.o.Clock.Now()
+		more, err := c.cycle()
+		if c.ctx.Err() != nil {
+			return
+		}
+		pause := time.Duration(0)
+		switch {
+		case errors.Is(err, iceberg.ErrLost):
+			failures, pause = 0, time.Second
+		case err != nil:
+			failures++
+			pause = min(time.Second<<min(failures, 10), retryMax)
+		default:
+			failures = 0
+		}
+		c.report(err, failures)
+		if err == nil && !more {
+			c.await(began)
+		} else if !c.s.sleep(c.ctx, pause) {
+			return
+		}
+	}
+}
+
+// await waits until the interval since a time has passed, also if the interval changes meanwhile.
+func (c *coordinator) await(began time.Time) {
+	for {
+		left := c.interval() - c.s.o.Clock.Now().Sub(began)
+		if left <= 0 || !c.s.sleep(c.ctx, min(left, retryMax)) {
+			return
+		}
+	}
+}
+
+// failuresMin is the number of failures in a row that count as a problem: elections and the creation of a topic cause fewer.
+const failuresMin = 4
+
+// report logs a problem once, and its end.
+func (c *coordinator) report(err error, failures int) {
+	c.mu.Lock()
+	before := c.mu.status.Error
+	switch {
+	case failures >= failuresMin:
+		c.mu.status.Error = err.Error()
+	case failures == 0:
+		c.mu.status.Error = ""
+	}
+	c.mu.Unlock()
+	switch {
+	case failures == failuresMin:
+		c.log.Warn("the table cannot be continued; retrying", "error", err)
+	case failures == 0 && before != "":
+		c.log.Info("the table continues")
+	}
+}
+
+func (c *coordinator) interval() time.Duration {
+	t := c.s.o.Metadata.Image().TopicByID(c.topic)
+	if t == nil {
+		return time.Minute
+	}
+	resolved, _ := c.s.o.Config.Load().ResolveTopic(t.Config) // unknown keys were logged
+	return clock.Millis(resolved.TableIntervalMillis)
+}
+
+// cycle writes and commits what is new. It reports whether there is more than the files hold.
+func (c *coordinator) cycle() (more bool, err error) {
+	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
+	defer cancel()
+	began := c.s.o.Clock.Now()
+	if err := c.fenced(); err != nil {
+		return false, err
+	}
+	if err := c.load(ctx); err != nil {
+		return false, err
+	}
+	answers, columns, err := c.collect(ctx)
+	if err = cmp.Or(err, ctx.Err(), c.fenced()); err != nil { // files may take minutes
+		return false, err
+	}
+	var files []iceberg.DataFile
+	var lag int64
+	var seen counts
+	var problems []error
+	next, lost, current := map[int32]kafka.Offset{}, map[int32]kafka.Offset{}, epochs{}
+	for _, a := range answers {
+		if a.File != nil {
+			files = append(files, *a.File)
+		}
+		seen.whole += a.Whole
+		seen.unmatched += a.Unmatched
+		for _, p := range a.Partitions {
+			if p.Error != "" {
+				problems = append(problems, fmt.Errorf("partition %d: %s", p.Partition, p.Error))
+			}
+			switch {
+			case p.Lost:
+				lost[p.Partition] = p.From
+			case p.From != kafka.NoOffset:
+				next[p.Partition] = p.From
+			}
+			current[p.Partition] = p.Epoch
+			lag += max(0, int64(p.End-p.From))
+			seen.skipped += p.Skipped
+		}
+	}
+	if seen.skipped > 0 {
+		c.log.Error("retention deleted records before they were in the table; raise retention.ms", "offsets", seen.skipped)
+	}
+	before := c.epochs
+	c.epochs = current
+	for p := range lost {
+		c.epochs[p] = before[p]
+	}
+	if len(files) > 0 || seen.skipped > 0 || c.table.Version == 0 { // engines can also read a table without records
+		if err := c.commit(ctx, files, columns, next, seen); err != nil {
+			c.table = nil // its last version is unknown
+			return false, err
+		}
+	}
+	moved := advance(c.next, next) // also after records that are in no file: aborted ones
+	if len(lost) > 0 {
+		if err := c.remove(ctx, lost); err != nil {
+			c.table = nil
+			return false, err
+		}
+	}
+	c.update(lag, began, len(problems) == 0)
+	c.maintain(ctx)
+	c.hint(ctx)
+	return lag > 0 && (moved || len(files)+len(lost) > 0), errors.Join(problems...)
+}
+
+// fenced also forgets the table: another cluster may change it, or its last commit may have gone to
+// the directory below a vanished mount.
+func (c *coordinator) fenced() error {
+	err := c.s.fenced()
+	if err != nil {
+		c.table = nil
+	}
+	return err
+}
+
+// advance copies offsets, and reports whether any has changed.
+func advance(offsets, next map[int32]kafka.Offset) (moved bool) {
+	for p, offset := range next {
+		moved, offsets[p] = moved || offsets[p] != offset, offset
+	}
+	return moved
+}
+
+// fresh reports whether the table's last version was known a short time ago.
+func (c *coordinator) fresh(now time.Time) bool {
+	return now.Round(0).Sub(c.loadedAt.Round(0)).Abs() < stateMax
+}
+
+// load reads the table's last version, unless this coordinator has written it.
+func (c *coordinator) load(ctx context.Context) error {
+	now := c.s.o.Clock.Now()
+	if c.table != nil && c.fresh(now) && !c.superseded(ctx) {
+		return nil
+	}
+	t, err := iceberg.Load(ctx, c.s.o.Bucket, c.dir)
+	if errors.Is(err, bucket.ErrNotFound) {
+		t, err = iceberg.Create(c.s.o.Bucket, c.dir), nil
+		t.Meta.Properties[topicProperty] = c.name
+		t.Meta.Properties[vectorizedProperty] = strconv.FormatBool(c.s.o.Metadata.Image().Level() >= plainLevel)
+	}
+	if err == nil {
+		t, err = c.adopt(ctx, t)
+	}
+	if err != nil {
+		return err
+	}
+	next, epochs, err := progress(t)
+	if err != nil {
+		return err
+	}
+	c.table, c.next, c.epochs, c.loadedAt, c.hinted = t, next, epochs, now, 0
+	if err := c.undoForeign(ctx); err != nil {
+		c.table = nil
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t.Version > 0 && c.mu.status.Rows == 0 {
+		c.mu.status.Complete = time.UnixMilli(t.Meta.LastUpdatedMS)
+	}
+	return nil
+}
+
+// collect requests a file from the leaders of all partitions. If records need more columns, it adds them and asks again.
+func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, error) {
+	ctx, cancel := context.WithTimeout(ctx, collectMax)
+	defer cancel()
+	img := c.s.o.Metadata.Image()
+	t := img.TopicByID(c.topic)
+	if t == nil {
+		return nil, nil, kafka.ErrUnknownTopicID
+	}
+	resolved, _ := c.s.o.Config.Load().ResolveTopic(t.Config)
+	open := map[kafka.BrokerID][]span{}
+	for i := range int32(t.Partitions.Len()) {
+		epoch := c.epochs[i]
+		if img.Level() < lostLevel {
+			epoch = nil
+		}
+		from, known := c.next[i]
+		if !known {
+			from = kafka.NoOffset
+		}
+		leader := t.Partitions.At(i).Leader
+		open[leader] = append(open[leader], span{Partition: i, From: from, Epoch: epoch})
+	}
+	v := valuesOf(&resolved)
+	columns := c.table.Meta.Schema()
+	if v.Kind == config.TableJSON && v.Schema != "" {
+		f, err := v.format(nil)
+		if err != nil {
+			return nil, nil, err
+		}
+		columns = columns.Evolve(&schema.Shape{Stated: f.Stated})
+	}
+	var complete []*answer
+	for round := 1; len(open) > 0; round++ {
+		q := request{Topic: c.topic.Hex(), Directory: c.dir, Schema: columns, Objects: v.Kind == config.TableJSON, Values: &v, Final: round == schemaRounds}
+		var misses schema.Shape
+		for leader, a := range c.askAll(ctx, open, q) {
+			if a.Misses != nil {
+				misses.Merge(a.Misses)
+				continue
+			}
+			complete = append(complete, a)
+			delete(open, leader)
+		}
+		columns = columns.Evolve(&misses)
+	}
+	return complete, columns, nil
+}
+
+// askAll sends the request to the leaders at the same time. A leader that does not answer leaves its partitions as they are.
+func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID][]span, q request) map[kafka.BrokerID]*answer {
+	var mu sync.Mutex
+	var wait sync.WaitGroup
+	all := map[kafka.BrokerID]*answer{}
+	for leader, spans := range partitions {
+		wait.Go(func() {
+			q := q
+			q.Partitions = spans
+			a, err := c.s.ask(ctx, leader, &q)
+			if err == nil && a.File != nil {
+				err = c.locate(ctx, a.File)
+			}
+			if err != nil {
+				a = &answer{Partitions: slices.Clone(spans)}
+				for i := range a.Partitions {
+					a.Partitions[i].Error = err.Error()
+				}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all[leader] = a
+		})
+	}
+	wait.Wait()
+	return all
+}
+
+// counts are numbers of records that the table's properties add up.
+type counts struct{ skipped, whole, unmatched int64 }
+
+func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, columns *schema.Schema, next map[int32]kafka.Offset, seen counts) error {
+	all := maps.Clone(c.next)
+	maps.Copy(all, next)
+	properties := map[string]string{offsetsProperty: encodeOffsets(all), epochsProperty: c.epochs.encode(all)}
+	for name, n := range map[string]int64{skippedProperty: seen.skipped, wholeProperty: seen.whole, unmatchedProperty: seen.unmatched} {
+		if n > 0 {
+			properties[name] = strconv.FormatInt(n+c.number(name), 10)
+		}
+	}
+	t, err := c.table.Append(ctx, files, iceberg.Change{Schema: columns, Properties: properties, Now: c.s.o.Clock.Now()})
+	if err != nil {
+		return err
+	}
+	return c.use(ctx, t)
+}
+
+// use continues from a version that this coordinator has committed, unless it was suspended meanwhile: then this may not be the last version, but one that others had deleted.
+func (c *coordinator) use(ctx context.Context, t *iceberg.Table) error {
+	now := c.s.o.Clock.Now()
+	if !c.fresh(now) {
+		return iceberg.ErrLost
+	}
+	c.table, c.loadedAt = t, now
+	c.hint(ctx)
+	return nil
+}
+
+// hint tells engines without a catalog the last version, also if the coordinator before was killed between a commit and its hint. What fails is repeated in the next cycle.
+func (c *coordinator) hint(ctx context.Context) {
+	if c.table == nil || c.table.Version == c.hinted {
+		return
+	}
+	if err := c.table.Hint(ctx); err != nil {
+		c.log.Debug("version hint of the table not written", "error", err)
+		return
+	}
+	c.hinted = c.table.Version
+}
+
+// number returns a numeric property of the table.
+func (c *coordinator) number(name string) int64 {
+	n, _ := strconv.ParseInt(c.table.Meta.Properties[name], 10, 64)
+	return n
+}
+
+func (c *coordinator) update(lag int64, began time.Time, complete bool) {
+	m := c.table.Meta
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := &c.mu.status
+	s.LagRecords, s.Skipped, s.Whole, s.Unmatched = lag, c.number(skippedProperty), c.number(wholeProperty), c.number(unmatchedProperty)
+	s.Rows, s.Files, s.Bytes = m.Total("total-records"), m.Total("total-data-files"), m.Total("total-files-size")
+	if lag == 0 && complete {
+		s.Complete = began
+	}
+}
+
+func encodeOffsets(next map[int32]kafka.Offset) string {
+	var b strings.Builder
+	for i, p := range slices.Sorted(maps.Keys(next)) {
+		if i > 0 {
+			b.WriteByte(',')
+		}
+		fmt.Fprintf(&b, "%d:%d", p, next[p])
+	}
+	return b.String()
+}
+
+func decodeOffsets(text string) (map[int32]kafka.Offset, error) {
+	next := map[int32]kafka.Offset{}
+	if text == "" {
+		return next, nil
+	}
+	for entry := range strings.SplitSeq(text, ",") {
+		partition, offset, _ := strings.Cut(entry, ":")
+		p, err := strconv.ParseInt(partition, 10, 32)
+		o, err2 := strconv.ParseInt(offset, 10, 64)
+		if err = errors.Join(err, err2); err != nil {
+			return nil, err
+		}
+		next[int32(p)] = kafka.Offset(o)
+	}
+	return next, nil
+}

@@ -1,0 +1,174 @@
+package datafile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/parquet-go/parquet-go"
+
+	"chronik/internal/views/table/schema"
+)
+
+// Copy adds the rows of another file of the same table, except for those that drop chooses; nil: none. Columns that it does not have are null.
+// Copy and Add exclude each other.
+func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) bool) error {
+	f, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
+	if err != nil {
+		return err
+	}
+	there := map[int]int{} // leaves of the file by field ID
+	for _, c := range leafColumns(f.Root(), nil) {
+		there[c.ID()] = c.Index()
+	}
+	for _, group := range f.RowGroups() {
+		rows, err := choose(group, there, drop)
+		if err != nil {
+			return err
+		}
+		for i, c := range w.layout.byLeaf {
+			if err := w.copyColumn(i, c, group, there, rows); err != nil {
+				return fmt.Errorf("copy column %s: %w", c.Name, err)
+			}
+		}
+		w.rows += rows.count
+	}
+	w.group += 3 * len(content) // about the size before compression
+	if w.group < rowGroupBytes {
+		return nil
+	}
+	w.group = 0
+	return w.parquet.Flush()
+}
+
+// chosen are the rows of a group that are copied.
+type chosen struct {
+	dropped []bool // by row; nil for none
+	count   int64
+}
+
+func choose(group parquet.RowGroup, there map[int]int, drop func(partition int32, offset int64) bool) (chosen, error) {
+	rows := chosen{count: group.NumRows()}
+	if drop == nil {
+		return rows, nil
+	}
+	var partitions []int32
+	chunks := group.ColumnChunks()
+	err := eachPage(chunks[there[schema.PartitionID]], chosen{}, func(values []parquet.Value) error {
+		for _, v := range values {
+			partitions = append(partitions, v.Int32())
+		}
+		return nil
+	})
+	if err != nil {
+		return rows, err
+	}
+	return rows, eachPage(chunks[there[schema.OffsetID]], chosen{}, func(values []parquet.Value) error {
+		for _, v := range values {
+			dropped := drop(partitions[len(rows.dropped)], v.Int64())
+			if rows.dropped = append(rows.dropped, dropped); dropped {
+				rows.count--
+			}
+		}
+		return nil
+	})
+}
+
+func leafColumns(c *parquet.Column, dst []*parquet.Column) []*parquet.Column {
+	if c.Leaf() {
+		return append(dst, c)
+	}
+	for _, child := range c.Columns() {
+		dst = leafColumns(child, dst)
+	}
+	return dst
+}
+
+func (w *Writer) copyColumn(leaf int, c *column, group parquet.RowGroup, there map[int]int, rows chosen) error {
+	chunks := group.ColumnChunks()
+	if source, ok := there[c.ID]; ok {
+		return eachPage(chunks[source], rows, func(values []parquet.Value) error {
+			for i, v := range values {
+				values[i] = v.Level(v.RepetitionLevel(), v.DefinitionLevel(), leaf)
+			}
+			_, err := w.leaves[leaf].WriteRowValues(values)
+			return err
+		})
+	}
+	// A neighbour below the nearest struct that the file has says where the column's nulls belong.
+	for parent := c.parent; parent != nil; parent = parent.parent {
+		for _, neighbour := range parent.leaves {
+			if source, ok := there[w.layout.byLeaf[neighbour].ID]; ok {
+				return eachPage(chunks[source], rows, func(values []parquet.Value) error {
+					nulls := values[:0]
+					for _, v := range values {
+						if v.RepetitionLevel() <= parent.repeated {
+							nulls = append(nulls, parquet.Value{}.Level(v.RepetitionLevel(), min(v.DefinitionLevel(), parent.defined), leaf))
+						}
+					}
+					_, err := w.leaves[leaf].WriteRowValues(nulls)
+					return err
+				})
+			}
+		}
+	}
+	nulls := make([]parquet.Value, min(rows.count, pendingValues))
+	for i := range nulls {
+		nulls[i] = nulls[i].Level(0, 0, leaf)
+	}
+	for left := rows.count; left > 0; left -= int64(len(nulls)) {
+		nulls = nulls[:min(left, int64(len(nulls)))]
+		if _, err := w.leaves[leaf].WriteRowValues(nulls); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachPage calls f for the values of each page, which has whole rows, without those of dropped rows.
+func eachPage(chunk parquet.ColumnChunk, rows chosen, f func([]parquet.Value) error) error {
+	pages := chunk.Pages()
+	defer pages.Close()
+	var values []parquet.Value
+	row := -1
+	for {
+		page, err := pages.ReadPage()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		values = append(values[:0], make([]parquet.Value, page.NumValues())...)
+		n, err := page.Values().ReadValues(values)
+		if err == nil || errors.Is(err, io.EOF) {
+			if int64(n) != page.NumValues() {
+				err = io.ErrUnexpectedEOF
+			} else {
+				err = f(rows.filter(values, &row))
+			}
+		}
+		parquet.Release(page)
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// filter removes the values of dropped rows. row is the last row before.
+func (c chosen) filter(values []parquet.Value, row *int) []parquet.Value {
+	if c.dropped == nil {
+		return values
+	}
+	kept := values[:0]
+	for _, v := range values {
+		if v.RepetitionLevel() == 0 {
+			*row++
+		}
+		if !c.dropped[*row] {
+			kept = append(kept, v)
+		}
+	}
+	return kept
+}

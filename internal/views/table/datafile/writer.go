@@ -1,0 +1,232 @@
+package datafile
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/compress/zstd"
+
+	"chronik/internal/base/record"
+	"chronik/internal/views/table/schema"
+	"chronik/internal/views/table/typed"
+)
+
+const (
+	rowGroupBytes  = 16 << 20 // of records before compression
+	pendingValues  = 1 << 15  // values between two calls of the Parquet writer
+	pageBytes      = 256 << 10
+	pagesBytes     = 16 << 20 // of all columns together
+	dictionaryMax  = 1 << 20
+	timestampFirst = -62135596800000 // 0001-01-01T00:00:00Z, in milliseconds: engines have no earlier time,
+	timestampLast  = 253402300799999 // and none after 9999-12-31
+)
+
+// Writer writes one file. It is not safe for concurrent use.
+type Writer struct {
+	schema  *schema.Schema
+	layout  *layout
+	format  Format
+	plans   map[typed.Decoder][]*plan
+	arena   typed.Arena
+	out     bytes.Buffer
+	parquet *parquet.GenericWriter[any]
+	leaves  []*parquet.ColumnWriter
+
+	values  [][]parquet.Value // by leaf: rows that the Parquet writer does not have yet
+	pending int
+	group   int // bytes of records in the current row group
+	marks   []int
+
+	misses    schema.Shape
+	rows      int64
+	whole     int64
+	unmatched int64
+}
+
+// NewWriter returns a writer. With the zero Format, all values are bytes.
+func NewWriter(s *schema.Schema, f Format) *Writer {
+	l := newLayout(s)
+	l.prefer(f.Stated)
+	w := &Writer{schema: s, layout: l, format: f, plans: map[typed.Decoder][]*plan{}, values: make([][]parquet.Value, len(l.byLeaf)), marks: make([]int, len(l.byLeaf))}
+	w.parquet = parquet.NewGenericWriter[any](&w.out, l.parquet,
+		parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest}),
+		parquet.CreatedBy("chronik", "1", ""),
+		parquet.PageBufferSize(min(pageBytes, max(pagesBytes/len(l.byLeaf), 8<<10))),
+		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.RLEDictionary),
+		parquet.DictionaryMaxBytes(dictionaryMax),
+		parquet.DataPageVersion(1),
+	)
+	w.leaves = w.parquet.ColumnWriters()
+	return w
+}
+
+// Add writes a record. It keeps r's slices until the next call of Flush or Close. After ErrColumns and errors of the format's source, the file
+// has the records before.
+func (w *Writer) Add(partition int32, r *record.Record) error {
+	for i := range w.values {
+		w.marks[i] = len(w.values[i])
+	}
+	kept := r.Value
+	switch {
+	case r.Value != nil && w.format.Source != nil:
+		var err error
+		if kept, err = w.typed(r); err != nil {
+			return err
+		}
+	case r.Value != nil && w.format.Objects:
+		kept = w.json(r.Value, r.Value)
+	default:
+		w.empty()
+	}
+	w.own(partition, r, kept)
+	w.rows++
+	w.group += len(r.Key) + len(r.Value) + 64
+	switch {
+	case w.group >= rowGroupBytes:
+		if err := w.Flush(); err != nil {
+			return err
+		}
+		w.group = 0
+		return w.parquet.Flush()
+	case w.pending >= pendingValues:
+		return w.Flush()
+	}
+	return nil
+}
+
+// json writes the columns of a JSON object. It returns what kafka.value has to keep: value, or nothing.
+func (w *Writer) json(value, encoded []byte) []byte {
+	v := parseObject(encoded)
+	if v == nil {
+		w.empty()
+		return value
+	}
+	columns := w.layout.top[1:]
+	if w.object(nil, columns, w.layout.fields, v, 0, 0) && w.filled(columns) {
+		return nil
+	}
+	w.whole++
+	return value
+}
+
+// empty writes null into the columns of fields.
+func (w *Writer) empty() {
+	for _, c := range w.layout.top[1:] {
+		w.nulls(c, 0, 0)
+	}
+}
+
+// filled reports whether the current row has a value in a column. If it has none, it would look like a record without a value.
+func (w *Writer) filled(columns []*column) bool {
+	for _, c := range columns {
+		for _, leaf := range c.leaves {
+			if v := w.values[leaf][w.marks[leaf]:]; len(v) > 1 || v[0].DefinitionLevel() > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// own writes the struct kafka.
+func (w *Writer) own(partition int32, r *record.Record, value []byte) {
+	id := w.layout.byID
+	w.leaf(id[schema.PartitionID], parquet.Int32Value(partition), 0, 0)
+	w.leaf(id[schema.OffsetID], parquet.Int64Value(int64(r.Offset)), 0, 0)
+	if r.Timestamp >= timestampFirst && r.Timestamp <= timestampLast && r.Timestamp != record.NoTimestamp {
+		w.leaf(id[schema.TimestampID], parquet.Int64Value(r.Timestamp*1000), 0, 1)
+		w.nulls(id[schema.MillisID], 0, 0)
+	} else {
+		w.nulls(id[schema.TimestampID], 0, 0)
+		w.leaf(id[schema.MillisID], parquet.Int64Value(r.Timestamp), 0, 1)
+	}
+	w.bytes(id[schema.KeyID], r.Key, 0, 0)
+	w.bytes(id[schema.ValueID], value, 0, 0)
+	if len(r.Headers) == 0 {
+		w.nulls(id[schema.HeadersID], 0, 1)
+		return
+	}
+	for i, h := range r.Headers {
+		rep := min(i, 1)
+		w.leaf(id[schema.HeaderKeyID], parquet.ByteArrayValue([]byte(strings.ToValidUTF8(h.Key, "\uFFFD"))), rep, 2)
+		w.bytes(id[schema.HeaderValueID], h.Value, rep, 2)
+	}
+}
+
+func (w *Writer) bytes(c *column, b []byte, rep, def int) {
+	if b == nil {
+		w.nulls(c, rep, def)
+		return
+	}
+	w.leaf(c, parquet.ByteArrayValue(b), rep, def+1)
+}
+
+func (w *Writer) leaf(c *column, v parquet.Value, rep, def int) {
+	i := c.leaves[0]
+	w.values[i] = append(w.values[i], v.Level(rep, def, i))
+	w.pending++
+}
+
+func (w *Writer) nulls(c *column, rep, def int) {
+	for _, i := range c.leaves {
+		w.values[i] = append(w.values[i], parquet.Value{}.Level(rep, def, i))
+	}
+	w.pending += len(c.leaves)
+}
+
+// Flush copies what Add has kept of the caller's records.
+func (w *Writer) Flush() error {
+	for i, values := range w.values {
+		if len(values) == 0 { // parquet-go derives an invalid pointer from a nil slice
+			continue
+		}
+		if _, err := w.leaves[i].WriteRowValues(values); err != nil {
+			return err
+		}
+		clear(values)
+		w.values[i] = values[:0]
+	}
+	w.pending = 0
+	return nil
+}
+
+// Misses returns what no column holds so far.
+func (w *Writer) Misses() *schema.Shape { return &w.misses }
+
+// Rows returns the number of records.
+func (w *Writer) Rows() int64 { return w.rows }
+
+// Size returns about how many bytes of memory the file takes.
+func (w *Writer) Size() int { return w.out.Len() + w.group }
+
+// File is a complete file.
+type File struct {
+	Content []byte
+	Rows    int64
+	Whole   int64 // values that are kept whole, because some field has no column
+	// Unmatched is the number of values that have no schema or do not match it.
+	Unmatched int64
+	Columns   []ColumnStats
+}
+
+// ColumnStats describe one column of a file.
+type ColumnStats struct {
+	ID     int    `json:"id"`
+	Size   int64  `json:"size"` // bytes
+	Values int64  `json:"values"`
+	Nulls  int64  `json:"nulls"`
+	Lower  []byte `json:"lower,omitempty"` // bounds in Iceberg's binary form; nil if unknown
+	Upper  []byte `json:"upper,omitempty"`
+}
+
+// Close returns the file.
+func (w *Writer) Close() (*File, error) {
+	if err := w.Flush(); err != nil {
+		return nil, err
+	}
+	if err := w.parquet.Close(); err != nil {
+		return nil, err
+	}
+	return &File{Content: w.out.Bytes(), Rows: w.rows, Whole: w.whole, Unmatched: w.unmatched, Columns: w.layout.stats(w.parquet.File().Metadata())}, nil
+}

@@ -1,0 +1,93 @@
+package table
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/views/table/datafile"
+	"chronik/internal/views/table/registry"
+	"chronik/internal/views/table/schema"
+	"chronik/internal/views/table/typed"
+	"chronik/internal/views/table/typed/avro"
+	"chronik/internal/views/table/typed/protobuf"
+)
+
+// values says how a topic's values become columns. The fields are those of the topic keys chronik.table.….
+type values struct {
+	Kind    string `json:"kind"`
+	Schema  string `json:"schema,omitempty"`
+	Message string `json:"message,omitempty"`
+}
+
+func valuesOf(t *config.Topic) values { return values{t.TableValue, t.TableSchema, t.TableMessage} }
+
+// format returns the columns that the values have. The decoders are those of the node's schema registry.
+func (v values) format(decoders *registry.Decoders) (f datafile.Format, err error) {
+	defer typed.Recover(&err)
+	switch {
+	case v.Kind == config.TableAvro && v.Schema != "":
+		var d *avro.Decoder
+		d, err = avro.New(v.Schema)
+		f.Source = typed.One{Decoder: d}
+	case v.Kind == config.TableProtobuf && v.Schema != "":
+		var file *protobuf.File
+		if file, err = protobuf.Compile(v.Schema, nil); err != nil {
+			break
+		}
+		var d *protobuf.Decoder
+		d, err = file.Decoder(v.Message)
+		f.Source = typed.One{Decoder: d}
+	case v.Kind == config.TableAvro, v.Kind == config.TableProtobuf:
+		return f, fmt.Errorf("chronik.table.value=%s needs chronik.table.schema; if the schemas are in a registry, set chronik.table.value=registry", v.Kind)
+	case v.Kind == config.TableRegistry:
+		if decoders == nil {
+			return f, errors.New("chronik.table.value=registry needs a schema registry: set the broker key schema.registry.url on all nodes")
+		}
+		f.Source = decoders
+	case v.Kind == config.TableJSON:
+		f.Objects = true
+		if v.Schema != "" {
+			f.Stated, err = schema.ParseTypes(v.Schema)
+		}
+	}
+	if err != nil {
+		return f, fmt.Errorf("chronik.table.schema: %w", err)
+	}
+	return f, nil
+}
+
+// format returns the format that a coordinator asks for. Below level 5 there are only two.
+func (q *request) format(decoders *registry.Decoders) (datafile.Format, error) {
+	if q.Values == nil {
+		return datafile.Format{Objects: q.Objects}, nil
+	}
+	return q.Values.format(decoders)
+}
+
+// Check returns an error if the table of a topic with these overrides cannot be written. It reads the schema.
+func Check(c *config.Config, overrides map[string]string) error {
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), func(k string) bool { return strings.HasPrefix(k, config.TableKey) }) {
+		return nil
+	}
+	t, _ := c.ResolveTopic(overrides) // its errors were reported
+	v := valuesOf(&t)
+	switch {
+	case v.Schema != "" && (v.Kind == config.TableBytes || v.Kind == config.TableRegistry):
+		return fmt.Errorf("chronik.table.schema has no effect with chronik.table.value=%s: set avro, protobuf or json, or remove the schema", v.Kind)
+	case v.Message != "" && v.Kind != config.TableProtobuf:
+		return fmt.Errorf("chronik.table.message has no effect with chronik.table.value=%s: set protobuf, or remove the message", v.Kind)
+	}
+	var decoders *registry.Decoders
+	if len(c.Registry.URLs) > 0 {
+		decoders = new(registry.Decoders)
+	}
+	if _, chosen := overrides["chronik.table.value"]; !chosen && !t.Table && v.Schema == "" {
+		return nil // the broker's default concerns only topics with tables
+	}
+	_, err := v.format(decoders)
+	return err
+}

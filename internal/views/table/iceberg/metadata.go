@@ -1,0 +1,168 @@
+package iceberg
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"chronik/internal/views/table/schema"
+)
+
+// Metadata is the content of a metadata.json. The fields have Iceberg's names.
+type Metadata struct {
+	FormatVersion      int               `json:"format-version"`
+	TableUUID          string            `json:"table-uuid"`
+	Location           string            `json:"location"`
+	LastSequenceNumber int64             `json:"last-sequence-number"`
+	LastUpdatedMS      int64             `json:"last-updated-ms"`
+	LastColumnID       int               `json:"last-column-id"`
+	CurrentSchemaID    int               `json:"current-schema-id"`
+	Schemas            []*schema.Schema  `json:"schemas"`
+	DefaultSpecID      int               `json:"default-spec-id"`
+	PartitionSpecs     []PartitionSpec   `json:"partition-specs"`
+	LastPartitionID    int               `json:"last-partition-id"`
+	DefaultSortOrderID int               `json:"default-sort-order-id"`
+	SortOrders         []SortOrder       `json:"sort-orders"`
+	Properties         map[string]string `json:"properties"`
+	CurrentSnapshotID  int64             `json:"current-snapshot-id"`
+	Refs               map[string]Ref    `json:"refs"`
+	Snapshots          []Snapshot        `json:"snapshots"`
+	SnapshotLog        []SnapshotLogged  `json:"snapshot-log"`
+	MetadataLog        []MetadataLogged  `json:"metadata-log"`
+}
+
+// PartitionSpec is always the one without fields.
+type PartitionSpec struct {
+	SpecID int        `json:"spec-id"`
+	Fields []struct{} `json:"fields"`
+}
+
+// SortOrder is always the one without fields.
+type SortOrder struct {
+	OrderID int        `json:"order-id"`
+	Fields  []struct{} `json:"fields"`
+}
+
+// Ref is the branch main, or a tag: a snapshot that is kept.
+type Ref struct {
+	SnapshotID int64  `json:"snapshot-id"`
+	Type       string `json:"type"`
+}
+
+// Snapshot is one state of the table.
+type Snapshot struct {
+	SnapshotID       int64             `json:"snapshot-id"`
+	ParentSnapshotID *int64            `json:"parent-snapshot-id,omitempty"`
+	SequenceNumber   int64             `json:"sequence-number"`
+	TimestampMS      int64             `json:"timestamp-ms"`
+	ManifestList     string            `json:"manifest-list"`
+	Summary          map[string]string `json:"summary"`
+	SchemaID         int               `json:"schema-id"`
+}
+
+// SnapshotLogged is an entry of the snapshot log.
+type SnapshotLogged struct {
+	SnapshotID  int64 `json:"snapshot-id"`
+	TimestampMS int64 `json:"timestamp-ms"`
+}
+
+// MetadataLogged is an entry of the metadata log.
+type MetadataLogged struct {
+	MetadataFile string `json:"metadata-file"`
+	TimestampMS  int64  `json:"timestamp-ms"`
+}
+
+// Schema returns the current schema.
+func (m *Metadata) Schema() *schema.Schema {
+	for _, s := range m.Schemas {
+		if s.ID == m.CurrentSchemaID {
+			return s
+		}
+	}
+	return nil
+}
+
+// Snapshot returns the current snapshot; nil before the first commit of records.
+func (m *Metadata) Snapshot() *Snapshot {
+	for i := range m.Snapshots {
+		if m.Snapshots[i].SnapshotID == m.CurrentSnapshotID {
+			return &m.Snapshots[i]
+		}
+	}
+	return nil
+}
+
+// Total returns a number of the current snapshot's summary, such as "total-records".
+func (m *Metadata) Total(name string) int64 {
+	s := m.Snapshot()
+	if s == nil {
+		return 0
+	}
+	n, _ := strconv.ParseInt(s.Summary[name], 10, 64)
+	return n
+}
+
+const (
+	metadataLogMax = 100
+	// The newest snapshots are kept, one of each minute for an hour, and one of each hour for five days. Their number is bounded, however short the interval between
+	// two commits is, also if a clock that was ahead has given all of them the same time.
+	keepNewest  = 100
+	keepMinutes = time.Hour
+	keepHours   = 5 * 24 * time.Hour
+)
+
+// expire drops old snapshots without a tag, and schemas that no snapshot has. The files stay until Table.Sweep finds that nothing refers to them.
+func (m *Metadata) expire(now time.Time) {
+	tagged := map[int64]bool{}
+	for _, r := range m.Refs {
+		tagged[r.SnapshotID] = true
+	}
+	minutes, hours := map[int64]bool{}, map[int64]bool{}
+	left := len(m.Snapshots)
+	m.Snapshots = slices.DeleteFunc(slices.Clone(m.Snapshots), func(s Snapshot) bool {
+		left--
+		age := now.Sub(time.UnixMilli(s.TimestampMS))
+		minute, hour := s.TimestampMS/time.Minute.Milliseconds(), s.TimestampMS/time.Hour.Milliseconds()
+		keep := tagged[s.SnapshotID] || left < keepNewest && age <= keepMinutes || !minutes[minute] && age <= keepMinutes || !hours[hour] && age <= keepHours
+		minutes[minute], hours[hour] = true, true
+		return !keep
+	})
+	schemas := map[int]bool{m.CurrentSchemaID: true}
+	for _, s := range m.Snapshots {
+		schemas[s.SchemaID] = true
+	}
+	m.SnapshotLog = m.history()
+	m.Schemas = slices.DeleteFunc(slices.Clone(m.Schemas), func(s *schema.Schema) bool { return !schemas[s.ID] })
+	m.MetadataLog = m.MetadataLog[max(0, len(m.MetadataLog)-metadataLogMax):]
+}
+
+// history returns the snapshot log from the last expired snapshot on, as Iceberg's specification
+// demands. Engines take the last entry before a time as the state at that time, so a gap in the log
+// would give them an older state.
+func (m *Metadata) history() []SnapshotLogged {
+	parents := make(map[int64]*int64, len(m.Snapshots))
+	for _, s := range m.Snapshots {
+		parents[s.SnapshotID] = s.ParentSnapshotID
+	}
+	first := len(m.SnapshotLog)
+	for id := &m.CurrentSnapshotID; id != nil && first > 0 && m.SnapshotLog[first-1].SnapshotID == *id; first-- {
+		var kept bool
+		if id, kept = parents[*id]; !kept {
+			break
+		}
+	}
+	return m.SnapshotLog[first:]
+}
+
+// HasGaps reports whether the snapshot log omits snapshots, as older releases wrote it.
+func (m *Metadata) HasGaps() bool { return len(m.history()) < len(m.SnapshotLog) }
+
+// next returns a copy that can be changed.
+func (m *Metadata) next() *Metadata {
+	n := *m
+	n.Schemas, n.Snapshots = slices.Clone(m.Schemas), slices.Clone(m.Snapshots)
+	n.SnapshotLog, n.MetadataLog = slices.Clone(m.SnapshotLog), slices.Clone(m.MetadataLog)
+	n.Properties, n.Refs = maps.Clone(m.Properties), maps.Clone(m.Refs)
+	return &n
+}

@@ -1,0 +1,261 @@
+package table
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/views/table/datafile"
+	"chronik/internal/views/table/iceberg"
+	"chronik/internal/views/table/registry"
+)
+
+const (
+	// fileBytes is the size at which a file ends. It bounds the memory of a node.
+	fileBytes = 32 << 20
+	// fileMaxBytes is more than any file has.
+	fileMaxBytes = 16 * fileBytes
+	// readBytes is the size of one read from a log. The writer pauses after each, so that it never keeps a processor for long.
+	readBytes = 256 << 10
+	// readWorkMax is the time of a read that counts as work at most. The rest is a wait for the bucket.
+	readWorkMax = time.Second
+)
+
+// build answers a coordinator: with a file of the committed records from the given offsets on, of as much as fits.
+func (s *Service) build(ctx context.Context, q *request) (a *answer, err error) {
+	defer s.contain(q, &err)
+	id, err := parseTopic(q.Topic)
+	if err != nil {
+		return nil, err
+	}
+	a = &answer{Partitions: make([]span, len(q.Partitions))}
+	records := false
+	for i, p := range q.Partitions {
+		a.Partitions[i] = s.offsets(ctx, id, p)
+		records = records || a.Partitions[i].Error == "" && a.Partitions[i].From < a.Partitions[i].End
+	}
+	if !records {
+		return a, nil
+	}
+	format, err := q.format(s.decoders)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		a, missing, err := s.write(ctx, q, id, format)
+		if err != nil || len(missing) == 0 {
+			return a, err
+		}
+		if loaded := s.load(ctx, a, missing); !loaded || a.File != nil || a.Misses != nil {
+			return a, nil
+		}
+	}
+}
+
+// contain ends only this attempt if a record or its schema causes a panic: the node has other work.
+func (s *Service) contain(q *request, err *error) {
+	if p := recover(); p != nil {
+		s.o.Logger.Error("writing a file of a table has failed", "table", q.Directory, "panic", p, "stack", string(debug.Stack()))
+		*err = fmt.Errorf("write a file of table %s: %v; the node's log has the details", q.Directory, p)
+	}
+}
+
+// loadMax bounds the time for loading a schema. Meanwhile other tables continue.
+const loadMax = 30 * time.Second
+
+// load loads the schemas of the records at which partitions had to stop. It reports false if one is not available.
+func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry.MissingError) bool {
+	ctx, cancel := context.WithTimeout(ctx, loadMax)
+	defer cancel()
+	all := true
+	for i, m := range missing {
+		if err := s.decoders.Load(ctx, m.ID); err != nil {
+			a.Partitions[i].Error = fmt.Sprintf("schema %v of offset %d: %v", m.ID, a.Partitions[i].From, err)
+			all = false
+		}
+	}
+	return all
+}
+
+// write writes and uploads a file. It returns the schemas that have to be loaded before a partition can continue, by its place in the request.
+func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, format datafile.Format) (*answer, map[int]*registry.MissingError, error) {
+	times, err := s.begin(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { <-s.building }()
+	a := &answer{Partitions: make([]span, len(q.Partitions))}
+	missing := map[int]*registry.MissingError{}
+	format.Final = q.Final
+	w := datafile.NewWriter(q.Schema, format)
+	stuck := false // a partition cannot begin without more columns
+	for i, p := range q.Partitions {
+		share := (fileBytes - w.Size()) / (len(q.Partitions) - i)
+		rows, m := w.Rows(), (*registry.MissingError)(nil)
+		t := times.turn(len(q.Partitions) - i)
+		a.Partitions[i], err = s.fill(ctx, w, id, p, share, t)
+		t.end()
+		switch {
+		case errors.As(err, &m):
+			missing[i] = m
+		case errors.Is(err, datafile.ErrColumns):
+			stuck = stuck || w.Rows() == rows
+		case err != nil:
+			return nil, nil, fmt.Errorf("write a file of table %s: %w", q.Directory, err)
+		}
+	}
+	misses := w.Misses()
+	if !stuck { // the next file begins with the columns
+		misses.Stated = nil
+	}
+	if !q.Final && q.Schema.Evolve(misses) != q.Schema {
+		a.Misses = misses
+		return a, missing, nil
+	}
+	f, err := w.Close()
+	if err != nil {
+		return nil, nil, fmt.Errorf("write a file of table %s: %w", q.Directory, err)
+	}
+	if f.Rows == 0 {
+		return a, missing, nil
+	}
+	a.Whole, a.Unmatched = f.Whole, f.Unmatched
+	a.File, err = s.upload(ctx, q.Directory, f)
+	return a, missing, err
+}
+
+// offsets returns where the partition's records begin and end, beside those that the table has.
+func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
+	at := kafka.TopicPartition{Topic: id, Partition: p.Partition}
+	start, end, epoch, err := s.o.Log.Bounds(at)
+	switch {
+	case err != nil, p.Epoch == nil, *p.Epoch == epoch, p.From == kafka.NoOffset:
+	case *p.Epoch > epoch: // what this node lacks is not lost
+		err = fmt.Errorf("the table has records of the leader epoch %d, and broker %d leads in %d: its metadata are old", *p.Epoch, s.o.NodeID, epoch)
+	default:
+		var kept kafka.Offset
+		if kept, err = s.o.Log.EndOfEpoch(ctx, at, *p.Epoch); err == nil && kept < p.From {
+			p.From, p.Lost = kept, true
+		}
+	}
+	if err != nil {
+		p.Error = err.Error()
+		return p
+	}
+	p.End, p.Epoch = end, &epoch
+	switch {
+	case p.Lost:
+	case p.From == kafka.NoOffset:
+		p.From = start
+	case p.From < start:
+		p.Skipped = int64(start - p.From)
+		p.From = start
+	}
+	return p
+}
+
+// fill writes records of a partition until the file has grown by about share bytes, or its turn is over. If the log cannot be read further, the file has the
+// records before; also if the next one needs a schema or columns, which the error says. After other errors the file is unusable.
+func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int, t turn) (span, error) {
+	p = s.offsets(ctx, id, p)
+	if p.Error != "" || p.Lost {
+		return p, nil
+	}
+	err := s.read(ctx, w, id, &p, share, t)
+	if changed := s.confirm(ctx, id, &p); changed != nil {
+		return p, changed
+	}
+	return p, err
+}
+
+// confirm returns an error if records that were read may be of a later leader epoch than the span says, or lost meanwhile.
+func (s *Service) confirm(ctx context.Context, id kafka.TopicID, p *span) error {
+	at := kafka.TopicPartition{Topic: id, Partition: p.Partition}
+	_, _, epoch, err := s.o.Log.Bounds(at)
+	if err == nil && epoch != *p.Epoch {
+		var end kafka.Offset
+		if end, err = s.o.Log.EndOfEpoch(ctx, at, *p.Epoch); err == nil && end < p.From {
+			err = fmt.Errorf("the leader epoch rose from %d to %d", *p.Epoch, epoch)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("partition %d changed while it was read: %w", p.Partition, err)
+	}
+	return nil
+}
+
+func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p *span, share int, t turn) error {
+	limit := w.Size() + share
+	for first := true; p.From < p.End && w.Size() < limit && (first || !t.over()); first = false {
+		began := time.Now()
+		var failed error
+		soon, cancel := t.limit(ctx, first)
+		next, err := s.o.Log.Read(soon, kafka.TopicPartition{Topic: id, Partition: p.Partition}, p.From, min(readBytes, share), func(r *record.Record) error {
+			if r.Offset < p.From || r.Offset >= p.End { // the first batch may begin below
+				return nil
+			}
+			if failed = w.Add(p.Partition, r); failed == nil {
+				p.From = r.Offset + 1
+			}
+			return failed
+		})
+		cancel()
+		if err := w.Flush(); err != nil {
+			failed = err
+		}
+		if failed = cmp.Or(failed, ctx.Err()); failed != nil {
+			return failed
+		}
+		if late := errors.Is(err, context.Canceled); late && first && t.used() >= stalledRead {
+			err = fmt.Errorf("the bucket has not delivered offset %d in time", p.From)
+		} else if late { // the download continues, for the next file
+			return nil
+		}
+		if err != nil {
+			p.Error = err.Error()
+			return nil
+		}
+		p.From = min(next, p.End)
+		s.pace(ctx, min(time.Since(began), readWorkMax))
+	}
+	return nil
+}
+
+// pace pauses after work, so that tables take at most a quarter of the machine's processors, and at most one.
+func (s *Service) pace(ctx context.Context, worked time.Duration) {
+	share := min(1, float64(runtime.GOMAXPROCS(0))/4)
+	if pause := time.Duration(float64(worked) * (1/share - 1)); pause > 0 {
+		s.sleep(ctx, pause)
+	}
+}
+
+// upload creates a data file with a new name.
+func (s *Service) upload(ctx context.Context, dir string, f *datafile.File) (*iceberg.DataFile, error) {
+	key := fmt.Sprintf("%s/data/%s-%s.parquet", dir, s.o.Clock.Now().UTC().Format("20060102T150405"), strings.ToLower(rand.Text()))
+	if err := s.o.Bucket.Create(ctx, key, bytes.NewReader(f.Content), int64(len(f.Content))); err != nil {
+		return nil, err
+	}
+	d := &iceberg.DataFile{Path: iceberg.Location(s.o.Bucket, key), Format: "PARQUET", Records: f.Rows, Bytes: int64(len(f.Content))}
+	for _, c := range f.Columns {
+		id := int32(c.ID)
+		d.ColumnSizes = append(d.ColumnSizes, iceberg.KeyedLong{ID: id, Value: c.Size})
+		d.ValueCounts = append(d.ValueCounts, iceberg.KeyedLong{ID: id, Value: c.Values})
+		d.NullCounts = append(d.NullCounts, iceberg.KeyedLong{ID: id, Value: c.Nulls})
+		if c.Lower != nil {
+			d.LowerBounds = append(d.LowerBounds, iceberg.KeyedBytes{ID: id, Value: c.Lower})
+		}
+		if c.Upper != nil {
+			d.UpperBounds = append(d.UpperBounds, iceberg.KeyedBytes{ID: id, Value: c.Upper})
+		}
+	}
+	return d, nil
+}

@@ -1,0 +1,123 @@
+package table
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/views/table/iceberg"
+	"chronik/internal/views/table/schema"
+)
+
+// epochsProperty is the leader epoch of each partition at the last commit, with the offset that it belongs to: 0:1200:7,1:1187:7
+const epochsProperty = "chronik.epochs"
+
+// lostLevel is the cluster level from which lost records are removed: older releases do not keep tagged snapshots.
+const lostLevel = 5
+
+// epochs are the partitions' leader epochs when their records were read; nil if unknown. The records that a topic has of an epoch end below the
+// table's offset only if it has lost some: after an unclean election, or a restore of what was in the bucket.
+type epochs map[int32]*kafka.LeaderEpoch
+
+func (e epochs) encode(next map[int32]kafka.Offset) string {
+	var all []string
+	for _, p := range slices.Sorted(maps.Keys(e)) {
+		if e[p] != nil {
+			all = append(all, fmt.Sprintf("%d:%d:%d", p, next[p], *e[p]))
+		}
+	}
+	return strings.Join(all, ",")
+}
+
+// decodeEpochs ignores what belongs to other offsets than next: an older release commits without epochs.
+func decodeEpochs(text string, next map[int32]kafka.Offset) epochs {
+	e := epochs{}
+	for entry := range strings.SplitSeq(text, ",") {
+		var p int32
+		var offset kafka.Offset
+		var epoch kafka.LeaderEpoch
+		if n, _ := fmt.Sscanf(entry, "%d:%d:%d", &p, &offset, &epoch); n == 3 && next[p] == offset {
+			e[p] = &epoch
+		}
+	}
+	return e
+}
+
+// remove deletes the records that the topic has lost: those from an offset on, by partition. The table continues from there. They stay in a tagged
+// snapshot, because they may be nowhere else.
+func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) error {
+	m, err := c.table.Containing(ctx, func(f *iceberg.DataFile) bool {
+		for p, end := range lost {
+			first, last := bound(f.LowerBounds, schema.PartitionID, 0), bound(f.UpperBounds, schema.PartitionID, int64(p))
+			if int64(p) >= first && int64(p) <= last && bound(f.UpperBounds, schema.OffsetID, int64(end)) >= int64(end) {
+				return true
+			}
+		}
+		return false
+	})
+	if err != nil {
+		return err
+	}
+	next := maps.Clone(c.next)
+	maps.Copy(next, lost)
+	now := c.s.o.Clock.Now()
+	change := iceberg.Change{Properties: map[string]string{offsetsProperty: encodeOffsets(next), epochsProperty: c.epochs.encode(next)},
+		Tag: lostTag(c.table.Meta.Refs, now), Now: now}
+	if m == nil { // only aborted records
+		c.next = next
+		return nil
+	}
+	select {
+	case c.s.building <- struct{}{}:
+		defer func() { <-c.s.building }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	files, err := c.combine(ctx, m.Small, func(partition int32, offset int64) bool {
+		end, ok := lost[partition]
+		return ok && offset >= int64(end)
+	})
+	if err != nil {
+		return err
+	}
+	rows := c.table.Meta.Total("total-records")
+	t, err := c.table.Overwrite(ctx, m, files, change)
+	if err != nil {
+		return err
+	}
+	c.next = next
+	if err := c.use(ctx, t); err != nil {
+		return err
+	}
+	c.log.Warn("the topic has lost records; removed them from its table", "records", rows-t.Meta.Total("total-records"), "ends", encodeOffsets(lost), "tag", change.Tag)
+	return nil
+}
+
+// lostTag returns a new name for the snapshot that has the lost records.
+func lostTag(refs map[string]iceberg.Ref, now time.Time) string {
+	tag := "lost-" + now.UTC().Format("20060102T150405")
+	name := tag
+	for n := 2; refs[name] != (iceberg.Ref{}); n++ {
+		name = fmt.Sprint(tag, "-", n)
+	}
+	return name
+}
+
+// bound returns the bound of a column with integers, or a default if it is unknown.
+func bound(bounds []iceberg.KeyedBytes, id int32, unknown int64) int64 {
+	for _, b := range bounds {
+		switch {
+		case b.ID != id:
+		case len(b.Value) == 4:
+			return int64(int32(binary.LittleEndian.Uint32(b.Value)))
+		case len(b.Value) == 8:
+			return int64(binary.LittleEndian.Uint64(b.Value))
+		}
+	}
+	return unknown
+}

@@ -1,0 +1,275 @@
+package table
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/views/table/iceberg"
+	"chronik/internal/views/table/registry"
+)
+
+// Log reads the partitions that this node leads.
+type Log interface {
+	// Bounds returns the log start, the last stable offset and the leader epoch.
+	Bounds(kafka.TopicPartition) (start, end kafka.Offset, epoch kafka.LeaderEpoch, err error)
+	// EndOfEpoch returns where the records end that were written in a leader epoch or before.
+	EndOfEpoch(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (kafka.Offset, error)
+	// Read calls each for the committed records from an offset on, of about maxBytes, and returns where to continue. A record's slices stay
+	// valid until Read returns.
+	Read(ctx context.Context, p kafka.TopicPartition, from kafka.Offset, maxBytes int, each func(*record.Record) error) (next kafka.Offset, err error)
+}
+
+// Options configure a Service.
+type Options struct {
+	NodeID   kafka.BrokerID
+	Metadata interface {
+		Image() *metadata.Image
+		Subscribe(name string, after metadata.Offset) *metadata.Cursor
+	}
+	// Barrier is metadata.Store.Barrier.
+	Barrier func(context.Context) error
+	Config  *config.Live
+	Bucket  bucket.Bucket
+	Log     Log
+	// Call calls the method Table of another node.
+	Call func(ctx context.Context, to kafka.BrokerID, body []byte) ([]byte, error)
+	// ClientConfig is what query engines need to read the bucket, apart from credentials, with the names of Iceberg's properties.
+	ClientConfig map[string]string
+	// Schemas is the registry for topics with chronik.table.value=registry; nil for none.
+	Schemas registry.Schemas
+	// Fenced returns an error if another cluster has taken over this one's directory in the bucket; nil: never.
+	Fenced func() error
+	Clock  clock.Clock
+	Logger *slog.Logger
+}
+
+// Service writes the tables of which this node leads partitions, and commits those that it coordinates.
+type Service struct {
+	o        Options
+	decoders *registry.Decoders // nil without a registry
+	building chan struct{}      // a slot of one
+	waiting  atomic.Int64       // files that wait for it
+
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	done sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		coordinators map[kafka.TopicID]*coordinator
+	}
+}
+
+// New returns a service; Start starts it.
+func New(o Options) *Service {
+	s := &Service{o: o, building: make(chan struct{}, 1)}
+	if o.Schemas != nil {
+		s.decoders = registry.NewDecoders(o.Schemas, o.Clock, o.Logger)
+	}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.mu.coordinators = map[kafka.TopicID]*coordinator{}
+	return s
+}
+
+// Start begins to coordinate tables.
+func (s *Service) Start() {
+	cursor := s.o.Metadata.Subscribe("tables", s.o.Metadata.Image().Offset())
+	s.done.Go(func() {
+		defer cursor.Close()
+		for {
+			s.assign(s.o.Metadata.Image())
+			for changed := false; !changed; {
+				batch, err := cursor.Next(s.ctx)
+				if err != nil {
+					return
+				}
+				changed = slices.ContainsFunc(batch.Events, concernsTables)
+			}
+		}
+	})
+}
+
+// concernsTables reports whether the event can change which tables a node coordinates.
+func concernsTables(event metadata.Event) bool {
+	switch e := event.(type) {
+	case metadata.TopicCreated, metadata.TopicDeleted, metadata.SnapshotInstalled:
+		return true
+	case metadata.ConfigChanged: // also whether this cluster follows another one
+		return e.Resource.Type == metadata.TopicResource || e.Resource == metadata.Resource{Type: metadata.BrokerResource}
+	case metadata.PartitionLeaderChanged:
+		return e.Partition.Index == 0
+	}
+	return false
+}
+
+// Close ends all work.
+func (s *Service) Close() {
+	s.stop()
+	s.done.Wait()
+}
+
+// assign starts the coordinators of the tables that this node has to coordinate, and ends the others.
+func (s *Service) assign(img *metadata.Image) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, c := range s.mu.coordinators {
+		if !s.coordinates(img, img.TopicByID(id)) {
+			c.stop()
+			delete(s.mu.coordinators, id)
+		}
+	}
+	for t := range img.Topics() {
+		if s.mu.coordinators[t.ID] == nil && s.coordinates(img, t) {
+			c := newCoordinator(s, t, Directory(img, t))
+			s.mu.coordinators[t.ID] = c
+			s.done.Go(c.run)
+		}
+	}
+}
+
+// Enabled reports whether the topic has a table.
+func Enabled(t *metadata.Topic) bool {
+	return t != nil && t.Config[config.TableKey] == config.TableIceberg
+}
+
+func (s *Service) coordinates(img *metadata.Image, t *metadata.Topic) bool {
+	if !Enabled(t) || img.Follows() != "" { // the followed cluster writes its tables
+		return false
+	}
+	p := t.Partitions.At(0)
+	return p != nil && p.Leader == s.o.NodeID
+}
+
+// Directory returns the prefix of the keys of a topic's table.
+func Directory(img *metadata.Image, t *metadata.Topic) string {
+	const nameMax = 200 // an element of a key has at most 255 bytes
+	name := strings.TrimLeft(t.Name, ".")
+	return img.BucketDirectory() + "/tables/" + name[:min(len(name), nameMax)] + "-" + t.ID.Hex()
+}
+
+// Load returns the last version of a topic's table.
+func (s *Service) Load(ctx context.Context, t *metadata.Topic) (*iceberg.Table, error) {
+	return iceberg.LoadHinted(ctx, s.o.Bucket, Directory(s.o.Metadata.Image(), t))
+}
+
+// ClientConfig returns the properties with which query engines read the bucket.
+func (s *Service) ClientConfig() map[string]string {
+	if s.o.ClientConfig == nil {
+		return map[string]string{}
+	}
+	return s.o.ClientConfig
+}
+
+// Answer answers the peer method Table.
+func (s *Service) Answer(ctx context.Context, body []byte) ([]byte, error) {
+	q, err := decodeJSON[request](body)
+	if err != nil {
+		return nil, err
+	}
+	a, err := s.answer(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(a)
+}
+
+func (s *Service) answer(ctx context.Context, q *request) (*answer, error) {
+	if !q.Status {
+		return s.build(ctx, q)
+	}
+	id, err := parseTopic(q.Topic)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	c := s.mu.coordinators[id]
+	s.mu.Unlock()
+	if c == nil {
+		return nil, kafka.ErrNotCoordinator.With("broker %d does not coordinate the table of topic %s", s.o.NodeID, q.Topic)
+	}
+	status := c.Status()
+	return &answer{Status: &status}, nil
+}
+
+// ask sends a request to a node, which may be this one.
+func (s *Service) ask(ctx context.Context, to kafka.BrokerID, q *request) (*answer, error) {
+	if to == s.o.NodeID {
+		return s.answer(ctx, q)
+	}
+	if s.o.Call == nil || to == kafka.NoLeader {
+		return nil, errors.New("the partition has no leader")
+	}
+	body, err := json.Marshal(q)
+	if err != nil {
+		return nil, err
+	}
+	if body, err = s.o.Call(ctx, to, body); err != nil {
+		return nil, fmt.Errorf("broker %d: %w", to, err)
+	}
+	return decodeJSON[answer](body)
+}
+
+// Status returns the status of a topic's table, from the node that coordinates it.
+func (s *Service) Status(ctx context.Context, t *metadata.Topic) (Status, error) {
+	if follows := s.o.Metadata.Image().Follows(); follows != "" {
+		return Status{Topic: t.Name, LagRecords: -1, Error: "cluster " + follows + " writes the table, which this cluster follows"}, nil
+	}
+	a, err := s.ask(ctx, t.Partitions.At(0).Leader, &request{Topic: t.ID.Hex(), Status: true})
+	if err != nil {
+		return Status{}, err
+	}
+	return *a.Status, nil
+}
+
+// Statuses returns the status of the tables that this node coordinates.
+func (s *Service) Statuses() []Status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var all []Status
+	for _, c := range s.mu.coordinators {
+		all = append(all, c.Status())
+	}
+	return all
+}
+
+func (s *Service) fenced() error {
+	if s.o.Fenced == nil {
+		return nil
+	}
+	return s.o.Fenced()
+}
+
+// sleep waits for d. It reports false if ctx ended before.
+func (s *Service) sleep(ctx context.Context, d time.Duration) bool {
+	t := s.o.Clock.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func parseTopic(text string) (id kafka.TopicID, err error) {
+	b, err := hex.DecodeString(text)
+	if err != nil || len(b) != len(id) {
+		return id, fmt.Errorf("%q is not a topic ID", text)
+	}
+	return kafka.TopicID(b), nil
+}

@@ -1,0 +1,58 @@
+package table
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/views/table/schema"
+)
+
+// TestFollowing: a cluster that follows another one leaves the tables to that one, until it is promoted.
+func TestFollowing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, bucket.NewMem(clock.System{}, 1), 1, nil)
+		follows := &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource)}
+		c.apply(&pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{ResourceType: follows.ResourceType, Set: []*pb.ConfigEntry{{Key: metadata.FollowsKey, Value: "other"}}}}})
+		n := c.start(1)
+		defer n.Close()
+		time.Sleep(time.Minute)
+		status, err := n.Status(t.Context(), c.bus.Image().Topic("orders"))
+		if all := n.Statuses(); len(all) > 0 || err != nil || !strings.Contains(status.Error, "cluster other writes the table") {
+			t.Errorf("while the cluster follows another one: %+v; %+v, %v", all, status, err)
+		}
+		follows.Removed = []string{metadata.FollowsKey}
+		c.apply(&pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: follows}})
+		time.Sleep(time.Minute)
+		if all := n.Statuses(); len(all) != 1 {
+			t.Errorf("after the promotion: %+v", all)
+		}
+	})
+}
+
+// brokenLog fails like a library that does not expect what a user has written.
+type brokenLog struct{ oldLog }
+
+func (brokenLog) Read(context.Context, kafka.TopicPartition, kafka.Offset, int, func(*record.Record) error) (kafka.Offset, error) {
+	panic("a poisoned record")
+}
+
+func TestPanic(t *testing.T) {
+	s := New(Options{NodeID: 1, Log: brokenLog{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
+	defer s.Close()
+	q := &request{Topic: topicID.Hex(), Directory: "t", Schema: schema.First(), Partitions: []span{{From: kafka.NoOffset}}}
+	for range 2 { // it also frees what others need
+		if a, err := s.answer(testkit.Context(t, time.Minute), q); err == nil || !strings.Contains(err.Error(), "a poisoned record") {
+			t.Errorf("%+v, %v", a, err)
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package avro
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/parquet-go/parquet-go"
+	"github.com/twmb/avro"
+
+	"chronik/internal/views/table/schema"
+	"chronik/internal/views/table/typed"
+)
+
+type compiler struct {
+	budget typed.Budget
+	open   []string // the names of the records that contain the current type
+	tagged bool     // values of unions are decoded with the names of their types
+	err    error
+}
+
+// part returns how values of a type become columns.
+func (c *compiler) part(name string, n *avro.SchemaNode) typed.Part[any] {
+	switch n.Type {
+	case "null":
+		return typed.Part[any]{Put: func(*typed.Arena, any, []typed.Value) bool { return true }}
+	case "record", "error", "array", "map":
+		return c.nested(name, n)
+	case "union":
+		return c.union(name, n)
+	case "boolean", "int", "long", "float", "double", "string", "bytes", "fixed", "enum":
+		return c.scalar(name, n)
+	}
+	s, err := n.Schema(plain()...) // a reference to a named type
+	if err != nil {
+		c.err = fmt.Errorf("type %s of field %s: %w", n.Type, name, err)
+		return typed.Part[any]{}
+	}
+	return c.part(name, s.Root())
+}
+
+// nested returns the part of a type with inner types. One that contains itself, and one that is too deep, is JSON text.
+func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
+	full := fullName(n)
+	defer c.budget.Leave()
+	if !c.budget.Enter() || full != "" && slices.Contains(c.open, full) {
+		return c.text(name, n)
+	}
+	c.open = append(c.open, full)
+	defer func() { c.open = c.open[:len(c.open)-1] }()
+	switch n.Type {
+	case "array":
+		return typed.List(name, c.element(n.Items), elements)
+	case "map":
+		key := typed.Scalar(&c.budget, "key", schema.Field{Kind: schema.String}, text)
+		return typed.Map(name, key, c.element(n.Values), entries)
+	}
+	fields, names := c.record(n)
+	return typed.Struct(&c.budget, name, fields, fieldOf(names))
+}
+
+// element returns the part of what an array or a map contains. It has a column even if all values are null.
+func (c *compiler) element(n *avro.SchemaNode) typed.Part[any] {
+	p := c.part("value", n)
+	if len(p.Columns) == 0 {
+		return typed.Scalar(&c.budget, "value", schema.Field{Kind: schema.Boolean}, func(any) (parquet.Value, bool) { return parquet.Value{}, true })
+	}
+	return p
+}
+
+func (c *compiler) record(n *avro.SchemaNode) (fields []typed.Part[any], names []string) {
+	if full := fullName(n); !slices.Contains(c.open, full) {
+		c.open = append(c.open, full)
+		defer func() { c.open = c.open[:len(c.open)-1] }()
+	}
+	names = []string{}
+	for i := range n.Fields {
+		f := &n.Fields[i]
+		fields = append(fields, c.part(f.Name, &f.Type))
+		names = append(names, f.Name)
+	}
+	return fields, names
+}
+
+// fullName returns the name of a named type with its namespace, as the tags of unions have it; "" for other types.
+func fullName(n *avro.SchemaNode) string {
+	switch n.Type {
+	case "record", "error", "enum", "fixed":
+		if n.Namespace != "" && !strings.Contains(n.Name, ".") {
+			return n.Namespace + "." + n.Name
+		}
+		return n.Name
+	}
+	return ""
+}
+
+func elements(v any) (int, iter.Seq2[any, bool]) {
+	list := v.([]any)
+	return len(list), func(yield func(any, bool) bool) {
+		for _, e := range list {
+			if !yield(e, e != nil) {
+				return
+			}
+		}
+	}
+}
+
+func entries(v any) (int, iter.Seq2[any, bool]) {
+	m := v.(map[string]any)
+	return len(m), func(yield func(any, bool) bool) {
+		for k, e := range m {
+			if !yield(k, true) || !yield(e, e != nil) {
+				return
+			}
+		}
+	}
+}
+
+// replacement is what JSON text has instead of bytes that are not UTF-8.
+var replacement = []byte("\uFFFD")
+
+// text returns the part of a type that becomes JSON text.
+func (c *compiler) text(name string, n *avro.SchemaNode) typed.Part[any] {
+	s, err := n.Schema(plain()...)
+	if err != nil {
+		c.err = fmt.Errorf("type %s of field %s: %w", n.Type, name, err)
+		return typed.Part[any]{}
+	}
+	c.tagged = true // without it, a map whose only key is the name of a type would look like a value of that type
+	return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.String}, func(v any) (parquet.Value, bool) {
+		b, err := s.EncodeJSON(v)
+		return parquet.ByteArrayValue(b), err == nil && json.Valid(b) && !bytes.Contains(b, replacement)
+	})
+}

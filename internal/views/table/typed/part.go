@@ -1,0 +1,132 @@
+package typed
+
+import (
+	"iter"
+
+	"github.com/parquet-go/parquet-go"
+
+	"chronik/internal/views/table/schema"
+)
+
+// Part is how one type becomes columns; V is the decoder's form of a value. Most types have one column.
+type Part[V any] struct {
+	Columns []*schema.Field
+	// Put sets what the columns hold of a value. It reports whether that is all of it.
+	Put func(a *Arena, v V, columns []Value) bool
+}
+
+// Limits of stated types. What is beyond them becomes JSON text.
+const (
+	depthMax   = 12
+	columnsMax = 4 * schema.LeavesMax // schema.Evolve takes the first schema.LeavesMax
+)
+
+// Budget bounds the columns of one schema: a few types that contain each other many times could have millions.
+type Budget struct{ columns, depth int }
+
+// Enter reports whether a nested type can have columns. Leave it afterwards.
+func (b *Budget) Enter() bool { b.depth++; return b.depth <= depthMax && b.columns < columnsMax }
+
+// Leave ends a nested type.
+func (b *Budget) Leave() { b.depth-- }
+
+// Scalar returns a part with one column. put returns false for a value that the column does not hold.
+func Scalar[V any](b *Budget, name string, column schema.Field, put func(v V) (parquet.Value, bool)) Part[V] {
+	b.columns++
+	column.Name, column.Source = name, name
+	return Part[V]{Columns: []*schema.Field{&column}, Put: func(_ *Arena, v V, columns []Value) bool {
+		scalar, ok := put(v)
+		if ok {
+			columns[0].Scalar = scalar
+		}
+		return ok
+	}}
+}
+
+// Struct returns the part of a type with fields. field returns the value of one, or false if it is null. A struct without fields is a boolean,
+// which is true, because tables have no empty structs.
+func Struct[V any](b *Budget, name string, fields []Part[V], field func(v V, i int) (V, bool)) Part[V] {
+	s := &schema.Field{Name: name, Source: name, Kind: schema.Struct}
+	for _, f := range fields {
+		s.Fields = append(s.Fields, f.Columns...)
+	}
+	if len(s.Fields) == 0 {
+		return Scalar(b, name, schema.Field{Kind: schema.Boolean}, func(V) (parquet.Value, bool) { return parquet.BooleanValue(true), true })
+	}
+	return Part[V]{Columns: []*schema.Field{s}, Put: func(a *Arena, v V, columns []Value) bool {
+		columns[0].Items = a.Make(len(s.Fields))
+		return PutFields(a, v, fields, columns[0].Items, field)
+	}}
+}
+
+// PutFields sets the columns of fields that follow each other.
+func PutFields[V any](a *Arena, v V, fields []Part[V], columns []Value, field func(v V, i int) (V, bool)) bool {
+	complete := true
+	for i := range fields {
+		n := len(fields[i].Columns)
+		if value, ok := field(v, i); ok {
+			complete = fields[i].Put(a, value, columns[:n:n]) && complete
+		}
+		columns = columns[n:]
+	}
+	return complete
+}
+
+// List returns the part of a list. elements returns its elements, and false for one that is null.
+func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq2[V, bool])) Part[V] {
+	element = inner(element, "element")
+	list := &schema.Field{Name: name, Source: name, Kind: schema.List, Fields: element.Columns}
+	return Part[V]{Columns: []*schema.Field{list}, Put: func(a *Arena, v V, columns []Value) bool {
+		n, all := elements(v)
+		items, complete := a.Make(n), true
+		columns[0].Items = items
+		for e, ok := range all {
+			if ok {
+				complete = element.Put(a, e, items[:1:1]) && complete
+			}
+			items = items[1:]
+		}
+		return complete
+	}}
+}
+
+// Map returns the part of a map. entries returns the number of entries, and their keys and values in turn, with false for a value that is null.
+func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Seq2[V, bool])) Part[V] {
+	key, value = inner(key, "key"), inner(value, "value")
+	key.Columns[0].Required = true
+	m := &schema.Field{Name: name, Source: name, Kind: schema.Map, Fields: []*schema.Field{key.Columns[0], value.Columns[0]}}
+	return Part[V]{Columns: []*schema.Field{m}, Put: func(a *Arena, v V, columns []Value) bool {
+		n, all := entries(v)
+		items, complete, isKey := a.Make(2*n), true, false
+		columns[0].Items = items
+		for e, ok := range all {
+			isKey = !isKey
+			switch {
+			case isKey:
+				if !key.Put(a, e, items[:1:1]) { // keys cannot be null
+					columns[0].Items = nil
+					return false
+				}
+			case ok:
+				complete = value.Put(a, e, items[:1:1]) && complete
+			}
+			items = items[1:]
+		}
+		return complete
+	}}
+}
+
+// inner returns the part as the element of a list or map, which has one column: several become the fields of a struct.
+func inner[V any](p Part[V], name string) Part[V] {
+	if len(p.Columns) > 1 {
+		fields, put := p.Columns, p.Put
+		p = Part[V]{Columns: []*schema.Field{{Kind: schema.Struct, Fields: fields}}, Put: func(a *Arena, v V, columns []Value) bool {
+			columns[0].Items = a.Make(len(fields))
+			return put(a, v, columns[0].Items)
+		}}
+	}
+	column := *p.Columns[0]
+	column.Name, column.Source = name, ""
+	p.Columns = []*schema.Field{&column}
+	return p
+}

@@ -1,0 +1,72 @@
+package protobuf
+
+import (
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"chronik/internal/views/table/schema"
+	"chronik/internal/views/table/typed"
+)
+
+// Decoder decodes the values of one message type. It implements typed.Decoder.
+type Decoder struct {
+	message protoreflect.MessageDescriptor
+	parts   []typed.Part[value] // of its fields, or one of the whole message
+	fields  []protoreflect.FieldDescriptor
+	columns []*schema.Field
+}
+
+type value = protoreflect.Value
+
+// valueName is the name of the column of messages that are not structs.
+const valueName = "value"
+
+func newDecoder(m protoreflect.MessageDescriptor) *Decoder {
+	d := &Decoder{message: m}
+	c := compiler{}
+	if p, special := c.special(valueName, m); special {
+		d.parts = []typed.Part[value]{p}
+	} else {
+		d.parts, d.fields = c.fields(m)
+	}
+	for _, p := range d.parts {
+		d.columns = append(d.columns, p.Columns...)
+	}
+	return d
+}
+
+// Message returns the type of the values.
+func (d *Decoder) Message() protoreflect.MessageDescriptor { return d.message }
+
+// Columns implements typed.Decoder.
+func (d *Decoder) Columns() []*schema.Field { return d.columns }
+
+// decoding ignores extensions that this program happens to know: they are unknown fields, like any that the schema lacks.
+var decoding = proto.UnmarshalOptions{AllowPartial: true, Resolver: new(protoregistry.Types)}
+
+// Decode implements typed.Decoder. A value with fields that the schema does not have is not complete.
+func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, error) {
+	m := dynamicpb.NewMessage(d.message)
+	if err := decoding.Unmarshal(encoded, m); err != nil {
+		return nil, false, err
+	}
+	columns, v := a.Make(len(d.columns)), protoreflect.ValueOfMessage(m)
+	complete := len(m.GetUnknown()) == 0
+	if d.fields == nil && len(d.parts) == 1 {
+		return columns, d.parts[0].Put(a, v, columns) && complete, nil
+	}
+	return columns, typed.PutFields(a, v, d.parts, columns, fieldOf(d.fields)) && complete, nil
+}
+
+// fieldOf returns the fields of a message. One that the message lacks is null if its schema tells that from a default value.
+func fieldOf(fields []protoreflect.FieldDescriptor) func(v value, i int) (value, bool) {
+	return func(v value, i int) (value, bool) {
+		m := v.Message()
+		if fields[i].HasPresence() && !m.Has(fields[i]) {
+			return value{}, false
+		}
+		return m.Get(fields[i]), true
+	}
+}

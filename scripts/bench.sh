@@ -29,7 +29,7 @@ kafka() {
     fi
     sleep 0.5
   done
-  peer=(--peer "$addresses" --peer-name "Apache Kafka" --plot "docs/benchmarks-$1.svg")
+  peer=(--peer "$addresses" --peer-name "Apache Kafka" --plot "docs/reference/benchmarks-$1.svg")
 }
 inner() {
   # BENCH_NODES=1 or 3 selects one of the two suites.

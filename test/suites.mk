@@ -121,7 +121,7 @@ chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); 
 
 sim: ## soak: storage, streams and whole clusters on fake time, with many seeds (docs/internals/simulation.md)
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
-	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/stream ./internal/cluster/replica ./internal/views/search ./internal/views/table
+	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table
 	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/storage/log ./internal/coord/group ./internal/base/vfs
 	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -count=1 -timeout 120m ./internal/testing/sim
 

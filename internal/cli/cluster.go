@@ -18,7 +18,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // nodeTimeout is the time in which each node must respond. It is shorter than --timeout, so that the responses of other nodes are shown.
@@ -254,14 +254,14 @@ every partition has a leader and all replicas in sync, and no node has a wrong b
 
 // clusterStatus returns the view with the highest metadata offset, completed with what other nodes report about themselves; nil if no node
 // responds.
-func clusterStatus(ctx context.Context, found []httpNode) (*admin.ClusterView, []error) {
-	views, errs := askEach(ctx, found, "/v1/cluster", func(v *admin.ClusterView) kafka.BrokerID { return v.Node })
+func clusterStatus(ctx context.Context, found []httpNode) (*httpapi.ClusterView, []error) {
+	views, errs := askEach(ctx, found, "/v1/cluster", func(v *httpapi.ClusterView) kafka.BrokerID { return v.Node })
 	best := newest(views)
 	if best == nil {
 		return nil, errs
 	}
-	own := map[kafka.BrokerID]*admin.ClusterView{}
-	releases := map[kafka.BrokerID]*admin.ReleaseView{}
+	own := map[kafka.BrokerID]*httpapi.ClusterView{}
+	releases := map[kafka.BrokerID]*httpapi.ReleaseView{}
 	for _, v := range views {
 		if v == nil {
 			continue
@@ -281,13 +281,13 @@ func clusterStatus(ctx context.Context, found []httpNode) (*admin.ClusterView, [
 		b.Offset, b.Level = nil, nil
 		if v := own[b.ID]; v != nil {
 			b.Offset, b.Level = new(v.Offset), new(v.Level)
-			b.IgnoresRules = slices.ContainsFunc(v.Brokers, func(self admin.BrokerView) bool { return self.IgnoresRules })
+			b.IgnoresRules = slices.ContainsFunc(v.Brokers, func(self httpapi.BrokerView) bool { return self.IgnoresRules })
 		}
 	}
 	return best, slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
-func printStatus(cmd *cobra.Command, v *admin.ClusterView, errs []error) error {
+func printStatus(cmd *cobra.Command, v *httpapi.ClusterView, errs []error) error {
 	w := cmd.OutOrStdout()
 	controller := "no controller"
 	if v.Controller >= 0 {
@@ -356,17 +356,17 @@ func printStatus(cmd *cobra.Command, v *admin.ClusterView, errs []error) error {
 	return nil
 }
 
-func liveOf(v *admin.ClusterView) int {
+func liveOf(v *httpapi.ClusterView) int {
 	live := 0
 	for _, b := range v.Brokers {
-		if b.State == admin.StateLive {
+		if b.State == httpapi.StateLive {
 			live++
 		}
 	}
 	return live
 }
 
-func endpointsOf(b admin.BrokerView) string {
+func endpointsOf(b httpapi.BrokerView) string {
 	var all []string
 	for _, e := range b.Endpoints {
 		host := e.Host
@@ -391,14 +391,14 @@ func idsOf(list []kafka.BrokerID) string {
 }
 
 // checkStatus returns the problems for --check. reached has the brokers that responded over Kafka: by default, HTTP serves only a node's own machine.
-func checkStatus(v *admin.ClusterView, reached map[kafka.BrokerID]bool) error {
+func checkStatus(v *httpapi.ClusterView, reached map[kafka.BrokerID]bool) error {
 	var problems []string
 	if v.Controller < 0 {
 		problems = append(problems, "no controller")
 	}
 	for _, b := range v.Brokers {
 		switch {
-		case b.State != admin.StateLive:
+		case b.State != httpapi.StateLive:
 			problems = append(problems, fmt.Sprintf("broker %d is %s", b.ID, b.State))
 		case b.Offset == nil && !reached[b.ID]:
 			problems = append(problems, fmt.Sprintf("broker %d does not respond", b.ID))

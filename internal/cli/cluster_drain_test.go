@@ -8,29 +8,29 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/rebalance"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // TestDrainEnds: a command that waits for a drain ends when the node is empty, and also when it never will be.
 func TestDrainEnds(t *testing.T) {
 	ids := func(ids ...kafka.BrokerID) []kafka.BrokerID { return ids }
 	four := kafka.BrokerID(4)
-	brokers := func(replicas int, leaves bool) []admin.LoadView {
-		return []admin.LoadView{{ID: 1, ReplicasBefore: 9, Replicas: 9}, {ID: 4, ReplicasBefore: replicas, Replicas: replicas, Leaves: leaves}}
+	brokers := func(replicas int, leaves bool) []httpapi.LoadView {
+		return []httpapi.LoadView{{ID: 1, ReplicasBefore: 9, Replicas: 9}, {ID: 4, ReplicasBefore: replicas, Replicas: replicas, Leaves: leaves}}
 	}
-	stays := admin.UnmetView{Topic: "orders", Partition: 3, Goal: rebalance.Evacuate.String(), Broker: &four, Reason: "no broker can take it"}
+	stays := httpapi.UnmetView{Topic: "orders", Partition: 3, Goal: rebalance.Evacuate.String(), Broker: &four, Reason: "no broker can take it"}
 	for _, tc := range []struct {
 		name  string
-		views []admin.BalanceView // one after the other
+		views []httpapi.BalanceView // one after the other
 		done  bool
 		err   string
 	}{
-		{"not yet known to the node that responds", []admin.BalanceView{{Brokers: brokers(2, false)}, {Brokers: brokers(2, false)}}, false, ""},
-		{"planned", []admin.BalanceView{{Brokers: brokers(2, true), Planned: []admin.MoveView{{From: ids(4, 1), To: ids(2, 1)}}, Unmet: []admin.UnmetView{stays}}}, false, ""},
-		{"moving", []admin.BalanceView{{Brokers: brokers(0, true), Moving: []admin.MovingView{{From: ids(4, 1), To: ids(2, 1)}}}}, false, ""},
-		{"empty", []admin.BalanceView{{Brokers: brokers(2, true)}, {Brokers: brokers(0, true)}}, true, ""},
-		{"ended by somebody else", []admin.BalanceView{{Brokers: brokers(2, true)}, {Brokers: brokers(2, false)}}, false, "no longer drains"},
-		{"stuck", []admin.BalanceView{{Brokers: brokers(1, true), Unmet: []admin.UnmetView{stays}}}, false, "orders/3 would stay on it: no broker can take it"},
+		{"not yet known to the node that responds", []httpapi.BalanceView{{Brokers: brokers(2, false)}, {Brokers: brokers(2, false)}}, false, ""},
+		{"planned", []httpapi.BalanceView{{Brokers: brokers(2, true), Planned: []httpapi.MoveView{{From: ids(4, 1), To: ids(2, 1)}}, Unmet: []httpapi.UnmetView{stays}}}, false, ""},
+		{"moving", []httpapi.BalanceView{{Brokers: brokers(0, true), Moving: []httpapi.MovingView{{From: ids(4, 1), To: ids(2, 1)}}}}, false, ""},
+		{"empty", []httpapi.BalanceView{{Brokers: brokers(2, true)}, {Brokers: brokers(0, true)}}, true, ""},
+		{"ended by somebody else", []httpapi.BalanceView{{Brokers: brokers(2, true)}, {Brokers: brokers(2, false)}}, false, "no longer drains"},
+		{"stuck", []httpapi.BalanceView{{Brokers: brokers(1, true), Unmet: []httpapi.UnmetView{stays}}}, false, "orders/3 would stay on it: no broker can take it"},
 	} {
 		until := drained(4)
 		var done bool
@@ -46,17 +46,17 @@ func TestDrainEnds(t *testing.T) {
 
 // TestRebalanceEnds: waiting for moves that nobody allows would never end.
 func TestRebalanceEnds(t *testing.T) {
-	off, later := admin.MoveView{Postponed: rebalance.Disabled}, admin.MoveView{Postponed: "broker 2 is down"}
+	off, later := httpapi.MoveView{Postponed: rebalance.Disabled}, httpapi.MoveView{Postponed: "broker 2 is down"}
 	for _, tc := range []struct {
 		name string
-		v    admin.BalanceView
+		v    httpapi.BalanceView
 		done bool
 		err  string
 	}{
-		{"balanced", admin.BalanceView{}, true, ""},
-		{"postponed", admin.BalanceView{Planned: []admin.MoveView{off, later}}, false, ""},
-		{"not allowed, but one is in progress", admin.BalanceView{Planned: []admin.MoveView{off}, Moving: []admin.MovingView{{}}}, false, ""},
-		{"not allowed", admin.BalanceView{Planned: []admin.MoveView{off, off}}, false, "2 moves planned, but none starts: rebalance.enable is false"},
+		{"balanced", httpapi.BalanceView{}, true, ""},
+		{"postponed", httpapi.BalanceView{Planned: []httpapi.MoveView{off, later}}, false, ""},
+		{"not allowed, but one is in progress", httpapi.BalanceView{Planned: []httpapi.MoveView{off}, Moving: []httpapi.MovingView{{}}}, false, ""},
+		{"not allowed", httpapi.BalanceView{Planned: []httpapi.MoveView{off, off}}, false, "2 moves planned, but none starts: rebalance.enable is false"},
 	} {
 		if done, err := nothingToMove(&tc.v); done != tc.done || (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) {
 			t.Errorf("%s: %v, %v", tc.name, done, err)
@@ -65,7 +65,7 @@ func TestRebalanceEnds(t *testing.T) {
 }
 
 func TestMovesThatAStopLeaves(t *testing.T) {
-	v := &admin.ClusterView{Brokers: []admin.BrokerView{{ID: 1}, {ID: 2}, {ID: 3, Draining: true}}}
+	v := &httpapi.ClusterView{Brokers: []httpapi.BrokerView{{ID: 1}, {ID: 2}, {ID: 3, Draining: true}}}
 	for _, tc := range []struct {
 		name                       string
 		replicas, adding, removing []int32

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 func newClusterMove(c *clusterFlags) *cobra.Command {
@@ -112,7 +112,7 @@ func (c *clusterFlags) planOfMove(cmd *cobra.Command, topic string, partition in
 	if err != nil {
 		return err
 	}
-	plan.Moving = slices.DeleteFunc(plan.Moving, func(m admin.MovingView) bool { return m.Topic != topic || m.Partition != partition })
+	plan.Moving = slices.DeleteFunc(plan.Moving, func(m httpapi.MovingView) bool { return m.Topic != topic || m.Partition != partition })
 	if err := c.printPlan(cmd, plan); err != nil || len(to) == 0 {
 		return err
 	}
@@ -165,9 +165,11 @@ func replicasOf(ctx context.Context, adm *kadm.Client, topic string, partition i
 }
 
 // settled returns a condition for watchMoves: none of the topic's partitions moves, or not the given one. A partition below 0 stands for all.
-func settled(topic string, partition int32) func(*admin.BalanceView) (bool, error) {
-	return func(v *admin.BalanceView) (bool, error) {
-		return !slices.ContainsFunc(v.Moving, func(m admin.MovingView) bool { return m.Topic == topic && (partition < 0 || m.Partition == partition) }), nil
+func settled(topic string, partition int32) func(*httpapi.BalanceView) (bool, error) {
+	return func(v *httpapi.BalanceView) (bool, error) {
+		return !slices.ContainsFunc(v.Moving, func(m httpapi.MovingView) bool {
+			return m.Topic == topic && (partition < 0 || m.Partition == partition)
+		}), nil
 	}
 }
 

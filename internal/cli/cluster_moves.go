@@ -18,14 +18,14 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/rebalance"
 	"chronik/internal/coord/coordinator"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // watchMoves prints the progress until done returns true or an error.
-func (c *clusterFlags) watchMoves(cmd *cobra.Command, done func(*admin.BalanceView) (bool, error)) error {
+func (c *clusterFlags) watchMoves(cmd *cobra.Command, done func(*httpapi.BalanceView) (bool, error)) error {
 	last := ""
 	for {
-		var v *admin.BalanceView
+		var v *httpapi.BalanceView
 		err := c.patiently(cmd, func() (err error) { v, err = c.plan(cmd.Context(), ""); return err })
 		if err != nil {
 			return err
@@ -72,10 +72,10 @@ func pause(ctx context.Context, d time.Duration) error {
 }
 
 // mayStart reports whether a planned move starts without an operator.
-func mayStart(m admin.MoveView) bool { return m.Postponed != rebalance.Disabled }
+func mayStart(m httpapi.MoveView) bool { return m.Postponed != rebalance.Disabled }
 
 // nothingToMove reports whether no move is in progress or planned. It fails if the planned ones will not start.
-func nothingToMove(v *admin.BalanceView) (bool, error) {
+func nothingToMove(v *httpapi.BalanceView) (bool, error) {
 	if len(v.Moving) == 0 && len(v.Planned) > 0 && !slices.ContainsFunc(v.Planned, mayStart) {
 		return false, fmt.Errorf("%s planned, but none starts: %s ('chronik cluster rebalance --start' changes that)", counted(len(v.Planned), "move"), rebalance.Disabled)
 	}
@@ -83,7 +83,7 @@ func nothingToMove(v *admin.BalanceView) (bool, error) {
 }
 
 // tellBalance prints the state of a cluster in which nothing is left to move. Racks and full disks are no failure: the cluster works with them.
-func tellBalance(w io.Writer, v *admin.BalanceView) error {
+func tellBalance(w io.Writer, v *httpapi.BalanceView) error {
 	p := &lines{w: w}
 	if len(v.Unmet) == 0 {
 		p.line("the cluster is balanced")
@@ -107,7 +107,7 @@ func tellBalance(w io.Writer, v *admin.BalanceView) error {
 }
 
 // progressText describes the moves in progress, and why some stand still.
-func progressText(v *admin.BalanceView) string {
+func progressText(v *httpapi.BalanceView) string {
 	var copied, moving, planned, rate int64
 	var reasons []string
 	for _, m := range v.Moving {
@@ -153,7 +153,7 @@ func progressText(v *admin.BalanceView) string {
 
 // secondsLeft returns when all moves in progress are expected to end; -1 if that is unknown. Moves to a node share its rate: those that are slow now
 // become faster when others end.
-func secondsLeft(moves []admin.MovingView) (longest int64) {
+func secondsLeft(moves []httpapi.MovingView) (longest int64) {
 	left, rate := map[kafka.BrokerID]float64{}, map[kafka.BrokerID]float64{}
 	for _, m := range moves {
 		if m.Seconds < 0 && len(m.Reasons) > 0 {
@@ -180,7 +180,7 @@ func secondsLeft(moves []admin.MovingView) (longest int64) {
 
 // secondsInAll returns when the planned moves are expected to end, too; -1 if that is unknown. They are taken to continue at the rate of those in
 // progress, in bytes per second, or without one at the limits of the nodes.
-func secondsInAll(v *admin.BalanceView, rate int64) int64 {
+func secondsInAll(v *httpapi.BalanceView, rate int64) int64 {
 	var planned, starting float64
 	for _, m := range v.Planned {
 		planned += float64(m.Bytes)
@@ -219,7 +219,7 @@ func sizeOf(bytes int64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0") + " " + units[unit]
 }
 
-func (c *clusterFlags) printPlan(cmd *cobra.Command, v *admin.BalanceView) error {
+func (c *clusterFlags) printPlan(cmd *cobra.Command, v *httpapi.BalanceView) error {
 	p := &lines{w: cmd.OutOrStdout()}
 	var rows [][]string
 	for _, m := range v.Moving {
@@ -265,18 +265,18 @@ func (c *clusterFlags) printPlan(cmd *cobra.Command, v *admin.BalanceView) error
 }
 
 // noMoves describes a plan without moves.
-func noMoves(unmet []admin.UnmetView) string {
+func noMoves(unmet []httpapi.UnmetView) string {
 	if len(unmet) == 0 {
 		return "nothing to move"
 	}
-	if names := blocked(unmet, func(admin.UnmetView) bool { return true }); len(names) > 0 {
+	if names := blocked(unmet, func(httpapi.UnmetView) bool { return true }); len(names) > 0 {
 		return fmt.Sprintf("%s should move and cannot: %s", counted(len(names), "partition"), someOf(names))
 	}
 	return "a disk is too full, and no replica can move off it"
 }
 
 // blocked returns the partitions with a matching goal that is not met, each once.
-func blocked(unmet []admin.UnmetView, match func(admin.UnmetView) bool) (names []string) {
+func blocked(unmet []httpapi.UnmetView, match func(httpapi.UnmetView) bool) (names []string) {
 	seen := map[string]bool{}
 	for _, u := range unmet {
 		if name := fmt.Sprintf("%s/%d", u.Topic, u.Partition); u.Topic != "" && match(u) && !seen[name] {
@@ -287,15 +287,15 @@ func blocked(unmet []admin.UnmetView, match func(admin.UnmetView) bool) (names [
 }
 
 // staysOn returns a condition for blocked: the replica cannot leave the node now.
-func staysOn(id int32) func(admin.UnmetView) bool {
-	return func(u admin.UnmetView) bool {
+func staysOn(id int32) func(httpapi.UnmetView) bool {
+	return func(u httpapi.UnmetView) bool {
 		return u.Goal == rebalance.Evacuate.String() && (u.Broker == nil || *u.Broker == kafka.BrokerID(id))
 	}
 }
 
 // printDrain prints the plan of a drain, and whether it would empty the node. It fails if the drain
 // would be refused.
-func (c *clusterFlags) printDrain(cmd *cobra.Command, v *admin.BalanceView, id int32) error {
+func (c *clusterFlags) printDrain(cmd *cobra.Command, v *httpapi.BalanceView, id int32) error {
 	if err := errors.Join(c.printPlan(cmd, v), v.CheckDrain(kafka.BrokerID(id))); err != nil {
 		return err
 	}
@@ -306,7 +306,7 @@ func (c *clusterFlags) printDrain(cmd *cobra.Command, v *admin.BalanceView, id i
 	return p.err
 }
 
-func printUnmet(p *lines, unmet []admin.UnmetView) {
+func printUnmet(p *lines, unmet []httpapi.UnmetView) {
 	for _, u := range unmet {
 		name := ""
 		if u.Topic != "" {
@@ -320,7 +320,7 @@ func printUnmet(p *lines, unmet []admin.UnmetView) {
 	}
 }
 
-func printLoads(w io.Writer, brokers []admin.LoadView) error {
+func printLoads(w io.Writer, brokers []httpapi.LoadView) error {
 	var rows [][]string
 	for _, b := range brokers {
 		disk := "-"
@@ -334,7 +334,7 @@ func printLoads(w io.Writer, brokers []admin.LoadView) error {
 }
 
 // movingGroups returns the groups whose coordinator is another node after the planned moves, sorted.
-func (c *clusterFlags) movingGroups(cmd *cobra.Command, v *admin.BalanceView) (groups []string, err error) {
+func (c *clusterFlags) movingGroups(cmd *cobra.Command, v *httpapi.BalanceView) (groups []string, err error) {
 	const offsets = "__consumer_offsets"
 	changes := map[int32]bool{}
 	for _, m := range v.Planned {

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 func newClusterRebalance(c *clusterFlags) *cobra.Command {
@@ -58,7 +58,7 @@ true again.`,
 			if !wait || dryRun {
 				return c.printPlan(cmd, plan)
 			}
-			err = c.watchMoves(cmd, func(v *admin.BalanceView) (bool, error) {
+			err = c.watchMoves(cmd, func(v *httpapi.BalanceView) (bool, error) {
 				plan = v
 				return nothingToMove(v)
 			})
@@ -91,7 +91,7 @@ exits with 1.`,
 			if _, err := nodeID(args[0]); err != nil {
 				return usage(err)
 			}
-			var v admin.MayStopView
+			var v httpapi.MayStopView
 			if err := c.get(cmd.Context(), "/v1/may-stop/"+args[0], &v); err != nil {
 				return err
 			}
@@ -144,9 +144,9 @@ func (c *clusterFlags) get(ctx context.Context, path string, response any) error
 // unavailableMax is longer than it takes to notice that a node has failed. Until then, no other one can plan.
 const unavailableMax = 5 * time.Second
 
-func (c *clusterFlags) plan(ctx context.Context, query string) (*admin.BalanceView, error) {
+func (c *clusterFlags) plan(ctx context.Context, query string) (*httpapi.BalanceView, error) {
 	for began := time.Now(); ; {
-		var v admin.BalanceView
+		var v httpapi.BalanceView
 		err := c.get(ctx, "/v1/rebalance"+query, &v)
 		refused := (*refusedError)(nil)
 		if err == nil || !errors.As(err, &refused) || refused.status != http.StatusServiceUnavailable || time.Since(began) > unavailableMax {
@@ -236,7 +236,7 @@ func (c *clusterFlags) stopMoves(cmd *cobra.Command, dryRun bool) error {
 }
 
 // evacuates reports whether a move takes a replica off a node that drains, or its cancellation would lead back to a removed node.
-func evacuates(v *admin.ClusterView, p *kmsg.ListPartitionReassignmentsResponseTopicPartition) bool {
+func evacuates(v *httpapi.ClusterView, p *kmsg.ListPartitionReassignmentsResponseTopicPartition) bool {
 	return slices.ContainsFunc(p.Replicas, func(id int32) bool {
 		node := (&observed{ClusterView: v}).of(id)
 		if node == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/admin"
-	"chronik/internal/node/api"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/kafkaapi"
 )
 
 func newClusterRelease(c *clusterFlags) *cobra.Command {
@@ -57,7 +57,7 @@ you have moved off it are released. 'chronik cluster rebalance' shows what is pl
 	return cmd
 }
 
-func (c *clusterFlags) release(cmd *cobra.Command, plan *admin.BalanceView, dryRun bool) error {
+func (c *clusterFlags) release(cmd *cobra.Command, plan *httpapi.BalanceView, dryRun bool) error {
 	p := &lines{w: cmd.OutOrStdout()}
 	what := placedText(plan.Released)
 	switch {
@@ -88,7 +88,7 @@ func (c *clusterFlags) release(cmd *cobra.Command, plan *admin.BalanceView, dryR
 	return p.err
 }
 
-func releasePartitions(ctx context.Context, client *kgo.Client, topics []admin.PlacedTopicView) error {
+func releasePartitions(ctx context.Context, client *kgo.Client, topics []httpapi.PlacedTopicView) error {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	for _, t := range topics {
 		topic := kmsg.NewAlterPartitionAssignmentsRequestTopic()
@@ -96,7 +96,7 @@ func releasePartitions(ctx context.Context, client *kgo.Client, topics []admin.P
 		for _, index := range t.Partitions {
 			p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 			p.Partition = index
-			api.SetRelease(&p)
+			kafkaapi.SetRelease(&p)
 			topic.Partitions = append(topic.Partitions, p)
 		}
 		req.Topics = append(req.Topics, topic)
@@ -120,7 +120,7 @@ func releasePartitions(ctx context.Context, client *kgo.Client, topics []admin.P
 }
 
 // placedText names placed partitions and emptied nodes; "" if there are none.
-func placedText(v *admin.PlacedView) string {
+func placedText(v *httpapi.PlacedView) string {
 	if v == nil {
 		return ""
 	}
@@ -141,7 +141,7 @@ func placedText(v *admin.PlacedView) string {
 }
 
 // printPlaced tells what the plan leaves as it is.
-func printPlaced(p *lines, v *admin.BalanceView) {
+func printPlaced(p *lines, v *httpapi.BalanceView) {
 	if v.Placed == nil { // from an older release
 		return
 	}
@@ -161,7 +161,7 @@ func addPlaced(ctx context.Context, client *kgo.Client, topics []topicDescriptio
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, t := range topics {
 		r := kmsg.NewDescribeConfigsRequestResource()
-		r.ResourceType, r.ResourceName, r.ConfigNames = kmsg.ConfigResourceTypeTopic, t.Name, []string{api.PlacedKey}
+		r.ResourceType, r.ResourceName, r.ConfigNames = kmsg.ConfigResourceTypeTopic, t.Name, []string{kafkaapi.PlacedKey}
 		req.Resources = append(req.Resources, r)
 	}
 	resp, err := req.RequestWith(ctx, client)
@@ -171,7 +171,7 @@ func addPlaced(ctx context.Context, client *kgo.Client, topics []topicDescriptio
 	placed := map[string][]int32{}
 	for _, r := range resp.Resources {
 		for _, c := range r.Configs {
-			if c.Name != api.PlacedKey || c.Value == nil {
+			if c.Name != kafkaapi.PlacedKey || c.Value == nil {
 				continue
 			}
 			var partitions []int32

@@ -15,7 +15,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // removal removes a node from the cluster, after its replicas have moved to other nodes.
@@ -105,13 +105,13 @@ func (r *removal) run(cmd *cobra.Command) error {
 		}
 		node := now.of(r.node)
 		// An empty node that runs drains, too: it must pass on its vote, and get no replicas until it is stopped.
-		if idle := node.State == admin.StateLive && !r.dryRun && now.Level >= rebalance.Level; (node.Replicas > 0 || idle) && !r.lost {
+		if idle := node.State == httpapi.StateLive && !r.dryRun && now.Level >= rebalance.Level; (node.Replicas > 0 || idle) && !r.lost {
 			if err := r.drain(cmd); err != nil || r.dryRun {
 				return err
 			}
 		} else if r.dryRun {
 			return r.preview(cmd, node)
-		} else if node.State != admin.StateLive {
+		} else if node.State != httpapi.StateLive {
 			break
 		}
 		if err := r.stopped(cmd); err != nil {
@@ -126,7 +126,7 @@ func (r *removal) run(cmd *cobra.Command) error {
 }
 
 // preview prints what the removal of an empty or lost node leads to.
-func (r *removal) preview(cmd *cobra.Command, node *admin.BrokerView) error {
+func (r *removal) preview(cmd *cobra.Command, node *httpapi.BrokerView) error {
 	but := ""
 	if node.Replicas > 0 {
 		plan, err := r.c.plan(cmd.Context(), fmt.Sprintf("?drain=%d&lost=%[1]d", r.node)) // older releases know only drain
@@ -155,12 +155,12 @@ func (r *removal) unregister(cmd *cobra.Command) error {
 
 // observed is what a removal depends on.
 type observed struct {
-	*admin.ClusterView
+	*httpapi.ClusterView
 	onlyCopy []string // partitions whose only in-sync replica is on the node, as far as the user may see them
 }
 
-func (o *observed) of(id int32) *admin.BrokerView {
-	if i := slices.IndexFunc(o.Brokers, func(b admin.BrokerView) bool { return b.ID == kafka.BrokerID(id) }); i >= 0 {
+func (o *observed) of(id int32) *httpapi.BrokerView {
+	if i := slices.IndexFunc(o.Brokers, func(b httpapi.BrokerView) bool { return b.ID == kafka.BrokerID(id) }); i >= 0 {
 		return &o.Brokers[i]
 	}
 	return nil
@@ -202,7 +202,7 @@ func (r *removal) refusals(now *observed) (reasons []string) {
 	if node == nil {
 		return []string{"it is not in the cluster"}
 	}
-	live := node.State == admin.StateLive
+	live := node.State == httpapi.StateLive
 	if now.Controller < 0 {
 		reasons = append(reasons, "no controller is elected; start more voters first")
 	}
@@ -221,7 +221,7 @@ func (r *removal) refusals(now *observed) (reasons []string) {
 	}
 	if r.to >= 0 {
 		switch to := now.of(r.to); {
-		case to == nil || to.State != admin.StateLive:
+		case to == nil || to.State != httpapi.StateLive:
 			reasons = append(reasons, fmt.Sprintf("node %d is not running: start it with cluster.join", r.to))
 		case to.Draining:
 			reasons = append(reasons, fmt.Sprintf("node %d drains itself: end that with 'chronik cluster undrain %d'", r.to, r.to))
@@ -267,9 +267,9 @@ func (r *removal) drain(cmd *cobra.Command) error {
 }
 
 // isEmpty reports whether the node has no replicas now.
-func isEmpty(v *admin.BalanceView, id int32) bool {
-	leaves := func(m admin.MovingView) bool { return slices.Contains(m.From, kafka.BrokerID(id)) }
-	has := func(b admin.LoadView) bool { return b.ID == kafka.BrokerID(id) && b.ReplicasBefore > 0 }
+func isEmpty(v *httpapi.BalanceView, id int32) bool {
+	leaves := func(m httpapi.MovingView) bool { return slices.Contains(m.From, kafka.BrokerID(id)) }
+	has := func(b httpapi.LoadView) bool { return b.ID == kafka.BrokerID(id) && b.ReplicasBefore > 0 }
 	return !slices.ContainsFunc(v.Moving, leaves) && !slices.ContainsFunc(v.Brokers, has)
 }
 
@@ -277,8 +277,8 @@ func isEmpty(v *admin.BalanceView, id int32) bool {
 func (r *removal) stopped(cmd *cobra.Command) error {
 	said := ""
 	for {
-		var node *admin.BrokerView
-		var may admin.MayStopView
+		var node *httpapi.BrokerView
+		var may httpapi.MayStopView
 		err := r.c.patiently(cmd, func() error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), r.c.timeout)
 			defer cancel()
@@ -286,12 +286,12 @@ func (r *removal) stopped(cmd *cobra.Command) error {
 			if err != nil {
 				return err
 			}
-			if node = (&observed{ClusterView: v}).of(r.node); node == nil || node.State != admin.StateLive {
+			if node = (&observed{ClusterView: v}).of(r.node); node == nil || node.State != httpapi.StateLive {
 				return nil
 			}
 			return r.c.get(ctx, fmt.Sprintf("/v1/may-stop/%d", r.node), &may)
 		})
-		if err != nil || node == nil || node.State != admin.StateLive {
+		if err != nil || node == nil || node.State != httpapi.StateLive {
 			return err
 		}
 		text := fmt.Sprintf("stop node %d now", r.node)

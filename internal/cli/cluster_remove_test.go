@@ -4,15 +4,15 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // TestRemovalRefused: a removal begins only if it cannot lose data or the controller, and the error says what to do.
 func TestRemovalRefused(t *testing.T) {
 	cluster := func() *observed {
-		return &observed{ClusterView: &admin.ClusterView{Controller: 1, Brokers: []admin.BrokerView{
-			{ID: 1, State: admin.StateLive, Replicas: 9}, {ID: 2, State: admin.StateFenced, Replicas: 5}, {ID: 3, State: admin.StateFenced},
-			{ID: 4, State: admin.StateLive, Draining: true}, {ID: 5, State: admin.StateLive, Cordoned: true}}}}
+		return &observed{ClusterView: &httpapi.ClusterView{Controller: 1, Brokers: []httpapi.BrokerView{
+			{ID: 1, State: httpapi.StateLive, Replicas: 9}, {ID: 2, State: httpapi.StateFenced, Replicas: 5}, {ID: 3, State: httpapi.StateFenced},
+			{ID: 4, State: httpapi.StateLive, Draining: true}, {ID: 5, State: httpapi.StateLive, Cordoned: true}}}}
 	}
 	alone := cluster()
 	alone.onlyCopy = []string{"a/0", "a/1", "a/2", "a/3", "a/4", "a/5", "a/6"}

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/level"
-	"chronik/internal/node/admin"
-	"chronik/internal/node/api"
+	"chronik/internal/base/compat"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/kafkaapi"
 )
 
 func newClusterUpgrade(c *clusterFlags) *cobra.Command {
@@ -46,10 +46,10 @@ also with --dry-run.`,
 				return err
 			}
 			said := "the cluster is at level %d\n"
-			if dryRun && (v == nil || v.Level < level.Newest) {
+			if dryRun && (v == nil || v.Level < compat.Newest) {
 				said = "the cluster can be raised to level %d; nothing was changed\n"
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), said, level.Newest)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), said, compat.Newest)
 			return err
 		},
 	}
@@ -57,7 +57,7 @@ also with --dry-run.`,
 	return cmd
 }
 
-func (c *clusterFlags) status(ctx context.Context) (*admin.ClusterView, error) {
+func (c *clusterFlags) status(ctx context.Context) (*httpapi.ClusterView, error) {
 	found, err := c.find(ctx)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (c *clusterFlags) status(ctx context.Context) (*admin.ClusterView, error) {
 }
 
 // printReleases prints the release of each node. It returns an error if the controller's release cannot raise the level.
-func printReleases(w io.Writer, v *admin.ClusterView) error {
+func printReleases(w io.Writer, v *httpapi.ClusterView) error {
 	if _, err := fmt.Fprintf(w, "cluster %s: level %d\n\n", v.ClusterID, v.Level); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func printReleases(w io.Writer, v *admin.ClusterView) error {
 		levels := ""
 		if b.Release != nil {
 			levels = fmt.Sprintf("%d to %d", b.Release.Lowest, b.Release.Highest)
-			if b.ID == v.Controller && b.Release.Highest < level.Newest {
+			if b.ID == v.Controller && b.Release.Highest < compat.Newest {
 				older = fmt.Errorf("the cluster stays at level %d: upgrade the controller, node %d, which runs an older release", v.Level, b.ID)
 			}
 		}
@@ -100,7 +100,7 @@ func printReleases(w io.Writer, v *admin.ClusterView) error {
 	return older
 }
 
-func releaseOf(b *admin.BrokerView) string {
+func releaseOf(b *httpapi.BrokerView) string {
 	switch {
 	case b.Release == nil:
 		return "unknown"
@@ -120,7 +120,7 @@ func (c *clusterFlags) raiseLevel(ctx context.Context, dryRun bool) error {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.ValidateOnly = dryRun
 	update := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-	update.Feature, update.MaxVersionLevel, update.UpgradeType = api.LevelFeature, int16(level.Newest), 1
+	update.Feature, update.MaxVersionLevel, update.UpgradeType = kafkaapi.LevelFeature, int16(compat.Newest), 1
 	req.FeatureUpdates = append(req.FeatureUpdates, update)
 	if _, err := kadm.NewClient(client).BrokerMetadata(ctx); err != nil {
 		return c.explain(err)

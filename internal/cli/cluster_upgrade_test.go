@@ -11,19 +11,19 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // TestLevelOfEachNode: a node that has not stored the cluster's level yet, and would refuse the next upgrade, is visible.
 func TestLevelOfEachNode(t *testing.T) {
 	var nodes []httpNode
-	for id, at := range []level.Level{2, 1} {
-		view := admin.ClusterView{Node: kafka.BrokerID(id), Offset: metadata.Offset(10 - id), Level: at}
+	for id, at := range []compat.Level{2, 1} {
+		view := httpapi.ClusterView{Node: kafka.BrokerID(id), Offset: metadata.Offset(10 - id), Level: at}
 		for other := range kafka.BrokerID(3) {
-			view.Brokers = append(view.Brokers, admin.BrokerView{ID: other, State: admin.StateLive})
+			view.Brokers = append(view.Brokers, httpapi.BrokerView{ID: other, State: httpapi.StateLive})
 		}
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(view) }))
 		defer server.Close()

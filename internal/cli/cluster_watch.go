@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 const (
@@ -43,8 +43,8 @@ SnapshotInstalled and then the difference to the current state.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, t := range types {
-				if !slices.Contains(admin.EventTypes, t) {
-					return usage(fmt.Errorf("--type %q: unknown event type; want one of %s", t, strings.Join(admin.EventTypes, ", ")))
+				if !slices.Contains(httpapi.EventTypes, t) {
+					return usage(fmt.Errorf("--type %q: unknown event type; want one of %s", t, strings.Join(httpapi.EventTypes, ", ")))
 				}
 			}
 			w := &watcher{flags: c, out: cmd.OutOrStdout(), errs: cmd.ErrOrStderr(), types: types, last: "", json: c.json}
@@ -58,7 +58,7 @@ SnapshotInstalled and then the difference to the current state.`,
 	}
 	c.addJSON(cmd)
 	cmd.Flags().Int64Var(&after, "after", 0, "start after this metadata offset (default: new events)")
-	cmd.Flags().StringSliceVar(&types, "type", nil, "only events of these `TYPES`: "+strings.Join(admin.EventTypes, ", "))
+	cmd.Flags().StringSliceVar(&types, "type", nil, "only events of these `TYPES`: "+strings.Join(httpapi.EventTypes, ", "))
 	return cmd
 }
 
@@ -159,7 +159,7 @@ func (w *watcher) one(ctx context.Context, turn int) error {
 }
 
 func (w *watcher) print(data []byte) error {
-	var v admin.EventView
+	var v httpapi.EventView
 	if err := json.Unmarshal(data, &v); err != nil {
 		return fmt.Errorf("invalid event: %w", err)
 	}
@@ -177,7 +177,7 @@ func (w *watcher) print(data []byte) error {
 }
 
 // eventLine formats an event as text.
-func eventLine(v *admin.EventView) string {
+func eventLine(v *httpapi.EventView) string {
 	about := v.Topic
 	switch {
 	case v.Partition != nil:

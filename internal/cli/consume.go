@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 type consumeFlags struct {
@@ -82,7 +82,7 @@ func offsetOf(flag, text string) (kgo.Offset, error) {
 		return o.AtStart(), nil
 	}
 	if at, ok := strings.CutPrefix(text, "@"); ok {
-		ms, err := admin.ParseTime(at, time.Now())
+		ms, err := httpapi.ParseTime(at, time.Now())
 		if err != nil {
 			return o, usage(fmt.Errorf("%s %s: %w", flag, text, err))
 		}

@@ -13,12 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 )
 
 // devFlags are the flags of `chronik dev`.
 type devFlags struct {
-	plan      nodes.Plan
+	plan      devcluster.Plan
 	ephemeral bool
 	noRestart bool
 	secure    bool
@@ -88,11 +88,11 @@ func runDev(cmd *cobra.Command, d *devFlags) error {
 	case secured:
 		openCluster(&d.plan)
 	}
-	laid, err := nodes.Lay(d.plan)
+	laid, err := devcluster.Lay(d.plan)
 	if err != nil {
 		return usage(err)
 	}
-	if err := nodes.CheckPorts(laid); err != nil {
+	if err := devcluster.CheckPorts(laid); err != nil {
 		return err
 	}
 	signals := make(chan os.Signal, 2)
@@ -115,12 +115,12 @@ func runDev(cmd *cobra.Command, d *devFlags) error {
 	return d.supervise(ctx, cmd, self, laid, kill)
 }
 
-func (d *devFlags) supervise(ctx context.Context, cmd *cobra.Command, self string, laid []nodes.Node, kill <-chan struct{}) error {
+func (d *devFlags) supervise(ctx context.Context, cmd *cobra.Command, self string, laid []devcluster.Node, kill <-chan struct{}) error {
 	screen := newDevScreen(unchecked(cmd.OutOrStdout()), laid, d.greeting(laid))
 	if d.files != nil {
 		screen.user, screen.password = firstUser, d.files.password
 	}
-	sup := &nodes.Supervisor{Binary: self, Nodes: laid, NoRestart: d.noRestart, Changed: screen.changed, Line: screen.line}
+	sup := &devcluster.Supervisor{Binary: self, Nodes: laid, NoRestart: d.noRestart, Changed: screen.changed, Line: screen.line}
 	watching, done := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
@@ -131,7 +131,7 @@ func (d *devFlags) supervise(ctx context.Context, cmd *cobra.Command, self strin
 	done()
 	<-ended
 	switch {
-	case errors.Is(err, nodes.ErrAllDown):
+	case errors.Is(err, devcluster.ErrAllDown):
 		return err
 	case err != nil:
 		return usage(err)
@@ -140,11 +140,11 @@ func (d *devFlags) supervise(ctx context.Context, cmd *cobra.Command, self strin
 }
 
 // howStopped returns an error with the worst exit code if a node did not stop cleanly.
-func howStopped(all []nodes.Status) error {
+func howStopped(all []devcluster.Status) error {
 	worst := exitOK
 	var reasons []string
 	for _, st := range all {
-		if st.State != nodes.Stopped || st.Why == "" || st.Code == exitOK {
+		if st.State != devcluster.Stopped || st.Why == "" || st.Code == exitOK {
 			continue
 		}
 		reasons = append(reasons, fmt.Sprintf("node %d: %s", st.Node.ID, st.Why))
@@ -161,7 +161,7 @@ func howStopped(all []nodes.Status) error {
 }
 
 // greeting returns the cluster's addresses and example commands.
-func (d *devFlags) greeting(laid []nodes.Node) []string {
+func (d *devFlags) greeting(laid []devcluster.Node) []string {
 	self := filepath.Base(os.Args[0])
 	if strings.ContainsRune(os.Args[0], filepath.Separator) {
 		self = os.Args[0]

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"chronik/internal/cli/nodes"
-	"chronik/internal/node/admin"
+	"chronik/internal/cli/devcluster"
+	"chronik/internal/node/httpapi"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 type devScreen struct {
 	out      io.Writer
 	terminal *os.File // nil if out is not a terminal
-	laid     []nodes.Node
+	laid     []devcluster.Node
 	greeting []string
 	now      func() time.Time
 	// user and password are for nodes with http.reads.authorize=true; empty without --secure.
@@ -35,44 +35,44 @@ type devScreen struct {
 
 	mu struct {
 		sync.Mutex
-		status  map[int]nodes.Status
-		views   map[int]*admin.ClusterView // last response of each node; nil if it did not respond
+		status  map[int]devcluster.Status
+		views   map[int]*httpapi.ClusterView // last response of each node; nil if it did not respond
 		greeted bool
 		drawn   int    // lines of the panel on the terminal
 		summary string // the last line about the cluster as a whole
 	}
 }
 
-func newDevScreen(out io.Writer, laid []nodes.Node, greeting []string) *devScreen {
+func newDevScreen(out io.Writer, laid []devcluster.Node, greeting []string) *devScreen {
 	s := &devScreen{out: out, laid: laid, greeting: greeting, now: time.Now}
 	if isTerminal(out) {
 		s.terminal, _ = out.(*os.File)
 	}
-	s.mu.status, s.mu.views = map[int]nodes.Status{}, map[int]*admin.ClusterView{}
+	s.mu.status, s.mu.views = map[int]devcluster.Status{}, map[int]*httpapi.ClusterView{}
 	return s
 }
 
 // changed prints a change of a node's state.
-func (s *devScreen) changed(st nodes.Status) {
+func (s *devScreen) changed(st devcluster.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.status[st.Node.ID] = st
-	if st.State != nodes.Serving {
+	if st.State != devcluster.Serving {
 		s.mu.views[st.Node.ID] = nil
 	}
 	text := ""
 	switch st.State {
-	case nodes.Starting:
+	case devcluster.Starting:
 		text = fmt.Sprintf("starting as process %d", st.Pid)
-	case nodes.Serving:
+	case devcluster.Serving:
 		text = fmt.Sprintf("ready: Kafka %s, HTTP %s, cluster %s", st.Node.Kafka, st.Node.HTTP, st.Node.Cluster)
-	case nodes.Restarting:
+	case devcluster.Restarting:
 		text = fmt.Sprintf("exited (%s); restarting in %v", st.Why, st.After)
-	case nodes.Down:
+	case devcluster.Down:
 		text = fmt.Sprintf("exited (%s); not restarting", st.Why)
-	case nodes.Stopping:
+	case devcluster.Stopping:
 		text = "stopping"
-	case nodes.Stopped:
+	case devcluster.Stopped:
 		text = "stopped"
 		if st.Code != 0 {
 			text = "exited: " + st.Why
@@ -88,7 +88,7 @@ func (s *devScreen) changed(st nodes.Status) {
 
 func (s *devScreen) allServeLocked() bool {
 	for _, n := range s.laid {
-		if s.mu.status[n.ID].State != nodes.Serving {
+		if s.mu.status[n.ID].State != devcluster.Serving {
 			return false
 		}
 	}
@@ -174,17 +174,17 @@ func (s *devScreen) watch(ctx context.Context) {
 func (s *devScreen) look(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, devPatience)
 	defer cancel()
-	views := make([]*admin.ClusterView, len(s.laid))
+	views := make([]*httpapi.ClusterView, len(s.laid))
 	var group sync.WaitGroup
 	for i, n := range s.laid {
 		s.mu.Lock()
-		serves := s.mu.status[n.ID].State == nodes.Serving
+		serves := s.mu.status[n.ID].State == devcluster.Serving
 		s.mu.Unlock()
 		if !serves {
 			continue
 		}
 		group.Go(func() {
-			var v admin.ClusterView
+			var v httpapi.ClusterView
 			if getNode(ctx, httpNode{Addr: n.HTTP, user: s.user, password: s.password}, "/v1/cluster", &v) == nil {
 				views[i] = &v
 			}
@@ -206,8 +206,8 @@ func (s *devScreen) look(ctx context.Context) {
 }
 
 // newest returns the view with the highest metadata offset, or nil if no node responded.
-func newest(views []*admin.ClusterView) *admin.ClusterView {
-	var best *admin.ClusterView
+func newest(views []*httpapi.ClusterView) *httpapi.ClusterView {
+	var best *httpapi.ClusterView
 	for _, v := range views {
 		if v != nil && (best == nil || v.Offset > best.Offset) {
 			best = v
@@ -217,14 +217,14 @@ func newest(views []*admin.ClusterView) *admin.ClusterView {
 }
 
 // summaryOf returns a line about the cluster that changes only with brokers, controller or partitions.
-func summaryOf(v *admin.ClusterView) string {
+func summaryOf(v *httpapi.ClusterView) string {
 	if v == nil {
 		return ""
 	}
 	return fmt.Sprintf("cluster: %d of %d brokers live, %s, %d offline of %d partitions", liveOf(v), len(v.Brokers), controllerOf(v), v.Offline, v.Partitions)
 }
 
-func controllerOf(v *admin.ClusterView) string {
+func controllerOf(v *httpapi.ClusterView) string {
 	if v.Controller < 0 {
 		return "no controller"
 	}
@@ -233,7 +233,7 @@ func controllerOf(v *admin.ClusterView) string {
 
 // panelLocked returns the lines of the status panel.
 func (s *devScreen) panelLocked() []string {
-	var views []*admin.ClusterView
+	var views []*httpapi.ClusterView
 	for _, n := range s.laid {
 		views = append(views, s.mu.views[n.ID])
 	}
@@ -253,25 +253,25 @@ func (s *devScreen) panelLocked() []string {
 	return append([]string{"", head}, strings.Split(strings.TrimRight(table.String(), "\n"), "\n")...)
 }
 
-func (s *devScreen) rowLocked(n nodes.Node, cluster *admin.ClusterView) []string {
+func (s *devScreen) rowLocked(n devcluster.Node, cluster *httpapi.ClusterView) []string {
 	st, view := s.mu.status[n.ID], s.mu.views[n.ID]
 	state, leads, inSync, offset, pid, since := string(st.State), "", "", "", "", st.Since
 	if cluster != nil {
-		if i := slices.IndexFunc(cluster.Brokers, func(b admin.BrokerView) bool { return int(b.ID) == n.ID }); i >= 0 {
+		if i := slices.IndexFunc(cluster.Brokers, func(b httpapi.BrokerView) bool { return int(b.ID) == n.ID }); i >= 0 {
 			b := cluster.Brokers[i]
 			leads, inSync = strconv.Itoa(b.Leads), fmt.Sprintf("%d of %d", b.InSync, b.Replicas)
-			if st.State == nodes.Serving {
+			if st.State == devcluster.Serving {
 				state, since = b.State, b.Since
 			}
 		}
-		if int(cluster.Controller) == n.ID && st.State == nodes.Serving {
+		if int(cluster.Controller) == n.ID && st.State == devcluster.Serving {
 			state += ", controller"
 		}
 	}
 	switch {
 	case view != nil:
 		offset = strconv.FormatInt(int64(view.Offset), 10)
-	case st.State == nodes.Serving && s.now().Sub(st.Since) > 2*devLook: // a request was sent
+	case st.State == devcluster.Serving && s.now().Sub(st.Since) > 2*devLook: // a request was sent
 		offset = "no response"
 	}
 	if st.Pid > 0 {

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/testkit"
 )
 
@@ -31,13 +31,13 @@ func TestDevIsKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id := 1; id <= 3; id++ {
-		n := nodes.Node{ID: id, Dir: filepath.Join(dir, fmt.Sprintf("node-%d", id))}
+		n := devcluster.Node{ID: id, Dir: filepath.Join(dir, fmt.Sprintf("node-%d", id))}
 		testkit.Eventually(t, fmt.Sprintf("node %d stops", id), func() bool { return n.Running() == 0 })
 		if _, err := os.Stat(filepath.Join(n.Dir, "chronik.pid")); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("node %d did not stop cleanly: %v", id, err)
 		}
 	}
-	if n := (nodes.Node{Dir: alone}); n.Running() != byHand.cmd.Process.Pid {
+	if n := (devcluster.Node{Dir: alone}); n.Running() != byHand.cmd.Process.Pid {
 		t.Error("the separately started node has stopped")
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/cli/nodes"
-	"chronik/internal/node/admin"
+	"chronik/internal/cli/devcluster"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 )
 
@@ -340,15 +340,15 @@ func TestDevRejects(t *testing.T) {
 }
 
 func TestDevPanelFits(t *testing.T) {
-	laid := []nodes.Node{{ID: 1, Kafka: "127.0.0.1:9092", HTTP: "127.0.0.1:6092"}, {ID: 2, Kafka: "127.0.0.1:9093", HTTP: "127.0.0.1:6093"}}
+	laid := []devcluster.Node{{ID: 1, Kafka: "127.0.0.1:9092", HTTP: "127.0.0.1:6092"}, {ID: 2, Kafka: "127.0.0.1:9093", HTTP: "127.0.0.1:6093"}}
 	s := newDevScreen(io.Discard, laid, nil)
 	now := time.Unix(1000, 0)
 	s.now = func() time.Time { return now }
 	for _, n := range laid {
-		s.mu.status[n.ID] = nodes.Status{Node: n, State: nodes.Serving, Pid: 7, Since: now.Add(-time.Minute)}
+		s.mu.status[n.ID] = devcluster.Status{Node: n, State: devcluster.Serving, Pid: 7, Since: now.Add(-time.Minute)}
 	}
-	offset := admin.ClusterView{Controller: 2, Offset: 12, Topics: 3, Health: admin.Health{Partitions: 9, UnderReplicated: 4}, Brokers: []admin.BrokerView{
-		{ID: 1, State: admin.StateLive, Since: now.Add(-90 * time.Second), Leads: 5, Replicas: 9, InSync: 9}, {ID: 2, State: admin.StateFenced, Since: now}}}
+	offset := httpapi.ClusterView{Controller: 2, Offset: 12, Topics: 3, Health: httpapi.Health{Partitions: 9, UnderReplicated: 4}, Brokers: []httpapi.BrokerView{
+		{ID: 1, State: httpapi.StateLive, Since: now.Add(-90 * time.Second), Leads: 5, Replicas: 9, InSync: 9}, {ID: 2, State: httpapi.StateFenced, Since: now}}}
 	s.mu.views[1] = &offset
 	want := `
 1 of 2 live, controller 2, 9 partitions: 0 offline, 4 under-replicated

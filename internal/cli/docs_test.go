@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"chronik/internal/base/config"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 )
 
 var update = flag.Bool("update", false, "write the generated pages of docs/")
@@ -133,7 +133,7 @@ func apiPage() string {
 	var b strings.Builder
 	b.WriteString(`# Kafka API
 
-<!-- Generated from the table in internal/node/api/table.go: go test ./internal/cli -run GeneratedDocs -update -->
+<!-- Generated from the table in internal/node/kafkaapi/table.go: go test ./internal/cli -run GeneratedDocs -update -->
 
 The API keys and versions that a node advertises and supports completely, as Apache Kafka 4 does. For known differences, see
 [compatibility.md](compatibility.md). Produce is advertised from version 0, because old versions of librdkafka otherwise drop compression
@@ -145,14 +145,14 @@ alternatives to those on single topics or groups.
 | key | API | versions | rights |
 | --- | --- | --- | --- |
 `)
-	for _, k := range api.Table() {
+	for _, k := range kafkaapi.Table() {
 		fmt.Fprintf(&b, "| %d | %s | %d-%d | %s |\n", k.Key, k.Name(), k.MinVersion, k.MaxVersion, rightsOf(&k))
 	}
 	return b.String()
 }
 
 // rightsOf returns the rights that an API asks for, by type of resource: "READ group, topic; DESCRIBE topic".
-func rightsOf(k *api.Key) string {
+func rightsOf(k *kafkaapi.Key) string {
 	var parts []string
 	for _, a := range k.Asks() {
 		resource := strings.ToLower(strings.ReplaceAll(a.Resource.String(), "_", " "))

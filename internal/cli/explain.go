@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 func newExplain() *cobra.Command {
@@ -58,10 +58,10 @@ coordinator records rebalances from the time when it became the coordinator.`,
 }
 
 // askExplanation returns the response of the partition's leader, or else of the node with the highest metadata offset.
-func askExplanation(ctx context.Context, found []httpNode, topic string, partition int32) (*admin.Explanation, error) {
+func askExplanation(ctx context.Context, found []httpNode, topic string, partition int32) (*httpapi.Explanation, error) {
 	path := fmt.Sprintf("/v1/explain/%s/%d", url.PathEscape(topic), partition)
-	answers, errs := askEach(ctx, found, path, func(e *admin.Explanation) kafka.BrokerID { return e.Node })
-	var best *admin.Explanation
+	answers, errs := askEach(ctx, found, path, func(e *httpapi.Explanation) kafka.BrokerID { return e.Node })
+	var best *httpapi.Explanation
 	for _, e := range answers {
 		if e != nil && (best == nil || leads(e) && (!leads(best) || e.LeaderEpoch > best.LeaderEpoch) || !leads(best) && e.Offset > best.Offset) {
 			best = e
@@ -80,9 +80,9 @@ func askExplanation(ctx context.Context, found []httpNode, topic string, partiti
 	return nil, errors.Join(errs...)
 }
 
-func leads(e *admin.Explanation) bool { return e.Live != nil && e.Live.Role == "leader" }
+func leads(e *httpapi.Explanation) bool { return e.Live != nil && e.Live.Role == "leader" }
 
-func printExplanation(w io.Writer, e *admin.Explanation) error {
+func printExplanation(w io.Writer, e *httpapi.Explanation) error {
 	p := &lines{w: w}
 	leader := "no leader"
 	if e.Leader >= 0 {
@@ -127,7 +127,7 @@ func printExplanation(w io.Writer, e *admin.Explanation) error {
 	return printTable(w, []string{"METADATA", "TIME", "LEADER", "EPOCH", "IN SYNC", "CAUSE"}, rows)
 }
 
-func sinceLine(c *admin.ChangeView) string {
+func sinceLine(c *httpapi.ChangeView) string {
 	if c == nil {
 		return "since its creation"
 	}
@@ -153,7 +153,7 @@ func (p *lines) line(format string, args ...any) {
 }
 
 // live prints the replica of the node that responded.
-func (p *lines) live(e *admin.Explanation) {
+func (p *lines) live(e *httpapi.Explanation) {
 	l := e.Live
 	switch {
 	case l == nil:

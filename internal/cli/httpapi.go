@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	"chronik/internal/base/config"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // httpAnswerMax is the largest response of /v1 that is read, in bytes.
@@ -120,7 +120,7 @@ func getNode(ctx context.Context, n httpNode, path string, answer any) error {
 }
 
 func refusal(resp *http.Response, n httpNode) error {
-	var p admin.Problem
+	var p httpapi.Problem
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&p); err != nil || p.Error == "" {
 		return &refusedError{resp.StatusCode, fmt.Sprintf("%s responded with %s; is it a chronik node of this release?", n.url(""), resp.Status)}
 	}

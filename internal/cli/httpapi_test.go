@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 func TestNodeOverHTTPS(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"node": 7}`)) }))
 	defer server.Close()
 	trusted := server.Client().Transport.(*http.Transport).TLSClientConfig
-	var v admin.ClusterView
+	var v httpapi.ClusterView
 	if err := getNode(t.Context(), httpNode{Addr: server.URL, tls: trusted}, "/v1/cluster", &v); err != nil || v.Node != 7 {
 		t.Errorf("node %d, %v", v.Node, err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 func newRegion() *cobra.Command {
@@ -48,11 +48,11 @@ no writes until it is promoted. Only its super users (chronik acl super) keep th
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what this cluster would get and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var now admin.RegionView
+		var now httpapi.RegionView
 		if err := c.get(cmd.Context(), "/v1/region", &now); err == nil && now.Follows != "" {
 			return fmt.Errorf("this cluster follows %s already; see 'chronik region status'", now.Follows)
 		}
-		var all admin.BackupsView
+		var all httpapi.BackupsView
 		if err := c.get(cmd.Context(), "/v1/backups", &all); err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func newRegionStatus(c *clusterFlags) *cobra.Command {
 		Example: "  chronik region status",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var v admin.RegionView
+			var v httpapi.RegionView
 			if err := c.get(cmd.Context(), "/v1/region", &v); err != nil {
 				return err
 			}
@@ -105,7 +105,7 @@ func newRegionStatus(c *clusterFlags) *cobra.Command {
 	return cmd
 }
 
-func printRegion(w io.Writer, v *admin.RegionView) error {
+func printRegion(w io.Writer, v *httpapi.RegionView) error {
 	if v.Follows == "" {
 		text := "this cluster follows no other one"
 		if v.Fenced != "" {
@@ -143,7 +143,7 @@ func printRegion(w io.Writer, v *admin.RegionView) error {
 }
 
 // printMissing lists the partitions that lack records or wait.
-func printMissing(w io.Writer, v *admin.RegionView) error {
+func printMissing(w io.Writer, v *httpapi.RegionView) error {
 	var rows [][]string
 	for _, p := range v.Partitions {
 		if p.Missing == 0 && p.Waits == "" {
@@ -184,7 +184,7 @@ have all that it took over. It can be interrupted: the promotion continues, and 
 	c.addJSON(cmd)
 	addNoWait(cmd, &noWait)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var v admin.RegionView
+		var v httpapi.RegionView
 		if err := c.get(cmd.Context(), "/v1/region", &v); err != nil {
 			return err
 		}
@@ -216,7 +216,7 @@ have all that it took over. It can be interrupted: the promotion continues, and 
 }
 
 // planPromotion prints the lag, and what this cluster would have after a promotion.
-func (c *clusterFlags) planPromotion(cmd *cobra.Command, v *admin.RegionView) error {
+func (c *clusterFlags) planPromotion(cmd *cobra.Command, v *httpapi.RegionView) error {
 	w := cmd.OutOrStdout()
 	if !c.json {
 		if err := errors.Join(printRegion(w, v), printPromotion(w, v)); err != nil {
@@ -231,7 +231,7 @@ func (c *clusterFlags) planPromotion(cmd *cobra.Command, v *admin.RegionView) er
 }
 
 // printPromotion says what a promotion would do at this moment.
-func printPromotion(w io.Writer, v *admin.RegionView) error {
+func printPromotion(w io.Writer, v *httpapi.RegionView) error {
 	text := "replaces cluster " + v.Cluster
 	if v.LagSeconds != nil {
 		text += fmt.Sprintf("; what it acknowledged after %s may be missing", time.Now().Add(-time.Duration(*v.LagSeconds*float64(time.Second))).Format(time.DateTime))
@@ -247,7 +247,7 @@ func printPromotion(w io.Writer, v *admin.RegionView) error {
 func (c *clusterFlags) awaitPromotion(cmd *cobra.Command) error {
 	late := time.After(restorePatience)
 	for polls := 1; ; polls++ {
-		var v admin.RegionView
+		var v httpapi.RegionView
 		err := c.get(cmd.Context(), "/v1/region", &v)
 		switch {
 		case err != nil && cmd.Context().Err() != nil:
@@ -271,7 +271,7 @@ func (c *clusterFlags) awaitPromotion(cmd *cobra.Command) error {
 
 // printPromoted prints the result of the last promotion.
 func (c *clusterFlags) printPromoted(cmd *cobra.Command, wait bool) error {
-	var all admin.BackupsView
+	var all httpapi.BackupsView
 	if err := c.get(cmd.Context(), "/v1/backups", &all); err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/remote/backup"
 )
 
@@ -54,13 +54,13 @@ all that it took over.`,
 }
 
 func (c *clusterFlags) restore(cmd *cobra.Command, args []string, dryRun, noWait bool) error {
-	var all admin.BackupsView
+	var all httpapi.BackupsView
 	if err := c.get(cmd.Context(), "/v1/backups", &all); err != nil {
 		return err
 	}
 	chosen, err := chooseBackup(&all, args)
 	if err != nil {
-		var region admin.RegionView
+		var region httpapi.RegionView
 		if len(args) == 0 && c.get(cmd.Context(), "/v1/region", &region) == nil && region.Follows != "" {
 			return fmt.Errorf("this cluster follows %s: to replace that cluster, run 'chronik region promote'", region.Follows)
 		}
@@ -95,15 +95,15 @@ func (c *clusterFlags) restore(cmd *cobra.Command, args []string, dryRun, noWait
 }
 
 // planRestore returns what a restore from a directory would do.
-func (c *clusterFlags) planRestore(cmd *cobra.Command, directory string) (*admin.RestoreView, error) {
+func (c *clusterFlags) planRestore(cmd *cobra.Command, directory string) (*httpapi.RestoreView, error) {
 	defer func(before time.Duration) { c.timeout = before }(c.timeout)
 	c.timeout = max(c.timeout, planPatience)
-	plan := &admin.RestoreView{}
+	plan := &httpapi.RestoreView{}
 	return plan, c.get(cmd.Context(), "/v1/backups?directory="+url.QueryEscape(directory), plan)
 }
 
 // chooseBackup returns the cluster that the user named, or the only one beside this cluster.
-func chooseBackup(all *admin.BackupsView, args []string) (*admin.BackupView, error) {
+func chooseBackup(all *httpapi.BackupsView, args []string) (*httpapi.BackupView, error) {
 	if len(args) > 0 && strings.Contains(args[0], "://") {
 		if strings.TrimRight(args[0], "/") != strings.TrimRight(all.Bucket, "/") {
 			return nil, fmt.Errorf("the nodes use the bucket %s; to restore from another one, start them with --set bucket=%s", all.Bucket, args[0])
@@ -116,7 +116,7 @@ func chooseBackup(all *admin.BackupsView, args []string) (*admin.BackupView, err
 	if strings.HasPrefix(all.Fenced, backup.ErrFenced.Error()) {
 		return nil, errors.New("another cluster has replaced this one: to follow or restore that one, start these nodes with empty data directories")
 	}
-	var others []*admin.BackupView
+	var others []*httpapi.BackupView
 	var names []string
 	for i := range all.Clusters {
 		b := &all.Clusters[i]
@@ -142,10 +142,10 @@ func chooseBackup(all *admin.BackupsView, args []string) (*admin.BackupView, err
 }
 
 // awaitRestore returns the result once the cluster is restored.
-func (c *clusterFlags) awaitRestore(cmd *cobra.Command, directory string) (*admin.RestoreView, error) {
+func (c *clusterFlags) awaitRestore(cmd *cobra.Command, directory string) (*httpapi.RestoreView, error) {
 	ctx, late := cmd.Context(), time.After(restorePatience)
 	for polls := 1; ; polls++ {
-		var all admin.BackupsView
+		var all httpapi.BackupsView
 		if err := c.get(ctx, "/v1/backups", &all); err != nil && ctx.Err() == nil {
 			return nil, err
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/remote/backup"
 )
 
@@ -21,7 +21,7 @@ func addNoWait(cmd *cobra.Command, noWait *bool) {
 
 // reportTakeover prints the result of a restore or promotion. With wait, it returns once the cluster
 // has saved what it took over.
-func (c *clusterFlags) reportTakeover(cmd *cobra.Command, r *admin.RestoreView, what string, wait bool) (err error) {
+func (c *clusterFlags) reportTakeover(cmd *cobra.Command, r *httpapi.RestoreView, what string, wait bool) (err error) {
 	w := cmd.OutOrStdout()
 	if !c.json {
 		if err := c.printRestore(w, r, what); err != nil {
@@ -42,7 +42,7 @@ func (c *clusterFlags) reportTakeover(cmd *cobra.Command, r *admin.RestoreView, 
 }
 
 // outdated returns an error if the result of a restore or promotion does not describe this cluster.
-func outdated(all *admin.BackupsView) error {
+func outdated(all *httpapi.BackupsView) error {
 	for _, reason := range []error{backup.ErrSuperseded, backup.ErrFenced} {
 		if strings.HasPrefix(all.Fenced, reason.Error()) {
 			return errors.New(all.Fenced)
@@ -56,11 +56,11 @@ func (c *clusterFlags) awaitSaved(cmd *cobra.Command, directory string) error {
 	defer interruptible(cmd)()
 	ctx, late, owner := cmd.Context(), time.After(restorePatience), ""
 	for {
-		var all admin.BackupsView
+		var all httpapi.BackupsView
 		if err := c.get(ctx, "/v1/backups", &all); err != nil && ctx.Err() == nil {
 			return err
 		}
-		if i := slices.IndexFunc(all.Clusters, func(b admin.BackupView) bool { return b.Directory == directory }); i >= 0 {
+		if i := slices.IndexFunc(all.Clusters, func(b httpapi.BackupView) bool { return b.Directory == directory }); i >= 0 {
 			b := &all.Clusters[i]
 			if b.Restored != nil && !b.Restored.Saving {
 				return nil
@@ -84,7 +84,7 @@ func (c *clusterFlags) awaitSaved(cmd *cobra.Command, directory string) error {
 }
 
 // printRestore prints what a restore or promotion has done, or would do.
-func (c *clusterFlags) printRestore(w io.Writer, r *admin.RestoreView, what string) error {
+func (c *clusterFlags) printRestore(w io.Writer, r *httpapi.RestoreView, what string) error {
 	if c.json {
 		return printJSON(w, r)
 	}
@@ -120,7 +120,7 @@ func (c *clusterFlags) printRestore(w io.Writer, r *admin.RestoreView, what stri
 }
 
 // printLost lists the records that only the original cluster had.
-func printLost(w io.Writer, r *admin.RestoreView) error {
+func printLost(w io.Writer, r *httpapi.RestoreView) error {
 	if len(r.Lost) == 0 {
 		return nil
 	}
@@ -139,7 +139,7 @@ func printLost(w io.Writer, r *admin.RestoreView) error {
 }
 
 // unknownLoss says how far the list of lost records is complete.
-func unknownLoss(r *admin.RestoreView) string {
+func unknownLoss(r *httpapi.RestoreView) string {
 	if r.Reported == nil {
 		return "more records may be lost: it is not known where all logs of the original cluster ended"
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/config"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	searchquery "chronik/internal/views/search/query"
 )
 
@@ -175,7 +175,7 @@ func nodeTime(value string) string {
 	return value
 }
 
-func (s *searchFlags) ask(ctx context.Context, nodes []httpNode, path string) (*admin.SearchView, error) {
+func (s *searchFlags) ask(ctx context.Context, nodes []httpNode, path string) (*httpapi.SearchView, error) {
 	if _, err := s.login(); err != nil { // reads the password
 		return nil, usage(err)
 	}
@@ -188,7 +188,7 @@ func (s *searchFlags) ask(ctx context.Context, nodes []httpNode, path string) (*
 			}
 			n.user, n.password = s.user, s.password
 		}
-		v := new(admin.SearchView)
+		v := new(httpapi.SearchView)
 		err := getNode(ctx, n, path, v)
 		if err == nil {
 			return v, nil
@@ -214,7 +214,7 @@ func (n httpNode) local() bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-func foundRecord(f *admin.FoundRecord) *kgo.Record {
+func foundRecord(f *httpapi.FoundRecord) *kgo.Record {
 	r := &kgo.Record{Topic: f.Topic, Partition: f.Partition, Offset: int64(f.Offset), Timestamp: time.UnixMilli(f.Timestamp), Key: bytesOf(f.Key, f.KeyBase64), Value: bytesOf(f.Value, f.ValueBase64)}
 	for _, h := range f.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(bytesOf(h.Name, h.NameBase64)), Value: bytesOf(h.Value, h.ValueBase64)})
@@ -257,7 +257,7 @@ func escaped(b []byte) string {
 }
 
 // summarize says what was searched.
-func summarize(cmd *cobra.Command, v *admin.SearchView) error {
+func summarize(cmd *cobra.Command, v *httpapi.SearchView) error {
 	var all, read int64
 	for _, c := range v.Covered {
 		all += int64(c.To - c.From)

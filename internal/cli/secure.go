@@ -18,7 +18,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/textfile"
 	"chronik/internal/base/vfs"
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 )
 
 const (
@@ -131,7 +131,7 @@ func (n *secureNode) keys(id int32) map[string]string {
 }
 
 // secureCluster adds the same to the plan of a cluster on this machine. The nodes also authenticate each other.
-func secureCluster(p *nodes.Plan) (*secureNode, error) {
+func secureCluster(p *devcluster.Plan) (*secureNode, error) {
 	dir, err := filepath.Abs(filepath.Join(p.Dir, secureDir))
 	if err != nil {
 		return nil, err
@@ -160,14 +160,14 @@ func secureCluster(p *nodes.Plan) (*secureNode, error) {
 }
 
 // openCluster makes the plan of a cluster that --secure has set up say that it is open.
-func openCluster(p *nodes.Plan) {
+func openCluster(p *devcluster.Plan) {
 	p.Scheme = "tcp://"
 	p.Own = func(int) map[string]string { return map[string]string{"acl": "false", "cluster.tls": config.TLSOff} }
 }
 
 // formedWithoutFirstUser reports whether the directory has a cluster that was formed by a release whose nodes had the first user in their configuration.
 func formedWithoutFirstUser(dir string) bool {
-	node := nodes.Node{Dir: filepath.Join(dir, "node-1")}
+	node := devcluster.Node{Dir: filepath.Join(dir, "node-1")}
 	text, err := os.ReadFile(node.ConfigFile())
 	return err == nil && strings.Contains(string(text), "sasl.jaas.config")
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/node/admin"
-	"chronik/internal/node/api"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/remote/tier"
 )
 
@@ -43,7 +43,7 @@ It needs the right to change the topic's configuration.`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				results, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: api.FlushKey, Value: new("true")}}, args[0])
+				results, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: kafkaapi.FlushKey, Value: new("true")}}, args[0])
 				if err != nil {
 					return err
 				}
@@ -116,11 +116,11 @@ day.`,
 }
 
 // verifyTier requests one part after another. If a node fails, the next one continues.
-func verifyTier(ctx context.Context, nodes []httpNode, query url.Values) (admin.TierVerification, error) {
-	all := admin.TierVerification{Findings: []admin.TierFinding{}}
+func verifyTier(ctx context.Context, nodes []httpNode, query url.Values) (httpapi.TierVerification, error) {
+	all := httpapi.TierVerification{Findings: []httpapi.TierFinding{}}
 	var errs []error
 	for len(nodes) > 0 {
-		var part admin.TierVerification
+		var part httpapi.TierVerification
 		nodes[0].patience = verifyPatience
 		if err := getNode(ctx, nodes[0], "/v1/tier/verify?"+query.Encode(), &part); err != nil {
 			errs = append(errs, err)
@@ -137,7 +137,7 @@ func verifyTier(ctx context.Context, nodes []httpNode, query url.Values) (admin.
 	return all, errors.Join(errs...)
 }
 
-func printTierVerification(cmd *cobra.Command, v admin.TierVerification) error {
+func printTierVerification(cmd *cobra.Command, v httpapi.TierVerification) error {
 	if len(v.Findings) > 0 {
 		var rows [][]string
 		for _, f := range v.Findings {
@@ -159,7 +159,7 @@ func printTierVerification(cmd *cobra.Command, v admin.TierVerification) error {
 	return err
 }
 
-func tierProblems(v admin.TierVerification) error {
+func tierProblems(v httpapi.TierVerification) error {
 	missing, damaged := 0, 0
 	for _, f := range v.Findings {
 		switch f.Kind {

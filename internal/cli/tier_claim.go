@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/node/admin"
-	"chronik/internal/node/api"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/kafkaapi"
 )
 
 func newTierClaim() *cobra.Command {
@@ -36,7 +36,7 @@ It needs the right to change the configuration of the cluster.`,
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print why the cluster is fenced and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if dryRun {
-			var v admin.BackupsView
+			var v httpapi.BackupsView
 			if err := c.get(cmd.Context(), "/v1/backups", &v); err != nil {
 				return err
 			}
@@ -48,7 +48,7 @@ It needs the right to change the configuration of the cluster.`,
 			return err
 		}
 		err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
-			return alterBrokers(ctx, adm, kadm.AlterConfig{Op: kadm.SetConfig, Name: api.ClaimKey, Value: new("true")})
+			return alterBrokers(ctx, adm, kadm.AlterConfig{Op: kadm.SetConfig, Name: kafkaapi.ClaimKey, Value: new("true")})
 		})
 		if err != nil {
 			return err
@@ -62,7 +62,7 @@ It needs the right to change the configuration of the cluster.`,
 // noteBucketProblems warns that the findings of a fenced node are no reason to delete objects.
 func noteBucketProblems(cmd *cobra.Command, nodes []httpNode) {
 	for _, node := range nodes {
-		var v admin.ClusterView
+		var v httpapi.ClusterView
 		if getNode(cmd.Context(), node, "/v1/cluster", &v) == nil && len(v.BucketProblems) > 0 {
 			note(cmd, "delete no objects by hand: unreferenced ones may be records of another cluster or history. %s", strings.Join(v.BucketProblems, "; "))
 			return

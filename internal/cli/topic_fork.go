@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"chronik/internal/node/admin"
-	"chronik/internal/node/api"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/kafkaapi"
 )
 
 // forkJSON is the output of `topic fork --json`.
@@ -69,15 +69,15 @@ func (f *forkFlags) run(cmd *cobra.Command, source, name string) error {
 	if err != nil {
 		return err
 	}
-	values[api.ForkOfKey] = &source
+	values[kafkaapi.ForkOfKey] = &source
 	result := forkJSON{Name: name, ForkOf: source, Partitions: []forkedJSON{}}
 	before := int64(-1)
 	if f.at != "" {
-		if before, err = admin.ParseTime(f.at, time.Now()); err != nil {
+		if before, err = httpapi.ParseTime(f.at, time.Now()); err != nil {
 			return usage(fmt.Errorf("--at %s: %w", f.at, err))
 		}
 		doubtTime(cmd, "--at", f.at, "")
-		values[api.ForkAtKey] = new(strconv.FormatInt(before, 10))
+		values[kafkaapi.ForkAtKey] = new(strconv.FormatInt(before, 10))
 		result.Before = new(time.UnixMilli(before).UTC())
 	}
 	return f.admin(cmd, func(ctx context.Context, admin *kadm.Client) error {

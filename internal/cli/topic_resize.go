@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/node/admin"
-	"chronik/internal/node/api"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/kafkaapi"
 )
 
 // resizePlans is the number of plans that are made for partitions that keep changing.
@@ -38,7 +38,7 @@ func (c *clusterFlags) resizeOnce(cmd *cobra.Command, topic string, replicas int
 		return err
 	}
 	if dryRun {
-		v.Moving = slices.DeleteFunc(v.Moving, func(m admin.MovingView) bool { return m.Topic != topic })
+		v.Moving = slices.DeleteFunc(v.Moving, func(m httpapi.MovingView) bool { return m.Topic != topic })
 		return c.printPlan(cmd, v)
 	}
 	if len(v.Planned) == 0 {
@@ -50,7 +50,7 @@ func (c *clusterFlags) resizeOnce(cmd *cobra.Command, topic string, replicas int
 }
 
 // startPlanned starts the planned moves of those partitions of a topic that have not changed since.
-func startPlanned(ctx context.Context, client *kgo.Client, topic string, planned []admin.MoveView) error {
+func startPlanned(ctx context.Context, client *kgo.Client, topic string, planned []httpapi.MoveView) error {
 	moves := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 	moves.Topic = topic
 	for _, m := range planned {
@@ -60,7 +60,7 @@ func startPlanned(ctx context.Context, client *kgo.Client, topic string, planned
 			p.Replicas = append(p.Replicas, int32(id))
 		}
 		if m.PartitionEpoch != nil {
-			api.SetBase(&p, *m.PartitionEpoch)
+			kafkaapi.SetBase(&p, *m.PartitionEpoch)
 		}
 		moves.Partitions = append(moves.Partitions, p)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/remote/tier"
 )
 
@@ -57,12 +57,12 @@ func unknownStorage(t *topicDescription, leader int32, err error) []tier.Descrip
 	return all
 }
 
-func storageAt(ctx context.Context, client *kgo.Client, broker int32, topic string) (s api.TierStatus, err error) {
+func storageAt(ctx context.Context, client *kgo.Client, broker int32, topic string) (s kafkaapi.TierStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storagePatience)
 	defer cancel()
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.ConfigNames = kmsg.ConfigResourceTypeTopic, topic, []string{api.TierStatusKey}
+	r.ResourceType, r.ResourceName, r.ConfigNames = kmsg.ConfigResourceTypeTopic, topic, []string{kafkaapi.TierStatusKey}
 	req.Resources = append(req.Resources, r)
 	resp, err := client.Broker(int(broker)).RetriableRequest(ctx, req)
 	if err != nil {
@@ -70,7 +70,7 @@ func storageAt(ctx context.Context, client *kgo.Client, broker int32, topic stri
 	}
 	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
 		for _, c := range r.Configs {
-			if c.Name == api.TierStatusKey && c.Value != nil {
+			if c.Name == kafkaapi.TierStatusKey && c.Value != nil {
 				return s, json.Unmarshal([]byte(*c.Value), &s)
 			}
 		}

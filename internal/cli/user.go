@@ -24,7 +24,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/textfile"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 )
 
 // envNewPassword is the environment variable with the password that `chronik user` sets.
@@ -122,7 +122,7 @@ standard input, or the value of ` + envNewPassword + `.`,
 // connections. The command's own connection may be one of them.
 func replacePassword(ctx context.Context, client *kgo.Client, user, password string) error {
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
-	api.EndConnections(req)
+	kafkaapi.EndConnections(req)
 	for m, digest := range []func() hash.Hash{kadm.ScramSha256: sha256.New, kadm.ScramSha512: sha512.New} {
 		if digest == nil {
 			continue

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/internal/cli/verify"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
@@ -121,7 +121,7 @@ func (h *history) restart(endpoint string) {
 	if err := h.cluster.Stop(); err != nil {
 		h.t.Error(err)
 	}
-	if _, err := nodes.Lay(nodes.Plan{Dir: h.cluster.Dir, Nodes: len(h.cluster.Members), Set: settings(endpoint)}); err != nil {
+	if _, err := devcluster.Lay(devcluster.Plan{Dir: h.cluster.Dir, Nodes: len(h.cluster.Members), Set: settings(endpoint)}); err != nil {
 		h.t.Fatal(err)
 	}
 	h.cluster.Start()

@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 	"chronik/test/s3"
 )
 
@@ -34,7 +34,7 @@ func (h *history) objects(ctx context.Context, partitions int) (all []object, er
 		if o.Err != nil {
 			return nil, o.Err
 		}
-		if key, ok := archive.ParseKey(strings.TrimPrefix(o.Key, "archive/")); ok && !key.Manifest && int(key.Partition.Partition) < partitions {
+		if key, ok := format.ParseKey(strings.TrimPrefix(o.Key, "archive/")); ok && !key.Manifest && int(key.Partition.Partition) < partitions {
 			u, err := client.PresignedGetObject(ctx, s3.Bucket, o.Key, time.Hour, nil)
 			if err != nil {
 				return nil, err

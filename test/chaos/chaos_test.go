@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
@@ -86,7 +86,7 @@ func newChaos(t *testing.T) *chaos {
 	}
 	c.logf("rebalance.lost.ms=%s, starts with the last release: %v", c.lost, c.released != "")
 	c.cluster = node.NewClusterIn(t, dir, size)
-	proxies, err := nodes.FreeAddresses(size)
+	proxies, err := devcluster.FreeAddresses(size)
 	if err != nil {
 		t.Fatal(err)
 	}

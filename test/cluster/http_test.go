@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
@@ -56,7 +56,7 @@ func TestChangesOverHTTP(t *testing.T) {
 		case "event":
 			kind = value
 		case "data":
-			var v admin.ProgressView
+			var v httpapi.ProgressView
 			if err := json.Unmarshal([]byte(value), &v); err != nil {
 				t.Fatal(err)
 			}
@@ -79,7 +79,7 @@ func TestChangesOverHTTP(t *testing.T) {
 		t.Error(err)
 	}
 	load.stop(t)
-	var started admin.ResultView
+	var started httpapi.ResultView
 	if err := json.NewDecoder(request(c.Member(2), http.MethodPost, "/v1/audit").Body).Decode(&started); err != nil {
 		t.Fatal(err)
 	}

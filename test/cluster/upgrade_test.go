@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/level"
-	"chronik/internal/node/admin"
+	"chronik/internal/base/compat"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
@@ -164,7 +164,7 @@ func (u *upgrade) createMixed(t *testing.T, m *node.Member) {
 	if r := resp.(*kmsg.CreateTopicsResponse).Topics[0]; r.ErrorCode != 0 {
 		t.Fatalf("create a topic in a mixed cluster: %v %s", kerr.ErrorForCode(r.ErrorCode), *r.ErrorMessage)
 	}
-	if got := ask[admin.TopicDetail](t, m, "topics/mixed").Config; !maps.Equal(got, map[string]string{"retention.ms": "-1"}) {
+	if got := ask[httpapi.TopicDetail](t, m, "topics/mixed").Config; !maps.Equal(got, map[string]string{"retention.ms": "-1"}) {
 		t.Errorf("stored configuration: %v", got)
 	}
 	for i := range u.kept {
@@ -198,20 +198,20 @@ func (u *upgrade) raise(t *testing.T, c *node.Cluster, released string) {
 	m.Bin = c.Member(1).Bin
 	m.Start()
 	inSync(t, c, u.topics...)
-	if out, err := command("--dry-run"); err != nil || !strings.Contains(out, fmt.Sprintf("can be raised to level %d", level.Newest)) || !strings.Contains(out, "level 0") {
+	if out, err := command("--dry-run"); err != nil || !strings.Contains(out, fmt.Sprintf("can be raised to level %d", compat.Newest)) || !strings.Contains(out, "level 0") {
 		t.Errorf("dry run: %v\n%s", err, out)
 	}
-	if out, err := command(); err != nil || !strings.Contains(out, fmt.Sprintf("the cluster is at level %d", level.Newest)) {
+	if out, err := command(); err != nil || !strings.Contains(out, fmt.Sprintf("the cluster is at level %d", compat.Newest)) {
 		t.Fatalf("upgrade: %v\n%s", err, out)
 	}
 	u.load.await(t, 20)
 	jitter := "6"
 	altered, err := kadm.NewClient(client(t, c.Bootstrap())).AlterTopicConfigs(testkit.Context(t, time.Minute), []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "segment.jitter.ms", Value: &jitter}}, "mixed")
 	if err != nil || altered[0].Err != nil {
-		t.Errorf("key of level 1 refused at level %d: %v, %v", level.Newest, err, altered)
+		t.Errorf("key of level 1 refused at level %d: %v, %v", compat.Newest, err, altered)
 	}
 	c.Eventually("node 3 at the new level", func(context.Context) error {
-		if at := ask[admin.ClusterView](t, m, "cluster").Level; at != level.Newest {
+		if at := ask[httpapi.ClusterView](t, m, "cluster").Level; at != compat.Newest {
 			return fmt.Errorf("level %d", at)
 		}
 		return nil
@@ -264,7 +264,7 @@ func TestReleasedNodeIsRefused(t *testing.T) {
 	m.Launch()
 	for _, who := range []*node.Member{m, c.Member(1)} {
 		c.Eventually(fmt.Sprintf("node %d logs why node 3 is refused", who.ID), func(context.Context) error {
-			if !strings.Contains(who.Log(), fmt.Sprintf("runs an older release (level 0), which cannot be part of a cluster at level %d", level.Newest)) {
+			if !strings.Contains(who.Log(), fmt.Sprintf("runs an older release (level 0), which cannot be part of a cluster at level %d", compat.Newest)) {
 				return errors.New("not logged")
 			}
 			return nil
@@ -287,7 +287,7 @@ func TestReleasedNodeIsRefused(t *testing.T) {
 		}
 		return nil
 	})
-	if brokers := ask[admin.ClusterView](t, c.Member(2), "cluster").Brokers; len(brokers) != 2 {
+	if brokers := ask[httpapi.ClusterView](t, c.Member(2), "cluster").Brokers; len(brokers) != 2 {
 		t.Errorf("%d brokers remain", len(brokers))
 	}
 }

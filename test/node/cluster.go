@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/testkit"
 )
 
@@ -40,7 +40,7 @@ type Cluster struct {
 
 // Member is one node of a Cluster across its restarts. Its addresses do not change.
 type Member struct {
-	nodes.Node
+	devcluster.Node
 	Bin string
 	Env []string
 
@@ -48,7 +48,7 @@ type Member struct {
 	mu struct {
 		sync.Mutex
 		log     []byte
-		process *nodes.Process // the current or last one; nil before the first
+		process *devcluster.Process // the current or last one; nil before the first
 		frozen  bool
 	}
 }
@@ -69,7 +69,7 @@ func NewClusterIn(t testing.TB, dir string, n int, set ...string) *Cluster {
 	if !slices.Contains(set, NoFailover) {
 		all = append(all, fmt.Sprintf("broker.lease.ms=%d", c.Lease.Milliseconds()), fmt.Sprintf("replica.lag.time.max.ms=%d", 5*c.Lease.Milliseconds()))
 	}
-	laid, err := nodes.Lay(nodes.Plan{Dir: dir, Nodes: n, Set: append(all, set...)})
+	laid, err := devcluster.Lay(devcluster.Plan{Dir: dir, Nodes: n, Set: append(all, set...)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +213,7 @@ func (m *Member) Metadata(ctx context.Context, topics ...string) (kadm.Metadata,
 // Launch starts the node's process without waiting for it; see AwaitServing.
 func (m *Member) Launch() {
 	m.t.Helper()
-	p, err := nodes.Start(nodes.Command{Binary: m.Bin, Node: m.Node, Env: m.Env, Orphan: syscall.SIGKILL, Line: m.print})
+	p, err := devcluster.Start(devcluster.Command{Binary: m.Bin, Node: m.Node, Env: m.Env, Orphan: syscall.SIGKILL, Line: m.print})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -330,7 +330,7 @@ func (m *Member) Log() string {
 	return string(m.mu.log)
 }
 
-func (m *Member) process() *nodes.Process {
+func (m *Member) process() *devcluster.Process {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.process

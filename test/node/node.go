@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/testkit"
 )
 
@@ -74,7 +74,7 @@ func Root(t testing.TB) string {
 // FreeAddr returns a loopback address with a free port.
 func FreeAddr(t testing.TB) string {
 	t.Helper()
-	addrs, err := nodes.FreeAddresses(1)
+	addrs, err := devcluster.FreeAddresses(1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func (n *Node) TryStart() error {
 	args := append([]string{"start", "--data", n.Dir, "--kafka", n.Kafka, "--http", n.HTTP}, n.Args...)
 	n.cmd = exec.Command(n.Bin, args...)
 	n.cmd.Env = append(os.Environ(), n.Env...)
-	n.cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+	n.cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	stdout, err := n.cmd.StdoutPipe()
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// Released is the release from which upgrades start: the last commit without levels (package level).
+// Released is the release from which upgrades start: the last commit without levels (package compat).
 const Released = "d7faeae"
 
 // Last is the release before this one.

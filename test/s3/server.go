@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"chronik/internal/base/certs"
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
@@ -103,7 +103,7 @@ func Start(t testing.TB, name string) *Server {
 
 func prepare(t testing.TB) *Server {
 	t.Helper()
-	addresses, err := nodes.FreeAddresses(8)
+	addresses, err := devcluster.FreeAddresses(8)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func (s *Server) Restart() {
 	s.t.Helper()
 	s.cmd = exec.Command(s.args[0], s.args[1:]...)
 	s.cmd.Dir, s.cmd.Env = s.Dir, append(os.Environ(), s.env...)
-	s.cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+	s.cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	s.cmd.Stdout, s.cmd.Stderr = &s.output, &s.output
 	if err := s.cmd.Start(); err != nil {
 		s.t.Fatal(err)

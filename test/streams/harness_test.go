@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/test/node"
 )
 
@@ -139,7 +139,7 @@ func (p *process) start() {
 	defer log.Close()
 	p.cmd = exec.Command("java", p.args...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
-	p.cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+	p.cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	if err := p.cmd.Start(); err != nil {
 		p.t.Fatal(err)
 	}

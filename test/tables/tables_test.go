@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 	"chronik/test/s3"
@@ -269,7 +269,7 @@ func awaitTable(t *testing.T, c *node.Cluster, topic string, records int) {
 			return err
 		}
 		defer func() { _ = resp.Body.Close() }()
-		var v admin.TableDetail
+		var v httpapi.TableDetail
 		if err := json.NewDecoder(resp.Body).Decode(&v); err != nil {
 			return err
 		}

@@ -82,7 +82,7 @@ var rebalanceKeys = []Key{
 
 const cordonKey = "cordoned.log.dirs"
 
-// cordonedDirs is a list of data directories, which the controller reads from the metadata. Package api compares them with the broker's.
+// cordonedDirs is a list of data directories, which the controller reads from the metadata. Package kafkaapi compares them with the broker's.
 func cordonedDirs(name, doc string) Key {
 	return Key{Name: name, Type: List, Doc: doc, Valid: "* or the data directory", set: func(_ *Config, value string) error {
 		if dirs := SplitList(value); len(dirs) > 1 && slices.Contains(dirs, "*") {

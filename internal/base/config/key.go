@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 )
 
 // Type is a key's type, with the numbers of Kafka's DescribeConfigs.
@@ -58,9 +58,9 @@ type Key struct {
 	Reported bool
 	// Level is the cluster level from which clients can set the key: below it, the cluster may have nodes that do not know the key. Known
 	// are the values that these nodes accept, from KnownFrom on.
-	Level     level.Level
+	Level     compat.Level
 	Known     []string
-	KnownFrom level.Level
+	KnownFrom compat.Level
 
 	set func(*Config, string) error
 }
@@ -203,17 +203,17 @@ func SplitList(value string) []string {
 	return elements
 }
 
-func (k Key) dynamic() Key                             { k.Dynamic = true; return k }
-func (k Key) member() Key                              { k.Dynamic, k.Member = true, true; return k }
-func (k Key) level(l level.Level, known ...string) Key { k.Level, k.Known = l, known; return k }
-func (k Key) knownFrom(l level.Level) Key              { k.KnownFrom = l; return k }
-func (k Key) hidden() Key                              { k.Hidden = true; return k }
-func (k Key) own() Key                                 { k.Own = true; return k }
-func (k Key) flag(name string) Key                     { k.Flag = name; return k.own() }
-func (k Key) valid(what string) Key                    { k.Valid = what; return k }
+func (k Key) dynamic() Key                              { k.Dynamic = true; return k }
+func (k Key) member() Key                               { k.Dynamic, k.Member = true, true; return k }
+func (k Key) level(l compat.Level, known ...string) Key { k.Level, k.Known = l, known; return k }
+func (k Key) knownFrom(l compat.Level) Key              { k.KnownFrom = l; return k }
+func (k Key) hidden() Key                               { k.Hidden = true; return k }
+func (k Key) own() Key                                  { k.Own = true; return k }
+func (k Key) flag(name string) Key                      { k.Flag = name; return k.own() }
+func (k Key) valid(what string) Key                     { k.Valid = what; return k }
 
 // CheckLevel returns an error if clients cannot set the key to this value in a cluster of that level. It accepts a nil key.
-func (k *Key) CheckLevel(l level.Level, value string) error {
+func (k *Key) CheckLevel(l compat.Level, value string) error {
 	if k == nil {
 		return nil
 	}
@@ -230,7 +230,7 @@ func (k *Key) CheckLevel(l level.Level, value string) error {
 
 // ForLevel returns the overrides for a topic that is created in a cluster of that level. It leaves out keys that the level does not
 // allow if the topic is the same without them, so that tools that always set them can create topics during an upgrade.
-func (c *Config) ForLevel(l level.Level, overrides map[string]string) map[string]string {
+func (c *Config) ForLevel(l compat.Level, overrides map[string]string) map[string]string {
 	kept := maps.Clone(overrides)
 	maps.DeleteFunc(kept, func(name, value string) bool {
 		k := topicIndex[name]

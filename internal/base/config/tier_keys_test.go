@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 )
 
 // Values that contradict each other are refused as in Apache Kafka.
@@ -106,7 +106,7 @@ func TestBucketKeys(t *testing.T) {
 func TestTieringLevel(t *testing.T) {
 	k := TopicKey("remote.storage.enable")
 	for _, tc := range []struct {
-		level level.Level
+		level compat.Level
 		value string
 		ok    bool
 	}{{0, "false", false}, {1, "false", true}, {3, "true", false}, {4, "true", true}} {

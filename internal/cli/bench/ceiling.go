@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"chronik/internal/base/histogram"
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 )
 
 // CeilingOptions configure Ceiling.
@@ -93,7 +93,7 @@ type ceilingNode struct {
 
 func startCeilingNode(binary string, args []string) (*ceilingNode, error) {
 	cmd := exec.Command(binary, args...)
-	cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+	cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {

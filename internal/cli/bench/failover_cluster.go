@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/record"
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 )
 
 // failoverCluster is the cluster under test: nodes started by this package, or others that commands interrupt.
@@ -44,8 +44,8 @@ type trio struct {
 	binary  string
 	single  bool
 	dir     string
-	laid    []nodes.Node
-	running []*nodes.Process
+	laid    []devcluster.Node
+	running []*devcluster.Process
 	frozen  bool // the last interruption was a pause
 }
 
@@ -81,13 +81,13 @@ func (t *trio) lay(dir string, set ...string) (err error) {
 	if t.single {
 		count = 1
 	}
-	t.laid, err = nodes.Lay(nodes.Plan{Dir: t.dir, Nodes: count, Set: set})
-	t.running = make([]*nodes.Process, len(t.laid))
+	t.laid, err = devcluster.Lay(devcluster.Plan{Dir: t.dir, Nodes: count, Set: set})
+	t.running = make([]*devcluster.Process, len(t.laid))
 	return err
 }
 
 func (t *trio) start(i int) error {
-	p, err := nodes.Start(nodes.Command{Binary: t.binary, Node: t.laid[i], Orphan: syscall.SIGKILL})
+	p, err := devcluster.Start(devcluster.Command{Binary: t.binary, Node: t.laid[i], Orphan: syscall.SIGKILL})
 	if err == nil {
 		t.running[i] = p
 	}

@@ -11,7 +11,7 @@ import (
 	"net/url"
 	"time"
 
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 )
 
 // SearchOptions configure Search.
@@ -184,7 +184,7 @@ func (s *subject) ask(ctx context.Context, o *SearchOptions, q *question) (took 
 	return took, median(counts), nil
 }
 
-func (s *subject) search(ctx context.Context, query string) (*admin.SearchView, error) {
+func (s *subject) search(ctx context.Context, query string) (*httpapi.SearchView, error) {
 	address := "http://" + s.http + "/v1/search?" + url.Values{"topic": {"orders"}, "query": {query}, "timeout": {"2m"}}.Encode()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
@@ -198,6 +198,6 @@ func (s *subject) search(ctx context.Context, query string) (*admin.SearchView, 
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: status %s", query, resp.Status)
 	}
-	v := new(admin.SearchView)
+	v := new(httpapi.SearchView)
 	return v, json.NewDecoder(resp.Body).Decode(v)
 }

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 )
 
 // subject is the node under test, a child process with free ports and a new data directory.
@@ -47,7 +47,7 @@ func startSubject(ctx context.Context, binary, dir string) (*subject, error) {
 }
 
 func freeAddr() (string, error) {
-	addrs, err := nodes.FreeAddresses(1)
+	addrs, err := devcluster.FreeAddresses(1)
 	if err != nil {
 		return "", fmt.Errorf("bench suite: %w", err)
 	}
@@ -57,7 +57,7 @@ func freeAddr() (string, error) {
 // start starts a node and waits until it is ready.
 func (s *subject) start(_ context.Context, data, kafka, http string) (*exec.Cmd, error) {
 	cmd := exec.Command(s.binary, "start", "--data", data, "--kafka", kafka, "--http", http)
-	cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+	cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -93,7 +93,7 @@ func startDiscard(_ context.Context, binary string) (addr string, stop func(), e
 		return "", nil, err
 	}
 	cmd := exec.Command(binary, "bench", "discard", "--kafka", addr)
-	cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+	cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return "", nil, fmt.Errorf("bench suite: %w", err)

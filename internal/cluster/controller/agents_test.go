@@ -11,7 +11,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/lifecycle"
+	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -22,7 +22,7 @@ type agentFleet struct {
 	interval time.Duration
 
 	mu      sync.Mutex
-	agents  map[kafka.BrokerID]*lifecycle.Agent
+	agents  map[kafka.BrokerID]*membership.Agent
 	open    map[kafka.BrokerID]*Controller // of live processes
 	syncAge map[kafka.BrokerID]time.Duration
 	damaged map[kafka.BrokerID][]kafka.TopicPartition
@@ -31,7 +31,7 @@ type agentFleet struct {
 }
 
 func newAgentFleet(t testing.TB, seed uint64, size int, lease time.Duration) *agentFleet {
-	l := &agentFleet{fleet: newFleet(t, seed, size), lease: lease, interval: lease / 4, agents: map[kafka.BrokerID]*lifecycle.Agent{},
+	l := &agentFleet{fleet: newFleet(t, seed, size), lease: lease, interval: lease / 4, agents: map[kafka.BrokerID]*membership.Agent{},
 		open:    map[kafka.BrokerID]*Controller{},
 		syncAge: map[kafka.BrokerID]time.Duration{}, damaged: map[kafka.BrokerID][]kafka.TopicPartition{},
 		fatal: map[kafka.BrokerID]error{}, slowly: map[kafka.BrokerID]float64{}}
@@ -68,7 +68,7 @@ func (c driftingClock) Now() time.Time {
 
 func (l *agentFleet) serve(p *process, c *Controller, directory [16]byte) error {
 	id := p.m.id
-	o := lifecycle.Options{Controller: c, Lease: l.lease, Interval: l.interval,
+	o := membership.Options{Controller: c, Lease: l.lease, Interval: l.interval,
 		Registration: metadata.RegisterBroker{ID: id, Incarnation: p.incarnate, Directory: directory, ClusterAddress: p.m.address},
 		SyncAge:      func() time.Duration { l.mu.Lock(); defer l.mu.Unlock(); return l.syncAge[id] },
 		Damaged:      func() []kafka.TopicPartition { l.mu.Lock(); defer l.mu.Unlock(); return l.damaged[id] },
@@ -79,7 +79,7 @@ func (l *agentFleet) serve(p *process, c *Controller, directory [16]byte) error 
 		o.Clock = driftingClock{base: time.Now(), speed: speed}
 	}
 	l.mu.Unlock()
-	a := lifecycle.New(o)
+	a := membership.New(o)
 	defer a.Close()
 	if err := a.Register(p.ctx); err != nil {
 		if p.ctx.Err() != nil {
@@ -109,7 +109,7 @@ func (l *agentFleet) serve(p *process, c *Controller, directory [16]byte) error 
 	return nil
 }
 
-func (l *agentFleet) agent(m *machine) *lifecycle.Agent {
+func (l *agentFleet) agent(m *machine) *membership.Agent {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.agents[m.id]

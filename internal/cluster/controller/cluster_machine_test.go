@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
@@ -52,7 +52,7 @@ type machine struct {
 	fs      *vfs.Mem
 	disks   int
 	starts  int
-	release level.Release
+	release compat.Release
 	faults  *vfs.Fault // of the last start; guarded by f.mu
 	p       *process   // nil if it is off
 }
@@ -88,7 +88,7 @@ func newFleet(t testing.TB, seed uint64, size int) *fleet {
 }
 
 func (f *fleet) add(id kafka.BrokerID, voters []VoterAddress, join string) *machine {
-	m := &machine{f: f, id: id, address: fmt.Sprintf("node%d:9291", id), voters: voters, join: join, fs: vfs.NewMem(0), release: level.This("today")}
+	m := &machine{f: f, id: id, address: fmt.Sprintf("node%d:9291", id), voters: voters, join: join, fs: vfs.NewMem(0), release: compat.This("today")}
 	f.machines = append(f.machines, m)
 	return m
 }

@@ -13,8 +13,8 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/peer"
 )
 
@@ -198,7 +198,7 @@ func (p *memNode) hear(id kafka.BrokerID) {
 	p.heard[id] = time.Now()
 }
 
-func (p *memNode) SetLevel(level.Level) {}
+func (p *memNode) SetLevel(compat.Level) {}
 
 func (p *memNode) SetClusterID(id string) {
 	p.mu.Lock()

@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -40,7 +40,7 @@ func encodeAnswer(a Answer) ([]byte, error) {
 		m.Value = &pb.Answer_Errors{Errors: answer}
 	case metadata.Quorum:
 		m.Value = &pb.Answer_DescribeQuorum{DescribeQuorum: quorumMessage(v)}
-	case level.Level:
+	case compat.Level:
 		m.Value = &pb.Answer_Level{Level: int32(v)}
 	default:
 		return nil, fmt.Errorf("answers of type %T cannot be forwarded", v)
@@ -115,7 +115,7 @@ func decodeAnswer(data []byte) (Answer, error) {
 	case *pb.Answer_DescribeQuorum:
 		a.Value, err = quorumOf(v.DescribeQuorum)
 	case *pb.Answer_Level:
-		a.Value = level.Level(v.Level)
+		a.Value = compat.Level(v.Level)
 	}
 	if err != nil {
 		return Answer{}, fmt.Errorf("decode an answer: %w", err)

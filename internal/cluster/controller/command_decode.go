@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -59,7 +59,7 @@ func decodeCommand(data []byte) (Command, error) {
 	case *pb.Command_ChangeQuotas:
 		c.Command = changeQuotasOf(k.ChangeQuotas)
 	case *pb.Command_RaiseLevel:
-		c.Command = decide.RaiseLevel{To: level.Level(k.RaiseLevel.GetLevel())}
+		c.Command = decide.RaiseLevel{To: compat.Level(k.RaiseLevel.GetLevel())}
 	case *pb.Command_ChangeVoter:
 		c.Command, err = changeVoterOf(k.ChangeVoter)
 	case *pb.Command_ChangeTier:

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -37,7 +37,7 @@ func wireCommands() []Command {
 		{Command: decide.Promote{Directory: "d"}},
 		{Command: metadata.MirrorPartitions{Topic: kafka.TopicID{3}, Reason: "follow", Partitions: []metadata.MirrorPartition{{Index: 1, LeaderEpoch: 2},
 			{Index: 3, Tier: &metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}}}},
-		{Command: metadata.RegisterBroker{ID: 5, Incarnation: [16]byte{1}, Directory: [16]byte{2}, Rack: "r", Unclean: true, ClusterAddress: "h:1", Release: level.Release{Name: "x", Lowest: 1, Highest: 2},
+		{Command: metadata.RegisterBroker{ID: 5, Incarnation: [16]byte{1}, Directory: [16]byte{2}, Rack: "r", Unclean: true, ClusterAddress: "h:1", Release: compat.Release{Name: "x", Lowest: 1, Highest: 2},
 			Endpoints: []metadata.Endpoint{{Listener: "L", Host: "h", Port: 9092, TLS: true}}}},
 		{Command: decide.UnregisterBroker{ID: 6}},
 		{Command: metadata.ReassignPartitions{Partitions: []metadata.Reassign{{Partition: tp, Replicas: []kafka.BrokerID{3, 1}, Base: 4},
@@ -123,7 +123,7 @@ func wireAnswers() []Answer {
 		{Value: kafka.ProducerID(1 << 50)},
 		{Value: kafka.BrokerEpoch(77)},
 		{Value: kafka.PartitionEpoch(78)},
-		{Value: level.Level(3)},
+		{Value: compat.Level(3)},
 		{Value: []error{nil, kafka.ErrResourceNotFound.With("no such user")}},
 		{Value: metadata.Quorum{Leader: 2, Term: 3, Committed: 4, Members: []metadata.QuorumMember{
 			{Voter: metadata.Voter{ID: 2, Directory: [16]byte{6}, Address: "h:1"}, Votes: true, End: 5, Heard: time.UnixMilli(7).UTC(), CaughtUp: time.UnixMilli(6).UTC()},
@@ -203,7 +203,7 @@ func FuzzCommand(f *testing.F) {
 			if twice, err := decodeCommand(again); err != nil || !reflect.DeepEqual(c, twice) {
 				t.Fatalf("%v\n%+v\n%+v", err, c, twice)
 			}
-			img := form("fuzz", level.Newest, []metadata.Voter{{ID: 1, Directory: directory}}).image
+			img := form("fuzz", compat.Newest, []metadata.Voter{{ID: 1, Directory: directory}}).image
 			s := decide.State{Image: img, Limits: decide.Limits{PartitionsPerRequest: 100, Partitions: 1000}}
 			if _, ok := c.Command.(metadata.Heartbeat); !ok {
 				_, _ = s.Decide(c.Command)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -25,7 +25,7 @@ func (u *FirstUser) addTo(formation *pb.ClusterFormed) error {
 	if u == nil {
 		return nil
 	}
-	if at := level.Level(formation.GetLevel()); at < decide.SuperUsersLevel {
+	if at := compat.Level(formation.GetLevel()); at < decide.SuperUsersLevel {
 		return fmt.Errorf("a cluster can be formed with the user %s from level %d on, and this one would be at level %d", u.Name, decide.SuperUsersLevel, at)
 	}
 	credentials, err := u.Credentials()

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -105,14 +105,14 @@ func TestFirstUserMissing(t *testing.T) {
 		defer f.close()
 		f.firstUser = firstAdmin()
 		old := f.machines[1]
-		old.release = level.Release{Name: "old", Highest: 4}
+		old.release = compat.Release{Name: "old", Highest: 4}
 		f.startAll()
 		time.Sleep(10 * time.Second)
 		if f.machines[0].registered() || old.registered() {
 			t.Fatal("a cluster was formed at a level without super users")
 		}
 		old.kill(nil)
-		old.release = level.This("new")
+		old.release = compat.This("new")
 		old.start()
 		f.formed()
 		f.converged()

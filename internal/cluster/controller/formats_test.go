@@ -9,14 +9,14 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/test/golden"
 )
 
 // form returns the first state of a cluster without users.
-func form(clusterID string, at level.Level, voters []metadata.Voter) *recovered {
+func form(clusterID string, at compat.Level, voters []metadata.Voter) *recovered {
 	return firstState(&pb.ClusterFormed{ClusterId: clusterID, Voters: metadata.VoterMessages(voters), Level: int32(at)})
 }
 
@@ -55,7 +55,7 @@ func TestFormats(t *testing.T) {
 	name := names()
 	for _, c := range wireCommands() {
 		if r, ok := c.Command.(metadata.RegisterBroker); ok { // the release does not know this field
-			r.Release = level.Release{}
+			r.Release = compat.Release{}
 			c.Command = r
 		}
 		name := name("command", c.Command)

@@ -5,15 +5,15 @@ import (
 	"maps"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 )
 
 // RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent it.
-func (c *Controller) RaiseLevel(ctx context.Context, to level.Level, validateOnly bool) (level.Level, error) {
+func (c *Controller) RaiseLevel(ctx context.Context, to compat.Level, validateOnly bool) (compat.Level, error) {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		// An older release has no such command.
 		if at, ok := c.o.Peer(id); ok && !at.Release.RunsAt(to) {
@@ -24,15 +24,15 @@ func (c *Controller) RaiseLevel(ctx context.Context, to level.Level, validateOnl
 	if err != nil {
 		return 0, err
 	}
-	return value.(level.Level), nil
+	return value.(compat.Level), nil
 }
 
 // Releases returns the known releases of the registered brokers' processes. It does not block.
-func (c *Controller) Releases() map[kafka.BrokerID]level.Release { return c.o.releases(c.Image()) }
+func (c *Controller) Releases() map[kafka.BrokerID]compat.Release { return c.o.releases(c.Image()) }
 
 // releases takes the releases from the processes' introductions below level 1, where the metadata do not contain them.
-func (o *Options) releases(img *metadata.Image) map[kafka.BrokerID]level.Release {
-	all := map[kafka.BrokerID]level.Release{}
+func (o *Options) releases(img *metadata.Image) map[kafka.BrokerID]compat.Release {
+	all := map[kafka.BrokerID]compat.Release{}
 	for b := range img.Brokers() {
 		switch {
 		case b.ID == o.NodeID:

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 )
@@ -19,10 +19,10 @@ func TestClusterLevel(t *testing.T) {
 		f := newFleet(t, 1, 3)
 		defer f.close()
 		older := f.machines[2]
-		older.release = level.Release{Name: "older"}
+		older.release = compat.Release{Name: "older"}
 		f.startAll()
 		f.formed()
-		is := func(want level.Level) {
+		is := func(want compat.Level) {
 			t.Helper()
 			f.converged()
 			for _, m := range f.machines {
@@ -46,7 +46,7 @@ func TestClusterLevel(t *testing.T) {
 		if err := raise(f.machines[0]); err == nil {
 			t.Error("the level was raised although broker 3 is off and runs an older release")
 		}
-		older.release = level.This("today")
+		older.release = compat.This("today")
 		older.start()
 		f.formed()
 		if err := raise(older); err != nil {
@@ -71,7 +71,7 @@ func TestClusterLevel(t *testing.T) {
 		f.startAll()
 		f.formed()
 		f.converged()
-		if img := f.machines[1].controller().Image(); img.Level() != level.Newest || img.FormationLevel() != level.Newest {
+		if img := f.machines[1].controller().Image(); img.Level() != compat.Newest || img.FormationLevel() != compat.Newest {
 			t.Errorf("a new cluster is at level %d, want the newest", img.Level())
 		}
 	})
@@ -79,9 +79,9 @@ func TestClusterLevel(t *testing.T) {
 
 // TestReleasesOfUnregisteredVoters: a voter that has not registered has no known release, whatever is connected.
 func TestReleasesOfUnregisteredVoters(t *testing.T) {
-	for _, at := range []level.Level{0, 1} {
+	for _, at := range []compat.Level{0, 1} {
 		img := form("test", at, []metadata.Voter{{ID: 1, Directory: directory}, {ID: 2, Directory: [16]byte{2}}}).image
-		o := Options{NodeID: 1, Release: level.This("today"), Peer: func(kafka.BrokerID) (peer.Identity, bool) { return peer.Identity{}, true }}
+		o := Options{NodeID: 1, Release: compat.This("today"), Peer: func(kafka.BrokerID) (peer.Identity, bool) { return peer.Identity{}, true }}
 		if got := o.releases(img); len(got) != 1 || got[1] != o.Release {
 			t.Errorf("level %d: %v", at, got)
 		}

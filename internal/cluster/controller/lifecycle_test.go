@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/lifecycle"
+	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/testkit"
 )
@@ -237,7 +237,7 @@ func TestDuplicateBrokerID(t *testing.T) {
 	withAgents(t, 19, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		victim := l.machines[2]
 		reg := metadata.RegisterBroker{ID: victim.id, Incarnation: [16]byte{66}, Directory: [16]byte{66}, ClusterAddress: "impostor:1"}
-		second := lifecycle.New(lifecycle.Options{Controller: l.machines[0].controller(), Registration: reg, Lease: l.lease})
+		second := membership.New(membership.Options{Controller: l.machines[0].controller(), Registration: reg, Lease: l.lease})
 		if err := second.Register(t.Context()); !errors.Is(err, kafka.ErrDuplicateBrokerRegistration) {
 			t.Fatal(err)
 		}
@@ -246,7 +246,7 @@ func TestDuplicateBrokerID(t *testing.T) {
 			t.Fatal("the first process lost its lease or stopped")
 		}
 		reg.Directory = victim.p.directory // a copy
-		third := lifecycle.New(lifecycle.Options{Controller: l.machines[0].controller(), Registration: reg, Lease: l.lease})
+		third := membership.New(membership.Options{Controller: l.machines[0].controller(), Registration: reg, Lease: l.lease})
 		defer third.Close()
 		if err := third.Register(t.Context()); !errors.Is(err, kafka.ErrDuplicateBrokerRegistration) || !l.agent(victim).LeaseValid() {
 			t.Fatalf("a copy beside the original: %v", err)

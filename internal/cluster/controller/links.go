@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sync"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 )
@@ -19,7 +19,7 @@ import (
 type Peers interface {
 	Self() peer.Identity
 	SetClusterID(id string)
-	SetLevel(l level.Level)
+	SetLevel(l compat.Level)
 	Handle(m peer.Method, h peer.Handler)
 	OnNotify(m peer.Method, f func(from peer.Identity, body []byte))
 	Watch(f func(peer.Event))

@@ -60,7 +60,7 @@ type loop struct {
 	led      uint64    // Raft ID of the last leader other than this node
 	snapshot snapshotting
 	election election
-	member   membership
+	member   voterChanges
 	transfer transfer
 }
 

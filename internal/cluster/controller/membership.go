@@ -16,9 +16,9 @@ import (
 // caughtUpLag is the largest number of entries that a learner may lack when it becomes a voter.
 const caughtUpLag = 100
 
-// membership keeps Raft's membership in step with the image: every registered broker is a learner or voter, and the voters are data
+// voterChanges keeps Raft's membership in step with the image: every registered broker is a learner or voter, and the voters are data
 // directories in use.
-type membership struct {
+type voterChanges struct {
 	proposed uint64 // index of the last change; the next one waits until it is applied
 	// The image and membership for which nothing was left to do.
 	image     *metadata.Image

@@ -10,8 +10,8 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -111,7 +111,7 @@ func imageOfDisks(formed, brokers string) *metadata.Image {
 		id, directory := diskOf(d)
 		voters = append(voters, metadata.Voter{ID: id, Directory: directory, Address: "node" + d})
 	}
-	img := form("test", level.Newest, voters).image
+	img := form("test", compat.Newest, voters).image
 	e := &pb.Entry{TimeMs: 2e6} // "--" means that it has been fenced since 1970
 	registered := map[kafka.BrokerID]bool{}
 	for _, d := range strings.Fields(brokers) {

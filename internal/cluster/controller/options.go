@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
@@ -39,7 +39,7 @@ type Options struct {
 	VoterLost func() time.Duration
 
 	// Release of this node; by default the levels of this program without a name.
-	Release level.Release
+	Release compat.Release
 	// Peer returns the process that last introduced itself as a broker (peer.Node.Status). It must not block. nil if unknown.
 	Peer func(kafka.BrokerID) (peer.Identity, bool)
 
@@ -109,8 +109,8 @@ func (o *Options) setDefaults() {
 	if o.WALFileBytes == 0 {
 		o.WALFileBytes = walFileSize
 	}
-	if o.Release == (level.Release{}) {
-		o.Release = level.This("")
+	if o.Release == (compat.Release{}) {
+		o.Release = compat.This("")
 	}
 	if o.Clock == nil {
 		o.Clock = clock.System{}

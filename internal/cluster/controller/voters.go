@@ -9,15 +9,15 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 // votersLevel is the cluster level from which on operators can choose the voters.
-const votersLevel level.Level = 2
+const votersLevel compat.Level = 2
 
 // ChangeVoter adds a voter, or removes one for good. With wait, it returns once the voters have changed.
 func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, wait bool) error {
@@ -37,7 +37,7 @@ func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, 
 }
 
 // controllerRuns returns an error if the controller is another node whose release is known not to support the level.
-func (c *Controller) controllerRuns(l level.Level) error {
+func (c *Controller) controllerRuns(l compat.Level) error {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		if at, ok := c.o.Peer(id); ok && !at.Release.RunsAt(l) {
 			return kafka.ErrUnsupportedVersion.With("the controller, broker %d, runs %s: upgrade it", id, at.Release)

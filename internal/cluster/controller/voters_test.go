@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -232,7 +232,7 @@ func TestVotersDuringUpgrade(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFleet(t, 77, 3)
 		defer f.close()
-		f.machines[2].release = level.Release{Name: "older", Highest: votersLevel - 1}
+		f.machines[2].release = compat.Release{Name: "older", Highest: votersLevel - 1}
 		f.startAll()
 		f.formed()
 		c := f.machines[0].controller()

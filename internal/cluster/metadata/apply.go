@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -91,7 +91,7 @@ func (f *fold) record(r *pb.Record) {
 // clusterFormed registers each voter as a fenced broker, so that defaults and placement follow the final size of the cluster from the start.
 func (f *fold) clusterFormed(meta EventMeta, m *pb.ClusterFormed) {
 	f.img.clusterID = m.GetClusterId()
-	f.img.level = level.Level(m.GetLevel())
+	f.img.level = compat.Level(m.GetLevel())
 	f.img.formationLevel = f.img.level
 	f.img.formation = votersOf(m.GetVoters())
 	f.firstUsers(m)
@@ -105,10 +105,10 @@ func (f *fold) clusterFormed(meta EventMeta, m *pb.ClusterFormed) {
 }
 
 func (f *fold) levelRaised(meta EventMeta, m *pb.LevelRaised) {
-	if level.Level(m.GetLevel()) <= f.img.level {
+	if compat.Level(m.GetLevel()) <= f.img.level {
 		return
 	}
-	f.img.level = level.Level(m.GetLevel())
+	f.img.level = compat.Level(m.GetLevel())
 	for _, r := range m.GetBrokers() {
 		if old := f.img.Broker(kafka.BrokerID(r.GetId())); old != nil {
 			b := *old
@@ -323,7 +323,7 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 
 // crashLoopLevel is the cluster level from which on a broker that registers without ever serving stays down since the same time. Otherwise one
 // that fails at each start would never count as lost.
-const crashLoopLevel level.Level = 7
+const crashLoopLevel compat.Level = 7
 
 func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {
 	b := brokerOf(m, kafka.BrokerEpoch(f.img.offset), f.time)

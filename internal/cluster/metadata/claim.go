@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"slices"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 // ClaimLevel is the level from which on the metadata contain claims.
-const ClaimLevel level.Level = 8
+const ClaimLevel compat.Level = 8
 
 // claimsMax is the number of claims that an image keeps.
 const claimsMax = 64

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -129,19 +129,19 @@ func brokerOf(m *pb.BrokerRegistered, epoch kafka.BrokerEpoch, since time.Time) 
 }
 
 // releaseMessage returns nil for the zero value, so that level 0 does not contain the field.
-func releaseMessage(r level.Release) *pb.Release {
-	if r == (level.Release{}) {
+func releaseMessage(r compat.Release) *pb.Release {
+	if r == (compat.Release{}) {
 		return nil
 	}
 	return &pb.Release{Name: r.Name, LowestLevel: int32(r.Lowest), HighestLevel: int32(r.Highest)}
 }
 
-func releaseOf(m *pb.Release) level.Release {
-	return level.Release{Name: m.GetName(), Lowest: level.Level(m.GetLowestLevel()), Highest: level.Level(m.GetHighestLevel())}
+func releaseOf(m *pb.Release) compat.Release {
+	return compat.Release{Name: m.GetName(), Lowest: compat.Level(m.GetLowestLevel()), Highest: compat.Level(m.GetHighestLevel())}
 }
 
 // BrokerReleases converts releases for LevelRaised, sorted by broker ID.
-func BrokerReleases(releases map[kafka.BrokerID]level.Release) []*pb.BrokerRelease {
+func BrokerReleases(releases map[kafka.BrokerID]compat.Release) []*pb.BrokerRelease {
 	var messages []*pb.BrokerRelease
 	for _, id := range slices.Sorted(maps.Keys(releases)) {
 		messages = append(messages, &pb.BrokerRelease{Id: int32(id), Release: releaseMessage(releases[id])})

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -81,8 +81,8 @@ func check(r *pb.Record) error {
 
 // checkLevel refuses metadata of levels that this release does not know.
 func checkLevel(l int32) error {
-	if l < 0 || level.Level(l) > level.Newest {
-		return fmt.Errorf("the cluster is at level %d, this release runs at levels %d to %d; start a newer one", l, level.Oldest, level.Newest)
+	if l < 0 || compat.Level(l) > compat.Newest {
+		return fmt.Errorf("the cluster is at level %d, this release runs at levels %d to %d; start a newer one", l, compat.Oldest, compat.Newest)
 	}
 	return nil
 }

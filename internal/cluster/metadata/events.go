@@ -1,8 +1,8 @@
 package metadata
 
 import (
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 )
 
 // Event is a change made by a committed record. These are all events.
@@ -91,7 +91,7 @@ type (
 	// LevelRaised means that the cluster's level was raised.
 	LevelRaised struct {
 		EventMeta
-		Level level.Level
+		Level compat.Level
 	}
 	// SnapshotInstalled replaces events that the bus no longer has. Handle it with Difference.
 	SnapshotInstalled struct {

@@ -13,8 +13,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/test/golden"
 )
@@ -193,7 +193,7 @@ func checkTierFormats(t *testing.T, img *Image) {
 
 // TestNewerLevelsAreRefused: this release refuses newer levels, and does not report them as damage.
 func TestNewerLevelsAreRefused(t *testing.T) {
-	raised := &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(level.Newest) + 1}}}}}
+	raised := &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.Newest) + 1}}}}}
 	encoded, err := EncodeEntry(raised)
 	if err != nil {
 		t.Fatal(err)

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 )
 
 // Image is the cluster's metadata at one offset. It is immutable. A changed image shares all unchanged parts.
@@ -29,8 +29,8 @@ type Image struct {
 	// formedWithUsers: the first record had users.
 	formedWithUsers bool
 
-	level          level.Level
-	formationLevel level.Level
+	level          compat.Level
+	formationLevel compat.Level
 
 	topics  tree[kafka.TopicID, *Topic]
 	names   tree[string, kafka.TopicID]
@@ -89,11 +89,11 @@ func (img *Image) Voters() []Voter { return img.voters }
 // Formation returns the voters that formed the cluster, sorted by ID; the slice must not be changed.
 func (img *Image) Formation() []Voter { return img.formation }
 
-// Level returns the cluster's level, which limits what nodes may write (package level). It never falls.
-func (img *Image) Level() level.Level { return img.level }
+// Level returns the cluster's level, which limits what nodes may write (package compat). It never falls.
+func (img *Image) Level() compat.Level { return img.level }
 
 // FormationLevel returns the level at which the cluster was formed.
-func (img *Image) FormationLevel() level.Level { return img.formationLevel }
+func (img *Image) FormationLevel() compat.Level { return img.formationLevel }
 
 // NextProducerID returns the first producer ID that was never allocated.
 func (img *Image) NextProducerID() kafka.ProducerID { return img.nextProducerID }

@@ -8,8 +8,8 @@ import (
 	"runtime"
 	"testing"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -242,7 +242,7 @@ func BenchmarkSnapshot10000Partitions(b *testing.B) {
 func TestCrashLoopIsOneOutage(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
-		level     level.Level
+		level     compat.Level
 		served    bool
 		directory byte
 		want      int64

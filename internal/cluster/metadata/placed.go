@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 )
 
 // PlacedLevel is the cluster level from which on the metadata record what operators have placed.
-const PlacedLevel level.Level = 8
+const PlacedLevel compat.Level = 8
 
 // Placed reports whether an operator has chosen the partition's replicas and their order. The
 // controller then changes only those on brokers that drain, are lost or were removed.

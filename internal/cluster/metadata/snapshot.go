@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -55,7 +55,7 @@ func (img *Image) EncodeSnapshot() []byte {
 	return all
 }
 
-func versionAt(l level.Level) byte {
+func versionAt(l compat.Level) byte {
 	if l == 0 {
 		return snapshotVersion
 	}

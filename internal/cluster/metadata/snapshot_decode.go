@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -182,7 +182,7 @@ func (r *SnapshotReader) start(m *pb.SnapshotHeader) error {
 		return errors.New("second header")
 	}
 	r.header, r.img = m, Empty()
-	r.img.level, r.img.formationLevel = level.Level(m.GetLevel()), level.Level(m.GetFormationLevel())
+	r.img.level, r.img.formationLevel = compat.Level(m.GetLevel()), compat.Level(m.GetFormationLevel())
 	r.img.offset = Offset(m.GetOffset())
 	r.img.clusterID = m.GetClusterId()
 	r.img.formedWithUsers = m.GetFormedWithUsers()

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 )
 
 // Store is the metadata for request handlers, partitions and coordinators. Changes return when a quorum has committed their records and this
@@ -36,7 +36,7 @@ type Store interface {
 	RegisterBroker(ctx context.Context, cmd RegisterBroker) (kafka.BrokerEpoch, error)
 	UnregisterBroker(ctx context.Context, id kafka.BrokerID) error
 	// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent it.
-	RaiseLevel(ctx context.Context, to level.Level, validateOnly bool) (level.Level, error)
+	RaiseLevel(ctx context.Context, to compat.Level, validateOnly bool) (compat.Level, error)
 	// ChangeVoter returns once the change is recorded; with wait, once the voters have changed. DUPLICATE_VOTER and VOTER_NOT_FOUND mean that
 	// there is nothing to change, REQUEST_TIMED_OUT that the voters cannot change now.
 	ChangeVoter(ctx context.Context, cmd ChangeVoter, wait bool) error
@@ -142,7 +142,7 @@ type RegisterBroker struct {
 	ClusterAddress string
 	Unclean        bool
 	// Release is the release that the process runs.
-	Release level.Release
+	Release compat.Release
 }
 
 // AnyPartitionEpoch stands for the current partition epoch.

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 // TierLevel is the cluster level from which on the metadata can contain tiers.
-const TierLevel level.Level = 4
+const TierLevel compat.Level = 4
 
 func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
 	topic := f.img.TopicByID(kafka.TopicID(m.GetTopicId()))

@@ -4,8 +4,8 @@ import (
 	"iter"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 )
 
 // Offset is a position in the metadata WAL: the Raft index of a record's entry.
@@ -99,7 +99,7 @@ type Broker struct {
 	// ClusterAddress is the host:port of the port for other nodes; empty on a single node.
 	ClusterAddress string
 	// Release is the release that the process runs; the zero value below level 1, where the metadata do not contain it.
-	Release level.Release
+	Release compat.Release
 	Fenced  bool
 	// InControlledShutdown: the broker leads only what no other broker can lead, and enters no ISR.
 	InControlledShutdown bool

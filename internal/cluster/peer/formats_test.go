@@ -5,8 +5,8 @@ import (
 	"net"
 	"testing"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/test/golden"
 )
 
@@ -23,7 +23,7 @@ func TestFormats(t *testing.T) {
 	if got, err := decodeWelcome(golden.Check(t, "answer to an introduction", before(w.encode()))[12:]); err != nil || got != w {
 		t.Errorf("welcome decoded as %+v, %v", got, err)
 	}
-	h.identity.Release, h.identity.Level = level.Release{Name: "0.2.0", Lowest: 1, Highest: 2}, 1
+	h.identity.Release, h.identity.Level = compat.Release{Name: "0.2.0", Lowest: 1, Highest: 2}, 1
 	w.identity = h.identity
 	if got, err := decodeHello(golden.Check(t, "introduction with a release", h.encode())[12:]); err != nil || got != h {
 		t.Errorf("hello with a release decoded as %+v, %v", got, err)

@@ -8,8 +8,8 @@ import (
 	"io"
 	"net"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 )
 
 // Versions of the protocol. Both nodes use the highest one that both support.
@@ -166,7 +166,7 @@ func (f *fields) release(id *Identity) {
 	if f.bad || len(f.b) == 0 {
 		return
 	}
-	id.Release.Lowest, id.Release.Highest, id.Level = level.Level(f.byte()), level.Level(f.byte()), level.Level(f.byte())
+	id.Release.Lowest, id.Release.Highest, id.Level = compat.Level(f.byte()), compat.Level(f.byte()), compat.Level(f.byte())
 	id.Release.Name = string(f.take(int(f.byte())))
 }
 

@@ -4,8 +4,8 @@ import (
 	"encoding/hex"
 	"fmt"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 )
 
 // Identity identifies a node and its process in a handshake.
@@ -20,8 +20,8 @@ type Identity struct {
 	// Address is the host:port of the node's cluster port for its peers.
 	Address string
 	// Release is the node's release, Level the cluster's level as known to the node.
-	Release level.Release
-	Level   level.Level
+	Release compat.Release
+	Level   compat.Level
 }
 
 // String is for log lines and error texts.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	"chronik/internal/testing/testkit"
 )
 
@@ -50,7 +50,7 @@ func TestDataConnectionsFollowTheLevel(t *testing.T) {
 				return &meddled{c, func() { a.SetLevel(1) }}
 			}
 			a = newNode(t, 1, func(o *Options) {
-				o.Self.Release = level.Release{Name: "new", Highest: 1}
+				o.Self.Release = compat.Release{Name: "new", Highest: 1}
 				o.Listener = meddledListener{o.Listener, wrap}
 				o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 					c, err := new(net.Dialer).DialContext(ctx, network, address)

@@ -9,14 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	"chronik/internal/testing/testkit"
 )
 
 // TestLevels checks that nodes whose release does not support the cluster's level are refused, whichever side dials, and are
 // disconnected when the level rises.
 func TestLevels(t *testing.T) {
-	runs := func(highest level.Level) func(*Options) {
+	runs := func(highest compat.Level) func(*Options) {
 		return func(o *Options) {
 			if o.Self.Release.Highest = highest; highest > 0 {
 				o.Self.Release.Name = "new"
@@ -32,7 +32,7 @@ func TestLevels(t *testing.T) {
 	a, b, old := newNode(t, 1, logged), newNode(t, 2, runs(1)), newNode(t, 3, runs(0))
 	connect(t, a, b)
 	connect(t, a, old)
-	if s, _ := a.Status(2); s.Identity.Release != (level.Release{Name: "new", Highest: 1}) {
+	if s, _ := a.Status(2); s.Identity.Release != (compat.Release{Name: "new", Highest: 1}) {
 		t.Errorf("release of node 2: %+v", s.Identity.Release)
 	}
 	a.SetLevel(1)
@@ -87,7 +87,7 @@ func (l locked) Write(b []byte) (int, error) {
 // TestHandshakeWithLevel0 checks the handshake with releases of level 0, whose messages have no release.
 func TestHandshakeWithLevel0(t *testing.T) {
 	id := identity(1, 1, "c", "h:1")
-	id.Release, id.Level = level.Release{Name: "new", Highest: 1}, 1
+	id.Release, id.Level = compat.Release{Name: "new", Highest: 1}, 1
 	h := hello{versionMin: 1, versionMax: 1, kind: Control, expected: 2, identity: id}
 	message := h.encode()[12:]
 	old := message[:len(message)-4-len("new")]

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/base/wire"
 )
 
@@ -197,7 +197,7 @@ func (n *Node) SetClusterID(id string) {
 }
 
 // SetLevel sets the cluster's level. Peers whose release does not support it are disconnected: what is written from now on, they would misread.
-func (n *Node) SetLevel(l level.Level) {
+func (n *Node) SetLevel(l compat.Level) {
 	n.mu.Lock()
 	self := n.Self()
 	self.Level = l

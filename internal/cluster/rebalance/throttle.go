@@ -26,7 +26,7 @@ const (
 	// Unlimited is the rate of a replica without a limit.
 	Unlimited = int64(math.MaxInt64)
 	// Automatic is the rate that depends on what producers write and on how long they wait for the disk. It is AutomaticRate or more as long as
-	// copies hardly delay them, and there is no limit while they write nothing. See package stream.
+	// copies hardly delay them, and there is no limit while they write nothing. See package replication.
 	Automatic     = int64(-1)
 	AutomaticRate = int64(8 << 20)
 )

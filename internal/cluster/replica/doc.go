@@ -3,7 +3,7 @@
 //
 // [Manager] follows the metadata and creates, reconfigures and deletes partitions accordingly. [Partition] is what the API and the
 // coordinators use: append, wait until records are durable or committed, read, and watch for more. [Streams], implemented by
-// package stream, replicates records: a leader decides how a follower continues and reads for it (partition_sessions.go); a
+// package replication, replicates records: a leader decides how a follower continues and reads for it (partition_sessions.go); a
 // follower appends, truncates and resets its log as its leader requests (follower.go).
 //
 // The store owns what is on disk and the order of appends. A Partition owns leadership, sessions, the in-sync set, the high

@@ -23,7 +23,7 @@ import (
 )
 
 // wired is one partition on three nodes with real stores (in memory) and streams in goroutines. It tests Partition with the
-// concurrency of package stream, under the race detector. The test sets the leader and the in-sync set.
+// concurrency of package replication, under the race detector. The test sets the leader and the in-sync set.
 type wired struct {
 	t     *testing.T
 	image *metadata.Image

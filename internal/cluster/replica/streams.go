@@ -5,7 +5,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Streams replicates records between brokers; package stream implements it. Its methods are called from any goroutine, including
+// Streams replicates records between brokers; package replication implements it. Its methods are called from any goroutine, including
 // the completion path of the WAL: they never block and do not call this package, except where noted. Calls may arrive out of order,
 // so the implementation queries the partition for its current state.
 type Streams interface {

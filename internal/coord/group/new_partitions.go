@@ -276,7 +276,7 @@ func (m *Machine) rejoinLater(tx *coordinator.Tx, g *classic, after time.Duratio
 }
 
 // unassigned returns the first topic in grown with an unassigned partition, and a member that reads the topic. Fetch sessions make that
-// client refresh its metadata (package api), so it is the better leader. Both are "" if there is none.
+// client refresh its metadata (package kafkaapi), so it is the better leader. Both are "" if there is none.
 func (g *classic) unassigned(topics Topics) (topic, reader string) {
 	assigned, readers := map[string]map[int32]struct{}{}, map[string]string{}
 	for _, mb := range g.members {

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/coord/coordinator"
@@ -257,7 +257,7 @@ func (s *Service) OnCall(handle func(peer.Method, peer.Handler)) {
 const recordMin = 1<<20 + 12
 
 // levelMin is the first level of the cluster at which all nodes support transactions.
-const levelMin level.Level = 1
+const levelMin compat.Level = 1
 
 // Available reports whether all nodes of the cluster support transactions.
 func Available(image *metadata.Image) bool { return image.Level() >= levelMin }

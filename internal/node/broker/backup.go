@@ -11,7 +11,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/coord/group"
 	"chronik/internal/remote/backup"
-	"chronik/internal/remote/mirror"
+	"chronik/internal/remote/standby"
 )
 
 // commitVersion is that of the OffsetCommit messages between nodes. They are part of the format between nodes.
@@ -35,10 +35,10 @@ func (b *Broker) startBackups() {
 	b.backups = backup.New(backup.Options{
 		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Static: b.cfg, Config: b.live, Report: b.reportForBackup, Commit: b.commitRestored,
 		Published: func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]backup.Packed, error) {
-			return mirror.Published(ctx, b.bucket, directory, cluster, b.controller.Image().Level())
+			return standby.Published(ctx, b.bucket, directory, cluster, b.controller.Image().Level())
 		},
 		Find: func(ctx context.Context, q backup.Search) (*backup.Found, error) {
-			return mirror.Find(ctx, b.bucket, q)
+			return standby.Find(ctx, b.bucket, q)
 		},
 		HasUpload: b.hasUpload, Shared: b.sharing.Majority, Unclean: b.store.Unclean(), Changed: b.bucketChanged,
 		Differed: b.differed(), SetDiffered: b.setDiffered,

@@ -14,30 +14,30 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/controller/decide"
-	"chronik/internal/cluster/lifecycle"
+	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/rebalance"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/cluster/stream"
+	"chronik/internal/cluster/replication"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
-	"chronik/internal/node/admin"
-	"chronik/internal/node/api"
 	"chronik/internal/node/auditlog"
-	"chronik/internal/node/server"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/kafkaapi"
+	"chronik/internal/node/listener"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
-	"chronik/internal/remote/mirror"
-	"chronik/internal/remote/region"
+	"chronik/internal/remote/publish"
+	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
 	"chronik/internal/storage/store"
 	"chronik/internal/views/search"
@@ -51,15 +51,15 @@ type Deps struct {
 	Logger  *slog.Logger
 	Version string
 	Release string // the name of this release for other nodes; Version if empty
-	// Highest is the highest level that the node claims to support, so that simulations have older releases; 0 means level.Newest.
-	Highest level.Level
+	// Highest is the highest level that the node claims to support, so that simulations have older releases; 0 means compat.Newest.
+	Highest compat.Level
 	// Listen opens listening sockets; nil means net.Listen.
 	Listen func(network, address string) (net.Listener, error)
 	// Dial connects to other nodes and checks advertised addresses; nil means net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Bucket replaces the bucket that the configuration names; nil to open that.
 	Bucket bucket.Bucket
-	// MirrorPoll is the longest time between two looks for changes of a followed cluster; 0 means the default of package mirror.
+	// MirrorPoll is the longest time between two looks for changes of a followed cluster; 0 means the default of package standby.
 	MirrorPoll time.Duration
 	// FirstUser of a new cluster; nil for none. A node that is alone adds it later, too, if there is no super user.
 	FirstUser *controller.FirstUser
@@ -76,8 +76,8 @@ type Deps struct {
 	Fatal func(error)
 }
 
-func (d *Deps) release() level.Release {
-	r := level.This(cmp.Or(d.Release, d.Version))
+func (d *Deps) release() compat.Release {
+	r := compat.This(cmp.Or(d.Release, d.Version))
 	r.Highest = cmp.Or(d.Highest, r.Highest)
 	return r
 }
@@ -92,9 +92,9 @@ type Broker struct {
 	files   openFiles
 	newData bool // this process created the data directory
 
-	handlers    *api.Handlers
-	server      *server.Server
-	admin       *admin.Server
+	handlers    *kafkaapi.Handlers
+	server      *listener.Server
+	admin       *httpapi.Server
 	store       *store.Store
 	controller  *controller.Controller
 	replicas    *replica.Manager
@@ -108,8 +108,8 @@ type Broker struct {
 	backups     *backup.Service // nil without a bucket
 	sharing     *backup.Sharing
 	bucketState bucketState
-	publisher   *region.Publisher // nil without a bucket
-	mirror      *mirror.Service   // nil without a bucket
+	publisher   *publish.Publisher // nil without a bucket
+	mirror      *standby.Service   // nil without a bucket
 	search      *search.Service
 	tables      *table.Service
 
@@ -118,8 +118,8 @@ type Broker struct {
 	clusterTLS      *peer.TLS // nil without TLS
 	peers           *peer.Node
 	links           *controller.Links
-	streams         *stream.Streams
-	agent           *lifecycle.Agent
+	streams         *replication.Streams
+	agent           *membership.Agent
 	begin           controller.Start                        // the result of forming or joining the cluster
 	opened          atomic.Pointer[replica.Manager]         // replicas, for the agent's goroutine
 	cancelHandOver  atomic.Pointer[context.CancelCauseFunc] // see watchQuorum
@@ -192,22 +192,22 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.handlers = &api.Handlers{
-		Authorizer: api.NewAuthorizer(b.cfg.Access), Audit: audit,
+	b.handlers = &kafkaapi.Handlers{
+		Authorizer: kafkaapi.NewAuthorizer(b.cfg.Access), Audit: audit,
 		NodeID: kafka.BrokerID(b.cfg.NodeID), Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
-		Logger: b.log.With("component", "api"), APIs: api.Table(), Unreachable: b.connectionLost, Volume: func() (int64, int64, error) { return b.store.Volume() },
+		Logger: b.log.With("component", "api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, Volume: func() (int64, int64, error) { return b.store.Volume() },
 	}
-	opts := server.Options{
+	opts := listener.Options{
 		Listeners: b.listeners(), Handlers: b.handlers, Clock: b.deps.Clock, Logger: b.log.With("component", "server"), Listen: b.deps.Listen,
 		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit,
-		Limits: server.Limits{
+		Limits: listener.Limits{
 			RequestBytes: b.cfg.RequestMaxBytes, PreAuthRequestBytes: b.cfg.UnauthenticatedMaxBytes,
 			RequestsInFlightBytes: b.cfg.RequestsInFlightMaxBytes, QueuedReplies: b.cfg.RepliesQueuedMax,
 			DecodedInFlightBytes: b.cfg.DecodedInFlightMaxBytes, ResponsesInFlightBytes: b.cfg.ResponsesInFlightMaxBytes,
 			Idle: b.cfg.ConnectionIdleMax, Handshake: b.cfg.HandshakeMax, WriteStall: b.cfg.WriteStallMax,
 		},
 	}
-	if b.server, err = server.New(opts); err != nil {
+	if b.server, err = listener.New(opts); err != nil {
 		return inUse(err, "kafka")
 	}
 	if err := b.openCluster(); err != nil {
@@ -237,7 +237,7 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 		return err
 	}
 	if b.admin != nil {
-		b.admin.Attach(admin.Components{NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller})
+		b.admin.Attach(httpapi.Components{NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller})
 	}
 	b.handlers.Store = b.clientStore()
 	// The other nodes replicate metadata only to registered brokers: this one may be new, or may have been removed while it was stopped.
@@ -371,7 +371,7 @@ func (b *Broker) serve(context.Context) error {
 		return err
 	}
 	if b.admin != nil {
-		b.admin.Attach(admin.Components{
+		b.admin.Attach(httpapi.Components{
 			NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
 			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams, Tier: b.uploads, TierReader: b.remote, Search: b.search, LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,

@@ -13,9 +13,9 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // admitMax limits how long a start waits for the other nodes to look for its probe.
@@ -95,11 +95,11 @@ func (b *Broker) setDiffered(differed bool) error {
 // hasUpload reports whether the bucket has the manifest or the last object of a tier. Package tier
 // replaces a manifest that is lost alone.
 func (b *Broker) hasUpload(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error) {
-	if _, err := b.bucket.Stat(ctx, archive.ManifestKey(directory, id, t.Manifest)); !errors.Is(err, bucket.ErrNotFound) {
+	if _, err := b.bucket.Stat(ctx, format.ManifestKey(directory, id, t.Manifest)); !errors.Is(err, bucket.ErrNotFound) {
 		return err == nil, err
 	}
-	for o, err := range b.bucket.List(ctx, archive.PartitionPrefix(directory, id), "") {
-		if name, ok := archive.ParseKey(o.Key); err != nil || ok && name.End == t.End {
+	for o, err := range b.bucket.List(ctx, format.PartitionPrefix(directory, id), "") {
+		if name, ok := format.ParseKey(o.Key); err != nil || ok && name.End == t.End {
 			return err == nil, err
 		}
 	}

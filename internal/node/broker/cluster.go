@@ -10,10 +10,10 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller"
-	"chronik/internal/cluster/lifecycle"
+	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
-	"chronik/internal/cluster/stream"
+	"chronik/internal/cluster/replication"
 )
 
 // joinCluster forms a cluster with the other voters or joins an existing one. A node without a cluster listener runs alone.
@@ -22,7 +22,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 		return err
 	}
 	b.links = controller.NewLinks(controller.LinksOptions{Peers: b.peers, Logger: b.log.With("component", "controller")})
-	b.streams = stream.New(stream.Options{
+	b.streams = replication.New(replication.Options{
 		Peers: b.peers, BrokerEpoch: b.brokerEpoch, Clock: b.deps.Clock, Logger: b.log.With("component", "stream"),
 		Image: func() *metadata.Image { return b.controller.Image() }, Config: b.live, Syncs: b.store.Syncs,
 	})
@@ -122,7 +122,7 @@ func (b *Broker) register(ctx context.Context) error {
 		return nil
 	}
 	cmd.ClusterAddress = b.peers.Self().Address
-	b.agent = lifecycle.New(lifecycle.Options{
+	b.agent = membership.New(membership.Options{
 		Controller: b.controller, Registration: cmd, Lease: b.cfg.BrokerLease, Interval: b.cfg.HeartbeatInterval,
 		SyncAge: b.syncAge, DiskFull: b.store.DiskFull, Damaged: b.damaged, Clock: b.deps.Clock, Logger: b.log.With("component", "lifecycle"), Fatal: b.fatal,
 	})

@@ -14,7 +14,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/testing/testkit"
@@ -33,7 +33,7 @@ type testCluster struct {
 // freePorts returns unused loopback addresses.
 func freePorts(t *testing.T, n int) []string {
 	t.Helper()
-	addrs, err := nodes.FreeAddresses(n)
+	addrs, err := devcluster.FreeAddresses(n)
 	if err != nil {
 		t.Fatal(err)
 	}

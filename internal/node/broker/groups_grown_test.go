@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/vfs"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 )
 
@@ -98,7 +98,7 @@ func TestGroupLagOfDeletedRecords(t *testing.T) {
 		if r, err := adm.DeleteRecords(testkit.Context(t, time.Minute), to); err != nil || r.Error() != nil {
 			t.Fatal(err, r.Error())
 		}
-		var g admin.GroupView
+		var g httpapi.GroupView
 		if code, body := n.get(t, "/v1/groups/workers"); code != 200 || json.Unmarshal([]byte(body), &g) != nil || g.Lag != want || g.Offsets[0].Lag != want {
 			t.Errorf("log start offset %d: %s, want lag %d", deleted, body, want)
 		}

@@ -7,17 +7,17 @@ import (
 	"slices"
 
 	"chronik/internal/base/config"
-	"chronik/internal/node/admin"
-	"chronik/internal/node/server"
+	"chronik/internal/node/httpapi"
+	"chronik/internal/node/listener"
 )
 
 // openHTTP opens the HTTP server, which reports the state of the node while it starts.
-func (b *Broker) openHTTP(listeners []server.ListenerOptions) (err error) {
+func (b *Broker) openHTTP(listeners []listener.ListenerOptions) (err error) {
 	if b.cfg.HTTP == "" {
 		return nil
 	}
 	_, given := b.cfg.Given()[config.AuthorizeReadsKey]
-	o := admin.Options{
+	o := httpapi.Options{
 		Addr: b.cfg.HTTP, Version: b.deps.Version, Logger: b.log.With("component", "http"), Listen: b.deps.Listen,
 		Ready: b.Ready, Healthy: b.healthy, Connections: b.files.http, Tokens: b.cfg.HTTPTokens, ClientCertificates: b.cfg.HTTPClientCA != "",
 		PrincipalRules: b.cfg.PrincipalRules, AuthorizeReads: b.cfg.HTTPAuthorizeReads, AuthorizeLoopback: b.cfg.HTTPAuthorizeReads && given,
@@ -29,11 +29,11 @@ func (b *Broker) openHTTP(listeners []server.ListenerOptions) (err error) {
 		}
 	}
 	if b.cfg.HTTPS {
-		files := server.TLSOptions{CertFile: b.cfg.TLSCert, KeyFile: b.cfg.TLSKey, MinVersion: b.cfg.TLSMin, MaxVersion: b.cfg.TLSMax, ClientCAFile: b.cfg.HTTPClientCA}
+		files := listener.TLSOptions{CertFile: b.cfg.TLSCert, KeyFile: b.cfg.TLSKey, MinVersion: b.cfg.TLSMin, MaxVersion: b.cfg.TLSMax, ClientCAFile: b.cfg.HTTPClientCA}
 		if o.ClientCertificates {
 			files.ClientAuth = config.CertificateRequested // reads need none
 		}
-		certificates, err := server.OpenCertificates(files, o.Logger)
+		certificates, err := listener.OpenCertificates(files, o.Logger)
 		if err != nil {
 			return fmt.Errorf("http: %w", err)
 		}
@@ -45,7 +45,7 @@ func (b *Broker) openHTTP(listeners []server.ListenerOptions) (err error) {
 		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the right to describe the cluster to read over HTTP; "+
 			"set http.reads.authorize=true to require it on this host, too (behind a proxy), or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)", "address", b.cfg.HTTP)
 	}
-	if b.admin, err = admin.New(o); err != nil {
+	if b.admin, err = httpapi.New(o); err != nil {
 		return inUse(err, "http")
 	}
 	_, b.handlers.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())

@@ -20,7 +20,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/vfs"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 )
 
@@ -178,7 +178,7 @@ func documentedNeeds(t *testing.T) map[string][]string {
 
 func TestEveryRouteIsDocumented(t *testing.T) {
 	needs := documentedNeeds(t)
-	for _, route := range admin.Routes() {
+	for _, route := range httpapi.Routes() {
 		if needs[route] == nil {
 			t.Errorf("the table in docs/operate/security.md does not say what %s reveals", route)
 		}

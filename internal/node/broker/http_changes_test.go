@@ -15,7 +15,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/cert"
 )
@@ -66,7 +66,7 @@ func (n *testNode) httpRequest(t *testing.T, request, body string, headers ...st
 }
 
 // change requests a change that must succeed.
-func (n *testNode) change(t *testing.T, request, body string) (v admin.ResultView) {
+func (n *testNode) change(t *testing.T, request, body string) (v httpapi.ResultView) {
 	t.Helper()
 	status, text := n.httpRequest(t, request, body)
 	if status != 200 && status != 201 {
@@ -89,7 +89,7 @@ func (n *testNode) wantRefused(t *testing.T, requests map[string]string, headers
 		method, rest, _ := strings.Cut(request, " ")
 		path, body, _ := strings.Cut(rest, " ")
 		status, text := n.httpRequest(t, method+" "+path, body, headers...)
-		var p admin.Problem
+		var p httpapi.Problem
 		if err := json.Unmarshal([]byte(text), &p); err != nil || p.Error == "" {
 			t.Errorf("%s: response %s", request, text)
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/base/vfs"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 )
 
@@ -47,7 +47,7 @@ func TestNamesOfGroups(t *testing.T) {
 	if got := strings.Count(text, "\nchronik_group_committed_offset{"); status != 200 || got != len(groups) || strings.Contains(text, long) {
 		t.Errorf("status %d, %d series for %d groups, %d bytes", status, got, len(groups), len(text))
 	}
-	var list admin.GroupList
+	var list httpapi.GroupList
 	_, text = n.get(t, "/v1/groups")
 	if err := json.Unmarshal([]byte(text), &list); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/coord/group"
 	"chronik/internal/remote/backup"
-	"chronik/internal/remote/mirror"
+	"chronik/internal/remote/standby"
 )
 
 // startMirror follows another cluster if the metadata say so.
@@ -30,7 +30,7 @@ func (b *Broker) startMirror() {
 	if b.bucket == nil {
 		return
 	}
-	o := mirror.Options{
+	o := standby.Options{
 		NodeID: kafka.BrokerID(b.cfg.NodeID), Store: b.controller, Bucket: b.bucket, Static: b.cfg, Partitions: b.replicas.Partitions, Commit: b.followOffsets, Keeps: b.keepsUser,
 		Fenced: b.backups.Fenced, Flush: b.flushPartition, Save: b.saveAll,
 		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.log.With("component", "region"),
@@ -40,7 +40,7 @@ func (b *Broker) startMirror() {
 			return b.peers.Call(ctx, to, peer.RegionStatus, request)
 		}
 	}
-	b.mirror = mirror.New(o)
+	b.mirror = standby.New(o)
 	if b.peers != nil {
 		b.peers.Handle(peer.RegionStatus, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
 			return b.mirror.Handle(ctx, body)
@@ -50,7 +50,7 @@ func (b *Broker) startMirror() {
 }
 
 // Region returns how this cluster follows another one.
-func (b *Broker) Region(ctx context.Context) (*mirror.Status, error) { return b.mirror.Status(ctx) }
+func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b.mirror.Status(ctx) }
 
 // keepsUser reports whether a user is a super user of this cluster. Its password stays while this cluster follows another one.
 func (b *Broker) keepsUser(name string) bool {
@@ -138,4 +138,4 @@ func (b *Broker) followHere(ctx context.Context, g backup.Group) error {
 }
 
 // clientStore is the metadata for requests of clients.
-func (b *Broker) clientStore() metadata.Store { return mirror.Guard(b.controller, b.keepsUser) }
+func (b *Broker) clientStore() metadata.Store { return standby.Guard(b.controller, b.keepsUser) }

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -36,16 +36,16 @@ func (b batches) ReadCopy(dst []byte, from kafka.Offset, _ int, limit kafka.Offs
 // publish writes a pack of a node with records of one partition.
 func (r *regions) publish(cluster string, node kafka.BrokerID, millis int64, at kafka.TopicPartition, log batches) {
 	r.t.Helper()
-	var w archive.PackWriter
+	var w format.PackWriter
 	end := log.from + kafka.Offset(len(log.values))
 	if _, err := w.Add(log, at, log.epoch, log.from, end, 1<<20); err != nil {
 		r.t.Fatal(err)
 	}
-	content, err := w.Finish(cluster, node, millis, []archive.PackEnd{{Partition: at, LeaderEpoch: log.epoch, Start: log.from, End: end, HighWatermark: end}})
+	content, err := w.Finish(cluster, node, millis, []format.PackEnd{{Partition: at, LeaderEpoch: log.epoch, Start: log.from, End: end, HighWatermark: end}})
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if err := r.b.bucket.Create(r.ctx, archive.PackKey(cluster, cluster, node, millis), bytes.NewReader(content), int64(len(content))); err != nil {
+	if err := r.b.bucket.Create(r.ctx, format.PackKey(cluster, cluster, node, millis), bytes.NewReader(content), int64(len(content))); err != nil {
 		r.t.Fatal(err)
 	}
 }

@@ -20,8 +20,8 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/vfs"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -204,7 +204,7 @@ func TestDamagedPack(t *testing.T) {
 	testkit.Eventually(t, "a backup with the topic", func() bool { return r.a.backups.Saved() >= created })
 	r.a.stop(t)
 	cluster, content := r.a.Image().ClusterID(), []byte(strings.Repeat("damaged ", 10))
-	key := archive.PackKey(cluster, cluster, 1, time.Now().UnixMilli()+1)
+	key := format.PackKey(cluster, cluster, 1, time.Now().UnixMilli()+1)
 	if err := r.b.bucket.Create(r.ctx, key, bytes.NewReader(content), int64(len(content))); err != nil {
 		t.Fatal(err)
 	}
@@ -234,12 +234,12 @@ func TestLagBytes(t *testing.T) {
 	testkit.Eventually(t, "a backup with the topic", func() bool { return r.a.backups.Saved() >= created })
 	orders := r.a.Image().Topic("orders").TopicPartition(0)
 	var key string
-	var entry archive.PackEntry
+	var entry format.PackEntry
 	testkit.Eventually(t, "a pack with the record", func() bool {
-		objects, _ := archive.ListPacks(r.ctx, r.a.bucket, cluster, cluster)
+		objects, _ := format.ListPacks(r.ctx, r.a.bucket, cluster, cluster)
 		for _, o := range objects {
-			if pack, err := archive.OpenPack(bucket.NewReader(r.ctx, r.a.bucket, o.Key), o.Size); err == nil {
-				if i := slices.IndexFunc(pack.Entries, func(e archive.PackEntry) bool { return e.Partition == orders }); i >= 0 {
+			if pack, err := format.OpenPack(bucket.NewReader(r.ctx, r.a.bucket, o.Key), o.Size); err == nil {
+				if i := slices.IndexFunc(pack.Entries, func(e format.PackEntry) bool { return e.Partition == orders }); i >= 0 {
 					key, entry = o.Key, pack.Entries[i]
 				}
 			}

@@ -16,8 +16,8 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -26,7 +26,7 @@ func replicate(t *testing.T, from, to string, segments bool) {
 	t.Helper()
 	err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		key := strings.TrimPrefix(path, from+"/")
-		if name, ok := archive.ParseKey(key); err == nil && !d.IsDir() && (segments || !ok || name.Manifest) {
+		if name, ok := format.ParseKey(key); err == nil && !d.IsDir() && (segments || !ok || name.Manifest) {
 			if err = os.MkdirAll(filepath.Dir(filepath.Join(to, key)), 0o755); err == nil {
 				err = os.Link(path, filepath.Join(to, key))
 			}

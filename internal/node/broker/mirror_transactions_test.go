@@ -13,7 +13,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -63,8 +63,8 @@ func TestPromotionEndsTransactions(t *testing.T) {
 	testkit.Eventually(t, "the topic in the second cluster", func() bool { return r.b.Image().Topic("pairs") != nil })
 
 	// Partition 0 without the open transaction's record, partition 1 without the last marker: so its log ends with a record of transaction 2.
-	var w archive.PackWriter
-	var claims []archive.PackEnd
+	var w format.PackWriter
+	var claims []format.PackEnd
 	for p, end := range []kafka.Offset{5, 3} {
 		at, high := partition(int32(p))
 		local, err := r.a.replicas.Partition(at)
@@ -79,7 +79,7 @@ func TestPromotionEndsTransactions(t *testing.T) {
 		if next, err := w.Add(log, at, epoch, 0, end, 1<<20); err != nil || next != end {
 			t.Fatalf("partition %d: pack up to offset %d, %v", p, next, err)
 		}
-		claims = append(claims, archive.PackEnd{Partition: at, LeaderEpoch: epoch, End: end, HighWatermark: high})
+		claims = append(claims, format.PackEnd{Partition: at, LeaderEpoch: epoch, End: end, HighWatermark: high})
 	}
 	cluster, now := r.a.Image().ClusterID(), time.Now().UnixMilli()
 	content, err := w.Finish(cluster, 1, now, claims)
@@ -87,7 +87,7 @@ func TestPromotionEndsTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.a.stop(t) // its publisher would delete the pack
-	if err := r.b.bucket.Create(r.ctx, archive.PackKey(cluster, cluster, 1, now), bytes.NewReader(content), int64(len(content))); err != nil {
+	if err := r.b.bucket.Create(r.ctx, format.PackKey(cluster, cluster, 1, now), bytes.NewReader(content), int64(len(content))); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, "the records", func() bool {
@@ -149,17 +149,17 @@ func TestPromotionContinuesAfterTier(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var w archive.PackWriter
+	var w format.PackWriter
 	_, epoch, _ := local.Leader()
 	if next, err := w.Add(log, at, epoch, 0, 1, 1<<20); err != nil || next != 1 {
 		t.Fatalf("pack up to offset %d, %v", next, err)
 	}
 	cluster, now := r.a.Image().ClusterID(), time.Now().UnixMilli()
-	content, err := w.Finish(cluster, 1, now, []archive.PackEnd{{Partition: at, LeaderEpoch: epoch, End: 1, HighWatermark: 1}})
+	content, err := w.Finish(cluster, 1, now, []format.PackEnd{{Partition: at, LeaderEpoch: epoch, End: 1, HighWatermark: 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.b.bucket.Create(r.ctx, archive.PackKey(cluster, cluster, 1, now), bytes.NewReader(content), int64(len(content))); err != nil {
+	if err := r.b.bucket.Create(r.ctx, format.PackKey(cluster, cluster, 1, now), bytes.NewReader(content), int64(len(content))); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, "the record", func() bool {

@@ -6,7 +6,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/server"
+	"chronik/internal/node/listener"
 )
 
 // openFiles divides the process's limit of open files, so that client connections never take descriptors that the node itself needs.
@@ -70,7 +70,7 @@ func (b *Broker) quotas() *metadata.Quotas {
 }
 
 // connectionLimits returns the current limits, which clients can change.
-func (b *Broker) connectionLimits() server.ConnectionLimits {
+func (b *Broker) connectionLimits() listener.ConnectionLimits {
 	c := b.live.Load()
-	return server.ConnectionLimits{Total: c.MaxConnections, PerIP: c.MaxConnectionsPerIP, Overrides: c.ConnectionsPerIP, Files: b.files.clients, Rate: c.ConnectionRateMax}
+	return listener.ConnectionLimits{Total: c.MaxConnections, PerIP: c.MaxConnectionsPerIP, Overrides: c.ConnectionsPerIP, Files: b.files.clients, Rate: c.ConnectionRateMax}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/testing/testkit"
 )
 
@@ -33,10 +33,10 @@ func TestPlacedOverHTTP(t *testing.T) {
 			}
 		}
 		req := kmsg.NewPtrDescribeConfigsRequest()
-		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "orders", ConfigNames: []string{api.PlacedKey}}}
-		resp := n.handlers.Call(testkit.Context(t, time.Minute), &api.Conn{}, "test", req).(*kmsg.DescribeConfigsResponse)
+		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "orders", ConfigNames: []string{kafkaapi.PlacedKey}}}
+		resp := n.handlers.Call(testkit.Context(t, time.Minute), &kafkaapi.Conn{}, "test", req).(*kmsg.DescribeConfigsResponse)
 		if got := *resp.Resources[0].Configs[0].Value; (got == "[0]") != want {
-			t.Errorf("%s is %s", api.PlacedKey, got)
+			t.Errorf("%s is %s", kafkaapi.PlacedKey, got)
 		}
 	}
 	n.change(t, "PATCH /v1/topics/orders", `{"replicas": 2}`) // the cluster chooses the node

@@ -18,7 +18,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/testing/testkit"
 )
 
@@ -126,7 +126,7 @@ func TestRandomRequests(t *testing.T) {
 			c := &rawClient{addr: addrs[0]}
 			defer c.close()
 			for range rounds {
-				for _, k := range api.Table() {
+				for _, k := range kafkaapi.Table() {
 					version := k.MinVersion + int16(s.IntN(int(k.MaxVersion-k.MinVersion)+1))
 					r := kmsg.RequestForKey(k.Key)
 					r.SetVersion(version)

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
-	"chronik/internal/remote/region"
+	"chronik/internal/remote/publish"
 )
 
 // fenceCheckMax limits how long a start waits for the bucket to say whether another cluster has taken over this one's directory.
@@ -20,9 +20,9 @@ func (p packBackups) Saved() metadata.Offset { return p.Deletable() }
 
 // startPublisher starts to publish new records for a second region, if the configuration says so.
 func (b *Broker) startPublisher() {
-	b.publisher = region.New(region.Options{
+	b.publisher = publish.New(publish.Options{
 		Bucket: b.backups.Guarded(), Metadata: b.controller, Backups: packBackups{b.backups}, Broker: kafka.BrokerID(b.cfg.NodeID), Config: b.live,
-		Partitions: func(yield func(region.Partition) bool) {
+		Partitions: func(yield func(publish.Partition) bool) {
 			for _, p := range b.replicas.Partitions() {
 				if !yield(p) {
 					return

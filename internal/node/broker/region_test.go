@@ -13,8 +13,8 @@ import (
 
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -81,12 +81,12 @@ func tryProduce(ctx context.Context, t *testing.T, n *testNode, topic string, va
 
 // published returns the number of records in the packs of the only topic that they contain.
 func published(ctx context.Context, t *testing.T, n *testNode) (records int64) {
-	packs, err := archive.ListPacks(ctx, n.bucket, n.Image().BucketDirectory(), n.Image().ClusterID())
+	packs, err := format.ListPacks(ctx, n.bucket, n.Image().BucketDirectory(), n.Image().ClusterID())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, o := range packs {
-		p, err := archive.OpenPack(bucket.NewReader(ctx, n.bucket, o.Key), o.Size)
+		p, err := format.OpenPack(bucket.NewReader(ctx, n.bucket, o.Key), o.Size)
 		if errors.Is(err, bucket.ErrNotFound) {
 			continue // it had no records
 		}

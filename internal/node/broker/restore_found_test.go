@@ -16,9 +16,9 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -81,7 +81,7 @@ func (d *doomed) kill() {
 }
 
 func (d *doomed) segments(topic string) []string {
-	keys := d.keys(archive.PartitionPrefix(d.directory(), d.Image().Topic(topic).TopicPartition(0)))
+	keys := d.keys(format.PartitionPrefix(d.directory(), d.Image().Topic(topic).TopicPartition(0)))
 	return slices.DeleteFunc(keys, func(key string) bool { return !strings.HasSuffix(key, ".segment") })
 }
 
@@ -303,7 +303,7 @@ func TestInheritedTransactions(t *testing.T) {
 	d.must(writer.EndTransaction(d.ctx, kgo.TryCommit))
 	committed := time.Now().UnixMilli()
 	testkit.Eventually(t, "a pack after which the clocks leave no doubt", func() bool {
-		packs, err := archive.ListPacks(d.ctx, d.store, d.directory(), d.directory())
+		packs, err := format.ListPacks(d.ctx, d.store, d.directory(), d.directory())
 		return err == nil && len(packs) > 0 && packs[len(packs)-1].Time > committed+1000
 	})
 	d.must(writer.BeginTransaction())

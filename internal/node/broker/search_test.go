@@ -16,12 +16,12 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/vfs"
-	"chronik/internal/node/admin"
+	"chronik/internal/node/httpapi"
 	"chronik/internal/testing/testkit"
 )
 
 // found requests a search that must succeed, and returns the values of the records.
-func (n *testNode) found(t *testing.T, path string, query url.Values, headers ...string) (v admin.SearchView, values string) {
+func (n *testNode) found(t *testing.T, path string, query url.Values, headers ...string) (v httpapi.SearchView, values string) {
 	t.Helper()
 	status, text := n.httpRequest(t, "GET "+path+"?"+query.Encode(), "", headers...)
 	if status != 200 {
@@ -148,7 +148,7 @@ func TestSearchWithoutBucket(t *testing.T) {
 	if err := os.Rename(bucket, bucket+".away"); err != nil {
 		t.Fatal(err)
 	}
-	var v admin.SearchView
+	var v httpapi.SearchView
 	status, text := n.httpRequest(t, "GET /v1/search?topic=orders&query=record&order=oldest&since=1970-01-01T00:00:15Z", "", "Authorization", "")
 	if err := json.Unmarshal([]byte(text), &v); status != 200 || err != nil {
 		t.Fatalf("%d %.200s", status, text)

@@ -7,17 +7,17 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
-	"chronik/internal/node/server"
+	"chronik/internal/node/listener"
 )
 
 // listeners returns the Kafka listeners, each with its own TLS files and authentication.
-func (b *Broker) listeners() []server.ListenerOptions {
-	var list []server.ListenerOptions
+func (b *Broker) listeners() []listener.ListenerOptions {
+	var list []listener.ListenerOptions
 	for i, l := range b.cfg.Kafka {
 		s := b.cfg.SecurityOf(i)
-		o := server.ListenerOptions{Name: l.Given, Address: l.Addr, PrincipalRules: s.PrincipalRules}
+		o := listener.ListenerOptions{Name: l.Given, Address: l.Addr, PrincipalRules: s.PrincipalRules}
 		if l.TLS {
-			o.TLS = &server.TLSOptions{CertFile: s.TLSCert, KeyFile: s.TLSKey, ClientCAFile: s.TLSClientCA, ClientAuth: s.TLSClientAuth, MinVersion: s.TLSMin, MaxVersion: s.TLSMax}
+			o.TLS = &listener.TLSOptions{CertFile: s.TLSCert, KeyFile: s.TLSKey, ClientCAFile: s.TLSClientCA, ClientAuth: s.TLSClientAuth, MinVersion: s.TLSMin, MaxVersion: s.TLSMax}
 		}
 		if l.SASL {
 			o.Auth = b.authenticator(s)

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -39,7 +39,7 @@ func (s loneStore) ClaimBucket(_ context.Context, cmd metadata.ClaimBucket) erro
 	return err
 }
 
-func newLoneNode(t *testing.T, b bucket.Bucket, at level.Level) *loneNode {
+func newLoneNode(t *testing.T, b bucket.Bucket, at compat.Level) *loneNode {
 	n := &loneNode{testCluster: newCluster(t, b, "cluster"), bucket: b}
 	n.apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(at)}}})
 	return n.restarted(false)
@@ -109,7 +109,7 @@ func TestOwnerIsNeverFenced(t *testing.T) {
 }
 
 func TestOlderHistoryIsFenced(t *testing.T) {
-	for _, at := range []struct{ original, copied level.Level }{{8, 8}, {7, 8}, {7, 7}} {
+	for _, at := range []struct{ original, copied compat.Level }{{8, 8}, {7, 8}, {7, 7}} {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			b := mem()
 			original := newLoneNode(t, b, at.original)
@@ -288,7 +288,7 @@ func TestDamagedClaim(t *testing.T) {
 
 // A bucket without the last upload is not the cluster's, unless an operator says so.
 func TestBucketWithoutTheLastUpload(t *testing.T) {
-	for _, at := range []level.Level{7, 8} {
+	for _, at := range []compat.Level{7, 8} {
 		n := newLoneNode(t, mem(), at)
 		id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
 		n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)

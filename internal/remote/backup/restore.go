@@ -158,7 +158,7 @@ func (s *source) topics() func(yield func(*metadata.Topic) bool) {
 	}
 }
 
-// beginRestore lets package mirror restore the cluster, which owns the directory: it follows the lost one and is promoted, so that it also gets the records
+// beginRestore lets package standby restore the cluster, which owns the directory: it follows the lost one and is promoted, so that it also gets the records
 // in packs.
 func (s *Service) beginRestore(ctx context.Context, c *chain) error {
 	img := s.o.Store.Image() // first: a restore that has ended since has changed the configuration

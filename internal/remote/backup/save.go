@@ -7,14 +7,14 @@ import (
 	"fmt"
 	"time"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 )
 
 // SaveLevel is the level from which on nodes save their reports on request, and a restore takes
 // what the last backup does not name.
-const SaveLevel level.Level = 8
+const SaveLevel compat.Level = 8
 
 const (
 	// saveAttempts is how often a node tries to write an object whose key others take first.

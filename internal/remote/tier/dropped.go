@@ -8,7 +8,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 )
 
 const (
@@ -100,11 +100,11 @@ func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.Drop
 		keys = keys[:0]
 		return nil
 	}
-	for o, err := range m.o.Bucket.List(ctx, archive.TopicPrefix(img.BucketDirectory(), d.Topic), "") {
+	for o, err := range m.o.Bucket.List(ctx, format.TopicPrefix(img.BucketDirectory(), d.Topic), "") {
 		if err != nil {
 			return err
 		}
-		name, ok := archive.ParseKey(o.Key)
+		name, ok := format.ParseKey(o.Key)
 		if !ok || !name.Manifest && shared(img.SharesOf(name.Partition), name) {
 			left++
 			continue

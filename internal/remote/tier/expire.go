@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // expire applies the retention of the whole log to the objects: first the tier's start moves, then they are deleted. Only what is committed
@@ -36,8 +36,8 @@ func (r *turn) expire(ctx context.Context) error {
 	}
 	objects, bytes := m.Totals()
 	next := tier
-	var gone []archive.Object
-	r.head = archive.Object{}
+	var gone []format.Object
+	r.head = format.Object{}
 	for o, err := range r.m.manifests.all(ctx, m) {
 		if err != nil {
 			return err
@@ -77,12 +77,12 @@ type retention struct {
 	excess        int64 // bytes above the limit
 }
 
-func (l *retention) expires(o *archive.Object, lastTime int64) bool {
+func (l *retention) expires(o *format.Object, lastTime int64) bool {
 	return l.millis >= 0 && l.now.UnixMilli()-lastTime > l.millis || l.bytes >= 0 && l.excess >= o.Bytes
 }
 
 // lastTime returns the largest timestamp of an object's records. If some have none, the time of the upload counts, too.
-func (r *turn) lastTime(ctx context.Context, o *archive.Object) (int64, error) {
+func (r *turn) lastTime(ctx context.Context, o *format.Object) (int64, error) {
 	if o.MaxTimestamp >= 0 && !o.Untimed || r.config.RetentionMillis < 0 {
 		return o.MaxTimestamp, nil
 	}
@@ -124,14 +124,14 @@ func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 	if err := r.move(ctx, tier, next, "the topic has no remote storage any more"); err != nil {
 		return err
 	}
-	r.written, r.head = nil, archive.Object{}
+	r.written, r.head = nil, format.Object{}
 	r.retire(tier)
 	r.m.log.Info("deleting a partition's records from the bucket, because remote.storage.enable is false", "topic", r.p.Topic(), "partition", r.id.Partition,
 		"objects", tier.Objects, "bytes", tier.Bytes)
 	if m == nil {
 		return nil
 	}
-	var gone []archive.Object
+	var gone []format.Object
 	for o, err := range r.m.manifests.all(ctx, m) {
 		if err != nil {
 			r.sweepAt = r.m.now() // a listing finds the rest
@@ -147,12 +147,12 @@ func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 const deleteMax = 1000
 
 // remove lets objects be deleted that the tier does not contain any more. Those of other topics, and those that forks use, stay.
-func (r *turn) remove(objects []archive.Object) {
+func (r *turn) remove(objects []format.Object) {
 	img := r.m.o.Metadata.Image()
-	prefix, shares := archive.PartitionPrefix(img.BucketDirectory(), r.id), img.SharesOf(r.id)
+	prefix, shares := format.PartitionPrefix(img.BucketDirectory(), r.id), img.SharesOf(r.id)
 	var keys []string
 	for _, o := range objects {
-		if name, ok := archive.ParseKey(o.Key); ok && strings.HasPrefix(o.Key, prefix) && !shared(shares, name) {
+		if name, ok := format.ParseKey(o.Key); ok && strings.HasPrefix(o.Key, prefix) && !shared(shares, name) {
 			keys = append(keys, o.Key)
 		}
 	}
@@ -175,7 +175,7 @@ func (r *turn) delete(ctx context.Context, keys []string) error {
 }
 
 // shared reports whether a fork has records in the object with a name.
-func shared(shares []metadata.OffsetRange, name archive.Name) bool {
+func shared(shares []metadata.OffsetRange, name format.Name) bool {
 	for _, s := range shares {
 		if name.Start < s.End && s.Start < name.End {
 			return true

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // Fork describes a topic that begins with the records of another one and shares its objects.
@@ -67,7 +67,7 @@ func ended(err error) bool {
 // Unfork deletes the manifests of a fork that was not created.
 func (m *Manager) Unfork(ctx context.Context, id kafka.TopicID) error {
 	var keys []string
-	for o, err := range m.o.Bucket.List(ctx, archive.TopicPrefix(m.o.Metadata.Image().BucketDirectory(), id), "") {
+	for o, err := range m.o.Bucket.List(ctx, format.TopicPrefix(m.o.Metadata.Image().BucketDirectory(), id), "") {
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ type forkedPartition struct {
 	from, to kafka.TopicPartition
 
 	tier     metadata.Tier // of the source
-	manifest *archive.Manifest
+	manifest *format.Manifest
 }
 
 func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
@@ -128,7 +128,7 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 	if p.tier.Empty() {
 		return p.tier.End, false, nil
 	}
-	if p.manifest, err = p.m.manifests.get(ctx, archive.ManifestKey(p.m.o.Metadata.Image().BucketDirectory(), p.from, p.tier.Manifest)); err != nil {
+	if p.manifest, err = p.m.manifests.get(ctx, format.ManifestKey(p.m.o.Metadata.Image().BucketDirectory(), p.from, p.tier.Manifest)); err != nil {
 		return 0, false, err
 	}
 	for o, err := range p.objects(ctx, p.f.Before) {
@@ -151,10 +151,10 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 }
 
 // objects yields the source's objects, except those in older manifests without a record that has at least the timestamp.
-func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[archive.Object, error] {
-	return func(yield func(archive.Object, error) bool) {
+func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[format.Object, error] {
+	return func(yield func(format.Object, error) bool) {
 		m := *p.manifest
-		m.Older = slices.DeleteFunc(slices.Clone(m.Older), func(o archive.Older) bool { return o.End <= p.tier.Start || o.MaxTimestamp < millis })
+		m.Older = slices.DeleteFunc(slices.Clone(m.Older), func(o format.Older) bool { return o.End <= p.tier.Start || o.MaxTimestamp < millis })
 		for o, err := range p.m.manifests.all(ctx, &m) {
 			if (err != nil || o.End > p.tier.Start) && !yield(o, err) {
 				return
@@ -165,10 +165,10 @@ func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[a
 
 // batches yields the batches of an object from the first interval on that has a record with at least a timestamp. A batch is valid until the next.
 // Each request reads more than the one before, because most callers need only the first batches.
-func (p *forkedPartition) batches(ctx context.Context, o *archive.Object, millis int64) iter.Seq2[record.Batch, error] {
+func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis int64) iter.Seq2[record.Batch, error] {
 	return func(yield func(record.Batch, error) bool) {
 		r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
-		s, err := archive.Open(r, o.Size)
+		s, err := format.Open(r, o.Size)
 		if err != nil {
 			yield(nil, fmt.Errorf("read %s: %w", o.Key, err))
 			return
@@ -205,9 +205,9 @@ func (p *forkedPartition) batches(ctx context.Context, o *archive.Object, millis
 }
 
 // latest returns the largest timestamp of an object's batches before its end; NoTimestamp if there is none.
-func (p *forkedPartition) latest(ctx context.Context, o *archive.Object) (int64, error) {
+func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, error) {
 	r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
-	s, err := archive.Open(r, o.Size)
+	s, err := format.Open(r, o.Size)
 	if err != nil {
 		return 0, fmt.Errorf("read %s: %w", o.Key, err)
 	}
@@ -235,12 +235,12 @@ func (p *forkedPartition) latest(ctx context.Context, o *archive.Object) (int64,
 }
 
 // intervalsMax is the largest number of intervals that are read with one request.
-const intervalsMax = bucket.PartSize / archive.IndexStep
+const intervalsMax = bucket.PartSize / format.IndexStep
 
 // write writes the fork's manifests. It shares only objects with the source, not manifests, which are deleted when others replace them.
-func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecided []archive.Undecided) (metadata.Tier, error) {
+func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecided []format.Undecided) (metadata.Tier, error) {
 	directory := p.m.o.Metadata.Image().BucketDirectory()
-	next := &archive.Manifest{Cluster: directory, Topic: p.f.Name, TopicID: p.to.Topic.Hex(), Partition: p.to.Partition, LeaderEpoch: tier.LeaderEpoch, Written: p.m.now().UnixMilli()}
+	next := &format.Manifest{Cluster: directory, Topic: p.f.Name, TopicID: p.to.Topic.Hex(), Partition: p.to.Partition, LeaderEpoch: tier.LeaderEpoch, Written: p.m.now().UnixMilli()}
 	for o, err := range p.m.manifests.all(ctx, p.manifest) {
 		if err != nil {
 			return tier, err
@@ -258,13 +258,13 @@ func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecid
 			}
 		}
 		o.Epochs = slices.DeleteFunc(slices.Clone(o.Epochs), func(e kafka.EpochOffset) bool { return e.Offset >= o.End })
-		o.Undecided = slices.DeleteFunc(slices.Clone(o.Undecided), func(t archive.Undecided) bool { return t.First >= o.End || slices.Contains(undecided, t) })
+		o.Undecided = slices.DeleteFunc(slices.Clone(o.Undecided), func(t format.Undecided) bool { return t.First >= o.End || slices.Contains(undecided, t) })
 		for _, t := range undecided {
 			if t.First < o.End {
 				o.Undecided = append(o.Undecided, t)
 			}
 		}
-		var older *archive.Manifest
+		var older *format.Manifest
 		if next, older = next.Extend(tier.Start, o); older != nil {
 			if _, err := p.m.manifests.create(ctx, directory, p.to, older); err != nil {
 				return tier, err

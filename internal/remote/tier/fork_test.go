@@ -15,8 +15,8 @@ import (
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -179,7 +179,7 @@ func (f *forkTest) check(ids []kafka.TopicID) {
 func (f *forkTest) read(tp kafka.TopicPartition, t *metadata.Tier) []string {
 	ctx := f.t.Context()
 	ms := newManifests(f.w.bucket) // without a cache
-	m, err := ms.get(ctx, archive.ManifestKey(f.w.controller.current().BucketDirectory(), tp, t.Manifest))
+	m, err := ms.get(ctx, format.ManifestKey(f.w.controller.current().BucketDirectory(), tp, t.Manifest))
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func (f *forkTest) read(tp kafka.TopicPartition, t *metadata.Tier) []string {
 				f.t.Fatal(err)
 			}
 			if b = rest; batch.BaseOffset() >= o.Start && batch.BaseOffset() < o.End {
-				aborted := func(t archive.Undecided) bool {
+				aborted := func(t format.Undecided) bool {
 					return t.Producer == batch.ProducerID() && t.First <= batch.BaseOffset()
 				}
 				values = append(values, visible(valueOf(f.t, batch), !slices.ContainsFunc(o.Undecided, aborted)))

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 )
 
 // transactionMargin is the time by which the clocks of nodes may differ, and a transaction may outlast its limit.
@@ -16,8 +16,8 @@ const transactionMargin = time.Minute
 
 // undecided returns the transactions that are open at an offset. None is older than transaction.max.timeout.ms, so that only the last objects matter. Markers tell which
 // these are: producers can give their records any timestamp.
-func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]archive.Undecided, error) {
-	var objects []archive.Object
+func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]format.Undecided, error) {
+	var objects []format.Object
 	for o, err := range p.objects(ctx, math.MinInt64) {
 		if err != nil {
 			return nil, err
@@ -58,15 +58,15 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]ar
 			break
 		}
 	}
-	var all []archive.Undecided
+	var all []format.Undecided
 	for _, id := range slices.Sorted(maps.Keys(open)) {
-		all = append(all, archive.Undecided{Producer: id, First: open[id]})
+		all = append(all, format.Undecided{Producer: id, First: open[id]})
 	}
 	return all, nil
 }
 
 // transactions reads an object up to an offset. It returns where the transactions without a marker begin in it, and the time of each producer's last marker.
-func (p *forkedPartition) transactions(ctx context.Context, o *archive.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]int64, err error) {
+func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]int64, err error) {
 	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for batch, err := range p.batches(ctx, o, math.MinInt64) {
 		if err != nil {

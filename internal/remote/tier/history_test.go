@@ -12,8 +12,8 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -162,9 +162,9 @@ func (w *world) check() {
 }
 
 // objects returns the objects of a tier according to its manifest.
-func (w *world) objects(tier metadata.Tier) []archive.Object {
-	b := w.content(archive.ManifestKey("cluster", w.id, tier.Manifest))
-	m, err := archive.DecodeManifest(tier.Manifest, b)
+func (w *world) objects(tier metadata.Tier) []format.Object {
+	b := w.content(format.ManifestKey("cluster", w.id, tier.Manifest))
+	m, err := format.DecodeManifest(tier.Manifest, b)
 	if err != nil {
 		w.t.Fatalf("the manifest of %+v: %v", tier, err)
 	}
@@ -192,7 +192,7 @@ func (w *world) settle() {
 	if tier.End != kafka.Offset(len(w.committed)) || tier.Empty() {
 		w.t.Fatalf("after a flush the tier is %+v, the log ends at %d", tier, len(w.committed))
 	}
-	names := []string{archive.ManifestKey("cluster", w.id, tier.Manifest)}
+	names := []string{format.ManifestKey("cluster", w.id, tier.Manifest)}
 	for _, o := range w.objects(tier) {
 		w.compare(o)
 		names = append(names, o.Key)
@@ -225,7 +225,7 @@ func (w *world) settle() {
 }
 
 // compare checks the records of an object against the committed ones.
-func (w *world) compare(o archive.Object) {
+func (w *world) compare(o format.Object) {
 	b := w.content(o.Key)
 	if b == nil {
 		w.t.Errorf("object %s is missing", o.Key)

@@ -15,8 +15,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/store"
 )
 
@@ -137,13 +137,13 @@ type task struct {
 
 // progress is what the last turn of a task has left.
 type progress struct {
-	idleEnd kafka.Offset   // the log end at which nothing was to upload; NoOffset if something was
-	checkAt time.Time      // the next look at retention
-	sweepAt time.Time      // the next listing
-	head    archive.Object // the first that has not expired, with the time that counts for retention
-	written *written       // an object that is not committed
-	stamp   int64          // the time in the last manifest, so that no two are equal
-	retired []superseded   // ascending by time
+	idleEnd kafka.Offset  // the log end at which nothing was to upload; NoOffset if something was
+	checkAt time.Time     // the next look at retention
+	sweepAt time.Time     // the next listing
+	head    format.Object // the first that has not expired, with the time that counts for retention
+	written *written      // an object that is not committed
+	stamp   int64         // the time in the last manifest, so that no two are equal
+	retired []superseded  // ascending by time
 	// lostSince is when the bucket was first seen to lack a manifest; zero if it has all.
 	lostSince time.Time
 }

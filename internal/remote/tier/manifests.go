@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // manifestObjectsMax limits the objects in cached manifests. An object takes about 400 bytes.
@@ -21,16 +21,16 @@ type manifests struct {
 	bucket bucket.Bucket
 
 	mu      sync.Mutex
-	byKey   map[string]*archive.Manifest // immutable
+	byKey   map[string]*format.Manifest // immutable
 	objects int
 }
 
 func newManifests(b bucket.Bucket) *manifests {
-	return &manifests{bucket: b, byKey: map[string]*archive.Manifest{}}
+	return &manifests{bucket: b, byKey: map[string]*format.Manifest{}}
 }
 
 // get returns the manifest with a key. The caller must not change it.
-func (c *manifests) get(ctx context.Context, key string) (*archive.Manifest, error) {
+func (c *manifests) get(ctx context.Context, key string) (*format.Manifest, error) {
 	c.mu.Lock()
 	m := c.byKey[key]
 	c.mu.Unlock()
@@ -45,19 +45,19 @@ func (c *manifests) get(ctx context.Context, key string) (*archive.Manifest, err
 }
 
 // read reads a manifest from the bucket even if it is in memory. The error is a *lostManifest if it is missing or damaged.
-func (c *manifests) read(ctx context.Context, key string) (*archive.Manifest, error) {
-	name, ok := archive.ParseKey(key)
+func (c *manifests) read(ctx context.Context, key string) (*format.Manifest, error) {
+	name, ok := format.ParseKey(key)
 	if !ok || !name.Manifest {
 		return nil, fmt.Errorf("%q is not the key of a manifest", key)
 	}
-	b, err := bucket.ReadAll(ctx, c.bucket, key, archive.ManifestBytesMax)
+	b, err := bucket.ReadAll(ctx, c.bucket, key, format.ManifestBytesMax)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return nil, &lostManifest{err}
 	}
 	if err != nil {
 		return nil, err
 	}
-	m, err := archive.DecodeManifest(name.ID, b)
+	m, err := format.DecodeManifest(name.ID, b)
 	if err != nil {
 		return nil, &lostManifest{fmt.Errorf("%s/%s: %w", c.bucket.Name(), key, err)}
 	}
@@ -65,9 +65,9 @@ func (c *manifests) read(ctx context.Context, key string) (*archive.Manifest, er
 }
 
 // create writes a manifest.
-func (c *manifests) create(ctx context.Context, cluster string, p kafka.TopicPartition, m *archive.Manifest) (archive.ID, error) {
+func (c *manifests) create(ctx context.Context, cluster string, p kafka.TopicPartition, m *format.Manifest) (format.ID, error) {
 	b, id := m.Encode()
-	key := archive.ManifestKey(cluster, p, id)
+	key := format.ManifestKey(cluster, p, id)
 	if err := c.bucket.Create(ctx, key, bytes.NewReader(b), int64(len(b))); err != nil && !errors.Is(err, bucket.ErrExists) { // the name follows from the content
 		return id, err
 	}
@@ -75,7 +75,7 @@ func (c *manifests) create(ctx context.Context, cluster string, p kafka.TopicPar
 	return id, nil
 }
 
-func (c *manifests) keep(key string, m *archive.Manifest) {
+func (c *manifests) keep(key string, m *format.Manifest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, there := c.byKey[key]; there {
@@ -103,12 +103,12 @@ func (c *manifests) forget(key string) {
 }
 
 // all yields the objects of a manifest in order. It reads older manifests when their turn comes.
-func (c *manifests) all(ctx context.Context, m *archive.Manifest) iter.Seq2[archive.Object, error] {
-	return func(yield func(archive.Object, error) bool) {
+func (c *manifests) all(ctx context.Context, m *format.Manifest) iter.Seq2[format.Object, error] {
+	return func(yield func(format.Object, error) bool) {
 		for _, part := range m.Older {
 			older, err := c.get(ctx, part.Key)
 			if err != nil {
-				yield(archive.Object{}, err)
+				yield(format.Object{}, err)
 				return
 			}
 			for _, o := range older.Objects {

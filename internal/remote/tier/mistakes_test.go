@@ -11,8 +11,8 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // TestMistakesOfOthers repeats what went wrong in other systems with tiered storage.
@@ -59,7 +59,7 @@ func (w *world) keys() (n int) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		if name, ok := archive.ParseKey(o.Key); ok && !name.Manifest {
+		if name, ok := format.ParseKey(o.Key); ok && !name.Manifest {
 			n++
 		}
 	}
@@ -72,7 +72,7 @@ func (w *world) failedCopies() {
 	c.RetentionBytes = before.Bytes + 3000
 	w.topic.Store(&c)
 	for i := range 30 { // what failed attempts to upload the next segment may leave
-		key := archive.SegmentKey("cluster", w.id, before.End, before.End+10, 0, archive.ID{byte(i)})
+		key := format.SegmentKey("cluster", w.id, before.End, before.End+10, 0, format.ID{byte(i)})
 		if err := w.bucket.Create(context.Background(), key, bytes.NewReader(make([]byte, 1000)), 1000); err != nil {
 			w.t.Fatal(err)
 		}
@@ -257,11 +257,11 @@ func (w *world) clockAhead() {
 	epoch := w.controller.current().Partition(w.id).LeaderEpoch
 	there := map[kafka.LeaderEpoch]string{}
 	for _, by := range []kafka.LeaderEpoch{epoch, epoch + 1} {
-		id, err := m.manifests.create(ctx, "cluster", w.id, &archive.Manifest{Cluster: "cluster", TopicID: w.id.Topic.Hex(), LeaderEpoch: by, Written: 1})
+		id, err := m.manifests.create(ctx, "cluster", w.id, &format.Manifest{Cluster: "cluster", TopicID: w.id.Topic.Hex(), LeaderEpoch: by, Written: 1})
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		there[by] = archive.ManifestKey("cluster", w.id, id)
+		there[by] = format.ManifestKey("cluster", w.id, id)
 	}
 	time.Sleep(3 * sweepInterval) // a leader whose clock is ahead sees the same
 	if _, err := w.bucket.Stat(ctx, there[epoch]); !errors.Is(err, bucket.ErrNotFound) {
@@ -281,12 +281,12 @@ func (w *world) loseManifests() {
 	} {
 		before := w.tier()
 		for i := range 3 { // what failed attempts to upload may leave
-			key := archive.SegmentKey("cluster", w.id, before.Start, before.Start+15, 0, archive.ID{byte(i)})
+			key := format.SegmentKey("cluster", w.id, before.Start, before.Start+15, 0, format.ID{byte(i)})
 			if err := w.bucket.Create(ctx, key, bytes.NewReader(make([]byte, 1000)), 1000); err != nil && !errors.Is(err, bucket.ErrExists) {
 				w.t.Fatal(err)
 			}
 		}
-		if !lose(archive.ManifestKey("cluster", w.id, before.Manifest)) {
+		if !lose(format.ManifestKey("cluster", w.id, before.Manifest)) {
 			w.t.Fatal("there is no manifest")
 		}
 		w.leader().restart() // otherwise it is in memory

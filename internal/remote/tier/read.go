@@ -13,8 +13,8 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/log"
 )
 
@@ -42,8 +42,8 @@ type Reader struct {
 	downloads *downloads
 	streams   streams
 	heads     lru[kafka.TopicPartition, *head] // the newest manifest of each partition that was read
-	older     lru[string, *archive.Manifest]   // by key
-	segments  lru[string, *archive.Segment]    // by key of the object
+	older     lru[string, *format.Manifest]    // by key
+	segments  lru[string, *format.Segment]     // by key of the object
 	searches  chan struct{}                    // has a slot for each search by time
 	stop      context.CancelFunc
 }

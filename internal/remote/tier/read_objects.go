@@ -12,16 +12,16 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // head is the newest manifest of a partition that was needed. It remains valid for the offsets that it lists until they expire or the
 // tier is emptied, so an upload does not make readers of old records load another one. Only an object that turns out to be lost does.
 type head struct {
-	id         archive.ID
+	id         format.ID
 	generation int32
-	manifest   *archive.Manifest
+	manifest   *format.Manifest
 	losses     int64 // of downloads, before it was loaded
 }
 
@@ -31,19 +31,19 @@ func (h *head) covers(t *metadata.Tier, offset kafka.Offset) bool {
 }
 
 // object returns the object with an offset of the tier.
-func (r *Reader) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- struct{}) (*archive.Object, error) {
+func (r *Reader) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- struct{}) (*format.Object, error) {
 	h, ok := r.heads.get(l.Partition)
 	if !ok || !h.covers(l.Tier, offset) {
-		id := archive.ID(l.Tier.Manifest)
+		id := format.ID(l.Tier.Manifest)
 		if ok && h.id == id {
 			return nil, kafka.ErrKafkaStorageError.With("the manifest %s lists the offsets %d to %d, not %d",
-				archive.ManifestKey(r.o.Directory(), l.Partition, id), h.manifest.Start(), h.manifest.End(), offset)
+				format.ManifestKey(r.o.Directory(), l.Partition, id), h.manifest.Start(), h.manifest.End(), offset)
 		}
 		return nil, r.loadHead(l, id, wake)
 	}
-	if id := archive.ID(l.Tier.Manifest); h.id != id && h.losses != r.downloads.losses.Load() {
+	if id := format.ID(l.Tier.Manifest); h.id != id && h.losses != r.downloads.losses.Load() {
 		// A repair may have replaced what is lost. If the current manifest cannot be read, this one still serves.
-		if err := r.loadHead(l, id, wake); !r.downloads.hasFailed(archive.ManifestKey(r.o.Directory(), l.Partition, id)) {
+		if err := r.loadHead(l, id, wake); !r.downloads.hasFailed(format.ManifestKey(r.o.Directory(), l.Partition, id)) {
 			return nil, err
 		}
 	}
@@ -61,8 +61,8 @@ func (r *Reader) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- st
 	return &m.Objects[i], nil
 }
 
-func (r *Reader) loadHead(l replica.RemoteLog, id archive.ID, wake chan<- struct{}) error {
-	key := archive.ManifestKey(r.o.Directory(), l.Partition, id)
+func (r *Reader) loadHead(l replica.RemoteLog, id format.ID, wake chan<- struct{}) error {
+	key := format.ManifestKey(r.o.Directory(), l.Partition, id)
 	return r.downloads.start(key, wake, func(ctx context.Context) error {
 		losses := r.downloads.losses.Load()
 		m, size, err := r.loadManifest(ctx, key, id)
@@ -73,11 +73,11 @@ func (r *Reader) loadHead(l replica.RemoteLog, id archive.ID, wake chan<- struct
 	})
 }
 
-func (r *Reader) olderManifest(key string, wake chan<- struct{}) (*archive.Manifest, error) {
+func (r *Reader) olderManifest(key string, wake chan<- struct{}) (*format.Manifest, error) {
 	if m, ok := r.older.get(key); ok {
 		return m, nil
 	}
-	name, ok := archive.ParseKey(key)
+	name, ok := format.ParseKey(key)
 	if !ok {
 		return nil, kafka.ErrKafkaStorageError.With("%q is not the key of a manifest", key)
 	}
@@ -91,14 +91,14 @@ func (r *Reader) olderManifest(key string, wake chan<- struct{}) (*archive.Manif
 }
 
 // loadManifest also returns about how much memory it takes.
-func (r *Reader) loadManifest(ctx context.Context, key string, id archive.ID) (*archive.Manifest, int64, error) {
+func (r *Reader) loadManifest(ctx context.Context, key string, id format.ID) (*format.Manifest, int64, error) {
 	began := r.o.Clock.Now()
-	b, err := bucket.ReadAll(ctx, r.o.Bucket, key, archive.ManifestBytesMax)
+	b, err := bucket.ReadAll(ctx, r.o.Bucket, key, format.ManifestBytesMax)
 	if err != nil {
 		return nil, 0, err
 	}
 	r.streams.responded(r.o.Clock.Now().Sub(began)) // for a part of a large object, a store may first load megabytes from its disk
-	m, err := archive.DecodeManifest(id, b)
+	m, err := format.DecodeManifest(id, b)
 	if err != nil {
 		return nil, 0, r.damaged(key, err)
 	}
@@ -125,7 +125,7 @@ func lost(err error) bool {
 }
 
 // segment returns what the end of an object says about its batches.
-func (r *Reader) segment(o *archive.Object, wake chan<- struct{}) (*archive.Segment, error) {
+func (r *Reader) segment(o *format.Object, wake chan<- struct{}) (*format.Segment, error) {
 	if s, ok := r.segments.get(o.Key); ok {
 		return s, nil
 	}
@@ -136,7 +136,7 @@ func (r *Reader) segment(o *archive.Object, wake chan<- struct{}) (*archive.Segm
 }
 
 // openAhead opens an object that nobody waits for yet, and starts the download of its first span.
-func (r *Reader) openAhead(o *archive.Object, next request) {
+func (r *Reader) openAhead(o *format.Object, next request) {
 	next.early = true
 	r.downloads.startAhead(o.Key, func(ctx context.Context) error {
 		s, err := r.open(ctx, o, next)
@@ -149,11 +149,11 @@ func (r *Reader) openAhead(o *archive.Object, next request) {
 }
 
 // open reads the end of an object. It downloads a small one whole, which saves the second request. It does not use the part in q.
-func (r *Reader) open(ctx context.Context, o *archive.Object, q request) (*archive.Segment, error) {
+func (r *Reader) open(ctx context.Context, o *format.Object, q request) (*format.Segment, error) {
 	if s, ok := r.segments.get(o.Key); ok {
 		return s, nil
 	}
-	var s *archive.Segment
+	var s *format.Segment
 	var err error
 	if o.Size > partBytes {
 		s, err = r.decode(o, timed{bucket.NewReader(ctx, r.o.Bucket, o.Key), &r.streams})
@@ -166,7 +166,7 @@ func (r *Reader) open(ctx context.Context, o *archive.Object, q request) (*archi
 	return s, err
 }
 
-func (r *Reader) openWhole(ctx context.Context, o *archive.Object, q request) (*archive.Segment, error) {
+func (r *Reader) openWhole(ctx context.Context, o *format.Object, q request) (*format.Segment, error) {
 	if err := r.downloads.pace(o.Size); err != nil {
 		return nil, err
 	}
@@ -193,8 +193,8 @@ func (r *Reader) openWhole(ctx context.Context, o *archive.Object, q request) (*
 	return s, r.store(p, buf, q.ahead)
 }
 
-func (r *Reader) decode(o *archive.Object, content io.ReaderAt) (*archive.Segment, error) {
-	s, err := archive.Open(content, o.Size)
+func (r *Reader) decode(o *format.Object, content io.ReaderAt) (*format.Segment, error) {
+	s, err := format.Open(content, o.Size)
 	var unread *bucket.Error
 	switch {
 	case errors.As(err, &unread):

@@ -8,15 +8,15 @@ import (
 	"strconv"
 
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // part is a range of an object that is verified, cached and sent at once: whole intervals, as many as fit into partBytes. Parts are small so that their
 // memory stays in the processor's caches. One request downloads all parts of a span.
 type part struct {
-	object      *archive.Object
-	segment     *archive.Segment
+	object      *format.Object
+	segment     *format.Segment
 	first, last int // intervals
 	end         int // the last interval of the span
 }
@@ -25,7 +25,7 @@ type part struct {
 const partBytes = 1 << 20
 
 // partOf returns the part with an interval. A span is what begins in one of the ranges in which the object was uploaded.
-func partOf(o *archive.Object, s *archive.Segment, interval int) part {
+func partOf(o *format.Object, s *format.Segment, interval int) part {
 	first, end := interval, interval
 	n := s.Intervals[interval].Position / bucket.PartSize
 	for first > 0 && s.Intervals[first-1].Position/bucket.PartSize == n {
@@ -41,7 +41,7 @@ func partOf(o *archive.Object, s *archive.Segment, interval int) part {
 	return p
 }
 
-func startPart(o *archive.Object, s *archive.Segment, first, end int) part {
+func startPart(o *format.Object, s *format.Segment, first, end int) part {
 	p := part{o, s, first, first, end}
 	for p.last < end && s.Intervals[p.last+1].End()-p.position() <= partBytes {
 		p.last++
@@ -191,7 +191,7 @@ func (r *Reader) fetchInterval(content io.Reader, p part, i int, batches []byte)
 		if err := r.readFull(content, p.object.Key, next, at.Position+int64(done)); err != nil {
 			return err
 		}
-		sum = archive.Sum(sum, next)
+		sum = format.Sum(sum, next)
 		done += len(next)
 	}
 	if err := p.segment.CheckSummed(i, b, sum); err != nil {

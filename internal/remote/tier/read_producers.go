@@ -6,8 +6,8 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // Producers implements replica.Remote.
@@ -20,10 +20,10 @@ func (r *Reader) Producers(ctx context.Context, l replica.RemoteLog) ([]byte, er
 }
 
 func (r *Reader) producers(ctx context.Context, l replica.RemoteLog) ([]byte, error) {
-	id := archive.ID(l.Tier.Manifest)
+	id := format.ID(l.Tier.Manifest)
 	h, ok := r.heads.get(l.Partition)
 	if !ok || h.id != id {
-		m, _, err := r.loadManifest(ctx, archive.ManifestKey(r.o.Directory(), l.Partition, id), id)
+		m, _, err := r.loadManifest(ctx, format.ManifestKey(r.o.Directory(), l.Partition, id), id)
 		if err != nil {
 			return nil, err
 		}
@@ -33,7 +33,7 @@ func (r *Reader) producers(ctx context.Context, l replica.RemoteLog) ([]byte, er
 		return nil, nil
 	}
 	o := &h.manifest.Objects[len(h.manifest.Objects)-1]
-	if name, _ := archive.ParseKey(o.Key); name.Partition != l.Partition || name.End != l.Tier.End { // a fork has other producers
+	if name, _ := format.ParseKey(o.Key); name.Partition != l.Partition || name.End != l.Tier.End { // a fork has other producers
 		return nil, nil
 	}
 	content := bucket.NewReader(ctx, r.o.Bucket, o.Key)

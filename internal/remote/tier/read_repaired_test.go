@@ -9,24 +9,24 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // relist lets the tier name new manifests with the same offsets, as a repair does. The first object is in an older manifest, whose key it returns.
 func (h *history) relist(written int64) string {
 	h.t.Helper()
-	create := func(m archive.Manifest) (archive.ID, string) {
+	create := func(m format.Manifest) (format.ID, string) {
 		m.Cluster, m.TopicID, m.Partition, m.Written = cluster, h.id.Topic.Hex(), h.id.Partition, written
 		b, id := m.Encode()
-		key := archive.ManifestKey(cluster, h.id, id)
+		key := format.ManifestKey(cluster, h.id, id)
 		must(h.t, h.bucket.Create(h.t.Context(), key, bytes.NewReader(b), int64(len(b))))
 		return id, key
 	}
 	o := h.objects[0]
-	_, key := create(archive.Manifest{Objects: h.objects[:1]})
-	older := archive.Older{Key: key, Start: o.Start, End: o.End, Objects: 1, Bytes: o.Bytes, Size: o.Size, MaxTimestamp: o.MaxTimestamp}
-	id, _ := create(archive.Manifest{Older: []archive.Older{older}, Objects: h.objects[1:]})
+	_, key := create(format.Manifest{Objects: h.objects[:1]})
+	older := format.Older{Key: key, Start: o.Start, End: o.End, Objects: 1, Bytes: o.Bytes, Size: o.Size, MaxTimestamp: o.MaxTimestamp}
+	id, _ := create(format.Manifest{Older: []format.Older{older}, Objects: h.objects[1:]})
 	h.tier = &metadata.Tier{End: h.tier.End, Manifest: id}
 	return key
 }
@@ -40,7 +40,7 @@ func TestReadAfterRepair(t *testing.T) {
 			b, err := bucket.ReadAll(h.t.Context(), h.bucket, o.Key, 1<<20)
 			must(h.t, err)
 			key := o.Key
-			o.Key = archive.NewSegmentKey(cluster, h.id, o.Start, o.End, 2)
+			o.Key = format.NewSegmentKey(cluster, h.id, o.Start, o.End, 2)
 			must(h.t, h.bucket.Create(h.t.Context(), o.Key, bytes.NewReader(b), int64(len(b))))
 			return key
 		},
@@ -74,7 +74,7 @@ func TestReadBeforeRepair(t *testing.T) {
 		middle := h.tier.End
 		h.add(20, 1000, 0, nil)
 		h.upload()
-		must(t, h.bucket.Delete(t.Context(), archive.ManifestKey(cluster, h.id, h.tier.Manifest)))
+		must(t, h.bucket.Delete(t.Context(), format.ManifestKey(cluster, h.id, h.tier.Manifest)))
 		if _, _, err := h.read(h.query(middle, 1<<20)); !errors.Is(err, kafka.ErrKafkaStorageError) {
 			t.Fatalf("read of new records: %v", err)
 		}

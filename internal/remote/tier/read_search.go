@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 )
 
 // OffsetForTimestamp implements replica.Remote. It reads single intervals, not whole parts, and does not put them into the cache:
@@ -59,10 +59,10 @@ func (r *Reader) maxTimestamp(ctx context.Context, l replica.RemoteLog, from kaf
 }
 
 // objects yields the objects of a tier from an offset on that may have records with at least a timestamp.
-func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Offset, millis int64) iter.Seq2[*archive.Object, error] {
-	return func(yield func(*archive.Object, error) bool) {
+func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Offset, millis int64) iter.Seq2[*format.Object, error] {
+	return func(yield func(*format.Object, error) bool) {
 		for at := from; at < l.Tier.End; {
-			var o *archive.Object
+			var o *format.Object
 			err := r.await(ctx, func(wake chan<- struct{}) (err error) {
 				if h, ok := r.heads.get(l.Partition); ok && h.covers(l.Tier, at) {
 					at = skipOlder(h.manifest, at, millis)
@@ -83,7 +83,7 @@ func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Of
 }
 
 // skipOlder returns the end of the older manifests with an offset that have no record with at least a timestamp.
-func skipOlder(m *archive.Manifest, at kafka.Offset, millis int64) kafka.Offset {
+func skipOlder(m *format.Manifest, at kafka.Offset, millis int64) kafka.Offset {
 	for i := range m.Older {
 		if o := &m.Older[i]; o.Start <= at && at < o.End && o.MaxTimestamp < millis && o.End < m.End() {
 			at = o.End
@@ -93,8 +93,8 @@ func skipOlder(m *archive.Manifest, at kafka.Offset, millis int64) kafka.Offset 
 }
 
 // searchObject returns the first record of an object with at least an offset and a timestamp.
-func (r *Reader) searchObject(ctx context.Context, o *archive.Object, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
-	var s *archive.Segment
+func (r *Reader) searchObject(ctx context.Context, o *format.Object, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
+	var s *format.Segment
 	err = r.await(ctx, func(wake chan<- struct{}) (err error) {
 		s, err = r.segment(o, wake)
 		return err
@@ -165,7 +165,7 @@ func (r *Reader) searchError(ctx context.Context, err error) error {
 
 // EpochAt implements replica.Remote.
 func (r *Reader) EpochAt(ctx context.Context, l replica.RemoteLog, offset kafka.Offset) (kafka.LeaderEpoch, error) {
-	var o *archive.Object
+	var o *format.Object
 	err := r.await(ctx, func(wake chan<- struct{}) (err error) {
 		o, err = r.object(l, offset, wake)
 		return err

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/testing/testkit"
 )
 
@@ -78,7 +78,7 @@ func (s *objectStore) Download(ctx context.Context, key string, offset, length i
 
 func (s *objectStore) wait(key string) {
 	s.clock.now.Add(int64(s.delay))
-	if k, _ := archive.ParseKey(key); !k.Manifest {
+	if k, _ := format.ParseKey(key); !k.Manifest {
 		s.clock.now.Add(int64(s.load))
 	}
 }
@@ -173,8 +173,8 @@ func TestIdleRequestsAreBounded(t *testing.T) {
 	s := &objectStore{Bucket: bucket.NewMem(clock.System{}, 0)}
 	all := streams{clock: &s.clock}
 	for i := range 2 * streamsIdleMax {
-		segment := &archive.Segment{Intervals: []archive.Interval{{Length: 10}, {Position: 10, Length: 10}}}
-		p := part{object: &archive.Object{Key: fmt.Sprint(i), Size: 30}, segment: segment}
+		segment := &format.Segment{Intervals: []format.Interval{{Length: 10}, {Position: 10, Length: 10}}}
+		p := part{object: &format.Object{Key: fmt.Sprint(i), Size: 30}, segment: segment}
 		if !all.open(t.Context(), s, p, true).pause() {
 			t.Fatal("the request does not go on")
 		}

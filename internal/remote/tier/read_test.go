@@ -21,8 +21,8 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/log"
 	"chronik/internal/testing/testkit"
 )
@@ -35,7 +35,7 @@ type history struct {
 	bucket  bucket.Bucket
 	id      kafka.TopicPartition
 	tier    *metadata.Tier
-	objects []archive.Object
+	objects []format.Object
 	reader  *Reader
 	cached  *vfs.Fault // the disk with the reader's cache
 	config  config.Config
@@ -107,28 +107,28 @@ func (h *history) add(batches, size int, epoch kafka.LeaderEpoch, change func(*r
 func (h *history) upload() {
 	h.t.Helper()
 	var start kafka.Offset
-	var old archive.Manifest
+	var old format.Manifest
 	old.Cluster, old.TopicID, old.Partition = cluster, h.id.Topic.Hex(), h.id.Partition
 	if h.tier != nil {
 		start = h.tier.End
-		b, err := bucket.ReadAll(h.t.Context(), h.bucket, archive.ManifestKey(cluster, h.id, h.tier.Manifest), 1<<20)
+		b, err := bucket.ReadAll(h.t.Context(), h.bucket, format.ManifestKey(cluster, h.id, h.tier.Manifest), 1<<20)
 		must(h.t, err)
-		m, err := archive.DecodeManifest(h.tier.Manifest, b)
+		m, err := format.DecodeManifest(h.tier.Manifest, b)
 		must(h.t, err)
 		old = *m
 	}
 	end := h.log.LogEnd()
 	batches, _, err := h.log.ReadCopy(nil, start, 1<<30, end, true)
 	must(h.t, err)
-	w, err := archive.NewWriter(h.log, archive.Range{Partition: h.id, Start: start, End: end, Bytes: int64(len(batches))})
+	w, err := format.NewWriter(h.log, format.Range{Partition: h.id, Start: start, End: end, Bytes: int64(len(batches))})
 	must(h.t, err)
-	key := archive.NewSegmentKey(cluster, h.id, start, end, 1)
+	key := format.NewSegmentKey(cluster, h.id, start, end, 1)
 	must(h.t, h.bucket.Create(h.t.Context(), key, struct{ io.Reader }{w}, w.Size()))
 	m, older := old.Extend(0, w.Object(key))
-	for _, m := range []*archive.Manifest{older, m} {
+	for _, m := range []*format.Manifest{older, m} {
 		if m != nil {
 			b, id := m.Encode()
-			must(h.t, h.bucket.Create(h.t.Context(), archive.ManifestKey(cluster, h.id, id), bytes.NewReader(b), int64(len(b))))
+			must(h.t, h.bucket.Create(h.t.Context(), format.ManifestKey(cluster, h.id, id), bytes.NewReader(b), int64(len(b))))
 			h.tier = &metadata.Tier{End: end, Manifest: id}
 		}
 	}

@@ -11,8 +11,8 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // lostManifest is the error of a manifest that the bucket does not have any more, or has with other content.
@@ -72,14 +72,14 @@ func sharedEnd(topic *metadata.Topic, partition int32) (end kafka.Offset) {
 
 // segment is an object that may belong to the tier.
 type segment struct {
-	archive.Name
+	format.Name
 	key    string
 	size   int64
-	object *archive.Object // nil until its end was read
+	object *format.Object // nil until its end was read
 }
 
 // rediscover returns the objects of the tier.
-func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) ([]archive.Object, error) {
+func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) ([]format.Object, error) {
 	all, err := r.segments(ctx, tier)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) (
 		if from > tier.Start {
 			return nil, fmt.Errorf("%w; the bucket does not list all objects with records before offset %d, either: if they are lost, delete these records to continue (DeleteRecords)", lost, from)
 		}
-		objects := make([]archive.Object, len(chosen))
+		objects := make([]format.Object, len(chosen))
 		var damaged *segment
 		for i, s := range chosen {
 			if err := r.open(ctx, s); err != nil {
@@ -110,11 +110,11 @@ func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) (
 // segments lists the objects with records of the tier, in the order of their starts.
 func (r *turn) segments(ctx context.Context, tier metadata.Tier) ([]*segment, error) {
 	var all []*segment
-	for o, err := range r.m.o.Bucket.List(ctx, archive.PartitionPrefix(r.directory(), r.id), "") {
+	for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(r.directory(), r.id), "") {
 		if err != nil {
 			return nil, err
 		}
-		name, ok := archive.ParseKey(o.Key)
+		name, ok := format.ParseKey(o.Key)
 		if ok && !name.Manifest && name.Epoch <= r.epoch && name.End > tier.Start && name.End <= tier.End {
 			all = append(all, &segment{Name: name, key: o.Key, size: o.Size})
 		}
@@ -131,7 +131,7 @@ func (r *turn) open(ctx context.Context, s *segment) error {
 	if !r.leads() {
 		return errNotLeader
 	}
-	content, err := archive.Open(bucket.NewReader(ctx, r.m.o.Bucket, s.key), s.size)
+	content, err := format.Open(bucket.NewReader(ctx, r.m.o.Bucket, s.key), s.size)
 	if unread := (*bucket.Error)(nil); errors.As(err, &unread) {
 		return err
 	}
@@ -165,11 +165,11 @@ func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Of
 }
 
 // list writes a manifest with objects, and returns the tier that names it.
-func (r *turn) list(ctx context.Context, tier metadata.Tier, objects []archive.Object) (next metadata.Tier, err error) {
+func (r *turn) list(ctx context.Context, tier metadata.Tier, objects []format.Object) (next metadata.Tier, err error) {
 	r.stamp = max(r.stamp+1, r.m.now().UnixMilli())
-	m := &archive.Manifest{Cluster: r.directory(), Topic: r.p.Topic(), TopicID: r.id.Topic.Hex(), Partition: r.id.Partition, LeaderEpoch: r.epoch, Written: r.stamp}
+	m := &format.Manifest{Cluster: r.directory(), Topic: r.p.Topic(), TopicID: r.id.Topic.Hex(), Partition: r.id.Partition, LeaderEpoch: r.epoch, Written: r.stamp}
 	for _, o := range objects {
-		var older *archive.Manifest
+		var older *format.Manifest
 		if m, older = m.Extend(tier.Start, o); older != nil {
 			if _, err := r.m.manifests.create(ctx, r.directory(), r.id, older); err != nil {
 				return next, err

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	pb "chronik/internal/cluster/metadata/metadatapb"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 )
 
 // TestRestorable: the cluster may be lost at any time, and then begins again with the tier in its newest backup. So all that this one names must
@@ -35,7 +35,7 @@ func TestRestorable(t *testing.T) {
 		if w.tier().Start <= saved.Start {
 			t.Fatalf("nothing has expired: %v", w.tier())
 		}
-		if w.content(archive.ManifestKey("cluster", w.id, saved.Manifest)) == nil {
+		if w.content(format.ManifestKey("cluster", w.id, saved.Manifest)) == nil {
 			t.Error("the manifest in the newest backup was deleted")
 		}
 		for _, o := range objects {
@@ -49,7 +49,7 @@ func TestRestorable(t *testing.T) {
 		if tier, n := w.tier(), w.keys(); n != int(tier.Objects) {
 			t.Errorf("there are %d objects after the next backup, the tier has %d", n, tier.Objects)
 		}
-		if _, err := w.bucket.Stat(context.Background(), archive.ManifestKey("cluster", w.id, saved.Manifest)); err == nil {
+		if _, err := w.bucket.Stat(context.Background(), format.ManifestKey("cluster", w.id, saved.Manifest)); err == nil {
 			t.Error("a superseded manifest was never deleted")
 		}
 	})

@@ -8,8 +8,8 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // sweep lists the partition's objects and lets those be deleted that are left over from failed uploads and deletions.
@@ -31,7 +31,7 @@ func (r *turn) sweep(ctx context.Context) error {
 		return errNotLeader
 	}
 	s := sweeper{r: r, tier: tier, manifest: m, shares: img.SharesOf(r.id), abandoned: r.m.now().Add(-abandonedAge)}
-	s.used = map[string]bool{archive.ManifestKey(img.BucketDirectory(), r.id, tier.Manifest): true}
+	s.used = map[string]bool{format.ManifestKey(img.BucketDirectory(), r.id, tier.Manifest): true}
 	for _, o := range m.Older {
 		s.used[o.Key] = true
 	}
@@ -39,7 +39,7 @@ func (r *turn) sweep(ctx context.Context) error {
 		s.used[o.key] = true
 	}
 	var keys []string
-	for o, err := range r.m.o.Bucket.List(ctx, archive.PartitionPrefix(img.BucketDirectory(), r.id), "") {
+	for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(img.BucketDirectory(), r.id), "") {
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (r *turn) sweep(ctx context.Context) error {
 // announce logs the deletion of records that a replaced cluster has uploaded and this one has not
 // taken. A cluster that still ran may have uploaded them after the restore has named the others.
 func (r *turn) announce(key string) {
-	name, _ := archive.ParseKey(key)
+	name, _ := format.ParseKey(key)
 	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
 		r.m.log.Warn("deleting an object of a replaced cluster that this one does not use", "topic", r.p.Topic(), "partition", r.id.Partition, "object", key)
 	}
@@ -69,18 +69,18 @@ func (r *turn) announce(key string) {
 type sweeper struct {
 	r         *turn
 	tier      metadata.Tier
-	manifest  *archive.Manifest
+	manifest  *format.Manifest
 	used      map[string]bool // manifests, and what is deleted later
 	shares    []metadata.OffsetRange
 	abandoned time.Time // objects from before are not part of an upload
 
-	part *archive.Manifest // the manifest that lists the objects from partStart to partEnd
+	part *format.Manifest // the manifest that lists the objects from partStart to partEnd
 	from kafka.Offset
 	to   kafka.Offset
 }
 
 func (s *sweeper) leftOver(ctx context.Context, o bucket.Object) (bool, error) {
-	name, ok := archive.ParseKey(o.Key)
+	name, ok := format.ParseKey(o.Key)
 	old := o.Modified.Before(s.abandoned)
 	switch {
 	case !ok, s.used[o.Key]: // or not written by chronik

@@ -9,7 +9,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/store"
 )
 
@@ -106,11 +106,11 @@ func (r *turn) tier() metadata.Tier {
 func (r *turn) directory() string { return r.m.o.Metadata.Image().BucketDirectory() }
 
 // manifest returns that of a tier; an empty one if the tier has no records.
-func (r *turn) manifest(ctx context.Context, tier metadata.Tier) (*archive.Manifest, error) {
+func (r *turn) manifest(ctx context.Context, tier metadata.Tier) (*format.Manifest, error) {
 	if tier.Empty() {
-		return &archive.Manifest{}, nil
+		return &format.Manifest{}, nil
 	}
-	return r.m.manifests.get(ctx, archive.ManifestKey(r.directory(), r.id, tier.Manifest))
+	return r.m.manifests.get(ctx, format.ManifestKey(r.directory(), r.id, tier.Manifest))
 }
 
 // Results of change.

@@ -11,14 +11,14 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/log"
 )
 
 // written is an object in the bucket that is not committed yet.
 type written struct {
-	archive.Object
+	format.Object
 	began time.Time // of the upload
 }
 
@@ -126,11 +126,11 @@ func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := archive.NewWriter(r.log, archive.Range{Partition: r.id, Start: s.Start, End: s.End, Bytes: s.Bytes, Producers: producers})
+	w, err := format.NewWriter(r.log, format.Range{Partition: r.id, Start: s.Start, End: s.End, Bytes: s.Bytes, Producers: producers})
 	if err != nil {
 		return nil, err
 	}
-	key := archive.NewSegmentKey(r.directory(), r.id, s.Start, s.End, r.epoch)
+	key := format.NewSegmentKey(r.directory(), r.id, s.Start, s.End, r.epoch)
 	content := &source{ctx: ctx, r: r, w: w, segment: s, at: s.Position, dropped: s.Position, cold: began.Sub(r.log.LastWritten(s.Segment)) > coldAge}
 	r.m.uploading.Add(1)
 	err = r.m.o.Bucket.Create(ctx, key, content, w.Size())
@@ -179,7 +179,7 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 			r.abandon(o.Key)
 			return false, errNotLeader
 		case errors.Is(err, errRefused):
-			r.discard(archive.ManifestKey(r.directory(), r.id, next.Manifest))
+			r.discard(format.ManifestKey(r.directory(), r.id, next.Manifest))
 			if r.tier() == tier { // not because of the tier: try again later
 				r.abandon(o.Key)
 				return false, err
@@ -192,7 +192,7 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 }
 
 // extend writes the manifest with one more object. It returns the old one, and the tier that names the new one.
-func (r *turn) extend(ctx context.Context, tier metadata.Tier, o archive.Object) (old *archive.Manifest, next metadata.Tier, err error) {
+func (r *turn) extend(ctx context.Context, tier metadata.Tier, o format.Object) (old *format.Manifest, next metadata.Tier, err error) {
 	if old, err = r.manifest(ctx, tier); err != nil {
 		return nil, next, err
 	}
@@ -217,8 +217,8 @@ func (r *turn) extend(ctx context.Context, tier metadata.Tier, o archive.Object)
 }
 
 // removeBelow deletes the objects of a replaced manifest that end at or before the start of the tier.
-func (r *turn) removeBelow(start kafka.Offset, old *archive.Manifest) {
-	var gone []archive.Object
+func (r *turn) removeBelow(start kafka.Offset, old *format.Manifest) {
+	var gone []format.Object
 	for _, o := range old.Objects {
 		if o.End <= start {
 			gone = append(gone, o)
@@ -235,7 +235,7 @@ func (r *turn) retire(old metadata.Tier) {
 	if old.Manifest == [16]byte{} {
 		return
 	}
-	key := archive.ManifestKey(r.directory(), r.id, old.Manifest)
+	key := format.ManifestKey(r.directory(), r.id, old.Manifest)
 	r.m.manifests.forget(key)
 	r.deleteAfter(supersededAge, key)
 }

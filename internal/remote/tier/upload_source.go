@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/log"
 )
 
@@ -20,7 +20,7 @@ const (
 type source struct {
 	ctx         context.Context
 	r           *turn
-	w           *archive.Writer
+	w           *format.Writer
 	segment     log.Sealed
 	cold        bool
 	at, dropped int64 // positions in the segment: read, and dropped from the page cache

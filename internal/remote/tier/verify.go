@@ -13,8 +13,8 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // Finding is a difference between the bucket and the metadata.
@@ -110,7 +110,7 @@ func parsePosition(s string) (id kafka.TopicPartition, offset kafka.Offset, err 
 	}
 	fields := strings.Split(s, "/")
 	if len(fields) == 3 {
-		if name, ok := archive.ParseKey(archive.ClusterPrefix("c") + fields[0] + "/" + fields[1] + "/" + archive.ID{}.String() + ".manifest"); ok {
+		if name, ok := format.ParseKey(format.ClusterPrefix("c") + fields[0] + "/" + fields[1] + "/" + format.ID{}.String() + ".manifest"); ok {
 			n, err := strconv.ParseInt(fields[2], 10, 64)
 			if err == nil {
 				return name.Partition, kafka.Offset(n), nil
@@ -147,9 +147,9 @@ func (c *verifier) partition(ctx context.Context, id kafka.TopicPartition, from 
 	tier := c.tier(id)
 	dir := c.img.BucketDirectory()
 	listed := map[string]int64{} // sizes
-	var objects []archive.Object
+	var objects []format.Object
 	if !tier.Empty() {
-		key := archive.ManifestKey(dir, id, tier.Manifest)
+		key := format.ManifestKey(dir, id, tier.Manifest)
 		m, err := c.m.manifests.read(ctx, key)
 		if err == nil {
 			for o, failed := range c.m.manifests.all(ctx, m) {
@@ -172,7 +172,7 @@ func (c *verifier) partition(ctx context.Context, id kafka.TopicPartition, from 
 			return 0, nil
 		}
 	}
-	prefix := archive.PartitionPrefix(dir, id)
+	prefix := format.PartitionPrefix(dir, id)
 	for o, err := range c.m.o.Bucket.List(ctx, prefix, "") {
 		if err != nil {
 			return 0, err
@@ -208,12 +208,12 @@ func (c *verifier) tier(id kafka.TopicPartition) metadata.Tier {
 }
 
 // leftOver reports an object that nothing refers to.
-func (c *verifier) leftOver(id kafka.TopicPartition, tier metadata.Tier, objects []archive.Object, o bucket.Object) {
-	name, ok := archive.ParseKey(o.Key)
+func (c *verifier) leftOver(id kafka.TopicPartition, tier metadata.Tier, objects []format.Object, o bucket.Object) {
+	name, ok := format.ParseKey(o.Key)
 	if !ok || name.Manifest { // manifests are small and replaced with every upload
 		return
 	}
-	i, found := slices.BinarySearchFunc(objects, name.Start, func(o archive.Object, start kafka.Offset) int { return cmp.Compare(o.Start, start) })
+	i, found := slices.BinarySearchFunc(objects, name.Start, func(o format.Object, start kafka.Offset) int { return cmp.Compare(o.Start, start) })
 	if found && objects[i].Key == o.Key || shared(c.img.SharesOf(id), name) {
 		return
 	}
@@ -225,7 +225,7 @@ func (c *verifier) leftOver(id kafka.TopicPartition, tier metadata.Tier, objects
 }
 
 // object verifies one object.
-func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *archive.Object, listed map[string]int64, own bool) error {
+func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *format.Object, listed map[string]int64, own bool) error {
 	size, there := listed[o.Key]
 	if !own || !there { // an object of another topic, or one that was expired or listed late
 		info, err := c.m.o.Bucket.Stat(ctx, o.Key)
@@ -272,9 +272,9 @@ func missingOrDamaged(err error) (missing, temporary bool) {
 const verifyBytes = 8 << 20
 
 // verifyContent reads an object and compares all checksums.
-func (m *Manager) verifyContent(ctx context.Context, o *archive.Object) error {
+func (m *Manager) verifyContent(ctx context.Context, o *format.Object) error {
 	r := bucket.NewReader(ctx, m.o.Bucket, o.Key)
-	s, err := archive.Open(r, o.Size)
+	s, err := format.Open(r, o.Size)
 	if err != nil {
 		return err
 	}
@@ -310,16 +310,16 @@ func (m *Manager) verifyContent(ctx context.Context, o *archive.Object) error {
 
 // strangers reports objects of topics that neither exist nor wait for their deletion.
 func (c *verifier) strangers(ctx context.Context) error {
-	prefix := archive.ClusterPrefix(c.img.BucketDirectory())
+	prefix := format.ClusterPrefix(c.img.BucketDirectory())
 	for after := ""; ; {
 		known := ""
 		for o, err := range c.m.o.Bucket.List(ctx, prefix, after) {
 			if err != nil {
 				return err
 			}
-			name, ok := archive.ParseKey(o.Key)
+			name, ok := format.ParseKey(o.Key)
 			if ok && (c.img.TopicByID(name.Partition.Topic) != nil || c.img.HasDroppedTier(name.Partition.Topic)) {
-				known = archive.TopicPrefix(c.img.BucketDirectory(), name.Partition.Topic) + "~" // after all partitions
+				known = format.TopicPrefix(c.img.BucketDirectory(), name.Partition.Topic) + "~" // after all partitions
 				break
 			}
 			c.report(name.Partition, Unreferenced, o.Key, "the cluster has no such topic")

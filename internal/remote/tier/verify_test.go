@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 )
 
 // TestVerify damages objects in each way that a verification names.
@@ -46,9 +46,9 @@ func TestVerify(t *testing.T) {
 		create(objects[2].Key, shorter)
 		w.bucket.Corrupt(objects[3].Key, 100, 1)
 		w.bucket.Corrupt(objects[4].Key, objects[4].Size-1, 1)
-		left := archive.SegmentKey("cluster", w.id, 3, 9, 0, archive.ID{7})
+		left := format.SegmentKey("cluster", w.id, 3, 9, 0, format.ID{7})
 		create(left, []byte("x"))
-		stranger := archive.SegmentKey("cluster", kafka.TopicPartition{Topic: kafka.TopicID{0xff}}, 3, 9, 0, archive.ID{7})
+		stranger := format.SegmentKey("cluster", kafka.TopicPartition{Topic: kafka.TopicID{0xff}}, 3, 9, 0, format.ID{7})
 		create(stranger, []byte("x"))
 
 		want := []string{"missing " + objects[1].Key, "damaged " + objects[2].Key, "unreferenced " + left, "unreferenced " + stranger}

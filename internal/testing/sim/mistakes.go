@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/remote/bucket"
 )
 
@@ -159,7 +159,7 @@ func (m *mistakes) write(s *site) bool {
 
 func (s *site) flush() bool {
 	return s.alter("flush", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
-		return adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: api.FlushKey, Value: new("true")}}, topic)
+		return adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: kafkaapi.FlushKey, Value: new("true")}}, topic)
 	})
 }
 
@@ -231,7 +231,7 @@ func (s *site) deleteTopic() bool {
 
 func (s *site) claim() bool {
 	return s.alter("claim the bucket", func(ctx context.Context, adm *kadm.Client) (kadm.AlterConfigsResponses, error) {
-		return adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: api.ClaimKey, Value: new("true")}})
+		return adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: kafkaapi.ClaimKey, Value: new("true")}})
 	})
 }
 

@@ -12,8 +12,8 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // oneWrongBucket gives one node another bucket or none, before or after the first uploads.
@@ -183,19 +183,19 @@ func (w *watchedBucket) Delete(ctx context.Context, keys ...string) error {
 
 // live reports whether the owner's topic needs an object. Its records never expire.
 func (w *watchedBucket) live(ctx context.Context, key string) bool {
-	name, ok := archive.ParseKey(key)
+	name, ok := format.ParseKey(key)
 	for _, n := range w.m.owner.Load().nodes {
 		image := n.image()
 		if !ok || image == nil || image.Partition(name.Partition) == nil || image.Partition(name.Partition).Tier == nil {
 			continue
 		}
-		id := archive.ID(image.Partition(name.Partition).Tier.Manifest)
-		content, err := bucket.ReadAll(ctx, w.Mem, archive.ManifestKey(name.Cluster, name.Partition, id), archive.ManifestBytesMax)
+		id := format.ID(image.Partition(name.Partition).Tier.Manifest)
+		content, err := bucket.ReadAll(ctx, w.Mem, format.ManifestKey(name.Cluster, name.Partition, id), format.ManifestBytesMax)
 		if err != nil { // a fault of the bucket
 			continue
 		}
-		manifest, err := archive.DecodeManifest(id, content)
-		if name.ID == id || err == nil && slices.ContainsFunc(manifest.Objects, func(o archive.Object) bool { return o.Key == key }) {
+		manifest, err := format.DecodeManifest(id, content)
+		if name.ID == id || err == nil && slices.ContainsFunc(manifest.Objects, func(o format.Object) bool { return o.Key == key }) {
 			return true
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"chronik/internal/remote/archive"
+	"chronik/internal/remote/format"
 )
 
 // superseded is a part of the problem that the older history reports.
@@ -89,7 +89,7 @@ func (m *mistakes) rollback() {
 func (m *mistakes) deleteManifest(s *site) {
 	image := s.nodes[0].image()
 	id := image.Topic(topic).TopicPartition(0)
-	if err := m.original.bucket.Delete(context.Background(), archive.ManifestKey(image.BucketDirectory(), id, image.Partition(id).Tier.Manifest)); err != nil {
+	if err := m.original.bucket.Delete(context.Background(), format.ManifestKey(image.BucketDirectory(), id, image.Partition(id).Tier.Manifest)); err != nil {
 		s.fail("delete the manifest: %v", err)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/level"
-	"chronik/internal/node/api"
+	"chronik/internal/base/compat"
+	"chronik/internal/node/kafkaapi"
 )
 
 // oldLevel is the highest level of the release from which runs upgrade: the first at which replicas move.
@@ -68,7 +68,7 @@ func (c *cluster) upgrade(rng *rand.Rand) {
 
 func (c *cluster) raiseLevel(client *kgo.Client) error {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
-	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: api.LevelFeature, MaxVersionLevel: int16(level.Newest), UpgradeType: 1}}
+	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: kafkaapi.LevelFeature, MaxVersionLevel: int16(compat.Newest), UpgradeType: 1}}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	resp, err := req.RequestWith(ctx, client)

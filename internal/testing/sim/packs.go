@@ -9,8 +9,8 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/store"
 )
 
@@ -21,14 +21,14 @@ func (c *cluster) checkPacks(image *metadata.Image) {
 		return
 	}
 	ctx := context.Background()
-	packs, err := archive.ListPacks(ctx, c.bucket, image.BucketDirectory(), image.ClusterID())
+	packs, err := format.ListPacks(ctx, c.bucket, image.BucketDirectory(), image.ClusterID())
 	if err != nil || len(packs) == 0 {
 		c.fail("no packs were published: %v", err)
 		return
 	}
 	published := map[kafka.TopicPartition]map[kafka.Offset]record.Batch{}
 	for _, o := range packs {
-		p, err := archive.OpenPack(bucket.NewReader(ctx, c.bucket, o.Key), o.Size)
+		p, err := format.OpenPack(bucket.NewReader(ctx, c.bucket, o.Key), o.Size)
 		if err != nil {
 			c.fail("%s: %v", o.Key, err)
 			return

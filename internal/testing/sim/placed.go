@@ -16,7 +16,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 )
 
 // placer is an operator who empties a node with Kafka's requests while automatic moves are on.
@@ -171,7 +171,7 @@ func (o *placer) release() error {
 func releasePartition(ctx context.Context, client *kgo.Client, topic string, index int32) error {
 	p, t := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition(), kmsg.NewAlterPartitionAssignmentsRequestTopic()
 	p.Partition = index
-	api.SetRelease(&p)
+	kafkaapi.SetRelease(&p)
 	t.Topic, t.Partitions = topic, append(t.Partitions, p)
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Topics, req.TimeoutMillis = append(req.Topics, t), 3000

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"chronik/internal/base/level"
+	"chronik/internal/base/compat"
 )
 
 // plan contains everything that a seed determines before the run.
@@ -14,7 +14,7 @@ type plan struct {
 	nodes    int
 	joiners  int             // the last nodes are added with cluster.join during the faults
 	upgrades bool            // the nodes begin with an older release
-	highest  level.Level     // that the nodes support otherwise; 0 for the newest
+	highest  compat.Level    // that the nodes support otherwise; 0 for the newest
 	set      []string        // configuration of every node
 	syncTime []time.Duration // duration of an fsync by node
 

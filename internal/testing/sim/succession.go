@@ -13,7 +13,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 )
@@ -212,7 +212,7 @@ func (s *succession) round(ctx context.Context, client *kgo.Client, name string)
 	if name = names[1+s.rng.IntN(len(names)-1)]; s.stalls || s.rng.IntN(3) > 0 {
 		return nil
 	}
-	results, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: api.FlushKey, Value: new("true")}}, name)
+	results, err := adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: kafkaapi.FlushKey, Value: new("true")}}, name)
 	if err != nil || results[0].Err != nil {
 		return fmt.Errorf("flush %s: %v, %+v", name, err, results)
 	}

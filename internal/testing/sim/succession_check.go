@@ -12,9 +12,9 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/remote/archive"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 // uploaded returns, by topic, up to which offset segment objects have the acknowledged records. It
@@ -22,14 +22,14 @@ import (
 func (s *succession) uploaded() map[string]int {
 	ctx, b := context.Background(), s.now.bucket
 	have := map[string]bool{}
-	for o, err := range b.List(ctx, archive.ClusterPrefix(s.directory), "") {
-		if name, ok := archive.ParseKey(o.Key); err != nil || !ok || name.Manifest {
+	for o, err := range b.List(ctx, format.ClusterPrefix(s.directory), "") {
+		if name, ok := format.ParseKey(o.Key); err != nil || !ok || name.Manifest {
 			continue
 		}
 		content, err := bucket.ReadAll(ctx, b, o.Key, int(o.Size))
-		var segment *archive.Segment
+		var segment *format.Segment
 		if err == nil {
-			segment, err = archive.Open(bucket.NewReader(ctx, b, o.Key), o.Size)
+			segment, err = format.Open(bucket.NewReader(ctx, b, o.Key), o.Size)
 		}
 		if err != nil {
 			s.fail("%s: %v", o.Key, err)

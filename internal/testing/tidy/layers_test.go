@@ -9,16 +9,16 @@ import (
 // layers lists the packages by layer. A package imports only from lower layers. Subdirectories belong to their parent's
 // layer.
 var layers = [][]string{
-	0:  {"internal/base/kafka", "internal/base/clock", "internal/base/textfile", "internal/base/histogram", "internal/base/loglevel", "internal/base/wire", "internal/base/record", "internal/base/vfs", "internal/base/config", "internal/base/level", "internal/base/certs", "internal/base/acl", "internal/node/auditlog", "internal/testing/sim/simnet", "internal/testing/sim/grouplog", "internal/testing/testkit"},
+	0:  {"internal/base/kafka", "internal/base/clock", "internal/base/textfile", "internal/base/histogram", "internal/base/loglevel", "internal/base/wire", "internal/base/record", "internal/base/vfs", "internal/base/config", "internal/base/compat", "internal/base/certs", "internal/base/acl", "internal/node/auditlog", "internal/testing/sim/simnet", "internal/testing/sim/grouplog", "internal/testing/testkit"},
 	1:  {"internal/storage/wal", "internal/cluster/metadata", "internal/cluster/peer", "internal/remote/bucket"},
 	2:  {"internal/storage/log", "internal/node/quota", "internal/remote/backup"},
-	3:  {"internal/storage/store", "internal/remote/archive"},
+	3:  {"internal/storage/store", "internal/remote/format"},
 	4:  {"internal/cluster/replica", "internal/cluster/controller", "internal/cluster/rebalance"},
-	5:  {"internal/cluster/bounds", "internal/coord/coordinator", "internal/views/search", "internal/cluster/lifecycle", "internal/remote/mirror", "internal/remote/region", "internal/cluster/stream", "internal/views/table", "internal/remote/tier"},
+	5:  {"internal/cluster/bounds", "internal/coord/coordinator", "internal/views/search", "internal/cluster/membership", "internal/remote/standby", "internal/remote/publish", "internal/cluster/replication", "internal/views/table", "internal/remote/tier"},
 	6:  {"internal/coord/group", "internal/coord/txn", "internal/node/auth"},
-	7:  {"internal/node/api"},
-	8:  {"internal/node/server", "internal/node/admin"},
-	9:  {"internal/node/broker", "internal/cli/nodes"},
+	7:  {"internal/node/kafkaapi"},
+	8:  {"internal/node/listener", "internal/node/httpapi"},
+	9:  {"internal/node/broker", "internal/cli/devcluster"},
 	10: {"internal/testing/sim", "internal/cli/bench", "internal/cli/verify"},
 	11: {"internal/cli"},
 	12: {"cmd", "test", "internal/testing/tidy"},
@@ -29,10 +29,10 @@ var within = map[string][]string{
 	"internal/base/record":   {"internal/base/kafka", "internal/base/clock"},
 	"internal/base/wire":     {"internal/base/kafka", "internal/base/clock"},
 	"internal/base/vfs":      {"internal/base/clock"},
-	"internal/base/config":   {"internal/base/kafka", "internal/base/level", "internal/base/certs"},
+	"internal/base/config":   {"internal/base/kafka", "internal/base/compat", "internal/base/certs"},
 	"internal/node/auditlog": {"internal/base/clock"},
 	"internal/base/certs":    {"internal/base/clock", "internal/base/textfile"},
-	"internal/node/admin":    {"internal/node/server"}, // for its metrics
+	"internal/node/httpapi":  {"internal/node/listener"}, // for its metrics
 }
 
 func layerOf(dir string) (layer int, pkg string) {
@@ -74,13 +74,13 @@ func TestLayering(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/base/vfs", "internal/node/server", "internal/node/admin", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/nodes", "internal/testing/sim", "internal/testing/sim/simnet"},
-	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/cluster/peer", "internal/base/vfs", "internal/node/server", "internal/node/admin", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/nodes", "internal/testing/sim", "internal/testing/sim/simnet", "internal/testing/testkit"},
-	"net/http":              {"internal/node/admin", "internal/cli", "internal/cli/bench", "internal/node/broker", "internal/remote/bucket", "internal/views/table"},
+	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/devcluster", "internal/testing/sim", "internal/testing/sim/simnet"},
+	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/devcluster", "internal/testing/sim", "internal/testing/sim/simnet", "internal/testing/testkit"},
+	"net/http":              {"internal/node/httpapi", "internal/cli", "internal/cli/bench", "internal/node/broker", "internal/remote/bucket", "internal/views/table"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},
 	"github.com/knadh":      {"internal/cli", "internal/base/config"},
-	"github.com/prometheus": {"internal/node/admin"},
+	"github.com/prometheus": {"internal/node/httpapi"},
 	"unsafe":                {"internal/base/vfs", "internal/base/wire"},
 	"testing":               {"internal/testing/testkit"},
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/parquet-go/parquet-go/compress/zstd"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -63,7 +63,7 @@ func newCluster(t testing.TB, b bucket.Bucket, partitions int, settings map[stri
 	for key, value := range settings {
 		changed.Set = append(changed.Set, &pb.ConfigEntry{Key: key, Value: value})
 	}
-	c.apply(&pb.Record{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "cluster", Level: int32(level.Newest)}}}, &pb.Record{Kind: &pb.Record_TopicCreated{TopicCreated: created}}, &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: changed}})
+	c.apply(&pb.Record{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "cluster", Level: int32(compat.Newest)}}}, &pb.Record{Kind: &pb.Record_TopicCreated{TopicCreated: created}}, &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: changed}})
 	return c
 }
 

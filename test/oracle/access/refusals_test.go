@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )
@@ -98,7 +98,7 @@ func keep(s *pair.Side, resources ...acl.Resource) {
 func refused(s *pair.Side, other string) {
 	s.From = net.IPv4(127, 0, 0, 2)
 	defer func() { s.From = nil }()
-	for _, k := range api.Table() {
+	for _, k := range kafkaapi.Table() {
 		if k.Key == 18 { // ApiVersions needs no rights
 			continue
 		}

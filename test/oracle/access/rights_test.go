@@ -16,7 +16,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )
@@ -99,7 +99,7 @@ type probe struct {
 // probes returns requests of every API: by name, by ID, for everything, and some that need other rights. Deletions come last.
 func probes(s *pair.Side) []probe {
 	var all, deletions []probe
-	for _, k := range api.Table() {
+	for _, k := range kafkaapi.Table() {
 		if slices.Contains([]int16{17, 18, 36}, k.Key) { // before authentication
 			continue
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"chronik/internal/node/api"
+	"chronik/internal/node/kafkaapi"
 	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/admin"
 	"chronik/test/oracle/data"
@@ -54,7 +54,7 @@ var (
 
 // bothServe reports whether both servers support the version.
 func bothServe(key, version int16) bool {
-	i := slices.IndexFunc(api.Table(), func(k api.Key) bool { return k.Key == key })
+	i := slices.IndexFunc(kafkaapi.Table(), func(k kafkaapi.Key) bool { return k.Key == key })
 	if i < 0 {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/cli/nodes"
+	"chronik/internal/cli/devcluster"
 	"chronik/test/node"
 )
 
@@ -73,7 +73,7 @@ func startApacheKafka(t *testing.T, settings []string) string {
 		addr, dir := node.FreeAddr(t), t.TempDir()
 		_, port, _ := net.SplitHostPort(addr)
 		cmd := exec.Command(filepath.Join(root, "scripts/apache-kafka.sh"), append([]string{dir, port}, settings...)...)
-		cmd.SysProcAttr = nodes.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
+		cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
 		cmd.Stderr = os.Stderr
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -40,7 +40,7 @@ func (s State) checkAccessLevel() error {
 }
 
 // AccessUnsupported returns the error of a cluster at a level below AccessLevel.
-func AccessUnsupported(at level.Level) error {
+func AccessUnsupported(at compat.Level) error {
 	return kafka.ErrUnsupportedVersion.With("users, access control and quotas exist from cluster level %d on, and the cluster is at level %d; "+
 		"run `chronik cluster upgrade` once all nodes run this release", AccessLevel, at)
 }
@@ -140,7 +140,7 @@ func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) (
 
 // CheckEndConnections returns an error if a cluster at this level may have nodes that would keep
 // the connections of a replaced password open.
-func CheckEndConnections(at level.Level) error {
+func CheckEndConnections(at compat.Level) error {
 	if at >= endConnectionsLevel {
 		return nil
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -22,7 +22,7 @@ type State struct {
 	// Lost: brokers that have been fenced since then do not return; zero if any may. Only AddReplicas reads it.
 	Lost time.Time
 	// Releases are the known releases of the brokers' processes. Only RaiseLevel reads it.
-	Releases map[kafka.BrokerID]level.Release
+	Releases map[kafka.BrokerID]compat.Release
 	// Secret are random bytes that may become the cluster's secret. Only RegisterBroker and RaiseLevel read it.
 	Secret []byte
 }
@@ -70,7 +70,7 @@ type (
 	// ForgetTier removes a deleted topic from the dropped tiers.
 	ForgetTier struct{ ID kafka.TopicID }
 	// RaiseLevel is answered with the cluster's level after it.
-	RaiseLevel struct{ To level.Level }
+	RaiseLevel struct{ To compat.Level }
 )
 
 // Decision is the result of a command.

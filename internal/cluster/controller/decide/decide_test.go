@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -155,11 +155,11 @@ func parseTopics(t *testing.T, d *datadriven.TestData) []metadata.CreateTopic {
 }
 
 // releaseNamed returns a release with these levels; the zero value, a release of level 0, if highest is 0.
-func releaseNamed(lowest, highest int) level.Release {
+func releaseNamed(lowest, highest int) compat.Release {
 	if highest == 0 {
-		return level.Release{}
+		return compat.Release{}
 	}
-	return level.Release{Name: fmt.Sprintf("r%d", highest), Lowest: level.Level(lowest), Highest: level.Level(highest)}
+	return compat.Release{Name: fmt.Sprintf("r%d", highest), Lowest: compat.Level(lowest), Highest: compat.Level(highest)}
 }
 
 func number(t *testing.T, s string) int {
@@ -206,7 +206,7 @@ func (w *script) parse(t *testing.T, d *datadriven.TestData) any {
 		return metadata.RegisterBroker{ID: kafka.BrokerID(broker), Incarnation: [16]byte{byte(incarnation)},
 			Directory: [16]byte{byte(directory)}, Rack: rack, Unclean: d.HasArg("unclean"), Release: releaseNamed(lowest, highest)}
 	case "raise-level":
-		return RaiseLevel{level.Level(count)}
+		return RaiseLevel{compat.Level(count)}
 	case "unregister":
 		return UnregisterBroker{kafka.BrokerID(broker)}
 	case "fence":
@@ -276,7 +276,7 @@ func (w *script) setReported(t *testing.T, d *datadriven.TestData) string {
 	if d.Cmd == "release" {
 		var highest int
 		d.ScanArgs(t, "highest", &highest)
-		releases := map[kafka.BrokerID]level.Release{id: releaseNamed(0, highest)}
+		releases := map[kafka.BrokerID]compat.Release{id: releaseNamed(0, highest)}
 		for of, r := range w.s.Releases {
 			if of != id {
 				releases[of] = r

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -20,10 +20,10 @@ func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 		return Decision{Answer: answer}, nil
 	case c.To < now:
 		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the cluster is at level %d; a level never falls", now)
-	case c.To > level.Newest:
-		return Decision{}, kafka.ErrInvalidUpdateVersion.With("this release knows levels %d to %d, not %d", level.Oldest, level.Newest, c.To)
+	case c.To > compat.Newest:
+		return Decision{}, kafka.ErrInvalidUpdateVersion.With("this release knows levels %d to %d, not %d", compat.Oldest, compat.Newest, c.To)
 	}
-	releases := map[kafka.BrokerID]level.Release{}
+	releases := map[kafka.BrokerID]compat.Release{}
 	var obstacles []string
 	for b := range s.Image.Brokers() {
 		release, known := s.Releases[b.ID]
@@ -46,14 +46,14 @@ const SecretLevel = 4
 
 // secretCreated creates the cluster's secret, unless it exists or the level does not allow it. Every broker registers before it serves clients, so
 // that from then on the secret exists.
-func (s State) secretCreated(at level.Level) []*pb.Record {
+func (s State) secretCreated(at compat.Level) []*pb.Record {
 	if at < SecretLevel || s.Image.Secret() != nil || s.Secret == nil {
 		return nil
 	}
 	return []*pb.Record{{Reason: "the cluster's secret was created", Kind: &pb.Record_SecretCreated{SecretCreated: &pb.SecretCreated{Secret: s.Secret}}}}
 }
 
-func levelRaised(to level.Level, releases map[kafka.BrokerID]level.Release) *pb.Record {
+func levelRaised(to compat.Level, releases map[kafka.BrokerID]compat.Release) *pb.Record {
 	return &pb.Record{
 		Reason: fmt.Sprintf("the cluster's level was raised to %d", to),
 		Kind:   &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(to), Brokers: metadata.BrokerReleases(releases)}},
@@ -62,7 +62,7 @@ func levelRaised(to level.Level, releases map[kafka.BrokerID]level.Release) *pb.
 
 // raisedAlone raises the level together with the registration of the only broker. It returns the level after it, and creates the cluster's secret if that
 // allows it.
-func (s State) raisedAlone(c metadata.RegisterBroker) (records []*pb.Record, at level.Level) {
+func (s State) raisedAlone(c metadata.RegisterBroker) (records []*pb.Record, at compat.Level) {
 	at = s.Image.Level()
 	others := slices.ContainsFunc(s.Image.Voters(), func(v metadata.Voter) bool { return v.ID != c.ID })
 	if c.Release.Highest > at && s.alone(c.ID) && !others {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -20,7 +20,7 @@ type placing struct {
 	s State
 }
 
-func newPlacing(t *testing.T, at level.Level) *placing {
+func newPlacing(t *testing.T, at compat.Level) *placing {
 	w := &placing{t: t, s: State{Image: metadata.Empty(), Limits: Limits{PartitionsPerRequest: 100, Partitions: 1000}}}
 	for id := range kafka.BrokerID(4) {
 		w.apply(&pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: metadata.BrokerMessage(&metadata.Broker{ID: id + 1})}})

@@ -1,14 +1,14 @@
 package decide
 
 import (
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/level"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 // TierUnsupported returns the error of a cluster at a level below metadata.TierLevel.
-func TierUnsupported(at level.Level) error {
+func TierUnsupported(at compat.Level) error {
 	return kafka.ErrUnsupportedVersion.With("tiered storage exists from cluster level %d on, and the cluster is at level %d; "+
 		"run `chronik cluster upgrade` once all nodes run this release", metadata.TierLevel, at)
 }

@@ -1,0 +1,27 @@
+// Package compat defines which releases of chronik can run in one cluster.
+//
+// The metadata contain the cluster's [Level] (metadata.Image.Level). It never falls. What an older release would misread, such as a new kind of
+// record, field, topic key, frame or file format, is written only from a certain level on. Each [Release] names the levels that it supports. A
+// node whose release does not support the cluster's level is refused.
+//
+//	level 0: all releases
+//	level 1: the metadata record LevelRaised, the release in a broker's registration, metadata snapshots of version 2, all of
+//	         Kafka's topic keys, transactions (__transaction_state, the peer methods AddPartitionsToTxn and WriteTxnMarkers, offsets in
+//	         transactions)
+//	level 2: reassignments of partitions, draining brokers and the choice of voters in the metadata, the peer method
+//	         CompareReplica
+//	level 3: rules of access control, SCRAM credentials and client quotas in the metadata
+//	level 4: tiered storage and the cluster's secret in the metadata
+//	level 5: following another cluster through the bucket, and packs there; super users in the metadata; the topic keys
+//	         chronik.table.schema and chronik.table.message, and chronik.table.value=avro, protobuf and registry; tagged snapshots of tables
+//	level 6: restores that use packs, promotions that keep transactions whole, a followed cluster's lost records are discarded
+//	level 7: the broker key cordoned.log.dirs, which the controller of an older release would ignore; a fenced broker that registers again
+//	         keeps the time since which it is down
+//	level 8: new tables allow vectorized reads, because no node delta-encodes their columns;
+//	         restores that take uploads after the last backup and inherited packs, the peer method SaveReport;
+//	         proof that the nodes share one bucket; replicas that an operator placed;
+//	         a new password that ends connections
+//
+// To add a level, raise [Newest], add a line here and in docs/operate/upgrade.md, and check the image's level where the new feature is decided (package
+// controller/decide) or written. New topic keys name their level in the table of package config.
+package compat

@@ -1,0 +1,33 @@
+package compat
+
+import "fmt"
+
+// Level determines what the nodes of a cluster may write.
+type Level int32
+
+const (
+	// Oldest is the lowest level that this release supports.
+	Oldest Level = 0
+	// Newest is the highest level that this release supports.
+	Newest Level = 8
+)
+
+// Release is a release of chronik with the levels that it supports. The zero value is a release from before levels, which supports only level 0.
+type Release struct {
+	Name            string // as `chronik version` prints it
+	Lowest, Highest Level
+}
+
+// This returns the release of this program.
+func This(name string) Release { return Release{Name: name, Lowest: Oldest, Highest: Newest} }
+
+// RunsAt reports whether the release supports the level.
+func (r Release) RunsAt(l Level) bool { return r.Lowest <= l && l <= r.Highest }
+
+// String returns the release for messages, for example "release 0.2.0 (levels 0 to 1)".
+func (r Release) String() string {
+	if r == (Release{}) {
+		return "an older release (level 0)"
+	}
+	return fmt.Sprintf("release %s (levels %d to %d)", r.Name, r.Lowest, r.Highest)
+}

@@ -1,0 +1,283 @@
+package devcluster
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/vfs"
+)
+
+// MaxVoters is the number of nodes that are voters. Further nodes join as learners.
+const MaxVoters = 5
+
+const host = "127.0.0.1"
+
+// Plan describes a cluster on this machine.
+type Plan struct {
+	Dir         string   // of the directories node-1, node-2 and so on; created if necessary
+	Nodes       int      // at least 1
+	KafkaPort   int      // of node 1; the other nodes have the following ports. 0 means the ports in existing node.toml files, or free ones
+	ClusterPort int      // as KafkaPort
+	HTTPPort    int      // as KafkaPort
+	Set         []string // KEY=VALUE, for all nodes
+	// Own returns further keys of a node, which Set overrides; nil for none. Only the user can read node.toml then.
+	Own func(id int) map[string]string
+	// Scheme is the prefix of the Kafka listeners, such as sasl+tls://.
+	Scheme string
+}
+
+// Node is one node of a cluster on this machine. Its addresses are host:port.
+type Node struct {
+	ID      int
+	Dir     string // the data directory, which also contains node.toml
+	Kafka   string
+	Cluster string
+	HTTP    string
+}
+
+// ConfigFile returns the path of node.toml.
+func (n *Node) ConfigFile() string { return filepath.Join(n.Dir, "node.toml") }
+
+// Running returns the ID of the process that uses the node's directory; 0 if there is none, -1 if its ID is unknown.
+func (n *Node) Running() int {
+	name := filepath.Join(n.Dir, "lock")
+	if _, err := os.Stat(name); err != nil {
+		return 0
+	}
+	lock, err := vfs.OS{}.Lock(name)
+	if err == nil {
+		_ = lock.Close()
+	}
+	if !errors.Is(err, vfs.ErrLocked) {
+		return 0
+	}
+	text, err := os.ReadFile(filepath.Join(n.Dir, "chronik.pid"))
+	if err != nil {
+		return -1
+	}
+	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		return -1
+	}
+	return pid
+}
+
+// ownKeys have a different value for each node, so that they cannot be set for all.
+var ownKeys = []string{"data", "kafka", "http", "node.id", "advertise", "cluster.listen", "cluster.advertise", "cluster.voters", "cluster.join"}
+
+// Lay creates the directories of the nodes and writes their node.toml. Existing data is kept, and so are ports that the plan leaves at 0.
+func Lay(p Plan) ([]Node, error) {
+	if err := p.Check(); err != nil {
+		return nil, err
+	}
+	dir, err := filepath.Abs(p.Dir)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]Node, p.Nodes)
+	for i := range all {
+		n := Node{ID: i + 1, Dir: filepath.Join(dir, fmt.Sprintf("node-%d", i+1))}
+		n.Kafka, n.Cluster, n.HTTP = lastAddresses(n.ConfigFile())
+		for _, a := range []struct {
+			addr *string
+			base int
+		}{{&n.Kafka, p.KafkaPort}, {&n.Cluster, p.ClusterPort}, {&n.HTTP, p.HTTPPort}} {
+			if a.base != 0 {
+				*a.addr = fmt.Sprintf("%s:%d", host, a.base+i)
+			}
+		}
+		all[i] = n
+	}
+	if err := pickPorts(all); err != nil {
+		return nil, err
+	}
+	for i := range all {
+		if err := os.MkdirAll(all[i].Dir, 0o755); err != nil {
+			return nil, err
+		}
+		if err := p.write(&all[i], all); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// write replaces the node's node.toml.
+func (p *Plan) write(n *Node, all []Node) error {
+	secret := slices.ContainsFunc(p.Set, func(s string) bool {
+		name, value, _ := strings.Cut(s, "=")
+		return config.IsSecret(strings.TrimSpace(name), value)
+	})
+	if p.Own == nil && !secret {
+		return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, p.Set), 0o644)
+	}
+	set, own := slices.Clone(p.Set), map[string]string{}
+	if p.Own != nil {
+		own = p.Own(n.ID)
+	}
+	for _, key := range slices.Sorted(maps.Keys(own)) {
+		if !slices.ContainsFunc(p.Set, func(s string) bool { name, _, _ := strings.Cut(s, "="); return strings.TrimSpace(name) == key }) {
+			set = append(set, key+"="+own[key])
+		}
+	}
+	if err := os.Remove(n.ConfigFile()); err != nil && !errors.Is(err, os.ErrNotExist) { // others may read the previous one
+		return err
+	}
+	return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, set), 0o600)
+}
+
+// Check returns an error if nodes cannot be laid out in this way.
+func (p *Plan) Check() error {
+	if p.Nodes < 1 || p.Nodes > 99 {
+		return fmt.Errorf("%d nodes: want 1 to 99", p.Nodes)
+	}
+	for _, port := range []int{p.KafkaPort, p.ClusterPort, p.HTTPPort} {
+		if port < 0 || port+p.Nodes-1 > 65535 {
+			return fmt.Errorf("port %d: want 0 for free ports, or 1 to %d for %d nodes", port, 65_536-p.Nodes, p.Nodes)
+		}
+	}
+	for _, s := range p.Set {
+		key, value, ok := strings.Cut(s, "=")
+		key = strings.TrimSpace(key)
+		if !ok {
+			return fmt.Errorf("--set %s: want KEY=VALUE", s)
+		}
+		if slices.Contains(ownKeys, key) {
+			return fmt.Errorf("--set %s: each node gets its own %s", s, key)
+		}
+		if err := config.CheckBroker(key, value); err != nil {
+			return fmt.Errorf("--set %s: %w", key, err) // the value may be a password
+		}
+	}
+	if _, err := os.Stat(filepath.Join(p.Dir, "node")); err == nil {
+		return fmt.Errorf("%s is the data directory of a single node; choose another directory for the cluster", p.Dir)
+	}
+	if _, err := os.Stat(filepath.Join(p.Dir, fmt.Sprintf("node-%d", p.Nodes+1), "node")); err == nil {
+		return fmt.Errorf("%s contains the data of more than %d nodes; start all of them, or choose another directory", p.Dir, p.Nodes)
+	}
+	return nil
+}
+
+// lastAddresses returns the addresses in an existing node.toml; empty if there is none.
+func lastAddresses(file string) (kafka, cluster, http string) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", "", ""
+	}
+	values := map[string]any{}
+	if toml.Unmarshal(text, &values) != nil {
+		return "", "", "" // Lay replaces the file
+	}
+	get := func(key string) string {
+		v, _ := values[key].(string)
+		v = v[strings.LastIndex(v, "/")+1:] // without a scheme
+		if _, port, err := config.SplitHostPort(v); err != nil || port == 0 {
+			return ""
+		}
+		return v
+	}
+	return get("kafka"), get("cluster.listen"), get("http")
+}
+
+// pickPorts sets missing addresses to free ones.
+func pickPorts(all []Node) error {
+	var missing []*string
+	for i := range all {
+		for _, addr := range []*string{&all[i].Kafka, &all[i].Cluster, &all[i].HTTP} {
+			if *addr == "" {
+				missing = append(missing, addr)
+			}
+		}
+	}
+	free, err := FreeAddresses(len(missing))
+	if err != nil {
+		return err
+	}
+	for i, addr := range missing {
+		*addr = free[i]
+	}
+	return nil
+}
+
+// CheckPorts returns an error that lists the nodes that are already running and the ports that are in use.
+func CheckPorts(all []Node) error {
+	var errs []error
+	for i := range all {
+		n := &all[i]
+		if pid := n.Running(); pid != 0 {
+			errs = append(errs, fmt.Errorf("node %d is already running as process %d on %s: stop it first (kill %d), or choose another directory with --data", n.ID, pid, n.Dir, pid))
+			continue
+		}
+		for _, a := range []struct{ addr, what, flag string }{
+			{n.Kafka, "Kafka", "kafka-port"}, {n.Cluster, "cluster", "cluster-port"}, {n.HTTP, "HTTP", "http-port"},
+		} {
+			l, err := net.Listen("tcp", a.addr)
+			if err != nil {
+				_, port, _ := config.SplitHostPort(a.addr)
+				errs = append(errs, fmt.Errorf("the %s port of node %d is taken: %w: stop the process that uses it, or choose other ports, for example --%s %d",
+					a.what, n.ID, err, a.flag, int(port)-i+10_000))
+				continue
+			}
+			_ = l.Close()
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func tomlOf(n *Node, all []Node, scheme string, set []string) []byte {
+	var b bytes.Buffer
+	fmt.Fprintf(&b, "# Node %d of %d on this machine. This file is replaced at each start of the cluster.\n", n.ID, len(all))
+	fmt.Fprintf(&b, "# To start only this node: chronik start --config %s\n\n", n.ConfigFile())
+	line := func(key, value string) { fmt.Fprintf(&b, "%s = %s\n", quoted(key), quoted(value)) }
+	fmt.Fprintf(&b, "%s = %d\n", quoted("node.id"), n.ID)
+	line("data", n.Dir)
+	line("kafka", scheme+n.Kafka)
+	line("http", n.HTTP)
+	line("cluster.listen", n.Cluster)
+	if len(all) > 1 {
+		if n.ID <= MaxVoters {
+			var voters []string
+			for i := range all[:min(len(all), MaxVoters)] {
+				voters = append(voters, fmt.Sprintf("%d@%s", all[i].ID, all[i].Cluster))
+			}
+			line("cluster.voters", strings.Join(voters, ","))
+		} else {
+			line("cluster.join", all[0].Cluster)
+		}
+	}
+	for _, s := range set {
+		key, value, _ := strings.Cut(s, "=")
+		line(strings.TrimSpace(key), value)
+	}
+	return b.Bytes()
+}
+
+// quoted returns a TOML basic string, for values and for keys with dots.
+func quoted(s string) string {
+	var b strings.Builder
+	b.WriteByte('"')
+	for _, r := range s {
+		switch {
+		case r == '"' || r == '\\':
+			b.WriteByte('\\')
+			b.WriteRune(r)
+		case r < 0x20 || r == 0x7f:
+			fmt.Fprintf(&b, "\\u%04X", r)
+		default:
+			b.WriteRune(r)
+		}
+	}
+	b.WriteByte('"')
+	return b.String()
+}

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package devcluster
+
+import "syscall"
+
+// Orphaned does nothing: only Linux has such a signal.
+func Orphaned(attr *syscall.SysProcAttr, _ syscall.Signal) *syscall.SysProcAttr { return attr }

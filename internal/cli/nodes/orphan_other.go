@@ -1,8 +1,0 @@
-//go:build !linux
-
-package nodes
-
-import "syscall"
-
-// Orphaned does nothing: only Linux has such a signal.
-func Orphaned(attr *syscall.SysProcAttr, _ syscall.Signal) *syscall.SysProcAttr { return attr }

@@ -1,0 +1,215 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+const (
+	defaultLease    = 2 * time.Second
+	defaultInterval = 500 * time.Millisecond
+	// urgent is the interval between heartbeats while the agent waits for a response, to be unfenced, or to shut down.
+	urgent = 50 * time.Millisecond
+	// outstandingMax bounds the heartbeats without a response.
+	outstandingMax = 4
+)
+
+// Agent manages the broker's membership. It is safe for concurrent use.
+type Agent struct {
+	o  Options
+	id kafka.BrokerID
+
+	base     time.Time    // reference for leaseEnd
+	leaseEnd atomic.Int64 // nanoseconds since base
+	epoch    atomic.Int64
+
+	wake chan struct{} // buffered, 1: send a heartbeat now
+	ctx  context.Context
+	stop context.CancelFunc
+	done sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		state
+		changed chan struct{} // closed and replaced when state changes
+	}
+}
+
+// state is what the agent knows and what was requested of it.
+type state struct {
+	ready, shuttingDown bool
+	fenced              bool  // according to the last response
+	mayShutDown         bool  // according to a response
+	over                error // why this process can no longer be a member
+	unregistered        bool  // the registration was removed: register again
+
+	sent        uint64 // number of heartbeats
+	answered    uint64 // number of the latest one with a response
+	outstanding int
+	failing     bool // the last heartbeat failed
+	leased      bool // whether the lease was valid when last logged
+}
+
+// New returns an agent that is not started.
+func New(o Options) *Agent {
+	if o.Lease <= 0 {
+		o.Lease = defaultLease
+	}
+	if o.Interval <= 0 {
+		o.Interval = defaultInterval
+	}
+	if o.SyncAge == nil {
+		o.SyncAge = func() time.Duration { return 0 }
+	}
+	if o.Damaged == nil {
+		o.Damaged = func() []kafka.TopicPartition { return nil }
+	}
+	if o.Clock == nil {
+		o.Clock = clock.System{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Fatal == nil {
+		o.Fatal = func(error) {}
+	}
+	a := &Agent{o: o, id: o.Registration.ID, base: o.Clock.Now(), wake: make(chan struct{}, 1)}
+	a.epoch.Store(-1)
+	a.ctx, a.stop = context.WithCancel(context.Background())
+	a.mu.fenced = true
+	a.mu.changed = make(chan struct{})
+	return a
+}
+
+// Start starts to send heartbeats. Register must have returned.
+func (a *Agent) Start() { a.done.Go(a.run) }
+
+// Ready reports this node as ready and returns once the controller has unfenced it.
+func (a *Agent) Ready(ctx context.Context) error {
+	a.mu.Lock()
+	a.mu.ready = true
+	a.mu.Unlock()
+	a.Changed()
+	err := a.wait(ctx, func(s *state) bool { return !s.fenced || a.alone() })
+	if err != nil {
+		return fmt.Errorf("broker %d is not unfenced: %w", a.id, err)
+	}
+	return nil
+}
+
+// LeaseValid reports whether the lease is valid, so that this broker may act as the leader that its image says it is. Check it when a
+// response is sent. Without other brokers it is always valid, because no other broker can lead.
+func (a *Agent) LeaseValid() bool {
+	return a.alone() || a.o.Clock.Now().Sub(a.base) < time.Duration(a.leaseEnd.Load())
+}
+
+// alone reports whether no other broker is registered, nor can be without this node: removed brokers may still be voters.
+func (a *Agent) alone() bool {
+	img := a.o.Controller.Image()
+	b := img.Broker(a.id)
+	others := slices.ContainsFunc(img.Voters(), func(v metadata.Voter) bool { return v.ID != a.id })
+	return img.BrokerCount() == 1 && !others && b != nil && b.Incarnation == a.o.Registration.Incarnation && a.ctx.Err() == nil
+}
+
+// BrokerEpoch returns the epoch of the registration; -1 before it.
+func (a *Agent) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(a.epoch.Load()) }
+
+// Changed sends a heartbeat at once, because the result of Damaged or SyncAge changed. It does not block.
+func (a *Agent) Changed() {
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Shutdown moves the leaderships of this broker to others. It returns nil once no partition is left that another broker could
+// lead and all live brokers know the new leaders. Heartbeats and the lease continue until Close.
+func (a *Agent) Shutdown(ctx context.Context) error {
+	if a.BrokerEpoch() < 0 || a.alone() {
+		return nil
+	}
+	a.mu.Lock()
+	a.mu.shuttingDown = true
+	a.mu.Unlock()
+	a.Changed()
+	err := a.wait(ctx, func(s *state) bool { return s.mayShutDown })
+	if err != nil {
+		return fmt.Errorf("broker %d still leads partitions: %w", a.id, err)
+	}
+	return nil
+}
+
+// Close stops the agent. The lease ends.
+func (a *Agent) Close() {
+	a.stop()
+	a.done.Wait()
+	a.leaseEnd.Store(0)
+}
+
+// Status is the agent's state for operators.
+type Status struct {
+	LeaseValid, Fenced, ShuttingDown bool
+	Epoch                            kafka.BrokerEpoch
+	// Lease is the remaining time; negative after its end.
+	Lease time.Duration
+}
+
+// Status returns the agent's state.
+func (a *Agent) Status() Status {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return Status{LeaseValid: a.LeaseValid(), Fenced: a.mu.fenced && !a.alone(), ShuttingDown: a.mu.shuttingDown, Epoch: a.BrokerEpoch(),
+		Lease: time.Duration(a.leaseEnd.Load()) - a.o.Clock.Now().Sub(a.base)}
+}
+
+// wait returns nil once reached returns true, or an error if it no longer can.
+func (a *Agent) wait(ctx context.Context, reached func(*state) bool) error {
+	for {
+		a.mu.Lock()
+		is, over, changed := reached(&a.mu.state), a.mu.over, a.mu.changed
+		a.mu.Unlock()
+		switch {
+		case is:
+			return nil
+		case over != nil:
+			return over
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-a.ctx.Done():
+			return fmt.Errorf("the node is closing")
+		}
+	}
+}
+
+// update changes the state and wakes the waiters.
+func (a *Agent) update(change func(*state)) {
+	a.mu.Lock()
+	change(&a.mu.state)
+	close(a.mu.changed)
+	a.mu.changed = make(chan struct{})
+	a.mu.Unlock()
+}
+
+// beatOf returns the current heartbeat.
+func (a *Agent) beatOf(s *state) metadata.Heartbeat {
+	return metadata.Heartbeat{
+		Broker:       a.id,
+		Epoch:        a.BrokerEpoch(),
+		Incarnation:  a.o.Registration.Incarnation,
+		Applied:      a.o.Controller.Image().Offset(),
+		Ready:        s.ready,
+		ShuttingDown: s.shuttingDown,
+	}
+}

@@ -1,0 +1,152 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// run sends a heartbeat each interval, and whenever it is woken.
+func (a *Agent) run() {
+	timer := a.o.Clock.NewTimer(a.o.Interval)
+	defer timer.Stop()
+	for a.ctx.Err() == nil {
+		a.reregister()
+		a.send()
+		timer.Reset(a.interval())
+		select {
+		case <-timer.C():
+		case <-a.wake:
+		case <-a.ctx.Done():
+		}
+	}
+}
+
+// interval returns the time until the next heartbeat.
+func (a *Agent) interval() time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	waits := a.mu.failing || a.mu.ready && a.mu.fenced || a.mu.shuttingDown && !a.mu.mayShutDown
+	if waits {
+		return min(urgent, a.o.Interval)
+	}
+	return a.o.Interval
+}
+
+// send sends a heartbeat in a goroutine of its own, so that a missing response does not delay the next one.
+func (a *Agent) send() {
+	syncAge, damaged := a.o.SyncAge(), a.o.Damaged()
+	if len(damaged) > metadata.DamagedPartitionsMax {
+		damaged = damaged[:metadata.DamagedPartitionsMax]
+	}
+	a.mu.Lock()
+	if a.mu.outstanding >= outstandingMax || a.mu.over != nil {
+		a.mu.Unlock()
+		return
+	}
+	a.mu.outstanding++
+	a.mu.sent++
+	number := a.mu.sent
+	hb := a.beatOf(&a.mu.state)
+	a.mu.Unlock()
+	hb.SyncAge, hb.Damaged, hb.DiskFull = syncAge, damaged, a.o.DiskFull != nil && a.o.DiskFull()
+	sent := a.o.Clock.Now() // before the controller can receive it
+	a.done.Go(func() {
+		ctx, cancel := context.WithTimeout(a.ctx, a.o.Lease)
+		defer cancel()
+		answer, err := a.o.Controller.Heartbeat(ctx, hb)
+		a.answered(number, sent, hb, answer, err)
+	})
+}
+
+// answered handles a response. It is ignored if a later heartbeat was already answered.
+func (a *Agent) answered(number uint64, sent time.Time, hb metadata.Heartbeat, answer metadata.HeartbeatAnswer, err error) {
+	var fatal error
+	a.update(func(s *state) {
+		s.outstanding--
+		if number < s.answered || hb.Epoch != a.BrokerEpoch() || a.ctx.Err() != nil {
+			return
+		}
+		s.failing = err != nil
+		switch {
+		case err == nil:
+			s.answered = number
+			a.take(s, sent, hb, answer)
+		case errors.Is(err, kafka.ErrStaleBrokerEpoch) && s.over == nil:
+			fatal = fmt.Errorf("another process has taken over broker %d, or the other nodes run on old copies of their data: %w", a.id, err)
+			s.over, s.fenced = fatal, true
+			a.leaseEnd.Store(0)
+		case errors.Is(err, kafka.ErrBrokerIDNotRegistered):
+			// During a shutdown there is nothing left to move, and the broker must not register again.
+			s.mayShutDown = s.mayShutDown || s.shuttingDown
+			s.unregistered, s.fenced = !s.shuttingDown, true
+			a.leaseEnd.Store(0)
+		}
+		a.logLease(s, err)
+	})
+	if fatal != nil {
+		a.o.Logger.Error("this process must exit", "broker", a.id, "error", fatal)
+		a.o.Fatal(fatal)
+	}
+}
+
+// take applies a response: it extends the lease, or ends it if the broker is fenced.
+func (a *Agent) take(s *state, sent time.Time, hb metadata.Heartbeat, answer metadata.HeartbeatAnswer) {
+	if answer.Fenced != s.fenced {
+		a.logFence(answer)
+	}
+	s.fenced = answer.Fenced
+	s.mayShutDown = s.mayShutDown || hb.ShuttingDown && answer.MayShutDown
+	if answer.Fenced {
+		a.leaseEnd.Store(0)
+		return
+	}
+	end := sent.Add(min(a.o.Lease, answer.Lease)).Sub(a.base)
+	a.leaseEnd.Store(max(int64(end), a.leaseEnd.Load()))
+}
+
+func (a *Agent) logFence(answer metadata.HeartbeatAnswer) {
+	if !answer.Fenced {
+		a.o.Logger.Info("this broker is unfenced and may lead partitions", "broker", a.id)
+		return
+	}
+	reason := ""
+	if b := a.o.Controller.Image().Broker(a.id); b != nil {
+		reason = b.Reason
+	}
+	a.o.Logger.Warn("the controller fenced this broker; it leads no partitions until it is unfenced", "broker", a.id, "reason", reason)
+}
+
+// logLease logs the end of a lease, once.
+func (a *Agent) logLease(s *state, err error) {
+	valid := a.LeaseValid()
+	if s.leased && !valid && !s.fenced {
+		a.o.Logger.Warn("lease expired without a response to a heartbeat; this broker rejects reads and acks=1 until it gets one",
+			"broker", a.id, "lease", a.o.Lease, "error", err)
+	}
+	s.leased = valid
+}
+
+// reregister registers this process again after its registration was removed. The cluster then treats its replicas as new.
+func (a *Agent) reregister() {
+	a.mu.Lock()
+	gone := a.mu.unregistered
+	a.mu.Unlock()
+	if !gone {
+		return
+	}
+	a.o.Logger.Warn("this broker was unregistered; registering again", "broker", a.id)
+	if err := a.Register(a.ctx); err != nil {
+		if a.ctx.Err() == nil {
+			err = fmt.Errorf("this broker was unregistered and cannot register again: %w", err)
+			a.update(func(s *state) { s.over = err })
+			a.o.Fatal(err)
+		}
+		return
+	}
+	a.update(func(s *state) { s.unregistered = false })
+}

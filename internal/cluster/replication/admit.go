@@ -1,0 +1,110 @@
+package replication
+
+import (
+	"slices"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+)
+
+// admitters is the number of Follows that are answered at a time: an answer may have to open a log.
+const admitters = 8
+
+// admitter answers Follows. Those of one partition are answered in order, because the last one counts. Its goroutine ends when the
+// queue is empty.
+type admitter struct {
+	mu struct {
+		sync.Mutex
+		queue   []*feed
+		running bool
+	}
+}
+
+// admit queues a Follow.
+func (s *Streams) admit(f *feed) {
+	id := f.request.id
+	a := &s.admitters[(uint32(id.Topic[15])+uint32(id.Partition))%admitters]
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.queue = append(a.mu.queue, f)
+	if !a.mu.running {
+		a.mu.running = s.begin(func() { s.runAdmitter(a) })
+	}
+}
+
+func (s *Streams) runAdmitter(a *admitter) {
+	for {
+		a.mu.Lock()
+		if len(a.mu.queue) == 0 || s.ctx.Err() != nil {
+			a.mu.running = false
+			a.mu.queue = nil
+			a.mu.Unlock()
+			return
+		}
+		f := a.mu.queue[0]
+		a.mu.queue[0] = nil
+		a.mu.queue = a.mu.queue[1:]
+		a.mu.Unlock()
+		if s.enlist(f) {
+			f.o.answer(f)
+		}
+	}
+}
+
+// enlist makes f the feed of its follower and ends the earlier one. It returns false if there is a later one.
+func (s *Streams) enlist(f *feed) bool {
+	id := f.request.id
+	s.led.Lock()
+	old := s.led.feeds[id]
+	var kept []*feed
+	var before *feed
+	known := false
+	for _, g := range old {
+		switch {
+		case g == f:
+			known = true
+		case g.o.follower != f.o.follower:
+			kept = append(kept, g)
+		case g.newer(f):
+			s.led.Unlock()
+			f.o.end(f)
+			return false
+		default:
+			before = g
+		}
+	}
+	if !known || before != nil {
+		s.led.feeds[id] = append(kept, f)
+	}
+	s.led.Unlock()
+	if before != nil {
+		before.o.end(before)
+	}
+	return true
+}
+
+// unlist removes a feed that has ended.
+func (s *Streams) unlist(f *feed) {
+	id := f.request.id
+	s.led.Lock()
+	defer s.led.Unlock()
+	old := s.led.feeds[id]
+	at := slices.Index(old, f)
+	switch {
+	case at < 0:
+	case len(old) == 1:
+		delete(s.led.feeds, id)
+	default:
+		s.led.feeds[id] = slices.Delete(slices.Clone(old), at, at+1)
+	}
+}
+
+// decide queries the partition. An unknown one is newer than this node's metadata or was deleted, so the Follow is parked.
+func (s *Streams) decide(f *feed) replica.FollowDecision {
+	p, err := s.find(f.request.id)
+	if err != nil {
+		return replica.FollowDecision{Action: replica.FollowPark, LeaderEpoch: kafka.NoLeaderEpoch, Err: err}
+	}
+	return p.Follow(f.replicaRequest())
+}

@@ -1,0 +1,111 @@
+package replication
+
+import (
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+)
+
+// feed is one Follow of a partition led here, on its connection.
+type feed struct {
+	o       *outbound
+	request follow
+
+	// Guarded by o.mu.
+	state   feedState
+	again   bool // leadership started during the answer: answer again before parking it
+	until   time.Time
+	queued  bool // in o.mu.dirty
+	starved bool // its window is full, or a limit is reached: an ack queues it
+	held    bool // in o.mu.held
+	lagging bool // the high watermark moved since the last read
+	listed  bool // in o.mu.lagging
+	due     bool // the high watermark has waited long enough
+	early   ack  // the last ack that arrived before the session; its session is 0 if there was none
+	window  window
+	reply   *replica.FollowDecision // the answer, unless it is FollowStream; the sender writes it
+	session replica.Session         // nil before there is one
+
+	// Used by the sender.
+	next          kafka.Offset
+	highWatermark kafka.Offset // as last sent
+	logStart      kafka.Offset
+	perOffset     float64 // recent average of bytes per offset
+	growth        growth
+	limits        []limit
+	limitsAt      metadata.Offset // of the image that limits follow from; -1 before the first
+}
+
+type feedState uint8
+
+const (
+	feedAdmitting feedState = iota // the Follow was not answered yet
+	feedParked                     // the Follow is newer than this node's metadata
+	feedStreaming
+	feedMoved // to the other connection; acks may still arrive
+	feedAnswering
+	feedEnded
+)
+
+// newer reports whether f belongs to a later Follow of the same follower than g.
+func (f *feed) newer(g *feed) bool {
+	if f.request.brokerEpoch != g.request.brokerEpoch {
+		return f.request.brokerEpoch > g.request.brokerEpoch
+	}
+	return f.request.session > g.request.session
+}
+
+// replicaRequest converts the Follow.
+func (f *feed) replicaRequest() replica.FollowRequest {
+	return replica.FollowRequest{
+		Follower: f.o.follower, BrokerEpoch: f.request.brokerEpoch, LeaderEpoch: f.request.leaderEpoch,
+		LogEnd: f.request.logEnd, LastEpoch: f.request.lastEpoch,
+	}
+}
+
+// backlog estimates the number of bytes still to be sent.
+func (f *feed) backlog(logEnd kafka.Offset) int64 {
+	return int64(float64(logEnd-f.next) * f.perOffset)
+}
+
+// window has the unacknowledged bytes of one partition, by end offset. Its size is limited: when it is full, pairs of entries are
+// merged. That of an idle partition takes no memory.
+type window struct {
+	bytes   int64
+	entries []windowEntry
+}
+
+const windowEntries = 32
+
+type windowEntry struct {
+	end   kafka.Offset
+	bytes int64
+}
+
+func (w *window) sent(end kafka.Offset, bytes int64) {
+	w.bytes += bytes
+	if len(w.entries) == windowEntries {
+		for i := range windowEntries / 2 {
+			a, b := w.entries[2*i], w.entries[2*i+1]
+			w.entries[i] = windowEntry{b.end, a.bytes + b.bytes}
+		}
+		w.entries = w.entries[:windowEntries/2]
+	}
+	w.entries = append(w.entries, windowEntry{end, bytes})
+}
+
+// acked returns how many bytes the acknowledgement releases.
+func (w *window) acked(end kafka.Offset) (freed int64) {
+	n := 0
+	for n < len(w.entries) && w.entries[n].end <= end {
+		freed += w.entries[n].bytes
+		n++
+	}
+	if n > 0 {
+		w.entries = w.entries[:copy(w.entries, w.entries[n:])]
+		w.bytes -= freed
+	}
+	return freed
+}

@@ -1,0 +1,369 @@
+package replication
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/storage/log"
+)
+
+// Frame types; see docs/internals/format/stream.md. Numbers are little-endian and of fixed size. peer adds length and CRC.
+const (
+	frameFollow byte = 1 // follower to leader
+	frameStop   byte = 2
+	frameAck    byte = 3
+
+	frameTruncate        byte = 16 // leader to follower
+	frameReset           byte = 17
+	frameAppend          byte = 18
+	frameWatermark       byte = 19
+	frameRefuse          byte = 20
+	frameMove            byte = 21
+	frameAppendCompacted byte = 22
+)
+
+// sessionID numbers the Follows of a process from 1, over all its connections, so that of two Follows of a partition the later one
+// has the higher number.
+type sessionID uint64
+
+const (
+	followSize          = 8 + 16 + 4 + 4 + 8 + 4 + 8
+	stopSize            = 8
+	ackSize             = 8 + 4 + 8 + 8
+	truncateSize        = 8 + 4 + 4 + 8
+	resetSize           = 8 + 4 + 8 + 4
+	appendSize          = 8 + 4 + 8 + 8 + 8
+	watermarkSize       = 8 + 4 + 8 + 8
+	refuseSize          = 8 + 4 + 2
+	moveSize            = 8 + 1
+	appendCompactedSize = 8 + 4 + 8 + 8 + 8 + 8 + 8 + 4
+
+	refuseTextMax = 1000
+	epochsMax     = 1 << 20
+)
+
+// follow starts a session at the end of the follower's log.
+type follow struct {
+	session     sessionID
+	id          kafka.TopicPartition
+	leaderEpoch kafka.LeaderEpoch
+	logEnd      kafka.Offset
+	lastEpoch   kafka.LeaderEpoch
+	brokerEpoch kafka.BrokerEpoch
+}
+
+func (m follow) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
+	b = append(b, m.id.Topic[:]...)
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.id.Partition))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.logEnd))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.lastEpoch))
+	return binary.LittleEndian.AppendUint64(b, uint64(m.brokerEpoch))
+}
+
+func decodeFollow(b []byte) (m follow, err error) {
+	d, err := exactly(b, followSize, "Follow")
+	if err != nil {
+		return m, err
+	}
+	m.session = d.session()
+	copy(m.id.Topic[:], d.bytes(16))
+	m.id.Partition = int32(d.u32())
+	m.leaderEpoch, m.logEnd = d.epoch(), d.offset()
+	m.lastEpoch, m.brokerEpoch = d.epoch(), kafka.BrokerEpoch(d.u64())
+	if m.session == 0 || m.id.Partition < 0 || m.leaderEpoch < 0 || m.logEnd < 0 || m.lastEpoch < kafka.NoLeaderEpoch {
+		return m, fmt.Errorf("invalid Follow frame: %+v", m)
+	}
+	return m, nil
+}
+
+// appendStop encodes the end of a session by the follower.
+func appendStop(b []byte, id sessionID) []byte {
+	return binary.LittleEndian.AppendUint64(b, uint64(id))
+}
+
+func decodeStop(b []byte) (sessionID, error) {
+	d, err := exactly(b, stopSize, "Stop")
+	if err != nil {
+		return 0, err
+	}
+	return d.session(), nil
+}
+
+// ack is the durable end of a session's partition on the follower. A frame has one or more.
+type ack struct {
+	session     sessionID
+	leaderEpoch kafka.LeaderEpoch
+	durable     kafka.Offset
+	logStart    kafka.Offset
+}
+
+func (m ack) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.durable))
+	return binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
+}
+
+// checkAcks checks the size; nextAck relies on it.
+func checkAcks(b []byte) error { return several(b, ackSize, "Ack") }
+
+func nextAck(b []byte) (m ack, rest []byte) {
+	d := fields(b)
+	m.session, m.leaderEpoch = d.session(), d.epoch()
+	m.durable, m.logStart = d.offset(), d.offset()
+	return m, d
+}
+
+// truncate is the answer to a Follow whose log diverges: the follower truncates and follows again.
+type truncate struct {
+	session     sessionID
+	leaderEpoch kafka.LeaderEpoch
+	to          kafka.EpochOffset
+}
+
+func (m truncate) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.to.Epoch))
+	return binary.LittleEndian.AppendUint64(b, uint64(m.to.Offset))
+}
+
+func decodeTruncate(b []byte) (m truncate, err error) {
+	d, err := exactly(b, truncateSize, "Truncate")
+	if err != nil {
+		return m, err
+	}
+	m.session, m.leaderEpoch = d.session(), d.epoch()
+	m.to.Epoch, m.to.Offset = d.epoch(), d.offset()
+	return m, nil
+}
+
+// reset is the answer to a Follow whose log the leader cannot continue: the follower resets its log and follows again.
+type reset struct {
+	session     sessionID
+	leaderEpoch kafka.LeaderEpoch
+	start       log.ResetState
+}
+
+func (m reset) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.start.Offset))
+	return append(appendEpochs(b, m.start.Epochs), m.start.Producers...)
+}
+
+func appendEpochs(b []byte, epochs []kafka.EpochOffset) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(epochs)))
+	for _, e := range epochs {
+		b = binary.LittleEndian.AppendUint32(b, uint32(e.Epoch))
+		b = binary.LittleEndian.AppendUint64(b, uint64(e.Offset))
+	}
+	return b
+}
+
+// decodeReset copies what it returns.
+func decodeReset(b []byte) (m reset, err error) {
+	if len(b) < resetSize {
+		return m, errSize(b, "Reset")
+	}
+	d := fields(b)
+	m.session, m.leaderEpoch = d.session(), d.epoch()
+	m.start.Offset = d.offset()
+	var ok bool
+	if m.start.Epochs, ok = d.epochs(); !ok || m.start.Offset < 0 {
+		return m, fmt.Errorf("invalid Reset frame of %d bytes: log start %d", len(b), m.start.Offset)
+	}
+	m.start.Producers = append([]byte(nil), d...)
+	return m, nil
+}
+
+// appended is the head of an Append frame; the batches follow.
+type appended struct {
+	session       sessionID
+	leaderEpoch   kafka.LeaderEpoch
+	base          kafka.Offset
+	highWatermark kafka.Offset
+	logStart      kafka.Offset
+}
+
+// put encodes the head into b.
+func (m appended) put(b []byte) {
+	binary.LittleEndian.PutUint64(b, uint64(m.session))
+	binary.LittleEndian.PutUint32(b[8:], uint32(m.leaderEpoch))
+	binary.LittleEndian.PutUint64(b[12:], uint64(m.base))
+	binary.LittleEndian.PutUint64(b[20:], uint64(m.highWatermark))
+	binary.LittleEndian.PutUint64(b[28:], uint64(m.logStart))
+}
+
+// decodeAppend returns batches that point into b.
+func decodeAppend(b []byte) (m appended, batches []byte, err error) {
+	if len(b) <= appendSize {
+		return m, nil, errSize(b, "Append")
+	}
+	d := fields(b)
+	m.session, m.leaderEpoch = d.session(), d.epoch()
+	m.base, m.highWatermark, m.logStart = d.offset(), d.offset(), d.offset()
+	return m, d, nil
+}
+
+// watermark is a session's high watermark and log start, when no Append includes them. A frame has one or more.
+type watermark struct {
+	session       sessionID
+	leaderEpoch   kafka.LeaderEpoch
+	highWatermark kafka.Offset
+	logStart      kafka.Offset
+}
+
+func (m watermark) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.highWatermark))
+	return binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
+}
+
+// checkWatermarks checks the size; nextWatermark relies on it.
+func checkWatermarks(b []byte) error { return several(b, watermarkSize, "Watermark") }
+
+func nextWatermark(b []byte) (m watermark, rest []byte) {
+	d := fields(b)
+	m.session, m.leaderEpoch = d.session(), d.epoch()
+	m.highWatermark, m.logStart = d.offset(), d.offset()
+	return m, d
+}
+
+// refuse rejects a Follow or ends a session. leaderEpoch is the one known to the sender.
+type refuse struct {
+	session     sessionID
+	leaderEpoch kafka.LeaderEpoch
+	code        int16
+	text        string
+}
+
+func (m refuse) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = binary.LittleEndian.AppendUint16(b, uint16(m.code))
+	return append(b, m.text[:min(len(m.text), refuseTextMax)]...)
+}
+
+func decodeRefuse(b []byte) (m refuse, err error) {
+	if len(b) < refuseSize || len(b) > refuseSize+refuseTextMax {
+		return m, errSize(b, "Refuse")
+	}
+	d := fields(b)
+	m.session, m.leaderEpoch = d.session(), d.epoch()
+	m.code = int16(d.u16())
+	m.text = string(d)
+	return m, nil
+}
+
+// move tells the follower to follow on the other connection.
+type move struct {
+	session sessionID
+	to      peer.Kind
+}
+
+func (m move) appendTo(b []byte) []byte {
+	return append(binary.LittleEndian.AppendUint64(b, uint64(m.session)), byte(m.to))
+}
+
+func decodeMove(b []byte) (m move, err error) {
+	d, err := exactly(b, moveSize, "Move")
+	if err != nil {
+		return m, err
+	}
+	m.session, m.to = d.session(), peer.Kind(d.bytes(1)[0])
+	if m.to != peer.Hot && m.to != peer.CatchUp {
+		return m, fmt.Errorf("invalid Move frame to a connection of kind %d", m.to)
+	}
+	return m, nil
+}
+
+// appendCompacted is an Append of a range in which compaction removed records or deletions. It includes the start of the range,
+// which the remaining batches do not show.
+type appendCompacted struct {
+	session       sessionID
+	leaderEpoch   kafka.LeaderEpoch
+	highWatermark kafka.Offset
+	logStart      kafka.Offset
+	log.CompactedRange
+}
+
+func (m appendCompacted) appendTo(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
+	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.From))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.Next))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.highWatermark))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
+	b = binary.LittleEndian.AppendUint64(b, uint64(m.Deletes))
+	return append(appendEpochs(b, m.Epochs), m.Batches...)
+}
+
+// decodeAppendCompacted returns batches that point into b.
+func decodeAppendCompacted(b []byte) (m appendCompacted, err error) {
+	if len(b) < appendCompactedSize {
+		return m, errSize(b, "AppendCompacted")
+	}
+	d := fields(b)
+	m.session, m.leaderEpoch = d.session(), d.epoch()
+	m.From, m.Next = d.offset(), d.offset()
+	m.highWatermark, m.logStart = d.offset(), d.offset()
+	m.Deletes = d.offset()
+	var ok bool
+	if m.Epochs, ok = d.epochs(); !ok || m.From < 0 || m.Next <= m.From || m.Deletes < 0 {
+		return m, fmt.Errorf("invalid AppendCompacted frame of %d bytes: from %d to %d, deletions %d", len(b), m.From, m.Next, m.Deletes)
+	}
+	m.Batches = d
+	return m, nil
+}
+
+func exactly(b []byte, size int, name string) (fields, error) {
+	if len(b) != size {
+		return nil, errSize(b, name)
+	}
+	return b, nil
+}
+
+func several(b []byte, size int, name string) error {
+	if len(b) == 0 || len(b)%size != 0 {
+		return errSize(b, name)
+	}
+	return nil
+}
+
+func errSize(b []byte, name string) error {
+	return fmt.Errorf("invalid %s frame of %d bytes", name, len(b))
+}
+
+// fields decodes fixed fields from bytes whose length was checked.
+type fields []byte
+
+func (d *fields) bytes(n int) []byte {
+	b := (*d)[:n]
+	*d = (*d)[n:]
+	return b
+}
+
+// epochs decodes a count and that many epochs. It returns false if there are too few bytes.
+func (d *fields) epochs() (epochs []kafka.EpochOffset, ok bool) {
+	n := int64(d.u32())
+	if n > epochsMax || n*12 > int64(len(*d)) {
+		return nil, false
+	}
+	for range n {
+		epochs = append(epochs, kafka.EpochOffset{Epoch: d.epoch(), Offset: d.offset()})
+	}
+	return epochs, true
+}
+
+func (d *fields) u16() uint16              { return binary.LittleEndian.Uint16(d.bytes(2)) }
+func (d *fields) u32() uint32              { return binary.LittleEndian.Uint32(d.bytes(4)) }
+func (d *fields) u64() uint64              { return binary.LittleEndian.Uint64(d.bytes(8)) }
+func (d *fields) session() sessionID       { return sessionID(d.u64()) }
+func (d *fields) epoch() kafka.LeaderEpoch { return kafka.LeaderEpoch(int32(d.u32())) }
+func (d *fields) offset() kafka.Offset     { return kafka.Offset(d.u64()) }

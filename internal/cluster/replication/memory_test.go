@@ -1,0 +1,40 @@
+package replication
+
+import (
+	"testing"
+	"unsafe"
+
+	"chronik/internal/base/kafka"
+)
+
+// A leader has a feed for each follower of each partition, and nearly all of them are idle.
+func TestIdleFeedIsSmall(t *testing.T) {
+	if size := unsafe.Sizeof(feed{}); size > 288 {
+		t.Errorf("a feed takes %d bytes", size)
+	}
+	if size := unsafe.Sizeof(following{}); size > 176 {
+		t.Errorf("a followed partition takes %d bytes", size)
+	}
+}
+
+func TestWindowEntries(t *testing.T) {
+	var w window
+	sent := int64(0)
+	for end := range kafka.Offset(1000) {
+		w.sent(end+1, 10)
+		sent += 10
+		if w.bytes != sent || len(w.entries) > windowEntries {
+			t.Fatalf("%d bytes in %d entries, %d were sent", w.bytes, len(w.entries), sent)
+		}
+		if end%3 == 0 {
+			sent -= w.acked(end / 2)
+		}
+	}
+	if freed := w.acked(1000); freed != sent || w.bytes != 0 || len(w.entries) != 0 {
+		t.Fatalf("%d bytes were released, %d were left", freed, sent)
+	}
+	w.sent(1001, 1)
+	if allocs := testing.AllocsPerRun(100, func() { w.acked(1001); w.sent(1001, 1) }); allocs > 0 {
+		t.Errorf("a frame and its ack allocate %v times", allocs)
+	}
+}

@@ -1,0 +1,101 @@
+package replication
+
+import (
+	"log/slog"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/rebalance"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/storage/wal"
+)
+
+// Options configure [Streams].
+type Options struct {
+	// Peers dials and accepts the connections. New registers a handler for data connections, so call it before peer.Node.Start.
+	Peers *peer.Node
+	// BrokerEpoch returns this broker's current epoch, which every Follow includes (KIP-903).
+	BrokerEpoch func() kafka.BrokerEpoch
+	// Image returns the current metadata, which limit the replication to replicas that are not in sync. Only the automatic limits apply
+	// if it is nil; otherwise Config is required.
+	Image  func() *metadata.Image
+	Config *config.Live
+	// Syncs returns the syncs of this node's write-ahead log, to which the automatic limits adapt; nil if they do not.
+	Syncs  func() wal.Syncs
+	Clock  clock.Clock  // clock.System if nil
+	Logger *slog.Logger // discards if nil
+	Limits Limits
+}
+
+// Replicas finds the partitions of this node; a *replica.Manager.
+type Replicas interface {
+	Partition(id kafka.TopicPartition) (*replica.Partition, error)
+}
+
+// Limits bound the data in flight. Zero means the default.
+type Limits struct {
+	// PartitionWindow is the number of unacknowledged bytes per partition and follower; 4 MiB.
+	PartitionWindow int64
+	// StreamWindow is the number of unacknowledged bytes per connection; 16 MiB.
+	StreamWindow int64
+	// FrameBytes is the number of bytes of a partition per frame, unless one batch is larger; 256 KiB.
+	FrameBytes int
+	// CatchUpBytes is the backlog at which a partition with a full window moves to the catch-up connection; 4 MiB. It moves back
+	// when less than an eighth of it remains.
+	CatchUpBytes int64
+	// CatchUpRate limits the replication to replicas that lag while there is traffic that producers wait for, in bytes per second; 32
+	// MiB/s, or twice the rate of that traffic if that is more. MoveRate does the same for replicas that reassignments add; 8 MiB/s, or a
+	// quarter of that traffic. The pace changes both (pace.go). Records that producers write meanwhile do not count, and there is no limit without
+	// such traffic.
+	CatchUpRate, MoveRate int64
+	// Parked is the number of Follows per connection that can wait for the leader's metadata; 16,384.
+	Parked int
+	// ParkedFor is the time after which a parked Follow is rejected; 2 s.
+	ParkedFor time.Duration
+	// WatermarkDelay is the time for which a new high watermark waits for a batch to be sent with; 5 ms.
+	WatermarkDelay time.Duration
+	// Linger is the time for which a connection without partitions stays open; 5 s.
+	Linger time.Duration
+	// RetryMin and RetryMax limit the delay before a rejected follower follows again, or a failed connection is dialled again; 10
+	// ms and 1 s.
+	RetryMin, RetryMax time.Duration
+	// Repairs is the number of partitions that are truncated or reset at a time; 16.
+	Repairs int
+}
+
+func (o *Options) setDefaults() {
+	if o.Clock == nil {
+		o.Clock = clock.System{}
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.BrokerEpoch == nil {
+		o.BrokerEpoch = func() kafka.BrokerEpoch { return 0 }
+	}
+	l := &o.Limits
+	setDefault(&l.PartitionWindow, 4<<20)
+	setDefault(&l.StreamWindow, 16<<20)
+	setDefault(&l.FrameBytes, 256<<10)
+	setDefault(&l.CatchUpBytes, 4<<20)
+	setDefault(&l.CatchUpRate, 32<<20)
+	setDefault(&l.MoveRate, rebalance.AutomaticRate)
+	setDefault(&l.Parked, 16<<10)
+	setDefault(&l.ParkedFor, 2*time.Second)
+	setDefault(&l.WatermarkDelay, 5*time.Millisecond)
+	setDefault(&l.Linger, 5*time.Second)
+	setDefault(&l.RetryMin, 10*time.Millisecond)
+	setDefault(&l.RetryMax, time.Second)
+	setDefault(&l.Repairs, 16)
+}
+
+func setDefault[T comparable](p *T, value T) {
+	var zero T
+	if *p == zero {
+		*p = value
+	}
+}

@@ -1,0 +1,290 @@
+package replication
+
+import (
+	"fmt"
+	"sync"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
+)
+
+// outbound is the leader's side of a connection from a follower. One goroutine reads Follows and acks, another one sends; neither
+// waits for the other.
+type outbound struct {
+	s        *Streams
+	conn     conn
+	follower kafka.BrokerID
+	kind     peer.Kind
+
+	mu struct {
+		sync.Mutex
+		sessions map[sessionID]*feed
+		dirty    []*feed // feeds for the sender, in order
+		wanted   bool    // the sender has to look at dirty now; otherwise it waits for an ack or for more bytes
+		deferred int     // bytes appended that wait in this way
+		small    int     // small writes since the last Ack frame
+		spare    []*feed // reused as the next dirty
+		waiting  []*feed // feeds that wait for room in the stream's window
+		parked   []*feed // parked feeds, by the time at which they are rejected
+		lagging  []*feed // feeds whose high watermark waits for a batch
+		held     []*feed // feeds that wait for their limits
+		pending  int     // unanswered Follows
+		inFlight int64   // bytes sent and not acknowledged
+		closed   bool
+		sending  bool // a goroutine is sending: the sender, or one that has appended
+
+		lagTimer, parkTimer, heldTimer          clock.Timer
+		lagTimerSet, parkTimerSet, heldTimerSet bool
+	}
+	work   *sync.Cond    // the sender waits here
+	ended  chan struct{} // closed with the connection
+	marks  []watermark   // used by the sender
+	gapped []byte        // used by the sender: buffer for batches with gaps
+	unsent int64         // used by the sender: bytes of batches in the connection's buffer
+	hot    int64         // used by the sender: those of replicas without limits
+}
+
+// serve handles a connection dialled by a follower, until it ends.
+func (s *Streams) serve(c conn) {
+	<-s.started
+	o := &outbound{s: s, conn: c, follower: c.Peer().Broker, kind: c.Kind(), ended: make(chan struct{})}
+	o.work = sync.NewCond(&o.mu.Mutex)
+	o.mu.sessions = map[sessionID]*feed{}
+	s.mu.Lock()
+	if s.mu.closed {
+		s.mu.Unlock()
+		return
+	}
+	s.mu.outbounds[o] = struct{}{}
+	s.done.Go(o.send)
+	s.done.Add(1)
+	s.mu.Unlock()
+	defer s.done.Done()
+	err := o.receive()
+	o.shut()
+	s.mu.Lock()
+	delete(s.mu.outbounds, o)
+	closed := s.mu.closed
+	s.mu.Unlock()
+	if !closed {
+		s.log.Info("connection from a follower ended", "broker", o.follower, "kind", o.kind, "error", err)
+	}
+}
+
+// shut closes the connection and ends all its feeds.
+func (o *outbound) shut() {
+	o.mu.Lock()
+	if o.mu.closed {
+		o.mu.Unlock()
+		return
+	}
+	o.mu.closed = true
+	close(o.ended)
+	for _, t := range []clock.Timer{o.mu.lagTimer, o.mu.parkTimer, o.mu.heldTimer} {
+		if t != nil {
+			t.Stop()
+		}
+	}
+	feeds := make([]*feed, 0, len(o.mu.sessions))
+	for _, f := range o.mu.sessions {
+		feeds = append(feeds, f)
+	}
+	o.mu.dirty, o.mu.waiting, o.mu.parked, o.mu.lagging, o.mu.held = nil, nil, nil, nil, nil
+	o.work.Broadcast()
+	o.mu.Unlock()
+	_ = o.conn.Close() // the error does not matter any more
+	for _, f := range feeds {
+		o.end(f)
+	}
+}
+
+// end ends a feed: nothing more is sent, and its acknowledgements are ignored.
+func (o *outbound) end(f *feed) {
+	o.mu.Lock()
+	if f.state == feedEnded {
+		o.mu.Unlock()
+		return
+	}
+	if f.state == feedAdmitting || f.state == feedParked {
+		o.mu.pending--
+	}
+	f.state = feedEnded
+	if o.mu.sessions[f.request.session] == f {
+		delete(o.mu.sessions, f.request.session)
+	}
+	o.freeLocked(f, f.window.bytes)
+	f.window = window{}
+	session := f.session
+	o.mu.Unlock()
+	o.s.unlist(f)
+	if session != nil {
+		session.Close()
+	}
+}
+
+// receive reads the follower's frames.
+func (o *outbound) receive() error {
+	for {
+		frame, err := o.conn.ReadFrame()
+		if err != nil {
+			return err
+		}
+		switch frame.Type {
+		case frameAck:
+			err = o.acks(frame.Body)
+		case frameFollow:
+			err = o.follows(frame.Body)
+		case frameStop:
+			err = o.stops(frame.Body)
+		default:
+			err = fmt.Errorf("unexpected frame of type %d from a follower", frame.Type)
+		}
+		if err != nil {
+			o.s.log.Error("closing connection from a follower: protocol violation", "broker", o.follower, "error", err)
+			return err
+		}
+	}
+}
+
+func (o *outbound) follows(body []byte) error {
+	m, err := decodeFollow(body)
+	if err != nil {
+		return err
+	}
+	f := &feed{o: o, request: m, highWatermark: kafka.NoOffset, logStart: kafka.NoOffset, limitsAt: -1}
+	o.s.stats.follows.Add(1)
+	o.mu.Lock()
+	if o.mu.closed {
+		o.mu.Unlock()
+		return nil
+	}
+	if o.mu.sessions[m.session] != nil {
+		o.mu.Unlock()
+		return fmt.Errorf("session %d was started twice", m.session)
+	}
+	o.mu.sessions[m.session] = f
+	if o.mu.pending >= o.s.o.Limits.Parked {
+		f.state = feedAnswering
+		f.reply = refusal(kafka.ErrThrottlingQuotaExceeded.With("%d Follow requests are already waiting", o.mu.pending))
+		o.queueLocked(f)
+		o.mu.Unlock()
+		return nil
+	}
+	o.mu.pending++
+	o.mu.Unlock()
+	o.s.admit(f)
+	return nil
+}
+
+func refusal(err error) *replica.FollowDecision {
+	return &replica.FollowDecision{Action: replica.FollowRefuse, LeaderEpoch: kafka.NoLeaderEpoch, Err: err}
+}
+
+func (o *outbound) stops(body []byte) error {
+	id, err := decodeStop(body)
+	if err != nil {
+		return err
+	}
+	o.mu.Lock()
+	f := o.mu.sessions[id]
+	o.mu.Unlock()
+	if f != nil {
+		o.end(f)
+	}
+	return nil
+}
+
+// acks passes acknowledgements to their sessions.
+func (o *outbound) acks(body []byte) error {
+	if err := checkAcks(body); err != nil {
+		return err
+	}
+	o.s.stats.acksReceived.Add(1)
+	o.mu.Lock()
+	o.mu.small = 0
+	o.wakeLocked()
+	o.mu.Unlock()
+	var m ack
+	for len(body) > 0 {
+		m, body = nextAck(body)
+		o.mu.Lock()
+		f := o.mu.sessions[m.session]
+		if f == nil || f.request.leaderEpoch != m.leaderEpoch {
+			o.mu.Unlock()
+			continue // an ended session
+		}
+		if f.state == feedAdmitting || f.state == feedParked {
+			f.early = m
+			o.mu.Unlock()
+			continue
+		}
+		session := f.session
+		if o.freeLocked(f, f.window.acked(m.durable)); f.starved && f.state == feedStreaming {
+			f.starved = false
+			o.queueLocked(f)
+		}
+		o.mu.Unlock()
+		if session == nil { // the Follow was rejected
+			continue
+		}
+		if err := session.Acked(m.durable, m.logStart); err != nil {
+			return fmt.Errorf("partition %s: %w", f.request.id, err)
+		}
+	}
+	return nil
+}
+
+// freeLocked releases bytes of the stream's window.
+func (o *outbound) freeLocked(f *feed, bytes int64) {
+	if bytes == 0 {
+		return
+	}
+	o.mu.inFlight -= bytes
+	if o.mu.inFlight == 0 {
+		o.wakeLocked() // no ack would wake it
+	}
+	if o.s.o.Limits.StreamWindow-o.mu.inFlight >= roomMin && len(o.mu.waiting) > 0 {
+		for _, g := range o.mu.waiting {
+			g.queued = false
+			o.queueLocked(g)
+		}
+		clear(o.mu.waiting)
+		o.mu.waiting = o.mu.waiting[:0]
+	}
+}
+
+// queueLocked queues the feed for the sender.
+func (o *outbound) queueLocked(f *feed) {
+	if o.mu.closed {
+		return
+	}
+	if f.queued {
+		o.wakeLocked() // the sender may be waiting for more bytes
+		return
+	}
+	f.queued = true
+	o.mu.dirty = append(o.mu.dirty, f)
+	o.wakeLocked()
+}
+
+// wakeLocked makes the sender look at the dirty feeds immediately.
+func (o *outbound) wakeLocked() {
+	if len(o.mu.dirty) == 0 || o.mu.wanted {
+		return
+	}
+	o.mu.wanted = true
+	if !o.mu.sending { // otherwise it checks again after sending
+		o.work.Signal()
+	}
+}
+
+// changed is called when the partition has something to send.
+func (o *outbound) changed(f *feed) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if f.state == feedStreaming && !f.starved {
+		o.queueLocked(f)
+	}
+}

@@ -1,0 +1,196 @@
+package replication
+
+import (
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/storage/wal"
+)
+
+// Producers wait for syncs of the write-ahead log, and copies delay these. So the automatic rates follow them: the pace of copies changes slowly towards a
+// target for that delay, and is halved if syncs take half as long again as without copies. (This is TCP's additive increase and multiplicative decrease with a
+// target for the delay, as in LEDBAT, RFC 6817.) The sending and the receiving node both do it, each for its own disk.
+
+const (
+	paceInterval = time.Second
+	paceStep     = 1.0 / 16 // the largest increase
+	// delayMin is the least delay of syncs that halves the pace: requests take longer for other reasons.
+	delayMin = 500 * time.Microsecond
+
+	// A reading needs that many syncs, or that much time in which one was running.
+	readingSyncs = 32
+	readingBusy  = time.Second / 2
+	// recentReadings and quietReadings determine the present duration of syncs, and that without copies.
+	recentReadings = 4
+	quietReadings  = 12
+
+	// The load changes during long copies. They therefore pause for pauseReadings when a minute begins, unless syncs were measured without them within
+	// quietValid. All nodes do that at the same time, because they may share a disk. The first reading does not count.
+	pauseReadings = 5
+	quietValid    = 30 * time.Second
+)
+
+// copies are one kind of copies to replicas that are not in sync. Their automatic rate is share times that of the traffic that producers wait for, and at
+// least least, both times the pace.
+type copies struct {
+	least            int64 // bytes per second
+	share            float64
+	senders          int64   // a node receives that many times the rate at which it sends
+	slowest, fastest float64 // bounds of the pace
+	idle             float64 // the pace approaches it while there are no copies
+	target           float64 // the delay of syncs at which the pace stays, as a share of that which halves it
+
+	bits   atomic.Uint64 // of the pace
+	waited atomic.Bool   // a copy has waited for the rate since the last reading
+}
+
+// laggingCopies go to replicas that a partition needs, so they begin fast and may cause more delay.
+func laggingCopies(least int64) copies {
+	return copies{least: least, share: 2, senders: 1, slowest: 0.25, fastest: 1, idle: 1, target: 1}
+}
+
+// addedCopies go to replicas that moves add. Their target is syncs that take a fifth longer, because the producers' p99 latency grows twice as fast.
+func addedCopies(least int64) copies {
+	return copies{least: least, share: 0.25, senders: 2, slowest: 0.5, fastest: 4, idle: 0.5, target: 0.4}
+}
+
+func (c *copies) pace() float64 { return math.Float64frombits(c.bits.Load()) }
+
+func (c *copies) setPace(pace float64) {
+	c.bits.Store(math.Float64bits(min(max(pace, c.slowest), c.fastest)))
+}
+
+// reading has counters at a time.
+type reading struct {
+	at     time.Time
+	syncs  wal.Syncs
+	copied int64 // bytes of copies, sent and received
+	hot    int64 // bytes that producers wait for
+}
+
+// pacer sets the pace of copies. Except for pause, its fields belong to one goroutine.
+type pacer struct {
+	pause atomic.Int32 // readings until copies continue
+
+	kinds    []*copies
+	last     reading
+	recent   average   // duration of syncs in seconds
+	since    int       // readings in recent
+	quiet    []float64 // the last durations without copies
+	measured time.Time // of the last of them, or of the last pause
+}
+
+func newPacer(now time.Time, kinds ...*copies) *pacer {
+	for _, c := range kinds {
+		c.setPace(1)
+	}
+	return &pacer{kinds: kinds, measured: now}
+}
+
+// read judges what has happened since the last reading.
+func (p *pacer) read(now reading) {
+	syncs := wal.Syncs{Count: now.syncs.Count - p.last.syncs.Count, Seconds: now.syncs.Seconds - p.last.syncs.Seconds, Squares: now.syncs.Squares - p.last.syncs.Squares}
+	copying, hot := now.copied > p.last.copied, now.hot > p.last.hot
+	switch pause := p.pause.Load(); {
+	case pause > 0:
+		if pause < pauseReadings && syncs.Count > 0 && (hot || !copying) {
+			p.addQuiet(typical(syncs))
+		}
+		p.pause.Add(-1)
+		p.measured = now.at
+	case copying && hot && now.at.Second() < 2 && now.at.Sub(p.measured) > quietValid: // two seconds, in case a tick is late
+		p.pause.Store(pauseReadings)
+	case syncs.Count < readingSyncs && syncs.Seconds < readingBusy.Seconds():
+		return // wait for more
+	case !copying:
+		p.addQuiet(typical(syncs))
+		p.measured = now.at
+		p.forget()
+		for _, c := range p.kinds {
+			c.setPace(c.pace() + min(max(c.idle-c.pace(), -paceStep), paceStep))
+		}
+	case !hot: // nobody waits for these syncs, and there is no limit
+		p.forget()
+	case len(p.quiet) > 0:
+		p.adjust(typical(syncs))
+	}
+	p.last = now
+}
+
+func (p *pacer) forget() { p.recent, p.since = average{}, 0 }
+
+func (p *pacer) addQuiet(took float64) {
+	if len(p.quiet) == quietReadings {
+		p.quiet = slices.Delete(p.quiet, 0, 1)
+	}
+	p.quiet = append(p.quiet, took)
+}
+
+// quietValue returns the duration of syncs without copies. Like in recent, no reading counts much more than the usual one: otherwise a long sync or some
+// seconds of bulk writes would hide how much copies delay the others.
+func (p *pacer) quietValue() float64 {
+	sorted := slices.Sorted(slices.Values(p.quiet))
+	median, sum := sorted[(len(sorted)-1)/2], 0.0
+	for _, took := range sorted {
+		sum += min(took, median+tolerance(median))
+	}
+	return sum / float64(len(sorted))
+}
+
+// adjust changes the pace according to the delay of recent syncs.
+func (p *pacer) adjust(took float64) {
+	quiet := p.quietValue()
+	p.recent.add(min(took, quiet+2*tolerance(quiet)), recentReadings)
+	if p.since++; p.since < recentReadings-1 {
+		return // too few to judge
+	}
+	strain := (p.recent.value() - quiet) / tolerance(quiet)
+	for _, c := range p.kinds {
+		switch waited := c.waited.Swap(false); {
+		case strain >= 1:
+			c.setPace(c.pace() / 2)
+			p.forget()
+		case waited || strain > c.target: // otherwise it is unknown what a higher rate does
+			c.setPace(c.pace() + paceStep*(1-max(strain, 0)/c.target))
+		}
+	}
+}
+
+// tolerance returns the delay of syncs that halves the pace, in seconds.
+func tolerance(quiet float64) float64 { return max(quiet/2, delayMin.Seconds()) }
+
+// average is a moving average over a number of readings: the older, the less they count.
+type average struct{ sum, weight float64 }
+
+func (a *average) add(value, readings float64) {
+	keep := 1 - 1/readings
+	a.sum, a.weight = keep*a.sum+value, keep*a.weight+1
+}
+
+// value returns 0 without readings.
+func (a *average) value() float64 { return a.sum / max(a.weight, 1) }
+
+// typical returns the average duration of the sync that runs at a random moment, in seconds. Records meet these: the average of all syncs would hide a few
+// long ones, although most records wait for them.
+func typical(s wal.Syncs) float64 {
+	if s.Seconds <= 0 {
+		return 0
+	}
+	return s.Squares / s.Seconds
+}
+
+// keepPace adapts the pace of copies until the streams are closed.
+func (s *Streams) keepPace() {
+	tick := s.clock.NewTicker(paceInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-tick.C():
+			s.pacer.read(reading{s.clock.Now(), s.o.Syncs(), s.stats.limitedBytes.Load() + s.stats.copiesReceived.Load(), s.hot.Load()})
+		}
+	}
+}

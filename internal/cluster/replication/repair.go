@@ -1,0 +1,92 @@
+package replication
+
+import (
+	"errors"
+	"sync"
+
+	"chronik/internal/base/kafka"
+)
+
+// repairs are truncations and resets. They wait for the disk, so they run on at most Limits.Repairs goroutines instead of the
+// reader's.
+type repairs struct {
+	mu struct {
+		sync.Mutex
+		queue   []func()
+		running int
+	}
+}
+
+func (s *Streams) repair(do func()) {
+	r := &s.repairs
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.queue = append(r.mu.queue, do)
+	if r.mu.running < s.o.Limits.Repairs && s.begin(s.runRepairs) {
+		r.mu.running++
+	}
+}
+
+func (s *Streams) runRepairs() {
+	r := &s.repairs
+	for {
+		r.mu.Lock()
+		if len(r.mu.queue) == 0 || s.ctx.Err() != nil {
+			r.mu.running--
+			r.mu.Unlock()
+			return
+		}
+		do := r.mu.queue[0]
+		r.mu.queue[0] = nil
+		r.mu.queue = r.mu.queue[1:]
+		r.mu.Unlock()
+		do()
+	}
+}
+
+// repair ends a session, changes the partition's log and follows again.
+func (l *link) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*following) error) {
+	l.src.mu.Lock()
+	f := l.findLocked(id, epoch)
+	if f == nil {
+		l.src.mu.Unlock()
+		return
+	}
+	l.src.dropLocked(f, false)
+	f.repairing = true
+	l.src.mu.Unlock()
+	l.s.repair(func() {
+		err := l.changed(f, change)
+		l.src.mu.Lock()
+		defer l.src.mu.Unlock()
+		f.repairing = false
+		if f.gone || l.src.mu.closed {
+			return
+		}
+		if err != nil {
+			l.s.log.Warn("cannot truncate or reset a log as requested by its leader; retrying", "partition", f.id, "topic", f.p.Topic(), "leader", l.src.leader, "leaderEpoch", f.epoch, "error", err)
+			l.src.retryLaterLocked(f)
+			return
+		}
+		f.link.queueFollowLocked(f)
+	})
+}
+
+// errUnchanged prevents an endless loop: following again from the same position would get the same answer.
+var errUnchanged = errors.New("log unchanged: the leader and this replica disagree about the start of their leader epochs")
+
+// changed runs change and checks that it had an effect.
+func (l *link) changed(f *following, change func(*following) error) error {
+	before, err := f.p.FollowPosition(f.epoch)
+	if err != nil {
+		return err
+	}
+	if err := change(f); err != nil {
+		return err
+	}
+	after, err := f.p.FollowPosition(f.epoch)
+	if err == nil && after.LogEnd == before.LogEnd && after.LastEpoch == before.LastEpoch {
+		return errUnchanged
+	}
+	return err
+}

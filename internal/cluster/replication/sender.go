@@ -1,0 +1,401 @@
+package replication
+
+import (
+	"runtime"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/storage/log"
+)
+
+// flushBytes is the number of buffered bytes that are written before more is read.
+const flushBytes = 256 << 10
+
+// roomMin is the least room in a window for which a read is worthwhile, unless nothing is in flight.
+const roomMin = 4 << 10
+
+// firstBytes is the first read of a partition, which shows the size of its batches and so the backlog.
+const firstBytes = 32 << 10
+
+var appendHead [appendSize]byte
+
+// send is the sender's goroutine: it reads new batches of dirty feeds from the page cache and writes them.
+func (o *outbound) send() {
+	defer func() { _ = o.conn.Close() }() // ends the reader, too
+	for feeds := o.take(false); feeds != nil; feeds = o.take(true) {
+		// Let goroutines that are about to append run first, so that their batches are in the same frame. Without any this takes no
+		// time.
+		runtime.Gosched()
+		if !o.pass(feeds) {
+			return
+		}
+	}
+}
+
+// pass sends a frame for each feed that has something. It returns false if the connection has ended.
+func (o *outbound) pass(feeds []*feed) bool {
+	for _, f := range feeds {
+		o.look(f)
+		if o.conn.Buffered() >= flushBytes && !o.flush() {
+			return false
+		}
+	}
+	o.writeWatermarks()
+	return o.flush()
+}
+
+// take waits for dirty feeds. again means that the sender has sent the previous ones. It returns nil once the connection is closed.
+func (o *outbound) take(again bool) []*feed {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if again {
+		o.mu.sending = false
+	}
+	for !o.mu.wanted || o.mu.sending {
+		if o.mu.closed {
+			return nil
+		}
+		o.work.Wait()
+	}
+	if o.mu.closed {
+		return nil
+	}
+	return o.takeLocked()
+}
+
+func (o *outbound) takeLocked() []*feed {
+	o.mu.sending, o.mu.wanted, o.mu.deferred = true, false, 0
+	feeds := o.mu.dirty
+	clear(o.mu.spare)
+	o.mu.dirty = o.mu.spare[:0]
+	o.mu.spare = feeds // its users are finished with it before the next take
+	return feeds
+}
+
+const (
+	// inlineBytes always fit into the socket's buffers, so that a write does not block.
+	inlineBytes = 32 << 10
+	// holdBytes justify a write at any time.
+	holdBytes = 16 << 10
+	// smallWrites is the number of smaller writes that are made immediately after an ack. Further ones wait for the next ack, or
+	// until there are holdBytes or a holdShare of the bytes in flight: while the follower's disk is busy, they would only wait
+	// there for the next group commit.
+	smallWrites = 4
+	holdShare   = 4
+)
+
+// appended is called on the goroutine that has appended.
+func (o *outbound) appended(f *feed, bytes int) {
+	o.mu.Lock()
+	if !o.deferLocked(f, bytes) {
+		o.mu.Unlock()
+		return
+	}
+	o.sendAndUnlock()
+}
+
+// held is appended for a caller that calls released later.
+func (o *outbound) held(f *feed, bytes int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.deferLocked(f, bytes)
+}
+
+func (o *outbound) released(f *feed) {
+	o.mu.Lock()
+	if !f.queued || len(o.mu.dirty) == 0 { // it was sent with another feed
+		o.mu.Unlock()
+		return
+	}
+	o.sendAndUnlock()
+}
+
+// deferLocked queues a feed with new bytes without waking the sender. It returns false if the feed cannot send now.
+func (o *outbound) deferLocked(f *feed, bytes int) bool {
+	if f.state != feedStreaming || f.starved || o.mu.closed {
+		return false
+	}
+	o.mu.deferred += bytes
+	if !f.queued {
+		f.queued = true
+		o.mu.dirty = append(o.mu.dirty, f)
+		o.mu.deferred += appendSize
+	}
+	return true
+}
+
+// sendAndUnlock sends the dirty feeds. If nothing is in flight, so that a write cannot block, and the sender is idle, the caller does it, because waking the
+// sender would take longer. The sender waits if there were several small writes since the last ack and there are few bytes to send.
+func (o *outbound) sendAndUnlock() {
+	if o.mu.deferred > inlineBytes || o.kind != peer.Hot || o.mu.sending || o.mu.inFlight > 0 || o.mu.wanted {
+		if o.mu.small < smallWrites || int64(o.mu.deferred) >= min(holdBytes, o.mu.inFlight/holdShare) {
+			o.wakeLocked()
+		}
+		o.mu.Unlock()
+		return
+	}
+	feeds := o.takeLocked()
+	o.mu.Unlock()
+	fine := o.pass(feeds)
+	o.mu.Lock()
+	o.mu.sending = false
+	if o.mu.wanted {
+		o.work.Signal()
+	}
+	o.mu.Unlock()
+	if !fine {
+		_ = o.conn.Close() // ends the reader, too
+	}
+}
+
+func (o *outbound) flush() bool {
+	if o.conn.Buffered() == 0 {
+		return true
+	}
+	if err := o.conn.Flush(); err != nil {
+		return false
+	}
+	n := o.unsent
+	o.unsent = 0
+	o.s.stats.writes.Add(1)
+	if n > 0 && n < holdBytes {
+		o.mu.Lock()
+		o.mu.small++
+		o.mu.Unlock()
+	}
+	o.s.hot.Add(o.hot)
+	o.hot = 0
+	return true
+}
+
+// look sends one frame of a feed, if it has new records and there is room.
+func (o *outbound) look(f *feed) {
+	room, due, ok := o.prepare(f)
+	if !ok {
+		return
+	}
+	if room = o.allow(f, room); room == 0 {
+		return
+	}
+	b := o.conn.BeginFrame(frameAppend)
+	head := len(b)
+	b = append(b, appendHead[:]...)
+	batches := len(b)
+	got, err := f.session.Read(b, f.next, room)
+	if err != nil {
+		o.conn.CancelFrame(b)
+		o.fail(f, err)
+		return
+	}
+	r := &f.request
+	bytes := int64(len(got.Records) - batches)
+	switch {
+	case got.Gaps:
+		o.conn.CancelFrame(b)
+		o.sendCompacted(f, &got, got.Records[batches:])
+	case bytes == 0:
+		o.conn.CancelFrame(b)
+		o.nothing(f, &got, due)
+		return
+	default:
+		b = got.Records
+		appended{
+			session: r.session, leaderEpoch: r.leaderEpoch, base: f.next,
+			highWatermark: got.HighWatermark, logStart: got.LogStart,
+		}.put(b[head:])
+		o.conn.EndFrame(b)
+	}
+	first := f.perOffset == 0
+	if bytes > 0 {
+		f.perOffset = float64(bytes) / float64(got.Next-f.next)
+	}
+	f.next, f.highWatermark, f.logStart = got.Next, got.HighWatermark, got.LogStart
+	o.unsent += bytes
+	if fresh := f.spend(bytes, got.LogEnd); len(f.limits) == 0 {
+		o.hot += bytes
+	} else {
+		o.hot += fresh
+		o.s.stats.limitedBytes.Add(bytes)
+	}
+	o.s.stats.framesSent.Add(1)
+	o.s.stats.bytesSent.Add(bytes)
+	o.sent(f, bytes, got.LogEnd, first)
+}
+
+// sendCompacted sends a range in which compaction left gaps.
+func (o *outbound) sendCompacted(f *feed, got *replica.FollowerRead, batches []byte) {
+	batches = append(o.gapped[:0], batches...) // they are where the frame will be built
+	o.gapped = batches
+	r := &f.request
+	o.conn.EndFrame(appendCompacted{
+		session: r.session, leaderEpoch: r.leaderEpoch, highWatermark: got.HighWatermark, logStart: got.LogStart,
+		CompactedRange: log.CompactedRange{From: f.next, Next: got.Next, Epochs: got.Epochs, Deletes: got.Deletes, Batches: batches},
+	}.appendTo(o.conn.BeginFrame(frameAppendCompacted)))
+}
+
+// prepare returns how many bytes a feed may send, and false if there is nothing to do.
+func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
+	o.mu.Lock()
+	f.queued = false
+	switch f.state {
+	case feedAnswering:
+		d := f.reply
+		o.mu.Unlock()
+		o.writeReply(f, d)
+		return 0, false, false
+	case feedStreaming:
+	default:
+		o.mu.Unlock()
+		return 0, false, false
+	}
+	defer o.mu.Unlock()
+	l := &o.s.o.Limits
+	own, all := l.PartitionWindow-f.window.bytes, l.StreamWindow-o.mu.inFlight
+	switch {
+	case own < roomMin && f.window.bytes > 0:
+		f.starved = true
+		return 0, false, false
+	case all < roomMin && o.mu.inFlight > 0:
+		f.queued = true // it is in waiting instead
+		o.mu.waiting = append(o.mu.waiting, f)
+		return 0, false, false
+	}
+	frame := l.FrameBytes
+	switch {
+	case f.perOffset == 0:
+		frame = min(frame, firstBytes)
+	case o.kind == peer.CatchUp:
+		frame *= 4
+	}
+	due, f.due = f.due, false
+	f.lagging = false
+	return int(min(int64(frame), own, all)), due, true
+}
+
+// sent accounts for a frame and decides whether there is more to send, and whether the partition moves to the other connection.
+func (o *outbound) sent(f *feed, bytes int64, logEnd kafka.Offset, first bool) {
+	backlog := f.backlog(logEnd)
+	o.mu.Lock()
+	if f.state == feedEnded {
+		o.mu.Unlock()
+		return
+	}
+	f.window.sent(f.next, bytes)
+	o.mu.inFlight += bytes
+	l := &o.s.o.Limits
+	full := first || l.PartitionWindow-f.window.bytes < roomMin || l.StreamWindow-o.mu.inFlight < roomMin
+	moves := o.kind == peer.Hot && full && backlog > l.CatchUpBytes || o.kind == peer.CatchUp && backlog < l.CatchUpBytes/8
+	if moves {
+		o.movedLocked(f)
+	} else if logEnd > f.next {
+		o.queueLocked(f)
+	}
+	o.mu.Unlock()
+	if moves {
+		o.move(f)
+	}
+}
+
+// nothing handles a feed without new records.
+func (o *outbound) nothing(f *feed, got *replica.FollowerRead, due bool) {
+	if o.kind == peer.CatchUp {
+		o.mu.Lock()
+		moves := f.state == feedStreaming
+		if moves {
+			o.movedLocked(f)
+		}
+		o.mu.Unlock()
+		if moves {
+			o.move(f)
+		}
+		return
+	}
+	switch {
+	case got.LogStart != f.logStart, due && got.HighWatermark != f.highWatermark:
+		f.highWatermark, f.logStart = got.HighWatermark, got.LogStart
+		o.marks = append(o.marks, watermark{f.request.session, f.request.leaderEpoch, got.HighWatermark, got.LogStart})
+	case got.HighWatermark != f.highWatermark:
+		o.watermark(f)
+	}
+}
+
+func (o *outbound) writeWatermarks() {
+	if len(o.marks) == 0 {
+		return
+	}
+	b := o.conn.BeginFrame(frameWatermark)
+	for _, m := range o.marks {
+		b = m.appendTo(b)
+	}
+	o.conn.EndFrame(b)
+	o.marks = o.marks[:0]
+	o.s.stats.framesSent.Add(1)
+}
+
+// movedLocked ends sending on this connection. The follower sends no more acks for this session, so the windows must not wait for
+// them.
+func (o *outbound) movedLocked(f *feed) {
+	f.state = feedMoved
+	bytes := f.window.bytes
+	f.window = window{}
+	o.freeLocked(f, bytes)
+}
+
+// move tells the follower to follow on the other connection, from its log end.
+func (o *outbound) move(f *feed) {
+	to := peer.CatchUp
+	if o.kind == peer.CatchUp {
+		to = peer.Hot
+	}
+	o.s.stats.moves.Add(1)
+	o.conn.EndFrame(move{f.request.session, to}.appendTo(o.conn.BeginFrame(frameMove)))
+}
+
+// fail ends a feed that cannot be read: this node no longer leads in its epoch, or its disk failed.
+func (o *outbound) fail(f *feed, err error) {
+	o.writeReply(f, refusal(err))
+}
+
+// watermark is called when only the high watermark moved.
+func (o *outbound) watermark(f *feed) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if f.state != feedStreaming || f.lagging || o.mu.closed {
+		return
+	}
+	f.lagging = true
+	if !f.listed {
+		f.listed = true
+		o.mu.lagging = append(o.mu.lagging, f)
+	}
+	o.armLaggingLocked()
+}
+
+func (o *outbound) armLaggingLocked() {
+	if o.mu.lagTimerSet {
+		return
+	}
+	o.mu.lagTimerSet = true
+	if o.mu.lagTimer == nil {
+		o.mu.lagTimer = o.s.clock.AfterFunc(o.s.o.Limits.WatermarkDelay, o.sendLagging)
+	} else {
+		o.mu.lagTimer.Reset(o.s.o.Limits.WatermarkDelay)
+	}
+}
+
+// sendLagging sends the high watermarks that were not sent with a batch.
+func (o *outbound) sendLagging() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.lagTimerSet = false
+	for _, f := range o.mu.lagging {
+		f.listed = false
+		if f.lagging && f.state == feedStreaming {
+			f.due = true
+			o.queueLocked(f)
+		}
+	}
+	clear(o.mu.lagging)
+	o.mu.lagging = o.mu.lagging[:0]
+}

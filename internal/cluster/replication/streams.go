@@ -1,0 +1,224 @@
+package replication
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
+)
+
+// Streams replicates partitions, as a leader and as a follower. It implements replica.Streams.
+type Streams struct {
+	o       Options
+	log     *slog.Logger
+	clock   clock.Clock
+	dial    dialer
+	stats   counters
+	hot     atomic.Int64 // bytes sent and received that producers wait for
+	traffic traffic      // of hot
+
+	sent, received budgets
+	lagging, added copies
+	pacer          *pacer // of both; used by keepPace
+	session        atomic.Uint64
+
+	started chan struct{} // closed by Start or Close
+	find    finder        // set before started is closed
+
+	led struct { // the followers of partitions led here; the slices are never modified
+		sync.RWMutex
+		feeds map[kafka.TopicPartition][]*feed
+	}
+	admitters [admitters]admitter
+
+	followed struct { // the partitions followed here
+		sync.RWMutex
+		partitions map[kafka.TopicPartition]*following
+		sources    map[kafka.BrokerID]*source
+	}
+	repairs  repairs
+	refusals refusals
+
+	mu struct {
+		sync.Mutex
+		outbounds map[*outbound]struct{}
+		started   bool
+		closed    bool
+	}
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	done sync.WaitGroup
+}
+
+var _ replica.Streams = (*Streams)(nil)
+
+// New returns streams that serve no followers before Start.
+func New(o Options) *Streams {
+	s := newStreams(o, func(ctx context.Context, to kafka.BrokerID, kind peer.Kind) (conn, error) {
+		c, err := o.Peers.DialData(ctx, to, kind)
+		if err != nil {
+			return nil, err // not c: a nil pointer in an interface is not nil
+		}
+		return c, nil
+	})
+	o.Peers.OnData(func(c *peer.Conn) { s.serve(c) })
+	o.Peers.Watch(func(e peer.Event) {
+		if e.Kind == peer.Up {
+			s.peerUp(e.Broker)
+		}
+	})
+	return s
+}
+
+func newStreams(o Options, dial dialer) *Streams {
+	o.setDefaults()
+	s := &Streams{
+		o: o, log: o.Logger, clock: o.Clock, dial: dial, started: make(chan struct{}),
+		lagging: laggingCopies(o.Limits.CatchUpRate), added: addedCopies(o.Limits.MoveRate),
+	}
+	s.pacer = newPacer(s.clock.Now(), &s.lagging, &s.added)
+	s.led.feeds = map[kafka.TopicPartition][]*feed{}
+	s.followed.partitions = map[kafka.TopicPartition]*following{}
+	s.followed.sources = map[kafka.BrokerID]*source{}
+	s.mu.outbounds = map[*outbound]struct{}{}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	return s
+}
+
+// Start begins to serve followers. Following works without it.
+func (s *Streams) Start(replicas Replicas) {
+	s.start(func(id kafka.TopicPartition) (partition, error) {
+		p, err := replicas.Partition(id)
+		if err != nil {
+			return nil, err // as in New
+		}
+		return p, nil
+	})
+}
+
+func (s *Streams) start(f finder) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.mu.started {
+		s.mu.started = true
+		s.find = f
+		close(s.started)
+		if s.o.Syncs != nil {
+			s.done.Go(s.keepPace)
+		}
+	}
+}
+
+// Close ends all connections and goroutines. Call it before closing the partitions.
+func (s *Streams) Close() {
+	s.mu.Lock()
+	if s.mu.closed {
+		s.mu.Unlock()
+		return
+	}
+	s.mu.closed = true
+	if !s.mu.started {
+		s.mu.started = true
+		close(s.started)
+	}
+	s.mu.Unlock()
+	s.stop()
+	for _, o := range s.outbounds() {
+		o.shut()
+	}
+	for _, src := range s.sources() {
+		src.shut()
+	}
+	s.done.Wait()
+	s.endRefusals()
+}
+
+// begin runs f in a goroutine for which Close waits. It returns false if the streams are closed.
+func (s *Streams) begin(f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.closed {
+		return false
+	}
+	s.done.Go(f)
+	return true
+}
+
+// Follow starts following leader in the epoch, in place of what p followed before. It never blocks and does not call p.
+func (s *Streams) Follow(p *replica.Partition, leader kafka.BrokerID, epoch kafka.LeaderEpoch) {
+	s.follow(p, leader, epoch)
+}
+
+// Stop ends following. It never blocks and does not call p.
+func (s *Streams) Stop(p *replica.Partition) { s.unfollow(p.ID()) }
+
+// Lead retries the parked Follows of p. It never blocks and does not call p.
+func (s *Streams) Lead(p *replica.Partition, _ kafka.LeaderEpoch) { s.leads(p.ID()) }
+
+// Appended sends new batches of a led partition. If nothing is in flight to a follower, it sends on the caller's goroutine, so that
+// a single producer does not have to wait for another goroutine. It never blocks.
+func (s *Streams) Appended(p *replica.Partition, bytes int) { s.appended(p.ID(), bytes) }
+
+// Held notes new batches of a led partition. They are sent after Release, or earlier with others.
+func (s *Streams) Held(p *replica.Partition, bytes int) { s.held(p.ID(), bytes) }
+
+// Release sends what is held for the followers of a partition, like Appended.
+func (s *Streams) Release(p *replica.Partition) { s.release(p.ID()) }
+
+// Changed sends new records or the log start of a led partition, or ends its sessions if it is no longer led. It never blocks and
+// does not call p.
+func (s *Streams) Changed(p *replica.Partition) { s.changed(p.ID()) }
+
+// Watermark sends a new high watermark with the next batch, or alone after Limits.WatermarkDelay. It never blocks and does not call
+// p.
+func (s *Streams) Watermark(p *replica.Partition) { s.watermark(p.ID()) }
+
+// Durable acknowledges the new durable end of a followed partition. It never blocks and does not call p.
+func (s *Streams) Durable(p *replica.Partition) { s.durable(p.ID()) }
+
+func (s *Streams) feeds(id kafka.TopicPartition) []*feed {
+	s.led.RLock()
+	defer s.led.RUnlock()
+	return s.led.feeds[id]
+}
+
+func (s *Streams) changed(id kafka.TopicPartition) {
+	for _, f := range s.feeds(id) {
+		f.o.changed(f)
+	}
+}
+
+func (s *Streams) appended(id kafka.TopicPartition, bytes int) {
+	for _, f := range s.feeds(id) {
+		f.o.appended(f, bytes)
+	}
+}
+
+func (s *Streams) held(id kafka.TopicPartition, bytes int) {
+	for _, f := range s.feeds(id) {
+		f.o.held(f, bytes)
+	}
+}
+
+func (s *Streams) release(id kafka.TopicPartition) {
+	for _, f := range s.feeds(id) {
+		f.o.released(f)
+	}
+}
+
+func (s *Streams) watermark(id kafka.TopicPartition) {
+	for _, f := range s.feeds(id) {
+		f.o.watermark(f)
+	}
+}
+
+func (s *Streams) leads(id kafka.TopicPartition) {
+	for _, f := range s.feeds(id) {
+		f.o.tryAgain(f)
+	}
+}

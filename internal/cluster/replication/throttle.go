@@ -1,0 +1,360 @@
+package replication
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/rebalance"
+)
+
+// Replicas that are not in sync are copied beside what producers write. The leader limits that per replica, so that neither producers
+// nor the other replicas of a connection wait. Which limits apply follows from the metadata: see [rebalance.ThrottleOf]. A replica that
+// the high watermark waits for has none.
+
+// budget is a rate that several replicas share. What is sent beyond it is a debt, which delays the next frame. A negative debt makes up for
+// timers that fire late.
+type budget struct {
+	mu   sync.Mutex
+	debt float64 // bytes
+	at   time.Time
+}
+
+// creditMax is the time for which unused budget remains.
+const creditMax = 50 * time.Millisecond
+
+// wait returns the time until the debt is paid at that rate, which may change at any time; 0 stands for no limit.
+func (b *budget) wait(now time.Time, rate float64) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.debt = max(-rate*creditMax.Seconds(), b.debt-rate*now.Sub(b.at).Seconds())
+	b.at = now
+	if rate == 0 {
+		b.debt = 0
+	}
+	if b.debt <= 0 {
+		return 0
+	}
+	return time.Duration(min(b.debt/rate, throttleLook.Seconds()) * float64(time.Second))
+}
+
+func (b *budget) spend(bytes int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.debt += float64(bytes)
+}
+
+// growth accounts for what producers write to a partition while a replica is copied. Automatic limits do not count it: otherwise a copy would
+// never end if producers write faster than the limit.
+type growth struct {
+	end   kafka.Offset // of what was written, as of the last frame; 0 before the first
+	bytes int64        // written since the first frame and not copied yet
+	// What is written during a pause is owed, and added to bytes along with later writes. Otherwise it would be copied in one burst.
+	paused bool
+	owed   int64
+}
+
+// owedShare is the number of written bytes with which one that is owed is added.
+const owedShare = 4
+
+// charge returns how many of a frame's bytes count.
+func (g *growth) charge(bytes int64, end kafka.Offset, perOffset float64) int64 {
+	if g.end > 0 && end > g.end {
+		if written := int64(float64(end-g.end) * perOffset); g.paused {
+			g.owed += written
+		} else {
+			paid := min(g.owed, written/owedShare)
+			g.bytes, g.owed = g.bytes+written+paid, g.owed-paid
+		}
+	}
+	g.end, g.paused = end, false
+	free := min(g.bytes, bytes)
+	g.bytes -= free
+	return bytes - free
+}
+
+const (
+	// throttleLook is the longest time for which a replica waits before its limits are checked again.
+	throttleLook = time.Second
+	// copyBytes is the size of frames to replicas with a limit. It is above wal.reference.min.bytes, so that the follower's write-ahead log
+	// does not contain the records: group commits would write them, too, and producers wait for these.
+	copyBytes = 512 << 10
+	// throttleFrames is the least number of frames per second at the limit.
+	throttleFrames = 16
+)
+
+// limit is a budget at a rate in bytes per second. rebalance.Automatic means that of the kind of copies.
+type limit struct {
+	budget *budget
+	rate   int64
+	copies *copies
+}
+
+// budgets are those of a node for one direction.
+type budgets struct {
+	catchUp budget // replicas that lag, automatic
+	moves   budget // replicas that are being added
+	leader  budget // leader.replication.throttled.rate
+
+	mu        sync.Mutex
+	followers map[kafka.BrokerID]*followerBudget
+}
+
+// followerBudget is this leader's share of the rate at which a broker receives.
+type followerBudget struct {
+	budget
+	senders int
+	counted time.Time
+}
+
+// follower returns the budget for a broker and the number of leaders that share its rate.
+func (b *budgets) follower(now time.Time, img *metadata.Image, id kafka.BrokerID) (*budget, int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	f := b.followers[id]
+	if f == nil {
+		f = &followerBudget{}
+		if b.followers == nil {
+			b.followers = map[kafka.BrokerID]*followerBudget{}
+		}
+		b.followers[id] = f
+	}
+	if f.senders == 0 || now.Sub(f.counted) >= throttleLook {
+		f.senders, f.counted = rebalance.Senders(img, id), now
+	}
+	return &f.budget, f.senders
+}
+
+// limitsOf returns the limits for a replica according to the image, appended to limits.
+func (s *Streams) limitsOf(limits []limit, b *budgets, img *metadata.Image, kind peer.Kind, id kafka.TopicPartition, follower kafka.BrokerID) []limit {
+	t := rebalance.Throttle{Moves: rebalance.Unlimited, Leader: rebalance.Unlimited, Follower: rebalance.Unlimited}
+	if img != nil {
+		topic, p := img.TopicByID(id.Topic), img.Partition(id)
+		if topic == nil || p == nil || slices.Contains(p.ISR, follower) {
+			return limits
+		}
+		t = rebalance.ThrottleOf(img, s.o.Config.Load(), topic, p, follower)
+	}
+	throttled := t.Leader != rebalance.Unlimited || t.Follower != rebalance.Unlimited
+	switch {
+	case t.Moves != rebalance.Unlimited || t.Added && !throttled:
+		limits = append(limits, limit{&b.moves, t.Moves, &s.added})
+	case !t.Added && kind == peer.CatchUp:
+		limits = append(limits, limit{&b.catchUp, rebalance.Automatic, &s.lagging})
+	}
+	if t.Leader != rebalance.Unlimited {
+		limits = append(limits, limit{budget: &b.leader, rate: t.Leader})
+	}
+	if t.Follower != rebalance.Unlimited {
+		budget, senders := b.follower(s.clock.Now(), img, follower)
+		limits = append(limits, limit{budget: budget, rate: t.Follower / int64(senders)})
+	}
+	return limits
+}
+
+// check returns how long a limit delays the next frame, and its rate at normal pace; 0 if there is none at present.
+func (s *Streams) check(now time.Time, l *limit) (wait time.Duration, normal float64) {
+	if l.rate != rebalance.Automatic {
+		normal = float64(max(1, l.rate))
+		return l.budget.wait(now, normal), normal
+	}
+	if hot := s.traffic.rate(now, s.hot.Load()); hot > 0 {
+		normal = max(float64(l.copies.least), l.copies.share*hot)
+	}
+	if wait = l.budget.wait(now, normal*l.copies.pace()); wait > 0 {
+		l.copies.waited.Store(true)
+	}
+	return wait, normal
+}
+
+// paused reports whether copies with that limit and rate wait for a measurement of the pacer.
+func (s *Streams) paused(l *limit, normal float64) bool {
+	return l.rate == rebalance.Automatic && normal > 0 && s.pacer.pause.Load() > 0
+}
+
+// traffic measures the rate of a counter of bytes.
+type traffic struct {
+	mu    sync.Mutex
+	at    time.Time
+	count int64
+	last  float64
+}
+
+const (
+	// trafficWindow is the time over which the rate is measured.
+	trafficWindow = time.Second / 2
+	// trafficPause is the time without traffic after which it has ended. Before, producers may be stalled, and copies must not get faster.
+	trafficPause = 2 * time.Second
+)
+
+func (t *traffic) rate(now time.Time, count int64) float64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if passed := now.Sub(t.at); passed >= trafficWindow && count > t.count || passed >= trafficPause {
+		t.last = float64(count-t.count) / passed.Seconds()
+		t.at, t.count = now, count
+	} else if t.last == 0 && count > t.count { // it has just started
+		t.last = float64(count-t.count) / trafficWindow.Seconds()
+	}
+	return t.last
+}
+
+// allow returns how many of the given bytes a replica may get now; 0 if it has to wait.
+func (o *outbound) allow(f *feed, bytes int) int {
+	img := o.s.image()
+	if at := offsetOf(img); f.limitsAt != at {
+		f.limits, f.limitsAt = o.s.limitsOf(f.limits[:0], &o.s.sent, img, o.kind, f.request.id, o.follower), at
+	}
+	if len(f.limits) == 0 {
+		return bytes
+	}
+	now, wait := o.s.clock.Now(), time.Duration(0)
+	for i := range f.limits {
+		due, normal := o.s.check(now, &f.limits[i])
+		if o.s.paused(&f.limits[i], normal) {
+			due, f.growth.paused = throttleLook, true
+		}
+		if wait = max(wait, due); normal > 0 {
+			bytes = min(bytes, copyBytes, max(int(normal/throttleFrames), firstBytes))
+		}
+	}
+	if wait == 0 || f.session.InSync() {
+		return bytes
+	}
+	o.hold(f, wait)
+	return 0
+}
+
+// spend charges the limits of a replica for a frame. It returns how many of the bytes were written since the first frame: producers wait for this node's
+// disk meanwhile, even if no other replica is in sync.
+func (f *feed) spend(bytes int64, logEnd kafka.Offset) (fresh int64) {
+	charged := f.growth.charge(bytes, logEnd, f.perOffset)
+	for i := range f.limits {
+		if l := &f.limits[i]; l.rate == rebalance.Automatic {
+			l.budget.spend(charged)
+		} else {
+			l.budget.spend(bytes)
+		}
+	}
+	return bytes - charged
+}
+
+// hold stops sending to a replica until its limits allow more.
+func (o *outbound) hold(f *feed, wait time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if f.state != feedStreaming || o.mu.closed {
+		return
+	}
+	f.starved = true // an ack may end this early, because the replica may be in sync then
+	if !f.held {
+		f.held = true
+		o.mu.held = append(o.mu.held, f)
+	}
+	if o.mu.heldTimerSet {
+		return
+	}
+	o.mu.heldTimerSet = true
+	if o.mu.heldTimer == nil {
+		o.mu.heldTimer = o.s.clock.AfterFunc(wait, o.release)
+	} else {
+		o.mu.heldTimer.Reset(wait)
+	}
+}
+
+// release lets held replicas try again. Those that still exceed a limit are held again.
+func (o *outbound) release() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.heldTimerSet = false
+	for _, f := range o.mu.held {
+		f.held = false
+		if f.starved && f.state == feedStreaming {
+			f.starved = false
+			o.queueLocked(f)
+		}
+	}
+	clear(o.mu.held)
+	o.mu.held = o.mu.held[:0]
+}
+
+// receivedLate delays the reader of a catch-up connection after a frame. Leaders do not know the traffic of other leaders with this node, so
+// the automatic limits apply here, too.
+func (l *link) receivedLate(f *following, r arrival) {
+	s, last := l.s, f.last
+	f.last = r
+	if last.base < r.base {
+		f.perOffset = float64(last.bytes) / float64(r.base-last.base)
+	}
+	charged := f.growth.charge(r.bytes, r.highWatermark, f.perOffset)
+	s.stats.copiesReceived.Add(r.bytes)
+	self := kafka.BrokerID(-1)
+	if s.o.Peers != nil {
+		self = s.o.Peers.Self().Broker
+	}
+	limits := s.limitsOf(nil, &s.received, s.image(), l.kind, f.id, self)
+	now := s.clock.Now()
+	for i := range limits {
+		if limits[i].rate != rebalance.Automatic {
+			continue
+		}
+		limits[i].budget.spend(charged / limits[i].copies.senders)
+		wait, normal := s.check(now, &limits[i])
+		s.sleep(wait)
+		for range throttleLook / pauseLook {
+			if !s.paused(&limits[i], normal) || l.anyInSync(self) {
+				break
+			}
+			s.sleep(pauseLook)
+		}
+	}
+}
+
+// pauseLook is the time after which a reader that pauses checks whether it may continue.
+const pauseLook = 50 * time.Millisecond
+
+// anyInSync reports whether producers wait for a partition of the connection. After a burst, replicas that are in sync use it, too.
+func (l *link) anyInSync(self kafka.BrokerID) bool {
+	img := l.s.image()
+	if img == nil {
+		return false
+	}
+	l.src.mu.Lock()
+	defer l.src.mu.Unlock()
+	for id := range l.partitions {
+		if p := img.Partition(id); p != nil && slices.Contains(p.ISR, self) {
+			return true
+		}
+	}
+	return false
+}
+
+// sleep waits, at most until the streams are closed.
+func (s *Streams) sleep(d time.Duration) {
+	if d <= 0 {
+		return
+	}
+	t := s.clock.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C():
+	case <-s.ctx.Done():
+	}
+}
+
+func (s *Streams) image() *metadata.Image {
+	if s.o.Image == nil {
+		return nil
+	}
+	return s.o.Image()
+}
+
+func offsetOf(img *metadata.Image) metadata.Offset {
+	if img == nil {
+		return 0
+	}
+	return img.Offset()
+}

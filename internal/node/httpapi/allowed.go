@@ -1,0 +1,142 @@
+package httpapi
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/textfile"
+	"chronik/internal/node/auth"
+)
+
+// tokenMin is the minimum length of a token: a shorter one could be guessed.
+const tokenMin = 20
+
+// allowed returns the login of a request that needs rights, or a refusal. A browser must not be able to change the cluster for another site. It adds no
+// Authorization header by itself, but sends client certificates; the check of the origin refuses such requests.
+func (s *Server) allowed(r *http.Request) (*login, error) {
+	if s.opts.Tokens == "" && !s.opts.ClientCertificates {
+		what := "changes over HTTP are disabled on this node"
+		if r.Method == http.MethodGet || r.Method == http.MethodHead {
+			what = "the node has neither users with passwords nor tokens"
+		}
+		return nil, refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/reference/http.md", what))
+	}
+	if err := s.foreignOrigin(r); err != nil {
+		return nil, err
+	}
+	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+		return s.checkCertificate(r)
+	}
+	given := bearer(r)
+	if s.opts.Tokens == "" || given == "" {
+		need := "a client certificate"
+		if s.opts.Tokens != "" {
+			need = "the header 'Authorization: Bearer TOKEN'"
+		}
+		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the request needs %s", need))
+	}
+	// The file is small and changes are rare: reading it each time makes a removed token invalid at once.
+	tokens, err := readTokens(s.opts.Tokens)
+	if err != nil {
+		s.opts.Logger.Error("tokens cannot be read; changes over HTTP are refused", "error", err)
+		return nil, refuse(http.StatusInternalServerError, kafka.ErrUnknownServerError.With("the node cannot read its tokens; its log has the reason"))
+	}
+	name := tokens.owner(given)
+	if name == "" {
+		return nil, s.refuseLogin(failedLogin{remote: remote(r), by: byToken}, http.StatusUnauthorized, unknownToken)
+	}
+	s.logins.succeeded[byToken].Add(1)
+	return &login{auth.Principal(name), func() bool { return s.inTokenFile(given) }}, nil
+}
+
+// bearer returns the token of a request, "" if it has none.
+func bearer(r *http.Request) string {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return strings.TrimSpace(token)
+}
+
+// inTokenFile reports whether a token is known to be one of http.admin.tokens.
+func (s *Server) inTokenFile(token string) bool {
+	if s.opts.Tokens == "" {
+		return false
+	}
+	tokens, err := readTokens(s.opts.Tokens)
+	return err == nil && tokens.owner(token) != ""
+}
+
+// tokens are the hashes of valid tokens with the names of their owners.
+type tokens []struct {
+	name string
+	hash [sha256.Size]byte
+}
+
+// owner returns the name of the token's owner, "" for an unknown token. Its duration does not depend on how much of a token is right.
+func (t tokens) owner(given string) (name string) {
+	hash := sha256.Sum256([]byte(given))
+	for i := range t {
+		if subtle.ConstantTimeCompare(hash[:], t[i].hash[:]) == 1 {
+			name = t[i].name
+		}
+	}
+	return name
+}
+
+const hashedPrefix = "sha256:"
+
+// readTokens reads a file with lines of the form NAME TOKEN or NAME sha256:HASH. Its errors contain no tokens.
+func readTokens(file string) (tokens, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	if text, err = textfile.Decode(text); err != nil {
+		return nil, fmt.Errorf("read %s: %w", file, err)
+	}
+	var all tokens
+	number := 0
+	for line := range bytes.Lines(text) {
+		number++
+		fields := strings.Fields(string(line))
+		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
+			continue
+		}
+		if len(fields) != 2 {
+			return nil, fmt.Errorf("%s, line %d: want NAME TOKEN or NAME sha256:HASH", file, number)
+		}
+		hash, err := hashOf(fields[1])
+		if err != nil {
+			return nil, fmt.Errorf("%s, line %d: %w", file, number, err)
+		}
+		all = append(all, struct {
+			name string
+			hash [sha256.Size]byte
+		}{fields[0], hash})
+	}
+	return all, nil
+}
+
+func hashOf(token string) (hash [sha256.Size]byte, err error) {
+	digits, hashed := strings.CutPrefix(token, hashedPrefix)
+	switch {
+	case hashed:
+		b, err := hex.DecodeString(digits)
+		if err != nil || len(b) != len(hash) {
+			return hash, errors.New("want sha256: and 64 hexadecimal digits")
+		}
+		return [sha256.Size]byte(b), nil
+	case len(token) < tokenMin:
+		return hash, fmt.Errorf("the token has fewer than %d characters", tokenMin)
+	}
+	return sha256.Sum256([]byte(token)), nil
+}

@@ -1,0 +1,137 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/format"
+)
+
+// BackupsView is the response to GET /v1/backups: the clusters that can be restored from the bucket.
+type BackupsView struct {
+	Bucket    string       `json:"bucket"`
+	Directory string       `json:"directory"`        // of this cluster
+	Fenced    string       `json:"fenced,omitempty"` // why this cluster does not use the bucket
+	Clusters  []BackupView `json:"clusters"`
+}
+
+// BackupView is a cluster's newest backup.
+type BackupView struct {
+	Directory  string       `json:"directory"`
+	Cluster    string       `json:"cluster"` // the ID of the cluster that uses the directory now
+	Saved      time.Time    `json:"saved"`
+	Topics     int          `json:"topics"`
+	Partitions int          `json:"partitions"`
+	HasObjects bool         `json:"has_objects"` // of topics, which may be newer than the backup
+	Restoring  bool         `json:"restoring"`   // a restore is in progress
+	Restored   *RestoreView `json:"restored"`    // this cluster's restore from the directory; null if there was none, or it is in progress
+}
+
+// RestoreView describes a restore or, with the parameter directory, what it would do.
+type RestoreView struct {
+	Directory string     `json:"directory"`
+	Saved     time.Time  `json:"saved"`    // when the backup was written
+	Finished  *time.Time `json:"finished"` // null for a plan
+	Topics    int        `json:"topics"`
+	Groups    int        `json:"groups"`
+	Records   int64      `json:"records"` // offsets in the bucket
+	Lost      []LostView `json:"lost"`    // what the cluster had and the bucket has not
+	Failed    []string   `json:"failed"`
+	// Reported is the time up to which lost is complete; null if that is not known.
+	Reported *time.Time `json:"reported"`
+	// AbortedIn are the topics with committed transactions that are aborted, because they were not
+	// published completely. A plan has none.
+	AbortedIn []string `json:"aborted_in"`
+	// EmptyTopics had no remote storage: they exist, but without their records.
+	EmptyTopics    []string             `json:"empty_topics"`
+	DroppedOffsets []DroppedOffsetsView `json:"dropped_offsets"`
+	Skipped        []SkippedView        `json:"skipped"` // records in the bucket that are not restored
+	Notes          []string             `json:"notes"`   // what an operator should check
+	// Saving is true until the cluster's own backups and tiers have all that it took over.
+	Saving bool `json:"saving"`
+}
+
+// DroppedOffsetsView names the topics in which the offsets of a group are not restored.
+type DroppedOffsetsView struct {
+	Group  string   `json:"group"`
+	Topics []string `json:"topics"`
+}
+
+// SkippedView is a range of records whose objects are not used, and may be deleted.
+type SkippedView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from_offset"`
+	To        kafka.Offset `json:"to_offset"` // exclusive
+	Prefix    string       `json:"prefix"`    // of the keys of the objects
+	Reason    string       `json:"reason"`
+}
+
+// LostView is a range of lost records.
+type LostView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from_offset"`
+	To        kafka.Offset `json:"to_offset"` // exclusive, as last reported
+	Reported  time.Time    `json:"reported"`
+}
+
+// getBackups lists the backups in the bucket or, with the parameter directory, plans a restore.
+func getBackups(c *Components, r *http.Request) (any, int, error) {
+	if c.Backups == nil {
+		return nil, http.StatusNotFound, errNoBucket
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Minute) // a plan lists the objects of all partitions
+	defer cancel()
+	if directory := r.URL.Query().Get("directory"); directory != "" {
+		plan, err := c.Backups.Plan(ctx, directory)
+		if err != nil {
+			return nil, http.StatusBadGateway, err
+		}
+		return restoreView(plan), http.StatusOK, nil
+	}
+	o, err := c.Backups.Overview(ctx)
+	if err != nil {
+		return nil, http.StatusBadGateway, err
+	}
+	v := BackupsView{Bucket: o.Bucket, Directory: o.Directory, Clusters: []BackupView{}}
+	if o.Fenced != nil {
+		v.Fenced = o.Fenced.Error()
+	}
+	for _, s := range o.Clusters {
+		e, restored := s.Source, restoreView(s.Restored)
+		if restored != nil {
+			restored.Saving = s.Unsaved
+		}
+		v.Clusters = append(v.Clusters, BackupView{Directory: s.Directory, Cluster: s.Entry.Cluster, Saved: time.UnixMilli(e.Written).UTC(), Topics: e.Topics,
+			Partitions: e.Partitions, HasObjects: s.Objects, Restoring: s.Entry.Restoring != 0, Restored: restored})
+	}
+	return v, http.StatusOK, nil
+}
+
+func restoreView(r *backup.Result) *RestoreView {
+	if r == nil {
+		return nil
+	}
+	v := &RestoreView{Directory: r.Directory, Saved: time.UnixMilli(r.Saved).UTC(), Topics: r.Topics, Groups: r.Groups, Records: r.Records, Lost: []LostView{}, Failed: []string{}}
+	if r.Finished != 0 {
+		v.Finished = timeOrNull(time.UnixMilli(r.Finished).UTC())
+	}
+	for _, l := range r.Lost {
+		v.Lost = append(v.Lost, LostView{l.Topic, l.Partition, l.From, l.To, time.UnixMilli(l.Reported).UTC()})
+	}
+	v.Failed = append(v.Failed, r.Failed...)
+	v.Reported, v.EmptyTopics, v.Notes = millisOrNull(r.Reported), append([]string{}, r.Empty...), append([]string{}, r.Notes...)
+	v.DroppedOffsets, v.Skipped, v.AbortedIn = []DroppedOffsetsView{}, []SkippedView{}, append([]string{}, r.Aborted...)
+	for _, d := range r.Dropped {
+		v.DroppedOffsets = append(v.DroppedOffsets, DroppedOffsetsView{string(d.Group), d.Topics})
+	}
+	for _, o := range r.Skipped {
+		prefix := format.PartitionPrefix(r.Directory, kafka.TopicPartition{Topic: backup.ParseTopicID(o.Topic), Partition: o.Partition})
+		v.Skipped = append(v.Skipped, SkippedView{o.Name, o.Partition, o.From, o.To, prefix, o.Reason})
+	}
+	return v
+}

@@ -1,0 +1,249 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/auditlog"
+	"chronik/internal/node/kafkaapi"
+)
+
+const (
+	changesMax = 4                // changes in progress, so that reads have slots of their own
+	changeMax  = 20 * time.Second // duration of a change; longer than an election
+)
+
+// ResultView is the response to a successful change.
+type ResultView struct {
+	DryRun bool            `json:"dry_run"`         // nothing was changed
+	Offset metadata.Offset `json:"metadata_offset"` // of the node that responds, after the change
+	// Topic is the topic that was created.
+	Topic *CreatedView `json:"topic,omitempty"`
+	// Audit is the started audit. It is complete on a node once completed_request in GET /v1/audit has this value.
+	Audit string `json:"audit,omitempty"`
+	// Moves are the moves of replicas that the change starts or, for a drain, plans.
+	Moves []MoveView `json:"moves,omitempty"`
+	// Cancelled are the partitions whose move was cancelled, as TOPIC/PARTITION.
+	Cancelled []string `json:"cancelled,omitempty"`
+	// Released are the placed partitions and emptied nodes that were released.
+	Released *PlacedView `json:"released,omitempty"`
+}
+
+// CreatedView is a new topic.
+type CreatedView struct {
+	Name       string `json:"name"`
+	ID         string `json:"id,omitempty"` // absent after a dry run
+	Partitions int32  `json:"partitions"`
+	Replicas   int16  `json:"replicas"`
+}
+
+// noBody is the body of a request that takes none.
+type noBody struct{}
+
+// changeRequest is an accepted request to change the cluster.
+type changeRequest struct {
+	*Components
+	http   *http.Request
+	client *kafkaapi.Conn // has the principal
+	dryRun bool
+	lost   bool // only for unregister
+}
+
+// refusal is an error with the status and the body of its response.
+type refusal struct {
+	status  int
+	problem Problem
+
+	// Of refusals with status 401 or 403:
+	foreign bool           // the request may be from a web page
+	audited bool           // as a failed login
+	event   auditlog.Event // has the principal and the right that it lacks, if any
+}
+
+func (r *refusal) Error() string { return r.problem.Error }
+
+func refuse(status int, err *kafka.Error) *refusal {
+	return &refusal{status: status, problem: Problem{Error: err.Msg, Code: err.Name}}
+}
+
+// refuseField refuses a parameter or a field of the body.
+func refuseField(field, format string, args ...any) *refusal {
+	return &refusal{status: http.StatusBadRequest, problem: Problem{Error: field + ": " + fmt.Sprintf(format, args...), Code: kafka.ErrInvalidRequest.Name, Field: field}}
+}
+
+// statusOf is the status of Kafka's errors. That of others is 400.
+var statusOf = map[int16]int{
+	kafka.ErrUnknownServerError.Code:         http.StatusInternalServerError,
+	kafka.ErrKafkaStorageError.Code:          http.StatusInternalServerError,
+	kafka.ErrRequestTimedOut.Code:            http.StatusGatewayTimeout,
+	kafka.ErrNotController.Code:              http.StatusGatewayTimeout,
+	kafka.ErrClusterAuthorizationFailed.Code: http.StatusForbidden,
+	kafka.ErrTopicAuthorizationFailed.Code:   http.StatusForbidden,
+	kafka.ErrTopicDeletionDisabled.Code:      http.StatusForbidden,
+	kafka.ErrUnknownTopicOrPartition.Code:    http.StatusNotFound,
+	kafka.ErrUnknownTopicID.Code:             http.StatusNotFound,
+	kafka.ErrBrokerIDNotRegistered.Code:      http.StatusNotFound,
+	kafka.ErrTopicAlreadyExists.Code:         http.StatusConflict,
+	kafka.ErrNoReassignmentInProgress.Code:   http.StatusConflict,
+	kafka.ErrInvalidUpdateVersion.Code:       http.StatusConflict,
+	kafka.ErrUnsupportedVersion.Code:         http.StatusConflict,
+}
+
+// refusalOf returns the response to an error.
+func refusalOf(err error) *refusal {
+	if r := (*refusal)(nil); errors.As(err, &r) {
+		return r
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		err = kafka.ErrRequestTimedOut.With("the change timed out and may still succeed")
+	}
+	code := kafka.ErrUnknownServerError
+	errors.As(err, &code)
+	status, ok := statusOf[code.Code]
+	if !ok {
+		status = http.StatusBadRequest
+	}
+	return &refusal{status: status, problem: Problem{Error: *kafka.Message(err), Code: code.Name}}
+}
+
+// kafkaError returns the error of a response, nil for code 0.
+func kafkaError(code int16, message *string) error {
+	err := kafka.ByCode(code)
+	if known := (*kafka.Error)(nil); errors.As(err, &known) && message != nil {
+		return known.With("%s", *message)
+	}
+	return err
+}
+
+// change is the handler of a route that changes the cluster. run is called once the request is allowed and completely understood.
+func change[Body any](run func(ctx context.Context, c *changeRequest, body *Body) (ResultView, error)) func(*Server) http.HandlerFunc {
+	return func(s *Server) http.HandlerFunc {
+		return s.limited(s.changes, func(w http.ResponseWriter, r *http.Request) {
+			components := s.runs(w)
+			if components == nil {
+				return
+			}
+			view, body := ResultView{}, new(Body)
+			c, err := s.accept(w, r, components, body)
+			if err == nil {
+				ctx, cancel := context.WithTimeout(r.Context(), changeMax)
+				defer cancel()
+				view, err = run(ctx, c, body)
+			}
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(s.answerMax))
+			if err != nil {
+				s.opts.Logger.Info("change over HTTP refused", "method", r.Method, "path", r.URL.Path, "remote", r.RemoteAddr, "error", err)
+				s.refuseClient(w, r, err)
+				return
+			}
+			s.opts.Logger.Info("changed over HTTP", "method", r.Method, "path", r.URL.Path, "principal", c.client.Principal, "dry_run", c.dryRun)
+			view.DryRun, view.Offset = c.dryRun, c.Metadata.Image().Offset()
+			status := http.StatusOK
+			if r.Method == http.MethodPost && !c.dryRun {
+				status = http.StatusCreated
+			}
+			reply(w, status, view)
+		})
+	}
+}
+
+// runs returns the components of a node that serves Kafka clients. Otherwise it responds with 503 and returns nil.
+func (s *Server) runs(w http.ResponseWriter) *Components {
+	c := s.opened(w)
+	if c != nil && c.API == nil {
+		w.Header().Set("Retry-After", "1")
+		fail(w, http.StatusServiceUnavailable, "%v", errStarting)
+		return nil
+	}
+	return c
+}
+
+// accept returns the request if the client may change the cluster, and every parameter and field is valid.
+func (s *Server) accept(w http.ResponseWriter, r *http.Request, components *Components, body any) (*changeRequest, error) {
+	who, err := s.allowed(r)
+	if err != nil {
+		return nil, err
+	}
+	c := &changeRequest{Components: components, http: r, client: clientOf(r, who.principal)}
+	flags := map[string]*bool{"dry_run": &c.dryRun}
+	if r.Method == http.MethodDelete && r.PathValue("node") != "" && !strings.HasSuffix(r.URL.Path, "/drain") {
+		flags["lost"] = &c.lost
+	}
+	query, err := url.ParseQuery(r.URL.RawQuery) // URL.Query would drop what it does not understand
+	if err != nil {
+		return nil, refuseField("query", "%v", err)
+	}
+	for name, values := range query { // a misspelled dry_run must not start the change
+		flag := flags[name]
+		if flag == nil {
+			return nil, refuseField(name, "unknown parameter; want %s", strings.Join(slices.Sorted(maps.Keys(flags)), " or "))
+		}
+		if len(values) != 1 || values[0] != "true" && values[0] != "false" {
+			return nil, refuseField(name, "want true or false")
+		}
+		*flag = values[0] == "true"
+	}
+	return c, decodeBody(w, r, body)
+}
+
+// call runs a request of Kafka's API on this node, so that HTTP and Kafka clients are subject to the same rules.
+func (c *changeRequest) call(ctx context.Context, req kmsg.Request) kmsg.Response {
+	return c.API.Call(ctx, c.client, "HTTP: "+c.client.Principal, req)
+}
+
+// needs returns a refusal if the client lacks a right on the cluster. Changes check it before
+// anything whose error would describe the cluster.
+func (c *changeRequest) needs(o acl.Operation) error {
+	return c.checkAccess(c.client, o, acl.Cluster, acl.ClusterName)
+}
+
+// node returns the broker in the path to a client with a right on the cluster.
+func (c *changeRequest) node(right acl.Operation) (kafka.BrokerID, error) {
+	if err := c.needs(right); err != nil {
+		return 0, err
+	}
+	id, err := brokerNamed(c.Metadata.Image(), c.http.PathValue("node"))
+	if err != nil {
+		return 0, kafka.ErrBrokerIDNotRegistered.With("%v", err)
+	}
+	return id, nil
+}
+
+// setConfig sets keys of a resource, or removes those whose value is nil. All of them are checked first: Kafka's API would set the valid ones
+// even if it refuses others.
+func (c *changeRequest) setConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]*string) error {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
+	resource.ResourceType, resource.ResourceName = kind, name
+	for key, value := range values {
+		alter := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
+		alter.Name, alter.Value, alter.Op = key, value, kmsg.IncrementalAlterConfigOpSet
+		if value == nil {
+			alter.Op = kmsg.IncrementalAlterConfigOpDelete
+		}
+		resource.Configs = append(resource.Configs, alter)
+	}
+	slices.SortFunc(resource.Configs, func(a, b kmsg.IncrementalAlterConfigsRequestResourceConfig) int {
+		return strings.Compare(a.Name, b.Name)
+	})
+	req.Resources = append(req.Resources, resource)
+	for _, req.ValidateOnly = range []bool{true, false} {
+		result := c.call(ctx, req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0]
+		if err := kafkaError(result.ErrorCode, result.ErrorMessage); err != nil || c.dryRun {
+			return err
+		}
+	}
+	return nil
+}

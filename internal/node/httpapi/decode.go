@@ -1,0 +1,145 @@
+package httpapi
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"reflect"
+	"strings"
+	"unicode/utf8"
+
+	"chronik/internal/base/kafka"
+)
+
+// bodyMax is the maximum size of a request's body.
+const bodyMax = 64 << 10
+
+// decodeBody decodes the request's JSON body into a struct. Unknown, repeated and null fields are errors, so that a misspelled change does
+// not become another one. A struct without fields accepts no body; for others, no body is an empty object.
+func decodeBody(w http.ResponseWriter, r *http.Request, into any) error {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bodyMax))
+	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
+		return refuse(http.StatusRequestEntityTooLarge, kafka.ErrInvalidRequest.With("the body is larger than %d bytes", bodyMax))
+	} else if err != nil {
+		return refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("read the body: %v", err))
+	}
+	if len(body) == 0 {
+		return nil
+	}
+	v := reflect.ValueOf(into).Elem()
+	if v.NumField() == 0 {
+		return refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("%s %s takes no body", r.Method, r.URL.Path))
+	}
+	if !utf8.Valid(body) {
+		return refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("the body is not UTF-8"))
+	}
+	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
+		return refuse(http.StatusUnsupportedMediaType, kafka.ErrInvalidRequest.With("want a body with Content-Type: application/json"))
+	}
+	if !json.Valid(body) {
+		return refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("the body is not valid JSON"))
+	}
+	if field, err := decodeValue(body, "", v); err != nil {
+		if field != "" {
+			err = fmt.Errorf("%s: %w", field, err)
+		}
+		refused := refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("%v", err))
+		refused.problem.Field = field
+		return refused
+	}
+	return nil
+}
+
+// decodeValue decodes valid JSON. With an error, it returns the path of the field.
+func decodeValue(text json.RawMessage, path string, into reflect.Value) (field string, err error) {
+	switch {
+	case string(text) == "null":
+		return path, errors.New("must not be null")
+	case into.Kind() == reflect.Pointer:
+		into.Set(reflect.New(into.Type().Elem()))
+		return decodeValue(text, path, into.Elem())
+	case into.Kind() == reflect.Struct, into.Kind() == reflect.Map:
+		return decodeObject(text, path, into)
+	}
+	if err := json.Unmarshal(text, into.Addr().Interface()); err != nil {
+		return path, fmt.Errorf("want %s", kindOf(into.Type()))
+	}
+	return "", nil
+}
+
+func decodeObject(text json.RawMessage, path string, into reflect.Value) (field string, err error) {
+	in := json.NewDecoder(bytes.NewReader(text))
+	if start, _ := in.Token(); start != json.Delim('{') {
+		return path, errors.New("want an object")
+	}
+	if into.Kind() == reflect.Map {
+		into.Set(reflect.MakeMap(into.Type()))
+	}
+	seen := map[string]bool{}
+	for in.More() {
+		token, _ := in.Token() // the text is valid JSON
+		name := token.(string)
+		at := strings.TrimPrefix(path+"."+name, ".")
+		var value json.RawMessage
+		if err := in.Decode(&value); err != nil {
+			return at, err
+		}
+		if seen[name] {
+			return at, errors.New("given twice")
+		}
+		seen[name] = true
+		if into.Kind() == reflect.Map {
+			element := reflect.New(into.Type().Elem()).Elem()
+			if string(value) != "null" || element.Kind() != reflect.Pointer { // null removes a key
+				if field, err := decodeValue(value, at, element); err != nil {
+					return field, err
+				}
+			}
+			into.SetMapIndex(reflect.ValueOf(name), element)
+			continue
+		}
+		member, known := fieldNamed(into, name)
+		if !known {
+			return at, fmt.Errorf("unknown field; want %s", strings.Join(fieldsOf(into.Type()), ", "))
+		}
+		if field, err := decodeValue(value, at, member); err != nil {
+			return field, err
+		}
+	}
+	return "", nil
+}
+
+// fieldNamed returns the struct's field with that name in JSON.
+func fieldNamed(v reflect.Value, name string) (reflect.Value, bool) {
+	for i, field := range fieldsOf(v.Type()) {
+		if field == name {
+			return v.Field(i), true
+		}
+	}
+	return reflect.Value{}, false
+}
+
+func fieldsOf(t reflect.Type) (names []string) {
+	for i := range t.NumField() {
+		name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
+		names = append(names, name)
+	}
+	return names
+}
+
+// kindOf describes a type in errors.
+func kindOf(t reflect.Type) string {
+	switch t.Kind() {
+	case reflect.Bool:
+		return "true or false"
+	case reflect.String:
+		return "a string"
+	case reflect.Slice:
+		return "a list of numbers"
+	}
+	return "a number in the range of " + t.Kind().String()
+}

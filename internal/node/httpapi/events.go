@@ -1,0 +1,241 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+const (
+	streamsMax     = 32               // open event streams
+	streamStallMax = 10 * time.Second // in which a client must read what was sent
+	keepAlive      = 15 * time.Second // interval of comments in a stream without events
+)
+
+// EventTypes are the types of an EventView.
+var EventTypes = []string{"TopicCreated", "TopicDeleted", "PartitionAssigned", "PartitionLeaderChanged", "ISRUpdated", "TierChanged", "ConfigChanged",
+	"BrokerRegistered", "BrokerFenced", "BrokerUnfenced", "BrokerStateChanged", "BrokerRemoved", "VotersChanged", "LevelRaised", "SnapshotInstalled"}
+
+// EventView is one event of GET /v1/events. Fields that its type does not have are absent.
+type EventView struct {
+	Type   string          `json:"type"`
+	Offset metadata.Offset `json:"metadata_offset"`
+	Cause  string          `json:"cause"`
+
+	Topic     string         `json:"topic,omitempty"`
+	TopicID   string         `json:"topic_id,omitempty"`
+	Partition *PartitionView `json:"partition,omitempty"`
+
+	Broker      *kafka.BrokerID   `json:"broker,omitempty"`
+	BrokerEpoch kafka.BrokerEpoch `json:"broker_epoch,omitempty"`
+	Incarnation string            `json:"incarnation,omitempty"`
+
+	ResourceType string `json:"resource_type,omitempty"` // topic, broker, group, client-metrics
+	Resource     string `json:"resource,omitempty"`
+
+	// From is set in SnapshotInstalled: the following events, up to the next one with an SSE id, are the difference between the metadata
+	// at From and at Offset. Changes in between that were undone are missing.
+	From *metadata.Offset `json:"from,omitempty"`
+}
+
+func eventView(event metadata.Event) EventView {
+	v := EventView{Offset: event.Meta().Offset, Cause: event.Meta().Reason}
+	partition := func(kind string, t *metadata.Topic, p *metadata.Partition) {
+		view := partitionView(p)
+		v.Type, v.Topic, v.TopicID, v.Partition = kind, t.Name, t.ID.String(), &view
+	}
+	broker := func(kind string, b *metadata.Broker) {
+		v.Type, v.Broker, v.BrokerEpoch, v.Incarnation = kind, &b.ID, b.Epoch, fmt.Sprintf("%x", b.Incarnation)
+	}
+	switch e := event.(type) {
+	case metadata.TopicCreated:
+		v.Type, v.Topic, v.TopicID = "TopicCreated", e.Topic.Name, e.Topic.ID.String()
+	case metadata.TopicDeleted:
+		v.Type, v.Topic, v.TopicID = "TopicDeleted", e.Topic.Name, e.Topic.ID.String()
+	case metadata.PartitionAssigned:
+		partition("PartitionAssigned", e.Topic, e.Partition)
+	case metadata.PartitionLeaderChanged:
+		partition("PartitionLeaderChanged", e.Topic, e.Partition)
+	case metadata.ISRUpdated:
+		partition("ISRUpdated", e.Topic, e.Partition)
+	case metadata.TierChanged:
+		partition("TierChanged", e.Topic, e.Partition)
+	case metadata.ConfigChanged:
+		v.Type, v.Resource = "ConfigChanged", e.Resource.Name
+		v.ResourceType = map[metadata.ResourceType]string{metadata.TopicResource: "topic", metadata.BrokerResource: "broker", metadata.GroupResource: "group",
+			metadata.ClientMetricsResource: "client-metrics"}[e.Resource.Type]
+	case metadata.BrokerRegistered:
+		broker("BrokerRegistered", e.Broker)
+	case metadata.BrokerFenced:
+		broker("BrokerFenced", e.Broker)
+	case metadata.BrokerUnfenced:
+		broker("BrokerUnfenced", e.Broker)
+	case metadata.BrokerStateChanged:
+		broker("BrokerStateChanged", e.Broker)
+	case metadata.BrokerRemoved:
+		v.Type, v.Broker = "BrokerRemoved", &e.ID
+	case metadata.SnapshotInstalled:
+		from := e.Old.Offset()
+		v.Type, v.From = "SnapshotInstalled", &from
+	default:
+		v.Type = fmt.Sprintf("%T", event)[len("metadata."):]
+	}
+	return v
+}
+
+// getEvents streams metadata events after the offset in Last-Event-ID or ?after=, or new events only. An offset may have several events;
+// only the last of them carries the SSE id, so that a client that is disconnected before it resumes with all of them.
+func (s *Server) getEvents(w http.ResponseWriter, r *http.Request) {
+	c := s.opened(w)
+	if c == nil {
+		return
+	}
+	after := c.Metadata.Image().Offset()
+	given := r.Header.Get("Last-Event-ID")
+	if given == "" {
+		given = r.URL.Query().Get("after")
+	}
+	if given != "" {
+		n, err := strconv.ParseInt(given, 10, 64)
+		if err != nil || n < 0 {
+			fail(w, http.StatusBadRequest, "after=%s is not a metadata offset", given)
+			return
+		}
+		after = metadata.Offset(n)
+	}
+	ctx, out, end := s.stream(w, r)
+	if out == nil {
+		return
+	}
+	defer end()
+	cursor := c.Metadata.Subscribe("events", after)
+	defer cursor.Close()
+	// The id lets a client that is disconnected before the first event resume from the same offset.
+	if out.comment("connected\nid: "+strconv.FormatInt(int64(after), 10)) != nil {
+		return
+	}
+	follow(ctx, cursor, after, out)
+}
+
+// stream starts a stream of server-sent events, which ends with ctx. If there are too many, it responds with 503 and returns no writer.
+func (s *Server) stream(w http.ResponseWriter, r *http.Request) (ctx context.Context, out *eventWriter, end func()) {
+	if s.streams.Add(1) > streamsMax {
+		s.streams.Add(-1)
+		w.Header().Set("Retry-After", "5")
+		fail(w, http.StatusServiceUnavailable, "too many event streams (the limit is %d)", streamsMax)
+		return nil, nil, nil
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	stop := context.AfterFunc(s.closing, cancel)
+	out = &eventWriter{w: w, control: http.NewResponseController(w)}
+	_ = out.control.SetReadDeadline(time.Time{}) // it would end the request
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("Cache-Control", "no-store")
+	return ctx, out, func() {
+		stop()
+		cancel()
+		s.streams.Add(-1)
+	}
+}
+
+// follow writes events until ctx ends, the client disconnects or the metadata are closed.
+func follow(ctx context.Context, cursor *metadata.Cursor, after metadata.Offset, out *eventWriter) {
+	for ctx.Err() == nil {
+		wait, cancel := context.WithTimeout(ctx, keepAlive)
+		batch, err := cursor.Next(wait)
+		cancel()
+		switch {
+		case err == nil && batch.Image.Offset() <= after: // another node, ahead of this one, has sent it to the client
+			continue
+		case err == nil:
+			err = out.batch(batch)
+		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+			err = out.comment("alive")
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+// eventWriter writes server-sent events.
+type eventWriter struct {
+	w       http.ResponseWriter
+	control *http.ResponseController
+	buf     []byte
+}
+
+func (o *eventWriter) comment(text string) error {
+	o.buf = append(append(append(o.buf, ": "...), text...), "\n\n"...)
+	return o.flush()
+}
+
+const flushBytes = 64 << 10
+
+func (o *eventWriter) batch(batch metadata.Batch) error {
+	var last *EventView // written once it is known whether it gets the id
+	emit := func(v EventView) error {
+		if last != nil {
+			o.add(*last, false)
+		}
+		last = &v
+		if len(o.buf) >= flushBytes {
+			return o.flush()
+		}
+		return nil
+	}
+	for _, event := range batch.Events {
+		if err := emit(eventView(event)); err != nil {
+			return err
+		}
+		if snapshot, ok := event.(metadata.SnapshotInstalled); ok {
+			for d := range metadata.Difference(snapshot.Old, snapshot.New) {
+				if err := emit(eventView(d)); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	if last != nil {
+		last.Offset = batch.Image.Offset()
+		o.add(*last, true)
+	}
+	return o.flush()
+}
+
+func (o *eventWriter) add(v EventView, last bool) {
+	id := ""
+	if last {
+		id = strconv.FormatInt(int64(v.Offset), 10)
+	}
+	o.event(id, v.Type, v)
+}
+
+// event adds an event to the buffer. id may be empty.
+func (o *eventWriter) event(id, kind string, v any) {
+	if id != "" {
+		o.buf = append(append(append(o.buf, "id: "...), id...), '\n')
+	}
+	data, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // plain structs
+	}
+	o.buf = append(append(append(o.buf, "event: "...), kind...), "\ndata: "...)
+	o.buf = append(append(o.buf, data...), "\n\n"...)
+}
+
+func (o *eventWriter) flush() error {
+	if err := o.control.SetWriteDeadline(time.Now().Add(streamStallMax)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return err
+	}
+	_, err := o.w.Write(o.buf)
+	o.buf = o.buf[:0]
+	return errors.Join(err, o.control.Flush())
+}

@@ -1,0 +1,24 @@
+package httpapi
+
+import (
+	"chronik/internal/base/kafka"
+)
+
+// explainStorage adds what is in the bucket, and what prevents uploads.
+func (c *Components) explainStorage(e *Explanation, id kafka.TopicPartition) {
+	if e.Live == nil {
+		return
+	}
+	p, err := c.Replicas.Partition(id)
+	if err != nil {
+		return
+	}
+	d, ok := c.Tier.Describe(p)
+	if !ok {
+		return
+	}
+	e.Live.Storage = &d
+	if d.Failing {
+		e.WaitsFor = append(e.WaitsFor, "segments are not uploaded to the bucket, and stay on the nodes' disks: "+d.Waits)
+	}
+}

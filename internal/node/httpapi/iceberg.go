@@ -1,0 +1,184 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"chronik/internal/remote/bucket"
+	"chronik/internal/views/table"
+)
+
+// The routes below /iceberg are a read-only Iceberg REST catalog. Query engines find the tables of all topics in it, in one namespace.
+
+// catalogNamespace is the only namespace of the catalog.
+const catalogNamespace = "topics"
+
+// CatalogConfig is the response to GET /iceberg/v1/config.
+type CatalogConfig struct {
+	Defaults  map[string]string `json:"defaults"`
+	Overrides map[string]string `json:"overrides"`
+	Endpoints []string          `json:"endpoints"`
+}
+
+// CatalogNamespaces lists the namespaces of the catalog.
+type CatalogNamespaces struct {
+	Namespaces [][]string `json:"namespaces"`
+}
+
+// CatalogNamespace is a namespace of the catalog.
+type CatalogNamespace struct {
+	Namespace  []string          `json:"namespace"`
+	Properties map[string]string `json:"properties"`
+}
+
+// CatalogTables lists the tables of a namespace.
+type CatalogTables struct {
+	Identifiers []CatalogTable `json:"identifiers"`
+}
+
+// CatalogTable is the name of a table.
+type CatalogTable struct {
+	Namespace []string `json:"namespace"`
+	Name      string   `json:"name"`
+}
+
+// CatalogLoaded is a table with the metadata of its last version, as Iceberg specifies them.
+type CatalogLoaded struct {
+	MetadataLocation string            `json:"metadata-location"`
+	Metadata         any               `json:"metadata"`
+	Config           map[string]string `json:"config"`
+}
+
+// CatalogProblem is the body of every response of the catalog that reports an error.
+type CatalogProblem struct {
+	Error CatalogError `json:"error"`
+}
+
+// CatalogError is an error in Iceberg's form.
+type CatalogError struct {
+	Message string `json:"message"`
+	Type    string `json:"type"`
+	Code    int    `json:"code"`
+}
+
+var errNoNamespace = errors.New("the only namespace is " + catalogNamespace)
+
+// catalog returns the handler of a route of the catalog.
+func catalog(get func(*Components, *http.Request) (any, int, error)) func(*Server) http.HandlerFunc {
+	return func(s *Server) http.HandlerFunc {
+		return s.limited(s.slots, func(w http.ResponseWriter, r *http.Request) {
+			c := s.opened(w)
+			if c == nil {
+				return
+			}
+			result, status, err := get(c, r)
+			if status == statusRefused {
+				s.refuseClient(w, r, err)
+				return
+			}
+			if err != nil {
+				problem := catalogProblem(status, err.Error())
+				if errors.Is(err, errNoNamespace) {
+					problem.Error.Type = "NoSuchNamespaceException"
+				}
+				result = problem
+			} else {
+				status = http.StatusOK
+			}
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(s.answerMax)) // get may have taken a while
+			reply(w, status, result)
+		})
+	}
+}
+
+func catalogProblem(status int, message string) CatalogProblem {
+	kind := map[int]string{http.StatusUnauthorized: "NotAuthorizedException", http.StatusForbidden: "ForbiddenException", http.StatusNotFound: "NoSuchTableException",
+		http.StatusServiceUnavailable: "ServiceUnavailableException"}[status]
+	return CatalogProblem{CatalogError{Message: message, Type: kind, Code: status}}
+}
+
+// catalogWriter is the response to a client of the catalog: reply gives all problems Iceberg's form.
+type catalogWriter struct{ http.ResponseWriter }
+
+// Unwrap returns the writer with deadlines for http.ResponseController.
+func (w catalogWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func forCatalog(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/iceberg/") {
+			w = catalogWriter{w}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// noCatalogRoute responds to requests that the catalog does not support.
+func noCatalogRoute(w http.ResponseWriter, r *http.Request) {
+	status, message := http.StatusNotFound, "there is no "+r.URL.Path+"; see docs/features/tables.md"
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		status, message = http.StatusNotAcceptable, "the catalog is read-only: chronik writes the tables"
+	}
+	reply(w, status, CatalogProblem{CatalogError{Message: message, Type: "UnsupportedOperationException", Code: status}})
+}
+
+func getCatalogConfig(*Components, *http.Request) (any, int, error) {
+	return CatalogConfig{Defaults: map[string]string{}, Overrides: map[string]string{}, Endpoints: []string{
+		"GET /v1/{prefix}/namespaces", "GET /v1/{prefix}/namespaces/{namespace}",
+		"GET /v1/{prefix}/namespaces/{namespace}/tables", "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
+	}}, 0, nil
+}
+
+func getNamespaces(_ *Components, r *http.Request) (any, int, error) {
+	if r.URL.Query().Get("parent") != "" {
+		return CatalogNamespaces{Namespaces: [][]string{}}, 0, nil
+	}
+	return CatalogNamespaces{Namespaces: [][]string{{catalogNamespace}}}, 0, nil
+}
+
+func getNamespace(_ *Components, r *http.Request) (any, int, error) {
+	if r.PathValue("namespace") != catalogNamespace {
+		return nil, http.StatusNotFound, errNoNamespace
+	}
+	return CatalogNamespace{Namespace: []string{catalogNamespace}, Properties: map[string]string{}}, 0, nil
+}
+
+func getCatalogTables(c *Components, r *http.Request) (any, int, error) {
+	if r.PathValue("namespace") != catalogNamespace {
+		return nil, http.StatusNotFound, errNoNamespace
+	}
+	all := CatalogTables{Identifiers: []CatalogTable{}}
+	for t := range c.Metadata.Image().Topics() {
+		if table.Enabled(t) {
+			all.Identifiers = append(all.Identifiers, CatalogTable{Namespace: []string{catalogNamespace}, Name: t.Name})
+		}
+	}
+	return all, 0, nil
+}
+
+// levelSeparator separates the levels of a namespace in a path.
+const levelSeparator = "\x1f"
+
+func (s *Server) getCatalogTable(c *Components, r *http.Request) (any, int, error) {
+	levels := strings.Split(r.PathValue("namespace"), levelSeparator)
+	if levels[0] != catalogNamespace {
+		return nil, http.StatusNotFound, errNoNamespace
+	}
+	// Engines split topics.orders.v1 at each dot.
+	t, err := c.tableOf(strings.Join(append(levels[1:], r.PathValue("table")), "."))
+	if err != nil {
+		return nil, http.StatusNotFound, err
+	}
+	if err := s.mayReadColumns(c, r, t.Name); err != nil {
+		return nil, statusRefused, err
+	}
+	last, err := c.Tables.Load(r.Context(), t)
+	switch {
+	case errors.Is(err, bucket.ErrNotFound):
+		return nil, http.StatusNotFound, errors.New("the table of topic " + t.Name + " is being created")
+	case err != nil:
+		return nil, http.StatusServiceUnavailable, err
+	}
+	return CatalogLoaded{MetadataLocation: last.MetadataLocation(), Metadata: last.Meta, Config: c.Tables.ClientConfig()}, 0, nil
+}

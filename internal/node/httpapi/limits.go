@@ -1,0 +1,101 @@
+package httpapi
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// Limits for slow, stalled and too many clients, which would otherwise occupy memory and file descriptors. Event streams and profiles
+// have longer deadlines.
+const (
+	connectionsMax = 256              // further connections are closed at once
+	requestMax     = 30 * time.Second // to receive a request with its body, which is ignored
+	answerMax      = 30 * time.Second // for the client to read the response
+	profileMax     = 120              // duration of a profile, in seconds
+	profilesMax    = 4                // profiles in progress
+	profileGrace   = 1 * time.Minute  // for the client to read a profile
+)
+
+// inTime limits the time in which the client must read the response.
+func (s *Server) inTime(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		// net/http resets the deadline before the next request on the connection.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(s.answerMax))
+		h(w, r)
+	}
+}
+
+// limited refuses requests while all slots are taken.
+func (s *Server) limited(slots chan struct{}, h http.HandlerFunc) http.HandlerFunc {
+	return s.inTime(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+			h(w, r)
+		default:
+			w.Header().Set("Retry-After", "1")
+			fail(w, http.StatusServiceUnavailable, "too many requests in progress (the limit is %d)", cap(slots))
+		}
+	})
+}
+
+// profile limits the duration and the number of profiles.
+func (s *Server) profile(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if given := r.FormValue("seconds"); given != "" {
+			if n, err := strconv.ParseFloat(given, 64); err != nil || !(n > 0 && n <= profileMax) {
+				http.Error(w, fmt.Sprintf("seconds=%s: want more than 0 and at most %d", given, profileMax), http.StatusBadRequest)
+				return
+			}
+		}
+		select {
+		case s.profiles <- struct{}{}:
+			defer func() { <-s.profiles }()
+		default:
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, fmt.Sprintf("too many profiles in progress (the limit is %d)", profilesMax), http.StatusServiceUnavailable)
+			return
+		}
+		control := http.NewResponseController(w)
+		_ = control.SetReadDeadline(time.Time{}) // it would end the request
+		_ = control.SetWriteDeadline(time.Now().Add(profileMax*time.Second + profileGrace))
+		h(w, r)
+	}
+}
+
+// boundedListener closes new connections while all slots are taken.
+type boundedListener struct {
+	net.Listener
+	slots chan struct{}
+}
+
+func (l *boundedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case l.slots <- struct{}{}:
+			return &boundedConn{Conn: conn, listener: l}, nil
+		default:
+			_ = conn.Close()
+		}
+	}
+}
+
+// boundedConn releases its slot when it is closed.
+type boundedConn struct {
+	net.Conn
+	listener *boundedListener
+	once     sync.Once
+}
+
+func (c *boundedConn) Close() error {
+	c.once.Do(func() { <-c.listener.slots })
+	return c.Conn.Close()
+}

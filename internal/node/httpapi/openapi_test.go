@@ -1,0 +1,314 @@
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/invopop/jsonschema"
+)
+
+// operation documents a route of /v1. The test adds what follows from the method and the path.
+type operation struct {
+	summary  string
+	query    []parameter
+	body     any // a value of the type of the request's body
+	response any // a value of the type of the response's body
+	problem  any // a value of the type of the body of errors; Problem if nil
+	errors   []int
+}
+
+type parameter struct{ name, kind, description string }
+
+// object is a JSON object of the document.
+type object map[string]any
+
+var lastEventID = parameter{"Last-Event-ID", "header", "The id of the last event that the client received."}
+
+var searchParameters = []parameter{
+	{"query", "string", "The query, such as timeout AND customer:42; see docs/features/search.md."},
+	{"topic", "string", "A topic to search; repeatable. By default, all that the client may read, except internal ones."},
+	{"since", "string", "Only records since this time: a duration before now (2h), RFC 3339, or milliseconds since 1970."},
+	{"until", "string", "Only records before this time."},
+	{"limit", "integer", "The maximum number of records, 1 to 10000; 100 by default."},
+	{"order", "string", "newest, or oldest to get the oldest records first."},
+	{"timeout", "string", "The time after which the response has what was found, 20s by default."},
+}
+
+// operations must contain each route, with method and path as in OpenAPI.
+var operations = map[string]operation{
+	"GET /v1/openapi.json": {summary: "This document", response: object{}},
+	"GET /v1/cluster":      {summary: "The nodes and the number of partitions with problems", response: ClusterView{}},
+	"PATCH /v1/cluster":    {summary: "Raise the cluster level after all nodes are upgraded", body: ClusterChange{}},
+	"GET /v1/topics": {summary: "Topics, sorted by name", response: TopicsView{}, errors: []int{400}, query: []parameter{
+		{"after", "string", "Only topics after this name: the field next of the previous page."},
+		{"limit", "integer", "The maximum number of topics, 1 to 10000; 1000 by default."}}},
+	"POST /v1/topics":                     {summary: "Create a topic", body: NewTopic{}},
+	"GET /v1/topics/{topic}":              {summary: "A topic with its partitions", response: TopicDetail{}, errors: []int{404}},
+	"PATCH /v1/topics/{topic}":            {summary: "Change the number of partitions, the number of replicas or the configuration of a topic", body: TopicChange{}},
+	"DELETE /v1/topics/{topic}":           {summary: "Delete a topic and its records"},
+	"GET /v1/explain/{topic}/{partition}": {summary: "The state of a partition and its causes", response: Explanation{}, errors: []int{400, 404}},
+	"GET /v1/audit": {summary: "What the node knows about the integrity of its replicas", response: AuditView{}, errors: []int{404},
+		query: []parameter{{"topic", "string", "Only the replicas of this topic."}}},
+	"GET /v1/tier/verify": {summary: "Compare the objects in the bucket with the metadata, one part at a time", response: TierVerification{}, errors: []int{400, 404, 502}, query: []parameter{
+		{"topic", "string", "Only the objects of this topic."},
+		{"read", "boolean", "Also read the objects and compare their checksums."},
+		{"from", "string", "Continue here: the field next of the previous response."}}},
+	"POST /v1/audit": {summary: "Verify all replicas now, and compare them", body: AuditScope{}},
+	"GET /v1/backups": {summary: "The clusters that can be restored from the bucket", response: BackupsView{}, errors: []int{404, 502},
+		query: []parameter{{"directory", "string", "Return what a restore from this directory would do instead."}}},
+	"GET /v1/region":                       {summary: "How this cluster follows another one", response: RegionView{}, errors: []int{404, 503}},
+	"GET /v1/groups":                       {summary: "The consumer groups that the node coordinates", response: GroupList{}},
+	"GET /v1/groups/{group}":               {summary: "A consumer group that the node coordinates", response: GroupView{}, errors: []int{404, 421}},
+	"PUT /v1/moves/{topic}/{partition}":    {summary: "Move the replicas of a partition to the given nodes", body: MoveTarget{}},
+	"DELETE /v1/moves/{topic}/{partition}": {summary: "Cancel the move of a partition; its original replicas are restored"},
+	"PUT /v1/nodes/{node}/drain":           {summary: "Move all replicas of a node to other nodes", body: DrainTarget{}},
+	"DELETE /v1/nodes/{node}/drain":        {summary: "Allow replicas on a node again"},
+	"DELETE /v1/nodes/{node}": {summary: "Remove a stopped node from the cluster", query: []parameter{
+		{"lost", "boolean", "The node has failed permanently: remove it although it has replicas."}}},
+	"GET /v1/may-stop/{node}": {summary: "Whether a node can be stopped without an interruption", response: MayStopView{}, errors: []int{404}},
+	"PATCH /v1/rebalance":     {summary: "Switch automatic moves of replicas on or off, or release what operators have placed", body: RebalanceChange{}},
+	"GET /v1/rebalance": {summary: "The moves of replicas in progress and planned", response: BalanceView{}, errors: []int{400, 404, 409}, query: []parameter{
+		{"drain", "integer", "Plan as if this node were draining; repeatable."},
+		{"to", "string", "The node that takes the replicas of the draining one, where possible; with partition, the nodes that get its replicas, as in 1,2,4."},
+		{"undrain", "integer", "Plan as if this node did not drain; repeatable."},
+		{"lost", "integer", "Plan as if this node had failed permanently; repeatable."},
+		{"release", "string", "Plan as if this topic, or TOPIC/PARTITION, were released; repeatable."},
+		{"release_node", "integer", "Plan as if this node, and the partitions that were moved off it, were released; repeatable."},
+		{"release_all", "boolean", "Plan as if everything that operators have placed were released."},
+		{"topic", "string", "Plan another number of replicas for this topic, or the move of one of its partitions."},
+		{"replicas", "integer", "The number of replicas of the parameter topic."},
+		{"partition", "integer", "The partition of the parameter topic that moves."},
+		{"cancel", "boolean", "Plan the end of the partition's move instead."}}},
+	"GET /v1/rebalance/progress": {summary: "The progress of the moves as server-sent events, until none is left or the node is empty", response: ProgressView{}, errors: []int{204, 400, 404, 409},
+		query: []parameter{{"node", "integer", "Report until this node, which drains, is empty."}, lastEventID}},
+	"GET /v1/search": {summary: "The records of topics that match a query, the newest first", response: SearchView{}, errors: []int{400, 401, 403, 404}, query: searchParameters},
+	"GET /v1/trace": {summary: "The records of all topics that match a query, such as those of a key, in the order of their timestamps", response: SearchView{},
+		errors: []int{400, 401, 403, 404}, query: searchParameters},
+	"GET /v1/tables":         {summary: "The tables of topics with chronik.table=iceberg", response: TablesView{}, errors: []int{404}},
+	"GET /v1/tables/{topic}": {summary: "The table of a topic, with its columns", response: TableDetail{}, errors: []int{404, 502}},
+	"GET /iceberg/v1/config": {summary: "Iceberg REST catalog: its configuration", response: CatalogConfig{}, problem: CatalogProblem{},
+		query: []parameter{{"warehouse", "string", "Ignored: there is one warehouse."}}},
+	"GET /iceberg/v1/namespaces": {summary: "Iceberg REST catalog: its only namespace, topics", response: CatalogNamespaces{}, problem: CatalogProblem{},
+		query: []parameter{{"parent", "string", "List the namespaces in this one: none."}}},
+	"GET /iceberg/v1/namespaces/{namespace}":        {summary: "Iceberg REST catalog: a namespace", response: CatalogNamespace{}, problem: CatalogProblem{}, errors: []int{404}},
+	"GET /iceberg/v1/namespaces/{namespace}/tables": {summary: "Iceberg REST catalog: the tables", response: CatalogTables{}, problem: CatalogProblem{}, errors: []int{404}},
+	"GET /iceberg/v1/namespaces/{namespace}/tables/{table}": {summary: "Iceberg REST catalog: a table with the metadata of its last version", response: CatalogLoaded{},
+		problem: CatalogProblem{}, errors: []int{404}},
+	"GET /v1/events": {summary: "Changes of the metadata as server-sent events", response: EventView{}, errors: []int{400}, query: []parameter{
+		{"after", "integer", "Start after this metadata offset; 0 for all available events."}, lastEventID}},
+}
+
+var statusText = map[int]string{
+	204: "The stream has ended: the client must not reconnect.",
+	400: "The request is invalid.",
+	401: "The credentials are missing or wrong.",
+	403: "Changes are disabled on this node, the client lacks the right, or the request comes from another site.",
+	404: "The topic, partition, node or group does not exist.",
+	409: "The state of the cluster does not allow it.",
+	413: "The body is too large.",
+	415: "The body is not JSON.",
+	421: "Another node coordinates the group; the error has its ID.",
+	500: "The node failed to process the request; its log has the reason.",
+	502: "The bucket is not available.",
+	503: "The node is starting or has too many requests in progress. Retry-After has the seconds to wait.",
+	504: "The change timed out. It may still succeed.",
+}
+
+// changeErrors are the errors of each change.
+var changeErrors = []int{400, 401, 403, 404, 409, 413, 415, 500, 504}
+
+// TestOpenAPI compares openapi.json with the routes and the Go types of requests and responses.
+func TestOpenAPI(t *testing.T) {
+	documented := slices.Collect(maps.Keys(operations))
+	for _, r := range routes {
+		name := r.method + " " + strings.ReplaceAll(r.path, "...}", "}")
+		i := slices.Index(documented, name)
+		if i < 0 {
+			t.Errorf("%s is not in operations", name)
+			continue
+		}
+		documented = slices.Delete(documented, i, i+1)
+	}
+	if len(documented) > 0 {
+		t.Errorf("there are no routes %v", documented)
+	}
+	got := document(t)
+	if *update {
+		if err := os.WriteFile("openapi.json", got, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		openAPI = got
+	}
+	if !bytes.Equal(got, openAPI) {
+		t.Errorf("openapi.json differs from the routes and types; run: go test ./internal/node/httpapi -run TestOpenAPI -update")
+	}
+}
+
+// document generates the OpenAPI document.
+func document(t *testing.T) []byte {
+	t.Helper()
+	g := generator{schemas: object{}, reflector: jsonschema.Reflector{
+		Anonymous: true, AllowAdditionalProperties: true, // later releases may add fields
+		Namer: func(t reflect.Type) string { return strings.TrimSuffix(t.Name(), "View") },
+		Mapper: func(t reflect.Type) *jsonschema.Schema {
+			if t != reflect.TypeFor[map[string]*string]() {
+				return nil
+			}
+			return &jsonschema.Schema{Type: "object", AdditionalProperties: &jsonschema.Schema{OneOf: []*jsonschema.Schema{{Type: "string"}, {Type: "null"}}}}
+		},
+	}}
+	if err := g.reflector.AddGoComments("chronik/internal/node/httpapi", ".", jsonschema.WithFullComment()); err != nil {
+		t.Fatal(err)
+	}
+	paths := object{}
+	for _, name := range slices.Sorted(maps.Keys(operations)) {
+		method, path, _ := strings.Cut(name, " ")
+		if paths[path] == nil {
+			paths[path] = object{}
+		}
+		paths[path].(object)[strings.ToLower(method)] = g.operation(method, path, operations[name])
+	}
+	text, err := json.MarshalIndent(object{
+		"openapi": "3.1.0",
+		"info":    object{"title": "chronik", "version": "1", "description": "The HTTP API of a chronik node: the state of the cluster, and changes of it. Later releases may add fields."},
+		"servers": []object{{"url": "/"}},
+		"paths":   paths,
+		"components": object{"schemas": g.schemas, "securitySchemes": object{
+			"token":             object{"type": "http", "scheme": "bearer", "description": "A token of the file http.admin.tokens."},
+			"clientCertificate": object{"type": "mutualTLS", "description": "A client certificate of an authority in http.admin.ca."},
+		}},
+	}, "", "  ")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text = bytes.ReplaceAll(text, []byte("#/$defs/"), []byte("#/components/schemas/"))
+	return append(text, '\n')
+}
+
+type generator struct {
+	reflector jsonschema.Reflector
+	schemas   object
+}
+
+// goNames matches the names of Go types in comments.
+var goNames = regexp.MustCompile(`\b([A-Z]\w+)View\b`)
+
+// schema adds the schemas of a type and of those that it contains, and returns a reference.
+func (g *generator) schema(v any) any {
+	if _, free := v.(object); free {
+		return object{"type": "object"}
+	}
+	s := g.reflector.Reflect(v)
+	g.allowNull(reflect.TypeOf(v), nil, s.Definitions, map[reflect.Type]bool{})
+	for name, def := range s.Definitions {
+		def.Description = goNames.ReplaceAllString(def.Description, "$1")
+		if def.Type == "object" {
+			g.schemas[name] = def
+		}
+	}
+	return object{"$ref": s.Ref}
+}
+
+// allowNull allows null in the fields of responses that are pointers and always present. embedding is the schema that has the fields of an
+// embedded struct.
+func (g *generator) allowNull(t reflect.Type, embedding *jsonschema.Schema, all jsonschema.Definitions, seen map[reflect.Type]bool) {
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
+		t = t.Elem()
+	}
+	schema := cmp.Or(embedding, all[g.reflector.Namer(t)])
+	if t.Kind() != reflect.Struct || schema == nil || embedding == nil && seen[t] {
+		return
+	}
+	seen[t] = true
+	for i := range t.NumField() {
+		field := t.Field(i)
+		if field.Anonymous {
+			g.allowNull(field.Type, schema, all, seen)
+			continue
+		}
+		name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if property, ok := schema.Properties.Get(name); ok && field.Type.Kind() == reflect.Pointer && options == "" {
+			schema.Properties.Set(name, &jsonschema.Schema{OneOf: []*jsonschema.Schema{property, {Type: "null"}}})
+		}
+		g.allowNull(field.Type, nil, all, seen)
+	}
+}
+
+func (g *generator) operation(method, path string, o operation) object {
+	change := method != http.MethodGet
+	description := o.summary
+	op := object{"summary": description, "operationId": strings.ToLower(method) + strings.NewReplacer("/v1/", "-", "/", "-", "{", "", "}", "", ".json", "").Replace(path)}
+	var parameters []object
+	for _, name := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(path, -1) {
+		kind := "string"
+		if name[1] == "node" || name[1] == "partition" {
+			kind = "integer"
+		}
+		parameters = append(parameters, object{"name": name[1], "in": "path", "required": true, "schema": object{"type": kind}})
+	}
+	if change {
+		o.query = append(o.query, parameter{"dry_run", "boolean", "Check the request, and change nothing."})
+		o.response, o.errors = ResultView{}, changeErrors
+		op["security"] = []object{{"token": []string{}}, {"clientCertificate": []string{}}}
+	}
+	if !change {
+		o.errors = append(slices.Clone(o.errors), 401, 403) // with http.reads.authorize
+	}
+	for _, p := range o.query {
+		in, kind := "query", p.kind
+		if kind == "header" {
+			in, kind = "header", "string"
+		}
+		parameters = append(parameters, object{"name": p.name, "in": in, "description": p.description, "schema": object{"type": kind}})
+	}
+	if len(parameters) > 0 {
+		op["parameters"] = parameters
+	}
+	if o.body != nil {
+		op["requestBody"] = object{"required": method != http.MethodPut || !strings.HasSuffix(path, "/drain"), "content": object{"application/json": object{"schema": g.schema(o.body)}}}
+		name := strings.TrimSuffix(reflect.TypeOf(o.body).Name(), "View")
+		schema := g.schemas[name].(*jsonschema.Schema)
+		schema.AdditionalProperties = jsonschema.FalseSchema
+		for p := schema.Properties.Oldest(); p != nil; p = p.Next() {
+			if len(p.Value.OneOf) > 0 { // a pointer tells whether the field is present; null is refused
+				p.Value = p.Value.OneOf[0]
+			}
+		}
+	}
+	media := "application/json"
+	if strings.Contains(o.summary, "server-sent") {
+		media = "text/event-stream"
+	}
+	responses := object{"200": object{"description": "Success", "content": object{media: object{"schema": g.schema(o.response)}}}}
+	if media == "text/event-stream" { // the schema is that of the data of each event
+		responses["200"] = object{"description": fmt.Sprintf("Events, whose data is a %s", strings.TrimSuffix(reflect.TypeOf(o.response).Name(), "View")),
+			"content": object{media: object{"schema": object{"type": "string", "contentMediaType": "text/event-stream"}}}}
+	}
+	if method == http.MethodPost {
+		responses["201"] = object{"description": "Created", "content": object{media: object{"schema": g.schema(o.response)}}}
+	}
+	problem := o.problem
+	if problem == nil {
+		problem = Problem{}
+	}
+	for _, status := range append(slices.Clone(o.errors), http.StatusServiceUnavailable) {
+		response := object{"description": statusText[status]}
+		if status != http.StatusNoContent {
+			response["content"] = object{"application/json": object{"schema": g.schema(problem)}}
+		}
+		responses[strconv.Itoa(status)] = response
+	}
+	op["responses"] = responses
+	return op
+}

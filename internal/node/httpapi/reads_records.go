@@ -1,0 +1,60 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/auth"
+	"chronik/internal/node/kafkaapi"
+)
+
+// anonymous returns the client of a request as one without credentials, or nil if such a client
+// cannot read records: then it cannot over Kafka either, or all reads need a login.
+func (s *Server) anonymous(r *http.Request) *kafkaapi.Conn {
+	if s.opts.AuthorizeLoopback || s.opts.ReadsAnonymously == nil || !s.opts.ReadsAnonymously(remote(r)) {
+		return nil
+	}
+	return clientOf(r, auth.Anonymous)
+}
+
+// loggedIn returns the client that the credentials of a request for records identify.
+func (s *Server) loggedIn(r *http.Request) (*kafkaapi.Conn, error) {
+	if !hasCredentials(r) {
+		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
+			"reading records, or the names of their fields, needs a user name and password, a token or a client certificate; see docs/operate/security.md"))
+	}
+	who, err := s.reader(r)
+	if err != nil {
+		return nil, err
+	}
+	return clientOf(r, who.principal), nil
+}
+
+// searcher returns the client of a search.
+func (s *Server) searcher(r *http.Request) (*kafkaapi.Conn, error) {
+	who := s.anonymous(r)
+	if who == nil || hasCredentials(r) {
+		return s.loggedIn(r)
+	}
+	return who, s.foreignHost(r) // on every listener, because records are at stake
+}
+
+// mayReadColumns returns a refusal unless the client may read the topic: the names of columns are
+// text from its records. Credentials are ignored where none are needed, because some query engines
+// always send a token.
+func (s *Server) mayReadColumns(c *Components, r *http.Request, topic string) error {
+	if c.API == nil {
+		return refuse(http.StatusServiceUnavailable, kafka.ErrCoordinatorLoadInProgress.With("%v", errStarting))
+	}
+	if who := s.anonymous(r); who != nil {
+		if err := c.checkAccess(who, acl.Read, acl.Topic, topic); err == nil || !hasCredentials(r) {
+			return err
+		}
+	}
+	who, err := s.loggedIn(r)
+	if err != nil {
+		return err
+	}
+	return c.checkAccess(who, acl.Read, acl.Topic, topic)
+}

@@ -1,0 +1,19 @@
+package httpapi
+
+import (
+	"testing"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/rebalance"
+)
+
+// TestMovingViewEnd: a move whose end is unknown must not look as if it were about to end.
+func TestMovingViewEnd(t *testing.T) {
+	p := &metadata.Partition{Reassignment: &metadata.Reassignment{}}
+	for left, want := range map[time.Duration]int64{-1: -1, 0: 0, 90 * time.Second: 90} {
+		if got := movingView(&metadata.Topic{}, p, rebalance.Progress{Left: left}).Seconds; got != want {
+			t.Errorf("%v left: %d, want %d", left, got, want)
+		}
+	}
+}

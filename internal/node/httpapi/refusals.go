@@ -1,0 +1,81 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"sync/atomic"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/node/auditlog"
+	"chronik/internal/node/kafkaapi"
+)
+
+// refusalCounts counts the responses with status 401 and 403.
+type refusalCounts struct{ unauthenticated, forbidden, foreign atomic.Int64 }
+
+func (c *refusalCounts) samples(out samples) {
+	const name, help = "chronik_http_requests_refused_total", "HTTP requests without valid credentials, without the right, or from another site."
+	out.counter(name, help, c.unauthenticated.Load(), "reason", "unauthenticated")
+	out.counter(name, help, c.forbidden.Load(), "reason", "forbidden")
+	out.counter(name, help, c.foreign.Load(), "reason", "foreign")
+}
+
+func clientOf(r *http.Request, principal string) *kafkaapi.Conn {
+	return &kafkaapi.Conn{Listener: "http", TLS: r.TLS != nil, Principal: principal, Remote: remote(r)}
+}
+
+// checkAccess returns a refusal if the client lacks a right.
+func (c *Components) checkAccess(who *kafkaapi.Conn, o acl.Operation, resource acl.Resource, name string) error {
+	err := c.API.CheckAccess(who, o, resource, name)
+	if err == nil {
+		return nil
+	}
+	r := refusalOf(err)
+	r.event = auditlog.Event{Principal: who.Principal, Right: o.String(), Resource: kafkaapi.ResourceText(resource, clip(name))}
+	return r
+}
+
+// refuseClient responds with an error. Metrics and the audit log record those about access.
+func (s *Server) refuseClient(w http.ResponseWriter, r *http.Request, err error) {
+	refused := refusalOf(err)
+	switch refused.status {
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		if len(s.opts.Passwords) > 0 {
+			w.Header().Add("WWW-Authenticate", `Basic realm="chronik"`)
+		}
+		s.recordRefusal(r, err)
+	case http.StatusForbidden:
+		s.recordRefusal(r, err)
+	}
+	reply(w, refused.status, refused.problem)
+}
+
+func (s *Server) recordRefusal(r *http.Request, err error) {
+	var own *refusal
+	switch {
+	case !errors.As(err, &own): // of Kafka's API, which has audited it
+		s.refusals.forbidden.Add(1)
+		return
+	case own.foreign:
+		s.refusals.foreign.Add(1)
+	case own.status == http.StatusUnauthorized:
+		s.refusals.unauthenticated.Add(1)
+	default:
+		s.refusals.forbidden.Add(1)
+	}
+	if own.audited {
+		return
+	}
+	e := own.event
+	e.Kind, e.API, e.Remote, e.Request = auditlog.Refusal, "HTTP", acl.HostOf(remote(r)), clip(r.Method+" "+r.URL.Path)
+	if e.Errors = []string{own.problem.Code}; e.Right == "" {
+		e.Errors = append(e.Errors, own.problem.Error)
+	}
+	s.opts.Audit.Add(e)
+}
+
+// loggedMax is the length up to which logs have a text that a client chose, in bytes.
+const loggedMax = 300
+
+func clip(text string) string { return text[:min(len(text), loggedMax)] }

@@ -1,0 +1,109 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/standby"
+)
+
+// RegionView is the response to GET /v1/region: how this cluster follows another one.
+type RegionView struct {
+	Follows string `json:"follows"` // the directory of the followed cluster in the bucket; empty if there is none
+	Cluster string `json:"cluster"` // the ID of the cluster that uses the directory now
+	// Fenced is why this cluster does not use its directory in the bucket, if it follows none.
+	Fenced   string     `json:"fenced,omitempty"`
+	Saved    *time.Time `json:"saved"` // when the other cluster last saved its metadata
+	Promotes bool       `json:"promotes"`
+	// Published: the other cluster publishes its new records (region.publish.interval.ms).
+	Published bool `json:"published"`
+	// LagSeconds is the age of the newest records that this cluster has completely; null if they are not published, or none are known to be complete.
+	LagSeconds *float64              `json:"lag_seconds"`
+	LagBytes   int64                 `json:"lag_bytes"`   // published, but not here yet
+	LagRecords int64                 `json:"lag_records"` // offsets that the other cluster is known to have and this one has not
+	Problems   []string              `json:"problems"`
+	Partitions []RegionPartitionView `json:"partitions"`
+}
+
+// RegionPartitionView compares a partition with that of the followed cluster.
+type RegionPartitionView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	End       kafka.Offset `json:"end_offset"`
+	KnownEnd  kafka.Offset `json:"known_end_offset"` // in the followed cluster, as last reported
+	Reported  *time.Time   `json:"reported"`
+	Missing   int64        `json:"missing_records"`
+	Waits     string       `json:"waits,omitempty"` // why it does not continue
+	// Differs: this cluster has records that the other one has lost (chronik region discard).
+	Differs bool `json:"differs,omitempty"`
+}
+
+func getRegion(c *Components, r *http.Request) (any, int, error) {
+	if c.Mirror == nil {
+		return nil, http.StatusNotFound, errNoBucket
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), changeMax)
+	defer cancel()
+	s, err := c.Mirror.Status(ctx)
+	if errors.Is(err, standby.ErrFollowsNone) {
+		v := RegionView{Cluster: c.Metadata.Image().ClusterID(), Problems: []string{}, Partitions: []RegionPartitionView{}}
+		if err := c.Backups.Fenced(); err != nil {
+			v.Fenced = err.Error()
+		}
+		if c.Publisher != nil && c.Publisher.Refusal() != nil { // it also says what to do
+			v.Fenced = c.Publisher.Refusal().Error()
+		}
+		return v, http.StatusOK, nil
+	}
+	if err != nil {
+		return nil, http.StatusServiceUnavailable, err
+	}
+	v := RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: millisOrNull(s.Saved), Promotes: s.Promotes != "", Published: s.Published, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
+		Partitions: []RegionPartitionView{}}
+	if s.Published && s.Applied > 0 {
+		v.LagSeconds = new(lagSeconds(c.Now(), s.Applied))
+	}
+	for _, b := range s.Behinds {
+		v.LagRecords += b.Missing()
+		v.Partitions = append(v.Partitions, RegionPartitionView{Topic: b.Topic, Partition: b.Partition, End: b.End, KnownEnd: b.Known, Reported: millisOrNull(b.Reported),
+			Missing: b.Missing(), Waits: b.Waits, Differs: b.Differs})
+	}
+	return v, http.StatusOK, nil
+}
+
+// lagSeconds is infinite if no time is known up to which the records are complete, so that an alert on the lag fires.
+func lagSeconds(now time.Time, appliedMillis int64) float64 {
+	if appliedMillis == 0 {
+		return math.Inf(1)
+	}
+	return max(0, now.Sub(time.UnixMilli(appliedMillis)).Seconds())
+}
+
+func millisOrNull(ms int64) *time.Time {
+	if ms == 0 {
+		return nil
+	}
+	return new(time.UnixMilli(ms).UTC())
+}
+
+// regionSamples collects how this node follows another cluster.
+func (c *Components) regionSamples(out samples) {
+	if c.Mirror == nil || c.Metadata.Image().Follows() == "" {
+		return
+	}
+	s := c.Mirror.Local()
+	out.gauge("chronik_region_lag_bytes", "Bytes that the followed cluster has published and that the partitions led by this node lack.", s.Behind)
+	if at, published := s.AppliedUntil(); published {
+		out.fraction("chronik_region_lag_seconds", "The age of the newest records of the followed cluster that the partitions led by this node have completely, in seconds; +Inf while there are none.",
+			lagSeconds(c.Now(), at))
+	}
+	failing := int64(0)
+	if s.Error != "" {
+		failing = 1
+	}
+	out.gauge("chronik_region_failing", "1 if this node cannot read what the followed cluster publishes, else 0.", failing)
+}

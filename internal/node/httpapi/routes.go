@@ -1,0 +1,117 @@
+package httpapi
+
+import (
+	"net/http"
+	"net/http/pprof"
+	"slices"
+	"strings"
+)
+
+// route is one method of one path.
+type route struct {
+	method, path string
+	handler      func(*Server) http.HandlerFunc
+}
+
+// nodeRoutes are the routes outside of /v1 and /iceberg/v1. These and the following ones each have
+// a row in the table of docs/operate/security.md, which a test in package broker compares with responses.
+var nodeRoutes = []route{
+	{"GET", "/{$}", func(s *Server) http.HandlerFunc { return s.inTime(s.getIndex) }},
+	{"GET", "/healthz", func(s *Server) http.HandlerFunc { return s.inTime(state(s.opts.Healthy, "healthy")) }},
+	{"GET", "/readyz", func(s *Server) http.HandlerFunc { return s.inTime(state(s.opts.Ready, "ready")) }},
+	{"GET", "/metrics", func(s *Server) http.HandlerFunc { return s.inTime(s.getMetrics) }},
+	{"GET", "/debug/pprof/", profile(pprof.Index)},
+	{"GET", "/debug/pprof/cmdline", profile(getProgram)},
+	{"GET", "/debug/pprof/goroutine", profile(getGoroutines)},
+	{"GET", "/debug/pprof/profile", profile(pprof.Profile)},
+	{"GET", "/debug/pprof/symbol", profile(pprof.Symbol)},
+	{"GET", "/debug/pprof/trace", profile(pprof.Trace)},
+}
+
+// routes are all of /v1 and /iceberg/v1. TestOpenAPI compares them with the document in openapi.json.
+var routes = []route{
+	{"GET", "/v1/openapi.json", func(s *Server) http.HandlerFunc { return s.inTime(getOpenAPI) }},
+	{"GET", "/v1/cluster", read(getCluster)},
+	{"PATCH", "/v1/cluster", change(changeCluster)},
+	{"GET", "/v1/topics", read(getTopics)},
+	{"POST", "/v1/topics", change(createTopic)},
+	{"GET", "/v1/topics/{topic}", read(getTopic)},
+	{"PATCH", "/v1/topics/{topic}", change(changeTopic)},
+	{"DELETE", "/v1/topics/{topic}", change(deleteTopic)},
+	{"GET", "/v1/explain/{topic}/{partition}", read(getExplanation)},
+	{"GET", "/v1/audit", read(getAudit)},
+	{"GET", "/v1/tier/verify", read(verifyTier)},
+	{"POST", "/v1/audit", change(startAudit)},
+	{"GET", "/v1/backups", read(getBackups)},
+	{"GET", "/v1/region", read(getRegion)},
+	{"GET", "/v1/groups", func(s *Server) http.HandlerFunc { return s.respond(s.getGroups) }},
+	{"GET", "/v1/groups/{group...}", func(s *Server) http.HandlerFunc { return s.respond(s.getGroup) }},
+	{"GET", "/v1/rebalance", read(getRebalance)},
+	{"PATCH", "/v1/rebalance", change(changeRebalance)},
+	{"GET", "/v1/rebalance/progress", func(s *Server) http.HandlerFunc { return s.getProgress }},
+	{"PUT", "/v1/moves/{topic}/{partition}", change(startMove)},
+	{"DELETE", "/v1/moves/{topic}/{partition}", change(cancelMove)},
+	{"PUT", "/v1/nodes/{node}/drain", change(drain)},
+	{"DELETE", "/v1/nodes/{node}/drain", change(undrain)},
+	{"DELETE", "/v1/nodes/{node}", change(unregister)},
+	{"GET", "/v1/may-stop/{node}", read(getMayStop)},
+	{"GET", "/v1/search", getSearch(false)},
+	{"GET", "/v1/trace", getSearch(true)},
+	{"GET", "/v1/tables", read(getTables)},
+	{"GET", "/v1/tables/{topic}", func(s *Server) http.HandlerFunc { return s.respond(s.getTable) }},
+	{"GET", "/v1/events", func(s *Server) http.HandlerFunc { return s.getEvents }},
+
+	{"GET", "/iceberg/v1/config", catalog(getCatalogConfig)},
+	{"GET", "/iceberg/v1/namespaces", catalog(getNamespaces)},
+	{"GET", "/iceberg/v1/namespaces/{namespace}", catalog(getNamespace)},
+	{"GET", "/iceberg/v1/namespaces/{namespace}/tables", catalog(getCatalogTables)},
+	{"GET", "/iceberg/v1/namespaces/{namespace}/tables/{table}", func(s *Server) http.HandlerFunc { return catalog(s.getCatalogTable)(s) }},
+}
+
+// read is the handler of a route that changes nothing.
+func read(get func(*Components, *http.Request) (any, int, error)) func(*Server) http.HandlerFunc {
+	return func(s *Server) http.HandlerFunc { return s.respond(get) }
+}
+
+// profile is the handler of a route below /debug/pprof.
+func profile(h http.HandlerFunc) func(*Server) http.HandlerFunc {
+	return func(s *Server) http.HandlerFunc { return s.profile(h) }
+}
+
+// Routes returns the method and the path pattern of each route, such as "GET /v1/topics/{topic}".
+func Routes() []string {
+	var all []string
+	for _, r := range slices.Concat(nodeRoutes, routes) {
+		all = append(all, r.method+" "+strings.NewReplacer("{$}", "", "...}", "}").Replace(r.path))
+	}
+	return all
+}
+
+func (s *Server) mux() http.Handler {
+	mux := http.NewServeMux()
+	for _, r := range slices.Concat(nodeRoutes, routes) {
+		mux.HandleFunc(r.method+" "+r.path, r.handler(s))
+	}
+	mux.HandleFunc("/iceberg/", s.inTime(noCatalogRoute))
+	mux.HandleFunc("/v1/", s.inTime(func(w http.ResponseWriter, r *http.Request) { noRoute(w, r, mux) }))
+	return mux
+}
+
+// noRoute responds to a request without a route: 405 if the path has other methods, else 404.
+func noRoute(w http.ResponseWriter, r *http.Request, mux *http.ServeMux) {
+	var methods []string
+	for _, method := range []string{"GET", "POST", "PUT", "PATCH", "DELETE"} {
+		other := *r
+		other.Method = method
+		if _, pattern := mux.Handler(&other); strings.HasPrefix(pattern, method+" ") {
+			methods = append(methods, method)
+		}
+	}
+	if len(methods) == 0 || slices.Contains(methods, r.Method) {
+		fail(w, http.StatusNotFound, "there is no %s %s; see docs/reference/http.md", r.Method, r.URL.Path)
+		return
+	}
+	allow := strings.Join(methods, ", ")
+	w.Header().Set("Allow", allow)
+	fail(w, http.StatusMethodNotAllowed, "%s supports %s, not %s", r.URL.Path, allow, r.Method)
+}

@@ -1,0 +1,236 @@
+package httpapi
+
+import (
+	"encoding/base64"
+	"errors"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/views/search"
+	"chronik/internal/views/search/query"
+)
+
+// SearchView is the response to GET /v1/search and GET /v1/trace.
+type SearchView struct {
+	Records []FoundRecord `json:"records"`
+	More    bool          `json:"more"`    // there may be more matching records: the limit was reached
+	Covered []CoveredView `json:"covered"` // what was searched
+	// Missing are the ranges that could not be searched.
+	Missing []MissingView `json:"missing"`
+	// WithoutIndex are the topics without chronik.search=true, of which all records were read.
+	WithoutIndex []string `json:"without_index"`
+	Milliseconds float64  `json:"milliseconds"` // duration of the search
+	// Hints are sentences about parts of the query that are probably meant otherwise, and about
+	// records that an open transaction holds back.
+	Hints []string `json:"hints,omitempty"`
+}
+
+// FoundRecord is a record. Bytes that are not valid UTF-8 are in the fields with base64.
+type FoundRecord struct {
+	Topic       string        `json:"topic"`
+	Partition   int32         `json:"partition"`
+	Offset      kafka.Offset  `json:"offset"`
+	Timestamp   int64         `json:"timestamp"` // milliseconds since 1970; -1 for none
+	Key         *string       `json:"key"`
+	KeyBase64   string        `json:"key_base64,omitempty"`
+	Value       *string       `json:"value"`
+	ValueBase64 string        `json:"value_base64,omitempty"`
+	ValueSize   int           `json:"value_size,omitempty"` // in bytes, if the value is larger than 1 MiB: then it is cut
+	Headers     []FoundHeader `json:"headers,omitempty"`
+}
+
+// FoundHeader is a header of a record.
+type FoundHeader struct {
+	Name        *string `json:"name"`
+	NameBase64  string  `json:"name_base64,omitempty"`
+	Value       *string `json:"value"`
+	ValueBase64 string  `json:"value_base64,omitempty"`
+}
+
+// CoveredView is a range of offsets that was searched.
+type CoveredView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"`
+	To        kafka.Offset `json:"to"`   // exclusive
+	Read      int64        `json:"read"` // offsets whose records were compared; the index excluded the others
+}
+
+// MissingView is a range of offsets that could not be searched.
+type MissingView struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"` // -1 if unknown
+	To        kafka.Offset `json:"to"`   // exclusive; -1 if unknown
+	Reason    string       `json:"reason"`
+}
+
+const (
+	searchLimit   = 100
+	searchTime    = 20 * time.Second
+	searchTimeMax = 10 * time.Minute
+)
+
+// getSearch searches the topics of the request: all that the client may read, without internal ones, if it names none. With trace, the records are in
+// the order of their timestamps.
+func getSearch(trace bool) func(*Server) http.HandlerFunc {
+	return func(s *Server) http.HandlerFunc {
+		return s.inTime(func(w http.ResponseWriter, r *http.Request) {
+			c := s.opened(w)
+			if c == nil {
+				return
+			}
+			control := http.NewResponseController(w)
+			_ = control.SetReadDeadline(time.Time{}) // it would end the request
+			_ = control.SetWriteDeadline(time.Time{})
+			v, err := s.search(c, r, trace)
+			_ = control.SetWriteDeadline(time.Now().Add(s.answerMax))
+			switch {
+			case err == nil:
+				reply(w, http.StatusOK, v)
+			case errors.Is(err, search.ErrBusy):
+				w.Header().Set("Retry-After", "1")
+				fail(w, http.StatusServiceUnavailable, "%v", err)
+			default:
+				s.refuseClient(w, r, err)
+			}
+		})
+	}
+}
+
+func (s *Server) search(c *Components, r *http.Request, trace bool) (*SearchView, error) {
+	if c.Search == nil {
+		return nil, refuse(http.StatusServiceUnavailable, kafka.ErrCoordinatorLoadInProgress.With("%v", errStarting))
+	}
+	who, err := s.searcher(r)
+	if err != nil {
+		return nil, err
+	}
+	a, err := parseSearch(r.URL.Query(), trace, c.Now())
+	if err != nil {
+		return nil, err
+	}
+	without := []string{}
+	img := c.Metadata.Image()
+	add := func(t *metadata.Topic) {
+		a.Topics = append(a.Topics, search.Topic{Name: t.Name, ID: t.ID, Partitions: int32(t.Partitions.Len())})
+		if resolved, _ := c.API.Config.Load().ResolveTopic(t.Config); !resolved.Search {
+			without = append(without, t.Name)
+		}
+	}
+	names := r.URL.Query()["topic"]
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if err := c.checkAccess(who, acl.Read, acl.Topic, name); err != nil {
+			return nil, err
+		}
+		t, err := findTopic(img, name)
+		if err != nil {
+			return nil, refuse(http.StatusNotFound, kafka.ErrUnknownTopicOrPartition.With("%v", err))
+		}
+		add(t)
+	}
+	if len(names) == 0 {
+		for t := range img.Topics() {
+			if !strings.HasPrefix(t.Name, "__") && c.API.CheckAccess(who, acl.Read, acl.Topic, t.Name) == nil {
+				add(t)
+			}
+		}
+	}
+	found, err := c.Search.Search(r.Context(), a)
+	if wrong := (*query.Error)(nil); errors.As(err, &wrong) {
+		return nil, refuseField("query", "character %d: %s", wrong.Position, wrong.Message)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return searchView(found, without), nil
+}
+
+// parseSearch reads the parameters of a search.
+func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error) {
+	a := &search.Search{Query: q.Get("query"), Since: search.NoTime, Until: math.MaxInt64, Limit: searchLimit, Oldest: trace, Time: searchTime}
+	for name, values := range q {
+		var err error
+		value := values[0]
+		if len(values) > 1 && name != "topic" {
+			return nil, refuseField(name, "it is given %d times", len(values))
+		}
+		switch name {
+		case "query", "topic":
+		case "since":
+			a.Since, err = ParseTime(value, now)
+		case "until":
+			a.Until, err = ParseTime(value, now)
+		case "limit":
+			if a.Limit, err = strconv.Atoi(value); err != nil || a.Limit < 1 || a.Limit > search.LimitMax {
+				return nil, refuseField(name, "want 1 to %d", search.LimitMax)
+			}
+		case "order":
+			if a.Oldest = value == "oldest"; !a.Oldest && value != "newest" {
+				return nil, refuseField(name, "want newest or oldest")
+			}
+		case "timeout":
+			if a.Time, err = time.ParseDuration(value); err != nil || a.Time <= 0 || a.Time > searchTimeMax {
+				return nil, refuseField(name, "want a duration of at most %v, such as 20s", searchTimeMax)
+			}
+		default:
+			return nil, refuseField(name, "unknown parameter; want query, topic, since, until, limit, order or timeout")
+		}
+		if err != nil {
+			return nil, refuseField(name, "%v", err)
+		}
+	}
+	if a.Since != search.NoTime && a.Since >= a.Until {
+		return nil, refuseField("until", "want a time after since")
+	}
+	if trace && strings.TrimSpace(a.Query) == "" {
+		return nil, refuseField("query", "want what to trace, such as key=4711")
+	}
+	return a, nil
+}
+
+func searchView(found *search.Result, without []string) *SearchView {
+	v := &SearchView{Records: []FoundRecord{}, More: found.More, Covered: []CoveredView{}, Missing: []MissingView{}, WithoutIndex: without, Hints: found.Hints,
+		Milliseconds: math.Round(float64(found.Time)/float64(time.Microsecond)) / 1000}
+	for i := range found.Records {
+		r := &found.Records[i]
+		f := FoundRecord{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, ValueSize: r.ValueSize}
+		f.Key, f.KeyBase64 = textOf(r.Key)
+		f.Value, f.ValueBase64 = textOf(r.Value)
+		for _, h := range r.Headers {
+			var header FoundHeader
+			header.Name, header.NameBase64 = textOf(h.Name)
+			header.Value, header.ValueBase64 = textOf(h.Value)
+			f.Headers = append(f.Headers, header)
+		}
+		v.Records = append(v.Records, f)
+	}
+	for _, c := range found.Covered {
+		v.Covered = append(v.Covered, CoveredView(c))
+	}
+	for _, m := range found.Missing {
+		v.Missing = append(v.Missing, MissingView(m))
+	}
+	return v
+}
+
+// textOf returns bytes as text or, if they are not, in base64.
+func textOf(b []byte) (*string, string) {
+	if b == nil {
+		return nil, ""
+	}
+	if !utf8.Valid(b) {
+		return nil, base64.StdEncoding.EncodeToString(b)
+	}
+	return new(string(b)), ""
+}

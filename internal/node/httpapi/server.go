@@ -1,0 +1,174 @@
+package httpapi
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/node/auditlog"
+	"chronik/internal/node/auth"
+)
+
+// Options configure a Server.
+type Options struct {
+	Addr    string // host:port
+	Version string
+	Logger  *slog.Logger
+	// Listen opens the listening socket; nil means net.Listen.
+	Listen func(network, address string) (net.Listener, error)
+	// Connections is the limit of open connections; 0 means 256.
+	Connections int
+	// Tokens is the file with the tokens that allow changes; empty for none.
+	Tokens string
+	// ClientCertificates: a client certificate that TLS has verified allows changes.
+	ClientCertificates bool
+	PrincipalRules     config.PrincipalRules // of client certificates
+	// AuthorizeReads: clients on other hosts need the right to describe the cluster to read more than the node's health.
+	AuthorizeReads bool
+	// AuthorizeLoopback extends AuthorizeReads to clients on this machine, which may be proxies.
+	AuthorizeLoopback bool
+	// Names are the names of this machine that requests without credentials may have as their host.
+	Names []string
+	// ReadsAnonymously reports whether clients at an address may read records without authentication; nil for none.
+	ReadsAnonymously func(client netip.Addr) bool
+	// Passwords check those of the users of Kafka's listeners, for reading.
+	Passwords []*auth.Authenticator
+	// Issuers check the OAuth tokens of the clients of Kafka's listeners, for reading.
+	Issuers []*auth.Authenticator
+	// Audit records failed logins and refusals; nil for no audit log.
+	Audit *auditlog.Log
+	// TLS is the configuration for HTTPS; nil for plain HTTP.
+	TLS *tls.Config
+	// VerifyClient checks the certificate of an open connection with the present authorities. TLS
+	// with client certificates requires it.
+	VerifyClient func(chain []*x509.Certificate) error
+	// Ready returns why the node does not serve Kafka clients; nil while it does.
+	Ready func() error
+	// Healthy returns the error that stops the node; nil if there is none.
+	Healthy func() error
+}
+
+// Server is the node's HTTP server.
+type Server struct {
+	opts     Options
+	listener net.Listener
+	loopback bool // only this machine reaches the listener
+	http     *http.Server
+	done     sync.WaitGroup
+	closing  context.Context // ends with Close, and event streams with it
+	close    context.CancelFunc
+	slots    chan struct{} // one for each /v1 request in progress
+	changes  chan struct{} // one for each change in progress
+	profiles chan struct{} // one for each profile in progress
+	origins  *http.CrossOriginProtection
+	progress progress
+	streams  atomic.Int32 // open event streams
+
+	logins      logins
+	refusals    refusalCounts
+	warnScraper sync.Once // about the first refused read
+	// answerMax is the time in which a client must have read its response.
+	answerMax time.Duration
+
+	components atomic.Pointer[Components] // nil before Attach
+	events     eventCounts
+	metrics    func() http.Handler // creates the registry at the first scrape: most nodes in tests are never scraped
+	collect    func(samples)       // what /metrics consists of; replaced in tests
+}
+
+// New opens the listening socket, so that a port in use is reported here. The server responds after Start.
+func New(opts Options) (*Server, error) {
+	if opts.Listen == nil {
+		opts.Listen = net.Listen
+	}
+	if opts.Tokens != "" {
+		if _, err := readTokens(opts.Tokens); err != nil {
+			return nil, fmt.Errorf("http.admin.tokens: %w", err)
+		}
+	}
+	l, err := opts.Listen("tcp", opts.Addr)
+	if err != nil {
+		return nil, fmt.Errorf("listen for HTTP on %s: %w", opts.Addr, err)
+	}
+	if opts.Connections == 0 {
+		opts.Connections = connectionsMax
+	}
+	l = &boundedListener{Listener: l, slots: make(chan struct{}, opts.Connections)}
+	s := &Server{
+		opts: opts, listener: l, slots: make(chan struct{}, requestsMax), changes: make(chan struct{}, changesMax),
+		profiles: make(chan struct{}, profilesMax), origins: http.NewCrossOriginProtection(), progress: newProgress(), answerMax: answerMax,
+	}
+	if addr, err := netip.ParseAddrPort(l.Addr().String()); err == nil {
+		s.loopback = addr.Addr().Unmap().IsLoopback()
+	}
+	s.closing, s.close = context.WithCancel(context.Background())
+	s.collect = s.nodeSamples
+	s.metrics = sync.OnceValue(s.newMetrics)
+	s.http = &http.Server{
+		Handler:           forCatalog(s.guarded(s.mux())),
+		ConnState:         s.watchHandshake,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       requestMax,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    512 << 10, // a search that is far too long is still told so
+		ErrorLog:          slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
+	}
+	return s, nil
+}
+
+// Addr is the address that the listener is bound to.
+func (s *Server) Addr() net.Addr { return s.listener.Addr() }
+
+// Start accepts connections.
+func (s *Server) Start() {
+	s.done.Go(func() {
+		l := s.listener
+		if s.opts.TLS != nil {
+			l = tls.NewListener(l, s.opts.TLS)
+		}
+		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			s.opts.Logger.Error("HTTP listener failed", "error", err)
+		}
+	})
+}
+
+// Close ends event streams, waits for other requests until ctx ends, and then closes their connections.
+func (s *Server) Close(ctx context.Context) error {
+	s.close()
+	err := s.http.Shutdown(ctx)
+	if err != nil {
+		err = s.http.Close()
+	}
+	_ = s.listener.Close() // of a server that was not started
+	s.done.Wait()
+	return err
+}
+
+func (s *Server) getIndex(w http.ResponseWriter, _ *http.Request) {
+	_, _ = fmt.Fprintf(w, "chronik %s\n\n/metrics      Prometheus metrics\n/healthz      200 unless the node has failed\n"+
+		"/readyz       200 while the node serves Kafka clients\n/v1/          JSON: cluster, topics, explain/TOPIC/PARTITION, groups, events; all of it is in /v1/openapi.json\n/debug/pprof/ profiles\n", s.opts.Version)
+}
+
+func state(check func() error, fine string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		if check != nil {
+			if err := check(); err != nil {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				_, _ = fmt.Fprintln(w, err)
+				return
+			}
+		}
+		_, _ = fmt.Fprintln(w, fine)
+	}
+}

@@ -1,0 +1,79 @@
+package httpapi
+
+import (
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+)
+
+// foreignSite returns a refusal if a listener on loopback has a request that a web page may have
+// sent. The browser runs on the node's machine, so the address does not protect against the page.
+func (s *Server) foreignSite(r *http.Request) error {
+	if !s.loopback {
+		return nil
+	}
+	if err := s.foreignHost(r); err != nil {
+		return err
+	}
+	unsafe := *r // the check lets reads pass
+	unsafe.Method = http.MethodPost
+	return s.foreignOrigin(&unsafe)
+}
+
+// foreignOrigin returns a refusal if a browser says that a change comes from another site.
+func (s *Server) foreignOrigin(r *http.Request) error {
+	if err := s.origins.Check(r); err != nil {
+		return refuseForeign("the request comes from another site: %v", err)
+	}
+	return nil
+}
+
+// foreignHost returns a refusal unless the header Host is a name of this machine or of a node. The
+// server of a web page can resolve its own name to the node's address (DNS rebinding), and the
+// browser then lets the page read the node's responses.
+func (s *Server) foreignHost(r *http.Request) error {
+	host := r.Host
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	if host = strings.TrimSuffix(strings.ToLower(host), "."); s.knownHost(host) {
+		return nil
+	}
+	return refuseForeign("%q is not a name of this cluster's nodes: use the IP address or localhost, or send credentials", clip(r.Host))
+}
+
+// localNames are names of this machine that no public server can resolve. The empty one is that of
+// HTTP/1.0, which browsers do not use.
+var localNames = []string{"", "localhost", "host.docker.internal", "host.containers.internal"}
+
+func (s *Server) knownHost(host string) bool {
+	if _, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
+		return true
+	}
+	same := func(name string) bool { return strings.EqualFold(strings.TrimSuffix(name, "."), host) }
+	if slices.Contains(localNames, host) || strings.HasSuffix(host, ".localhost") || slices.ContainsFunc(s.opts.Names, same) {
+		return true
+	}
+	c := s.components.Load()
+	if c == nil {
+		return false
+	}
+	for b := range c.Metadata.Image().Brokers() {
+		for _, e := range b.Endpoints {
+			if same(e.Host) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func refuseForeign(format string, args ...any) *refusal {
+	r := refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With(format, args...))
+	r.foreign = true
+	return r
+}

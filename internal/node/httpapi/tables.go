@@ -1,0 +1,159 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/views/table"
+	"chronik/internal/views/table/schema"
+)
+
+// TablesView is the response to GET /v1/tables.
+type TablesView struct {
+	Tables []TableView `json:"tables"`
+}
+
+// TableView is the table of a topic with chronik.table=iceberg.
+type TableView struct {
+	Topic string `json:"topic"`
+	// Records, files and bytes of the last commit.
+	Records int64 `json:"records"`
+	Files   int64 `json:"files"`
+	Bytes   int64 `json:"bytes"`
+	// LagRecords is the number of committed offsets that were not in the table after the last attempt to continue it; -1 if it is not known.
+	LagRecords int64 `json:"lag_records"`
+	// LagSeconds is the time since the table had all committed records; 0 while it has them.
+	LagSeconds float64 `json:"lag_seconds"`
+	// Skipped is the number of offsets that retention deleted before they were in the table.
+	Skipped int64 `json:"skipped"`
+	// KeptWhole is the number of values that are in the column kafka.value, because some field has no column.
+	KeptWhole int64 `json:"kept_whole"`
+	// Unmatched is the number of values that have no schema or do not match it; they are in kafka.value, too.
+	Unmatched int64 `json:"unmatched"`
+	// Error is why the last attempt to continue the table failed.
+	Error string `json:"error,omitempty"`
+}
+
+// TableDetail is the response to GET /v1/tables/TOPIC.
+type TableDetail struct {
+	TableView
+	// Location is the directory of the table, and metadata_location its last version; empty before the first commit.
+	Location         string       `json:"location"`
+	MetadataLocation string       `json:"metadata_location"`
+	Committed        *time.Time   `json:"committed"`
+	Snapshots        int          `json:"snapshots"`
+	Columns          []ColumnView `json:"columns"`
+	// ColumnsWithheld is why columns is empty for this client: names of columns need the right to read the topic.
+	ColumnsWithheld string `json:"columns_withheld,omitempty"`
+}
+
+// ColumnView is a column of a table, or a field of a struct: then its name has that of the column before a dot.
+type ColumnView struct {
+	Name string `json:"name"`
+	Type string `json:"type"`
+	// Field is the field of values that the column holds; absent if it has the column's name.
+	Field *string `json:"field,omitempty"`
+}
+
+var errNoTables = errors.New("this node has no bucket for tables; set the broker key bucket")
+
+func getTables(c *Components, r *http.Request) (any, int, error) {
+	if c.Tables == nil {
+		return nil, http.StatusNotFound, errNoTables
+	}
+	view := TablesView{Tables: []TableView{}}
+	for t := range c.Metadata.Image().Topics() {
+		if table.Enabled(t) {
+			view.Tables = append(view.Tables, c.tableStatus(r.Context(), t))
+		}
+	}
+	return view, 0, nil
+}
+
+func (s *Server) getTable(c *Components, r *http.Request) (any, int, error) {
+	t, err := c.tableOf(r.PathValue("topic"))
+	if err != nil {
+		return nil, http.StatusNotFound, err
+	}
+	withheld := s.mayReadColumns(c, r, t.Name)
+	if withheld != nil && refusalOf(withheld).audited { // wrong credentials
+		return nil, statusRefused, withheld
+	}
+	view := TableDetail{TableView: c.tableStatus(r.Context(), t), Columns: []ColumnView{}}
+	last, err := c.Tables.Load(r.Context(), t)
+	switch {
+	case errors.Is(err, bucket.ErrNotFound):
+		return view, 0, nil
+	case err != nil:
+		return nil, http.StatusBadGateway, err
+	}
+	committed := time.UnixMilli(last.Meta.LastUpdatedMS)
+	view.Location, view.MetadataLocation, view.Committed, view.Snapshots = last.Meta.Location, last.MetadataLocation(), &committed, len(last.Meta.Snapshots)
+	if withheld != nil {
+		view.ColumnsWithheld = withheld.Error()
+		return view, 0, nil
+	}
+	view.Columns = columnsOf(last.Meta.Schema().Fields, "", view.Columns)
+	return view, 0, nil
+}
+
+// columnsOf appends the columns, with the fields of structs as columns of their own.
+func columnsOf(fields []*schema.Field, prefix string, dst []ColumnView) []ColumnView {
+	for _, f := range fields {
+		if f.Kind == schema.Struct {
+			dst = columnsOf(f.Fields, prefix+f.Name+".", dst)
+			continue
+		}
+		column := ColumnView{Name: prefix + f.Name, Type: f.TypeName()}
+		if f.Source != f.Name && f.ID > schema.ValueID {
+			column.Field = &f.Source
+		}
+		dst = append(dst, column)
+	}
+	return dst
+}
+
+// tableOf returns a topic that has a table.
+func (c *Components) tableOf(topic string) (*metadata.Topic, error) {
+	if c.Tables == nil {
+		return nil, errNoTables
+	}
+	t, err := findTopic(c.Metadata.Image(), topic)
+	if err == nil && !table.Enabled(t) {
+		err = fmt.Errorf("topic %s has no table; set chronik.table=iceberg", topic)
+	}
+	return t, err
+}
+
+func (c *Components) tableStatus(ctx context.Context, t *metadata.Topic) TableView {
+	s, err := c.Tables.Status(ctx, t)
+	if err != nil {
+		return TableView{Topic: t.Name, LagRecords: -1, Error: fmt.Sprintf("the node that writes the table does not respond: %v", err)}
+	}
+	return TableView{
+		Topic: t.Name, Records: s.Rows, Files: s.Files, Bytes: s.Bytes, LagRecords: s.LagRecords, LagSeconds: s.Lag(c.Now()).Seconds(),
+		Skipped: s.Skipped, KeptWhole: s.Whole, Unmatched: s.Unmatched, Error: s.Error,
+	}
+}
+
+// tableSamples collects the tables that this node writes.
+func (c *Components) tableSamples(out samples) {
+	if c.Tables == nil {
+		return
+	}
+	for _, s := range c.Tables.Statuses() {
+		out.gauge("chronik_table_records", "Rows of the topic's table.", s.Rows, "topic", s.Topic)
+		if s.LagRecords >= 0 {
+			out.gauge("chronik_table_lag_records", "Committed offsets that were not in the topic's table after the last attempt to continue it.", s.LagRecords, "topic", s.Topic)
+		}
+		out.gauge("chronik_table_lag_seconds", "Time since the topic's table had all committed records; 0 while it has them.", int64(s.Lag(c.Now())/time.Second), "topic", s.Topic)
+		out.gauge("chronik_table_skipped_records", "Offsets that retention deleted before they were in the topic's table.", s.Skipped, "topic", s.Topic)
+		out.gauge("chronik_table_unmatched_records", "Records of the topic's table whose value has no schema or does not match it.", s.Unmatched, "topic", s.Topic)
+		out.gauge("chronik_table_failing", "1 if the last attempt to continue the topic's table failed.", truth(s.Error != ""), "topic", s.Topic)
+	}
+}

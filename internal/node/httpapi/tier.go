@@ -1,0 +1,68 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/tier"
+)
+
+// verifyPart is the time after which a part of a verification ends.
+const verifyPart = 3 * time.Second
+
+// TierVerification is the response to GET /v1/tier/verify.
+type TierVerification struct {
+	Node     kafka.BrokerID `json:"node"`
+	Objects  int            `json:"objects"` // that were found to be right in this part
+	Bytes    int64          `json:"bytes"`   // of record batches in them
+	Findings []TierFinding  `json:"findings"`
+	Next     string         `json:"next,omitempty"` // absent after the last part
+}
+
+// TierFinding is an object that differs from the metadata.
+type TierFinding struct {
+	Kind      tier.FindingKind `json:"kind"`            // missing, damaged or unreferenced
+	Topic     string           `json:"topic,omitempty"` // absent if the cluster has no such topic
+	Partition int32            `json:"partition"`
+	Object    string           `json:"object"`
+	Detail    string           `json:"detail"`
+}
+
+var errNoBucket = errors.New("this node has no bucket: set its key bucket")
+
+func verifyTier(c *Components, r *http.Request) (any, int, error) {
+	switch {
+	case c.Replicas == nil:
+		return nil, http.StatusServiceUnavailable, errStarting
+	case c.Tier == nil:
+		return nil, http.StatusNotFound, errNoBucket
+	}
+	query := r.URL.Query()
+	o := tier.VerifyOptions{Topic: query.Get("topic"), From: query.Get("from"), Enough: verifyPart}
+	if o.Topic != "" {
+		if _, err := findTopic(c.Metadata.Image(), o.Topic); err != nil {
+			return nil, http.StatusNotFound, err
+		}
+	}
+	if given := query.Get("read"); given != "" {
+		var err error
+		if o.Read, err = strconv.ParseBool(given); err != nil {
+			return nil, http.StatusBadRequest, errors.New("read: want true or false")
+		}
+	}
+	part, err := c.Tier.Verify(r.Context(), o)
+	switch {
+	case errors.Is(err, kafka.ErrInvalidRequest):
+		return nil, http.StatusBadRequest, errors.New("from: " + *kafka.Message(err))
+	case err != nil:
+		return nil, http.StatusBadGateway, err
+	}
+	v := TierVerification{Node: c.NodeID, Objects: part.Objects, Bytes: part.Bytes, Next: part.Next, Findings: []TierFinding{}}
+	for _, f := range part.Findings {
+		v.Findings = append(v.Findings, TierFinding{Kind: f.Kind, Topic: f.Topic, Partition: f.Partition, Object: f.Key, Detail: f.Detail})
+	}
+	return v, 0, nil
+}

@@ -1,0 +1,141 @@
+package kafkaapi
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+)
+
+// access decides what the client of a request may do. The read side fixes the principal and the rules, so that a request is judged by one state of
+// the metadata. The zero value allows everything: there is no access control.
+type access struct {
+	by        *acl.Authorizer
+	rules     *acl.Set
+	principal string
+	host      string
+	asked     func(Ask) // for tests
+	denied    *denial   // set if there is an audit log
+}
+
+// Ask is a right that an API requires of a client, on one or several resources of a type.
+type Ask struct {
+	Operation acl.Operation
+	Resource  acl.Resource
+}
+
+// NewAuthorizer returns the authorizer of a configuration, nil if there is no access control.
+func NewAuthorizer(c config.Access) *acl.Authorizer {
+	if !c.Control {
+		return nil
+	}
+	a := &acl.Authorizer{SuperUsers: map[string]bool{}, AllowUncovered: c.AllowUncovered}
+	for _, user := range c.SuperUsers {
+		a.SuperUsers[user] = true
+	}
+	return a
+}
+
+// access returns what the client may do from now on. It must run on the read side.
+func (h *Handlers) access(c *Conn) access {
+	if h.Authorizer == nil {
+		return access{}
+	}
+	a := access{by: h.Authorizer, rules: h.Store.Image().ACLs(), principal: "User:ANONYMOUS", asked: h.asked}
+	if c == nil {
+		return a
+	}
+	if c.Principal != "" {
+		a.principal = c.Principal
+	}
+	if c.host == "" && c.Remote.IsValid() {
+		c.host = acl.HostOf(c.Remote)
+	}
+	a.host = c.host
+	return a
+}
+
+func (a *access) question(o acl.Operation, resource acl.Resource, name string) acl.Request {
+	if a.asked != nil {
+		a.asked(Ask{o, resource})
+	}
+	return acl.Request{Principal: a.principal, Host: a.host, Operation: o, Resource: resource, Name: name}
+}
+
+// may reports whether the client may run an operation on a resource.
+func (a *access) may(o acl.Operation, resource acl.Resource, name string) bool {
+	if a.by == nil {
+		return true
+	}
+	q := a.question(o, resource, name)
+	if a.by.Allows(a.rules, q) {
+		return true
+	}
+	if a.denied != nil {
+		*a.denied = denial{q, true}
+	}
+	return false
+}
+
+// mayCluster is may for the cluster.
+func (a *access) mayCluster(o acl.Operation) bool { return a.may(o, acl.Cluster, acl.ClusterName) }
+
+// check returns an error if the client may not run the operation on a resource. It does not depend on whether the resource exists.
+func (a *access) check(o acl.Operation, resource acl.Resource, name string) error {
+	if a.may(o, resource, name) {
+		return nil
+	}
+	return a.refusal(o, resource, name)
+}
+
+// checkByID is check for a topic that the client named by its ID. The error does not contain the name.
+func (a *access) checkByID(o acl.Operation, name string) error {
+	if a.may(o, acl.Topic, name) {
+		return nil
+	}
+	return kafka.ErrTopicAuthorizationFailed.With("%s lacks the right %s on the topic", a.principal, o)
+}
+
+// checkCluster is check for the cluster.
+func (a *access) checkCluster(o acl.Operation) error { return a.check(o, acl.Cluster, acl.ClusterName) }
+
+func (a *access) refusal(o acl.Operation, resource acl.Resource, name string) error {
+	err, on := kafka.ErrClusterAuthorizationFailed, "the cluster"
+	switch resource {
+	case acl.Topic:
+		err, on = kafka.ErrTopicAuthorizationFailed, "topic "+name
+	case acl.Group:
+		err, on = kafka.ErrGroupAuthorizationFailed, "group "+name
+	case acl.TransactionalID:
+		err, on = kafka.ErrTransactionalIDAuthorizationFailed, "transactional ID "+name
+	}
+	return err.With("%s lacks the right %s on %s", a.principal, o, on)
+}
+
+// checkConfig checks the right to an operation on the configuration of a resource.
+func (a *access) checkConfig(o acl.Operation, kind kmsg.ConfigResourceType, name string) error {
+	switch kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return a.check(o, acl.Topic, name)
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return a.check(o, acl.Group, name)
+	}
+	return a.checkCluster(o)
+}
+
+// authorized returns the field authorized_operations of a resource (KIP-430). all is its value without access control.
+func (a *access) authorized(resource acl.Resource, name string, all int32) int32 {
+	if a.by == nil {
+		return all
+	}
+	return a.by.Operations(a.rules, acl.Request{Principal: a.principal, Host: a.host, Resource: resource, Name: name})
+}
+
+// authorizedCluster returns the cluster's field authorized_operations: 0 for a client that may not describe the cluster.
+func (a *access) authorizedCluster() int32 {
+	if !a.mayCluster(acl.Describe) {
+		return 0
+	}
+	return a.authorized(acl.Cluster, acl.ClusterName, clusterOperations)
+}

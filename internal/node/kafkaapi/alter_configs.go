@@ -1,0 +1,151 @@
+package kafkaapi
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// alterConfigs (key 33) replaces all values of a resource.
+//
+//	2   flexible
+func (h *Handlers) alterConfigs(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.AlterConfigsRequest)
+	return func(ctx context.Context) Response {
+		changes := make([]configChange, len(req.Resources))
+		for i := range req.Resources {
+			t := &req.Resources[i]
+			changes[i] = configChange{key: resourceKey{t.ResourceType, t.ResourceName}, replace: true}
+			for _, c := range t.Configs {
+				changes[i].operations = append(changes[i].operations, configOperation{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
+			}
+		}
+		resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
+		for i, err := range h.changeConfigs(ctx, r, changes, req.ValidateOnly, "AlterConfigs") {
+			row := kmsg.NewAlterConfigsResponseResource()
+			row.ResourceType, row.ResourceName = changes[i].key.kind, changes[i].key.name
+			row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+			resp.Resources = append(resp.Resources, row)
+		}
+		return Response{Message: resp}
+	}
+}
+
+// incrementalAlterConfigs (key 44, KIP-339) sets, deletes, appends to or subtracts from single values.
+//
+//	1   flexible
+func (h *Handlers) incrementalAlterConfigs(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.IncrementalAlterConfigsRequest)
+	return func(ctx context.Context) Response {
+		changes := make([]configChange, len(req.Resources))
+		for i := range req.Resources {
+			t := &req.Resources[i]
+			changes[i] = configChange{key: resourceKey{t.ResourceType, t.ResourceName}}
+			for _, c := range t.Configs {
+				changes[i].operations = append(changes[i].operations, configOperation{c.Name, c.Op, c.Value})
+			}
+		}
+		resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+		for i, err := range h.changeConfigs(ctx, r, changes, req.ValidateOnly, "IncrementalAlterConfigs") {
+			row := kmsg.NewIncrementalAlterConfigsResponseResource()
+			row.ResourceType, row.ResourceName = changes[i].key.kind, changes[i].key.name
+			row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+			resp.Resources = append(resp.Resources, row)
+		}
+		return Response{Message: resp}
+	}
+}
+
+// alterConfigsMillis bounds a request that changes configurations, which has no timeout of its own.
+const alterConfigsMillis = 30_000
+
+// changeConfigs runs the changes in order and returns their errors.
+func (h *Handlers) changeConfigs(ctx context.Context, r *Request, changes []configChange, validateOnly bool, api string) []error {
+	ctx, cancel := h.within(ctx, alterConfigsMillis)
+	defer cancel()
+	count := map[resourceKey]int{}
+	for i := range changes {
+		count[changes[i].key]++
+	}
+	errs := make([]error, len(changes))
+	for i := range changes {
+		c := &changes[i]
+		c.h, c.validateOnly, c.reason = h, validateOnly, reason(r, api)
+		if c.changesSuperUsers() {
+			c.principal, errs[i] = r.access.principal, r.access.checkCluster(acl.Alter) // as for rules and passwords
+		}
+		if errs[i] == nil {
+			errs[i] = r.access.checkConfig(acl.AlterConfigs, c.key.kind, c.key.name)
+		}
+		if errs[i] == nil {
+			errs[i] = c.run(ctx, count[c.key] > 1)
+		}
+	}
+	return errs
+}
+
+// difference returns the changes that turn current into next; nil deletes a key.
+func difference(current, next map[string]string) map[string]*string {
+	values := map[string]*string{}
+	for name, value := range next {
+		if old, ok := current[name]; !ok || old != value {
+			values[name] = &value
+		}
+	}
+	for name := range current {
+		if _, ok := next[name]; !ok {
+			values[name] = nil
+		}
+	}
+	return values
+}
+
+// applyConfig returns once the configuration in the metadata is in effect on this node.
+func (h *Handlers) applyConfig(ctx context.Context) error {
+	if err := h.RefreshConfig(); err != nil {
+		return err
+	}
+	return h.waitApplied(ctx)
+}
+
+// RefreshConfig applies the broker configuration of the current metadata.
+func (h *Handlers) RefreshConfig() error {
+	img := h.Store.Image()
+	now, err := h.Static.WithDynamic(img.Config(metadata.Resource{Type: metadata.BrokerResource}), img.Config(h.thisBroker()))
+	if err != nil {
+		return err
+	}
+	h.Config.Advance(int64(img.Offset()), now)
+	return nil
+}
+
+// alterList appends the elements that the list lacks, or removes those that it has. A list that is not set starts as
+// the key's default.
+func alterList(k *config.Key, current map[string]string, o configOperation) string {
+	value, ok := current[o.name]
+	if !ok && k != nil {
+		value = k.Default
+	}
+	split, separator := config.SplitList, ","
+	if o.name == metadata.SuperUsersKey {
+		split, separator = acl.Principals, ";"
+	}
+	elements := split(value)
+	for _, e := range split(*o.value) {
+		i := slices.Index(elements, e)
+		switch {
+		case o.op == kmsg.IncrementalAlterConfigOpAppend && i < 0:
+			elements = append(elements, e)
+		case o.op == kmsg.IncrementalAlterConfigOpSubtract && i >= 0:
+			elements = slices.Delete(elements, i, i+1)
+		}
+	}
+	return strings.Join(elements, separator)
+}

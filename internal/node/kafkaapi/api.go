@@ -1,0 +1,124 @@
+package kafkaapi
+
+import (
+	"context"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/wire"
+)
+
+// Request is a decoded request. Byte slices in Body, and the strings of a Produce request, point into the connection's
+// frame; they are valid until the reply has run.
+type Request struct {
+	Key      int16
+	Version  int16
+	ClientID string
+	Conn     *Conn
+	Body     kmsg.Request
+	Received time.Time // from when on a timeout in Body counts; zero stands for now
+
+	// Ready may be set by a handler. It reports, without blocking, whether the reply would return at once. The server
+	// then delays responses that are already encoded, to send several in one write. Without Ready it sends them before
+	// it runs the reply.
+	Ready func() bool
+
+	// Pending may be set by a handler instead of Ready, if the reply waits for one event after another. The server then runs the reply once it
+	// does not wait, without a goroutine of the connection.
+	Pending Pending
+
+	// Detached may be set by a handler that has copied what it needs of Body. The server then releases the request's
+	// memory as soon as the handler returns: a JoinGroup waits for the requests of all other members, which need
+	// memory, too.
+	Detached bool
+
+	// Mutate may be set by the server. It charges the client for partitions that it creates or deletes, and returns an error if
+	// its quota is exceeded (KIP-599). A negative number takes back the charge of a Metadata request.
+	Mutate func(partitions int) error
+
+	// Fetchable may be set by the server. It returns how many of maxBytes a Fetch may return; 0 if the client has exceeded its quota, so that the
+	// response must be empty.
+	Fetchable func(maxBytes int) int
+
+	// OverQuota may be set by the server. A Produce then appends nothing, and returns this error.
+	OverQuota error
+
+	// Worked may be set by the server. The reply of a Fetch adds the time in which it has not waited.
+	Worked *time.Duration
+
+	access  access
+	created []string // topics that a Metadata request has created
+	produce *produce // reused by the next Produce request
+}
+
+// Reset prepares the Request for reuse. The response of the previous request must no longer be in use.
+func (r *Request) Reset() {
+	p := r.produce
+	if p != nil {
+		p.clear()
+	}
+	*r = Request{produce: p}
+}
+
+// Pending is a reply that may have to wait. Its methods are called by one goroutine at a time.
+type Pending interface {
+	// Waits reports whether the reply would wait. If so, wake is called later, when this may have changed; it does not block.
+	Waits(wake func()) bool
+	// Cancel is called after Waits has returned true. It returns false if wake is about to be called. Otherwise wake is not called, and the
+	// reply returns at once if its context has ended.
+	Cancel() bool
+}
+
+func (r *Request) mutate(partitions int) error {
+	if r.Mutate == nil {
+		return nil
+	}
+	return r.Mutate(partitions)
+}
+
+// Conn describes the client's connection to the handlers.
+type Conn struct {
+	ID              uint64
+	Listener        string     // from the configuration, such as "127.0.0.1:9092"
+	Local           Address    // the address that the client dialled, if it can be determined
+	Remote          netip.Addr // the client
+	TLS             bool
+	SoftwareName    string // from ApiVersions (KIP-511)
+	SoftwareVersion string
+	Principal       string // "User:ANONYMOUS" without authentication
+	host            string // Remote as rules of access control contain it
+
+	// deferredProduces counts Produce requests that append on the write side. Later ones of the connection queue behind
+	// them.
+	deferredProduces atomic.Int32
+}
+
+// Address is a host and a port.
+type Address struct {
+	Host string
+	Port int32
+}
+
+// Reply is the second half of a request. It runs on the connection's write side, in request order, may block, and
+// returns the response. ctx ends with the connection or the node.
+type Reply func(ctx context.Context) Response
+
+// Response is a message that kmsg encodes, or an encoded body with file sections. Exactly one is set, or neither if
+// Kafka sends no response (Produce with acks=0).
+type Response struct {
+	Message kmsg.Response
+	Payload *wire.Payload
+	Close   bool // close the connection after the response, if there is one
+}
+
+// handler is the first half of a request. It fixes the request's order and must not wait for other nodes, commits or
+// data.
+type handler func(h *Handlers, ctx context.Context, r *Request) Reply
+
+// ready returns a reply that does not block.
+func ready(m kmsg.Response) Reply {
+	return func(context.Context) Response { return Response{Message: m} }
+}

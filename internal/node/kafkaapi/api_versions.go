@@ -1,0 +1,100 @@
+package kafkaapi
+
+import (
+	"context"
+	"regexp"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/txn"
+)
+
+// softwareName matches valid client names and versions (KIP-511).
+var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
+
+// feature is a feature of the cluster: the highest level that this release supports, and the finalized one (0 if there
+// is none).
+type feature struct {
+	name               string
+	highest, finalized int16
+}
+
+// features derives the features from the cluster's level, so that all nodes return the same: group.version 1 is
+// KIP-848, transaction.version 2 is KIP-890, and the level is the cluster's own.
+func features(img *metadata.Image) []feature {
+	transactions := feature{"transaction.version", int16(txn.V2), 0}
+	if txn.Available(img) {
+		transactions.finalized = transactions.highest
+	}
+	return []feature{{"group.version", 1, 1}, transactions, {LevelFeature, int16(compat.Newest), int16(img.Level())}}
+}
+
+// apiVersions (key 18, KIP-35). The server itself responds to unsupported versions.
+//
+//	3   client name and version (KIP-511)
+//	5   the cluster and node that the client expects (KIP-1242)
+func (h *Handlers) apiVersions(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.ApiVersionsRequest)
+	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
+	img := h.Store.Image()
+	switch {
+	case r.Version >= 3 && (!softwareName.MatchString(req.ClientSoftwareName) || !softwareName.MatchString(req.ClientSoftwareVersion)):
+		resp.ErrorCode = kafka.ErrInvalidRequest.Code
+		return ready(resp)
+	case r.Version >= 5 && (req.ClusterID != nil && *req.ClusterID != img.ClusterID() ||
+		req.NodeID >= 0 && kafka.BrokerID(req.NodeID) != h.NodeID):
+		resp.ErrorCode = kafka.ErrRebootstrapRequired.Code
+		return ready(resp)
+	}
+	if r.Version >= 3 && r.Conn != nil {
+		r.Conn.SoftwareName, r.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
+	}
+	for i := range h.APIs {
+		resp.ApiKeys = append(resp.ApiKeys, versionRange(&h.APIs[i]))
+	}
+	if r.Version >= 4 { // earlier clients reject features whose lowest level is 0
+		for _, o := range features(img) {
+			f := kmsg.NewApiVersionsResponseSupportedFeature()
+			f.Name, f.MaxVersion = o.name, o.highest
+			resp.SupportedFeatures = append(resp.SupportedFeatures, f)
+		}
+	}
+	for _, o := range features(img) {
+		if o.finalized > 0 {
+			f := kmsg.NewApiVersionsResponseFinalizedFeature()
+			f.Name, f.MinVersionLevel, f.MaxVersionLevel = o.name, o.finalized, o.finalized
+			resp.FinalizedFeatures = append(resp.FinalizedFeatures, f)
+		}
+	}
+	resp.FinalizedFeaturesEpoch = int64(img.Offset())
+	if h.Authorizer == nil && (r.Conn == nil || r.Conn.Principal != "") {
+		return ready(resp)
+	}
+	return func(ctx context.Context) Response {
+		h.knowRights(ctx)
+		return Response{Message: resp}
+	}
+}
+
+// knowRightsMillis limits the delay of a new connection.
+const knowRightsMillis = 1000
+
+// knowRights waits until this node knows the users and rules that other nodes have accepted. ApiVersions is a connection's first request, so that a
+// client can connect to any node right after its user was created or got a right. Without a controller it is not delayed.
+func (h *Handlers) knowRights(ctx context.Context) {
+	if h.Store.Controller() == kafka.NoLeader {
+		return
+	}
+	ctx, cancel := h.within(ctx, knowRightsMillis)
+	defer cancel()
+	_ = h.Store.Barrier(ctx) // on error the present rights apply
+}
+
+func versionRange(k *Key) kmsg.ApiVersionsResponseApiKey {
+	v := kmsg.NewApiVersionsResponseApiKey()
+	v.ApiKey, v.MinVersion, v.MaxVersion = k.Key, k.MinVersion, k.MaxVersion
+	return v
+}

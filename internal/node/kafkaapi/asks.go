@@ -1,0 +1,68 @@
+package kafkaapi
+
+import "chronik/internal/base/acl"
+
+// asks has the rights that each API asks a client for. An API may need only some of them, and those on cluster-wide operations are often
+// alternatives; Apache Kafka's handler of the key is the definition. TestAsks compares the table with the handlers.
+var asks = map[int16][]Ask{
+	0:  {{acl.Write, acl.Topic}, {acl.Write, acl.TransactionalID}},
+	1:  {{acl.Read, acl.Topic}},
+	2:  {{acl.Describe, acl.Topic}},
+	3:  {{acl.Describe, acl.Topic}, {acl.Create, acl.Topic}, {acl.Create, acl.Cluster}, {acl.Describe, acl.Cluster}},
+	8:  {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},
+	9:  {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
+	10: {{acl.Describe, acl.Group}, {acl.Describe, acl.TransactionalID}},
+	11: {{acl.Read, acl.Group}},
+	12: {{acl.Read, acl.Group}},
+	13: {{acl.Read, acl.Group}},
+	14: {{acl.Read, acl.Group}},
+	15: {{acl.Describe, acl.Group}},
+	16: {{acl.Describe, acl.Group}, {acl.Describe, acl.Cluster}},
+	17: {}, // authentication
+	18: {}, // before authentication
+	19: {{acl.Create, acl.Topic}, {acl.Create, acl.Cluster}, {acl.DescribeConfigs, acl.Topic}, {acl.Describe, acl.Topic}},
+	20: {{acl.Describe, acl.Topic}, {acl.Delete, acl.Topic}, {acl.Delete, acl.Cluster}},
+	21: {{acl.Delete, acl.Topic}},
+	22: {{acl.Write, acl.TransactionalID}, {acl.IdempotentWrite, acl.Cluster}, {acl.Write, acl.Topic}},
+	23: {{acl.Describe, acl.Topic}, {acl.ClusterAction, acl.Cluster}},
+	24: {{acl.Write, acl.TransactionalID}, {acl.Write, acl.Topic}, {acl.ClusterAction, acl.Cluster}},
+	25: {{acl.Write, acl.TransactionalID}, {acl.Read, acl.Group}},
+	26: {{acl.Write, acl.TransactionalID}},
+	27: {{acl.Alter, acl.Cluster}, {acl.ClusterAction, acl.Cluster}},
+	28: {{acl.Write, acl.TransactionalID}, {acl.Read, acl.Group}, {acl.Read, acl.Topic}},
+	29: {{acl.Describe, acl.Cluster}},
+	30: {{acl.Alter, acl.Cluster}},
+	31: {{acl.Alter, acl.Cluster}},
+	32: {{acl.DescribeConfigs, acl.Topic}, {acl.DescribeConfigs, acl.Group}, {acl.DescribeConfigs, acl.Cluster}},
+	33: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}}, // the last for super.users
+	34: {{acl.Alter, acl.Cluster}},
+	35: {{acl.Describe, acl.Cluster}},
+	36: {}, // authentication
+	37: {{acl.Alter, acl.Topic}},
+	42: {{acl.Delete, acl.Group}},
+	43: {{acl.Alter, acl.Cluster}},
+	44: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}}, // likewise
+	45: {{acl.Alter, acl.Cluster}},
+	46: {{acl.Describe, acl.Cluster}},
+	47: {{acl.Delete, acl.Group}, {acl.Read, acl.Topic}},
+	48: {{acl.DescribeConfigs, acl.Cluster}},
+	49: {{acl.AlterConfigs, acl.Cluster}},
+	50: {{acl.Describe, acl.Cluster}},
+	51: {{acl.Alter, acl.Cluster}},
+	55: {{acl.Describe, acl.Cluster}},
+	57: {{acl.Alter, acl.Cluster}},
+	60: {{acl.Describe, acl.Cluster}},
+	61: {{acl.Read, acl.Topic}},
+	64: {{acl.Alter, acl.Cluster}},
+	65: {{acl.Describe, acl.TransactionalID}, {acl.Describe, acl.Topic}},
+	66: {{acl.Describe, acl.TransactionalID}},
+	68: {{acl.Read, acl.Group}, {acl.Describe, acl.Topic}},
+	69: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
+	74: {{acl.DescribeConfigs, acl.Cluster}},
+	75: {{acl.Describe, acl.Topic}},
+	80: {{acl.Alter, acl.Cluster}},
+	81: {{acl.Alter, acl.Cluster}},
+}
+
+// Asks returns the rights that the API asks for.
+func (k *Key) Asks() []Ask { return asks[k.Key] }

@@ -1,0 +1,134 @@
+package kafkaapi
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+)
+
+// barrierMillis bounds the wait for current metadata before a handler responds that something does not exist.
+const barrierMillis = 2000
+
+// barriers records the last failed barrier. Without a controller, a connection full of requests that each need a
+// barrier would otherwise wait for each of them.
+type barriers struct {
+	mu     sync.Mutex
+	failed time.Time
+}
+
+// barrier waits until this node has applied all metadata committed so far. Concurrent calls share the controller's
+// rounds. After an error, unknown topics may exist, and the client must retry.
+func (h *Handlers) barrier(ctx context.Context) error {
+	if err := h.noController(); err != nil {
+		return err
+	}
+	ctx, cancel := h.within(ctx, barrierMillis)
+	defer cancel()
+	if err := h.Store.Barrier(ctx); err != nil {
+		h.barriers.mu.Lock()
+		h.barriers.failed = h.Clock.Now()
+		h.barriers.mu.Unlock()
+		return kafka.ErrRequestTimedOut.With("metadata may be stale, no barrier: %v", err)
+	}
+	return h.waitApplied(ctx)
+}
+
+// noController returns an error if no controller is known and a recent barrier failed.
+func (h *Handlers) noController() error {
+	if h.Store.Controller() != kafka.NoLeader {
+		return nil
+	}
+	h.barriers.mu.Lock()
+	failed := h.barriers.failed
+	h.barriers.mu.Unlock()
+	if failed.IsZero() || h.Clock.Now().Sub(failed) > barrierMillis*time.Millisecond {
+		return nil
+	}
+	return kafka.ErrRequestTimedOut.With("metadata may be stale: no controller is known")
+}
+
+// partition returns the local replica of a partition.
+func (h *Handlers) partition(topic string, index int32) (*replica.Partition, error) {
+	t := h.Store.Image().Topic(topic)
+	if t == nil {
+		return nil, kafka.ErrUnknownTopicOrPartition
+	}
+	return h.Replicas.Partition(kafka.TopicPartition{Topic: t.ID, Partition: index})
+}
+
+// barrierOnce runs at most one barrier for a request, however many partitions it names. It can be used concurrently.
+type barrierOnce struct {
+	mu   sync.Mutex
+	done chan struct{} // closed after the barrier; nil before it starts. Unlike a sync.Once, it can be awaited on a simulated clock
+	err  error         // why the metadata may be stale
+}
+
+// wait runs the barrier on the first call and returns its error on each.
+func (s *barrierOnce) wait(ctx context.Context, h *Handlers) error {
+	s.mu.Lock()
+	first := s.done == nil
+	if first {
+		s.done = make(chan struct{})
+	}
+	s.mu.Unlock()
+	if !first {
+		<-s.done
+		return s.err
+	}
+	defer close(s.done)
+	s.err = h.barrier(ctx)
+	return s.err
+}
+
+// onPartition calls use with a partition. If the error may be due to stale metadata (unknown topic, newer leader epoch,
+// leadership not taken over yet), it waits for a barrier and calls use again, so it must run on the write side. If the
+// barrier fails, an unknown partition is reported as NOT_LEADER_OR_FOLLOWER, on which all clients of these APIs refresh
+// their metadata.
+func (h *Handlers) onPartition(ctx context.Context, s *barrierOnce, topic string, index int32, use func(*replica.Partition) error) error {
+	try := func() error {
+		p, err := h.partition(topic, index)
+		if err != nil {
+			return err
+		}
+		return use(p)
+	}
+	err := try()
+	if !h.maybeStale(kafka.CodeOf(err), topic, index) {
+		return err
+	}
+	staleErr := s.wait(ctx, h)
+	err = try()
+	if staleErr != nil && unknown(kafka.CodeOf(err)) {
+		return kafka.ErrNotLeaderOrFollower.With("%v", staleErr)
+	}
+	return err
+}
+
+// unknown reports whether the code means that a topic does not exist.
+func unknown(code int16) bool {
+	return code == kafka.ErrUnknownTopicOrPartition.Code || code == kafka.ErrUnknownTopicID.Code
+}
+
+// maybeStale reports whether the error may disappear once this node has applied all committed metadata.
+func (h *Handlers) maybeStale(code int16, topic string, index int32) bool {
+	switch code {
+	case kafka.ErrUnknownTopicOrPartition.Code, kafka.ErrUnknownTopicID.Code, kafka.ErrUnknownLeaderEpoch.Code:
+		return true
+	case kafka.ErrNotLeaderOrFollower.Code:
+		return h.leads(h.Store.Image().Topic(topic), index)
+	}
+	return false
+}
+
+// leads reports whether the metadata names this node as the leader. It may not have taken over yet.
+func (h *Handlers) leads(topic *metadata.Topic, index int32) bool {
+	if topic == nil {
+		return false
+	}
+	p := topic.Partitions.At(index)
+	return p != nil && p.Leader == h.NodeID
+}

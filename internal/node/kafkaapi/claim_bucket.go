@@ -1,0 +1,37 @@
+package kafkaapi
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+)
+
+// ClaimKey is a broker key that, like [FlushKey], is a request and stores nothing: the value true
+// makes a cluster that is fenced from the bucket by another history, or by missing objects, the
+// owner of its directory there.
+const ClaimKey = "bucket.claim"
+
+func (c *configChange) claims() bool {
+	return c.key.kind == kmsg.ConfigResourceTypeBroker && !c.replace &&
+		slices.ContainsFunc(c.operations, func(o configOperation) bool { return o.name == ClaimKey })
+}
+
+func (c *configChange) claim(ctx context.Context) error {
+	o := c.operations[0]
+	switch {
+	case len(c.operations) > 1 || o.op != kmsg.IncrementalAlterConfigOpSet || o.value == nil || !strings.EqualFold(*o.value, "true"):
+		return kafka.ErrInvalidRequest.With("%s claims the bucket and stores nothing: it must be the only key, with the value true", ClaimKey)
+	case c.h.ClaimBucket == nil:
+		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
+	case c.validateOnly:
+		return nil
+	}
+	if err := c.h.ClaimBucket(ctx); err != nil {
+		return kafka.ErrPolicyViolation.With("the bucket was not claimed: %v", err)
+	}
+	return nil
+}

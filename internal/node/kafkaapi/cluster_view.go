@@ -1,0 +1,148 @@
+package kafkaapi
+
+import (
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Authorized operations as bit sets (KIP-430; bit n is Kafka's AclOperation n). Without authorization every operation
+// that Kafka supports is allowed: on topics read, write, create, delete, alter, describe, describe and alter configs;
+// on the cluster create, alter, describe, cluster action, describe and alter configs, idempotent write.
+const (
+	topicOperations   int32 = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
+	clusterOperations int32 = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
+	notRequested      int32 = -1 << 31
+)
+
+// view is the cluster as seen by one connection: the metadata, and each broker's address for the connection's listener.
+type view struct {
+	img      *metadata.Image
+	listener string
+	local    Address // the address that the client dialled
+}
+
+func (h *Handlers) view(conn *Conn) view {
+	v := view{img: h.Store.Image(), listener: "tcp"}
+	if conn != nil {
+		v.local = conn.Local
+		for _, l := range h.Static.Kafka {
+			if l.Given == conn.Listener {
+				v.listener = l.Name
+			}
+		}
+	}
+	return v
+}
+
+// address returns the broker's address for the client. ok is false if the broker is unknown or has no such listener.
+func (v *view) address(id kafka.BrokerID) (addr Address, rack string, ok bool) {
+	b := v.img.Broker(id)
+	if b == nil {
+		return Address{}, "", false
+	}
+	for _, e := range b.Endpoints {
+		if e.Listener != v.listener {
+			continue
+		}
+		if e.Host == "" {
+			return v.local, b.Rack, true
+		}
+		return Address{Host: e.Host, Port: e.Port}, b.Rack, true
+	}
+	return Address{}, "", false
+}
+
+// alive reports whether the broker is unfenced and has this listener.
+func (v *view) alive(id kafka.BrokerID) bool {
+	_, _, ok := v.address(id)
+	return ok && !v.img.Broker(id).Fenced
+}
+
+// controller returns the broker to send administrative requests to. Any broker accepts them, so it is this one if the
+// controller is unknown or unreachable.
+func (h *Handlers) controller(v *view) int32 {
+	if id := h.Store.Controller(); id != kafka.NoLeader && v.alive(id) && !h.unreachable(id) {
+		return int32(id)
+	}
+	if v.alive(h.NodeID) {
+		return int32(h.NodeID)
+	}
+	for b := range v.img.Brokers() {
+		if v.alive(b.ID) {
+			return int32(b.ID)
+		}
+	}
+	return -1
+}
+
+// offline returns the replicas that are not alive.
+func (v *view) offline(replicas []kafka.BrokerID) []int32 {
+	offline := []int32{}
+	for _, id := range replicas {
+		if !v.alive(id) {
+			offline = append(offline, int32(id))
+		}
+	}
+	return offline
+}
+
+func brokerIDs(ids []kafka.BrokerID) []int32 {
+	out := make([]int32, len(ids))
+	for i, id := range ids {
+		out[i] = int32(id)
+	}
+	return out
+}
+
+// leaderHint is a partition's leader, for a client that sent a request to another node or with an old epoch (KIP-951).
+type leaderHint struct {
+	node  nodeEndpoint
+	epoch kafka.LeaderEpoch
+}
+
+// leaderHint returns the partition's leader. ok is false if it is uncertain: the client would retry at once, so this
+// node names itself only once it has taken over.
+func (h *Handlers) leaderHint(conn *Conn, topic string, partition int32) (leaderHint, bool) {
+	image := h.Store.Image()
+	t := image.Topic(topic)
+	if t == nil {
+		return leaderHint{}, false
+	}
+	p := t.Partitions.At(partition)
+	if p == nil || p.Leader == kafka.NoLeader || h.unreachable(p.Leader) {
+		return leaderHint{}, false
+	}
+	if p.Leader == h.NodeID {
+		local, err := h.Replicas.Partition(kafka.TopicPartition{Topic: t.ID, Partition: partition})
+		if err != nil {
+			return leaderHint{}, false
+		}
+		if _, epoch, led := local.Leader(); !led || epoch != p.LeaderEpoch {
+			return leaderHint{}, false
+		}
+	}
+	node, ok := h.endpointOf(conn, p.Leader)
+	return leaderHint{node, p.LeaderEpoch}, ok
+}
+
+// addNode adds an endpoint unless it is present.
+func addNode(nodes []nodeEndpoint, n nodeEndpoint) []nodeEndpoint {
+	for i := range nodes {
+		if nodes[i].id == n.id {
+			return nodes
+		}
+	}
+	return append(nodes, n)
+}
+
+// endpointOf returns the broker's endpoint for the client. ok is false if the broker is not alive.
+func (h *Handlers) endpointOf(conn *Conn, id kafka.BrokerID) (nodeEndpoint, bool) {
+	v := h.view(conn)
+	addr, rack, ok := v.address(id)
+	ok = ok && v.alive(id)
+	n := nodeEndpoint{id: id, host: addr.Host, port: addr.Port}
+	if rack != "" {
+		n.rack = &rack
+	}
+	return n, ok
+}

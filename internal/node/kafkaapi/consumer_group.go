@@ -1,0 +1,141 @@
+package kafkaapi
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group"
+)
+
+// consumerGroupHeartbeat (key 68, KIP-848).
+//
+//	1   regular expressions, member IDs chosen by clients (KIP-1082)
+func (h *Handlers) consumerGroupHeartbeat(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.ConsumerGroupHeartbeatRequest)
+	if err := h.checkConsumerProtocol(); err != nil {
+		return ready(h.heartbeatError(req, err))
+	}
+	if err := r.access.checkHeartbeat(req); err != nil {
+		return ready(h.heartbeatError(req, err))
+	}
+	heartbeat := &group.ConsumerHeartbeatRequest{ConsumerGroupHeartbeatRequest: req, ClientID: r.ClientID, ClientHost: clientHost(r.Conn), Rights: r.access.topicRights()}
+	queue := func() *coordinator.Promise[*kmsg.ConsumerGroupHeartbeatResponse] {
+		return h.Groups.ConsumerHeartbeat(heartbeat)
+	}
+	p := queue()
+	r.Ready = func() bool { return p.Done() && p.Begun() }
+	return func(ctx context.Context) Response {
+		resp, err := atCoordinator(ctx, h, p, queue)
+		if err != nil {
+			return Response{Message: h.heartbeatError(req, err)}
+		}
+		resp.SetVersion(r.Version)
+		return Response{Message: resp}
+	}
+}
+
+// topicRights returns which topics the client may find with a regular expression.
+func (a *access) topicRights() group.Rights {
+	if a.by == nil {
+		return group.Rights{}
+	}
+	kept := *a
+	kept.denied = nil // the group uses it after the request
+	return group.Rights{Rules: a.rules, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
+}
+
+// checkHeartbeat checks the rights to read as a member of the group and to see the topics that the member subscribes to by name.
+func (a *access) checkHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) error {
+	if err := a.check(acl.Read, acl.Group, req.Group); err != nil {
+		return err
+	}
+	for _, topic := range req.SubscribedTopicNames {
+		if err := a.check(acl.Describe, acl.Topic, topic); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *Handlers) heartbeatError(req *kmsg.ConsumerGroupHeartbeatRequest, err error) kmsg.Response {
+	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
+	resp.ErrorCode, resp.ErrorMessage = h.groupError("ConsumerGroupHeartbeat", req.Group, err), kafka.Message(err)
+	return resp
+}
+
+// checkConsumerProtocol returns an error if the protocol of KIP-848 is disabled.
+func (h *Handlers) checkConsumerProtocol() error {
+	if slices.Contains(h.Config.Load().GroupProtocols, config.ConsumerProtocol) {
+		return nil
+	}
+	return kafka.ErrUnsupportedVersion.With("the consumer group protocol (KIP-848) is disabled: add consumer to group.coordinator.rebalance.protocols")
+}
+
+// consumerGroupDescribe (key 69, KIP-848).
+//
+//	1   member type (KIP-1099)
+func (h *Handlers) consumerGroupDescribe(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.ConsumerGroupDescribeRequest)
+	rows := make([]*coordinator.Promise[kmsg.ConsumerGroupDescribeResponseGroup], len(req.Groups))
+	disabled := h.checkConsumerProtocol()
+	refused := make([]error, len(req.Groups))
+	for i, id := range req.Groups {
+		if refused[i] = r.access.check(acl.Describe, acl.Group, id); disabled == nil && id != "" && refused[i] == nil {
+			rows[i] = h.Groups.ConsumerDescribe(id)
+		}
+	}
+	return func(ctx context.Context) Response {
+		resp := kmsg.NewPtrConsumerGroupDescribeResponse()
+		for i, id := range req.Groups {
+			row, err := kmsg.NewConsumerGroupDescribeResponseGroup(), disabled
+			if err == nil {
+				err = refused[i]
+			}
+			if err == nil && id == "" {
+				err = kafka.ErrInvalidGroupID.With("the group name is empty")
+			}
+			if err == nil {
+				row, err = atCoordinator(ctx, h, rows[i], func() *coordinator.Promise[kmsg.ConsumerGroupDescribeResponseGroup] {
+					return h.Groups.ConsumerDescribe(id)
+				})
+			}
+			if err == nil {
+				err = r.access.checkMembers(&row)
+			}
+			if err != nil {
+				row = kmsg.NewConsumerGroupDescribeResponseGroup()
+				row.Group, row.ErrorCode, row.ErrorMessage = id, h.groupError("ConsumerGroupDescribe", id, err), kafka.Message(err)
+			} else if req.IncludeAuthorizedOperations && row.ErrorCode == 0 {
+				row.AuthorizedOperations = r.access.authorized(acl.Group, id, groupOperations)
+			}
+			resp.Groups = append(resp.Groups, row)
+		}
+		return Response{Message: resp}
+	}
+}
+
+// checkMembers returns an error if members of the group read topics that the client may not see. As in Kafka, the answer is then without members.
+func (a *access) checkMembers(g *kmsg.ConsumerGroupDescribeResponseGroup) error {
+	if a.by == nil {
+		return nil
+	}
+	seen := map[string]bool{}
+	for i := range g.Members {
+		for _, of := range [][]kmsg.AssignmentTopicPartition{g.Members[i].Assignment.TopicPartitions, g.Members[i].TargetAssignment.TopicPartitions} {
+			for j := range of {
+				if name := of[j].Topic; !seen[name] {
+					if seen[name] = true; !a.may(acl.Describe, acl.Topic, name) {
+						return kafka.ErrTopicAuthorizationFailed.With("%s may not describe all topics that the group reads", a.principal)
+					}
+				}
+			}
+		}
+	}
+	return nil
+}

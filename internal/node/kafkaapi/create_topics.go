@@ -1,0 +1,268 @@
+package kafkaapi
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/group"
+	tables "chronik/internal/views/table"
+)
+
+// createTopics (key 19). It responds once clients can produce to the topics.
+//
+//	4   -1 for the cluster's defaults (KIP-464)
+//	5   partitions, replication factor and configuration in the response (KIP-525)
+//	6   THROTTLING_QUOTA_EXCEEDED (KIP-599)
+//	7   topic IDs
+func (h *Handlers) createTopics(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.CreateTopicsRequest)
+	return func(ctx context.Context) Response {
+		ctx, cancel := h.within(ctx, req.TimeoutMillis)
+		defer cancel()
+		return Response{Message: h.doCreateTopics(ctx, r, req)}
+	}
+}
+
+func (h *Handlers) doCreateTopics(ctx context.Context, r *Request, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
+	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
+	resp.Topics = make([]kmsg.CreateTopicsResponseTopic, 0, len(req.Topics))
+	count := map[string]int{}
+	for i := range req.Topics {
+		count[req.Topics[i].Topic]++
+	}
+	refused := r.access.refusedCreations(count)
+	img, cfg := h.imageForCreation(ctx, req, refused), h.Config.Load()
+	var commands []metadata.CreateTopic
+	var slots []int // index in resp.Topics of each command
+	var forks []*fork
+	var partitions int64
+	for i := range req.Topics {
+		t := &req.Topics[i]
+		if count[t.Topic] == 0 {
+			continue // reported already
+		}
+		rt := kmsg.NewCreateTopicsResponseTopic()
+		rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Topic, -1, -1
+		cmd, from, err := metadata.CreateTopic{}, (*fork)(nil), refused[t.Topic]
+		if err == nil {
+			from, err = h.forkOf(img, r, t)
+		}
+		if err == nil {
+			cmd, err = h.createTopicCommand(img, cfg, r, t)
+		}
+		if count[t.Topic] > 1 {
+			err = kafka.ErrInvalidRequest.With("duplicate topic %s (%d times)", t.Topic, count[t.Topic])
+			count[t.Topic] = 0
+		}
+		if err == nil {
+			n := partitionsOf(&cmd, cfg)
+			partitions += int64(n)
+			if err = checkPartitionLimit(img, cfg, partitions); err == nil && !req.ValidateOnly {
+				err = r.mutate(n)
+			}
+		}
+		if err == nil {
+			commands, slots, forks = append(commands, cmd), append(slots, len(resp.Topics)), append(forks, from)
+		}
+		rt.ErrorCode, rt.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.Topics = append(resp.Topics, rt)
+	}
+	if len(commands) == 0 {
+		return resp
+	}
+	created := false
+	for i, result := range h.createForks(ctx, commands, forks, req.ValidateOnly) {
+		rt := &resp.Topics[slots[i]]
+		if err := h.clientError("create topic "+rt.Topic, result.Err); err != nil {
+			rt.ErrorCode, rt.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+			continue
+		}
+		created = true
+		if r.access.may(acl.DescribeConfigs, acl.Topic, rt.Topic) {
+			h.fillCreated(rt, result.Topic)
+		} else {
+			rt.TopicID, rt.ConfigErrorCode = result.Topic.ID, kafka.ErrTopicAuthorizationFailed.Code
+		}
+	}
+	if created && !req.ValidateOnly {
+		if err := h.waitApplied(ctx); err != nil {
+			h.Logger.Warn("created topics not ready", "error", err)
+		}
+	}
+	return resp
+}
+
+// partitionsOf returns the number of partitions that a new topic gets.
+func partitionsOf(cmd *metadata.CreateTopic, cfg *config.Config) int {
+	if n := max(int(cmd.Partitions), len(cmd.Assignment)); n > 0 {
+		return n
+	}
+	return int(cfg.NumPartitions)
+}
+
+// refusedCreations returns an error for each topic that the client may not create.
+func (a *access) refusedCreations(names map[string]int) map[string]error {
+	refused := map[string]error{}
+	if a.mayCluster(acl.Create) {
+		return refused
+	}
+	for name := range names {
+		if err := a.check(acl.Create, acl.Topic, name); err != nil {
+			refused[name] = err
+		}
+	}
+	return refused
+}
+
+// imageForCreation returns metadata that are current enough to validate the topics that are not refused.
+func (h *Handlers) imageForCreation(ctx context.Context, req *kmsg.CreateTopicsRequest, refused map[string]error) *metadata.Image {
+	img := h.Store.Image()
+	if slices.ContainsFunc(req.Topics, func(t kmsg.CreateTopicsRequestTopic) bool {
+		known := img.Topic(t.Topic) != nil || img.Collision(t.Topic) != "" // it may have been deleted through another node
+		leveled := img.Level() < compat.Newest && len(t.Configs) > 0       // the level decides which keys are allowed and may just have been raised
+		return refused[t.Topic] == nil && (known || leveled)
+	}) {
+		_ = h.barrier(ctx) // on error the controller decides
+	}
+	return h.Store.Image()
+}
+
+// creationPause is the time between attempts while no controller responds.
+const creationPause = 50 * time.Millisecond
+
+// createAll creates topics through the controller. If the outcome is unknown, it retries until ctx ends; the controller
+// recognises a repeated command by its topic ID.
+func (h *Handlers) createAll(ctx context.Context, commands []metadata.CreateTopic, validateOnly bool) []metadata.CreateTopicResult {
+	results := h.Store.CreateTopics(ctx, commands, validateOnly)
+	for {
+		var again []metadata.CreateTopic
+		var slots []int
+		for i := range results {
+			if err := results[i].Err; errors.Is(err, kafka.ErrRequestTimedOut) || errors.Is(err, kafka.ErrNotController) {
+				again, slots = append(again, commands[i]), append(slots, i)
+			}
+		}
+		if len(again) == 0 || !h.pause(ctx, creationPause) {
+			return results
+		}
+		for i, result := range h.Store.CreateTopics(ctx, again, validateOnly) {
+			results[slots[i]] = result
+		}
+	}
+}
+
+// createTopicCommand validates a topic in Kafka's order: name, existence, configuration, partitions. The controller
+// checks what depends on the state of the cluster.
+func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r *Request, t *kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
+	cmd := metadata.CreateTopic{Name: t.Topic, ID: kafka.NewTopicID(), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor,
+		Internal: kafka.IsInternalTopic(t.Topic), Reason: reason(r, "CreateTopics")}
+	if t.Topic == kafka.ClusterMetadataTopic {
+		return cmd, kafka.ErrInvalidRequest.With("topic %s cannot be created", t.Topic)
+	}
+	if err := kafka.CheckTopicName(t.Topic); err != nil {
+		return cmd, err
+	}
+	if img.Topic(t.Topic) != nil {
+		return cmd, kafka.ErrTopicAlreadyExists.With("topic %s exists", t.Topic)
+	}
+	if other := img.Collision(t.Topic); other != "" {
+		if !r.access.may(acl.Describe, acl.Topic, other) {
+			return cmd, kafka.ErrInvalidTopic.With("topic %s collides with another topic: they differ only in '.' and '_'", t.Topic)
+		}
+		return cmd, kafka.ErrInvalidTopic.With("topic %s collides with topic %s: they differ only in '.' and '_'", t.Topic, other)
+	}
+	cmd.Config = map[string]string{}
+	for _, c := range t.Configs {
+		if c.Value == nil {
+			return cmd, kafka.ErrInvalidConfig.With("topic %s: key %s has no value", t.Topic, c.Name)
+		}
+		cmd.Config[c.Name] = *c.Value
+	}
+	if err := cfg.CheckTopic(cmd.Config, cmd.Internal); err != nil {
+		return cmd, kafka.ErrInvalidConfig.With("topic %s: %v", t.Topic, err)
+	}
+	if err := tables.Check(cfg, cmd.Config); err != nil {
+		return cmd, kafka.ErrInvalidConfig.With("topic %s: %v", t.Topic, err)
+	}
+	cmd.Config = cfg.ForLevel(img.Level(), cmd.Config)
+	if cmd.Internal && t.Topic == kafka.OffsetsTopic {
+		given := cmd.Config
+		cmd.Config = group.OffsetsTopic(cfg, 0, "").Config
+		maps.Copy(cmd.Config, given)
+	}
+	if len(t.ReplicaAssignment) == 0 {
+		return cmd, checkShape(t)
+	}
+	assignment, err := assignmentOf(t)
+	cmd.Assignment = assignment
+	return cmd, err
+}
+
+func checkShape(t *kmsg.CreateTopicsRequestTopic) error {
+	if t.ReplicationFactor < -1 || t.ReplicationFactor == 0 {
+		return kafka.ErrInvalidReplicationFactor.With("topic %s: replication factor %d; it must be at least 1, or -1 for the default",
+			t.Topic, t.ReplicationFactor)
+	}
+	if t.NumPartitions < -1 || t.NumPartitions == 0 {
+		return kafka.ErrInvalidPartitions.With("topic %s: %d partitions; it must be at least 1, or -1 for the default", t.Topic, t.NumPartitions)
+	}
+	return nil
+}
+
+func assignmentOf(t *kmsg.CreateTopicsRequestTopic) ([][]kafka.BrokerID, error) {
+	if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
+		return nil, kafka.ErrInvalidRequest.With("topic %s: partitions and replication factor must be -1 with a replica assignment", t.Topic)
+	}
+	assignment := make([][]kafka.BrokerID, len(t.ReplicaAssignment))
+	for _, a := range t.ReplicaAssignment {
+		if a.Partition < 0 || int(a.Partition) >= len(assignment) {
+			return nil, kafka.ErrInvalidReplicaAssignment.With("topic %s: assigned partitions must be 0 to %d", t.Topic, len(assignment)-1)
+		}
+		if assignment[a.Partition] != nil {
+			return nil, kafka.ErrInvalidReplicaAssignment.With("topic %s: partition %d is assigned twice", t.Topic, a.Partition)
+		}
+		assignment[a.Partition] = make([]kafka.BrokerID, len(a.Replicas))
+		for i, id := range a.Replicas {
+			assignment[a.Partition][i] = kafka.BrokerID(id)
+		}
+	}
+	return assignment, nil
+}
+
+// checkPartitionLimit returns an error if a node would exceed partitions.max.
+func checkPartitionLimit(img *metadata.Image, cfg *config.Config, partitions int64) error {
+	if have := int64(img.PartitionCount()); have+partitions > int64(cfg.PartitionsMax) {
+		return kafka.ErrInvalidPartitions.With("cannot add %d partitions to %d: partitions.max is %d", partitions, have, cfg.PartitionsMax)
+	}
+	return nil
+}
+
+func (h *Handlers) fillCreated(rt *kmsg.CreateTopicsResponseTopic, topic *metadata.Topic) {
+	rt.TopicID = topic.ID
+	rt.NumPartitions = int32(topic.Partitions.Len())
+	if p := topic.Partitions.At(0); p != nil {
+		rt.ReplicationFactor = int16(len(p.Replicas))
+	}
+	img := h.Store.Image()
+	layers := h.layers(img)
+	rt.Configs = make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(config.TopicKeys()))
+	for i := range config.TopicKeys() {
+		e := topicEntry(img, layers, &config.TopicKeys()[i], topic)
+		if e.Key.Hidden && e.Source != config.FromTopic {
+			continue
+		}
+		c := kmsg.NewCreateTopicsResponseTopicConfig()
+		c.Name, c.Value, c.Source = e.Key.Name, &e.Value, int8(e.Source)
+		rt.Configs = append(rt.Configs, c)
+	}
+}

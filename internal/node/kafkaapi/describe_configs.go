@@ -1,0 +1,286 @@
+package kafkaapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// describeConfigs (key 32).
+//
+//	1   sources and synonyms (KIP-226)
+//	3   types and documentation (KIP-569)
+func (h *Handlers) describeConfigs(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.DescribeConfigsRequest)
+	return func(ctx context.Context) Response {
+		resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+		img := h.Store.Image()
+		var barrier barrierOnce
+		refused := make([]error, len(req.Resources))
+		for i := range req.Resources {
+			if t := &req.Resources[i]; !asksForHTTPAddress(t) {
+				refused[i] = r.access.checkConfig(acl.DescribeConfigs, t.ResourceType, t.ResourceName)
+			}
+		}
+		for i := range req.Resources {
+			if t := &req.Resources[i]; refused[i] == nil && t.ResourceType == kmsg.ConfigResourceTypeTopic && img.Topic(t.ResourceName) == nil {
+				_ = barrier.wait(ctx, h)
+				img = h.Store.Image()
+				break
+			}
+		}
+		for i := range req.Resources {
+			resource := &req.Resources[i]
+			rr := kmsg.NewDescribeConfigsResponseResource()
+			rr.ResourceType, rr.ResourceName = resource.ResourceType, resource.ResourceName
+			entries, err := []config.Entry(nil), refused[i]
+			if err == nil {
+				entries, err = h.configEntries(img, r.Conn, resource)
+			}
+			if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic && slices.Contains(resource.ConfigNames, TierStatusKey) {
+				entries = append(entries, h.tierStatus(img, img.Topic(resource.ResourceName)))
+			}
+			if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic && slices.Contains(resource.ConfigNames, PlacedKey) {
+				entries = append(entries, placedPartitions(img.Topic(resource.ResourceName)))
+			}
+			if barrier.err != nil && unknown(kafka.CodeOf(err)) {
+				err = barrier.err
+			}
+			rr.ErrorCode, rr.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+			rr.Configs = []kmsg.DescribeConfigsResponseResourceConfig{}
+			for _, e := range entries {
+				if len(resource.ConfigNames) == 0 || slices.Contains(resource.ConfigNames, e.Key.Name) {
+					rr.Configs = append(rr.Configs, configEntry(resource.ResourceType, e, req))
+				}
+			}
+			resp.Resources = append(resp.Resources, rr)
+		}
+		return Response{Message: resp}
+	}
+}
+
+// asksForHTTPAddress reports whether a client requests only the HTTP address of a broker. Like the
+// addresses in Metadata it needs no right: a user who may only read topics finds the search by it.
+func asksForHTTPAddress(r *kmsg.DescribeConfigsRequestResource) bool {
+	return r.ResourceType == kmsg.ConfigResourceTypeBroker && slices.Equal(r.ConfigNames, []string{"http"})
+}
+
+// layers returns the sources of configuration values as of img.
+func (h *Handlers) layers(img *metadata.Image) *config.Layers {
+	return &config.Layers{
+		Start:      h.Static,
+		AllBrokers: img.Config(metadata.Resource{Type: metadata.BrokerResource}),
+		ThisBroker: img.Config(h.thisBroker()),
+	}
+}
+
+func (h *Handlers) thisBroker() metadata.Resource {
+	return metadata.Resource{Type: metadata.BrokerResource, Name: strconv.Itoa(int(h.NodeID))}
+}
+
+func (h *Handlers) configEntries(img *metadata.Image, conn *Conn, resource *kmsg.DescribeConfigsRequestResource) ([]config.Entry, error) {
+	var entries []config.Entry
+	layers := h.layers(img)
+	name := resource.ResourceName
+	switch resource.ResourceType {
+	case kmsg.ConfigResourceTypeTopic:
+		if err := kafka.CheckTopicName(name); err != nil {
+			return nil, err
+		}
+		topic := img.Topic(name)
+		if topic == nil {
+			return nil, kafka.ErrUnknownTopicOrPartition.With("unknown topic %s", name)
+		}
+		keys := config.TopicKeys()
+		for i := range keys {
+			if _, set := topic.Config[keys[i].Name]; set || !keys[i].Hidden {
+				entries = append(entries, topicEntry(img, layers, &keys[i], topic))
+			}
+		}
+		return append(entries, unknownEntries(topic.Config, config.TopicKey, config.FromTopic)...), nil
+	case kmsg.ConfigResourceTypeBroker:
+		if name != "" {
+			if err := h.checkBrokerName(name); err != nil {
+				return nil, err
+			}
+		}
+		keys := config.BrokerKeys()
+		for i := range keys {
+			if name != "" {
+				if e := h.effective(withClusterDefault(img, layers.Broker(&keys[i]))); !keys[i].Reported && (!keys[i].Hidden || e.Source != config.FromDefault) {
+					entries = append(entries, e)
+				}
+			} else if value, ok := layers.AllBrokers[keys[i].Name]; ok {
+				entries = append(entries, config.Entry{Key: &keys[i], Value: value, Set: true, Source: config.FromAllBrokers,
+					Synonyms: []config.Synonym{{Name: keys[i].Name, Value: value, Source: config.FromAllBrokers}}})
+			}
+		}
+		if name != "" {
+			entries = append(entries, h.addressConfigs(img, conn)...)
+			entries = append(entries, unknownEntries(layers.ThisBroker, config.BrokerKey, config.FromBroker)...)
+		}
+		return append(entries, unknownEntries(layers.AllBrokers, config.BrokerKey, config.FromAllBrokers)...), nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		if name == "" {
+			return nil, kafka.ErrInvalidRequest.With("the group name is empty")
+		}
+		keys := config.GroupKeys()
+		for i := range keys {
+			entries = append(entries, layers.Group(&keys[i], img.Config(metadata.Resource{Type: metadata.GroupResource, Name: name})))
+		}
+		return entries, nil
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return h.loggerEntries(name)
+	case kmsg.ConfigResourceTypeClientMetrics: // need not exist, as in Kafka
+		if name == "" {
+			return nil, kafka.ErrInvalidRequest.With("the name of the client metrics subscription is empty")
+		}
+		keys := config.ClientMetricsKeys()
+		for i := range keys {
+			entries = append(entries, config.ClientMetrics(&keys[i], img.Config(metadata.Resource{Type: metadata.ClientMetricsResource, Name: name})))
+		}
+		return entries, nil
+	}
+	return nil, unknownResource(resource.ResourceType)
+}
+
+// unknownEntries returns the keys that a newer release set and this one does not know.
+func unknownEntries(values map[string]string, find func(string) *config.Key, source config.Source) []config.Entry {
+	var entries []config.Entry
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if find(name) == nil {
+			k := &config.Key{Name: name, Type: config.String, Dynamic: true,
+				Doc: "Unknown to this release. While it is set, this node neither deletes nor compacts records of the affected topics."}
+			entries = append(entries, config.Entry{Key: k, Value: values[name], Set: true, Source: source,
+				Synonyms: []config.Synonym{{Name: name, Value: values[name], Source: source}}})
+		}
+	}
+	return entries
+}
+
+func topicEntry(img *metadata.Image, layers *config.Layers, k *config.Key, topic *metadata.Topic) config.Entry {
+	return withClusterDefault(img, layers.Topic(k, topic.Config))
+}
+
+// withClusterDefault fills in the default of min.insync.replicas, which depends on the number of brokers.
+func withClusterDefault(img *metadata.Image, e config.Entry) config.Entry {
+	if e.Key.Name != metadata.MinInsyncReplicasKey || e.Source != config.FromDefault {
+		return e
+	}
+	e.Value = strconv.Itoa(img.DefaultMinInsyncReplicas())
+	for i := range e.Synonyms {
+		if e.Synonyms[i].Source == config.FromDefault {
+			e.Synonyms[i].Value = e.Value
+		}
+	}
+	return e
+}
+
+// effective fills in the values that do not follow from the strongest source alone: the super users are those of the cluster and of this node, and
+// the node chooses the port of HTTP if it is 0.
+func (h *Handlers) effective(e config.Entry) config.Entry {
+	switch {
+	case e.Key.Name == metadata.SuperUsersKey:
+		var all []string
+		for _, s := range e.Synonyms {
+			all = append(all, s.Value)
+		}
+		e.Value = strings.Join(acl.Principals(strings.Join(all, ";")), ";")
+	case e.Key.Name == "http" && h.HTTPPort != 0:
+		if addr, ok := strings.CutSuffix(e.Value, ":0"); ok {
+			e.Value = addr + ":" + strconv.Itoa(int(h.HTTPPort))
+		}
+	case e.Key.Name == config.AuthorizeReadsKey && !e.Set:
+		e.Value, e.Set = strconv.FormatBool(h.Static.HTTPAuthorizeReads), true
+	}
+	return e
+}
+
+func unknownResource(t kmsg.ConfigResourceType) error {
+	return kafka.ErrInvalidRequest.With("unknown resource type %d", t)
+}
+
+// checkBrokerName returns an error unless the name is the ID of this broker.
+func (h *Handlers) checkBrokerName(name string) error {
+	id, err := strconv.ParseInt(name, 10, 32)
+	if err != nil {
+		return kafka.ErrInvalidRequest.With("broker ID %q is not a number", name)
+	}
+	if kafka.BrokerID(id) != h.NodeID {
+		if h.Store.Image().Broker(kafka.BrokerID(id)) == nil {
+			return kafka.ErrInvalidRequest.With("there is no broker %d; this is broker %d", id, h.NodeID)
+		}
+		return kafka.ErrInvalidRequest.With("this is broker %d, not %d", h.NodeID, id)
+	}
+	return nil
+}
+
+func configEntry(resource kmsg.ConfigResourceType, e config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
+	c := kmsg.NewDescribeConfigsResponseResourceConfig()
+	c.Name = e.Key.Name
+	c.IsSensitive = e.Key.Type == config.Password
+	if e.Set && !c.IsSensitive {
+		c.Value = new(config.WithoutCredentials(e.Key.Name, e.Value))
+	}
+	c.Source, c.IsDefault = kmsg.ConfigSource(e.Source), e.Source == config.FromDefault
+	c.ReadOnly = resource == kmsg.ConfigResourceTypeBroker && !e.Key.Dynamic
+	c.ConfigType = kmsg.ConfigType(e.Key.Type)
+	c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{}
+	if req.IncludeSynonyms {
+		for _, s := range e.Synonyms {
+			cs := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
+			cs.Name, cs.Source = s.Name, kmsg.ConfigSource(s.Source)
+			if !c.IsSensitive {
+				cs.Value = new(config.WithoutCredentials(s.Name, s.Value))
+			}
+			c.ConfigSynonyms = append(c.ConfigSynonyms, cs)
+		}
+	}
+	if req.IncludeDocumentation && e.Key.Doc != "" {
+		c.Documentation = &e.Key.Doc
+	}
+	return c
+}
+
+// addressConfigs returns this broker's addresses, data directory, rack and voters under Kafka's names.
+func (h *Handlers) addressConfigs(img *metadata.Image, conn *Conn) []config.Entry {
+	values := map[string]string{"broker.id": strconv.Itoa(int(h.NodeID)), "log.dirs": h.Static.DataDir, "process.roles": "broker,controller",
+		"broker.rack": h.Static.Rack}
+	var voters []string
+	for _, v := range h.Static.ClusterVoters {
+		voters = append(voters, fmt.Sprintf("%d@%s", v.ID, v.Addr))
+	}
+	values["controller.quorum.voters"] = strings.Join(voters, ",")
+	if abs, err := filepath.Abs(h.Static.DataDir); err == nil {
+		values["log.dirs"] = abs
+	}
+	var listeners, advertised []string
+	for i := range h.Static.Kafka {
+		listeners = append(listeners, config.KafkaListener(h.Static.Kafka[i].Name)+"://"+h.Static.Kafka[i].Addr)
+	}
+	values["listeners"] = strings.Join(listeners, ",")
+	if b := img.Broker(h.NodeID); b != nil {
+		for _, e := range b.Endpoints {
+			if e.Host == "" && conn != nil {
+				e.Host = conn.Local.Host
+			}
+			if strings.Contains(e.Host, ":") {
+				e.Host = "[" + e.Host + "]"
+			}
+			advertised = append(advertised, config.KafkaListener(e.Listener)+"://"+e.Host+":"+strconv.Itoa(int(e.Port)))
+		}
+		values["advertised.listeners"] = strings.Join(advertised, ",")
+	}
+	return config.Reported(values)
+}

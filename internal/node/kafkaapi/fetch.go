@@ -1,0 +1,294 @@
+package kafkaapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+)
+
+// fetch (key 1).
+//
+//	4   isolation level, aborted transactions
+//	5   log start offset
+//	7   sessions (KIP-227)
+//	9   current leader epoch (KIP-320)
+//	10  zstd
+//	11  rack, preferred read replica (KIP-392, see read_replica.go); followers serve these versions
+//	12  flexible; last fetched epoch, diverging epoch
+//	13  topic IDs (KIP-516)
+//	15  replica state instead of replica ID (KIP-903)
+//	16  endpoints of the hinted leaders (KIP-951)
+//	17  directory ID of a follower (KIP-853)
+//	18  high watermark of a follower (KIP-1166)
+//
+// It runs on the write side: the requests of a session must run in order, and waiting for data must not block the
+// connection's read side.
+func (h *Handlers) fetch(_ context.Context, r *Request) Reply {
+	m := r.Body.(*kmsg.FetchRequest)
+	return func(ctx context.Context) Response {
+		req, err := newFetchRequest(m, h.fetchEntries.get())
+		req.principal = r.access.principal
+		f := &fetch{h: h, conn: r.Conn, access: &r.access, req: req, config: h.Config.Load(), worked: r.Worked}
+		if err != nil {
+			return f.encode(kafka.CodeOf(err), noSession)
+		}
+		return f.run(ctx, r.Fetchable)
+	}
+}
+
+// fetch is the state of one Fetch request.
+type fetch struct {
+	h       *Handlers
+	conn    *Conn
+	access  *access
+	req     *fetchRequest
+	config  *config.Config
+	began   time.Time
+	session *fetchSession // of an incremental fetch
+	create  bool          // a session was requested
+	entries []fetchEntry
+	nodes   []nodeEndpoint
+	readers readReplicas // replicas in the client's rack
+	barrier barrierOnce
+	worked  *time.Duration  // nil, or the time in which the request has not waited
+	wake    chan<- struct{} // signalled when records from the bucket have arrived; nil before the fetch waits
+}
+
+func (f *fetch) run(ctx context.Context, fetchable func(maxBytes int) int) Response {
+	if err := f.begin(); err != nil {
+		return f.encode(kafka.CodeOf(err), noSession)
+	}
+	if fetchable != nil {
+		if f.req.maxBytes = fetchable(max(1, f.req.maxBytes)); f.req.maxBytes == 0 {
+			return f.throttled()
+		}
+	}
+	f.readers = f.h.readReplicas(f.conn, f.req)
+	f.began = f.h.Clock.Now()
+	f.resolve()
+	if !f.read(ctx) {
+		releaseRecords(f.entries)
+		return Response{Close: true}
+	}
+	f.hints()
+	switch {
+	case f.session != nil:
+		if err := f.h.fetchSessions.finish(f.session, f.req, f.entries, f.began, f.h.Clock.Now()); err != nil {
+			releaseRecords(f.entries)
+			f.entries = nil
+			return f.encode(kafka.CodeOf(err), f.session.id)
+		}
+		return f.encode(0, f.session.id)
+	case f.create:
+		return f.encode(0, f.h.fetchSessions.create(f.req, f.entries, f.sessionLimits(), f.h.Clock.Now()))
+	}
+	return f.encode(0, noSession)
+}
+
+// throttled returns the response to a client that has exceeded its quota. As in Apache Kafka, it is empty, and creates no session.
+func (f *fetch) throttled() Response {
+	id := int32(noSession)
+	if f.session != nil {
+		id = f.session.id
+	}
+	f.h.fetchEntries.put(f.entries)
+	f.entries = nil
+	return f.encode(0, id)
+}
+
+// work counts the time since began, unless it is zero.
+func (f *fetch) work(began time.Time) {
+	if !began.IsZero() {
+		*f.worked += f.h.Clock.Now().Sub(began)
+	}
+}
+
+func (f *fetch) workBegins() (now time.Time) {
+	if f.worked != nil {
+		now = f.h.Clock.Now()
+	}
+	return now
+}
+
+func (f *fetch) sessionLimits() sessionLimits {
+	return sessionLimits{f.config.FetchSessionsMax, f.config.FetchSessionPartitionsMax}
+}
+
+// begin determines the partitions to read: those in the request, or those of its session.
+func (f *fetch) begin() error {
+	switch f.req.sessionEpoch {
+	case initialSessionEpoch, finalSessionEpoch:
+		if f.req.sessionID != noSession {
+			f.h.fetchSessions.drop(f.req.sessionID, f.req.principal)
+		}
+		f.create = f.req.sessionEpoch == initialSessionEpoch
+		f.entries = f.req.entries
+		return nil
+	}
+	f.entries = f.h.fetchEntries.get()
+	s, err := f.h.fetchSessions.resume(f.req, f.sessionLimits(), f.h.Clock.Now(), func(p *sessionPartition) {
+		f.entries = append(f.entries, fetchEntry{key: p.key, topic: p.topic, fetchParams: p.fetchParams, knownPartitions: p.knownPartitions})
+	})
+	if s == nil && err == nil { // the session is empty and was closed
+		f.entries = f.req.entries
+	}
+	f.session = s
+	return err
+}
+
+// resolve looks up the partitions of all entries.
+func (f *fetch) resolve() {
+	image := f.h.Store.Image()
+	for i := range f.entries {
+		e := &f.entries[i]
+		if !e.allowed(image, f.req.topicIDs, f.access) {
+			e.refuse(kafka.ErrTopicAuthorizationFailed)
+			continue
+		}
+		id, err := e.resolve(image, f.req.topicIDs, f.began)
+		if kafka.CodeOf(err) == kafka.ErrInconsistentTopicID.Code { // the topic exists, so this is not a refusal
+			e.partition, e.refused = nil, false
+			e.fail(err)
+			continue
+		}
+		if err != nil {
+			e.refuse(err)
+			continue
+		}
+		e.refused = false
+		e.clear()
+		if e.partition, err = f.h.Replicas.Partition(id); err != nil {
+			e.fail(err)
+		}
+	}
+}
+
+// maybeStale reports whether an error may disappear once this node has applied all committed metadata. A leader that does not know its successor
+// yet lacks the newest offsets, and a consumer that gets OFFSET_OUT_OF_RANGE for one of them skips or repeats records.
+func (f *fetch) maybeStale() bool {
+	for i := range f.entries {
+		e := &f.entries[i]
+		if e.code == kafka.ErrOffsetOutOfRange.Code || e.code != 0 && f.h.maybeStale(e.code, e.topic, e.key.partition) {
+			return true
+		}
+	}
+	return false
+}
+
+// catchUp waits for a barrier and reads again before unknown topics and offsets are reported. If it fails, they are reported as
+// NOT_LEADER_OR_FOLLOWER, on which clients refresh their metadata; consumers treat LEADER_NOT_AVAILABLE and similar
+// errors as bugs.
+func (f *fetch) catchUp(ctx context.Context, minBytes, maxBytes int) (enough bool) {
+	staleErr := f.barrier.wait(ctx, f.h)
+	f.resolve()
+	enough = f.readOnce(minBytes, maxBytes)
+	for i := range f.entries {
+		if e := &f.entries[i]; staleErr != nil && (unknown(e.code) || e.code == kafka.ErrOffsetOutOfRange.Code) {
+			e.code = kafka.ErrNotLeaderOrFollower.Code
+		}
+	}
+	return enough
+}
+
+// read reads until there is enough data, an error, or a timeout. It returns false if the connection ended.
+func (f *fetch) read(ctx context.Context) bool {
+	maxBytes := min(f.req.maxBytes, int(f.config.FetchMaxBytes))
+	minBytes := min(f.req.minBytes, maxBytes)
+	wait := min(f.req.maxWait, f.config.FetchMaxWait)
+	enough := f.readOnce(minBytes, maxBytes)
+	if f.maybeStale() {
+		if enough = f.catchUp(ctx, minBytes, maxBytes); ctx.Err() != nil {
+			return false
+		}
+	}
+	if f.pending() { // like Kafka, whatever the client's limit (KIP-1018)
+		wait = f.config.RemoteFetchMaxWait
+	}
+	if enough || wait <= 0 || f.mustReturn() || f.recordsAreOld(wait) {
+		return true
+	}
+	return f.await(ctx, wait, minBytes, maxBytes)
+}
+
+func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
+	if f.req.replicaID >= 0 { // replicas of chronik do not use this API
+		if e.currentLeaderEpoch != kafka.NoLeaderEpoch {
+			e.fail(kafka.ErrUnknownLeaderEpoch)
+		} else {
+			e.fail(kafka.ErrNotLeaderOrFollower)
+		}
+		return
+	}
+	if id := f.readers.choose(e); id != kafka.NoLeader {
+		f.redirect(e, id)
+		return
+	}
+	res, err := e.partition.Fetch(replica.FetchRequest{
+		From:             e.from,
+		MaxBytes:         maxBytes,
+		MinOneBatch:      first,
+		Isolation:        f.req.isolation,
+		LeaderEpoch:      e.currentLeaderEpoch,
+		LastFetchedEpoch: e.lastFetchedEpoch,
+		AnyReplica:       f.req.version >= 11,
+		Wake:             f.wake,
+	})
+	if err != nil {
+		e.fail(err)
+		switch e.code {
+		case kafka.ErrUnknownServerError.Code, kafka.ErrKafkaStorageError.Code, kafka.ErrCorruptMessage.Code:
+			if e.from < e.partition.LocalStart() { // package tier logs why the bucket cannot be read
+				e.pending = true // most clients ask again at once
+				return
+			}
+			if suppressed, ok := f.h.fetchFailures.Allow(e.partition.ID(), f.h.Clock.Now()); ok { // consumers retry for ever
+				f.h.Logger.Error("fetch failed", "topic", e.topic, "partition", e.key.partition, "offset", e.from, "error", err, "suppressed", suppressed)
+			}
+		}
+		return
+	}
+	e.highWatermark, e.lastStable, e.logStart = res.HighWatermark, res.LastStable, res.LogStart
+	e.diverging, e.aborted = res.Diverging, res.Aborted
+	e.withAborted = f.req.isolation == replica.ReadCommitted
+	e.records, e.size = res.Records, res.Records.Len()
+	e.full, e.more, e.pending = res.Full, res.More, res.Pending
+}
+
+// hints adds the current leaders and their endpoints for clients that used another node or an old epoch (KIP-951).
+func (f *fetch) hints() {
+	if f.req.version < 16 {
+		return
+	}
+	for i := range f.entries {
+		e := &f.entries[i]
+		if e.code != kafka.ErrNotLeaderOrFollower.Code && e.code != kafka.ErrFencedLeaderEpoch.Code {
+			continue
+		}
+		hint, ok := f.h.leaderHint(f.conn, e.topic, e.key.partition)
+		if !ok {
+			continue
+		}
+		e.leaderHint, e.leaderEpoch = hint.node.id, hint.epoch
+		f.nodes = addNode(f.nodes, hint.node)
+	}
+}
+
+func (f *fetch) encode(code int16, sessionID int32) Response {
+	defer f.work(f.workBegins())
+	entries := f.entries
+	if code != 0 {
+		entries = nil
+	}
+	p, err := (&fetchResponse{version: f.req.version, code: code, sessionID: sessionID, entries: entries, nodes: f.nodes}).encode(&f.h.fetchEntries)
+	if err != nil {
+		f.h.Logger.Error("closing connection: cannot read records for a fetch", "error", err)
+		releaseRecords(f.entries)
+		return Response{Close: true}
+	}
+	return Response{Payload: p}
+}

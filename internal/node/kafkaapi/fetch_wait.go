@@ -1,0 +1,135 @@
+package kafkaapi
+
+import (
+	"context"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// With few records and a high min.bytes, a fetch pauses between reads instead of reading after each commit. The pause
+// grows with the number of partitions.
+const (
+	fetchPause             = 5 * time.Millisecond
+	fetchPausePerPartition = 20 * time.Microsecond
+)
+
+// await reads whenever records arrive, until there is enough data, an error, or a timeout. It returns false if the
+// connection ended.
+func (f *fetch) await(ctx context.Context, wait time.Duration, minBytes, maxBytes int) bool {
+	timer := f.h.Clock.NewTimer(wait)
+	defer timer.Stop()
+	signal := make(chan struct{}, 1)
+	f.wake = signal
+	for i := range f.entries {
+		if p := f.entries[i].partition; p != nil {
+			p.Watch(signal)
+			defer p.Unwatch(signal)
+		}
+	}
+	for { // watching before reading again, so that no signal is missed
+		if f.readOnce(minBytes, maxBytes) || f.mustReturn() {
+			return true
+		}
+		select {
+		case <-signal:
+			if f.hasRecords() {
+				f.h.pause(ctx, min(wait, fetchPause+time.Duration(len(f.entries))*fetchPausePerPartition))
+			}
+		case <-timer.C():
+			f.readOnce(minBytes, maxBytes)
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// hasRecords reports whether there are records to return.
+func (f *fetch) hasRecords() bool {
+	for i := range f.entries {
+		if f.entries[i].size > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// pending reports whether records are being downloaded from the bucket. They delay only a response without other records.
+func (f *fetch) pending() bool {
+	for i := range f.entries {
+		if f.entries[i].pending {
+			return true
+		}
+	}
+	return false
+}
+
+// quietWaits is how many times the client's maximum wait partitions must have been silent to count as no longer written. With 1, a client that
+// reads the same records twice would wait only once.
+const quietWaits = 4
+
+// recordsAreOld reports whether the records found are much older than the client's maximum wait, so that waiting for more is
+// pointless: the client reads the end of a log that is no longer written.
+func (f *fetch) recordsAreOld(wait time.Duration) bool {
+	if !f.hasRecords() {
+		return false
+	}
+	for i := range f.entries {
+		if p := f.entries[i].partition; p != nil && p.Quiet() < quietWaits*wait {
+			return false
+		}
+	}
+	return true
+}
+
+// mustReturn reports whether the response must not wait: there is an error, a diverging epoch, a closer replica, or
+// nothing to wait for.
+func (f *fetch) mustReturn() bool {
+	waiting := false
+	for i := range f.entries {
+		e := &f.entries[i]
+		if e.refused {
+			continue
+		}
+		if e.code != 0 && !e.pending || e.diverging != nil || e.readReplica != kafka.NoLeader {
+			return true
+		}
+		waiting = true
+	}
+	return !waiting
+}
+
+// readOnce reads all partitions in order, up to maxBytes in total. It reports whether there is enough to respond:
+// minBytes, or as much as fits. The first batch is returned even if it exceeds all limits, so that a consumer always
+// makes progress.
+//
+// A response contains whole batches, so a partition with more data than its limit rarely fills it. It counts as full.
+func (f *fetch) readOnce(minBytes, maxBytes int) (enough bool) {
+	defer f.work(f.workBegins())
+	left, first := max(0, maxBytes), true
+	got, room := 0, 0
+	for i := range f.entries {
+		e := &f.entries[i]
+		if e.refused || e.partition == nil {
+			continue
+		}
+		e.clear()
+		share := int(e.maxBytes)
+		f.readEntry(e, min(share, left), first)
+		if e.more || e.full && left < share {
+			enough = true
+		}
+		if e.full {
+			got += max(e.size, share)
+		} else {
+			got += e.size
+		}
+		room += share
+		if e.size > 0 {
+			first = false
+			left = max(0, left-e.size)
+		}
+	}
+	return enough || got >= min(minBytes, max(room, 1))
+}

@@ -1,0 +1,136 @@
+package kafkaapi
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Values of the field KeyType.
+const (
+	groupCoordinator       = 0
+	transactionCoordinator = 1
+	shareCoordinator       = 2
+)
+
+// findCoordinatorMillis bounds a FindCoordinator request.
+const findCoordinatorMillis = 5_000
+
+// findCoordinator (key 10). The first request creates the coordinator's topic and waits for it; Kafka returns
+// COORDINATOR_NOT_AVAILABLE meanwhile.
+//
+//	1   type
+//	4   several keys (KIP-699)
+//	6   share groups (KIP-932): not supported
+func (h *Handlers) findCoordinator(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.FindCoordinatorRequest)
+	return func(ctx context.Context) Response {
+		ctx, cancel := h.within(ctx, findCoordinatorMillis)
+		defer cancel()
+		resp := kmsg.NewPtrFindCoordinatorResponse()
+		var barrier barrierOnce
+		keys := req.CoordinatorKeys
+		if r.Version < 4 {
+			keys = []string{req.CoordinatorKey}
+		}
+		if leaderOf := h.coordinators(req.CoordinatorType).leaderOf; leaderOf != nil {
+			h.awaitElection(ctx, func(_ *metadata.Image, unreachable map[kafka.BrokerID]bool) bool {
+				return slices.ContainsFunc(keys, func(key string) bool {
+					return unreachable[leaderOf(key)] && r.access.mayFind(req.CoordinatorType, key) == nil
+				})
+			})
+		}
+		if r.Version >= 4 {
+			for _, key := range keys {
+				resp.Coordinators = append(resp.Coordinators, h.coordinator(ctx, &barrier, r, req.CoordinatorType, key))
+			}
+			return Response{Message: resp}
+		}
+		c := h.coordinator(ctx, &barrier, r, req.CoordinatorType, req.CoordinatorKey)
+		resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = c.NodeID, c.Host, c.Port, c.ErrorCode, c.ErrorMessage
+		if resp.ErrorCode == 0 {
+			resp.ErrorMessage = kmsg.StringPtr("NONE") // Kafka's text in these versions
+		}
+		return Response{Message: resp}
+	}
+}
+
+func (h *Handlers) coordinator(ctx context.Context, barrier *barrierOnce, r *Request, keyType int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+	row := kmsg.NewFindCoordinatorResponseCoordinator()
+	row.Key, row.NodeID, row.Port, row.ErrorMessage = key, -1, -1, kmsg.StringPtr("")
+	fail := func(err error) kmsg.FindCoordinatorResponseCoordinator {
+		row.ErrorCode, row.ErrorMessage = h.groupError("FindCoordinator", key, err), kafka.Message(err)
+		return row
+	}
+	at := h.coordinators(keyType)
+	if err := r.access.mayFind(keyType, key); err != nil {
+		return fail(err)
+	}
+	if at.err != nil {
+		return fail(at.err)
+	}
+	if id := at.leaderOf(key); h.unreachableBrokers(h.Store.Image())[id] { // connecting to it could take the client long
+		return fail(kafka.ErrCoordinatorNotAvailable.With("coordinator of %[2]s (broker %[1]d) is disconnected, no other elected yet", id, key))
+	}
+	id, addr, err := h.liveCoordinator(ctx, r, key, at)
+	if errors.Is(err, kafka.ErrCoordinatorNotAvailable) && barrier.wait(ctx, h) == nil { // perhaps known by another node
+		id, addr, err = h.liveCoordinator(ctx, r, key, at)
+	}
+	if err != nil {
+		return fail(err)
+	}
+	row.NodeID, row.Host, row.Port = int32(id), addr.Host, addr.Port
+	return row
+}
+
+// mayFind returns an error if the client may not describe the group or transactional ID.
+func (a *access) mayFind(keyType int8, key string) error {
+	switch keyType {
+	case groupCoordinator:
+		return a.check(acl.Describe, acl.Group, key)
+	case transactionCoordinator:
+		return a.check(acl.Describe, acl.TransactionalID, key)
+	}
+	return nil
+}
+
+// coordinators looks up coordinators of one type. err is set if there are none.
+type coordinators struct {
+	leaderOf func(key string) kafka.BrokerID
+	find     func(ctx context.Context, key string) (kafka.BrokerID, error)
+	err      error
+}
+
+func (h *Handlers) coordinators(keyType int8) coordinators {
+	switch keyType {
+	case groupCoordinator:
+		return coordinators{leaderOf: h.Groups.LeaderOf, find: h.Groups.Coordinator}
+	case transactionCoordinator:
+		if err := h.checkTransactions(); err != nil {
+			return coordinators{err: err}
+		}
+		return coordinators{leaderOf: h.Txns.LeaderOf, find: h.Txns.Coordinator}
+	case shareCoordinator:
+		return coordinators{err: kafka.ErrInvalidRequest.With("share groups are not supported")}
+	}
+	return coordinators{err: kafka.ErrInvalidRequest.With("unknown coordinator type %d", keyType)}
+}
+
+func (h *Handlers) liveCoordinator(ctx context.Context, r *Request, key string, at coordinators) (kafka.BrokerID, Address, error) {
+	id, err := at.find(ctx, key)
+	if err != nil {
+		return id, Address{}, err
+	}
+	v := h.view(r.Conn)
+	addr, _, _ := v.address(id)
+	if !v.alive(id) {
+		return id, addr, kafka.ErrCoordinatorNotAvailable.With("coordinator of %[2]s (broker %[1]d) is not available", id, key)
+	}
+	return id, addr, nil
+}

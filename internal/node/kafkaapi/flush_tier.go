@@ -1,0 +1,45 @@
+package kafkaapi
+
+import (
+	"context"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+)
+
+// FlushKey is a topic key with which a client requests an upload instead of changing the configuration: IncrementalAlterConfigs with the value
+// true closes the active segments of the topic's partitions, and returns once they are in the bucket. Nothing is stored. So it needs the same
+// rights as a change of the configuration, and every Kafka client can send it.
+const FlushKey = "remote.log.flush"
+
+// flushes reports whether the change is a request to flush.
+func (c *configChange) flushes() bool {
+	if c.key.kind != kmsg.ConfigResourceTypeTopic || c.replace {
+		return false
+	}
+	for _, o := range c.operations {
+		if o.name == FlushKey {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *configChange) flush(ctx context.Context) error {
+	o := c.operations[0]
+	if len(c.operations) > 1 || o.op != kmsg.IncrementalAlterConfigOpSet || o.value == nil || !strings.EqualFold(*o.value, "true") {
+		return kafka.ErrInvalidRequest.With("%s uploads the topic's records and stores nothing: it must be the only key, with the value true", FlushKey)
+	}
+	topic := c.h.Store.Image().Topic(c.key.name)
+	switch {
+	case topic == nil:
+		return kafka.ErrUnknownTopicOrPartition.With("unknown topic %q", c.key.name)
+	case c.h.FlushTier == nil:
+		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
+	case c.validateOnly:
+		return nil
+	}
+	return c.h.FlushTier(ctx, topic)
+}

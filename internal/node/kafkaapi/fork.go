@@ -1,0 +1,160 @@
+package kafkaapi
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/tier"
+)
+
+// CreateTopics with these keys in a topic's configuration creates a fork: a topic that begins with the records of another one. They are not
+// stored. Without ForkAtKey, the fork has all records up to now.
+const (
+	ForkOfKey = "fork.of" // the name of the source
+	ForkAtKey = "fork.at" // the fork has the records before this time; see ParseForkTime
+)
+
+// ParseForkTime parses a time as RFC 3339, with or without seconds, or as milliseconds since 1970. It returns such milliseconds.
+func ParseForkTime(text string) (int64, error) {
+	if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms >= 0 {
+		return ms, nil
+	}
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t.UnixMilli(), nil
+		}
+	}
+	return 0, kafka.ErrInvalidConfig.With("%q is not a time such as 2026-12-01T08:00Z, nor milliseconds since 1970", text)
+}
+
+// clockDifferenceMax is how far the clock of a client may be ahead.
+const clockDifferenceMax = time.Minute
+
+// fork is what a fork begins with.
+type fork struct {
+	source *metadata.Topic
+	before int64 // milliseconds since 1970
+}
+
+// forkOf turns a request for a fork into one for a topic like the source, without the keys for forks. The fork is nil for any other request. The
+// records of a fork do not expire unless the request says so: many are older than the source's retention.
+func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic) (*fork, error) {
+	given := map[string]*string{}
+	for _, c := range t.Configs {
+		given[c.Name] = c.Value
+	}
+	name, at := given[ForkOfKey], given[ForkAtKey]
+	switch {
+	case name == nil && at == nil:
+		return nil, nil
+	case name == nil:
+		return nil, kafka.ErrInvalidConfig.With("topic %s: %s needs %s", t.Topic, ForkAtKey, ForkOfKey)
+	}
+	if err := r.access.check(acl.Read, acl.Topic, *name); err != nil {
+		return nil, err
+	}
+	f := &fork{source: img.Topic(*name), before: math.MaxInt64}
+	switch {
+	case img.Follows() != "": // a fork would write to the other cluster's directory
+		return nil, kafka.ErrPolicyViolation.With("this cluster follows cluster %s: fork topics there", img.Follows())
+	case f.source == nil:
+		return nil, kafka.ErrUnknownTopicOrPartition.With("unknown topic %s", *name)
+	case f.source.Internal:
+		return nil, kafka.ErrInvalidTopic.With("topic %s is internal and cannot be forked", *name)
+	case h.Tier == nil || !f.source.Tiered():
+		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in a bucket, so no other topic can share them; set its key %s=true", *name, metadata.RemoteStorageKey)
+	case t.NumPartitions != -1 && int(t.NumPartitions) != f.source.Partitions.Len():
+		return nil, kafka.ErrInvalidPartitions.With("a fork has as many partitions as its source: topic %s has %d, not %d", *name, f.source.Partitions.Len(), t.NumPartitions)
+	}
+	if v := given[metadata.RemoteStorageKey]; v != nil && !strings.EqualFold(strings.TrimSpace(*v), "true") {
+		return nil, kafka.ErrInvalidConfig.With("topic %s: a fork has its records in the bucket, so %s must be true", t.Topic, metadata.RemoteStorageKey)
+	}
+	if at != nil {
+		var err error
+		if f.before, err = ParseForkTime(*at); err != nil {
+			return nil, err
+		}
+		if now := h.Clock.Now(); f.before > now.Add(clockDifferenceMax).UnixMilli() {
+			return nil, kafka.ErrInvalidRequest.With("topic %s: %s is in the future: it is %s now; leave it out to get all records up to now", t.Topic, ForkAtKey, now.UTC().Format(time.RFC3339))
+		}
+	}
+	values := maps.Clone(f.source.Config)
+	values["retention.ms"], values["retention.bytes"] = "-1", "-1"
+	// A second table of the whole history would outlive the fork.
+	delete(values, "chronik.table")
+	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") }) // they name brokers
+	t.Configs = slices.DeleteFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return c.Name == ForkOfKey || c.Name == ForkAtKey })
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if _, set := given[key]; !set {
+			c := kmsg.NewCreateTopicsRequestTopicConfig()
+			c.Name, c.Value = key, new(values[key])
+			t.Configs = append(t.Configs, c)
+		}
+	}
+	if len(t.ReplicaAssignment) == 0 {
+		t.NumPartitions = int32(f.source.Partitions.Len())
+	}
+	return f, nil
+}
+
+// forkAttempts is the number of times that a fork is prepared. The source's oldest records may expire meanwhile.
+const forkAttempts = 5
+
+// unforkMax limits how long the response waits for the deletion of what a failed fork has written.
+const unforkMax = time.Second
+
+// createForks creates topics, and forks one after another. forks has one element for each command, nil for a topic that is no fork.
+func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTopic, forks []*fork, validateOnly bool) []metadata.CreateTopicResult {
+	results := make([]metadata.CreateTopicResult, len(commands))
+	var plain []metadata.CreateTopic
+	var slots []int
+	for i, f := range forks {
+		if f == nil || validateOnly {
+			plain, slots = append(plain, commands[i]), append(slots, i)
+		} else {
+			results[i] = h.createFork(ctx, commands[i], f)
+		}
+	}
+	if len(plain) > 0 {
+		for n, result := range h.createAll(ctx, plain, validateOnly) {
+			results[slots[n]] = result
+		}
+	}
+	return results
+}
+
+func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *fork) (result metadata.CreateTopicResult) {
+	cmd.ForkOf = f.source.ID
+	for range forkAttempts {
+		var err error
+		cmd.Tiers, err = h.Tier.Fork(ctx, tier.Fork{Source: f.source, Name: cmd.Name, ID: cmd.ID, Before: f.before, Upload: h.FlushPartition})
+		if err == nil {
+			result = h.createAll(ctx, []metadata.CreateTopic{cmd}, false)[0]
+			err = result.Err
+		}
+		if err == nil || errors.Is(err, kafka.ErrRequestTimedOut) && result.Err != nil { // it may exist
+			return result
+		}
+		result = metadata.CreateTopicResult{Err: err}
+		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), unforkMax)
+		removed := h.Tier.Unfork(cleanup, cmd.ID)
+		if cancel(); removed != nil {
+			h.Logger.Warn("cannot delete the manifests of a fork that was not created", "topic", cmd.Name, "topicId", cmd.ID, "error", removed)
+		}
+		if !errors.Is(err, kafka.ErrInvalidUpdateVersion) {
+			return result
+		}
+	}
+	return result
+}

@@ -1,0 +1,68 @@
+package kafkaapi
+
+import (
+	"context"
+	"log/slog"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/txn"
+	"chronik/internal/node/auditlog"
+	"chronik/internal/remote/tier"
+)
+
+// Handlers implements the APIs. All exported fields are set before the first request.
+type Handlers struct {
+	NodeID   kafka.BrokerID
+	Store    metadata.Store
+	Replicas *replica.Manager
+	Groups   *group.Service
+	Txns     *txn.Service
+	Markers  *txn.Writer
+	IDs      *txn.ProducerIDs
+	Static   *config.Config // configuration at start
+	Config   *config.Live   // current configuration
+	HTTPPort int32          // that the node listens on; 0 without HTTP
+	Clock    clock.Clock
+	Logger   *slog.Logger
+	// Volume returns the size of the data directory's file system and its free space, in bytes.
+	Volume func() (total, usable int64, err error)
+	// Unreachable reports whether a broker has disconnected or is silent. nil means never.
+	Unreachable func(id kafka.BrokerID) bool
+	APIs        []Key // Table(); the table itself refers to the handlers
+	// Tier moves segments to the bucket; nil without one.
+	Tier *tier.Manager
+	// FlushTier uploads all records of a topic to the bucket, FlushPartition those of one partition; nil without a bucket.
+	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
+	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
+	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a bucket.
+	ClaimBucket func(ctx context.Context) error
+	// Authorizer decides what clients may do; nil for everything. See NewAuthorizer.
+	Authorizer *acl.Authorizer
+	Audit      *auditlog.Log // nil for none
+
+	fetchSessions fetchSessions
+	fetchEntries  fetchEntries
+	fetchFailures clock.LogLimit[kafka.TopicPartition]
+	barriers      barriers
+	asked         func(Ask) // for tests
+}
+
+// Dispatch starts the request and returns its reply for the connection's write side. The caller has checked key and
+// version against [Table].
+func (h *Handlers) Dispatch(ctx context.Context, r *Request) Reply {
+	k := lookup(r.Key)
+	if k == nil {
+		return func(context.Context) Response { return Response{Close: true} }
+	}
+	r.access = h.access(r.Conn)
+	if h.Audit != nil {
+		return h.audited(ctx, k, r)
+	}
+	return k.handle(h, ctx, r)
+}

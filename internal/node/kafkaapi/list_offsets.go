@@ -1,0 +1,188 @@
+package kafkaapi
+
+import (
+	"context"
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+)
+
+// listOffsets (key 2).
+//
+//	2   isolation level
+//	4   leader epochs (KIP-320)
+//	5   OFFSET_NOT_AVAILABLE after an election (KIP-207); before, LEADER_NOT_AVAILABLE
+//	6   flexible
+//	7   -3, the record with the largest timestamp (KIP-734)
+//	8   -4, the earliest offset in the broker's files (KIP-405)
+//	9   -5, the latest offset in the bucket (KIP-1005)
+//	10  a timeout, for searches in the bucket (KIP-1075)
+//	11  -6, the earliest offset that is not in the bucket yet (KIP-1023)
+func (h *Handlers) listOffsets(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.ListOffsetsRequest)
+	return func(ctx context.Context) Response {
+		resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+		l := listOffsets{h: h, access: &r.access, req: req, duplicate: duplicatePartitions(req)}
+		var starts, searches []func(context.Context)
+		for i := range req.Topics {
+			in := &req.Topics[i]
+			out := kmsg.ListOffsetsResponseTopic{Topic: in.Topic, Partitions: make([]kmsg.ListOffsetsResponseTopicPartition, 0, len(in.Partitions))}
+			for j := range in.Partitions {
+				p := &in.Partitions[j]
+				if l.answered(in.Topic, p.Partition) {
+					continue
+				}
+				out.Partitions = append(out.Partitions, kmsg.ListOffsetsResponseTopicPartition{})
+				answer := &out.Partitions[len(out.Partitions)-1]
+				answerLater := func(ctx context.Context) { *answer = l.partition(ctx, in.Topic, p) }
+				switch {
+				case p.Timestamp == replica.TimestampLatest:
+					*answer = l.partition(ctx, in.Topic, p)
+				case p.Timestamp < 0:
+					starts = append(starts, answerLater)
+				default:
+					searches = append(searches, answerLater)
+				}
+			}
+			resp.Topics = append(resp.Topics, out)
+		}
+		l.together(ctx, starts, startsMillis)
+		l.together(ctx, searches, l.searchMillis())
+		return Response{Message: resp}
+	}
+}
+
+// startsMillis limits the time for all special offsets of a request. They are known at once, but their leader epochs may be in the bucket; after that
+// time they are left out.
+const startsMillis = 3000
+
+// searchMillis returns the time for all searches by time.
+func (l *listOffsets) searchMillis() int32 {
+	timeout := int32(min(l.h.Config.Load().RemoteListOffsetsTimeout.Milliseconds(), math.MaxInt32))
+	if l.req.Version >= 10 && l.req.TimeoutMillis > 0 {
+		timeout = l.req.TimeoutMillis
+	}
+	return timeout
+}
+
+// together gives answers that may wait for the bucket, at the same time.
+func (l *listOffsets) together(ctx context.Context, answers []func(context.Context), millis int32) {
+	if len(answers) == 0 {
+		return
+	}
+	ctx, cancel := l.h.within(ctx, millis)
+	defer cancel()
+	concurrently(len(answers), func(i int) { answers[i](ctx) })
+}
+
+// listOffsets is the state of one request.
+type listOffsets struct {
+	h         *Handlers
+	access    *access
+	req       *kmsg.ListOffsetsRequest
+	duplicate map[topicIndex]int // occurrences of each partition; nil for a single one
+	barrier   barrierOnce
+}
+
+// answered reports whether the partition is a duplicate that was reported before.
+func (l *listOffsets) answered(topic string, partition int32) bool {
+	k := topicIndex{topic, partition}
+	if n := l.duplicate[k]; n > 1 {
+		l.duplicate[k] = -1
+	} else if n < 0 {
+		return true
+	}
+	return false
+}
+
+type topicIndex struct {
+	topic     string
+	partition int32
+}
+
+func duplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicIndex]int {
+	n := 0
+	for i := range req.Topics {
+		n += len(req.Topics[i].Partitions)
+	}
+	if n < 2 {
+		return nil
+	}
+	seen := make(map[topicIndex]int, n)
+	for i := range req.Topics {
+		for j := range req.Topics[i].Partitions {
+			seen[topicIndex{req.Topics[i].Topic, req.Topics[i].Partitions[j].Partition}]++
+		}
+	}
+	return seen
+}
+
+func (l *listOffsets) partition(ctx context.Context, topic string, in *kmsg.ListOffsetsRequestTopicPartition) kmsg.ListOffsetsResponseTopicPartition {
+	out := kmsg.ListOffsetsResponseTopicPartition{Partition: in.Partition, Timestamp: -1, Offset: -1, LeaderEpoch: -1}
+	found, err := l.find(ctx, topic, in)
+	if err != nil {
+		out.ErrorCode = kafka.CodeOf(err)
+		switch {
+		case out.ErrorCode == kafka.ErrOffsetNotAvailable.Code && l.req.Version < 5:
+			out.ErrorCode = kafka.ErrLeaderNotAvailable.Code
+		case out.ErrorCode == kafka.ErrUnknownServerError.Code || out.ErrorCode == kafka.ErrKafkaStorageError.Code:
+			l.h.Logger.Error("offset lookup failed", "topic", topic, "partition", in.Partition, "timestamp", in.Timestamp, "error", err)
+		}
+		return out
+	}
+	out.Timestamp, out.Offset, out.LeaderEpoch = found.Timestamp, int64(found.Offset), int32(found.LeaderEpoch)
+	return out
+}
+
+func (l *listOffsets) find(ctx context.Context, topic string, in *kmsg.ListOffsetsRequestTopicPartition) (kafka.TimestampOffset, error) {
+	if err := l.access.check(acl.Describe, acl.Topic, topic); err != nil {
+		return kafka.TimestampOffset{}, err
+	}
+	if l.duplicate[topicIndex{topic, in.Partition}] < 0 {
+		return kafka.TimestampOffset{}, kafka.ErrInvalidRequest
+	}
+	if l.req.Version < timestampVersion(in.Timestamp) {
+		return kafka.TimestampOffset{}, kafka.ErrUnsupportedVersion
+	}
+	isolation := replica.ReadUncommitted
+	switch {
+	case l.req.ReplicaID != -1: // not a consumer
+		isolation = replica.ReadToEnd
+	case l.req.Version >= 2 && l.req.IsolationLevel == 1:
+		isolation = replica.ReadCommitted
+	}
+	epoch := kafka.NoLeaderEpoch
+	if l.req.Version >= 4 {
+		epoch = kafka.LeaderEpoch(in.CurrentLeaderEpoch)
+	}
+	var found kafka.TimestampOffset
+	err := l.h.onPartition(ctx, &l.barrier, topic, in.Partition, func(p *replica.Partition) (err error) {
+		found, err = p.OffsetForTimestamp(ctx, in.Timestamp, isolation, epoch)
+		return err
+	})
+	return found, err
+}
+
+// timestampVersion returns the first version that supports the timestamp. Negative timestamps are special offsets.
+func timestampVersion(timestamp int64) int16 {
+	switch timestamp {
+	case replica.TimestampLatest, replica.TimestampEarliest:
+		return 1
+	case replica.TimestampMax:
+		return 7
+	case replica.TimestampEarliestLocal:
+		return 8
+	case replica.TimestampLatestTiered:
+		return 9
+	case replica.TimestampEarliestPendingUpload:
+		return 11
+	}
+	if timestamp < 0 {
+		return math.MaxInt16
+	}
+	return 1
+}

@@ -1,0 +1,355 @@
+package kafkaapi
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/group"
+)
+
+// autoCreateMillis bounds the creation of topics by a Metadata request.
+const autoCreateMillis = 5_000
+
+// metadata (key 3). If it creates topics, it responds once clients can produce to them: after an error they back off
+// 100 ms.
+//
+//	0   an empty list means all topics
+//	1   null means all topics
+//	4   auto-creation flag
+//	8   authorized operations of topics, and of the cluster up to version 10
+//	10  topic IDs in the response
+//	12  topic IDs in the request
+//	13  an error for the whole request
+func (h *Handlers) metadata(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.MetadataRequest)
+	return func(ctx context.Context) Response {
+		return Response{Message: h.describeMetadata(ctx, r, req)}
+	}
+}
+
+// fencedListedMax is how long librdkafka still receives a fenced broker, about as long as from Apache Kafka.
+const fencedListedMax = 9 * time.Second
+
+// stillListed reports whether the client receives a fenced broker. If it was the group's coordinator, a transactional
+// producer of librdkafka looks for the new one only while the old one is listed, and otherwise waits forever
+// (confluentinc/librdkafka#5511).
+func (h *Handlers) stillListed(c *Conn, b *metadata.Broker) bool {
+	return strings.Contains(c.SoftwareName+c.SoftwareVersion, "rdkafka") && h.Clock.Now().Sub(b.Since) < fencedListedMax
+}
+
+func (h *Handlers) describeMetadata(ctx context.Context, r *Request, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+	resp := req.ResponseKind().(*kmsg.MetadataResponse)
+	resp.AuthorizedOperations = notRequested
+	all := req.Topics == nil || r.Version == 0 && len(req.Topics) == 0
+	if err := checkMetadataTopics(r.Version, req); err != nil {
+		return metadataError(req, resp, err)
+	}
+	var requested requestedTopics
+	if !all {
+		requested = h.metadataTopics(ctx, r, req)
+	}
+	h.awaitElection(ctx, func(img *metadata.Image, unreachable map[kafka.BrokerID]bool) bool {
+		return anyLedBy(img, all, requested.names, unreachable)
+	})
+	v := h.view(r.Conn)
+	for b := range v.img.Brokers() {
+		// This node is listed even while fenced. After a failure of all nodes it may know only one other broker, which
+		// stays down; a client that receives only that one never reconnects.
+		if addr, rack, ok := v.address(b.ID); ok && (!b.Fenced || b.ID == h.NodeID || h.stillListed(r.Conn, b)) {
+			mb := kmsg.NewMetadataResponseBroker()
+			mb.NodeID, mb.Host, mb.Port, mb.Rack = int32(b.ID), addr.Host, addr.Port, orNull(rack)
+			resp.Brokers = append(resp.Brokers, mb)
+		}
+	}
+	resp.ClusterID = kmsg.StringPtr(v.img.ClusterID())
+	resp.ControllerID = h.controller(&v)
+	for _, t := range requested.hidden {
+		t.ErrorCode, t.AuthorizedOperations = kafka.ErrTopicAuthorizationFailed.Code, notRequested
+		resp.Topics = append(resp.Topics, t)
+	}
+	for _, id := range requested.unknownIDs {
+		t := kmsg.NewMetadataResponseTopic()
+		t.ErrorCode, t.TopicID, t.AuthorizedOperations = requested.code(kafka.ErrUnknownTopicID.Code), id, notRequested
+		resp.Topics = append(resp.Topics, t)
+	}
+	visible := len(resp.Topics)
+	if all {
+		for topic := range v.img.Topics() {
+			if r.access.may(acl.Describe, acl.Topic, topic.Name) {
+				resp.Topics = append(resp.Topics, v.metadataTopic(topic, r.Version))
+			}
+		}
+	}
+	for _, name := range requested.names {
+		if topic := v.img.Topic(name); topic != nil {
+			resp.Topics = append(resp.Topics, v.metadataTopic(topic, r.Version))
+			continue
+		}
+		t := kmsg.NewMetadataResponseTopic()
+		t.Topic, t.IsInternal = &name, kafka.IsInternalTopic(name)
+		t.ErrorCode = requested.code(absent(name))
+		if t.ErrorCode == kafka.ErrUnknownTopicOrPartition.Code && h.mayCreate(r, req) && !r.access.mayCreateTopic(name) {
+			t.ErrorCode = kafka.ErrTopicAuthorizationFailed.Code
+		}
+		resp.Topics = append(resp.Topics, t)
+	}
+	if r.Version >= 8 && req.IncludeTopicAuthorizedOperations {
+		r.access.authorizeTopics(resp.Topics[visible:])
+	}
+	if r.Version >= 8 && r.Version <= 10 && req.IncludeClusterAuthorizedOperations {
+		resp.AuthorizedOperations = r.access.authorizedCluster()
+	}
+	return resp
+}
+
+// authorizeTopics sets the topics' authorized operations.
+func (a *access) authorizeTopics(topics []kmsg.MetadataResponseTopic) {
+	for i := range topics {
+		t := &topics[i]
+		if t.AuthorizedOperations = topicOperations; t.Topic != nil {
+			t.AuthorizedOperations = a.authorized(acl.Topic, *t.Topic, topicOperations)
+		}
+	}
+}
+
+// checkMetadataTopics rejects topics that the request's version can encode but does not allow.
+func checkMetadataTopics(version int16, req *kmsg.MetadataRequest) error {
+	for i := range req.Topics {
+		t := &req.Topics[i]
+		id := kafka.TopicID(t.TopicID)
+		switch {
+		case version < 12 && t.Topic == nil:
+			return kafka.ErrInvalidRequest.With("a topic name cannot be null in version %d", version)
+		case version < 12 && !id.IsZero():
+			return kafka.ErrInvalidRequest.With("topics cannot be requested by ID in version %d", version)
+		case t.Topic == nil && id.IsZero():
+			return kafka.ErrInvalidRequest.With("a topic has neither name nor ID")
+		}
+	}
+	return nil
+}
+
+func metadataError(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse, err error) *kmsg.MetadataResponse {
+	resp.ErrorCode = kafka.CodeOf(err)
+	resp.ControllerID = -1
+	for i := range req.Topics {
+		t := kmsg.NewMetadataResponseTopic()
+		t.ErrorCode, t.TopicID, t.Topic, t.AuthorizedOperations = resp.ErrorCode, req.Topics[i].TopicID, req.Topics[i].Topic, notRequested
+		if t.Topic == nil {
+			t.Topic = kmsg.StringPtr("")
+		}
+		resp.Topics = append(resp.Topics, t)
+	}
+	return resp
+}
+
+// requestedTopics are the topics of a request.
+type requestedTopics struct {
+	names      []string // without duplicates
+	unknownIDs []kafka.TopicID
+	hidden     []kmsg.MetadataResponseTopic // that the client may not describe; without an error code
+	missing    int                          // number of unknown names
+	staleErr   error                        // why the metadata may be stale
+}
+
+// code returns the error for an unknown topic. If the metadata may be stale it is one on which all clients retry.
+func (a *requestedTopics) code(absent int16) int16 {
+	if a.staleErr != nil && unknown(absent) {
+		return kafka.ErrLeaderNotAvailable.Code
+	}
+	return absent
+}
+
+// findTopics returns the requested topics. As in Kafka, names are ignored if any topic is requested by ID.
+func findTopics(img *metadata.Image, rights *access, req *kmsg.MetadataRequest) (a requestedTopics) {
+	seen := map[string]bool{}
+	byID := false
+	for i := range req.Topics {
+		id := kafka.TopicID(req.Topics[i].TopicID)
+		if id.IsZero() {
+			continue
+		}
+		byID = true
+		topic := img.TopicByID(id)
+		switch {
+		case topic == nil && !seen[string(id[:])]:
+			seen[string(id[:])] = true
+			a.unknownIDs = append(a.unknownIDs, id)
+		case topic != nil && !seen[topic.Name]:
+			seen[topic.Name] = true
+			if rights.may(acl.Describe, acl.Topic, topic.Name) {
+				a.names = append(a.names, topic.Name)
+			} else {
+				a.hide(kmsg.MetadataResponseTopic{TopicID: id})
+			}
+		}
+	}
+	for i := range req.Topics {
+		if name := req.Topics[i].Topic; !byID && name != nil && !seen[*name] {
+			seen[*name] = true
+			if !rights.may(acl.Describe, acl.Topic, *name) {
+				a.hide(kmsg.MetadataResponseTopic{Topic: name})
+				continue
+			}
+			a.names = append(a.names, *name)
+			if img.Topic(*name) == nil {
+				a.missing++
+			}
+		}
+	}
+	return a
+}
+
+func (a *requestedTopics) hide(t kmsg.MetadataResponseTopic) { a.hidden = append(a.hidden, t) }
+
+// mayCreateTopic reports whether the client may create a topic of that name.
+func (a *access) mayCreateTopic(name string) bool {
+	return a.mayCluster(acl.Create) || a.may(acl.Create, acl.Topic, name)
+}
+
+// metadataTopics looks up the requested topics and creates missing ones. Either way it takes one round trip to the
+// controller: the response to a creation brings this node up to date, like a barrier.
+func (h *Handlers) metadataTopics(ctx context.Context, r *Request, req *kmsg.MetadataRequest) requestedTopics {
+	find := func() requestedTopics { return findTopics(h.Store.Image(), &r.access, req) }
+	found := find()
+	if found.missing+len(found.unknownIDs) == 0 {
+		return found
+	}
+	if found.missing > 0 && h.mayCreate(r, req) {
+		staleErr := h.autoCreate(ctx, r, found.names)
+		if found = find(); found.missing+len(found.unknownIDs) == 0 {
+			return found
+		}
+		if staleErr != nil {
+			found.staleErr = staleErr
+			return found
+		}
+	}
+	// Perhaps created through another node.
+	staleErr := h.barrier(ctx)
+	found = find()
+	found.staleErr = staleErr
+	return found
+}
+
+// mayCreate reports whether the request may create topics; before version 4 it always may.
+func (h *Handlers) mayCreate(r *Request, req *kmsg.MetadataRequest) bool {
+	return h.Config.Load().AutoCreateTopics && (r.Version < 4 || req.AllowAutoTopicCreation)
+}
+
+// autoCreate creates the missing topics. It returns an error if the outcome of a creation is unknown. Other failures
+// follow from the name, see absent.
+func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (staleErr error) {
+	ctx, cancel := h.within(ctx, autoCreateMillis)
+	defer cancel()
+	img := h.Store.Image()
+	cfg := h.Config.Load()
+	var commands []metadata.CreateTopic
+	for _, name := range names {
+		if img.Topic(name) != nil || kafka.CheckTopicName(name) != nil || name == kafka.ClusterMetadataTopic || !r.access.mayCreateTopic(name) {
+			continue
+		}
+		cmd := metadata.CreateTopic{Name: name, ID: kafka.NewTopicID(), Partitions: -1, ReplicationFactor: -1,
+			Internal: kafka.IsInternalTopic(name), Reason: reason(r, "auto-creation by Metadata")}
+		if name == kafka.OffsetsTopic {
+			cmd = group.OffsetsTopic(cfg, h.Store.Image().BrokerCount(), cmd.Reason)
+		}
+		partitions := partitionsOf(&cmd, cfg)
+		if checkPartitionLimit(img, cfg, int64(partitions)*int64(len(commands)+1)) != nil {
+			break
+		}
+		if err := r.mutate(partitions); err != nil {
+			h.Logger.Debug("topic not created", "topic", name, "error", err) // the client asks again
+			break
+		}
+		commands = append(commands, cmd)
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	for i, result := range h.createAll(ctx, commands, false) {
+		err := h.clientError("auto-create topic "+commands[i].Name, result.Err)
+		if err != nil && !errors.Is(err, kafka.ErrRequestTimedOut) { // such as a topic that many clients create at once
+			_ = r.mutate(-partitionsOf(&commands[i], cfg))
+		}
+		switch {
+		case err == nil:
+			r.created = append(r.created, commands[i].Name)
+		case errors.Is(err, kafka.ErrTopicAlreadyExists):
+		case errors.Is(err, kafka.ErrRequestTimedOut):
+			staleErr = err
+			fallthrough
+		default:
+			h.Logger.Info("topic not created", "topic", commands[i].Name, "error", err)
+		}
+	}
+	if err := h.waitApplied(ctx); err != nil {
+		h.Logger.Warn("auto-created topics not ready", "error", err)
+	}
+	return staleErr
+}
+
+// absent returns the error for a name without a topic. INVALID_TOPIC_EXCEPTION ends consumers, so it is only for names that no topic can ever have, and not
+// for those that collide with another topic.
+func absent(name string) int16 {
+	if err := kafka.CheckTopicName(name); err != nil {
+		return kafka.CodeOf(err)
+	}
+	return kafka.ErrUnknownTopicOrPartition.Code
+}
+
+func (v *view) metadataTopic(topic *metadata.Topic, version int16) kmsg.MetadataResponseTopic {
+	t := kmsg.NewMetadataResponseTopic()
+	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, topic.Internal
+	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, topic.Partitions.Len())
+	for p := range topic.Partitions.All() {
+		t.Partitions = append(t.Partitions, v.metadataPartition(p, version))
+	}
+	return t
+}
+
+func (v *view) metadataPartition(p *metadata.Partition, version int16) kmsg.MetadataResponseTopicPartition {
+	mp := kmsg.NewMetadataResponseTopicPartition()
+	mp.Partition, mp.LeaderEpoch = p.Index, int32(p.LeaderEpoch)
+	mp.Replicas, mp.ISR, mp.OfflineReplicas = brokerIDs(p.Replicas), brokerIDs(p.ISR), v.offline(p.Replicas)
+	if version == 0 { // only this version omits brokers that are not alive
+		mp.Replicas, mp.ISR = v.onlyAlive(p.Replicas), v.onlyAlive(p.ISR)
+	}
+	if _, _, ok := v.address(p.Leader); !ok {
+		mp.Leader = int32(kafka.NoLeader)
+		mp.ErrorCode = kafka.ErrLeaderNotAvailable.Code
+		if version >= 6 && v.img.Broker(p.Leader) != nil {
+			mp.ErrorCode = kafka.ErrListenerNotFound.Code
+		}
+		return mp
+	}
+	mp.Leader = int32(p.Leader)
+	if len(mp.Replicas) < len(p.Replicas) || len(mp.ISR) < len(p.ISR) {
+		mp.ErrorCode = kafka.ErrReplicaNotAvailable.Code
+	}
+	return mp
+}
+
+func (v *view) onlyAlive(ids []kafka.BrokerID) []int32 {
+	out := []int32{}
+	for _, id := range ids {
+		if v.alive(id) {
+			out = append(out, int32(id))
+		}
+	}
+	return out
+}
+
+func orNull(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}

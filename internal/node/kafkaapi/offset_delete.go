@@ -1,0 +1,80 @@
+package kafkaapi
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group"
+)
+
+// offsetDelete (key 47, KIP-496). It may wait for a barrier, so it runs on the write side.
+func (h *Handlers) offsetDelete(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.OffsetDeleteRequest)
+	return func(ctx context.Context) Response {
+		if err := r.access.check(acl.Delete, acl.Group, req.Group); err != nil {
+			resp := kmsg.NewPtrOffsetDeleteResponse()
+			resp.ErrorCode = kafka.CodeOf(err)
+			return Response{Message: resp}
+		}
+		resp, ask, into, unknown := h.splitOffsetDelete(req, &r.access)
+		if unknown {
+			staleErr := h.barrier(ctx)
+			if resp, ask, into, unknown = h.splitOffsetDelete(req, &r.access); unknown && staleErr != nil {
+				resp.Topics, resp.ErrorCode = nil, kafka.ErrCoordinatorLoadInProgress.Code // clients retry
+				return Response{Message: resp}
+			}
+		}
+		queue := func() *coordinator.Promise[[][]int16] { return h.Groups.DeleteOffsets(req.Group, ask) }
+		codes, err := atCoordinator(ctx, h, queue(), queue)
+		if err != nil {
+			resp.Topics, resp.ErrorCode = nil, h.groupError("OffsetDelete", req.Group, err)
+			return Response{Message: resp}
+		}
+		for i := range into {
+			for j := range into[i] {
+				into[i][j].ErrorCode = codes[i][j]
+			}
+		}
+		return Response{Message: resp}
+	}
+}
+
+// splitOffsetDelete separates known and unknown partitions. into contains the response rows of the known ones.
+func (h *Handlers) splitOffsetDelete(req *kmsg.OffsetDeleteRequest, a *access) (
+	resp *kmsg.OffsetDeleteResponse, ask []group.FetchTopic, into [][]*kmsg.OffsetDeleteResponseTopicPartition, unknown bool,
+) {
+	resp = kmsg.NewPtrOffsetDeleteResponse()
+	resp.Topics = make([]kmsg.OffsetDeleteResponseTopic, len(req.Topics))
+	img := h.Store.Image()
+	for i := range req.Topics {
+		topic := img.Topic(req.Topics[i].Topic)
+		row := &resp.Topics[i]
+		row.Topic = req.Topics[i].Topic
+		row.Partitions = make([]kmsg.OffsetDeleteResponseTopicPartition, len(req.Topics[i].Partitions))
+		one := group.FetchTopic{Name: row.Topic}
+		var rows []*kmsg.OffsetDeleteResponseTopicPartition
+		allowed := a.may(acl.Read, acl.Topic, row.Topic)
+		for j := range row.Partitions {
+			p := &row.Partitions[j]
+			p.Partition = req.Topics[i].Partitions[j].Partition
+			if !allowed {
+				p.ErrorCode = kafka.ErrTopicAuthorizationFailed.Code
+				continue
+			}
+			if topic == nil || topic.Partitions.At(p.Partition) == nil {
+				p.ErrorCode, unknown = kafka.ErrUnknownTopicOrPartition.Code, true
+				continue
+			}
+			one.Partitions = append(one.Partitions, p.Partition)
+			rows = append(rows, p)
+		}
+		if len(rows) > 0 {
+			ask, into = append(ask, one), append(into, rows)
+		}
+	}
+	return resp, ask, into, unknown
+}

@@ -1,0 +1,92 @@
+package kafkaapi
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// A partition that is unknown, or not led by this node, may have been created through another node a moment ago. Kafka
+// returns an error, and the client retries after a pause. Here the write side waits for a barrier and appends then.
+// Later requests of the connection queue behind it, which keeps their order; a retrying client cannot guarantee that.
+
+// partitionIndex is the position of a partition in the request.
+type partitionIndex struct{ topic, partition int }
+
+// maybeStale reports whether the error may disappear once this node has applied all committed metadata. After an election, the former leader
+// may send producers here before this node knows the result. They would retry after a pause, for all partitions that they write to here.
+func (p *produce) maybeStale(topic *metadata.Topic, answer *kmsg.ProduceResponseTopicPartition) bool {
+	if answer.ErrorCode != kafka.ErrNotLeaderOrFollower.Code {
+		return unknown(answer.ErrorCode)
+	}
+	if p.h.leads(topic, answer.Partition) {
+		return true
+	}
+	partition, err := p.h.Replicas.Partition(kafka.TopicPartition{Topic: topic.ID, Partition: answer.Partition})
+	return err == nil && partition.MayLead()
+}
+
+// countDeferred makes later requests of the connection queue behind this one if it appends on the write side.
+func (p *produce) countDeferred() {
+	if p.deferred() && p.r.Conn != nil {
+		p.r.Conn.deferredProduces.Add(1)
+	}
+}
+
+// deferred reports whether the write side still has to append.
+func (p *produce) deferred() bool { return p.queued || len(p.stale) > 0 || len(p.begins) > 0 }
+
+// appendDeferred appends what the read side did not. It blocks.
+func (p *produce) appendDeferred(ctx context.Context) {
+	if p.queued {
+		p.queued = false
+		p.appendAll()
+	}
+	if len(p.stale) > 0 {
+		p.appendStale(ctx)
+	}
+	if len(p.begins) > 0 {
+		p.beginTransaction(ctx)
+	}
+	if p.r.Conn != nil {
+		p.r.Conn.deferredProduces.Add(-1)
+	}
+}
+
+func (p *produce) appendStale(ctx context.Context) {
+	staleErr := p.h.barrier(ctx)
+	image := p.h.Store.Image()
+	for _, l := range p.stale {
+		t := &p.req.Topics[l.topic]
+		in, answer := &t.Partitions[l.partition], &p.resp.Topics[l.topic].Partitions[l.partition]
+		answer.ErrorCode, answer.ErrorMessage = 0, nil
+		topic, err := p.topic(image, t)
+		if err == nil {
+			err = p.append(topic, in, answer, nil)
+		}
+		if err == errBegins {
+			p.begins = append(p.begins, l)
+			continue
+		}
+		if staleErr != nil && unknown(kafka.CodeOf(err)) {
+			err = kafka.ErrNotLeaderOrFollower.With("%v", staleErr) // clients refresh their metadata
+		}
+		if err != nil {
+			p.fail(answer, err)
+		}
+	}
+	p.stale = nil
+	p.countFailures()
+}
+
+func (p *produce) countFailures() {
+	p.failed = false
+	for i := range p.resp.Topics {
+		for j := range p.resp.Topics[i].Partitions {
+			p.failed = p.failed || p.resp.Topics[i].Partitions[j].ErrorCode != 0
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package kafkaapi
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/txn"
+	"chronik/internal/storage/log"
+)
+
+// Before the first batch of a transaction is appended to a partition, the transaction's coordinator must confirm that
+// the partition belongs to the open transaction (v1 clients have added it) or add it (v2 clients, KIP-890). This waits,
+// so it runs on the write side.
+
+// errBegins means that the coordinator must be asked before the append.
+var errBegins = errors.New("a transaction begins in this partition")
+
+// producedV2 is the first Produce version of v2 clients.
+const producedV2 = 12
+
+func transactional(batch []byte) bool {
+	return len(batch) >= record.HeaderSize && record.Batch(batch).Magic() == 2 && record.Batch(batch).Transactional()
+}
+
+func producerOf(b record.Batch) kafka.Producer {
+	return kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}
+}
+
+// begin returns errBegins unless the transaction is open in the partition or its coordinator has agreed.
+func (p *produce) begin(partition *replica.Partition, batch record.Batch) error {
+	if !p.h.Static.Transactions.Verify && p.req.Version < producedV2 {
+		return nil // v1 clients have added the partition themselves
+	}
+	check, err := partition.BeginTransactionCheck(producerOf(batch), p.req.Version >= producedV2)
+	if err != nil || check == nil || check.Agreed() {
+		return err
+	}
+	return errBegins
+}
+
+// beginTransaction asks the coordinator about all partitions in which a transaction begins, and appends to them.
+func (p *produce) beginTransaction(ctx context.Context) {
+	begins := p.begins
+	p.begins = nil
+	// The coordinator keeps the names, which point into the request's frame.
+	add := &txn.Add{ID: strings.Clone(*p.req.TransactionID), VerifyOnly: p.req.Version < producedV2, Version: transactionVersion(p.req.Version, producedV2)}
+	type check struct {
+		partition *replica.Partition
+		batch     record.Batch
+		*log.TransactionCheck
+	}
+	var checks []check
+	for _, l := range begins {
+		name, in, _ := p.at(l)
+		add.Producer = producerOf(in.Records)
+		add.Topics = append(add.Topics, txn.Topic{Name: strings.Clone(name), Partitions: []int32{in.Partition}})
+		partition, err := p.h.partition(name, in.Partition)
+		if err != nil {
+			continue // append reports the error
+		}
+		if c, err := partition.BeginTransactionCheck(add.Producer, !add.VerifyOnly); err == nil && c != nil {
+			checks = append(checks, check{partition, in.Records, c})
+		}
+	}
+	waiting, cancel := p.h.within(ctx, p.req.TimeoutMillis)
+	err := p.h.Txns.AddAnywhere(waiting, add)
+	cancel()
+	for _, c := range checks {
+		c.partition.EndTransactionCheck(c.TransactionCheck, err == nil)
+	}
+	refused := p.beginError(err)
+	if unanswered(refused) { // later batches in the connection must not begin the transaction
+		for _, c := range checks {
+			c.partition.NoteRefused(c.batch)
+		}
+	}
+	defer p.hold.Release()
+	for _, l := range begins {
+		_, in, answer := p.at(l)
+		topic, failed := p.topic(p.h.Store.Image(), &p.req.Topics[l.topic])
+		if failed == nil {
+			failed = refused
+		}
+		if failed == nil {
+			failed = p.append(topic, in, answer, &p.hold)
+		}
+		if failed == errBegins { // a marker was written meanwhile: the transaction was aborted
+			failed = p.beginError(kafka.ErrTransactionAbortable.With("the transaction was aborted"))
+		}
+		if failed != nil {
+			p.fail(answer, failed)
+		}
+	}
+}
+
+// at returns a partition of the request, its topic's name and its answer.
+func (p *produce) at(l partitionIndex) (topic string, in *kmsg.ProduceRequestTopicPartition, answer *kmsg.ProduceResponseTopicPartition) {
+	return p.topicName(l.topic), &p.req.Topics[l.topic].Partitions[l.partition], &p.resp.Topics[l.topic].Partitions[l.partition]
+}
+
+// topicName returns the name of the i-th topic, "" if its ID is unknown.
+func (p *produce) topicName(i int) string {
+	if p.req.Version >= 13 {
+		if topic := p.h.Store.Image().TopicByID(p.req.Topics[i].TopicID); topic != nil {
+			return topic.Name
+		}
+	}
+	return p.req.Topics[i].Topic
+}
+
+// unanswered reports whether the producer has to try again, because the coordinator has not decided.
+func unanswered(err error) bool {
+	code := kafka.CodeOf(err)
+	return code == kafka.ErrNotEnoughReplicas.Code || code == kafka.ErrConcurrentTransactions.Code
+}
+
+// beginError maps the coordinator's error to one that the request's version supports.
+func (p *produce) beginError(err error) error {
+	if err == nil {
+		return nil
+	}
+	switch kafka.CodeOf(err) {
+	case kafka.ErrTransactionAbortable.Code:
+		if p.req.Version < 11 {
+			return kafka.ErrInvalidTxnState.With("%v", err)
+		}
+		return err
+	case kafka.ErrProducerFenced.Code:
+		return kafka.ErrInvalidProducerEpoch.With("%v", err)
+	case kafka.ErrInvalidProducerIDMapping.Code, kafka.ErrInvalidTxnState.Code:
+		return err
+	case kafka.ErrConcurrentTransactions.Code:
+		if p.req.Version >= producedV2 {
+			return err
+		}
+	}
+	return kafka.ErrNotEnoughReplicas.With("transaction coordinator did not confirm the partition: %v", err) // the one error on which all clients retry
+}

@@ -1,0 +1,60 @@
+package kafkaapi
+
+import (
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+)
+
+// Consumers read from a replica in their rack (KIP-392) if brokers have racks. The rule is that of Apache Kafka's
+// rack-aware selector: the leader if it is in the client's rack; otherwise the in-sync replica in that rack with the
+// highest log end offset, if it has the requested offset; otherwise the leader. Kafka disables this unless
+// replica.selector.class is set.
+
+// readReplicas selects replicas for one Fetch request. The zero value selects none.
+type readReplicas struct {
+	view view
+	rack string // the client's; empty to read from the leader
+	room []replica.ReadReplica
+}
+
+// readReplicas returns a selection for consumers in another rack than this node.
+func (h *Handlers) readReplicas(conn *Conn, r *fetchRequest) readReplicas {
+	if r.rack == "" || r.replicaID >= 0 {
+		return readReplicas{}
+	}
+	v := h.view(conn)
+	if own := v.img.Broker(h.NodeID); own != nil && own.Rack == r.rack {
+		return readReplicas{}
+	}
+	return readReplicas{view: v, rack: r.rack}
+}
+
+// choose returns the replica to read from instead of this node, the leader. NoLeader means this node.
+func (r *readReplicas) choose(e *fetchEntry) kafka.BrokerID {
+	if r.rack == "" {
+		return kafka.NoLeader
+	}
+	r.room = e.partition.ReadReplicas(r.room[:0], e.from)
+	best := replica.ReadReplica{Broker: kafka.NoLeader}
+	for _, c := range r.room {
+		if !r.view.alive(c.Broker) || r.view.img.Broker(c.Broker).Rack != r.rack {
+			continue
+		}
+		if best.Broker == kafka.NoLeader || c.LogEnd > best.LogEnd {
+			best = c
+		}
+	}
+	return best.Broker
+}
+
+// redirect returns the closer replica instead of records. The offsets are the leader's.
+func (f *fetch) redirect(e *fetchEntry, id kafka.BrokerID) {
+	s, err := e.partition.Snapshot(e.currentLeaderEpoch)
+	if err != nil {
+		e.fail(err)
+		return
+	}
+	e.highWatermark, e.lastStable, e.logStart = s.HighWatermark, s.LastStable, s.LogStart
+	e.withAborted = f.req.isolation == replica.ReadCommitted
+	e.readReplica = id
+}

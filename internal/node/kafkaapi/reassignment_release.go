@@ -1,0 +1,56 @@
+package kafkaapi
+
+import (
+	"encoding/json"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// releaseTag is chronik's own tagged field of a partition in AlterPartitionReassignments. It has no
+// content.
+const releaseTag = 10_001
+
+// SetRelease makes the request release a placed partition instead of moving it. Brokers that do not
+// know the field refuse the empty list of replicas.
+func SetRelease(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
+	p.Replicas = []int32{}
+	p.UnknownTags.Set(releaseTag, nil)
+}
+
+// placementOf returns who has chosen the replicas. A move with a base is from a plan of the
+// cluster, for another number of replicas.
+func placementOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) metadata.Placement {
+	placement := metadata.Place
+	if base != metadata.AnyPartitionEpoch {
+		placement = metadata.KeepPlacement
+	}
+	p.UnknownTags.Each(func(tag uint32, _ []byte) {
+		if tag == releaseTag {
+			placement = metadata.Release
+		}
+	})
+	return placement
+}
+
+// PlacedKey is a read-only topic key with the partitions that an operator has placed, as a JSON
+// array of their numbers. DescribeConfigs returns it only if a request names it.
+const PlacedKey = "chronik.placed.partitions"
+
+func placedPartitions(t *metadata.Topic) config.Entry {
+	placed := []int32{}
+	for p := range t.Partitions.All() {
+		if p.Placed() {
+			placed = append(placed, p.Index)
+		}
+	}
+	value, err := json.Marshal(placed)
+	if err != nil {
+		panic(err) // numbers
+	}
+	k := &config.Key{Name: PlacedKey, Type: config.String, Doc: "The partitions whose replicas an operator has placed."}
+	return config.Entry{Key: k, Value: string(value), Set: true, Source: config.FromDefault}
+}

@@ -1,0 +1,107 @@
+package kafkaapi
+
+import "github.com/twmb/franz-go/pkg/kmsg"
+
+// Key is a row of the table of APIs.
+type Key struct {
+	Key        int16
+	MinVersion int16 // as advertised by ApiVersions
+	MaxVersion int16
+	handle     handler
+}
+
+// Name returns Kafka's name of the API.
+func (k *Key) Name() string { return kmsg.NameForKey(k.Key) }
+
+// table defines the APIs and versions. ApiVersions, the version checks and docs/reference/kafka-api.md are derived from it.
+//
+// Produce is advertised from version 0, because old librdkafka disables compression otherwise (KAFKA-18659). The server
+// responds to versions below 3 with UNSUPPORTED_VERSION.
+var table = []Key{
+	api(0, 0, 13, (*Handlers).produce),
+	api(1, 4, 18, (*Handlers).fetch),
+	api(2, 1, 11, (*Handlers).listOffsets),
+	api(3, 0, 13, (*Handlers).metadata),
+	api(8, 2, 10, (*Handlers).offsetCommit),
+	api(9, 1, 10, (*Handlers).offsetFetch),
+	api(10, 0, 6, (*Handlers).findCoordinator),
+	api(11, 0, 9, (*Handlers).joinGroup),
+	api(12, 0, 4, (*Handlers).heartbeat),
+	api(13, 0, 5, (*Handlers).leaveGroup),
+	api(14, 0, 5, (*Handlers).syncGroup),
+	api(15, 0, 6, (*Handlers).describeGroups),
+	api(16, 0, 5, (*Handlers).listGroups),
+	api(17, 0, 1, (*Handlers).saslHandshake),
+	api(18, 0, 5, (*Handlers).apiVersions),
+	api(19, 2, 7, (*Handlers).createTopics),
+	api(20, 1, 6, (*Handlers).deleteTopics),
+	api(21, 0, 2, (*Handlers).deleteRecords),
+	api(22, 0, 5, (*Handlers).initProducerID),
+	api(23, 2, 4, (*Handlers).offsetForLeaderEpoch),
+	api(24, 0, 5, (*Handlers).addPartitionsToTxn),
+	api(25, 0, 4, (*Handlers).addOffsetsToTxn),
+	api(26, 0, 5, (*Handlers).endTxn),
+	api(27, 1, 2, (*Handlers).writeTxnMarkers),
+	api(28, 0, 6, (*Handlers).txnOffsetCommit),
+	api(29, 1, 3, (*Handlers).describeACLs),
+	api(30, 1, 3, (*Handlers).createACLs),
+	api(31, 1, 3, (*Handlers).deleteACLs),
+	api(32, 1, 4, (*Handlers).describeConfigs),
+	api(33, 0, 2, (*Handlers).alterConfigs),
+	api(34, 1, 2, (*Handlers).alterReplicaLogDirs),
+	api(35, 1, 5, (*Handlers).describeLogDirs),
+	api(36, 0, 2, (*Handlers).saslAuthenticate),
+	api(37, 0, 3, (*Handlers).createPartitions),
+	api(42, 0, 2, (*Handlers).deleteGroups),
+	api(43, 0, 2, (*Handlers).electLeaders),
+	api(44, 0, 1, (*Handlers).incrementalAlterConfigs),
+	api(45, 0, 1, (*Handlers).alterPartitionReassignments),
+	api(46, 0, 0, (*Handlers).listPartitionReassignments),
+	api(47, 0, 0, (*Handlers).offsetDelete),
+	api(48, 0, 1, (*Handlers).describeClientQuotas),
+	api(49, 0, 1, (*Handlers).alterClientQuotas),
+	api(50, 0, 0, (*Handlers).describeUserScramCredentials),
+	api(51, 0, 0, (*Handlers).alterUserScramCredentials),
+	api(55, 0, 2, (*Handlers).describeQuorum),
+	api(57, 0, 2, (*Handlers).updateFeatures),
+	api(60, 0, 2, (*Handlers).describeCluster),
+	api(61, 0, 0, (*Handlers).describeProducers),
+	api(64, 0, 0, (*Handlers).unregisterBroker),
+	api(65, 0, 0, (*Handlers).describeTransactions),
+	api(66, 0, 2, (*Handlers).listTransactions),
+	api(68, 0, 1, (*Handlers).consumerGroupHeartbeat),
+	api(69, 0, 1, (*Handlers).consumerGroupDescribe),
+	api(74, 0, 1, (*Handlers).listConfigResources),
+	api(75, 0, 0, (*Handlers).describeTopicPartitions),
+	api(80, 0, 1, (*Handlers).addRaftVoter),
+	api(81, 0, 0, (*Handlers).removeRaftVoter),
+}
+
+func api(key, minVersion, maxVersion int16, h handler) Key {
+	return Key{Key: key, MinVersion: minVersion, MaxVersion: maxVersion, handle: h}
+}
+
+// Table returns all APIs, sorted by key.
+func Table() []Key { return table }
+
+// Lookup returns the advertised versions of a key. ok is false for an unknown key.
+func (h *Handlers) Lookup(key int16) (minVersion, maxVersion int16, ok bool) {
+	if k := lookup(key); k != nil {
+		return k.MinVersion, k.MaxVersion, true
+	}
+	return 0, 0, false
+}
+
+func lookup(key int16) *Key {
+	if key < 0 || int(key) >= len(byKey) || byKey[key] == 0 {
+		return nil
+	}
+	return &table[byKey[key]-1]
+}
+
+var byKey = func() (index [128]uint8) {
+	for i := range table {
+		index[table[i].Key] = uint8(i + 1)
+	}
+	return index
+}()

@@ -1,0 +1,143 @@
+package listener
+
+import (
+	"time"
+
+	"chronik/internal/base/wire"
+)
+
+// Encoded responses above countedBytes count against ResponsesInFlightBytes until they are written, except sections of files. Beyond this limit,
+// the sweeper disconnects clients that do not read their responses, and replies whose responses may be large wait.
+
+// responsesPoll is the interval at which these replies check the limit.
+const responsesPoll = 100 * time.Millisecond
+
+// awaitResponses waits while encoded responses exceed the limit, if the response to the request may be large.
+func (c *connection) awaitResponses(it *inflight) {
+	for c.server.responsesOver() && c.responseGrows(it.key) {
+		c.flush() // the connection's own responses count, too
+		timer := c.server.opts.Clock.NewTimer(responsesPoll)
+		select {
+		case <-timer.C():
+		case <-c.ctx.Done():
+			timer.Stop()
+			return
+		}
+	}
+}
+
+// encodersMax bounds the responses that may be large and are encoded concurrently, because they count only once they are encoded.
+const encodersMax = 4
+
+// encodeSlot waits for a slot to encode a response that may be large, and returns the function that releases it.
+func (c *connection) encodeSlot(it *inflight) (done func()) {
+	for {
+		c.awaitResponses(it)
+		select {
+		case c.server.encoding <- struct{}{}:
+		case <-c.ctx.Done():
+			return func() {}
+		}
+		if !c.server.responsesOver() || c.ctx.Err() != nil {
+			return func() { <-c.server.encoding }
+		}
+		<-c.server.encoding
+	}
+}
+
+// reserveOut counts the encoded responses in c.out if they exceed countedBytes.
+func (c *connection) reserveOut() {
+	if n := int64(len(c.out.B)); n > countedBytes {
+		c.server.responses.Force(n - c.reserved)
+		c.copied.Add(n - c.reserved)
+		c.reserved = n
+	}
+}
+
+func (c *connection) releaseOut() {
+	if c.reserved > 0 {
+		c.copied.Add(-c.reserved)
+		c.server.responses.Release(c.reserved)
+		c.reserved = 0
+	}
+}
+
+func (s *Server) responsesOver() bool {
+	return s.responses.Used() > s.opts.Limits.ResponsesInFlightBytes
+}
+
+// responseGrows reports whether the size of responses depends on the cluster or the request. Records of a Fetch are not copied, so that the
+// last Fetch of the connection predicts the next one.
+func (c *connection) responseGrows(key int16) bool {
+	switch key {
+	case produceKey, apiVersionsKey, offsetCommitKey, findCoordinatorKey, joinGroupKey, heartbeatKey, leaveGroupKey, syncGroupKey, initProducerIDKey,
+		consumerGroupHeartbeatKey:
+		return false
+	case fetchKey:
+		return !c.smallFetch
+	}
+	return true
+}
+
+const (
+	fetchKey                  = 1
+	offsetCommitKey           = 8
+	findCoordinatorKey        = 10
+	joinGroupKey              = 11
+	heartbeatKey              = 12
+	leaveGroupKey             = 13
+	syncGroupKey              = 14
+	initProducerIDKey         = 22
+	consumerGroupHeartbeatKey = 68
+)
+
+// reservePayload counts the bytes of a payload that are in memory, and returns the function that releases them.
+func (c *connection) reservePayload(key int16, p *wire.Payload) (release func()) {
+	held := int64(0)
+	for i := range p.Parts {
+		held += int64(len(p.Parts[i].Bytes))
+	}
+	if key == fetchKey {
+		c.smallFetch = held <= countedBytes
+	}
+	if held <= countedBytes {
+		return func() {}
+	}
+	c.server.responses.Force(held)
+	c.copied.Add(held)
+	return func() {
+		c.copied.Add(-held)
+		c.server.responses.Release(held)
+	}
+}
+
+// decodedMemory is the budget for decoded requests, which stay in memory until their responses are encoded. A quarter of it is reserved for
+// small requests on connections without other requests in progress, so that these are served while large requests wait.
+type decodedMemory struct {
+	large *wire.Budget // for all requests
+	small *wire.Budget
+}
+
+// smallDecoded is the largest decoded size of a small request, in bytes.
+const smallDecoded = 16 << 10
+
+func newDecodedMemory(limit int64) decodedMemory {
+	return decodedMemory{large: wire.NewBudget(largeDecoded(limit)), small: wire.NewBudget(limit - largeDecoded(limit))}
+}
+
+// largeDecoded is the part of a limit that one request can have, in bytes.
+func largeDecoded(limit int64) int64 { return limit - limit/4 }
+
+func (d *decodedMemory) used() int64 { return d.large.Used() + d.small.Used() }
+
+// acquire reserves n bytes and returns the budget to release them to. alone reports whether the connection has no other request in progress. waited
+// is true if the large budget was used up.
+func (d *decodedMemory) acquire(n int64, alone bool, done <-chan struct{}) (from *wire.Budget, waited bool, err error) {
+	if from = d.large; from.TryAcquire(n) {
+		return from, false, nil
+	}
+	if alone && n <= smallDecoded {
+		from = d.small
+	}
+	return from, true, from.Acquire(n, done)
+}

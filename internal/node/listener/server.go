@@ -1,0 +1,215 @@
+package listener
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/wire"
+	"chronik/internal/node/quota"
+)
+
+// Server is the node's Kafka listeners and their connections.
+type Server struct {
+	opts      Options
+	ctx       context.Context // ends with Close
+	cancel    context.CancelFunc
+	listeners []*listener
+	tls       []*tlsFiles // of the TLS listeners
+
+	guard      wire.GuardLimits
+	frames     *wire.Frames
+	decoded    decodedMemory
+	responses  *wire.Budget
+	encoding   chan struct{} // slots for encoding responses that may be large
+	produces   sync.Pool     // *inflight
+	responders responders
+	counters   counters
+	quotas     *quota.Tracker
+	draining   chan struct{} // closed when no more requests are read
+	refusals   clock.LogLimit[refusal]
+	failures   clock.LogLimit[failure]
+
+	goroutines sync.WaitGroup
+	mu         struct {
+		sync.Mutex
+		connections map[*connection]struct{}
+		byIP        map[netip.Addr]int // number of connections
+		lastID      uint64
+		closing     bool
+	}
+}
+
+// New opens the listening sockets, so that a port in use is reported here. Connections are accepted after Start.
+func New(opts Options) (*Server, error) {
+	if opts.Limits.WriteStall == 0 {
+		opts.Limits.WriteStall = opts.Limits.Idle
+	}
+	if err := checkSchemas(opts.Handlers); err != nil {
+		return nil, err
+	}
+	s := &Server{
+		opts:      opts,
+		frames:    wire.NewFrames(opts.Limits.RequestsInFlightBytes),
+		decoded:   newDecodedMemory(opts.Limits.DecodedInFlightBytes),
+		responses: wire.NewBudget(opts.Limits.ResponsesInFlightBytes),
+		encoding:  make(chan struct{}, encodersMax),
+		guard:     wire.DefaultGuardLimits(),
+		quotas:    quota.New(opts.Clock.Now()),
+		draining:  make(chan struct{}),
+	}
+	s.guard.MaxDecoded = min(s.guard.MaxDecoded, largeDecoded(opts.Limits.DecodedInFlightBytes)) // a larger request would wait forever
+	if most := s.frames.MaxFrame(); int64(opts.Limits.RequestBytes) > most {
+		return nil, fmt.Errorf("socket.request.max.bytes=%d is too large for requests.in.flight.max.bytes=%d, which reserves a part for small requests: "+
+			"raise the latter, or lower the former to %d", opts.Limits.RequestBytes, opts.Limits.RequestsInFlightBytes, most)
+	}
+	s.responders.init()
+	s.mu.connections, s.mu.byIP = map[*connection]struct{}{}, map[netip.Addr]int{}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	if err := s.listen(); err != nil {
+		s.closeListeners()
+		s.cancel()
+		return nil, err
+	}
+	return s, nil
+}
+
+// checkSchemas returns an error if an advertised version has no schema for wire.Check.
+func checkSchemas(h Handlers) error {
+	for key := range int16(1 << 10) {
+		_, maxVersion, ok := h.Lookup(key)
+		if !ok {
+			continue
+		}
+		if _, walked, known := wire.Versions(key); !known || walked < maxVersion {
+			return fmt.Errorf("API key %d is advertised up to version %d, but internal/base/wire has no schema for it", key, maxVersion)
+		}
+	}
+	return nil
+}
+
+// Addrs returns the addresses that the listeners are bound to, in the order of Options.Listeners.
+func (s *Server) Addrs() []net.Addr {
+	addrs := make([]net.Addr, len(s.listeners))
+	for i, l := range s.listeners {
+		addrs[i] = l.Addr()
+	}
+	return addrs
+}
+
+// Start accepts connections.
+func (s *Server) Start() {
+	s.responders.start()
+	s.goroutines.Add(1 + len(s.listeners))
+	go s.sweep()
+	for _, l := range s.listeners {
+		go s.accept(l)
+	}
+}
+
+// Shutdown stops accepting connections and reading requests, and waits until the requests in progress have their responses. After half of
+// the time until ctx ends, or after two seconds, it cancels the contexts of replies that still wait, and writes their responses. When ctx
+// ends, it closes the remaining connections and returns an error. All goroutines have ended when it returns.
+func (s *Server) Shutdown(ctx context.Context) error {
+	for _, c := range s.stopAccepting() {
+		c.drain()
+	}
+	done := s.drained()
+	wait := repliesWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, deadline.Sub(s.opts.Clock.Now())/2)
+	}
+	timer := s.opts.Clock.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-done:
+		return s.Close()
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+	for _, c := range s.open() {
+		c.cancel()
+	}
+	select {
+	case <-done:
+		return s.Close()
+	case <-ctx.Done():
+	}
+	_ = s.Close()
+	return fmt.Errorf("connections closed before all responses were sent: %w", ctx.Err())
+}
+
+// repliesWait is the time in which replies may finish during a shutdown before their contexts are canceled.
+const repliesWait = 2 * time.Second
+
+// Close closes all connections and returns when all goroutines have ended.
+func (s *Server) Close() error {
+	for _, c := range s.stopAccepting() {
+		c.abort()
+	}
+	s.cancel()
+	s.goroutines.Wait()
+	s.responders.close()
+	return nil
+}
+
+// stopAccepting closes the listening sockets and returns the open connections.
+func (s *Server) stopAccepting() []*connection {
+	s.mu.Lock()
+	if !s.mu.closing {
+		close(s.draining)
+	}
+	s.mu.closing = true
+	s.mu.Unlock()
+	s.closeListeners()
+	return s.open()
+}
+
+func (s *Server) closeListeners() {
+	for _, l := range s.listeners {
+		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+			s.opts.Logger.Warn("listening socket not closed", "listener", l.Name, "error", err)
+		}
+	}
+}
+
+func (s *Server) open() []*connection {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	connections := make([]*connection, 0, len(s.mu.connections))
+	for c := range s.mu.connections {
+		connections = append(connections, c)
+	}
+	return connections
+}
+
+// drained returns a channel that is closed once no connection is open.
+func (s *Server) drained() <-chan struct{} {
+	done := make(chan struct{})
+	s.goroutines.Add(1)
+	go func() {
+		defer s.goroutines.Done()
+		defer close(done)
+		ticker := s.opts.Clock.NewTicker(5 * time.Millisecond)
+		defer ticker.Stop()
+		for {
+			s.mu.Lock()
+			left := len(s.mu.connections)
+			s.mu.Unlock()
+			if left == 0 {
+				return
+			}
+			select {
+			case <-ticker.C():
+			case <-s.ctx.Done():
+				return
+			}
+		}
+	}()
+	return done
+}

@@ -1,0 +1,196 @@
+package listener
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+)
+
+// sweepInterval is the interval at which all connections are checked.
+const sweepInterval = time.Second
+
+// These limits apply while other requests wait for memory. After frameGrace, a partially received request must arrive at a pace that completes
+// it within frameEnd. A client whose unread responses or queued requests occupy memory must read responsePace bytes in each responseGrace.
+const (
+	frameGrace    = 2 * time.Second
+	frameEnd      = 10 * time.Second
+	responseGrace = 2 * time.Second
+	responsePace  = 256 << 10
+)
+
+// sweepState is the sweeper's state of a connection.
+type sweepState struct {
+	activity    int64 // bytes read and written plus completed requests, at activeAt
+	activeAt    time.Time
+	written     int64
+	writtenAt   time.Time // the last change of written, or the start of a write
+	blocked     int64     // bytes written at blockedAt
+	blockedAt   time.Time // since when other requests wait for memory that the client occupies; zero if they do not
+	request     int64     // number of the partially received request
+	requestAt   time.Time
+	requestBase int64 // bytes of the request at requestAt
+	closed      bool  // by the sweeper
+	revoked     bool  // at the previous sweep
+}
+
+// sweep closes connections that are idle, whose client does not read its responses, or that occupy memory for which others wait. While the
+// limit of connections is reached, it also closes those that have never sent a request. It replaces deadlines on every read and write, which
+// would need a timer for each request.
+func (s *Server) sweep() {
+	defer s.goroutines.Done()
+	ticker := s.opts.Clock.NewTicker(sweepInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C():
+		case <-s.ctx.Done():
+			return
+		}
+		now := s.opts.Clock.Now()
+		for _, f := range s.tls {
+			f.refresh(now)
+		}
+		for _, l := range s.listeners {
+			if l.Auth != nil {
+				l.Auth.Maintain(s.ctx)
+			}
+		}
+		s.quotas.Update(s.clientQuotas(), now)
+		framesWaiting := s.frames.Waiting()
+		responsesOver := s.responsesOver()
+		open := s.open()
+		limits := s.opts.ConnectionLimits()
+		full := len(open) >= limits.total()
+		for _, c := range open {
+			if full && c.silent(now) {
+				s.disconnect(c, "no request received, and the limit of connections is reached", &s.counters.idle)
+				continue
+			}
+			c.liftPause() // the read loop may wait for a request, not for the pause
+			s.sweepOne(c, now, framesWaiting, responsesOver)
+		}
+	}
+}
+
+func (s *Server) sweepOne(c *connection, now time.Time, framesWaiting, responsesOver bool) {
+	why, counter := "", &s.counters.stalled
+	switch {
+	case c.responseStalled(now) || c.responseBlocks(now, framesWaiting, responsesOver):
+		why = "the client does not read its responses"
+	case c.frameStalled(now) && framesWaiting:
+		why = "the client sends a request too slowly, and others wait for memory"
+	case c.unauthenticated(now):
+		why, counter = "the client has not authenticated in time", &s.counters.idle
+	case c.distrusted(now):
+		why, counter = "the authority of the client's certificate was removed", &s.counters.revoked
+	case c.revoked():
+		c.endIfRevoked()
+		return
+	case c.idle(now):
+		why, counter = "idle", &s.counters.idle
+	default:
+		return
+	}
+	s.disconnect(c, why, counter)
+}
+
+// disconnect closes and counts a connection.
+func (s *Server) disconnect(c *connection, why string, counter *atomic.Int64) {
+	if c.sweep.closed { // it stays in the list until its sendfile call returns
+		return
+	}
+	c.sweep.closed = true
+	counter.Add(1)
+	level := slog.LevelInfo
+	if counter == &s.counters.idle {
+		level = slog.LevelDebug
+	}
+	s.opts.Logger.Log(s.ctx, level, "connection closed: "+why, "remote", c.api.Remote, "listener", c.api.Listener)
+	// Closing waits for a sendfile call in progress, which may wait for a slow disk.
+	s.goroutines.Add(1)
+	go func() {
+		defer s.goroutines.Done()
+		c.abort()
+	}()
+}
+
+// silent reports whether a client has sent no request within the time of a handshake.
+func (c *connection) silent(now time.Time) bool {
+	return c.read.Load() == 0 && now.Sub(c.opened) >= c.server.opts.Limits.Handshake
+}
+
+// unauthenticated reports whether the client of a listener with SASL has not authenticated within the time of a handshake.
+func (c *connection) unauthenticated(now time.Time) bool {
+	return c.session != nil && !c.authenticated.Load() && now.Sub(c.opened) >= c.server.opts.Limits.Handshake
+}
+
+// revoked reports whether the client's credential was already gone at the previous sweep. The delay
+// leaves time for the response to a client that has removed the credential itself.
+func (c *connection) revoked() bool {
+	before := c.sweep.revoked
+	c.sweep.revoked = c.session != nil && c.session.Revoked() != nil
+	return before && c.sweep.revoked
+}
+
+func (c *connection) idle(now time.Time) bool {
+	st := &c.sweep
+	done := c.done.Load()
+	activity := c.reader.BytesRead() + c.written.Load() + done
+	if activity != st.activity || st.activeAt.IsZero() || done != c.read.Load() {
+		st.activity, st.activeAt = activity, now
+		return false
+	}
+	limit := c.server.opts.Limits.Idle
+	return limit > 0 && now.Sub(st.activeAt) >= limit
+}
+
+func (c *connection) responseStalled(now time.Time) bool {
+	st := &c.sweep
+	written := c.written.Load()
+	if !c.writing.Load() || written != st.written || st.writtenAt.IsZero() {
+		st.written, st.writtenAt = written, now
+		return false
+	}
+	limit := c.server.opts.Limits.WriteStall
+	return limit >= 0 && now.Sub(st.writtenAt) >= limit
+}
+
+// responseBlocks reports whether the client reads its responses too slowly while other requests wait for memory that they, or the requests
+// queued behind them, occupy.
+func (c *connection) responseBlocks(now time.Time, framesWaiting, responsesOver bool) bool {
+	st := &c.sweep
+	occupies := responsesOver && c.copied.Load() > 0 || framesWaiting && c.read.Load() > c.done.Load()+1
+	written := c.written.Load()
+	if !occupies || !c.writing.Load() || st.blockedAt.IsZero() {
+		st.blocked, st.blockedAt = written, time.Time{}
+		if occupies && c.writing.Load() {
+			st.blockedAt = now
+		}
+		return false
+	}
+	if now.Sub(st.blockedAt) < responseGrace {
+		return false
+	}
+	if written-st.blocked < responsePace {
+		return true
+	}
+	st.blocked, st.blockedAt = written, now
+	return false
+}
+
+func (c *connection) frameStalled(now time.Time) bool {
+	st := &c.sweep
+	size, arrived := c.reader.Partial()
+	request := c.read.Load() + 1
+	if size == 0 {
+		st.request = 0
+		return false
+	}
+	if request != st.request {
+		st.request, st.requestAt, st.requestBase = request, now, arrived
+		return false
+	}
+	elapsed := now.Sub(st.requestAt)
+	pace := float64(arrived-st.requestBase) / elapsed.Seconds()
+	return elapsed >= frameGrace && pace*frameEnd.Seconds() < float64(size-arrived)
+}

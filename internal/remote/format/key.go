@@ -1,0 +1,103 @@
+package format
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"chronik/internal/base/kafka"
+)
+
+// ID identifies an object. That of a manifest is derived from its content, others are random.
+type ID [16]byte
+
+// String returns 32 hexadecimal digits, as in keys.
+func (id ID) String() string { return hex.EncodeToString(id[:]) }
+
+const (
+	segmentSuffix  = ".segment"
+	manifestSuffix = ".manifest"
+	topicsElement  = "/topics/"
+)
+
+// ClusterPrefix begins the keys of all topics of a cluster.
+func ClusterPrefix(cluster string) string { return cluster + topicsElement }
+
+// TopicPrefix begins the keys of a topic.
+func TopicPrefix(cluster string, topic kafka.TopicID) string {
+	return ClusterPrefix(cluster) + topic.Hex() + "/"
+}
+
+// PartitionPrefix begins the keys of a partition.
+func PartitionPrefix(cluster string, p kafka.TopicPartition) string {
+	return TopicPrefix(cluster, p.Topic) + strconv.Itoa(int(p.Partition)) + "/"
+}
+
+// NewSegmentKey returns a new key for an object with the records in [start, end), written by the leader of an epoch.
+func NewSegmentKey(cluster string, p kafka.TopicPartition, start, end kafka.Offset, epoch kafka.LeaderEpoch) string {
+	var id ID
+	_, _ = rand.Read(id[:]) // crypto/rand.Read never fails
+	return SegmentKey(cluster, p, start, end, epoch, id)
+}
+
+// SegmentKey returns the key of a segment object.
+func SegmentKey(cluster string, p kafka.TopicPartition, start, end kafka.Offset, epoch kafka.LeaderEpoch, id ID) string {
+	return fmt.Sprintf("%s%020d-%020d-%d-%s%s", PartitionPrefix(cluster, p), start, end, epoch, id, segmentSuffix)
+}
+
+// ManifestKey returns the key of a manifest.
+func ManifestKey(cluster string, p kafka.TopicPartition, id ID) string {
+	return PartitionPrefix(cluster, p) + id.String() + manifestSuffix
+}
+
+// Name is a parsed key.
+type Name struct {
+	Cluster   string
+	Partition kafka.TopicPartition
+	ID        ID
+	Manifest  bool // the following fields are only set for segment objects
+	Start     kafka.Offset
+	End       kafka.Offset
+	Epoch     kafka.LeaderEpoch
+}
+
+// ParseKey parses the key of a segment object or a manifest; ok is false for every other key.
+func ParseKey(key string) (n Name, ok bool) {
+	cluster, rest, ok := strings.Cut(key, topicsElement)
+	elements := strings.Split(rest, "/")
+	if !ok || len(elements) != 3 {
+		return Name{}, false
+	}
+	n.Cluster = cluster
+	partition, err := strconv.ParseInt(elements[1], 10, 32)
+	if err != nil || !parseHex(n.Partition.Topic[:], elements[0]) {
+		return Name{}, false
+	}
+	n.Partition.Partition = int32(partition)
+	if id, ok := strings.CutSuffix(elements[2], manifestSuffix); ok {
+		n.Manifest = true
+		return n, parseHex(n.ID[:], id) && ManifestKey(cluster, n.Partition, n.ID) == key
+	}
+	fields := strings.Split(strings.TrimSuffix(elements[2], segmentSuffix), "-")
+	if len(fields) != 4 || !parseHex(n.ID[:], fields[3]) {
+		return Name{}, false
+	}
+	start, err1 := strconv.ParseInt(fields[0], 10, 64)
+	end, err2 := strconv.ParseInt(fields[1], 10, 64)
+	epoch, err3 := strconv.ParseInt(fields[2], 10, 32)
+	if err1 != nil || err2 != nil || err3 != nil {
+		return Name{}, false
+	}
+	n.Start, n.End, n.Epoch = kafka.Offset(start), kafka.Offset(end), kafka.LeaderEpoch(epoch)
+	return n, SegmentKey(cluster, n.Partition, n.Start, n.End, n.Epoch, n.ID) == key // the only spelling
+}
+
+func parseHex(dst []byte, s string) bool {
+	if len(s) != 2*len(dst) {
+		return false
+	}
+	_, err := hex.Decode(dst, []byte(s))
+	return err == nil
+}

@@ -1,0 +1,93 @@
+package format
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/storage/log"
+)
+
+func appendEpochs(b []byte, list Epochs) []byte {
+	for _, e := range list {
+		b = binary.BigEndian.AppendUint32(b, uint32(e.Epoch))
+		b = binary.BigEndian.AppendUint64(b, uint64(e.Offset))
+	}
+	return b
+}
+
+func (s *Segment) decodeEpochs(b []byte) error {
+	if len(b)%epochSize != 0 {
+		return errors.New("the section of the leader epochs has a wrong size")
+	}
+	s.Epochs = make(Epochs, 0, len(b)/epochSize)
+	for ; len(b) > 0; b = b[epochSize:] {
+		s.Epochs = append(s.Epochs, kafka.EpochOffset{Epoch: kafka.LeaderEpoch(binary.BigEndian.Uint32(b)), Offset: kafka.Offset(binary.BigEndian.Uint64(b[4:]))})
+	}
+	if !s.Epochs.ascend() {
+		return errors.New("the leader epochs are not ascending")
+	}
+	return nil
+}
+
+func appendAborted(b []byte, list []log.AbortedTransaction) []byte {
+	for _, a := range list {
+		b = binary.BigEndian.AppendUint64(b, uint64(a.ProducerID))
+		b = binary.BigEndian.AppendUint64(b, uint64(a.FirstOffset))
+		b = binary.BigEndian.AppendUint64(b, uint64(a.LastOffset))
+		b = binary.BigEndian.AppendUint64(b, uint64(a.LastStable))
+	}
+	return b
+}
+
+func (s *Segment) decodeAborted(b []byte) error {
+	if len(b)%abortedSize != 0 {
+		return errors.New("the section of the aborted transactions has a wrong size")
+	}
+	s.Aborted = make([]log.AbortedTransaction, 0, len(b)/abortedSize)
+	for ; len(b) > 0; b = b[abortedSize:] {
+		s.Aborted = append(s.Aborted, log.AbortedTransaction{ProducerID: kafka.ProducerID(binary.BigEndian.Uint64(b)),
+			FirstOffset: kafka.Offset(binary.BigEndian.Uint64(b[8:])), LastOffset: kafka.Offset(binary.BigEndian.Uint64(b[16:])),
+			LastStable: kafka.Offset(binary.BigEndian.Uint64(b[24:]))})
+	}
+	return nil
+}
+
+// The index has an entry for each IndexStep bytes of batches: it describes the batches that begin in this step. So its size follows from
+// that of the batches, which the size of the object requires before the batches are read.
+func indexEntries(bytes int64) int64 { return (bytes + IndexStep - 1) / IndexStep }
+
+func appendIndex(b []byte, steps []Interval) []byte {
+	for _, x := range steps {
+		b = binary.BigEndian.AppendUint64(b, uint64(x.Offset))
+		b = binary.BigEndian.AppendUint64(b, uint64(x.MaxTimestamp))
+		b = binary.BigEndian.AppendUint64(b, uint64(x.Length))
+		b = binary.BigEndian.AppendUint32(b, x.CRC)
+		b = append(b, 0, 0, 0, 0)
+	}
+	return b
+}
+
+func (s *Segment) decodeIndex(b []byte) error {
+	if int64(len(b)) != indexSize*indexEntries(s.Bytes) {
+		return errors.New("the index has a wrong size")
+	}
+	var position int64
+	for ; len(b) > 0; b = b[indexSize:] {
+		x := Interval{Offset: kafka.Offset(binary.BigEndian.Uint64(b)), MaxTimestamp: int64(binary.BigEndian.Uint64(b[8:])), Position: position,
+			Length: int64(binary.BigEndian.Uint64(b[16:])), CRC: binary.BigEndian.Uint32(b[24:])}
+		if x.Length == 0 { // a batch of an earlier step is so large that none begins in this one
+			continue
+		}
+		if n := len(s.Intervals); x.Length < 0 || x.Length > s.Bytes-position || x.Offset >= s.End || n > 0 && x.Offset <= s.Intervals[n-1].Offset {
+			return fmt.Errorf("invalid index entry for position %d", position)
+		}
+		s.Intervals = append(s.Intervals, x)
+		position += x.Length
+	}
+	if position != s.Bytes {
+		return fmt.Errorf("the index ends at position %d, the record batches at %d", position, s.Bytes)
+	}
+	return nil
+}

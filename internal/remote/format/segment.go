@@ -1,0 +1,251 @@
+package format
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"sort"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
+)
+
+// IndexStep is the number of bytes between the entries of an object's index.
+const IndexStep = 256 << 10
+
+const (
+	sections    = 4 // producers, epochs, aborted, index: in this order after the batches
+	footerSize  = 100
+	indexSize   = 32 // of an entry
+	abortedSize = 32
+	epochSize   = 12
+	// tailBytes is how much Open reads first: nearly always all that it needs.
+	tailBytes = 192 << 10
+	// sectionBytesMax limits what one section takes in memory.
+	sectionBytesMax = 128 << 20
+)
+
+const (
+	sectionProducers = iota
+	sectionEpochs
+	sectionAborted
+	sectionIndex
+)
+
+var (
+	footerFormat = vfs.Format{Magic: "chronARC", Version: 1, HeaderSize: footerSize - 4, Order: binary.BigEndian}
+	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
+)
+
+// Footer is the last part of a segment object.
+type Footer struct {
+	Partition    kafka.TopicPartition // that wrote the object
+	Start, End   kafka.Offset
+	Bytes        int64 // of record batches, with which the object begins
+	MaxTimestamp int64 // milliseconds since 1970; -1 if there is none
+
+	sections [sections]section
+}
+
+type section struct {
+	length uint32 // bytes
+	crc    uint32
+}
+
+func (f *Footer) encode() []byte {
+	be := binary.BigEndian
+	b := append(make([]byte, 0, footerSize), footerFormat.Magic...)
+	b = be.AppendUint16(b, footerFormat.Version)
+	b = append(b, 0, 0)
+	b = be.AppendUint32(b, uint32(f.Partition.Partition))
+	b = append(b, f.Partition.Topic[:]...)
+	b = be.AppendUint64(b, uint64(f.Start))
+	b = be.AppendUint64(b, uint64(f.End))
+	b = be.AppendUint64(b, uint64(f.Bytes))
+	b = be.AppendUint64(b, uint64(f.MaxTimestamp))
+	for _, s := range f.sections {
+		b = be.AppendUint32(b, s.length)
+		b = be.AppendUint32(b, s.crc)
+	}
+	return footerFormat.Seal(b)
+}
+
+// decodeFooter decodes the footer of an object of size bytes.
+func decodeFooter(b []byte, size int64) (f Footer, err error) {
+	if err := footerFormat.Check(b); err != nil {
+		return f, fmt.Errorf("footer: %w", err)
+	}
+	be := binary.BigEndian
+	f.Partition.Partition = int32(be.Uint32(b[12:]))
+	copy(f.Partition.Topic[:], b[16:])
+	f.Start, f.End = kafka.Offset(be.Uint64(b[32:])), kafka.Offset(be.Uint64(b[40:]))
+	f.Bytes, f.MaxTimestamp = int64(be.Uint64(b[48:])), int64(be.Uint64(b[56:]))
+	total := int64(footerSize)
+	for i := range f.sections {
+		s := section{be.Uint32(b[64+8*i:]), be.Uint32(b[68+8*i:])}
+		if s.length > sectionBytesMax {
+			return f, fmt.Errorf("footer: a section has %d bytes, limit %d", s.length, sectionBytesMax)
+		}
+		f.sections[i] = s
+		total += int64(s.length)
+	}
+	if f.Start < 0 || f.End <= f.Start || f.Bytes < 0 || f.Bytes != size-total {
+		return f, fmt.Errorf("footer: offsets %d to %d and %d bytes of records do not fit an object of %d bytes", f.Start, f.End, f.Bytes, size)
+	}
+	return f, nil
+}
+
+// position returns where a section begins.
+func (f *Footer) position(section int) int64 {
+	at := f.Bytes
+	for _, s := range f.sections[:section] {
+		at += int64(s.length)
+	}
+	return at
+}
+
+// Interval is a part of an object that consists of complete record batches.
+type Interval struct {
+	Offset       kafka.Offset // of the first batch
+	Position     int64        // bytes
+	Length       int64        // bytes
+	MaxTimestamp int64        // milliseconds since 1970; -1 if there is none
+	CRC          uint32       // CRC-32C of the bytes
+}
+
+// End returns the position after the interval.
+func (i Interval) End() int64 { return i.Position + i.Length }
+
+// Segment is what is known of a segment object without its batches and producers.
+type Segment struct {
+	Footer
+	Intervals []Interval // all batches, ascending
+	// Aborted are the aborted transactions with records in the object, in the order of their markers, which may follow after its end.
+	Aborted []log.AbortedTransaction
+	Epochs  Epochs
+}
+
+// Open reads the end of a segment object of size bytes.
+func Open(r io.ReaderAt, size int64) (*Segment, error) {
+	if size < footerSize {
+		return nil, fmt.Errorf("an object of %d bytes is not a segment object", size)
+	}
+	tail := make([]byte, min(size, tailBytes))
+	if err := readAt(r, tail, size-int64(len(tail))); err != nil {
+		return nil, err
+	}
+	f, err := decodeFooter(tail[len(tail)-footerSize:], size)
+	if err != nil {
+		return nil, err
+	}
+	if need := size - f.position(sectionEpochs); need > int64(len(tail)) {
+		more := make([]byte, need)
+		n := need - int64(len(tail))
+		copy(more[n:], tail)
+		if err := readAt(r, more[:n], size-need); err != nil {
+			return nil, err
+		}
+		tail = more
+	}
+	s := &Segment{Footer: f}
+	part := func(i int) ([]byte, error) {
+		at := int64(len(tail)) - (size - f.position(i))
+		return f.sections[i].check(tail[at:][:f.sections[i].length], i)
+	}
+	epochs, err1 := part(sectionEpochs)
+	aborted, err2 := part(sectionAborted)
+	index, err3 := part(sectionIndex)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(s.decodeEpochs(epochs), s.decodeAborted(aborted), s.decodeIndex(index)); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Object describes the object under a key, for a manifest. Whether it has records of transactions, or batches without a timestamp, is not
+// known, so that it says yes.
+func (s *Segment) Object(key string, size int64) Object {
+	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp, Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true, Untimed: true}
+}
+
+// ReadProducers returns the state of the producers at the object's end (docs/internals/format/producer-snapshot.md), without open transactions;
+// empty if there are none.
+func (s *Segment) ReadProducers(r io.ReaderAt) ([]byte, error) {
+	b := make([]byte, s.sections[sectionProducers].length)
+	if err := readAt(r, b, s.Bytes); err != nil {
+		return nil, err
+	}
+	return s.sections[sectionProducers].check(b, sectionProducers)
+}
+
+func readAt(r io.ReaderAt, b []byte, at int64) error {
+	if len(b) == 0 {
+		return nil
+	}
+	n, err := r.ReadAt(b, at)
+	switch {
+	case n == len(b):
+		return nil
+	case err == nil || errors.Is(err, io.EOF):
+		return fmt.Errorf("the object ends after %d bytes: %w", at+int64(n), io.ErrUnexpectedEOF)
+	}
+	return err
+}
+
+func (s section) check(b []byte, i int) ([]byte, error) {
+	if crc32.Checksum(b, castagnoli) != s.crc {
+		return nil, fmt.Errorf("checksum mismatch in the section of the %s", [sections]string{"producers", "leader epochs", "aborted transactions", "index"}[i])
+	}
+	return b, nil
+}
+
+// Find returns the interval from which on to read for an offset of the object.
+func (s *Segment) Find(offset kafka.Offset) int {
+	return max(0, sort.Search(len(s.Intervals), func(i int) bool { return s.Intervals[i].Offset > offset })-1)
+}
+
+// FindTime returns the first interval that has a record with at least the given timestamp; ok is false if there is none.
+func (s *Segment) FindTime(millis int64) (i int, ok bool) {
+	for i := range s.Intervals {
+		if s.Intervals[i].MaxTimestamp >= millis {
+			return i, true
+		}
+	}
+	return 0, false
+}
+
+// Check returns why b is not the content of an interval; nil if it is. The checksum of the interval covers those of the batches, which the writer has
+// verified.
+func (s *Segment) Check(i int, b []byte) error { return s.CheckSummed(i, b, Sum(0, b)) }
+
+// Sum adds bytes to the checksum of an interval, which is 0 at first. It costs much less while they are in the processor's caches.
+func Sum(sum uint32, b []byte) uint32 { return crc32.Update(sum, castagnoli, b) }
+
+// CheckSummed is Check for b with a known checksum.
+func (s *Segment) CheckSummed(i int, b []byte, sum uint32) error {
+	at := s.Intervals[i]
+	if int64(len(b)) != at.Length || sum != at.CRC {
+		return fmt.Errorf("checksum mismatch in the %d bytes from position %d", at.Length, at.Position)
+	}
+	end := s.End
+	if i+1 < len(s.Intervals) {
+		end = s.Intervals[i+1].Offset
+	}
+	for next := at.Offset; len(b) > 0; {
+		batch, rest, err := record.Next(b)
+		if err != nil {
+			return fmt.Errorf("position %d: %w", at.Position+at.Length-int64(len(b)), err)
+		}
+		if batch.BaseOffset() < next || batch.LastOffsetDelta() < 0 || batch.NextOffset() > end {
+			return fmt.Errorf("damaged record batch at position %d", at.Position+at.Length-int64(len(b)))
+		}
+		next, b = batch.NextOffset(), rest
+	}
+	return nil
+}

@@ -1,0 +1,240 @@
+package publish
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/format"
+)
+
+const (
+	// groupPeriod is the time over which packs are deleted together.
+	groupPeriod = 5 * time.Minute
+	// settledMin is the time for which packs stay after the tier has their records, because a follower may still need them.
+	settledMin = 10 * time.Minute
+	// uploadAge is the age from which on the tier has to upload the records of packs. So their number is limited.
+	uploadAge = time.Hour
+	// uploadsAtOnce limits the segments that one round closes.
+	uploadsAtOnce = 20
+	// sweepInterval is the time between two looks for packs that no node takes care of.
+	sweepInterval = 10 * time.Minute
+	// deleteMax is the number of objects that one request deletes.
+	deleteMax = 1000
+)
+
+// group is a number of successive packs of this node.
+type group struct {
+	first, last int64                                 // their times
+	needs       map[kafka.TopicPartition]kafka.Offset // where the tier has to end before they are deleted
+	since       metadata.Offset                       // of metadata with such a tier; 0 if it ends before
+	settled     time.Time                             // when a backup had these metadata; zero if none has
+	uploading   time.Time                             // when the tier was told to upload the rest
+}
+
+func newGroup(first int64) *group {
+	return &group{first: first, last: first, needs: map[kafka.TopicPartition]kafka.Offset{}}
+}
+
+func (g *group) need(id kafka.TopicPartition, end kafka.Offset) { g.needs[id] = max(g.needs[id], end) }
+
+// group returns that of the next pack.
+func (r *Publisher) group() *group {
+	now := r.now().UnixMilli()
+	if n := len(r.groups); n > 0 {
+		if age := now - r.groups[n-1].first; age >= 0 && age < groupPeriod.Milliseconds() { // the clock may have been set back
+			return r.groups[n-1]
+		}
+	}
+	g := newGroup(now)
+	r.groups = append(r.groups, g)
+	return g
+}
+
+// clean deletes packs that are not needed. The newest one of this node stays while it publishes.
+func (r *Publisher) clean(ctx context.Context, publish bool) error {
+	r.mu.Lock()
+	leads := publish && len(r.sortedLocked(func(x *progress) bool { return x.p != nil })) > 0
+	r.mu.Unlock()
+	old := r.groups
+	if leads && len(old) > 0 {
+		old = old[:len(old)-1]
+	}
+	over := 0
+	for i, g := range old {
+		switch settled := r.settled(g); {
+		case settled && over == i:
+			over++
+		case !settled:
+			r.upload(g)
+		}
+	}
+	if over > 0 {
+		if err := r.deleteUpTo(ctx, format.PackPrefix(r.place.directory, r.place.cluster, r.o.Broker), old[over-1].last); err != nil {
+			return err
+		}
+		r.groups = r.groups[over:]
+	}
+	if now := r.now(); !now.Before(r.sweepAt) && r.o.Metadata.Controller() == r.o.Broker {
+		if err := r.sweep(ctx); err != nil {
+			return err
+		}
+		r.sweepAt = now.Add(sweepInterval)
+	}
+	return nil
+}
+
+// settled reports whether the tier has had the records of a group for a while.
+func (r *Publisher) settled(g *group) bool {
+	img := r.o.Metadata.Image()
+	for id, end := range g.needs {
+		if !covered(img, id, end) {
+			return false
+		}
+		if uploads(img, id) { // otherwise uploads may continue
+			delete(g.needs, id) // a tier that becomes shorter later was deleted on purpose
+		}
+	}
+	if g.since == 0 {
+		g.since = img.Offset()
+	}
+	switch now := r.now(); {
+	case r.o.Backups.Saved() < g.since:
+		return false
+	case g.settled.IsZero():
+		g.settled = now
+		return false
+	default:
+		return now.Sub(g.settled) >= settledMin
+	}
+}
+
+// covered reports whether nobody needs packs for the records of a partition below end: the tier has them, or will never get them.
+func covered(img *metadata.Image, id kafka.TopicPartition, end kafka.Offset) bool {
+	return !uploads(img, id) || tierOf(img, id).End >= end
+}
+
+// upload lets the tier upload the records of old packs that this node leads. Their segments may otherwise stay open for days.
+func (r *Publisher) upload(g *group) {
+	now := r.now()
+	if now.UnixMilli()-g.first < uploadAge.Milliseconds() || now.Sub(g.uploading) < settledMin {
+		return
+	}
+	img, n := r.o.Metadata.Image(), 0
+	for id, end := range g.needs {
+		r.mu.Lock()
+		x := r.mu.partitions[id]
+		r.mu.Unlock()
+		switch {
+		case covered(img, id, end):
+		case x == nil || x.p == nil: // the leader does it
+		case x.logStart >= end: // the records were deleted before they were uploaded
+			delete(g.needs, id)
+		case n == uploadsAtOnce:
+			return
+		case now.Sub(x.uploading) >= settledMin:
+			n++
+			x.uploading = now
+			if err := r.o.Upload(id); err != nil {
+				r.warn(x, err)
+			}
+		}
+	}
+	g.uploading = now
+}
+
+// deleteUpTo deletes the packs below a prefix up to a time.
+func (r *Publisher) deleteUpTo(ctx context.Context, prefix string, last int64) error {
+	var keys []string
+	for o, err := range r.o.Bucket.List(ctx, prefix, "") {
+		if err != nil {
+			return err
+		}
+		if p, ok := format.ParsePackKey(o.Key); ok && p.Time <= last {
+			keys = append(keys, o.Key)
+		}
+	}
+	for len(keys) > 0 {
+		if err := r.o.Backups.Fenced(); err != nil {
+			return err
+		}
+		n := min(len(keys), deleteMax)
+		if err := r.o.Bucket.Delete(ctx, keys[:n]...); err != nil {
+			return err
+		}
+		keys = keys[n:]
+	}
+	return nil
+}
+
+// sighting is when a pack was first not needed.
+type sighting struct {
+	at       time.Time
+	metadata metadata.Offset
+}
+
+// sweep deletes the packs of nodes that do not publish any more, once the tier has their records, and those of clusters that owned the
+// directory before this one, once this one has saved what it took over.
+func (r *Publisher) sweep(ctx context.Context) error {
+	now, img := r.now(), r.o.Metadata.Image()
+	newest := map[string]format.PackObject{} // by prefix of the node
+	for o, err := range r.o.Bucket.List(ctx, r.place.directory+"/packs/", "") {
+		if err != nil {
+			return err
+		}
+		if p, ok := format.ParsePackKey(o.Key); ok {
+			p.Size = o.Size
+			newest[o.Key[:strings.LastIndexByte(o.Key, '/')+1]] = p
+		}
+	}
+	found := map[string]sighting{}
+	needed := sync.OnceValues(func() (bool, error) {
+		_, unsaved, err := backup.Takeover(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
+		return unsaved, err
+	})
+	for prefix, p := range newest {
+		if p.Cluster != r.place.cluster {
+			if unsaved, err := needed(); err != nil {
+				return err
+			} else if unsaved {
+				continue
+			}
+		} else {
+			if p.Node == r.o.Broker || now.UnixMilli()-p.Time < uploadAge.Milliseconds() {
+				continue
+			}
+			pack, err := r.open(ctx, p)
+			if err != nil {
+				return err
+			}
+			if pack != nil && !all(pack.Ends, func(e format.PackEnd) bool { return covered(img, e.Partition, e.End) }) {
+				continue
+			}
+		}
+		first, before := r.found[p.Key]
+		if !before {
+			first = sighting{now, img.Offset()}
+		}
+		found[p.Key] = first
+		if now.Sub(first.at) >= settledMin && r.o.Backups.Saved() >= first.metadata {
+			if err := r.deleteUpTo(ctx, prefix, p.Time); err != nil {
+				return err
+			}
+		}
+	}
+	r.found = found
+	return nil
+}
+
+func all[T any](items []T, ok func(T) bool) bool {
+	for _, x := range items {
+		if !ok(x) {
+			return false
+		}
+	}
+	return true
+}

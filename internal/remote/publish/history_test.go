@@ -1,0 +1,258 @@
+package publish
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+	"chronik/internal/testing/testkit"
+)
+
+// TestHistories publishes partitions through changes of leaders, restarts and failures of the bucket, while the tier and the backups make progress at
+// times. After each step, the packs and the tier of the newest backup must have every published record.
+func TestHistories(t *testing.T) {
+	for seed := range testkit.Seeds(t, 12, 4) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, seed)
+			defer w.close()
+			for range 60 {
+				w.step()
+				time.Sleep(time.Duration(w.rng.Int64N(int64(20 * time.Second))))
+				synctest.Wait()
+				if w.check(); t.Failed() {
+					t.Fatalf("seed %d", seed)
+				}
+			}
+			if w.settle(); t.Failed() {
+				t.Fatalf("seed %d", seed)
+			}
+		})
+	}
+}
+
+func (w *world) step() {
+	p := w.rng.IntN(partitions)
+	switch w.rng.IntN(20) {
+	case 0, 1, 2:
+		w.elect(p, w.nodes[w.rng.IntN(nodes)])
+	case 3, 4:
+		n := w.nodes[w.rng.IntN(nodes)]
+		n.stop()
+		for p := range partitions {
+			if w.leader(p).n == n {
+				w.elect(p, w.nodes[w.rng.IntN(nodes)])
+			}
+		}
+		time.Sleep(time.Duration(w.rng.Int64N(int64(time.Minute))))
+		n.learn()
+		n.start()
+	case 5:
+		w.refresh()
+	case 6, 7, 8:
+		share := w.rng.Float64() / 2
+		w.setFaults([]bucket.Faults{{}, {SlowDown: share}, {Timeout: share, TimeoutAfter: 10 * time.Second}, {Lost: share}, {Half: share}, {Away: true},
+			{DelayMax: 10 * time.Second}}[w.rng.IntN(7)])
+	case 9:
+		w.saved.Store(w.image.Load())
+	case 10, 11, 12:
+		w.upload(p)
+	case 13: // local retention
+		for _, n := range w.nodes {
+			l := n.replicas[p].log
+			if end := min(tierOf(n.image.Load(), n.replicas[p].id).End, l.LogEnd()); end > l.LogStart() {
+				w.trim(l, end)
+			}
+		}
+	case 14: // a quiet time
+		time.Sleep(time.Duration(w.rng.Int64N(int64(90 * time.Minute))))
+	default:
+		w.produce(p, 1+w.rng.IntN(30), w.rng.IntN(2)*w.rng.IntN(10))
+	}
+}
+
+// upload moves the end of the tier, maybe beyond what was published.
+func (w *world) upload(p int) {
+	tier, end := w.tier(p), kafka.Offset(len(w.records[p]))
+	if end > tier.End {
+		w.setTier(p, tier.Start, tier.End+1+kafka.Offset(w.rng.Int64N(int64(end-tier.End))))
+	}
+}
+
+// content is a pack that was read.
+type content struct {
+	*format.Pack
+	records map[kafka.TopicPartition]map[kafka.Offset]string
+}
+
+// read returns the packs in the bucket in the order of their times.
+func (w *world) read() []*content {
+	w.bucket.SetFaults(bucket.Faults{})
+	defer w.bucket.SetFaults(w.faults)
+	listed, err := format.ListPacks(context.Background(), w.bucket, "cluster", "cluster")
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	var packs []*content
+	for _, o := range listed {
+		c := w.packs[o.Key]
+		if c == nil {
+			c = w.open(o)
+			w.packs[o.Key] = c
+		}
+		packs = append(packs, c)
+	}
+	return packs
+}
+
+func (w *world) open(o format.PackObject) *content {
+	b, err := bucket.ReadAll(context.Background(), w.bucket, o.Key, 1<<30)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	p, err := format.OpenPack(bytes.NewReader(b), int64(len(b)))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	c := &content{p, map[kafka.TopicPartition]map[kafka.Offset]string{}}
+	for _, e := range p.Entries {
+		if c.records[e.Partition] == nil {
+			c.records[e.Partition] = map[kafka.Offset]string{}
+		}
+		part := b[e.Position:][:e.Length]
+		if err := e.Check(part); err != nil {
+			w.t.Fatal(err)
+		}
+		for len(part) > 0 {
+			batch, rest, _ := record.Next(part)
+			c.records[e.Partition][batch.BaseOffset()] = valueOf(w.t, batch)
+			part = rest
+		}
+	}
+	return c
+}
+
+// check compares the packs with the committed records. It returns the published end of each partition.
+func (w *world) check() (published [partitions]kafka.Offset) {
+	packs := w.read()
+	newest := map[kafka.BrokerID]*content{}
+	for _, c := range packs {
+		newest[c.Node] = c
+	}
+	for p := range partitions {
+		id := kafka.TopicPartition{Topic: topicID, Partition: int32(p)}
+		has := map[kafka.Offset]bool{}
+		for _, c := range packs {
+			for at, value := range c.records[id] {
+				if at >= kafka.Offset(len(w.records[p])) || w.records[p][at] != value {
+					w.t.Errorf("pack %d of node %d has the wrong record at offset %d of partition %d", c.Written, c.Node, at, p)
+				}
+				has[at] = true
+			}
+		}
+		var ends []format.PackEnd
+		for _, c := range newest {
+			for _, e := range c.Ends {
+				if e.Partition == id {
+					ends = append(ends, e)
+				}
+			}
+		}
+		slices.SortFunc(ends, func(a, b format.PackEnd) int { return cmp.Compare(a.Start, b.Start) })
+		saved := tierOf(w.saved.Load(), id).End
+		published[p] = saved
+		for _, e := range ends {
+			if e.Start <= published[p] {
+				published[p] = max(published[p], e.End)
+			}
+		}
+		for at := saved; at < published[p]; at++ {
+			if !has[at] {
+				w.t.Errorf("partition %d is published to offset %d, but %d is neither in a pack nor in the tier, which ends at %d", p, published[p], at, saved)
+				return published
+			}
+		}
+		w.checkLag(p, published[p])
+	}
+	return published
+}
+
+// checkLag compares the published end with what the leader says about its lag.
+func (w *world) checkLag(p int, published kafka.Offset) {
+	leader := w.leader(p).n
+	r := leader.publisher
+	r.mu.Lock()
+	confirmed := r.mu.confirmed
+	r.mu.Unlock()
+	if !confirmed.After(w.elected[p]) {
+		return
+	}
+	for at := published; at < kafka.Offset(len(w.times[p])); at++ {
+		if w.times[p][at].Before(confirmed) {
+			w.t.Errorf("node %d says that everything before %v is published, but the record at offset %d of partition %d, committed at %v, is not", leader.broker, confirmed, at, p, w.times[p][at])
+			return
+		}
+	}
+}
+
+// settle lets everything recover. Then all committed records are published, and packs go once the tier has their records.
+func (w *world) settle() {
+	w.setFaults(bucket.Faults{})
+	w.refresh()
+	for p := range partitions {
+		w.replicate(p, w.leader(p).log.LogEnd())
+	}
+	w.saved.Store(w.image.Load())
+	time.Sleep(time.Minute)
+	synctest.Wait()
+	for p, end := range w.check() {
+		if end != kafka.Offset(len(w.records[p])) {
+			w.t.Errorf("partition %d is published to offset %d instead of %d", p, end, len(w.records[p]))
+		}
+	}
+	for _, n := range w.nodes {
+		if s := n.publisher.Status(); s.Lag > 2*w.live.Load().RegionPublishInterval || s.Bytes != 0 || s.Err != nil || !s.Active {
+			w.t.Errorf("node %d is %+v", n.broker, s)
+		}
+	}
+	time.Sleep(2 * time.Hour) // long enough to tell the tier to upload
+	for p := range partitions {
+		if tier := w.tier(p); tier.End != kafka.Offset(len(w.records[p])) {
+			w.t.Errorf("the tier of partition %d ends at offset %d of %d, though packs are hours old", p, tier.End, len(w.records[p]))
+		}
+	}
+	w.refresh()
+	w.saved.Store(w.image.Load())
+	time.Sleep(2 * time.Hour)
+	synctest.Wait()
+	if n := len(w.read()); n > nodes {
+		w.t.Errorf("%d packs are left, though the tier has their records", n)
+	}
+	c := *w.live.Load()
+	c.RegionPublishInterval = 0
+	w.live.Advance(1, &c)
+	time.Sleep(2 * time.Hour)
+	synctest.Wait()
+	if n := len(w.read()); n > 0 {
+		w.t.Errorf("%d packs are left after publishing ended", n)
+	}
+}
+
+func (w *world) trim(l interface {
+	SetLogStart(kafka.Offset) error
+	DropBelowLogStart() (int64, error)
+}, start kafka.Offset) {
+	if err := l.SetLogStart(start); err != nil {
+		w.t.Fatal(err)
+	}
+	if _, err := l.DropBelowLogStart(); err != nil {
+		w.t.Fatal(err)
+	}
+}

@@ -1,0 +1,158 @@
+package publish
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/format"
+)
+
+// progress says how far a partition is published.
+type progress struct {
+	id    kafka.TopicPartition
+	p     Partition // nil if this node does not lead the partition any more
+	epoch kafka.LeaderEpoch
+	ended time.Time // of the leadership, if p is nil
+	// decides: the partition has the states of transactions; see decides.
+	decides bool
+
+	known      bool         // whether the following two are
+	start, end kafka.Offset // the packs, also those of earlier leaders, have the records between them unless the tier has them
+	next       kafka.Offset // end, once the next pack is written
+	target     kafka.Offset // of the round
+	// inherited is the end of what earlier leaders may have committed. The high watermark of a new leader is lower at first.
+	inherited kafka.Offset
+
+	tier metadata.Tier
+	seen struct { // an earlier end of the tier, and the metadata with it
+		end kafka.Offset
+		at  metadata.Offset
+	}
+	saved     kafka.Offset    // the end of the tier in a backup
+	since     metadata.Offset // of the tier from which on packs have the records: they do not count as published before a backup has it
+	logStart  kafka.Offset
+	uploading time.Time    // when the tier was last told to upload the records
+	high      kafka.Offset // the high watermark
+}
+
+// staleMax is the time for which a node lists the end of a partition that it does not lead any more, though the tier has the records. The
+// new leader continues there.
+const staleMax = 10 * time.Minute
+
+// Publishes reports whether the records of a topic are published.
+func Publishes(c *config.Topic) bool {
+	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact
+}
+
+// decides reports whether a topic has the states of transactions. They are published with the records, because they say which transactions are committed, and in
+// which partitions. Only what was written lately counts, and it never goes to the tier.
+func decides(topic string) bool { return topic == kafka.TransactionStateTopic }
+
+// follow finds out which partitions this node leads, and their offsets.
+func (r *Publisher) follow(img *metadata.Image, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	led := map[kafka.TopicPartition]bool{}
+	tiers := img.Tiers()
+	for p := range r.o.Partitions {
+		_, epoch, leads := p.Leader()
+		if !leads || !Publishes(p.Config()) && !(tiers && decides(p.Topic())) {
+			continue
+		}
+		bounds, err := p.Bounds(epoch)
+		if err != nil {
+			continue // another one leads
+		}
+		id := p.ID()
+		x := r.mu.partitions[id]
+		if x == nil {
+			x = &progress{id: id}
+			r.mu.partitions[id] = x
+		}
+		x.decides = decides(p.Topic())
+		tier := tierOf(img, id)
+		// The next epoch of the same leader continues its log. A tier that ends earlier than before was deleted, and with it what packs had.
+		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End {
+			x.known = false
+		}
+		x.p, x.epoch, x.logStart, x.high = p, epoch, bounds.LogStart, bounds.HighWatermark
+		r.setTier(x, img, tier)
+		led[id] = true
+	}
+	for id, x := range r.mu.partitions {
+		x.next = x.end // the last pack may not have been written
+		if led[id] {
+			continue
+		}
+		if x.p != nil {
+			x.p, x.ended = nil, now
+		}
+		r.setTier(x, img, tierOf(img, id))
+		if !x.known || !publishes(img, id) || covered(img, id, x.end) && now.Sub(x.ended) > staleMax {
+			delete(r.mu.partitions, id)
+		}
+	}
+}
+
+// setTier notes the tier, and which end of it a backup has.
+func (r *Publisher) setTier(x *progress, img *metadata.Image, tier metadata.Tier) {
+	x.tier = tier
+	if x.seen.at > 0 && r.o.Backups.Saved() >= x.seen.at {
+		x.saved, x.seen.at = x.seen.end, 0
+	}
+	if x.seen.at == 0 {
+		x.seen.end, x.seen.at = tier.End, img.Offset()
+	}
+}
+
+func tierOf(img *metadata.Image, id kafka.TopicPartition) metadata.Tier {
+	if p := img.Partition(id); p != nil && p.Tier != nil {
+		return *p.Tier
+	}
+	return metadata.Tier{}
+}
+
+// publishes reports whether packs may have records of a partition.
+func publishes(img *metadata.Image, id kafka.TopicPartition) bool {
+	topic := img.TopicByID(id.Topic)
+	return tiered(img, id) || topic != nil && decides(topic.Name) && img.Tiers()
+}
+
+func tiered(img *metadata.Image, id kafka.TopicPartition) bool {
+	topic := img.TopicByID(id.Topic)
+	return topic != nil && topic.Tiered() && topic.Partitions.At(id.Partition) != nil
+}
+
+// uploads reports whether more records of a topic go to the tier.
+func uploads(img *metadata.Image, id kafka.TopicPartition) bool {
+	return tiered(img, id) && img.TopicByID(id.Topic).Uploads()
+}
+
+// sortedLocked returns the partitions that satisfy a condition.
+func (r *Publisher) sortedLocked(keep func(*progress) bool) []*progress {
+	var all []*progress
+	for _, x := range r.mu.partitions {
+		if keep(x) {
+			all = append(all, x)
+		}
+	}
+	slices.SortFunc(all, func(a, b *progress) int { return a.id.Compare(b.id) })
+	return all
+}
+
+// packEnd describes the partition in a pack.
+func (x *progress) packEnd() format.PackEnd {
+	start := max(x.start, min(x.saved, x.next)) // packs with older records may be deleted
+	high := max(x.high, x.next, x.inherited)
+	if x.p == nil { // the next leader may have committed more
+		high = max(high, x.next+1)
+	}
+	return format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, Start: start, End: x.next, HighWatermark: high}
+}
+
+// byTime orders packs of a node, and of several nodes.
+func byTime(a, b format.PackObject) int { return cmp.Compare(a.Time, b.Time) }

@@ -1,0 +1,254 @@
+package publish
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+	"chronik/internal/storage/store"
+)
+
+// Metadata is what a Publisher uses of a metadata.Store.
+type Metadata interface {
+	Image() *metadata.Image
+	Controller() kafka.BrokerID
+}
+
+// Partition is a partition of which this node has a replica. *replica.Partition implements it.
+type Partition interface {
+	ID() kafka.TopicPartition
+	Topic() string
+	Config() *config.Topic
+	Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bool)
+	Bounds(epoch kafka.LeaderEpoch) (replica.Snapshot, error)
+	LogEnd() kafka.Offset
+	Log() (store.Reader, error)
+}
+
+// Backups is what a Publisher uses of a backup.Service.
+type Backups interface {
+	// Fenced returns an error if this cluster must not write to its directory; it is backup.ErrFenced if another one owns that.
+	Fenced() error
+	// Confirm reads from the bucket whether this cluster owns its directory.
+	Confirm(ctx context.Context) error
+	// Saved returns the offset of the metadata in the newest backup.
+	Saved() metadata.Offset
+}
+
+// Options configures a Publisher.
+type Options struct {
+	Bucket     bucket.Bucket
+	Metadata   Metadata
+	Backups    Backups
+	Partitions iter.Seq[Partition] // at least those that this node leads
+	Broker     kafka.BrokerID
+	Config     *config.Live
+	// Upload lets the tier upload the records of a partition soon.
+	Upload func(id kafka.TopicPartition) error
+	// Pace waits until n more bytes may be written to the bucket.
+	Pace func(ctx context.Context, n int64) error
+	// Refuse makes the node refuse records for tiered topics with an error; nil ends that.
+	Refuse func(error)
+	Clock  clock.Clock
+	Logger *slog.Logger
+}
+
+const (
+	// lookInterval is the longest time until a change of the interval has an effect.
+	lookInterval = time.Second
+	// retryPause is the longest pause after a failure.
+	retryPause = 10 * time.Second
+)
+
+// Publisher publishes the partitions that this node leads.
+type Publisher struct {
+	o     Options
+	log   *slog.Logger
+	quiet clock.LogLimit[string]
+	began time.Time
+
+	// Used only by the goroutine of Run.
+	place   place            // that the following belongs to
+	last    int64            // time of this node's newest pack; 0 if there is none
+	empty   bool             // the newest pack has no records, and can go when there is another one that says as much
+	ends    []format.PackEnd // of the newest pack, by partition
+	over    []string         // keys of packs without records that newer ones replace
+	groups  []*group
+	writer  *format.PackWriter
+	sweepAt time.Time
+	found   map[string]sighting // packs of others that are not needed
+	refused bool
+
+	mu struct {
+		sync.Mutex
+		partitions map[kafka.TopicPartition]*progress // changed only by the goroutine of Run
+		confirmed  time.Time                          // records from before this time are published; zero if not known
+		active     bool                               // this node publishes
+		failed     error                              // of the last attempt
+		refusal    error                              // of records for tiered topics; nil if this node accepts them
+		packs      int64
+		bytes      int64
+	}
+}
+
+// place says where packs are written.
+type place struct{ directory, cluster string }
+
+// New returns a Publisher; Run starts it.
+func New(o Options) *Publisher {
+	r := &Publisher{o: o, log: o.Logger, began: o.Clock.Now(), writer: &format.PackWriter{}, found: map[string]sighting{}}
+	r.mu.partitions = map[kafka.TopicPartition]*progress{}
+	return r
+}
+
+// Run works until ctx ends.
+func (r *Publisher) Run(ctx context.Context) {
+	var next time.Time
+	for before := time.Duration(-1); ctx.Err() == nil; {
+		interval, now := r.interval(), r.now()
+		if interval != before {
+			before, next = interval, now
+		}
+		if !now.Before(next) {
+			err := r.round(ctx, interval > 0)
+			r.note(ctx, interval > 0, err)
+			pause := interval
+			if interval == 0 {
+				pause = sweepInterval
+			}
+			if err != nil && !errors.Is(err, backup.ErrFenced) {
+				pause = min(pause, retryPause)
+			}
+			next = now.Add(pause)
+		}
+		t := r.o.Clock.NewTimer(min(max(next.Sub(r.now()), 0), lookInterval)) // the interval may change
+		select {
+		case <-t.C():
+		case <-ctx.Done():
+		}
+		t.Stop()
+	}
+}
+
+// interval returns the time between two packs; 0 if this node does not publish.
+func (r *Publisher) interval() time.Duration {
+	if img := r.o.Metadata.Image(); img.Level() < metadata.RegionLevel || img.Follows() != "" {
+		return 0
+	}
+	return r.o.Config.Load().RegionPublishInterval
+}
+
+func (r *Publisher) now() time.Time { return r.o.Clock.Now() }
+
+// round does what is due. While publish is false, it only deletes packs that are not needed.
+func (r *Publisher) round(ctx context.Context, publish bool) error {
+	img := r.o.Metadata.Image()
+	if img.Level() < metadata.RegionLevel || img.Follows() != "" {
+		return nil
+	}
+	if err := r.owns(ctx, publish); err != nil {
+		return err
+	}
+	if err := r.begin(ctx, place{img.BucketDirectory(), img.ClusterID()}); err != nil {
+		return fmt.Errorf("read the packs of this node: %w", err)
+	}
+	if publish {
+		began := r.now()
+		r.follow(img, began)
+		if err := r.resolve(ctx, img); err != nil {
+			return fmt.Errorf("find where to continue: %w", err)
+		}
+		complete, err := r.publish(ctx, img, began)
+		if err != nil {
+			return err
+		}
+		err = r.o.Backups.Confirm(ctx)
+		r.fence(publish, err)
+		if err != nil {
+			return fmt.Errorf("confirm that this cluster owns its directory: %w", err)
+		}
+		r.deleteOver(ctx)
+		if complete {
+			r.mu.Lock()
+			r.mu.confirmed = began
+			r.mu.Unlock()
+		}
+	}
+	return r.clean(ctx, publish)
+}
+
+// Check makes the node refuse records from the start if another cluster owns the directory. Run it before clients connect.
+func (r *Publisher) Check(ctx context.Context) {
+	if r.interval() > 0 {
+		_ = r.owns(ctx, true) // Run repeats it
+	} else if l := r.o.Metadata.Image().Level(); l < metadata.RegionLevel && r.o.Config.Load().RegionPublishInterval > 0 {
+		r.log.Warn("region.publish.interval.ms has no effect yet: upgrade all nodes, then run chronik cluster upgrade", "level", l, "needed", metadata.RegionLevel)
+	}
+}
+
+// owns returns an error if this cluster must not write to its directory.
+func (r *Publisher) owns(ctx context.Context, publish bool) error {
+	err := r.o.Backups.Fenced()
+	if publish && err != nil && !errors.Is(err, backup.ErrFenced) { // the last answer of the bucket is too old
+		if err = r.o.Backups.Confirm(ctx); err == nil {
+			err = r.o.Backups.Fenced()
+		}
+	}
+	r.fence(publish, err)
+	return err
+}
+
+// fence refuses records while another cluster owns the directory and this one is configured to publish. If the owner is not known, the last known
+// one counts.
+func (r *Publisher) fence(publish bool, err error) {
+	fenced := publish && errors.Is(err, backup.ErrFenced)
+	if fenced == r.refused || !fenced && publish && err != nil {
+		return
+	}
+	r.refused = fenced
+	var refusal error
+	if fenced {
+		refusal = kafka.ErrPolicyViolation.With("%v. To accept records here as well, run `chronik region publish off` (region.publish.interval.ms=0)", err)
+		r.log.Error("refusing records for topics with remote storage", "error", refusal)
+	} else {
+		r.log.Warn("accepting records for topics with remote storage again")
+	}
+	r.o.Refuse(refusal)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.refusal = refusal
+}
+
+// note publishes the result of a round, and logs errors once.
+func (r *Publisher) note(ctx context.Context, publish bool, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	r.mu.Lock()
+	before := r.mu.failed
+	r.mu.failed, r.mu.active = err, publish
+	r.mu.Unlock()
+	switch {
+	case errors.Is(err, backup.ErrFenced): // logged by fence
+	case err != nil && !publish:
+		r.log.Debug("cannot delete packs", "error", err)
+	case err != nil:
+		if suppressed, ok := r.quiet.Allow("round", r.now()); ok {
+			r.log.Warn("cannot publish records for a second region; retrying", "error", err, "suppressed", suppressed)
+		}
+	case before != nil && publish:
+		r.log.Info("publishing records for a second region works again")
+	}
+}

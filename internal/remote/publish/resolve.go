@@ -1,0 +1,206 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+	"chronik/internal/storage/store"
+)
+
+// skipBytes is the size of the records from which on a new leader does not publish again what the tier has. A following cluster then continues at the
+// end of the tier, which costs it the records before.
+const skipBytes = 64 << 20
+
+// begin reads what this node has published earlier, once for each place.
+func (r *Publisher) begin(ctx context.Context, at place) error {
+	if r.place == at {
+		return nil
+	}
+	var packs []format.PackObject
+	for o, err := range r.o.Bucket.List(ctx, format.PackPrefix(at.directory, at.cluster, r.o.Broker), "") {
+		if err != nil {
+			return err
+		}
+		if p, ok := format.ParsePackKey(o.Key); ok {
+			p.Size = o.Size
+			packs = append(packs, p)
+		}
+	}
+	partitions, last, empty := map[kafka.TopicPartition]*progress{}, int64(0), false
+	var groups []*group
+	var ends []format.PackEnd
+	if len(packs) > 0 {
+		slices.SortFunc(packs, byTime)
+		last = packs[len(packs)-1].Time
+		var pack *format.Pack
+		for i := len(packs) - 1; i >= 0 && pack == nil; i-- { // if all are damaged, a controller deletes them later
+			var err error
+			if pack, err = r.open(ctx, packs[i]); err != nil {
+				return err
+			}
+		}
+		if pack != nil {
+			empty, ends = len(pack.Entries) == 0 && pack.Written == last, pack.Ends
+			g := newGroup(min(packs[0].Time, r.now().UnixMilli())) // the clock may have been set back
+			g.last = last
+			for _, e := range pack.Ends {
+				g.need(e.Partition, e.End)
+				partitions[e.Partition] = &progress{id: e.Partition, epoch: e.LeaderEpoch, ended: r.now(), known: true, start: e.Start, end: e.End, next: e.End,
+					logStart: e.LogStart, high: e.HighWatermark}
+			}
+			groups = append(groups, g)
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.over = nil
+	r.place, r.last, r.empty, r.ends, r.groups, r.mu.partitions = at, last, empty, ends, groups, partitions
+	return nil
+}
+
+// open reads the index of a pack; nil if the pack is damaged, because then other packs and the tier have to do.
+func (r *Publisher) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
+	pack, err := format.OpenPack(bucket.NewReader(ctx, r.o.Bucket, o.Key), o.Size)
+	if e := (*bucket.Error)(nil); err == nil || errors.As(err, &e) {
+		return pack, err
+	}
+	r.log.Error("ignoring a damaged pack", "object", o.Key, "error", err)
+	return nil, nil
+}
+
+// resolve decides where the first packs of new leaders begin.
+func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
+	r.mu.Lock()
+	unknown := r.sortedLocked(func(x *progress) bool { return x.p != nil && !x.known })
+	r.mu.Unlock()
+	if len(unknown) == 0 {
+		return nil
+	}
+	published := make(map[kafka.TopicPartition][]format.PackEnd, len(unknown))
+	for _, x := range unknown {
+		published[x.id] = nil
+	}
+	if err := r.readEnds(ctx, published); err != nil {
+		return err
+	}
+	for _, x := range unknown {
+		start, end, inherited, err := x.continuation(published[x.id])
+		if err != nil {
+			r.warn(x, err)
+			continue
+		}
+		r.mu.Lock()
+		x.start, x.end, x.next, x.known = start, end, end, true
+		x.since, x.inherited = img.Offset(), inherited
+		r.mu.Unlock()
+		if end > x.tier.End { // other nodes wrote the packs, but now this one sees to it that the tier gets the records
+			r.group().need(x.id, end)
+		}
+	}
+	return nil
+}
+
+// readEnds adds what the newest pack of each node says about the partitions in published.
+func (r *Publisher) readEnds(ctx context.Context, published map[kafka.TopicPartition][]format.PackEnd) error {
+	for attempt := 0; ; attempt++ {
+		packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
+		if err != nil {
+			return err
+		}
+		newest := map[kafka.BrokerID]format.PackObject{}
+		for _, o := range packs {
+			newest[o.Node] = o
+		}
+		for _, o := range newest {
+			var pack *format.Pack
+			if pack, err = r.open(ctx, o); err != nil {
+				break
+			}
+			if pack == nil {
+				continue
+			}
+			for _, e := range pack.Ends {
+				if ends, ok := published[e.Partition]; ok {
+					published[e.Partition] = append(ends, e)
+				}
+			}
+		}
+		if !errors.Is(err, bucket.ErrNotFound) || attempt == 3 { // a node deletes packs without records when it has written the next one
+			return err
+		}
+	}
+}
+
+// continuation returns what is published of a partition, according to the packs of all nodes and the tier. Records are published again if that
+// cannot be said for certain.
+func (x *progress) continuation(published []format.PackEnd) (start, end, inherited kafka.Offset, err error) {
+	l, err := x.p.Log()
+	if err != nil {
+		return 0, 0, 0, err
+	}
+	bounds, err := x.p.Bounds(x.epoch)
+	if err != nil {
+		return 0, 0, 0, err
+	}
+	if x.decides {
+		start, end = x.continueDecisions(published, l, bounds)
+		return start, end, endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart), nil
+	}
+	tierEnd := x.tier.End
+	if x.tier.Empty() {
+		tierEnd = max(tierEnd, bounds.LogStart)
+	}
+	start, end = tierEnd, tierEnd
+	behind := format.PackEnd{End: kafka.NoOffset} // the largest published end that the tier has passed
+	slices.SortFunc(published, func(a, b format.PackEnd) int { return cmp.Compare(a.Start, b.Start) })
+	for _, e := range published {
+		if e.LeaderEpoch < x.epoch {
+			// After an unclean election, this log has other records from the end of that epoch on.
+			e.End = min(e.End, endOfEpoch(l.EndOffsetForEpoch(e.LeaderEpoch), bounds.LocalStart))
+		}
+		switch {
+		case e.End <= tierEnd:
+			if e.End > behind.End {
+				behind = e
+			}
+		case e.Start <= end && e.End > end:
+			start, end = min(start, e.Start), e.End
+		}
+	}
+	if end == tierEnd && behind.End >= bounds.LocalStart && l.SizeFrom(behind.End)-l.SizeFrom(tierEnd) < skipBytes {
+		start, end = min(behind.Start, behind.End), behind.End
+	}
+	if end < bounds.LocalStart {
+		start, end = bounds.LocalStart, bounds.LocalStart
+	}
+	return start, end, endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart), nil
+}
+
+// continueDecisions is continuation for states of transactions. Without packs, only new ones are published.
+func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader, bounds replica.Snapshot) (start, end kafka.Offset) {
+	start = bounds.HighWatermark
+	for _, e := range published { // a leader that did not know it says 0
+		if e.LeaderEpoch < x.epoch {
+			e.End = min(e.End, endOfEpoch(l.EndOffsetForEpoch(e.LeaderEpoch), bounds.LocalStart))
+		}
+		if e.End > end {
+			start, end = min(e.Start, e.End), e.End
+		}
+	}
+	return start, max(start, end)
+}
+
+// endOfEpoch returns where the records of an epoch and those before end in a log; its first offset if it has none of them.
+func endOfEpoch(e kafka.EpochOffset, first kafka.Offset) kafka.Offset {
+	if e.Offset == kafka.NoOffset {
+		return first
+	}
+	return e.Offset
+}

@@ -1,0 +1,192 @@
+package publish
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// packBytes is the size from which on the next pack begins. With its last batch and its index, a pack is small enough for one request: a store writes an object of
+// several parts twice.
+const packBytes = bucket.PartSize * 3 / 4
+
+// publish writes packs until they have what was committed when the round began. There is at least one, so that the lag of a follower is known,
+// unless this node leads nothing. complete is false if a partition's log could not be read.
+func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time.Time) (complete bool, err error) {
+	r.mu.Lock()
+	led := r.sortedLocked(func(x *progress) bool { return x.p != nil })
+	r.mu.Unlock()
+	if len(led) == 0 {
+		return true, nil
+	}
+	complete = true
+	for _, x := range led {
+		if x.target = x.high; !x.known {
+			x.target = x.end
+		}
+		complete = complete && x.known && x.high >= x.inherited && r.o.Backups.Saved() >= x.since
+	}
+	defer func() {
+		if r.writer.Cap() > packBytes/4 && r.writer.Len() < packBytes/16 {
+			r.writer = &format.PackWriter{} // release the memory of a peak
+		}
+	}()
+	for turn := 0; ; {
+		waiting := behind(led)
+		if turn >= len(waiting) {
+			turn = 0
+		}
+		r.writer.Reset()
+		// The partitions take turns, so that none waits for a busier one.
+		for share := packBytes / max(len(waiting), 1); turn < len(waiting) && r.writer.Len() < packBytes; turn++ {
+			if err := r.add(waiting[turn], min(share, packBytes-r.writer.Len())); err != nil {
+				waiting[turn].target, complete = waiting[turn].end, false
+				r.warn(waiting[turn], err)
+			}
+		}
+		if err := r.write(ctx, img, began.UnixMilli()); err != nil {
+			return false, err
+		}
+		if len(behind(led)) == 0 {
+			return complete, nil
+		}
+	}
+}
+
+// behind returns the partitions with records for the next pack.
+func behind(led []*progress) []*progress {
+	var waiting []*progress
+	for _, x := range led {
+		if x.next = x.end; x.end < x.target {
+			waiting = append(waiting, x)
+		}
+	}
+	return waiting
+}
+
+// add adds about n bytes of a partition to the next pack. After an error, the pack may have a part of them.
+func (r *Publisher) add(x *progress, n int) error {
+	l, err := x.p.Log()
+	if err != nil {
+		return err
+	}
+	for before := r.writer.Len(); x.next < x.target && r.writer.Len()-before < max(n, 1); {
+		next, err := r.writer.Add(l, x.id, x.epoch, x.next, x.target, max(n-(r.writer.Len()-before), 1))
+		if errors.Is(err, kafka.ErrOffsetOutOfRange) { // deleted meanwhile
+			r.mu.Lock()
+			x.known = false
+			r.mu.Unlock()
+		}
+		if err != nil {
+			return err
+		}
+		if next == x.next { // there are no records up to the high watermark
+			x.target = x.next
+		}
+		x.next = next
+	}
+	return nil
+}
+
+func (r *Publisher) warn(x *progress, err error) {
+	if suppressed, ok := r.quiet.Allow("log "+x.id.String(), r.now()); ok {
+		r.log.Warn("cannot publish a partition; retrying", "topic", x.p.Topic(), "partition", x.id.Partition, "error", err, "suppressed", suppressed)
+	}
+}
+
+// write creates the pack with what was added.
+func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64) error {
+	r.mu.Lock()
+	all := r.sortedLocked(func(x *progress) bool { return x.known })
+	unknown := r.sortedLocked(func(x *progress) bool { return !x.known && x.p != nil })
+	r.mu.Unlock()
+	ends := make([]format.PackEnd, len(all), len(all)+len(unknown))
+	for i, x := range all {
+		ends[i] = x.packEnd()
+	}
+	for _, x := range unknown { // it says that records may be missing
+		ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})
+	}
+	before := r.last
+	r.last = max(r.last+1, millis) // also after a failure, because the pack may exist
+	content, err := r.writer.Finish(r.place.cluster, r.o.Broker, r.last, ends)
+	if err != nil {
+		return err
+	}
+	key := format.PackKey(r.place.directory, r.place.cluster, r.o.Broker, r.last)
+	g := r.group()
+	g.last = r.last
+	if err := r.o.Bucket.Create(ctx, key, newPaced(ctx, content, r.o.Pace), int64(len(content))); err != nil {
+		r.empty = false // what is left is deleted with the group
+		return fmt.Errorf("write a pack: %w", err)
+	}
+	r.mu.Lock()
+	for _, x := range all {
+		if x.next > x.end {
+			g.need(x.id, x.next)
+		}
+		x.end = x.next
+	}
+	r.mu.packs++
+	r.mu.bytes += int64(r.writer.Len())
+	r.mu.Unlock()
+	superseded := r.empty && !saysLess(ends, r.ends)
+	r.empty, r.ends = r.writer.Len() == 0, ends
+	if superseded {
+		r.over = append(r.over, format.PackKey(r.place.directory, r.place.cluster, r.o.Broker, before))
+	}
+	return nil
+}
+
+// paced is content that is read, and so sent, at the rate of uploads.
+type paced struct {
+	*bytes.Reader
+	ctx  context.Context
+	pace func(ctx context.Context, n int64) error
+}
+
+func newPaced(ctx context.Context, content []byte, pace func(context.Context, int64) error) *paced {
+	return &paced{bytes.NewReader(content), ctx, pace}
+}
+
+// paceStep is how many bytes are read at once.
+const paceStep = 256 << 10
+
+func (p *paced) Read(b []byte) (int, error) {
+	n, err := p.Reader.Read(b[:min(len(b), paceStep)])
+	if waited := p.pace(p.ctx, int64(n)); waited != nil {
+		return 0, waited
+	}
+	return n, err
+}
+
+// deleteOver deletes packs without records that newer ones replace. It is called after this cluster still owned the directory: one that takes it over later lists the newer ones.
+func (r *Publisher) deleteOver(ctx context.Context) {
+	if len(r.over) == 0 {
+		return
+	}
+	if err := r.o.Bucket.Delete(ctx, r.over...); err != nil && !errors.Is(err, bucket.ErrNotFound) {
+		r.log.Debug("cannot delete packs without records; they go with later ones", "error", err)
+	}
+	r.over = nil
+}
+
+// saysLess reports whether a pack no longer says of a partition that everything is published, which the one before did. Followers still need that: transactions are
+// complete up to then.
+func saysLess(now, before []format.PackEnd) bool {
+	for _, old := range before {
+		i, found := slices.BinarySearchFunc(now, old.Partition, func(e format.PackEnd, id kafka.TopicPartition) int { return e.Partition.Compare(id) })
+		if found && old.End == old.HighWatermark && now[i].End < now[i].HighWatermark {
+			return true
+		}
+	}
+	return false
+}

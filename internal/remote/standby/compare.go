@@ -1,0 +1,100 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// compare returns FENCED_LEADER_EPOCH if the followed cluster has another last record than this log: it lost its own in an unclean election, or was restored. before is the leader epoch
+// of that record there, if the entry has it. It is only needed if the leader there has changed since: an epoch belongs to one log.
+func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, before kafka.LeaderEpoch) error {
+	end, here := p.LogEnd(), p.LastEpoch()
+	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here {
+		return nil
+	}
+	if before == kafka.NoLeaderEpoch {
+		var err error
+		if before, err = r.epochThere(ctx, p, end-1); err != nil {
+			return err
+		}
+	}
+	return difference(end-1, before, here)
+}
+
+// compareEnds finds the logs in which the followed cluster has written anew less than it had lost. Then there is nothing to append, so compare is not called.
+func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*led) error {
+	compared := map[kafka.TopicPartition]kafka.EpochOffset{}
+	defer func() { r.compared = compared }()
+	for id, p := range all {
+		c := &p.claim
+		idle := c.Start >= c.End && c.End == p.LogEnd() // thousands of them would each need the tier
+		if idle || c.End <= p.LocalStart() || c.End > p.LogEnd() || c.LeaderEpoch <= p.LastEpoch() || !r.usable(p) {
+			continue
+		}
+		end := kafka.EpochOffset{Epoch: c.LeaderEpoch, Offset: c.End}
+		if r.compared[id] != end {
+			l, err := p.Log()
+			if err != nil { // it has another leader by now
+				continue
+			}
+			there, err := r.epochThere(ctx, p, c.End-1)
+			if err == nil {
+				err = difference(c.End-1, there, l.EpochForOffset(c.End-1))
+			}
+			if err != nil { // concerns only this partition
+				r.failed(p, err)
+				continue
+			}
+		}
+		compared[id] = end
+	}
+	return ctx.Err()
+}
+
+// difference returns FENCED_LEADER_EPOCH if a record is known to have another leader epoch in the followed cluster.
+func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
+	if there == kafka.NoLeaderEpoch || here == kafka.NoLeaderEpoch || there == here {
+		return nil
+	}
+	return kafka.ErrFencedLeaderEpoch.With("the followed cluster has lost records that this one has: the record at offset %d has leader epoch %d there, and %d here. "+
+		"To keep its records, promote this cluster; to continue without them, run `chronik region discard`", offset, there, here)
+}
+
+// epochThere returns the leader epoch that a record has in the followed cluster; NoLeaderEpoch if neither the tier nor a pack has it. The tier counts first: packs of a leader that was
+// lost in an unclean election can exist for longer than those of its successor.
+func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
+	if epoch, err := p.TieredEpoch(ctx, offset); err != nil || epoch != kafka.NoLeaderEpoch {
+		return epoch, err
+	}
+	for _, o := range slices.Backward(r.objects) {
+		pack, err := r.open(ctx, o)
+		if errors.Is(err, bucket.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		for i := range pack.Entries {
+			e := &pack.Entries[i]
+			if e.Partition != p.ID() || offset < e.Start || offset >= e.End {
+				continue
+			}
+			b := make([]byte, e.Length)
+			if n, err := r.s.o.Bucket.ReadAt(ctx, o.Key, b, e.Position); n < len(b) {
+				return 0, fmt.Errorf("read %s: %w", o.Key, errors.Join(err, errShort))
+			}
+			if err := e.Check(b); err != nil {
+				return 0, fmt.Errorf("read %s: %w", o.Key, err)
+			}
+			before, _ := split(b, offset+1)
+			return before, nil
+		}
+	}
+	return kafka.NoLeaderEpoch, nil
+}

@@ -1,0 +1,56 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"sort"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// discard removes what the followed cluster has lost, if an operator has decided so (metadata.DiscardsKey). The logs then continue like that of the other cluster.
+func (r *reader) discard(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
+	if !img.Discards() {
+		return nil
+	}
+	for id, p := range all {
+		if r.usable(p) {
+			continue
+		}
+		from, err := r.commonEnd(ctx, p)
+		if err == nil {
+			err = p.DiscardMirrored(p.epoch, from)
+		}
+		if err == nil {
+			err = r.s.o.Store.MirrorPartitions(ctx, metadata.MirrorPartitions{Topic: id.Topic, Reason: metadata.DiscardReason,
+				Partitions: []metadata.MirrorPartition{{Index: id.Partition, LeaderEpoch: p.epoch + 1}}})
+		}
+		if err != nil && !errors.Is(err, kafka.ErrNotLeaderOrFollower) && !errors.Is(err, kafka.ErrUnknownTopicID) {
+			return err
+		}
+	}
+	return nil
+}
+
+// commonEnd returns the offset up to which a log is that of the followed cluster: up to there, their records have the same leader epochs.
+func (r *reader) commonEnd(ctx context.Context, p *led) (kafka.Offset, error) {
+	l, err := p.Log()
+	if err != nil {
+		return 0, err
+	}
+	start, end := p.LocalStart(), p.LogEnd()
+	if p.claim.End > start { // beyond it, only packs of the lost leader have records
+		end = min(end, p.claim.End)
+	}
+	n := sort.Search(int(end-start), func(i int) bool {
+		if err != nil {
+			return true
+		}
+		var there kafka.LeaderEpoch
+		at := start + kafka.Offset(i)
+		there, err = r.epochThere(ctx, p, at)
+		return there != l.EpochForOffset(at)
+	})
+	return start + kafka.Offset(n), err
+}

@@ -1,0 +1,173 @@
+package standby
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// finalPacks lists the packs that a promotion uses. The nodes of the replaced cluster may write more until they notice that it was replaced, and all nodes here have to
+// decide alike which transactions are committed.
+type finalPacks struct {
+	Version int         `json:"version"`
+	Packs   []finalPack `json:"packs"` // in the order of their times
+	// Inherited is set if the packs are those that the replaced cluster had taken over itself.
+	Inherited *inherited `json:"inherited,omitempty"`
+}
+
+type finalPack struct {
+	Key  string `json:"key"`
+	Size int64  `json:"size"`
+}
+
+// inherited describes the packs of an earlier owner of the directory.
+type inherited struct {
+	// Transactions is the ID of their topic with the states of transactions, hexadecimal.
+	Transactions string `json:"transactions"`
+	// Ends are where the replaced cluster continued with records of its own; nil if it took all.
+	Ends []backup.Log `json:"ends"`
+	ends map[place]kafka.Offset
+}
+
+const (
+	finalVersion  = 1
+	finalBytesMax = 256 << 20
+)
+
+// errNotListed means that the controller's node has not listed the final packs yet.
+var errNotListed = errors.New("the controller's node has not listed the last packs of the replaced cluster yet")
+
+// choosePacks lists the final packs, unless that was done before. This cluster owns the directory.
+func (s *Service) choosePacks(ctx context.Context, directory, cluster string) error {
+	key := backup.FinalPacksKey(directory, cluster)
+	if _, err := s.o.Bucket.Stat(ctx, key); !errors.Is(err, bucket.ErrNotFound) {
+		return err
+	}
+	own, err := backup.ReadOwnership(ctx, s.o.Bucket, directory)
+	if err != nil {
+		return err
+	}
+	final, err := packsOf(ctx, s.o.Bucket, directory, own.Source, s.o.Store.Image().Level() >= backup.SaveLevel)
+	if err != nil {
+		return err
+	}
+	content, err := json.Marshal(final)
+	if err != nil {
+		return err
+	}
+	if err := s.o.Bucket.Create(ctx, key, bytes.NewReader(content), int64(len(content))); err != nil && !errors.Is(err, bucket.ErrExists) {
+		return err
+	}
+	return nil
+}
+
+// packsOf returns the packs with a cluster's newest records. With inherit, these are the packs that
+// it has taken over, if it has neither saved their records nor published any.
+func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, inherit bool) (*finalPacks, error) {
+	packs, err := format.ListPacks(ctx, b, directory, cluster)
+	if err != nil {
+		return nil, err
+	}
+	final := &finalPacks{Version: finalVersion, Packs: []finalPack{}}
+	if len(packs) == 0 && inherit && cluster != directory {
+		if packs, final.Inherited, err = inheritedBy(ctx, b, directory, cluster); err != nil {
+			return nil, err
+		}
+	}
+	for _, o := range packs {
+		final.Packs = append(final.Packs, finalPack{o.Key, o.Size})
+	}
+	return final, nil
+}
+
+// inheritedBy returns the packs that a cluster has taken over and still needs.
+func inheritedBy(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, *inherited, error) {
+	result, unsaved, err := backup.Takeover(ctx, b, directory, cluster)
+	if err != nil || !unsaved || result.Ends == nil && len(result.Lost) > 0 { // then it is not known what it took
+		return nil, nil, err
+	}
+	final, err := readFinal(ctx, b, directory, cluster)
+	if errors.Is(err, errNotListed) || err == nil && len(final.objects()) == 0 {
+		return nil, nil, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	used := map[string]bool{}
+	for _, p := range final.Packs {
+		used[p.Key] = true
+	}
+	packs, err := format.ListPacks(ctx, b, directory, final.objects()[0].Cluster)
+	if err != nil {
+		return nil, nil, err
+	}
+	from := cmp.Or(final.Inherited, &inherited{})
+	if final.Inherited == nil {
+		if from.Transactions, err = backup.TransactionsOf(ctx, b, directory, result.Backup); err != nil {
+			return nil, nil, err
+		}
+	}
+	from.Ends = result.Ends
+	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), from, nil
+}
+
+// limit removes from a pack what the replaced cluster did not take: it may have other records at
+// these offsets. in may be nil.
+func (in *inherited) limit(p *format.Pack) {
+	if in == nil || in.Ends == nil {
+		return
+	}
+	if in.ends == nil {
+		in.ends = logEnds(in.Ends)
+	}
+	beyond := func(id kafka.TopicPartition, end kafka.Offset) bool {
+		return id.Topic.Hex() != in.Transactions && end > in.ends[place{id.Topic.Hex(), id.Partition}]
+	}
+	p.Entries = slices.DeleteFunc(p.Entries, func(e format.PackEntry) bool { return beyond(e.Partition, e.End) })
+	for i := range p.Ends {
+		if e := &p.Ends[i]; beyond(e.Partition, e.End) {
+			e.End = in.ends[place{e.Partition.Topic.Hex(), e.Partition.Partition}]
+			e.Start = min(e.Start, e.End)
+		}
+	}
+}
+
+// readFinal returns what choosePacks has listed.
+func readFinal(ctx context.Context, b bucket.Bucket, directory, cluster string) (*finalPacks, error) {
+	key := backup.FinalPacksKey(directory, cluster)
+	content, err := bucket.ReadAll(ctx, b, key, finalBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return nil, errNotListed
+	}
+	if err != nil {
+		return nil, err
+	}
+	final := &finalPacks{}
+	if err = json.Unmarshal(content, final); err == nil && final.Version != finalVersion {
+		err = fmt.Errorf("format version %d is not supported; this release reads version %d", final.Version, finalVersion)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", key, err)
+	}
+	return final, nil
+}
+
+func (f *finalPacks) objects() []format.PackObject {
+	packs := make([]format.PackObject, 0, len(f.Packs))
+	for _, p := range f.Packs {
+		if o, ok := format.ParsePackKey(p.Key); ok {
+			o.Size = p.Size
+			packs = append(packs, o)
+		}
+	}
+	return packs
+}

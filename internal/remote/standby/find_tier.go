@@ -1,0 +1,210 @@
+package standby
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// manifestsMax is the number of a partition's newest manifests that are read.
+const manifestsMax = 4
+
+// Why objects are skipped.
+const (
+	skipGap       = "an object before them, or one of them, is missing or damaged"
+	skipStale     = "their writer was not the leader of the partition any more"
+	skipManifest  = "the list of the partition's earlier objects is missing or damaged"
+	skipFork      = "the topic is a fork that is newer than the backup; create the fork again"
+	skipWithdrawn = "the topic had no remote storage any more when the backup was written"
+)
+
+// continueTier finds the objects that follow the saved tier.
+//
+// An object has only records below the last stable offset, so it is valid whether or not its upload
+// was committed. But one of an earlier leader epoch than the backup has was never committed and
+// never will be, and may be of a cluster that was replaced.
+func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
+	later, err := l.laterManifests(ctx, b, q.Directory)
+	if err != nil {
+		return err
+	}
+	if l.topic != nil && !l.topic.Tiered() && l.tier != (metadata.Tier{}) {
+		if l.written > q.Saved { // otherwise its objects are being deleted
+			l.skip(l.tier.End, later, skipWithdrawn)
+		}
+		return nil
+	}
+	own := format.PartitionPrefix(q.Directory, l.id)
+	if l.topic == nil && slices.ContainsFunc(later, func(m *format.Manifest) bool {
+		return len(m.Objects) > 0 && !strings.HasPrefix(m.Objects[0].Key, own)
+	}) {
+		l.skip(later[0].Start(), later, skipFork)
+		return nil
+	}
+	objects, epoch, err := l.chain(ctx, b, later)
+	if err != nil || len(objects) == 0 {
+		l.skip(l.tier.End, later, skipGap)
+		return err
+	}
+	base := &format.Manifest{}
+	if !l.tier.Empty() {
+		if base, err = readManifest(ctx, b, format.ManifestKey(q.Directory, l.id, l.tier.Manifest)); base == nil || base.End() != l.tier.End {
+			l.skip(l.tier.End, later, skipManifest)
+			return err
+		}
+	}
+	l.epoch = epoch
+	l.skip(objects[len(objects)-1].End, later, skipGap)
+	return l.extend(ctx, b, q, base, objects)
+}
+
+// laterManifests returns the newest manifests that reach beyond the saved tier, and notes what
+// they say of the topic.
+func (l *listing) laterManifests(ctx context.Context, b bucket.Bucket, directory string) (later []*format.Manifest, err error) {
+	saved := format.ManifestKey(directory, l.id, l.tier.Manifest)
+	slices.SortFunc(l.manifests, func(a, b bucket.Object) int { return b.Modified.Compare(a.Modified) })
+	at := slices.IndexFunc(l.manifests, func(o bucket.Object) bool { return o.Key == saved })
+	for _, o := range l.manifests[:min(len(l.manifests), manifestsMax)] {
+		if o.Key == saved || at >= 0 && o.Modified.Before(l.manifests[at].Modified) {
+			continue
+		}
+		m, err := readManifest(ctx, b, o.Key)
+		if err != nil {
+			return nil, err
+		}
+		if m != nil && m.End() > l.tier.End && m.LeaderEpoch >= l.epoch {
+			later, l.name, l.written = append(later, m), cmp.Or(l.name, m.Topic), max(l.written, m.Written)
+		}
+	}
+	return later, nil
+}
+
+// readManifest returns nil if the manifest is missing or damaged.
+func readManifest(ctx context.Context, b bucket.Bucket, key string) (*format.Manifest, error) {
+	content, err := bucket.ReadAll(ctx, b, key, format.ManifestBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrTooLarge) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	name, _ := format.ParseKey(key)
+	if m, damaged := format.DecodeManifest(name.ID, content); damaged == nil {
+		return m, nil
+	}
+	return nil, nil
+}
+
+// chain returns the intact objects that follow the saved tier and one another, and the leader epoch
+// of the last one. Of two that begin at one offset, that of the later leader counts.
+func (l *listing) chain(ctx context.Context, b bucket.Bucket, later []*format.Manifest) (objects []format.Object, epoch kafka.LeaderEpoch, err error) {
+	slices.SortFunc(l.beyond, func(a, b segment) int {
+		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(b.End, a.End))
+	})
+	at, epoch := l.tier.End, l.epoch
+	for _, s := range l.beyond {
+		// Uploads to an empty tier begin where the log does. Only a manifest can tell that from a gap.
+		begins := l.tier.Empty() && len(objects) == 0 && s.Start > at &&
+			slices.ContainsFunc(later, func(m *format.Manifest) bool { return m.Start() == s.Start })
+		if s.Start != at && !begins || s.Epoch < epoch {
+			continue
+		}
+		content, err := openSegment(ctx, b, s)
+		if err != nil {
+			return nil, 0, err
+		}
+		if content != nil {
+			objects, at, epoch = append(objects, content.Object(s.key, s.size)), s.End, s.Epoch
+		}
+	}
+	return objects, epoch, nil
+}
+
+// openSegment returns nil if the object is gone, damaged, or not what its name says.
+func openSegment(ctx context.Context, b bucket.Bucket, s segment) (*format.Segment, error) {
+	for range wrongMax {
+		content, err := format.Open(bucket.NewReader(ctx, b, s.key), s.size)
+		switch unread := (*bucket.Error)(nil); {
+		case errors.Is(err, bucket.ErrNotFound):
+			return nil, nil
+		case errors.As(err, &unread):
+			return nil, err
+		case err == nil && content.Partition == s.Partition && content.Start == s.Start && content.End == s.End:
+			return content, nil
+		}
+	}
+	return nil, ctx.Err()
+}
+
+// skip notes the objects and manifests with records from an offset on.
+func (l *listing) skip(from kafka.Offset, later []*format.Manifest, reason string) {
+	end, stale := from, from
+	for _, m := range later {
+		if m.LeaderEpoch >= l.epoch {
+			end = max(end, m.End())
+		}
+	}
+	for _, s := range l.beyond {
+		if s.Epoch >= l.epoch {
+			end = max(end, s.End)
+		} else {
+			stale = max(stale, s.End)
+		}
+	}
+	if o := l.objects(from, end); end > from {
+		o.Reason = reason
+		l.found.Skipped = append(l.found.Skipped, o)
+	}
+	if o := l.objects(end, stale); stale > end {
+		o.Reason, o.Stale = skipStale, true
+		l.found.Skipped = append(l.found.Skipped, o)
+	}
+}
+
+// extend makes the manifest of the saved tier with more objects. Its content, and so its name,
+// follows from the objects alone, so that another attempt writes the same one.
+func (l *listing) extend(ctx context.Context, b bucket.Bucket, q backup.Search, base *format.Manifest, objects []format.Object) error {
+	t := backup.FoundTier{Topic: l.id.Topic.Hex(), Partition: l.id.Partition, From: objects[0].Start, Start: l.tier.Start, LeaderEpoch: l.epoch}
+	if l.tier.Empty() {
+		t.Start = t.From
+	}
+	write := func(m *format.Manifest) error {
+		content, id := m.Encode()
+		if t.Manifest = id.String(); !q.Write {
+			return nil
+		}
+		err := b.Create(ctx, format.ManifestKey(q.Directory, l.id, id), bytes.NewReader(content), int64(len(content)))
+		if errors.Is(err, bucket.ErrExists) {
+			return nil
+		}
+		return err
+	}
+	m := base
+	m.Cluster, m.Topic, m.TopicID, m.Partition = q.Directory, l.name, t.Topic, t.Partition
+	m.LeaderEpoch, m.Written = l.epoch, q.Saved
+	for _, o := range objects {
+		var older *format.Manifest
+		if m, older = m.Extend(t.Start, o); older != nil {
+			if err := write(older); err != nil {
+				return err
+			}
+		}
+	}
+	if err := write(m); err != nil {
+		return err
+	}
+	count, size := m.Totals()
+	t.End, t.Objects, t.Bytes = m.End(), int32(min(count, math.MaxInt32)), size
+	l.found.Tiers = append(l.found.Tiers, t)
+	return nil
+}

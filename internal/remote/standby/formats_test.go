@@ -1,0 +1,19 @@
+package standby
+
+import (
+	"testing"
+
+	"chronik/test/golden"
+)
+
+// TestFormats pins the bodies of the peer method RegionStatus, and the list of final packs in the bucket.
+func TestFormats(t *testing.T) {
+	golden.Check(t, "requests", []byte(askNode+" "+askCluster))
+	golden.JSON[NodeStatus](t, "status of a node")
+	golden.JSON[NodeStatus](t, "status of a node with a gap")
+	golden.JSON[NodeStatus](t, "status of a node with aborted transactions")
+	golden.JSON[Partition](t, "partition with its start")
+	golden.JSON[Status](t, "status")
+	golden.JSON[finalPacks](t, "final packs")
+	golden.JSON[finalPacks](t, "inherited packs")
+}

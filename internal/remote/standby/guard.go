@@ -1,0 +1,109 @@
+package standby
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Guard returns the metadata for requests of clients. While this cluster follows another one it refuses changes of what comes from there; replicas, nodes and single
+// brokers are this cluster's own.
+func Guard(s metadata.Store, keeps func(user string) bool) metadata.Store { return &guard{s, keeps} }
+
+// ownKeys are the keys of all brokers that do not come from the followed cluster.
+var ownKeys = map[string]bool{metadata.FollowsKey: true, metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true, metadata.SuperUsersKey: true}
+
+type guard struct {
+	metadata.Store
+	keeps func(user string) bool
+}
+
+// refuse returns an error while this cluster follows another one.
+func (g *guard) refuse(what string) error {
+	if g.Image().Restores() {
+		return kafka.ErrPolicyViolation.With("this cluster is being restored: change %s when `chronik restore` has finished", what)
+	}
+	if follows := g.Image().Follows(); follows != "" {
+		return kafka.ErrPolicyViolation.With("this cluster follows cluster %s: change %s there, or promote this cluster with `chronik region promote`", follows, what)
+	}
+	return nil
+}
+
+func (g *guard) CreateTopics(ctx context.Context, topics []metadata.CreateTopic, validateOnly bool) []metadata.CreateTopicResult {
+	results := make([]metadata.CreateTopicResult, len(topics))
+	var allowed []metadata.CreateTopic
+	var at []int
+	for i, t := range topics {
+		if !t.Internal {
+			results[i].Err = g.refuse("topics")
+		}
+		if results[i].Err == nil {
+			allowed, at = append(allowed, t), append(at, i)
+		}
+	}
+	if len(allowed) > 0 {
+		for n, r := range g.Store.CreateTopics(ctx, allowed, validateOnly) {
+			results[at[n]] = r
+		}
+	}
+	return results
+}
+
+func (g *guard) DeleteTopic(ctx context.Context, id kafka.TopicID) error {
+	if err := g.refuse("topics"); err != nil {
+		return err
+	}
+	return g.Store.DeleteTopic(ctx, id)
+}
+
+func (g *guard) CreatePartitions(ctx context.Context, cmd metadata.CreatePartitions, validateOnly bool) error {
+	if err := g.refuse("topics"); err != nil {
+		return err
+	}
+	return g.Store.CreatePartitions(ctx, cmd, validateOnly)
+}
+
+func (g *guard) SetConfig(ctx context.Context, cmd metadata.SetConfig, validateOnly bool) error {
+	own := cmd.Resource.Type == metadata.BrokerResource && (cmd.Resource.Name != "" ||
+		!cmd.Replace && !slices.ContainsFunc(slices.Collect(maps.Keys(cmd.Values)), func(key string) bool { return !ownKeys[key] }))
+	if !own {
+		what := "the configuration of " + cmd.Resource.Name
+		if cmd.Resource.Name == "" {
+			what = "keys of all brokers (" + strings.Join(slices.Sorted(maps.Keys(cmd.Values)), ", ") + ")"
+		}
+		if err := g.refuse(what); err != nil {
+			return err
+		}
+	}
+	return g.Store.SetConfig(ctx, cmd, validateOnly)
+}
+
+func (g *guard) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) error {
+	if err := g.refuse("rules of access control"); err != nil {
+		return err
+	}
+	return g.Store.ChangeACLs(ctx, cmd)
+}
+
+func (g *guard) ChangeScramCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) ([]error, error) {
+	for _, c := range cmd.Changes {
+		if g.keeps(c.User.Name) {
+			continue
+		}
+		if err := g.refuse("user " + c.User.Name); err != nil {
+			return nil, err
+		}
+	}
+	return g.Store.ChangeScramCredentials(ctx, cmd)
+}
+
+func (g *guard) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas, validateOnly bool) ([]error, error) {
+	if err := g.refuse("quotas"); err != nil {
+		return nil, err
+	}
+	return g.Store.ChangeQuotas(ctx, cmd, validateOnly)
+}

@@ -1,0 +1,116 @@
+package standby
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// following returns the metadata of a cluster that follows another one with the partitions left and right.
+func following(config ...*pb.ConfigEntry) *metadata.Image {
+	one := func() *pb.Partition { return &pb.Partition{Replicas: []int32{1}, Isr: []int32{1}, LeaderPlusOne: 2} }
+	image, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{
+		{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "b", Level: int32(metadata.RestoreLevel)}}},
+		{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource), Set: []*pb.ConfigEntry{{Key: metadata.FollowsKey, Value: "a"}}}}},
+		{Kind: &pb.Record_TopicCreated{TopicCreated: &pb.TopicCreated{Name: "pairs", Id: left.Topic[:], Partitions: []*pb.Partition{one(), one()},
+			Config: append(config, &pb.ConfigEntry{Key: metadata.RemoteStorageKey, Value: "true"})}}}}})
+	return image
+}
+
+// shown lets a node look at the packs. It returns the second up to which it says that it has everything.
+func (p *publisher) shown(r *reader, img *metadata.Image) (seconds int64, gap string) {
+	p.t.Helper()
+	p.look(r)
+	newest, err := r.claims(p.t.Context(), r.objects, nil)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	r.noteApplied(img, newest, nil)
+	r.publish(nil, 0, nil)
+	n := r.s.Local()
+	millis, _ := n.AppliedUntil()
+	return millis / 1000, n.Gap
+}
+
+// The records of a failed leader count as missing until its successor has published them.
+func TestLagAfterFailover(t *testing.T) {
+	p, img := newPublisher(t), following()
+	r := p.reader()
+	for _, step := range []struct {
+		publish func()
+		want    int64
+	}{
+		{func() { p.pack(1, 1005, nil, all(right, 1)); p.pack(2, 1012, nil, all(left, 1)) }, 1004},
+		{func() { p.pack(2, 1017, nil, all(left, 1), part(right, 2)) }, 1004},
+		{func() { p.pack(2, 1022, nil, all(left, 1), all(right, 2)) }, 1021},
+	} {
+		step.publish()
+		if got, gap := p.shown(r, img); got != step.want || gap != "" {
+			t.Errorf("everything is here up to %d, %v; want %d", got, gap, step.want)
+		}
+	}
+}
+
+// A partition that only the packs or only the metadata have would be lost by a promotion.
+func TestLagOfNewPartition(t *testing.T) {
+	unsaved := kafka.TopicPartition{Topic: kafka.TopicID{3}}
+	for want, publish := range map[string]func(*publisher){
+		"does not publish pairs/1": func(p *publisher) { p.pack(1, 1010, nil, all(left, 1)) },
+		"not in its backups":       func(p *publisher) { p.pack(1, 1010, nil, all(left, 1), all(right, 1), all(unsaved, 1)) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p, img := newPublisher(t), following()
+			r := p.reader()
+			publish(p)
+			if got, gap := p.shown(r, img); got != 0 || gap != "" {
+				t.Errorf("%s: everything is here up to %d, %v", want, got, gap)
+			}
+			time.Sleep(gapAfter)
+			if _, gap := p.shown(r, img); !strings.Contains(gap, want) {
+				t.Errorf("after a minute: %v, want %q", gap, want)
+			}
+			p.pack(1, 1020, nil, all(states, 1), all(left, 1), all(right, 1))
+			if got, gap := p.shown(r, img); got != 1019 || gap != "" {
+				t.Errorf("%s: in the end, everything is here up to %d, %v", want, got, gap)
+			}
+		})
+	}
+}
+
+// Topics whose records stay in the other cluster do not count.
+func TestLagWithoutUploads(t *testing.T) {
+	p := newPublisher(t)
+	p.pack(1, 1010, nil, part(left, 1))
+	if got, gap := p.shown(p.reader(), following(&pb.ConfigEntry{Key: "remote.log.copy.disable", Value: "true"})); got != 1010 || gap != "" {
+		t.Errorf("everything is here up to %d, %v", got, gap)
+	}
+}
+
+// The last pack of a node may name topics that were deleted since.
+func TestLagAfterDeletion(t *testing.T) {
+	p := newPublisher(t)
+	p.pack(1, 1000, nil, all(kafka.TopicPartition{Topic: kafka.TopicID{3}}, 1))
+	p.pack(2, 1020, nil, all(left, 1), all(right, 1))
+	r := p.reader()
+	r.own.Saved = 1010 * 1000
+	if got, gap := p.shown(r, following()); got != 1019 || gap != "" {
+		t.Errorf("everything is here up to %d, %v", got, gap)
+	}
+}
+
+// A node that leads only such topics stops to write packs.
+func TestLagAfterUploadsEnd(t *testing.T) {
+	p := newPublisher(t)
+	p.pack(1, 1000, nil, all(left, 1))
+	p.pack(2, 1020, nil, all(right, 1))
+	r := p.reader()
+	r.own.Saved = 1010 * 1000
+	if got, gap := p.shown(r, following(&pb.ConfigEntry{Key: "remote.log.copy.disable", Value: "true"})); got < 1019 || gap != "" {
+		t.Errorf("everything is here up to %d, %v", got, gap)
+	}
+}

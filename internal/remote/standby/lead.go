@@ -1,0 +1,204 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+)
+
+// leader is the controller's part: it copies the metadata and the offsets of groups, and promotes the cluster. Its state can be lost at any time.
+type leader struct {
+	s       *Service
+	from    *backup.Follower // nil while this node does not control a cluster that follows another
+	refused string           // why the last promotion was refused
+	failed  []string         // what could not be copied
+	listed  bool             // the final packs are chosen
+	same    time.Time        // since when no log differs from the followed cluster's, while records are discarded; zero if one does
+	asked   time.Time        // since when the cluster is to be promoted; zero if it is not
+	renewed time.Time        // when the offsets of all groups were last committed
+}
+
+func (l *leader) look(ctx context.Context, img *metadata.Image) error {
+	s := l.s
+	directory := img.Follows()
+	if directory == "" || s.o.Store.Controller() != s.o.NodeID {
+		l.from = nil
+		l.publish(nil)
+		return nil
+	}
+	if l.from == nil || l.from.Directory() != directory {
+		l.from, l.listed, l.refused = backup.NewFollower(s.o.Store, s.o.Bucket, directory), false, ""
+		l.from.Keeps, l.from.Static, l.from.Clock = s.o.Keeps, s.o.Static, s.o.Clock
+		l.from.Lacks = func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {
+			return lacks(ctx, s.o.Bucket, directory, id, tier, from)
+		}
+		l.from.Find = func(ctx context.Context, q backup.Search) (*backup.Found, error) { return Find(ctx, s.o.Bucket, q) }
+	}
+	if err := l.from.Read(ctx); err != nil {
+		return err
+	}
+	failed, err := l.from.Copy(ctx)
+	if !slices.Equal(failed, l.failed) {
+		if l.failed = failed; len(failed) > 0 {
+			s.o.Logger.Warn("cannot copy everything from the other cluster", "failed", strings.Join(failed, "; "))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if img = s.o.Store.Image(); img.Promotes() == "" {
+		l.asked = time.Time{}
+	} else if l.asked.IsZero() {
+		l.asked = s.o.Clock.Now()
+	}
+	nodes, problems := s.nodes(ctx, img)
+	status := l.status(img, nodes)
+	status.Problems = slices.Concat(status.Problems, failed, problems, l.from.Damaged())
+	if l.refused != "" {
+		status.Problems = append(status.Problems, l.refused)
+	}
+	l.publish(status)
+	if err := l.groups(ctx, nodes); err != nil {
+		return err
+	}
+	if err := l.discarded(ctx, img, status, problems); err != nil || img.Promotes() == "" {
+		return err
+	}
+	return l.promote(ctx, img, nodes)
+}
+
+// sameFor is how long no log may differ before the removal of records ends.
+const sameFor = 10 * time.Second
+
+// discarded ends the removal of records once no log differs any more.
+func (l *leader) discarded(ctx context.Context, img *metadata.Image, status *Status, problems []string) error {
+	now := l.s.o.Clock.Now()
+	switch {
+	case !img.Discards() || len(problems) > 0 || slices.ContainsFunc(status.Behinds, func(b Behind) bool { return b.Differs }):
+		l.same = time.Time{}
+		return nil
+	case l.same.IsZero():
+		l.same = now
+	}
+	if now.Sub(l.same) < sameFor {
+		return nil
+	}
+	return l.s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: map[string]*string{metadata.DiscardsKey: nil},
+		Reason: "the records are discarded"}, false)
+}
+
+func (l *leader) publish(status *Status) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	l.s.mu.status = status
+}
+
+// renewEvery is the time after which the offsets of unchanged groups are committed again: a group may have had members here, or its offsets may be about to expire.
+const renewEvery = 10 * time.Minute
+
+// groups commits offsets of groups that have changed.
+func (l *leader) groups(ctx context.Context, nodes []*NodeStatus) error {
+	led := leaders(nodes)
+	if now := l.s.o.Clock.Now(); now.Sub(l.renewed) > renewEvery {
+		l.from.Repeat()
+		l.renewed = now
+	}
+	end := func(id kafka.TopicPartition) (kafka.Offset, bool) { p, ok := led[id]; return p.HighWatermark, ok }
+	groups := l.from.Groups(end)
+	for i, g := range groups {
+		if err := l.s.o.Commit(ctx, g); err != nil {
+			for _, left := range groups[i:] {
+				l.from.Forget(left.ID)
+			}
+			return fmt.Errorf("commit the offsets of group %s: %w", g.ID, err)
+		}
+	}
+	return nil
+}
+
+// leaders returns what the current leaders of partitions say of them. A former leader may still report its last look.
+func leaders(nodes []*NodeStatus) map[kafka.TopicPartition]Partition {
+	led := map[kafka.TopicPartition]Partition{}
+	for _, n := range nodes {
+		for _, p := range n.Partitions {
+			if known, ok := led[p.ID]; !ok || p.LeaderEpoch > known.LeaderEpoch {
+				led[p.ID] = p
+			}
+		}
+	}
+	return led
+}
+
+// status compares all partitions with those of the followed cluster.
+func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
+	entry := l.from.Entry()
+	status := &Status{Follows: img.Follows(), Cluster: entry.Owner(), Saved: l.from.Saved().Written, Updated: l.s.o.Clock.Now().UnixMilli(), Promotes: img.Promotes(), Problems: []string{},
+		Behinds: []Behind{}}
+	status.Applied, status.Published = appliedBy(nodes)
+	for _, n := range nodes {
+		if status.Behind += n.Behind; n.Gap != "" && len(status.Problems) == 0 {
+			status.Problems = append(status.Problems, n.Gap)
+		}
+	}
+	led := leaders(nodes)
+	for topic := range img.Topics() {
+		if !img.Mirrors(topic) {
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			id := topic.TopicPartition(p.Index)
+			here, ok := led[id]
+			b := Behind{Topic: topic.Name, Partition: p.Index, End: here.End, Known: here.Known, Reported: status.Applied, Waits: here.Waits, Differs: here.Differs}
+			if p.Leader == kafka.NoLeader {
+				b.Waits = "no node leads the partition here"
+			} else if !ok {
+				b.Waits = fmt.Sprintf("node %d has begun to lead the partition", p.Leader)
+			}
+			there := l.from.Image().Topic(topic.Name)
+			if there != nil {
+				id.Topic = there.ID
+			}
+			if log, written, ok := l.from.Log(id); ok && log.End > b.Known {
+				b.Known, b.Reported = log.End, written
+			}
+			if there != nil && !there.Tiered() && b.Missing() > 0 {
+				b.Waits = "the topic has no remote storage: its records are not copied"
+			}
+			status.Behinds = append(status.Behinds, b)
+		}
+	}
+	return status
+}
+
+// mirrored returns the partitions whose records come from the followed cluster, with their leader epochs.
+func mirrored(img *metadata.Image) map[kafka.TopicPartition]kafka.LeaderEpoch {
+	all := map[kafka.TopicPartition]kafka.LeaderEpoch{}
+	for topic := range img.Topics() {
+		if img.Mirrors(topic) {
+			for p := range topic.Partitions.All() {
+				all[topic.TopicPartition(p.Index)] = p.LeaderEpoch
+			}
+		}
+	}
+	return all
+}
+
+// incomplete returns the partitions whose leaders still have something to do for the promotion.
+func incomplete(img *metadata.Image, nodes []*NodeStatus) []kafka.TopicPartition {
+	open := mirrored(img)
+	for _, n := range nodes {
+		for _, p := range n.Partitions {
+			if epoch, ok := open[p.ID]; ok && epoch == p.LeaderEpoch && p.Complete {
+				delete(open, p.ID)
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Keys(open), kafka.TopicPartition.Compare)
+}

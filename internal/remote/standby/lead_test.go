@@ -1,0 +1,63 @@
+package standby
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"slices"
+	"testing"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+)
+
+// A former leader that still reports a lower end would move the offsets of groups back.
+func TestLeaders(t *testing.T) {
+	id := kafka.TopicPartition{Topic: kafka.TopicID{1}}
+	old := &NodeStatus{Node: 1, Partitions: []Partition{{ID: id, LeaderEpoch: 1000, HighWatermark: 50}}}
+	now := &NodeStatus{Node: 2, Partitions: []Partition{{ID: id, LeaderEpoch: 1001, HighWatermark: 100}}}
+	for _, nodes := range [][]*NodeStatus{{old, now}, {now, old}} {
+		if p := leaders(nodes)[id]; p.HighWatermark != 100 {
+			t.Errorf("high watermark %d, want that of the later leader, 100", p.HighWatermark)
+		}
+	}
+}
+
+// A backup of the lost cluster may arrive in a replicated bucket while another one is being restored. The restore continues with it.
+func TestLateBackup(t *testing.T) {
+	keys := []*pb.ConfigEntry{{Key: metadata.FollowsKey, Value: "lost"}, {Key: metadata.PromoteKey, Value: "lost"}, {Key: metadata.RestoresKey, Value: "true"}}
+	image, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{
+		{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "new", Level: int32(metadata.RestoreLevel)}}},
+		{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource), Set: keys}}}}})
+	for owner, continues := range map[string]bool{"lost": true, "other": false} {
+		b, snapshot := bucket.NewMem(clock.System{}, 1), image.EncodeSnapshot()
+		sum := sha256.Sum256(snapshot)
+		head, err := json.Marshal(backup.Entry{Version: 1, Number: 7, Cluster: owner, Owners: []string{owner}, Bytes: len(snapshot), Sum: hex.EncodeToString(sum[:])})
+		if err != nil {
+			t.Fatal(err)
+		}
+		content := slices.Concat(head, []byte("\n"), snapshot)
+		if err := b.Create(t.Context(), "lost/backups/00000000000000000007", bytes.NewReader(content), int64(len(content))); err != nil {
+			t.Fatal(err)
+		}
+		store := imageStore{image: image}
+		l := &leader{s: New(Options{Store: store, Bucket: b, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), from: backup.NewFollower(store, b, "lost")}
+		if err := l.from.Read(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.promote(t.Context(), image, nil); errors.Is(err, errAgain) != continues || (l.refused == "") != continues {
+			t.Errorf("the newest backup is of the cluster %s: %v, %s", owner, err, l.refused)
+		}
+		now, err := backup.ReadOwnership(t.Context(), b, "lost")
+		if err != nil || (now.Owner == "new") != continues {
+			t.Errorf("the newest backup is of the cluster %s: now %+v, %v", owner, now, err)
+		}
+	}
+}

@@ -1,0 +1,250 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// wrongMax is how often something has to have the wrong content before it counts as damaged: what is between the store and this node may have changed it.
+const wrongMax = 3
+
+// isDamaged is called with the name of an object, or of a part of one, that had the wrong content. It reports whether that is damaged; otherwise, read it again.
+func (r *reader) isDamaged(name string) bool {
+	if r.wrong == nil {
+		r.wrong = map[string]int{}
+	}
+	r.wrong[name]++
+	return r.wrong[name] >= wrongMax
+}
+
+// open returns the index of a pack. If that is damaged, the next look does without the pack: older ones and the tier have to do.
+func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
+	if p := r.packs[o.Key]; p != nil {
+		return p, nil
+	}
+	p, err := format.OpenPack(bucket.NewReader(ctx, r.s.o.Bucket, o.Key), o.Size)
+	if e := (*bucket.Error)(nil); err != nil && !errors.As(err, &e) && ctx.Err() == nil && r.isDamaged(o.Key) {
+		r.damaged[o.Key] = true
+		r.lost = append(r.lost, o.Key)
+		r.s.o.Logger.Error("ignoring a damaged pack", "object", o.Key, "error", err)
+		return nil, errAgain
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", o.Key, err)
+	}
+	if r.chosen != nil {
+		r.chosen.Inherited.limit(p)
+	}
+	r.packs[o.Key] = p
+	return p, nil
+}
+
+// apply appends what the packs have, and returns the number of bytes that are left. It reads only packs that a partition needs: from the newest one back to the one that
+// has what follows its log.
+func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
+	first := len(objects)
+	missing := map[kafka.TopicPartition]bool{}
+	for id, p := range all {
+		if p.found && r.usable(p) {
+			missing[id] = true
+		}
+	}
+	for len(missing) > 0 && first > 0 {
+		first--
+		pack, err := r.open(ctx, objects[first])
+		if errors.Is(err, bucket.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		for i := range pack.Entries {
+			e := &pack.Entries[i]
+			if missing[e.Partition] && follows(all[e.Partition], e) {
+				delete(missing, e.Partition)
+			}
+		}
+	}
+	use := objects[first:]
+	kept := map[string]*format.Pack{}
+	for _, o := range objects[max(0, min(first, len(objects)-64)):] { // the others are read again if a partition gets its leader here
+		if p := r.packs[o.Key]; p != nil {
+			kept[o.Key] = p
+		}
+	}
+	r.packs = kept
+	if err := r.noteStarts(ctx, use, all); err != nil {
+		return 0, err
+	}
+	return r.applyPacks(ctx, use, all)
+}
+
+// applyPacks appends the entries of open packs, and returns the number of bytes that are left. It keeps that number in the node's status up to date: after
+// an outage it runs for long.
+func (r *reader) applyPacks(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
+	lacking := make([]int64, len(objects))
+	for i, o := range objects {
+		lacking[i] = r.lacking(o, all)
+		behind += lacking[i]
+	}
+	for moved := true; moved; { // packs of different nodes may depend on each other in any order
+		moved = false
+		for i, o := range objects {
+			r.publishBehind(behind)
+			appended, left, err := r.applyPack(ctx, o, all)
+			if err != nil {
+				return behind, err
+			}
+			moved, behind, lacking[i] = moved || appended, behind-lacking[i]+left, left
+		}
+		moved = moved && behind > 0
+	}
+	return behind, nil
+}
+
+// lacking returns the size of the entries of an open pack that logs do not have completely.
+func (r *reader) lacking(o format.PackObject, all map[kafka.TopicPartition]*led) (bytes int64) {
+	if pack := r.packs[o.Key]; pack != nil {
+		for i := range pack.Entries {
+			if e := &pack.Entries[i]; r.lacks(all[e.Partition], e) {
+				bytes += e.Length
+			}
+		}
+	}
+	return bytes
+}
+
+// lacks reports whether an entry has records for a partition; p is nil if this node does not lead it.
+func (r *reader) lacks(p *led, e *format.PackEntry) bool {
+	return p != nil && e.End > p.LogEnd() && r.usable(p)
+}
+
+// noteStarts notes where the entries of each leader begin.
+func (r *reader) noteStarts(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
+	r.starts = map[kafka.TopicPartition][]kafka.EpochOffset{}
+	for _, o := range objects {
+		pack, err := r.open(ctx, o)
+		if errors.Is(err, bucket.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for i := range pack.Entries {
+			if e := &pack.Entries[i]; all[e.Partition] != nil {
+				r.starts[e.Partition] = append(r.starts[e.Partition], kafka.EpochOffset{Epoch: e.LeaderEpoch, Offset: e.Start})
+			}
+		}
+	}
+	return nil
+}
+
+// valid returns the part of an entry's batches that no later leader has written anew, and where it ends. After an unclean election, the rest is lost in the followed cluster.
+func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offset) {
+	end := e.End
+	for _, s := range r.starts[e.Partition] {
+		if s.Epoch > e.LeaderEpoch {
+			end = min(end, s.Offset)
+		}
+	}
+	if end == e.End {
+		return batches, end
+	}
+	for rest := batches; ; {
+		b, next, err := record.Next(rest)
+		if err != nil || b == nil || b.NextOffset() > end {
+			return batches[:len(batches)-len(rest)], end
+		}
+		rest = next
+	}
+}
+
+// follows reports whether an entry has the next records of a partition. What the followed cluster has deleted in between is no gap.
+func follows(p *led, e *format.PackEntry) bool {
+	end := p.LogEnd()
+	return e.End > end && (e.Start <= end || e.Start <= p.claim.LogStart)
+}
+
+// usable reports whether the log can continue in this leader epoch.
+func (r *reader) usable(p *led) bool {
+	b := r.broken[p.ID()]
+	return b == nil || b.epoch != p.epoch
+}
+
+// applyPack appends the entries of a pack that continue logs.
+func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kafka.TopicPartition]*led) (appended bool, left int64, err error) {
+	pack, err := r.open(ctx, o)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return false, 0, nil
+	}
+	if err != nil {
+		return false, 0, err
+	}
+	var run []*format.PackEntry // that follow one another in the object
+	ends := map[*led]kafka.Offset{}
+	flush := func() error {
+		if len(run) == 0 {
+			return nil
+		}
+		first, last := run[0], run[len(run)-1]
+		b := make([]byte, last.Position+last.Length-first.Position)
+		if n, err := r.s.o.Bucket.ReadAt(ctx, o.Key, b, first.Position); n < len(b) {
+			return fmt.Errorf("read %s: %w", o.Key, errors.Join(err, errShort))
+		}
+		for _, e := range run {
+			own := b[e.Position-first.Position:][:e.Length]
+			p := all[e.Partition]
+			if err := e.Check(own); err != nil { // the other partitions continue
+				p.waits = fmt.Sprintf("the pack %s is damaged: %v", o.Key, err)
+				left += e.Length
+				continue
+			}
+			if r.append(ctx, p, e, own) {
+				appended, ends[p] = true, p.LogEnd()
+			}
+			if e.End > p.LogEnd() {
+				left += e.Length
+			}
+		}
+		run = run[:0]
+		return nil
+	}
+	expected := map[*led]kafka.Offset{}
+	for i := range pack.Entries {
+		e := &pack.Entries[i]
+		p := all[e.Partition]
+		if !r.lacks(p, e) {
+			continue
+		}
+		if r.holds(p) {
+			left += e.Length
+			continue
+		}
+		if next, ok := expected[p]; !follows(p, e) && !(ok && e.Start <= next) {
+			left += e.Length
+			continue
+		}
+		expected[p] = e.End
+		if n := len(run); n > 0 && (run[n-1].Position+run[n-1].Length != e.Position || e.Position+e.Length-run[0].Position > readBytes) {
+			if err := flush(); err != nil {
+				return appended, left, err
+			}
+		}
+		run = append(run, e)
+	}
+	if err := flush(); err != nil {
+		return appended, left, err
+	}
+	for p, end := range ends { // so that reading does not run ahead of the disks; an error only means that it has to
+		_ = p.AwaitMirrored(ctx, p.epoch, end, r.s.o.Clock.Now().Add(appendWait))
+	}
+	return appended, left, ctx.Err()
+}
+
+var errShort = errors.New("the object is shorter than its index says")

@@ -1,0 +1,43 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// Published returns what the newest packs of a cluster's nodes say of its partitions, for the plan
+// and the result of a restore in a cluster at a level.
+func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]backup.Packed, error) {
+	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
+	if err != nil {
+		return nil, err
+	}
+	read := map[kafka.BrokerID]bool{}
+	published := map[kafka.TopicPartition][]backup.Packed{}
+	for _, o := range slices.Backward(final.objects()) {
+		if read[o.Node] {
+			continue
+		}
+		pack, err := format.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
+		switch unread := (*bucket.Error)(nil); {
+		case errors.Is(err, bucket.ErrNotFound), err != nil && !errors.As(err, &unread): // deleted or damaged: the one before has to do
+			continue
+		case err != nil:
+			return nil, err
+		}
+		read[o.Node] = true
+		final.Inherited.limit(pack)
+		for _, e := range pack.Ends {
+			published[e.Partition] = append(published[e.Partition], backup.Packed{Start: e.Start, End: e.End, Log: backup.Log{
+				LeaderEpoch: e.LeaderEpoch, Start: e.LogStart, End: e.HighWatermark}, Written: pack.Written})
+		}
+	}
+	return published, nil
+}

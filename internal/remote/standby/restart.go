@@ -1,0 +1,55 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// restart lets partitions continue at the end of the tier if no pack has what follows their logs. For that they begin a new leader epoch.
+func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
+	now := r.s.o.Clock.Now()
+	for id, p := range all {
+		if !p.behind() {
+			p.found = false // what was found has been appended
+		}
+		meta := img.Partition(id)
+		p.ahead = meta != nil && meta.Tier != nil && meta.Tier.End > p.LogEnd() && r.usable(p)
+		_, holds := r.held[id]
+		if !p.ahead || !r.final && p.claim.End > 0 && (holds || !p.behind()) { // packs continue where the last ones ended
+			delete(r.waiting, id)
+			if p.behind() && p.waits == "" && !holds && r.usable(p) {
+				p.waits = "the next records are not in the bucket yet"
+			}
+			continue
+		}
+		if since, ok := r.waiting[id]; p.found && (!ok || now.Sub(since) < restartAfter) {
+			if !ok {
+				r.waiting[id] = now
+			}
+			p.waits = "a pack with the next records is missing; it may still arrive"
+			continue
+		}
+		delete(r.waiting, id)
+		err := r.s.o.Store.MirrorPartitions(ctx, metadata.MirrorPartitions{Topic: id.Topic, Reason: "continue at the end of the tier",
+			Partitions: []metadata.MirrorPartition{{Index: id.Partition, LeaderEpoch: p.epoch + 1}}})
+		if err != nil && !errors.Is(err, kafka.ErrUnknownTopicID) {
+			return err
+		}
+	}
+	for id, p := range all { // DeleteRecords and retention of what is not in the tier
+		start := p.claim.LogStart
+		if t := p.Tier(); !t.Empty() { // otherwise there would be a gap after it, and no upload could continue it
+			start = min(start, t.End)
+		}
+		if start > p.LocalStart() && r.usable(p) {
+			if err := p.DeleteMirrored(ctx, p.epoch, start); err != nil && !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+				return fmt.Errorf("delete records of %s: %w", id, err)
+			}
+		}
+	}
+	return nil
+}

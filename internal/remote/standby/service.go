@@ -1,0 +1,163 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+)
+
+// Options of a Service.
+type Options struct {
+	NodeID kafka.BrokerID
+	Store  metadata.Store
+	Bucket bucket.Bucket
+	Static *config.Config // without dynamic keys
+	// Partitions returns those of which this node has a replica.
+	Partitions func() []*replica.Partition
+	// Call sends a request to the Handle of another node.
+	Call func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
+	// Commit stores offsets of a group on its coordinator if they are newer than those there and the group has no members.
+	Commit func(ctx context.Context, g backup.Group) error
+	// Keeps reports whether a user's credentials stay those of this cluster.
+	Keeps func(user string) bool
+	// Fenced returns backup.ErrFenced if another cluster has replaced this one.
+	Fenced func() error
+	// Flush uploads all records of a partition, on any node.
+	Flush func(ctx context.Context, id kafka.TopicPartition) error
+	// Save writes a backup of the metadata, and the reports of all nodes.
+	Save func(ctx context.Context) error
+	// Poll is the longest time between two looks at the bucket; 0 means 5 s.
+	Poll   time.Duration
+	Clock  clock.Clock
+	Logger *slog.Logger
+}
+
+// Service follows another cluster as long as the metadata say so.
+type Service struct {
+	o     Options
+	every atomic.Int64 // time.Duration between the newest packs of a node; 0 if it is unknown
+	mu    struct {
+		sync.Mutex
+		node   NodeStatus // as of the last look at the packs
+		status *Status    // of the cluster, on the controller's node; nil elsewhere
+		failed map[string]string
+	}
+}
+
+const (
+	// defaultPoll is the longest time between two looks at the bucket. They are as frequent as the packs of the followed cluster, but at
+	// least pollMin apart.
+	defaultPoll = 5 * time.Second
+	pollMin     = time.Second
+	// retryPause is the pause after a failure.
+	retryPause = time.Second
+)
+
+// New returns a Service; Run starts it.
+func New(o Options) *Service {
+	o.Poll = cmp.Or(o.Poll, defaultPoll)
+	s := &Service{o: o}
+	s.mu.failed = map[string]string{}
+	return s
+}
+
+// Run works until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	var done sync.WaitGroup
+	defer done.Wait()
+	l := &leader{s: s}
+	done.Go(func() { s.repeat(ctx, "metadata", l.look) })
+	v := &saver{s: s}
+	done.Go(func() { s.repeat(ctx, takenOver, v.look) })
+	r := &reader{s: s}
+	s.repeat(ctx, "records", r.look)
+}
+
+// errAgain ends a look after which there is more to do at once.
+var errAgain = errors.New("more to do")
+
+// repeat calls look at the interval of the packs, and at once if the configuration of the cluster changes.
+func (s *Service) repeat(ctx context.Context, what string, look func(context.Context, *metadata.Image) error) {
+	changed := make(chan struct{}, 1)
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	cursor := s.o.Store.Subscribe("region "+what, s.o.Store.Image().Offset())
+	watch.Go(func() {
+		defer cursor.Close()
+		backup.WatchDirectory(ctx, cursor, changed)
+	})
+	for ctx.Err() == nil {
+		img := s.o.Store.Image()
+		err := look(ctx, img)
+		pause := s.o.Poll
+		if every := time.Duration(s.every.Load()); every > 0 {
+			pause = min(pause, max(every, pollMin))
+		}
+		if every := publishInterval(img); every > 0 {
+			pause = min(pause, max(every, pollMin))
+		}
+		switch {
+		case errors.Is(err, errAgain):
+			continue
+		case err != nil:
+			pause = min(pause, retryPause)
+		case img.Promotes() != "":
+			pause = min(pause, promotePoll)
+		}
+		s.note(ctx, what, err)
+		timer := s.o.Clock.NewTimer(pause)
+		select {
+		case <-timer.C():
+		case <-changed:
+		case <-ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// publishInterval returns that of the followed cluster; 0 unless its metadata have it. The times of
+// packs overstate it, because each pack replaces the one before if that has no records.
+func publishInterval(img *metadata.Image) time.Duration {
+	all := img.Config(metadata.Resource{Type: metadata.BrokerResource})
+	millis, err := strconv.ParseInt(all["region.publish.interval.ms"], 10, 32)
+	if err != nil || img.Follows() == "" {
+		return 0
+	}
+	return time.Duration(millis) * time.Millisecond
+}
+
+// note logs an error once, and its end.
+func (s *Service) note(ctx context.Context, what string, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	s.mu.Lock()
+	before := s.mu.failed[what]
+	delete(s.mu.failed, what)
+	if err != nil {
+		s.mu.failed[what] = err.Error()
+	}
+	s.mu.Unlock()
+	switch {
+	case what == takenOver && err != nil && before != err.Error():
+		s.o.Logger.Warn("cannot save what this cluster took over in the bucket; trying again", "error", err)
+	case what == takenOver:
+	case err != nil && before != err.Error():
+		s.o.Logger.Warn("cannot follow the other cluster; trying again", "what", what, "error", err)
+	case err == nil && before != "":
+		s.o.Logger.Info("following the other cluster works again", "what", what)
+	}
+}

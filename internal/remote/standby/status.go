@@ -1,0 +1,208 @@
+package standby
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// NodeStatus is what one node knows of the followed cluster.
+type NodeStatus struct {
+	Node kafka.BrokerID `json:"node"`
+	// Applied has, for each node of the followed cluster that leads partitions, the time of its newest pack whose records this node has, in milliseconds since 1970.
+	Applied map[kafka.BrokerID]int64 `json:"applied"`
+	// Behind are the bytes in packs that this node still has to append.
+	Behind     int64       `json:"behind"`
+	Partitions []Partition `json:"partitions"` // that the node leads
+	Error      string      `json:"error,omitempty"`
+	// Damaged are the keys of packs that a promotion has to do without.
+	Damaged []string `json:"damaged,omitempty"`
+	// Aborted are the topics in which a promotion aborts transactions that were committed.
+	Aborted []string `json:"aborted,omitempty"`
+	// Gap names a partition because of which Applied has not advanced for long.
+	Gap string `json:"gap,omitempty"`
+}
+
+// Partition is the state of a mirrored partition at its leader.
+type Partition struct {
+	ID            kafka.TopicPartition `json:"-"`
+	Topic         []byte               `json:"topic"` // its ID
+	Index         int32                `json:"partition"`
+	LeaderEpoch   kafka.LeaderEpoch    `json:"leaderEpoch"`
+	End           kafka.Offset         `json:"end"`
+	HighWatermark kafka.Offset         `json:"highWatermark"`
+	// Known is the end in the followed cluster as of its newest pack; 0 if there is none.
+	Known kafka.Offset `json:"known"`
+	// Complete: the promotion has nothing more to do here.
+	Complete bool   `json:"complete,omitempty"`
+	Waits    string `json:"waits,omitempty"` // why it does not continue
+	// Differs: this log has records that the followed cluster has lost.
+	Differs bool `json:"differs,omitempty"`
+	// Start is the offset below which the followed cluster has deleted the records, as far as they are here. LocalStart is the first one in the files.
+	Start      kafka.Offset `json:"start,omitempty"`
+	LocalStart kafka.Offset `json:"localStart,omitempty"`
+}
+
+// Status describes how this cluster follows another one.
+type Status struct {
+	Follows string `json:"follows"` // the directory
+	Cluster string `json:"cluster"` // the ID of the cluster that owns it
+	Saved   int64  `json:"saved"`   // when its metadata were last saved, in milliseconds since 1970
+	Updated int64  `json:"updated"` // the time of this status
+	// Applied is the time up to which all published records are here; 0 if the other cluster publishes none.
+	Applied   int64    `json:"applied"`
+	Behind    int64    `json:"behind"` // bytes that are published and not here
+	Promotes  string   `json:"promotes,omitempty"`
+	Problems  []string `json:"problems"`
+	Behinds   []Behind `json:"partitions"` // all mirrored partitions, by topic and number
+	Published bool     `json:"published"`  // the other cluster publishes packs
+}
+
+// Behind compares a partition with that of the followed cluster.
+type Behind struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	End       kafka.Offset `json:"end"`
+	// Known is the highest end that the followed cluster has reported, Reported the time of that in milliseconds since 1970.
+	Known    kafka.Offset `json:"known"`
+	Reported int64        `json:"reported"`
+	Waits    string       `json:"waits,omitempty"`
+	Differs  bool         `json:"differs,omitempty"` // see Partition
+}
+
+// Missing returns the number of offsets that the followed cluster is known to have and this one has not.
+func (b *Behind) Missing() int64 { return int64(max(0, b.Known-b.End)) }
+
+// Requests to Handle.
+const (
+	askNode    = "node"    // a NodeStatus
+	askCluster = "cluster" // the Status, of the controller's node
+)
+
+// Handle answers a request of another node.
+func (s *Service) Handle(_ context.Context, request []byte) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if string(request) == askNode {
+		return json.Marshal(&s.mu.node)
+	}
+	var failing []string
+	for _, what := range slices.Sorted(maps.Keys(s.mu.failed)) {
+		failing = append(failing, fmt.Sprintf("node %d cannot copy the %s: %s", s.o.NodeID, what, s.mu.failed[what]))
+	}
+	if s.mu.status == nil {
+		return nil, kafka.ErrNotController.With("%s", strings.Join(append([]string{fmt.Sprintf("node %d does not control the cluster, or has not read the backups yet", s.o.NodeID)}, failing...), "; "))
+	}
+	status := *s.mu.status
+	status.Problems = slices.Concat(status.Problems, failing)
+	return json.Marshal(&status)
+}
+
+// ErrFollowsNone means that this cluster follows no other one.
+var ErrFollowsNone = errors.New("this cluster follows no other one")
+
+// Status asks the controller's node how this cluster follows another one.
+func (s *Service) Status(ctx context.Context) (*Status, error) {
+	if s.o.Store.Image().Follows() == "" {
+		return nil, ErrFollowsNone
+	}
+	status := &Status{}
+	answer, err := s.ask(ctx, s.o.Store.Controller(), askCluster)
+	if err == nil {
+		err = json.Unmarshal(answer, status)
+	}
+	return status, err
+}
+
+func (s *Service) ask(ctx context.Context, node kafka.BrokerID, what string) ([]byte, error) {
+	switch {
+	case node == s.o.NodeID:
+		return s.Handle(ctx, []byte(what))
+	case node == kafka.NoLeader:
+		return nil, kafka.ErrNotController.With("no node controls the cluster at the moment")
+	case s.o.Call == nil:
+		return nil, kafka.ErrBrokerNotAvailable.With("this node cannot reach node %d", node)
+	}
+	return s.o.Call(ctx, node, []byte(what))
+}
+
+// Local returns the status of this node.
+func (s *Service) Local() NodeStatus {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.node
+}
+
+// nodes asks all live nodes for their status. The errors name those that did not answer.
+func (s *Service) nodes(ctx context.Context, img *metadata.Image) (all []*NodeStatus, problems []string) {
+	var mu sync.Mutex
+	var asked sync.WaitGroup
+	for b := range img.Brokers() {
+		if b.Fenced {
+			continue
+		}
+		asked.Go(func() {
+			answer, err := s.ask(ctx, b.ID, askNode)
+			n := &NodeStatus{}
+			if err == nil {
+				err = json.Unmarshal(answer, n)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				problems = append(problems, fmt.Sprintf("node %d does not say what it has: %v", b.ID, err))
+				return
+			}
+			for i := range n.Partitions {
+				p := &n.Partitions[i]
+				copy(p.ID.Topic[:], p.Topic)
+				p.ID.Partition = p.Index
+			}
+			if all = append(all, n); n.Error != "" {
+				problems = append(problems, fmt.Sprintf("node %d: %s", b.ID, n.Error))
+			}
+		})
+	}
+	asked.Wait()
+	slices.Sort(problems)
+	return all, problems
+}
+
+// appliedBy returns the time up to which all nodes have everything that was published, and whether anything is.
+func appliedBy(all []*NodeStatus) (millis int64, published bool) {
+	oldest := map[kafka.BrokerID]int64{}
+	for _, n := range all {
+		for writer, at := range n.Applied {
+			if known, ok := oldest[writer]; !ok || at < known {
+				oldest[writer] = at
+			}
+		}
+	}
+	if len(oldest) == 0 {
+		return 0, false
+	}
+	return slices.Min(slices.Collect(maps.Values(oldest))), true
+}
+
+// AppliedUntil returns the time up to which this node has everything that was published, in milliseconds since 1970, and whether anything is.
+func (n *NodeStatus) AppliedUntil() (millis int64, published bool) {
+	return appliedBy([]*NodeStatus{n})
+}
+
+// Waits returns what a partition that this node leads waits for.
+func (s *Service) Waits(id kafka.TopicPartition) []string {
+	for _, p := range s.Local().Partitions {
+		if p.Index == id.Partition && kafka.TopicID(p.Topic) == id.Topic && p.Waits != "" {
+			return []string{p.Waits}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,175 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// commitWait is how long a promotion waits for the in-sync replicas of a partition.
+const commitWait = 30 * time.Second
+
+// complete does what a promotion needs of the partitions that this node leads, once all packs are appended: it ends open transactions, and waits until the in-sync
+// replicas have everything.
+func (r *reader) complete(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
+	var markers map[kafka.Producer]bool
+	for id, p := range all {
+		if p.ahead {
+			continue // it continues at the end of the tier: the markers there may have ended its transactions
+		}
+		if since, waits := r.late[id]; p.behind() && r.usable(p) && !(waits && r.s.o.Clock.Now().Sub(since) > missingFor) {
+			if !waits {
+				r.late[id] = r.s.o.Clock.Now()
+			}
+			continue // more is to come
+		}
+		producers, err := p.Producers()
+		if err != nil {
+			continue
+		}
+		for _, t := range producers {
+			if t.TransactionStart == kafka.NoOffset {
+				continue
+			}
+			commit, known := r.decided.ended(t.Producer, place{p.Topic(), id.Partition}, r.decided.until[id]+clocksMax.Milliseconds())
+			if !known {
+				if markers == nil {
+					if markers, err = r.markers(ctx, objects); err != nil {
+						return err
+					}
+				}
+				// The marker of a transaction has the next epoch of the producer (KIP-890). That of an older client has the same epoch in each of its transactions, and proves
+				// nothing.
+				commit = markers[kafka.Producer{ID: t.ID, Epoch: t.Epoch + 1}]
+			}
+			if err := p.endTransaction(t.Producer, commit, r.s.o.Clock.Now()); err != nil {
+				return err
+			}
+			r.s.o.Logger.Info("ended an open transaction of the replaced cluster", "topic", p.Topic(), "partition", id.Partition, "producer", t.Producer, "committed", commit)
+		}
+		err = p.AwaitMirrored(ctx, p.epoch, p.LogEnd(), r.s.o.Clock.Now().Add(commitWait))
+		switch {
+		case errors.Is(err, kafka.ErrNotLeaderOrFollower), ctx.Err() != nil:
+			continue
+		case err != nil:
+			r.s.o.Logger.Warn("not all replicas have the records of a partition", "topic", p.Topic(), "partition", id.Partition, "error", err)
+		}
+		p.done = true
+	}
+	return nil
+}
+
+// markers returns the transactions that were committed in a partition, by the producer of their markers. If one was committed in one partition, the others get a marker
+// to commit it, too.
+func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[kafka.Producer]bool, error) {
+	decided := map[kafka.Producer]bool{}
+	for _, o := range objects {
+		if r.decided.states && o.Time-clocksMax.Milliseconds() > r.decided.least {
+			continue // its markers were not appended
+		}
+		pack, err := r.open(ctx, o)
+		if errors.Is(err, bucket.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		for i := range pack.Entries {
+			for _, m := range pack.Entries[i].Markers {
+				if m.Commit {
+					decided[kafka.Producer{ID: m.ProducerID, Epoch: m.ProducerEpoch}] = true
+				}
+			}
+		}
+	}
+	return decided, nil
+}
+
+// endTransaction appends a marker in the leader epoch of this node, above those of the records.
+func (p *led) endTransaction(producer kafka.Producer, commit bool, now time.Time) error {
+	end := record.EndTransaction{Type: record.ControlAbort}
+	if commit {
+		end.Type = record.ControlCommit
+	}
+	marker := record.Batch(record.AppendEndTransaction(nil, producer.ID, producer.Epoch, end, now.UnixMilli()))
+	at := p.LogEnd()
+	marker.SetBaseOffset(at)
+	marker.SetLeaderEpoch(p.epoch)
+	return p.AppendMirrored(p.epoch, at, at+1, marker)
+}
+
+// held is a marker that a log waits for.
+type held struct {
+	producer kafka.Producer
+	millis   int64
+}
+
+// holds reports whether a log still waits for the other partitions of a transaction.
+func (r *reader) holds(p *led) bool {
+	h, ok := r.held[p.ID()]
+	if ok && (r.final || r.decided.commits(h.producer, h.millis)) {
+		delete(r.held, p.ID())
+		ok = false
+	}
+	return ok
+}
+
+// settle returns the batches before the first marker of a transaction that is not published completely, and where they end. Once the followed cluster publishes no more, such
+// transactions are aborted instead.
+func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka.Offset, error) {
+	for rest := batches; len(rest) > 0; {
+		b, next, err := record.Next(rest)
+		if err != nil {
+			return nil, 0, err
+		}
+		at := len(batches) - len(rest)
+		rest = next
+		if !b.Control() || !b.HasProducerID() {
+			continue
+		}
+		m, millis, ok, err := r.decided.codecs.ReadEndTransaction(b)
+		producer := kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}
+		if err != nil {
+			return nil, 0, err
+		}
+		if !ok || m.Type != record.ControlCommit || r.decided.commits(producer, millis) {
+			continue
+		}
+		if !r.final {
+			r.held[p.ID()] = held{producer, millis}
+			return batches[:at], b.BaseOffset(), nil
+		}
+		m.Type, r.aborted[p.Topic()] = record.ControlAbort, true
+		marker := record.Batch(record.AppendEndTransaction(nil, producer.ID, producer.Epoch, m, millis))
+		marker.SetBaseOffset(b.BaseOffset())
+		marker.SetLeaderEpoch(b.LeaderEpoch())
+		batches = slices.Concat(batches[:at], marker, next)
+		rest = batches[at+len(marker):]
+		r.s.o.Logger.Warn("aborted a transaction that the replaced cluster has not published completely", "topic", p.Topic(), "partition", p.ID().Partition, "producer", producer)
+	}
+	return batches, end, nil
+}
+
+// abortedTopics returns the topics with committed transactions that are not published completely.
+// Every node finds those whose states the packs have, also after a change of the leaders.
+func (r *reader) abortedTopics() []string {
+	topics := slices.Collect(maps.Keys(r.aborted))
+	for _, list := range r.decided.all {
+		for _, x := range list {
+			for _, at := range x.places {
+				if !x.settled && at.topic != kafka.OffsetsTopic {
+					topics = append(topics, at.topic)
+				}
+			}
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// auditMax is the time for which a request for an audit is valid. Without a limit, one that nobody has removed would start an audit after each
+// auditMax is the time for which a request for an audit is valid. Without a limit, a request that nobody has removed would start an audit after each
 // restart.
 const auditMax = 24 * time.Hour
 
@@ -34,16 +34,16 @@ func (m *Manager) auditNow(image *metadata.Image, request string) {
 	m.store.scrubNow(request, only)
 }
 
-// audit has what was found out about the integrity of a partition's replicas.
+// audit holds the results of comparisons and repairs of a partition's replicas.
 type audit struct {
 	sync.Mutex
 	compared []Comparison
 	last     time.Time // the last repair
 	repairs  int
 
-	repairing bool      // Partition.repair runs
-	retry     time.Time // it does not run before, unless something changes
-	obstacle  string    // why it failed last, as logged
+	repairing bool      // Partition.repair is running
+	retry     time.Time // no attempt before this time, unless something changes
+	obstacle  string    // the error of the last attempt, as logged
 }
 
 // audited returns the partition's audit, created if necessary: most partitions have none.
@@ -59,7 +59,7 @@ func (a *audit) repaired(now time.Time) {
 	a.Lock()
 	defer a.Unlock()
 	a.last, a.obstacle = now, ""
-	a.compared = nil // of the damaged records
+	a.compared = nil // these results were for the damaged records
 	a.repairs++
 }
 
@@ -68,12 +68,12 @@ type Audit struct {
 	Leads     bool
 	Verified  time.Time // when all checksums were last compared; zero if not yet
 	Damaged   []log.Damage
-	Repairing bool      // it is damaged, or does not have all its former records again
+	Repairing bool      // the replica is damaged, or has not regained all its former records
 	Alone     bool      // there is no other replica to repair it from
 	Repaired  time.Time // the last repair; zero if there was none
 	Repairs   int
 	SetAside  bool // damaged files are kept until the replica is in sync
-	// Compared has the other replicas, sorted, if this node led the partition at its last scrub.
+	// Compared lists the results for the other replicas, sorted, if this node led the partition at its last scrub.
 	Compared []Comparison
 }
 

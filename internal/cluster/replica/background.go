@@ -98,7 +98,7 @@ func (b *background) work() {
 	}
 }
 
-// take returns the next job, or false if the goroutine has to end: whoever finishes a disk job continues with the next.
+// take returns the next job, or false if the goroutine has to end: the goroutine that finishes a disk job continues with the next.
 func (b *background) take() (j job, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -25,8 +25,8 @@ type Committed struct {
 const remotePoll = time.Second
 
 // ReadCommitted returns record batches from an offset on, below the last stable offset: from this node's files or from the bucket, with
-// at most maxBytes, but at least one batch. It works on any replica. It waits for downloads, not for new records: at the end there
-// are no batches, and Next is from; Watch signals more. Errors are those of Fetch, OFFSET_OUT_OF_RANGE below LogStart included.
+// at most maxBytes, but at least one batch. Any replica can be read. ReadCommitted waits for downloads, not for new records: at the end there
+// are no batches, and Next is from; Watch signals more. The errors are the same as for Fetch, OFFSET_OUT_OF_RANGE below LogStart included.
 func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxBytes int) (Committed, error) {
 	wake := make(chan struct{}, 1)
 	for {
@@ -52,7 +52,7 @@ func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxByt
 	}
 }
 
-// Records returns the records from the requested offset on, without control records and those of aborted transactions. It verifies each
+// Records returns the records from the requested offset on, without control records and records of aborted transactions. It verifies each
 // batch, and ends after an error. The records may refer to Batches.
 func (c *Committed) Records() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {

@@ -21,7 +21,7 @@ import (
 const (
 	// compareBatches is the number of batches that are compared at once.
 	compareBatches = 4096
-	// compactedBatches is the same for compacted topics: a compacted batch excludes all of them.
+	// compactedBatches replaces compareBatches for compacted topics, where one compacted batch excludes its whole range from the comparison.
 	compactedBatches = 64
 	// compareHeaderBytes is the cost of reading the header of a large batch, for the rate of the scrub.
 	compareHeaderBytes = 4 << 10
@@ -52,7 +52,7 @@ type comparison struct {
 	log     store.Reader
 	results map[kafka.BrokerID]*Comparison
 	compact bool
-	skipped []kafka.BrokerID // replicas that have compacted the current range, or whose leader has
+	skipped []kafka.BrokerID // replicas skipped because they or the leader have compacted the current range
 }
 
 // compare is called by the store after each scrub of the partition.
@@ -171,7 +171,7 @@ func (c *comparison) chunk(own copied) error {
 		switch {
 		case err != nil:
 			r.Unchecked = err.Error()
-		case theirs.sum == own.digest(), theirs.from >= own.to: // retention has deleted all of it there
+		case theirs.sum == own.digest(), theirs.from >= own.to: // retention has deleted the replica's whole range
 			r.To = own.to
 		case c.compact && (own.gaps || theirs.gaps):
 			r.To, r.Compacted = own.to, true
@@ -185,7 +185,7 @@ func (c *comparison) chunk(own copied) error {
 	if len(differ) == 0 {
 		return nil
 	}
-	// A base offset or a leader epoch that changed on the disk looks like another batch. The followers have checked theirs.
+	// A base offset or a leader epoch that changed on the disk looks like another batch. The followers have already verified their copies.
 	if err := c.log.VerifyRange(own.from, own.to); err != nil {
 		c.p.scrubIfCorrupt(err)
 		return err
@@ -217,7 +217,7 @@ func (c *comparison) call(id kafka.BrokerID, q *compareRequest) (copied, error) 
 	return theirs, err
 }
 
-// settle decides which of the different copies are wrong, and has them repaired.
+// settle decides which of the different copies are wrong, and marks those copies as damaged.
 func (c *comparison) settle(own copied, differ []copied) error {
 	first, end := own.to, own.from
 	for i := range differ {

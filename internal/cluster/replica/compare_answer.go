@@ -18,8 +18,8 @@ const (
 	askDigest   compareAction = 0 // for the digest of the batches in [from, to)
 	askBatches  compareAction = 1 // for their fingerprints
 	markDamaged compareAction = 2 // the copy with the digest sum is wrong in [first, end)
-	askRecords  compareAction = 3 // for the batches in [from, to), by any replica
-	askIntact   compareAction = 4 // for the offset up to which the records in [from, to) were verified, by a follower
+	askRecords  compareAction = 3 // for the batches in [from, to); sent by any replica
+	askIntact   compareAction = 4 // for the end of the verified records in [from, to); sent by a follower
 )
 
 type compareRequest struct {
@@ -152,7 +152,7 @@ func (m *Manager) Compare(_ context.Context, body []byte) ([]byte, error) {
 		p.scrubIfCorrupt(err)
 		return nil, err
 	}
-	if q.action == markDamaged && own.digest() == q.sum { // otherwise it has changed since
+	if q.action == markDamaged && own.digest() == q.sum { // otherwise the range has changed since
 		if err := p.disk.MarkDamaged(q.first, q.end, q.reason); err != nil {
 			return nil, err
 		}

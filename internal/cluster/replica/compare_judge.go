@@ -7,7 +7,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// copied is what a replica has in a range of offsets.
+// copied describes one replica's copy of a range of offsets.
 type copied struct {
 	broker  kafka.BrokerID
 	from    kafka.Offset
@@ -36,7 +36,7 @@ func difference(a, b *copied) (first, end kafka.Offset) {
 // wrongCopies returns the brokers that have wrong records at an offset, where the copies begin to differ, and the reason; none if that
 // cannot be known. replicas is the number of replicas, including those that could not be asked.
 //
-// Missing records were lost: only compaction removes records between others. Of two records, that of the later leader epoch is right, because a
+// Missing records were lost: only compaction removes records between others. Of two records, the record of the later leader epoch is right, because a
 // leader has all records committed before its epoch, and its followers truncate the others. Within an epoch the majority decides.
 func wrongCopies(copies []copied, at kafka.Offset, replicas int) (wrong []kafka.BrokerID, why string) {
 	var missing, older, fewer []kafka.BrokerID

@@ -11,11 +11,10 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// tierEnd is what a log needs to continue at the end of a tier: without the state of the producers, a batch that one of them repeats would be stored
-// twice.
+// tierEnd holds the producer state that a log needs to continue at the end of a tier. Without that state, a retried batch would be stored twice.
 type tierEnd struct {
 	tier      metadata.Tier
-	since     time.Time // of the first attempt to read the state, or of the last one at which the bucket did not answer
+	since     time.Time // of the first read attempt, or of the last attempt that the bucket did not answer
 	failed    error     // of the last attempt
 	known     bool      // producers is set
 	producers []byte
@@ -24,19 +23,16 @@ type tierEnd struct {
 // errReadingProducers means that a partition waits for the bucket. readProducers applies the metadata again.
 var errReadingProducers = errors.New("reading the state of the producers from the bucket")
 
-// producersLostAfter is the time after which a log continues without the state of the producers if the bucket has lost it. A replicated bucket may have
-// it later.
+// producersLostAfter is how long a log waits for producer state that is missing from the bucket before continuing without it. In a replicated bucket, the state may arrive late.
 const producersLostAfter = time.Minute
 
-// continueTier resets the log to the end of the tier if it ends before: that of a fork or restored topic, which begins there, or one that lost its
-// end, for example after an unclean election. The records are in the bucket. A replica outside of the in-sync set gets its state from the leader
-// instead.
+// continueTier resets the log to the end of the tier if the log ends before that offset. This happens to a fork or restored topic, which begins there, and to a log that lost its end, for example after an unclean election. The records are in the bucket. A replica outside the in-sync set gets its state from the leader instead.
 func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) error {
 	end := p.disk.LogEnd()
 	follows := m.Tier == nil || m.Leader != p.node.broker && !slices.Contains(m.ISR, p.node.broker)
 	if follows || end >= m.Tier.End {
 		p.mu.Lock()
-		p.mu.tierEnd = nil // it may have waited for the bucket before
+		p.mu.tierEnd = nil // the partition may have been waiting for the bucket
 		p.mu.Unlock()
 	}
 	if follows {
@@ -92,7 +88,7 @@ func (p *Partition) forked(t *metadata.Tier) bool {
 	})
 }
 
-// readProducers reads what producersOf waits for, and then lets the log continue.
+// readProducers reads the producer state for producersOf, and then lets the log continue.
 func (p *Partition) readProducers(ctx context.Context) {
 	p.mu.Lock()
 	e := p.mu.tierEnd
@@ -124,7 +120,7 @@ func (p *Partition) readProducers(ctx context.Context) {
 	p.mu.Lock()
 	e.known, e.producers, e.failed = err == nil, producers, err
 	if err != nil && !errors.Is(err, kafka.ErrCorruptMessage) {
-		e.since = p.node.clock.Now() // what is missing now may not have arrived during the failure
+		e.since = p.node.clock.Now() // missing state may have been delayed by this failure
 	}
 	p.mu.Unlock()
 	p.node.again(p.id, err == nil)

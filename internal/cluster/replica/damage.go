@@ -11,10 +11,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A damaged replica must not be elected. It is reported ([Manager.Damaged]), and the controller removes it from the in-sync set, unless it is the last
-// member. Then its damaged ranges are mended from other replicas (mend.go). If that is impossible, it is truncated below the damage and follows again, once
-// its leader has verified the records that this removes. It is reported until it has recovered its former end: until then the leader may propose it on the
-// basis of old acknowledgements, and the controller must reject it.
+// A damaged replica must not be elected. [Manager.Damaged] reports the replica, and the controller removes it from the in-sync set, unless it is the last member. Then the damaged ranges are mended from other replicas (mend.go). If that is impossible, the leader verifies the records that a truncation would remove, and the replica is truncated below the damage and follows again. The replica is reported until it has recovered its former end: until then the leader may propose it for the in-sync set because of old acknowledgements, and the controller must reject the proposal.
 
 // onDamaged is called by the store when it has found damaged bytes.
 func (p *Partition) onDamaged() {
@@ -35,10 +32,10 @@ func (p *Partition) setDamaged(damaged bool) {
 }
 
 const (
-	// repairRetry and repairRetryMax are the bounds of the time after which a repair that has failed is tried again.
+	// repairRetry and repairRetryMax bound the delay before a failed repair is retried.
 	repairRetry    = 5 * time.Second
 	repairRetryMax = 10 * time.Minute
-	// repairIdle is that time as a multiple of the attempt's, during which the leader may have read its log.
+	// repairIdle is the delay as a multiple of the failed attempt's duration, because the attempt may have made the leader read its log.
 	repairIdle = 10
 )
 
@@ -56,7 +53,7 @@ func (p *Partition) checkDamage(now time.Time) {
 	}
 }
 
-// repair does what is possible now for a damaged replica.
+// repair makes one attempt to repair a damaged replica.
 func (p *Partition) repair(ctx context.Context) {
 	a := p.audited()
 	a.Lock()
@@ -64,7 +61,7 @@ func (p *Partition) repair(ctx context.Context) {
 	a.repairing = true
 	a.Unlock()
 	if running {
-		return // checkDamage repeats it
+		return // checkDamage retries
 	}
 	began := p.node.clock.Now()
 	err := p.tryRepair(ctx)
@@ -113,14 +110,14 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	if broken := (*log.Corruption)(nil); !errors.As(err, &broken) {
 		return err
 	}
-	// What is left does not show where to truncate.
+	// The remaining data does not show where to truncate, so reset the log.
 	if err := p.checkLeaderHas(ctx, leader, p.disk.LogStart(), damage); err != nil {
 		return err
 	}
 	return p.cutDamage(leader, epoch, damage[0], func() error { return p.disk.Reset(ctx, log.ResetState{Offset: p.disk.LogStart()}) })
 }
 
-// distinct returns the brokers in their order, each once, except one.
+// distinct returns ids in order, without duplicates and without the broker except.
 func distinct(ids []kafka.BrokerID, except kafka.BrokerID) (each []kafka.BrokerID) {
 	for _, id := range ids {
 		if id != except && !slices.Contains(each, id) {
@@ -145,7 +142,7 @@ func (p *Partition) endDamage(repaired bool) {
 	p.node.damageChanged()
 }
 
-// cutDamage truncates the log below a damaged range by calling cut, provided that it still follows the leader and is neither in the in-sync set nor eligible
+// cutDamage truncates the log below a damaged range by calling cut, provided that the replica still follows the leader and is neither in the in-sync set nor eligible
 // to lead.
 func (p *Partition) cutDamage(leader kafka.BrokerID, epoch kafka.LeaderEpoch, d log.Damage, cut func() error) error {
 	if p.order(epoch) != nil {
@@ -164,7 +161,8 @@ func (p *Partition) cutDamage(leader kafka.BrokerID, epoch kafka.LeaderEpoch, d 
 	}
 	p.truncated()
 	p.mu.Lock()
-	if r := p.mu.refill; r.active && r.epoch == epoch { // the leader may still have its acknowledgements from before that one
+	// The leader may still hold acknowledgements from before the earlier truncation.
+	if r := p.mu.refill; r.active && r.epoch == epoch {
 		had = max(had, r.target)
 	}
 	p.mu.refill = refill{active: true, epoch: epoch, target: had}
@@ -203,7 +201,7 @@ func (p *Partition) repairIfDamaged() {
 	}
 }
 
-// checkAside deletes the files that the store set aside once the replica is complete again, as its leader has confirmed.
+// checkAside deletes the files that the store set aside, once the leader has confirmed that the replica is complete again.
 func (p *Partition) checkAside() {
 	if !p.disk.Aside() || p.damaged.Load() {
 		return
@@ -224,7 +222,7 @@ func (p *Partition) dropAside() {
 	p.node.log.Info("deleted the damaged files of a repaired partition", "topic", p.topic, "partition", p.id.Partition)
 }
 
-// scrub searches the log after a read has found damage.
+// scrub searches the whole log for damage after a read has found some.
 func (p *Partition) scrub() {
 	if err := p.disk.Scrub(); err != nil {
 		p.node.log.Warn("scrub of a partition with a damaged batch failed", "topic", p.topic, "partition", p.id.Partition, "error", err)
@@ -233,7 +231,7 @@ func (p *Partition) scrub() {
 
 // Damaged returns the replicas of this node with damaged bytes, sorted. It never blocks. Options.DamageChanged reports changes.
 func (m *Manager) Damaged() []kafka.TopicPartition {
-	if m.node.damaged.Load() == 0 { // without looking at thousands of partitions for each heartbeat
+	if m.node.damaged.Load() == 0 { // avoids visiting thousands of partitions for each heartbeat
 		return nil
 	}
 	var ids []kafka.TopicPartition

@@ -11,11 +11,7 @@ import (
 // DeleteBelowHighWatermark is the offset of DeleteRecords that stands for the high watermark.
 const DeleteBelowHighWatermark kafka.Offset = -1
 
-// DeleteRecords durably raises the log start to the offset: that of the tier, which is in the metadata, and that of the files. It waits
-// until the files of all in-sync replicas have it unless they follow the tier, because the records would reappear with another leader
-// otherwise. It returns the low watermark: the lowest log start of the in-sync replicas. It
-// returns OFFSET_OUT_OF_RANGE above the high watermark, POLICY_VIOLATION if the topic is only compacted, and REQUEST_TIMED_OUT if
-// the context ends first; the followers will still delete the records.
+// DeleteRecords durably raises the log start to the offset, both in the tier's metadata and in the files. Unless the log start follows the tier, DeleteRecords waits until the files of all in-sync replicas start at the offset, because the records would otherwise reappear under another leader. It returns the low watermark: the lowest log start of the in-sync replicas. The errors are OFFSET_OUT_OF_RANGE above the high watermark, POLICY_VIOLATION if the topic is only compacted, and REQUEST_TIMED_OUT if the context ends first; the followers will still delete the records.
 func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kafka.Offset, error) {
 	p.mu.Lock()
 	err := p.checkLeaderLocked(kafka.NoLeaderEpoch)
@@ -55,7 +51,7 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kaf
 	return p.awaitLowWatermark(ctx, offset)
 }
 
-// deleteRemote raises the start of the tier. What is above its end is only in the files.
+// deleteRemote raises the start of the tier. Records above the end of the tier are only in the files.
 func (p *Partition) deleteRemote(ctx context.Context, offset kafka.Offset) error {
 	moved := make(chan struct{}, 1)
 	p.Watch(moved)
@@ -74,7 +70,8 @@ func (p *Partition) deleteRemote(ctx context.Context, offset kafka.Offset) error
 		switch {
 		case errors.Is(err, kafka.ErrFencedLeaderEpoch):
 			return kafka.ErrNotLeaderOrFollower.With("%v", err)
-		case err != nil && !errors.Is(err, kafka.ErrInvalidUpdateVersion): // that one means that an upload was committed meanwhile
+		// A version conflict means that an upload was committed meanwhile.
+		case err != nil && !errors.Is(err, kafka.ErrInvalidUpdateVersion):
 			return err
 		}
 		for p.tier.Load() == t { // until the change arrives here

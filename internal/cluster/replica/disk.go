@@ -12,8 +12,7 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// storage is what the manager uses of a *store.Store, and disk what a partition uses of a *store.Partition, so that tests can
-// replace them.
+// storage is the part of *store.Store that the manager uses, and disk the part of *store.Partition that a partition uses. Tests replace both.
 type storage interface {
 	create(id kafka.TopicPartition, c config.Topic) (disk, error)
 	reconfigure(id kafka.TopicPartition, c config.Topic)
@@ -54,7 +53,7 @@ type disk interface {
 	LogEnd() kafka.Offset
 	DurableEnd() kafka.Offset
 
-	// These may open files: do not call them under a mutex.
+	// These methods may open files: do not call them under a mutex.
 	Log() (store.Reader, error)
 	Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (log.Slice, error)
 	FirstUnstable() kafka.Offset

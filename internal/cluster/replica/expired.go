@@ -13,14 +13,14 @@ import (
 // Expired counts records that were older than the topic's retention when clients produced them. They are acknowledged, as in Kafka,
 // and soon deleted.
 type Expired struct {
-	Records   int64 // since the node started; the other fields describe the last of them
+	Records   int64 // since the node started; the other fields describe the last record
 	Time      time.Time
 	Client    string // client ID
 	Timestamp int64  // the largest, milliseconds since 1970
 	Unit      string // the likely unit of Timestamp, if it is not milliseconds
 }
 
-// String describes them in a sentence; "" if there are none.
+// String describes the expired records in a sentence; "" if there are none.
 func (e Expired) String() string {
 	if e.Records == 0 {
 		return ""
@@ -36,7 +36,7 @@ func (e Expired) String() string {
 // maxLoggedID is the number of bytes of a client ID that are kept and logged.
 const maxLoggedID = 100
 
-// expiredKey limits the rate of the log message.
+// expiredKey is the key by which the warning is rate-limited.
 type expiredKey struct {
 	topic  kafka.TopicID
 	client string

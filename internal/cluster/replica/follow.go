@@ -23,7 +23,7 @@ func (m *Manager) follow(cursor *metadata.Cursor) {
 	var next *metadata.Batch
 	swept := false
 	for m.ctx.Err() == nil {
-		w := newWork(m.o.Metadata.Image()) // read before polling: if there are no more batches, everything up to it is applied
+		w := newWork(m.o.Metadata.Image()) // read before polling: if no batches remain, everything up to this image is applied
 		if next != nil {
 			w.add(*next)
 			next = nil
@@ -109,12 +109,12 @@ func (m *Manager) await(cursor *metadata.Cursor) *metadata.Batch {
 	return &batch
 }
 
-// work is what a run of batches affects.
+// work lists the partitions and settings that a run of batches affects.
 type work struct {
 	image   *metadata.Image // to apply
 	last    *metadata.Image // of the last batch
 	dirty   map[kafka.TopicPartition]struct{}
-	resized map[kafka.TopicPartition]struct{} // a default of their configuration depends on the number of replicas
+	resized map[kafka.TopicPartition]struct{} // partitions with a config default that depends on the replica count
 	configs map[kafka.TopicID]struct{}        // topics with a changed configuration
 	broker  bool                              // the configuration of brokers changed
 	live    bool                              // a broker may have become acceptable in in-sync sets
@@ -167,7 +167,7 @@ func (w *work) addEvent(image *metadata.Image, e metadata.Event) {
 		}
 	case metadata.BrokerRegistered, metadata.BrokerRemoved: // some defaults depend on the number of brokers
 		w.broker, w.live = true, true
-	case metadata.BrokerUnfenced, metadata.BrokerStateChanged: // it may be accepted again
+	case metadata.BrokerUnfenced, metadata.BrokerStateChanged: // the broker may be accepted again
 		w.live = true
 	case metadata.SnapshotInstalled:
 		w.broker, w.live = true, true
@@ -288,7 +288,7 @@ func (m *Manager) forget(id kafka.TopicPartition, moved bool) {
 	}
 }
 
-// remove deletes the files of a forgotten partition. If the node stops first, the next start does it.
+// remove deletes the files of a forgotten partition. If the node stops first, the next start deletes them.
 func (m *Manager) remove(id kafka.TopicPartition) {
 	defer m.endRemoving(id)
 	if err := m.store.remove(m.ctx, id); err != nil && m.ctx.Err() == nil {
@@ -320,7 +320,7 @@ func (m *Manager) endRemoving(id kafka.TopicPartition) {
 }
 
 // sweep deletes partitions whose topic was deleted, or that moved to other brokers, while this node was down. The image may be old
-// after a start, so it waits for a barrier first. It lists the partitions before the barrier, because those created afterwards may be missing from the image.
+// after a start, so sweep waits for a barrier first. It lists the partitions before the barrier, because partitions created afterwards may be missing from the image.
 func (m *Manager) sweep() {
 	listed := m.store.partitions()
 	if err := m.o.Metadata.Barrier(m.ctx); err != nil {
@@ -337,7 +337,7 @@ func (m *Manager) sweep() {
 		if image.TopicByID(id.Topic) != nil {
 			if p := image.Partition(id); p != nil && !slices.Contains(p.Replicas, m.o.Broker) {
 				m.log.Info("deleting a replica that moved to other brokers while this node was down", "partition", id)
-				m.retryLater(id) // not here: it may move back meanwhile
+				m.retryLater(id) // not removed here: the replica may move back meanwhile
 			}
 			continue
 		}
@@ -379,7 +379,7 @@ func (m *Manager) applyAgain(id kafka.TopicPartition, now bool) {
 	}
 }
 
-// takeRetries returns the partitions to retry, if it is time.
+// takeRetries returns the partitions to retry, once the retry delay has passed.
 func (m *Manager) takeRetries() []kafka.TopicPartition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -405,7 +405,7 @@ func (m *Manager) reloadConfig(image *metadata.Image) {
 	m.auditNow(image, own[config.AuditKey])
 }
 
-// resolve returns the configuration of a partition. Without an explicit min.insync.replicas it follows the number of brokers.
+// resolve returns the configuration of a partition. The default of min.insync.replicas depends on the number of brokers.
 func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.Partition) config.Topic {
 	c, err := m.config.ResolveTopic(t.Config)
 	if err != nil {

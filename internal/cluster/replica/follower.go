@@ -91,15 +91,15 @@ func (p *Partition) AckPosition(epoch kafka.LeaderEpoch) (durable, logStart kafk
 	return p.mu.progress.endOf(p.node.broker), p.disk.LogStart(), nil
 }
 
-// AppendFollower appends the leader's batches, which start at base, without waiting for the disk: Streams.Durable reports when they
-// are durable. It checks and copies the batches. On an error other than NOT_LEADER_OR_FOLLOWER the log cannot continue there or the
+// AppendFollower appends the leader's batches, which start at base, without waiting for the disk: Streams.Durable reports when the batches
+// are durable. The batches are checked and copied. On an error other than NOT_LEADER_OR_FOLLOWER the log cannot continue there or the
 // disk failed: follow again later. With hold, the caller must call Commit before it waits for anything else.
 func (p *Partition) AppendFollower(epoch kafka.LeaderEpoch, base kafka.Offset, batches []byte, highWatermark, logStart kafka.Offset, hold bool) error {
 	write := func() (store.Result, error) { return p.disk.AppendReplicated(batches, hold) }
 	return p.replicated(p.replicate(epoch, base, batches, false, write), epoch, highWatermark, logStart)
 }
 
-// replicated applies the leader's offsets after an append with the given result. A full disk needs the log start most of all.
+// replicated applies the leader's offsets after an append that returned err, even after a storage error: a full disk needs the new log start to free space.
 func (p *Partition) replicated(err error, epoch kafka.LeaderEpoch, highWatermark, logStart kafka.Offset) error {
 	if err != nil && !errors.Is(err, kafka.ErrKafkaStorageError) {
 		return err
@@ -107,7 +107,7 @@ func (p *Partition) replicated(err error, epoch kafka.LeaderEpoch, highWatermark
 	return cmp.Or(err, p.FollowerWatermark(epoch, highWatermark, logStart))
 }
 
-// Commit syncs what was appended with hold, for all partitions of this node. It waits for the disk unless a group commit is already
+// Commit syncs the records appended with hold, for all partitions of this node. It waits for the disk unless a group commit is already
 // running.
 func (p *Partition) Commit() { p.disk.Commit() }
 
@@ -165,8 +165,7 @@ func (p *Partition) advanceFollowerLocked() {
 	}
 }
 
-// followLogStart raises the start of the files to the leader's, after retention or DeleteRecords there. It syncs the log without
-// blocking appends: records below the high watermark may be deleted whoever leads.
+// followLogStart raises the start of the files to the leader's, after retention or DeleteRecords on the leader. It syncs the log without blocking appends: records below the high watermark may be deleted no matter which broker leads.
 func (p *Partition) followLogStart(ctx context.Context) {
 	p.mu.Lock()
 	to := min(p.mu.followed.logStart, p.mu.progress.highWatermark)
@@ -191,8 +190,7 @@ func (p *Partition) followLogStart(ctx context.Context) {
 	p.node.streams.Durable(p) // the leader may wait for the new log start
 }
 
-// awaitTier waits until this node knows that the records below an offset are in the bucket, if the leader does. Without that, a
-// consumer that reads them here would get OFFSET_OUT_OF_RANGE.
+// awaitTier waits until this node's metadata show, like the leader's, which records below an offset are in the bucket. Otherwise a consumer that reads those records here would get OFFSET_OUT_OF_RANGE.
 func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
 	if t := p.tier.Load(); t == nil && !p.Config().RemoteStorage || t != nil && to <= t.End {
 		return nil
@@ -205,8 +203,7 @@ func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
 	return p.node.applied(ctx, p.node.metadata.Image().Offset())
 }
 
-// TruncateFollower truncates to the leader's end of an epoch or, if that is lower, to this log's own end of it. When it returns,
-// the truncation is durable and the caller has to follow again.
+// TruncateFollower truncates the log to the end of an epoch in the leader's log or in this log, whichever is lower. On return, the truncation is durable and the caller has to follow again.
 func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoch, to kafka.EpochOffset) error {
 	if err := p.order(epoch); err != nil {
 		return err
@@ -230,7 +227,7 @@ func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoc
 	return nil
 }
 
-// truncationOffset returns the new end of a follower's log. own is its own end of the largest epoch that is not above the leader's.
+// truncationOffset returns the new end of a follower's log. own is the follower's end of the largest epoch that is not above the leader's.
 func truncationOffset(own, leaders kafka.EpochOffset, logEnd kafka.Offset) kafka.Offset {
 	cut := min(leaders.Offset, logEnd)
 	if own.Epoch != kafka.NoLeaderEpoch {
@@ -274,7 +271,7 @@ func electedOutside(m *metadata.Partition, after kafka.LeaderEpoch) bool {
 		switch {
 		case c.LeaderEpoch <= after || c.Leader == kafka.NoLeader:
 		case i == 0:
-			return true // the in-sync set before it is unknown
+			return true // the in-sync set before this change is unknown
 		default:
 			in := false
 			for _, b := range m.History[i-1].ISR {
@@ -306,8 +303,8 @@ func (p *Partition) truncated() {
 	p.signalLocked()
 }
 
-// ResetFollower resets the log to r. When it returns, the reset is durable and the caller has to follow again. A member of the
-// in-sync set rejects it.
+// ResetFollower resets the log to r. On return, the reset is durable and the caller has to follow again. A member of the
+// in-sync set rejects the reset.
 func (p *Partition) ResetFollower(ctx context.Context, epoch kafka.LeaderEpoch, r log.ResetState) error {
 	if err := p.order(epoch); err != nil {
 		return err

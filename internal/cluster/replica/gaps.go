@@ -14,7 +14,7 @@ import (
 // whose first records were removed, and below which offset deletions may be missing. Otherwise a follower that returns after its
 // leader has removed a tombstone would keep the old value for ever, or a transaction whose marker was removed. Such a follower
 // resets. It is never in the in-sync set, because only committed records are compacted. A follower that started from an empty log
-// in this leader epoch, after those deletions were removed, has nothing that they deleted and can continue from any offset.
+// in this leader epoch, after those deletions were removed, has none of the deleted records and can continue from any offset.
 
 // AppendCompacted is AppendFollower for a range in which compaction left gaps.
 func (p *Partition) AppendCompacted(epoch kafka.LeaderEpoch, s *log.CompactedRange, highWatermark, logStart kafka.Offset) error {
@@ -25,7 +25,7 @@ func (p *Partition) AppendCompacted(epoch kafka.LeaderEpoch, s *log.CompactedRan
 	return p.replicated(p.replicate(epoch, s.From, s.Batches, true, write), epoch, highWatermark, logStart)
 }
 
-// proveGaps verifies that a gap is not a base offset that changed on the disk: a batch's CRC does not cover it.
+// proveGaps verifies that a gap is not a base offset that changed on the disk: a batch's CRC does not cover the base offset.
 func (p *Partition) proveGaps(l store.Reader, r *FollowerRead, from kafka.Offset) error {
 	if err := l.VerifyRange(from, r.Next); err != nil {
 		p.scrubIfCorrupt(err)
@@ -56,7 +56,7 @@ type emptyStart struct {
 // no deletion.
 func (p *Partition) startFollowerLocked(r FollowRequest, deletes kafka.Offset) kafka.Offset {
 	if r.LastEpoch == kafka.NoLeaderEpoch || r.LogEnd <= p.disk.LogStart() {
-		if deletes == 0 { // as for most partitions, which need no memory for it
+		if deletes == 0 { // the usual case, which needs no entry
 			delete(p.mu.emptyStarts, r.Follower)
 			return deletes
 		}
@@ -72,7 +72,7 @@ func (p *Partition) startFollowerLocked(r FollowRequest, deletes kafka.Offset) k
 	return r.LogEnd
 }
 
-// checkDeletes returns an error if compaction removed deletions that the follower has not received, but whose records it may have.
+// checkDeletes returns an error if compaction removed deletions that the follower has not received, while the follower may still have the deleted records.
 func (s *session) checkDeletes(deletes, from kafka.Offset) error {
 	if from >= deletes || s.deletes >= deletes {
 		return nil
@@ -82,7 +82,7 @@ func (s *session) checkDeletes(deletes, from kafka.Offset) error {
 		p.topic, p.id.Partition, deletes, s.follower, from)
 }
 
-// truncatesCompacted reports whether a truncation would remove records because of which compaction has removed older ones.
+// truncatesCompacted reports whether a truncation would remove records that made compaction discard older records.
 // Committed records are truncated only after an unclean election.
 func (p *Partition) truncatesCompacted(to kafka.Offset) bool {
 	p.mu.Lock()

@@ -8,11 +8,10 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Membership of the in-sync set. Like the high watermark this is pure: the caller holds the mutex, passes the time and proposes the
+// Membership of the in-sync set. Like the high watermark this logic is pure: the caller holds the mutex, passes the time and proposes the
 // result.
 //
-// A replica has caught up if its durable end has reached the log end of at most lagMax ago. Marks record that: each look, several
-// per lagMax, adds one.
+// A replica has caught up if its durable end has reached the log end of at most lagMax ago. Marks record past log ends: look runs several times per lagMax and adds a mark.
 
 // endMark is the log end at a point in time.
 type endMark struct {
@@ -109,7 +108,7 @@ func (p *progress) admissible(b kafka.BrokerID, now time.Time) bool {
 	return r != nil && r.streamed && r.end >= p.highWatermark && r.end >= p.epochStart && p.lagging(b, now) == ""
 }
 
-// wanted returns the in-sync set to propose, sorted, and the reason; nil if it is the current one. other reports whether the
+// wanted returns the in-sync set to propose, sorted, and the reason; nil if the set is unchanged. other reports whether the
 // controller would accept a broker.
 func (p *progress) wanted(now time.Time, other func(kafka.BrokerID) bool) (isr []kafka.BrokerID, reason string) {
 	for _, b := range p.committed {

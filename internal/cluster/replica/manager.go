@@ -25,27 +25,27 @@ type Options struct {
 	Codecs   *record.Codecs // shared with the node's logs; nil for separate ones
 	Clock    clock.Clock
 	Logger   *slog.Logger
-	// Concurrency is the number of partitions that are changed at a time; 256 if 0. Most of them wait for one group commit.
+	// Concurrency is the number of partitions that are changed at a time; 256 if 0. Most of the changes wait for one group commit.
 	Concurrency int
 	// Streams replicates records; nil on a node without peers. SetStreams can set it later, because streams need the manager.
 	Streams Streams
-	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1. nil: always.
+	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1. If nil, the lease is always valid.
 	Lease func() bool
-	// BrokerEpoch returns the epoch of this process's registration; nil: taken from the image.
+	// BrokerEpoch returns the epoch of this process's registration; if nil, the epoch is taken from the image.
 	BrokerEpoch func() kafka.BrokerEpoch
 	// LagMax is replica.lag.time.max.ms; 10 s if 0.
 	LagMax time.Duration
 	// Compare sends a request to the Manager.Compare of another broker. nil: replicas are not compared.
 	Compare func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
-	// Remote reads what is only in the bucket; nil without one. SetRemote can set it later.
+	// Remote reads records that are only in the bucket; nil without a bucket. SetRemote can set it later.
 	Remote Remote
 	// DamageChanged is called when the result of Damaged changes. It must not block. May be nil.
 	DamageChanged func()
 }
 
-// Manager applies the metadata to the store's partitions: it creates those that are assigned to this node, starts leader epochs and
+// Manager applies the metadata to the store's partitions: it creates the partitions that are assigned to this node, starts leader epochs and
 // deletes the others. One goroutine follows the metadata events in commit order and changes the partitions of a batch concurrently,
-// so that they share group commits. Because that waits for the disk, a second goroutine ends leaderships as soon as a newer leader
+// so that they share group commits. Because this goroutine waits for the disk, a second goroutine ends leaderships as soon as a newer leader
 // epoch is known.
 type Manager struct {
 	o     Options
@@ -64,9 +64,9 @@ type Manager struct {
 		applied metadata.Offset
 		waiting chan struct{}      // closed when applied moves; nil if no call waits
 		kicked  bool               // the loop has to run once more
-		idle    context.CancelFunc // ends the loop's wait for events; nil while it works
+		idle    context.CancelFunc // ends the loop's wait for events; nil while the loop works
 		retry   []kafka.TopicPartition
-		timer   clock.Timer // of retry; nil while it is empty
+		timer   clock.Timer // for retry; nil while retry is empty
 		closed  bool
 		// removing has the partitions whose files are being removed.
 		removing map[kafka.TopicPartition]struct{}
@@ -74,7 +74,7 @@ type Manager struct {
 	config     *config.Config // as of the last image; used only by the loop
 	audited    string         // the last request for an audit; used only by the loop
 	replicates bool           // there are streams
-	// reported has the configuration offset of each topic whose unknown keys were logged.
+	// reported maps each topic whose unknown keys were logged to the offset of that configuration.
 	reported sync.Map
 
 	ctx  context.Context // ends with Close
@@ -182,8 +182,7 @@ func (m *Manager) Close() {
 	}
 }
 
-// Partition returns a partition of which this node has a replica. Otherwise the error is UNKNOWN_TOPIC_ID or
-// UNKNOWN_TOPIC_OR_PARTITION if the image does not have it, or NOT_LEADER_OR_FOLLOWER if another node does, or this one not yet.
+// Partition returns a partition of which this node has a replica. The error is UNKNOWN_TOPIC_ID or UNKNOWN_TOPIC_OR_PARTITION if the partition is not in the image, and NOT_LEADER_OR_FOLLOWER if it is assigned to other nodes or not yet created here.
 func (m *Manager) Partition(id kafka.TopicPartition) (*Partition, error) {
 	m.partitions.RLock()
 	p := m.partitions.byID[id]
@@ -222,8 +221,7 @@ func (m *Manager) all() []*Partition {
 	return m.partitions.list
 }
 
-// WaitApplied returns once the image at the offset is applied: created partitions accept records, deleted ones do not. The error is
-// that of the context, or metadata.ErrClosed.
+// WaitApplied returns once the image at the offset is applied: created partitions accept records, deleted ones do not. It returns the context's error or metadata.ErrClosed.
 func (m *Manager) WaitApplied(ctx context.Context, offset metadata.Offset) error {
 	m.mu.Lock()
 	if m.mu.applied >= offset {

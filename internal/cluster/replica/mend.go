@@ -12,14 +12,14 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// What a damaged replica asks of the others. Each of them may be damaged elsewhere, so that every record may still have an intact copy.
+// Limits of a damaged replica's requests to other replicas. Even if all replicas are damaged, each in another place, every record may still have an intact copy.
 
 const (
 	// mendBytesMax is the size of the largest range that is mended.
 	mendBytesMax = 8 << 20
-	// mendRangesMax is the number of ranges that are mended in one attempt. For more, a truncation is faster.
+	// mendRangesMax is the number of ranges that are mended in one attempt. With more ranges, a truncation is faster.
 	mendRangesMax = 1024
-	// intactBytes is how much a leader verifies for one request.
+	// intactBytes is the number of bytes that a leader verifies for one request.
 	intactBytes = 16 << 20
 )
 
@@ -33,7 +33,8 @@ func (p *Partition) mend(ctx context.Context, others []kafka.BrokerID) bool {
 		for i := 0; i < len(others); i++ {
 			id := others[i]
 			batches, err := p.ask(ctx, id, &compareRequest{action: askRecords, id: p.id, from: d.First, to: d.End})
-			if refusal := (*kafka.Error)(nil); err != nil && !errors.As(err, &refusal) { // not for each of thousands of ranges
+			// A broker that gave no answer is not asked again for each of thousands of ranges.
+			if refusal := (*kafka.Error)(nil); err != nil && !errors.As(err, &refusal) {
 				others = slices.Delete(slices.Clone(others), i, i+1)
 				i--
 			}
@@ -68,7 +69,7 @@ func (p *Partition) checkLeaderHas(ctx context.Context, leader kafka.BrokerID, f
 	return nil
 }
 
-// askIntact has the leader verify the records in [from, to).
+// askIntact asks the leader to verify the records in [from, to).
 func (p *Partition) askIntact(ctx context.Context, leader kafka.BrokerID, from, to kafka.Offset) error {
 	for from < to {
 		began := p.node.clock.Now()
@@ -101,7 +102,7 @@ func (p *Partition) ask(ctx context.Context, id kafka.BrokerID, q *compareReques
 	return p.node.compare(ctx, id, q.encode())
 }
 
-// answerRecords returns the batches in [from, to). The replica that asks checks them.
+// answerRecords returns the batches in [from, to). The requesting replica verifies the batches.
 func (p *Partition) answerRecords(from, to kafka.Offset) (batches []byte, err error) {
 	l, err := p.disk.Log()
 	for err == nil && from < to && len(batches) < mendBytesMax {
@@ -115,7 +116,7 @@ func (p *Partition) answerRecords(from, to kafka.Offset) (batches []byte, err er
 	return batches, err
 }
 
-// answerIntact verifies the first records in [from, to), and returns the offset after them. Those outside of the log are not needed.
+// answerIntact verifies the first records in [from, to), and returns the offset after them. Offsets outside the log need no verification.
 func (p *Partition) answerIntact(from, to kafka.Offset) ([]byte, error) {
 	l, err := p.disk.Log()
 	if err != nil {
@@ -132,7 +133,7 @@ func (p *Partition) answerIntact(from, to kafka.Offset) ([]byte, error) {
 		if s.Release(); err == nil && s.Length > 0 {
 			next, err = s.Next, l.VerifyRange(from, s.Next)
 		}
-		if errors.Is(err, kafka.ErrCorruptMessage) { // it is not among the known damage
+		if errors.Is(err, kafka.ErrCorruptMessage) { // this damage is not known yet
 			p.node.background.add(p, jobScrub)
 		}
 		if err != nil {

@@ -12,8 +12,8 @@ import (
 )
 
 // A cluster that follows another one has mirrored partitions. Their leaders append the other cluster's record batches with the original offsets and leader
-// epochs, and replicate them as usual. Such a leader adds no epoch to the log, and its own epoch is higher than those of the records. So all replicas have
-// a part of the same log, and none is truncated before the cluster is promoted, except by DiscardMirrored.
+// epochs, and replicate them as usual. Such a leader adds no epoch to the log, and its own epoch is higher than the epochs of the records. So all replicas have
+// a part of the same log, and no replica is truncated before the cluster is promoted, except by DiscardMirrored.
 
 // Mirrors reports whether the records of the partition come from another cluster in the current leader epoch.
 func (p *Partition) Mirrors() bool {
@@ -22,7 +22,7 @@ func (p *Partition) Mirrors() bool {
 	return p.mu.mirrored
 }
 
-// mirrorError refuses changes of clients. During a restore, and between the promotion of this cluster and the partition's next leader epoch, they can be repeated.
+// mirrorError returns the error with which clients' changes are refused. The error is retriable during a restore, and between the promotion of this cluster and the partition's next leader epoch.
 func (p *Partition) mirrorError() error {
 	if img := p.node.metadata.Image(); img.Follows() == "" || img.Restores() {
 		return kafka.ErrNotLeaderOrFollower
@@ -30,9 +30,9 @@ func (p *Partition) mirrorError() error {
 	return kafka.ErrPolicyViolation.With("this cluster only follows another one: change %s there, or promote this cluster with `chronik region promote`", p.topic)
 }
 
-// AppendMirrored appends, as the leader of an epoch, all batches that the followed cluster has in the offsets from up to to, without waiting for the disk. The log then ends at
+// AppendMirrored appends, as the leader of an epoch, all batches that the followed cluster has in the offsets [from, to), without waiting for the disk. The log then ends at
 // to, even if the batches have gaps. OFFSET_OUT_OF_RANGE means that this log does not end at from, FENCED_LEADER_EPOCH that a batch has a lower leader epoch than the record before it,
-// UNKNOWN_LEADER_EPOCH that it has a higher one than this leader, and NOT_LEADER_OR_FOLLOWER that the epoch is over.
+// UNKNOWN_LEADER_EPOCH that a batch has a higher epoch than this leader, and NOT_LEADER_OR_FOLLOWER that the epoch is over.
 func (p *Partition) AppendMirrored(epoch kafka.LeaderEpoch, from, to kafka.Offset, batches []byte) error {
 	p.ordered.Take()
 	defer p.ordered.Free()
@@ -126,7 +126,7 @@ func (p *Partition) DeleteMirrored(ctx context.Context, epoch kafka.LeaderEpoch,
 	return nil
 }
 
-// DiscardMirrored lets this leader remove the records from an offset on when its next leader epoch begins, because the followed cluster has lost them. The other replicas then
+// DiscardMirrored lets this leader remove the records from an offset on when its next leader epoch begins, because the followed cluster has lost these records. The other replicas then
 // do the same if the reason of that epoch is metadata.DiscardReason.
 func (p *Partition) DiscardMirrored(epoch kafka.LeaderEpoch, from kafka.Offset) error {
 	if err := p.checkMirrored(epoch); err != nil {
@@ -138,7 +138,7 @@ func (p *Partition) DiscardMirrored(epoch kafka.LeaderEpoch, from kafka.Offset) 
 	return nil
 }
 
-// discard does what DiscardMirrored was told, unless the epoch began for another reason: others may have led and continued the log since. The caller holds the ordered slot.
+// discard removes the records that DiscardMirrored named, unless the epoch began for another reason: other brokers may have led and continued the log since. The caller holds the ordered slot.
 func (p *Partition) discard(ctx context.Context, m *metadata.Partition) error {
 	p.mu.Lock()
 	from := p.mu.discards
@@ -163,7 +163,7 @@ func discardsAfter(m *metadata.Partition, after kafka.LeaderEpoch) bool {
 	return slices.ContainsFunc(m.History, func(c metadata.Change) bool { return c.LeaderEpoch > after && c.Reason == metadata.DiscardReason })
 }
 
-// TieredEpoch returns the leader epoch that the record at an offset has in the bucket; NoLeaderEpoch if it is not there. It waits for the bucket.
+// TieredEpoch returns the leader epoch that the record at an offset has in the bucket; NoLeaderEpoch if the record is not in the bucket. It waits for the bucket.
 func (p *Partition) TieredEpoch(ctx context.Context, offset kafka.Offset) (kafka.LeaderEpoch, error) {
 	t := p.tier.Load()
 	if t.Empty() || offset < t.Start || offset >= t.End || p.node.remote == nil {

@@ -24,31 +24,31 @@ type Partition struct {
 	tier   atomic.Pointer[metadata.Tier] // as last applied; nil if there is none
 
 	// ordered is held over I/O. It orders changes of leadership and the changes that a leader requests of this replica's log. A leader's
-	// own appends do not take it: the store rejects those of an old epoch.
+	// own appends do not take the slot: the store rejects appends of an old epoch.
 	ordered clock.Slot
 	// streamed is true while there are sessions, so that appends have to be reported to the streams.
 	streamed atomic.Bool
 	damaged  atomic.Bool // the log has damaged or missing bytes; see setDamaged
-	// settled is the sum of log start and end at which a look found nothing to do until one of them moves, or one of the values below.
+	// settled is the sum of log start and log end at the time when look found nothing to do; look is skipped until either offset moves. It may also be unsettled or notLeading.
 	settled atomic.Int64
 	mirrors atomic.Bool // see Mirrors; from the next leader epoch on
 
 	expired atomic.Pointer[Expired] // nil for none
-	audit   atomic.Pointer[audit]   // nil before there is something; see audited
+	audit   atomic.Pointer[audit]   // nil until first needed; see audited
 
 	mu guarded
 }
 
 // guarded is the state of a Partition that changes with leadership. Unlock reports what changed under the mutex to the streams and
-// to the manager, which must not be called while it is held. So no caller can forget to report it.
+// to the manager, which must not be called while the mutex is held. So no caller can forget to report a change.
 type guarded struct {
 	sync.Mutex
 	p *Partition
 
-	// What Unlock reports.
+	// The changes that Unlock reports.
 	changed  bool // there are records or a log start to send, or the sessions ended
 	advanced bool // the high watermark of a led partition moved
-	refilled bool // the log again has all that it had before it was damaged
+	refilled bool // the log has regained all records that it had before the damage
 
 	gone        error     // the error for all requests once this node no longer has the partition
 	leader      bool      // this node leads, and the start of leaderEpoch is durable
@@ -59,7 +59,7 @@ type guarded struct {
 	leaderID    kafka.BrokerID
 	leaderEpoch kafka.LeaderEpoch
 	leadsSince  kafka.LeaderEpoch    // the first of the consecutive leader epochs in which this node leads
-	starting    chan struct{}        // closed once the next of these epochs has started; nil if none starts
+	starting    chan struct{}        // closed once this leader's next epoch has started; else nil
 	deposed     kafka.LeaderEpoch    // the newest leader epoch in the metadata: older ones do not begin
 	meta        *metadata.Partition  // as last applied
 	epoch       kafka.PartitionEpoch // of meta
@@ -71,8 +71,9 @@ type guarded struct {
 	sentStart   kafka.Offset // the log start that was last reported to the streams
 	followed    followed
 	refill      refill
-	tierEnd     *tierEnd     // what continueTier waits for; nil if it does not
-	discards    kafka.Offset // from there on, this leader removes its records when its next epoch begins; NoOffset for none
+	tierEnd     *tierEnd // the state that continueTier waits for; nil if it is not waiting
+	// discards is the offset from which this leader removes its records when its next epoch begins; NoOffset for none.
+	discards kafka.Offset
 	// watermarkEpoch is the leader epoch in which the high watermark last moved.
 	watermarkEpoch kafka.LeaderEpoch
 	committed      waitQueue // waits for the high watermark
@@ -135,7 +136,7 @@ func (p *Partition) HighWatermark() kafka.Offset {
 	return p.mu.progress.highWatermark
 }
 
-// KnownHighWatermark is HighWatermark. known is false after a start of this node, until it has found out which of its records are committed.
+// KnownHighWatermark is HighWatermark. known is false after a start of this node, until the node has found out which of its records are committed.
 func (p *Partition) KnownHighWatermark() (offset kafka.Offset, known bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,8 +162,8 @@ func (p *Partition) Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bo
 // clientLag is the time in which producers learn that this node no longer leads.
 const clientLag = 5 * time.Second
 
-// MayLead reports whether this node may have been elected without knowing it yet: it is in sync and has not led recently. If a producer sends
-// records here nevertheless, it probably knows the result of an election.
+// MayLead reports whether this node may have been elected without knowing it yet: the node is in sync and has not led recently. If a producer sends
+// records here nevertheless, the producer probably knows the result of an election.
 func (p *Partition) MayLead() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -194,8 +195,7 @@ func (p *Partition) snapshot(epoch kafka.LeaderEpoch) (Snapshot, kafka.Offset, e
 	return s, epochStart, nil
 }
 
-// Bounds is Snapshot for a coordinator, which checks the lease itself where a commit does not prove that it leads. LastStable is
-// not set.
+// Bounds is Snapshot without the lease check and without LastStable. It is for coordinators, which check the lease themselves wherever a commit does not prove leadership.
 func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -207,7 +207,7 @@ func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 
 // offsetsLocked does not set LastStable, which may need the disk.
 func (p *Partition) offsetsLocked() Snapshot {
-	local := p.disk.LogStart() // first: see LogStart
+	local := p.disk.LogStart() // read before the tier: see LogStart
 	return Snapshot{
 		LogStart:      logStart(p.tier.Load(), local),
 		LocalStart:    local,

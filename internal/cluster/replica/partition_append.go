@@ -15,8 +15,7 @@ import (
 )
 
 // Append appends as the leader, in the order of the calls, without waiting for the disk. On an error nothing was appended. The
-// error is a *kafka.Error, or a *record.BatchError that wraps one: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll, or the
-// fault of the batches.
+// error is a *kafka.Error, or a *record.BatchError that wraps one: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll, or an error that describes an invalid batch.
 func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	epoch, err := p.admit(r)
 	if err != nil {
@@ -43,7 +42,7 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	}
 	if r.Hold != nil {
 		r.Hold.add(p, len(batches))
-	} else if p.streamed.Load() { // before they are on this node's disk
+	} else if p.streamed.Load() { // send the records before they are on this node's disk
 		p.node.streams.Appended(p, len(batches))
 	}
 	return Appended{
@@ -63,7 +62,7 @@ func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEp
 	return p.disk.Append(batches, epoch, r.Origin)
 }
 
-// NoteRefused notes that the client has to send a batch again, so that its later ones do not overtake it; see log.Log.NoteRefused.
+// NoteRefused notes that the client has to send a batch again, so that the client's later batches do not overtake that batch; see log.Log.NoteRefused.
 func (p *Partition) NoteRefused(b record.Batch) {
 	if len(b) >= record.HeaderSize && b.Magic() == 2 && b.HasProducerID() {
 		p.disk.NoteRefused(b)
@@ -91,7 +90,7 @@ func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 	return p.mu.leaderEpoch, nil
 }
 
-// readmit returns the next leader epoch after the store has rejected an append of the given one, if this node leads in it, too.
+// readmit is called after the store has rejected an append of the given epoch. It returns the next leader epoch if this node leads in that epoch, too.
 func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, error) {
 	p.mu.Lock()
 	starting := p.mu.starting
@@ -150,10 +149,9 @@ func (p *Partition) resignLeadership(ctx context.Context) {
 	}
 }
 
-// Wait waits until an append is acknowledged at the level acks: AcksLeader once it is on this node's disk, AcksAll once it is on the
+// Wait waits until an append is acknowledged at the level acks: AcksLeader once the records are on this node's disk, AcksAll once they are on the
 // disks of all in-sync replicas. It returns NOT_LEADER_OR_FOLLOWER if this node stops leading,
-// NOT_ENOUGH_REPLICAS_AFTER_APPEND if the in-sync set becomes too small for AcksAll, and REQUEST_TIMED_OUT at the deadline unless that
-// is zero. The records may become committed after each of them.
+// NOT_ENOUGH_REPLICAS_AFTER_APPEND if the in-sync set becomes too small for AcksAll, and REQUEST_TIMED_OUT at the deadline unless the deadline is zero. The records may become committed after any of these errors.
 func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline time.Time) error {
 	p.mu.Lock()
 	w, err := p.awaitLocked(acks, a, deadline, nil)
@@ -178,8 +176,7 @@ func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline ti
 	return p.Confirm(acks, err)
 }
 
-// Await is Wait without a goroutine. If waits is true, to receives the result, which has to be confirmed, unless Withdraw returns true.
-// Otherwise err is the confirmed result.
+// Await is Wait without a goroutine. If waits is true, the result is delivered to the receiver to, unless Withdraw returns true, and must be passed to Confirm. Otherwise err is the confirmed result.
 func (p *Partition) Await(acks Acks, a Appended, deadline time.Time, to Acknowledged) (waits bool, err error) {
 	p.mu.Lock()
 	w, err := p.awaitLocked(acks, a, deadline, to)
@@ -197,7 +194,7 @@ func (p *Partition) Withdraw(acks Acks, to Acknowledged) bool {
 	return p.waitsLocked(acks).withdraw(to)
 }
 
-// awaitLocked registers a waiter, or returns nil and the result if that is known.
+// awaitLocked registers a waiter, or returns nil and the result if the result is already known.
 func (p *Partition) awaitLocked(acks Acks, a Appended, deadline time.Time, to Acknowledged) (*waiter, error) {
 	reached := p.mu.progress.highWatermark
 	if acks == AcksLeader {
@@ -236,8 +233,8 @@ func (p *Partition) ledSinceLocked(epoch kafka.LeaderEpoch) bool {
 	return p.mu.leader && epoch >= p.mu.leadsSince && epoch <= p.mu.leaderEpoch
 }
 
-// Confirm returns the result of a wait for acks. It checks the lease again for acks=1: if it has expired, another leader may exist that does
-// not have the records. Committed records do not need it.
+// Confirm returns the result of a wait for acks. It checks the lease again for acks=1: if the lease has expired, another leader may exist that does
+// not have the records. Committed records do not need the lease.
 func (p *Partition) Confirm(acks Acks, err error) error {
 	if err == nil && acks == AcksLeader && !p.node.leased() {
 		return p.leaseError()

@@ -144,7 +144,7 @@ func (p *Partition) fetchCopy(r FetchRequest, res FetchResult) (FetchResult, err
 }
 
 // diverging returns where the client's log and this one diverge, or nil if this log has the record before r.From (KIP-320,
-// KIP-595). Below the local start, where it would have to wait for the bucket, records are committed and cannot diverge.
+// KIP-595). Below the local start, where the check would have to wait for the bucket, records are committed and cannot diverge.
 func (p *Partition) diverging(r FetchRequest, s Snapshot) (*kafka.EpochOffset, error) {
 	l, err := p.disk.Log()
 	if err != nil {
@@ -171,18 +171,18 @@ type FetchResult struct {
 	Snapshot
 	Records   Records
 	Full      bool                     // MaxBytes ended the read before the limit
-	More      bool                     // the next fetch will return more: it is in another segment
+	More      bool                     // the next fetch will return more records, from another segment
 	Next      kafka.Offset             // the offset to continue from; it passes over records that compaction removed
-	Aborted   []log.AbortedTransaction // with ReadCommitted: those that overlap Records, by first offset
+	Aborted   []log.AbortedTransaction // with ReadCommitted: transactions overlapping Records, by first offset
 	Pending   bool                     // the records are being downloaded from the bucket
-	Diverging *kafka.EpochOffset       // set if the client has to truncate to it; then there are no Records
+	Diverging *kafka.EpochOffset       // where the client has to truncate, if set; then there are no Records
 }
 
 // Records are whole record batches: a range of a file, which is kept until Release, or a copy. The first batch may start below the
 // requested offset.
 type Records struct {
 	slice  log.Slice
-	file   io.Closer // releases what is neither a segment nor a copy; nil otherwise
+	file   io.Closer // releases data that is neither a segment nor a copy; else nil
 	copied []byte
 }
 
@@ -225,7 +225,7 @@ func (r *Records) Release() {
 		r.slice.Release()
 	}
 	if r.file != nil {
-		_ = r.file.Close() // it is only read
+		_ = r.file.Close() // the file is only read
 	}
 	*r = Records{}
 }

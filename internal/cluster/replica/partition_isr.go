@@ -11,7 +11,7 @@ import (
 )
 
 // proposal is the one outstanding change of the in-sync set. Its members count (progress.proposed) until the image shows a newer
-// partition epoch or the first attempt is rejected, but never end by a timeout.
+// partition epoch or the first attempt is rejected, never merely until a timeout.
 type proposal struct {
 	command metadata.UpdateISR
 	since   time.Time
@@ -27,7 +27,7 @@ const (
 	proposalRetry = 500 * time.Millisecond
 )
 
-// Values of Partition.settled that are no offsets.
+// Values of Partition.settled that are not offsets.
 const (
 	unsettled  = -1 // the next look must not be skipped
 	notLeading = -2 // nothing to do until this node leads, or there are other replicas
@@ -51,7 +51,7 @@ func (p *Partition) look(now time.Time) {
 	p.endReplacedLocked()
 	p.mu.progress.look(now, p.disk.LogEnd())
 	p.reviewLocked()
-	if start > p.mu.sentStart { // retention does not report it
+	if start > p.mu.sentStart { // retention does not report a new log start
 		p.mu.sentStart, p.mu.changed = start, true
 	}
 	if p.mu.proposal == nil && !p.mu.resigning && p.mu.progress.completeAt(end) {
@@ -61,8 +61,8 @@ func (p *Partition) look(now time.Time) {
 	}
 }
 
-// endReplacedLocked ends the sessions of brokers that have registered again since their Follow. They have to follow again, because
-// the in-sync set needs their current broker epoch (KIP-903). A restarted process loses its connection anyway; one that was removed
+// endReplacedLocked ends the sessions of brokers that have registered again since their Follow. Such brokers have to follow again, because
+// the in-sync set needs their current broker epoch (KIP-903). A restarted process loses its connection anyway; a broker that was removed
 // from the cluster and returned would not notice otherwise.
 func (p *Partition) endReplacedLocked() {
 	for i := 0; i < len(p.mu.sessions); {
@@ -165,7 +165,7 @@ func (p *Partition) answered(pr *proposal, err error) {
 	now := p.node.clock.Now()
 	pr.running = false
 	switch {
-	case err == nil: // the image is about to show it
+	case err == nil: // the image is about to show the change
 		pr.unknown, pr.retry = true, now.Add(proposalTimeout)
 	case refused(err) && !pr.unknown:
 		p.mu.proposal, p.mu.progress.proposed = nil, nil

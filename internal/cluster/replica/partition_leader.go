@@ -81,8 +81,7 @@ func (p *Partition) redescribe(m *metadata.Partition) {
 	}
 }
 
-// preferTier deletes the files' records below the end of the tier if this leader was elected from outside of the in-sync set: they may differ from
-// those that were committed, which are in the bucket.
+// preferTier deletes the local records below the end of the tier if this leader was elected from outside the in-sync set: the local records may differ from the committed records, which are in the bucket.
 func (p *Partition) preferTier(ctx context.Context, m *metadata.Partition) error {
 	elected := slices.IndexFunc(m.History, func(c metadata.Change) bool { return c.LeaderEpoch == m.LeaderEpoch })
 	if m.Leader != p.node.broker || m.Tier.Empty() || p.disk.LogStart() >= m.Tier.End || elected <= 0 || slices.Contains(m.History[elected-1].ISR, m.Leader) {
@@ -136,8 +135,8 @@ func (p *Partition) continuesLocked(m *metadata.Partition) bool {
 	return p.mu.leader && !p.mu.resigning && !p.mu.mirrored && !p.mirrors.Load() && m.Leader == p.node.broker && m.LeaderEpoch == p.mu.leaderEpoch+1
 }
 
-// continueLeading starts the next leader epoch without an interruption: appends wait until it has started, and those that wait for their
-// acknowledgement continue to do so, because the log keeps their records. Followers have to follow again. It returns false if an append has failed
+// continueLeading starts the next leader epoch without an interruption: appends wait until the epoch has started, and appends that wait for their
+// acknowledgement continue to do so, because the log keeps their records. Followers have to follow again. The result is false if an append has failed
 // meanwhile, after which the old epoch cannot continue.
 func (p *Partition) continueLeading(ctx context.Context, m *metadata.Partition) (bool, error) {
 	defer func() {

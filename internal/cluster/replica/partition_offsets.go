@@ -23,7 +23,7 @@ const (
 var nothingFound = kafka.TimestampOffset{Timestamp: -1, Offset: kafka.NoOffset, LeaderEpoch: kafka.NoLeaderEpoch}
 
 // OffsetForTimestamp answers ListOffsets for one partition: the first record with at least this timestamp, or the offset that a
-// special timestamp stands for. It finds only what the isolation shows. After an election it returns OFFSET_NOT_AVAILABLE until the
+// special timestamp stands for. It finds only records that are visible at the isolation level. After an election it returns OFFSET_NOT_AVAILABLE until the
 // high watermark has reached the start of the epoch (KIP-207), except with ReadToEnd. A search by time may wait for the bucket.
 func (p *Partition) OffsetForTimestamp(ctx context.Context, timestamp int64, isolation Isolation, epoch kafka.LeaderEpoch) (kafka.TimestampOffset, error) {
 	s, epochStart, err := p.snapshot(epoch)
@@ -88,7 +88,7 @@ func (p *Partition) describeOffset(ctx context.Context, s Snapshot, offset kafka
 	return found, nil
 }
 
-// epochWait is how long an answer that can do without a leader epoch waits for it.
+// epochWait limits the wait for a leader epoch that is optional in the answer.
 const epochWait = 500 * time.Millisecond
 
 // tiered reports whether the partition has records in the bucket, or will have.
@@ -110,7 +110,7 @@ func (p *Partition) searchLatest(ctx context.Context, s Snapshot, limit kafka.Of
 	return choose(found, ok, err, limit, lagging)
 }
 
-// choose returns the result of a search, of which clients see only what is below limit.
+// choose returns the result of a search, hiding records at or above limit from clients.
 func choose(found kafka.TimestampOffset, ok bool, err error, limit kafka.Offset, lagging error) (kafka.TimestampOffset, error) {
 	switch {
 	case err != nil:

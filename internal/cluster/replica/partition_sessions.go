@@ -68,8 +68,7 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	return d
 }
 
-// endsWith reports whether the follower's log has the same end and last record, and so the same records and deletions. That is nearly always
-// so when a node starts, and shows without opening the log: a node leads thousands of partitions that nobody uses.
+// endsWith reports whether the follower's log has the same end and last record as this log, and therefore the same records and deletions. That is nearly always true when a node starts. The check does not open the log, because a node leads thousands of unused partitions.
 func (p *Partition) endsWith(r FollowRequest) bool {
 	switch {
 	case r.LogEnd != p.disk.LogEnd():
@@ -85,7 +84,7 @@ func (d FollowDecision) refuse(err error) FollowDecision {
 	return d
 }
 
-// admitFollowerLocked decides what does not depend on the logs. ok means that the logs have to be compared.
+// admitFollowerLocked makes the checks that do not depend on the logs. ok means that the logs have to be compared.
 func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok bool) {
 	d.LeaderEpoch = p.mu.leaderEpoch
 	switch {
@@ -120,7 +119,7 @@ func compareLogs(r FollowRequest, logStart, logEnd kafka.Offset, found kafka.Epo
 		return FollowReset
 	case r.LastEpoch == kafka.NoLeaderEpoch && r.LogEnd > logEnd:
 		return FollowReset
-	case r.LastEpoch == kafka.NoLeaderEpoch: // no records, so none that differ
+	case r.LastEpoch == kafka.NoLeaderEpoch: // no records, so no divergence
 		return FollowStream
 	case found.Epoch == kafka.NoLeaderEpoch:
 		return FollowRefuse
@@ -156,8 +155,7 @@ func (p *Partition) endSessionLocked(b kafka.BrokerID) {
 	p.settled.Store(unsettled)
 }
 
-// endRemovedSessionsLocked ends the sessions of brokers that have no replica any more. If one gets a replica again before it has seen
-// that, it has to follow again: its progress is forgotten, and without new records it would not acknowledge anything.
+// endRemovedSessionsLocked ends the sessions of brokers that have no replica any more. If such a broker gets the replica back before it has seen the removal, it has to follow again: its progress is forgotten, and without new records it would not acknowledge anything.
 func (p *Partition) endRemovedSessionsLocked() {
 	n := len(p.mu.sessions)
 	p.mu.sessions = slices.DeleteFunc(p.mu.sessions, func(s *session) bool { return p.mu.progress.replica(s.follower) == nil })
@@ -201,7 +199,7 @@ func (s *session) Acked(durable, logStart kafka.Offset) error {
 	}
 	if logStart > s.logStart {
 		s.logStart = logStart
-		p.signalLocked() // DeleteRecords may wait for it
+		p.signalLocked() // DeleteRecords may be waiting for this log start
 	}
 	p.mu.progress.durable(s.follower, durable)
 	p.advanceLocked()
@@ -245,7 +243,8 @@ func (s *session) Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRea
 		return r, err
 	}
 	r.Gaps = r.Gaps || from < r.Deletes && r.Next > from
-	_, err = s.offsets() // while the epoch lasts the leader truncates nothing, so the records read belong to it
+	// The leader truncates nothing during its epoch, so the records read belong to the epoch if the session still lasts.
+	_, err = s.offsets()
 	return r, err
 }
 

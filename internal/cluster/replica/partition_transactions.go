@@ -9,7 +9,7 @@ import (
 )
 
 // BeginTransactionCheck starts to verify that a producer may begin a transaction in this partition. The caller requests the
-// coordinator's consent and passes it to EndTransactionCheck before the first batch is appended. It returns nil if the transaction
+// coordinator's consent and passes the answer to EndTransactionCheck before the first batch is appended. It returns nil if the transaction
 // is already open here, and NOT_LEADER_OR_FOLLOWER if this node does not lead.
 func (p *Partition) BeginTransactionCheck(producer kafka.Producer, v2 bool) (*log.TransactionCheck, error) {
 	p.mu.Lock()

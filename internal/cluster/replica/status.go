@@ -26,7 +26,7 @@ type Status struct {
 	// KeepsAll means that the topic's configuration has keys unknown to this release, so nothing is deleted or compacted.
 	KeepsAll bool
 	Expired  Expired
-	// Continues says what the partition waits for before it continues at the end of the tier; "" if it does not wait.
+	// Continues says what the partition waits for before it continues at the end of the tier; "" if the partition is not waiting.
 	Continues string
 
 	// Only set on the leader:
@@ -49,13 +49,13 @@ type ProposalStatus struct {
 type FollowerStatus struct {
 	Broker    kafka.BrokerID
 	InSync    bool
-	Connected bool         // it follows in the leader's epoch
-	Since     time.Time    // of Connected
+	Connected bool         // the replica follows in the leader's epoch
+	Since     time.Time    // when Connected last changed
 	Durable   kafka.Offset // acknowledged in this epoch; NoOffset if nothing was
 	LogStart  kafka.Offset // of its files; NoOffset if unknown
-	// CaughtUp is the last time at which it had all of the leader's records, accurate to a tenth of LagMax; zero if never.
+	// CaughtUp is the last time at which the follower had all of the leader's records, accurate to a tenth of LagMax; zero if never.
 	CaughtUp time.Time
-	// Lagging explains why it cannot be in the in-sync set; "" if it can.
+	// Lagging explains why the follower cannot be in the in-sync set; "" if it can.
 	Lagging string
 }
 
@@ -76,7 +76,8 @@ func (p *Partition) Status() Status {
 		LeaseValid: valid, Damaged: damaged, KeepsAll: p.Config().KeepsAll, Expired: expired,
 	}
 	if e := p.mu.tierEnd; e != nil {
-		s.Continues = fmt.Sprintf("broker %d continues this log at offset %d, the end of what is in the bucket, once it has read the state of the producers there", p.node.broker, e.tier.End)
+		s.Continues = fmt.Sprintf("broker %d continues this log at offset %d, the end of what is in the bucket, once it has read the state of the producers there",
+			p.node.broker, e.tier.End)
 		if e.failed != nil {
 			s.Continues += ": " + e.failed.Error()
 		}
@@ -93,7 +94,7 @@ func (p *Partition) Status() Status {
 		if e.broker == p.node.broker {
 			continue
 		}
-		if e.end >= o.LogEnd { // an idle partition is not looked at
+		if e.end >= o.LogEnd { // look skips idle partitions
 			e.caughtUp = now
 		}
 		f := FollowerStatus{Broker: e.broker, InSync: pr.inISR(e.broker), Connected: e.streamed, Since: e.since, Durable: e.end,
@@ -138,7 +139,7 @@ func (p *progress) waiting(logEnd kafka.Offset) string {
 	return "waiting for " + strings.Join(holding, " and ")
 }
 
-// undecided says if the controller has yet to decide whether a replica belongs to the in-sync set. Until then it counts.
+// undecided returns a note if the controller has yet to decide whether a replica belongs to the in-sync set. Until then the replica counts as a member.
 func (p *progress) undecided(b kafka.BrokerID) string {
 	switch {
 	case !p.inISR(b):

@@ -9,7 +9,7 @@ import (
 // the completion path of the WAL: they never block and do not call this package, except where noted. Calls may arrive out of order,
 // so the implementation queries the partition for its current state.
 type Streams interface {
-	// Follow starts following leader in an epoch, from FollowPosition on. It replaces what p followed before. It is called for each
+	// Follow starts following leader in an epoch, from FollowPosition on. It replaces p's previous leader and epoch. Follow is called for each
 	// epoch, and again if p has to follow again in the same epoch.
 	Follow(p *Partition, leader kafka.BrokerID, epoch kafka.LeaderEpoch)
 	// Stop ends following: p leads, has no leader, or was removed.
@@ -21,7 +21,7 @@ type Streams interface {
 	Appended(p *Partition, bytes int)
 	// Held is Appended for bytes that need not be sent before Release is called for the partition.
 	Held(p *Partition, bytes int)
-	// Release may send what is held, also of other partitions, like Appended.
+	// Release may send held bytes, also of other partitions, before it returns, like Appended.
 	Release(p *Partition)
 	// Changed reports that a led partition with a session has something new for Session.Read (records or a log start), or that its
 	// leadership ended.
@@ -36,7 +36,7 @@ type Streams interface {
 type FollowRequest struct {
 	Follower    kafka.BrokerID
 	BrokerEpoch kafka.BrokerEpoch // of the follower's registration (KIP-903)
-	LeaderEpoch kafka.LeaderEpoch // in which it follows
+	LeaderEpoch kafka.LeaderEpoch // in which the follower follows
 	LogEnd      kafka.Offset
 	LastEpoch   kafka.LeaderEpoch // of its last record; NoLeaderEpoch if the log is empty
 }
@@ -45,9 +45,9 @@ type FollowRequest struct {
 type FollowAction uint8
 
 const (
-	// FollowRefuse rejects it because of FollowDecision.Err; the follower retries later.
+	// FollowRefuse rejects the request because of FollowDecision.Err; the follower retries later.
 	FollowRefuse FollowAction = iota
-	// FollowPark defers it, because the follower knows a newer epoch than this node. Retry after Streams.Lead.
+	// FollowPark defers the request, because the follower knows a newer epoch than this node. Retry after Streams.Lead.
 	FollowPark
 	// FollowStream means that the follower's log is a prefix of the leader's. Send records from FollowDecision.From on, using
 	// Session.
@@ -55,7 +55,7 @@ const (
 	// FollowTruncate means that the logs diverge. The follower truncates to FollowDecision.Truncate and follows again (KIP-101,
 	// KIP-279).
 	FollowTruncate
-	// FollowReset means that the leader's log does not continue the follower's. It resets to FollowDecision.Reset and follows
+	// FollowReset means that the leader's log does not continue the follower's. The follower resets to FollowDecision.Reset and follows
 	// again.
 	FollowReset
 )
@@ -75,10 +75,10 @@ type FollowDecision struct {
 type Session interface {
 	// Read appends batches from an offset on to dst: at most maxBytes, but always the first batch. It does not wait; at the log end
 	// there are no batches, but the offsets are current. It returns NOT_LEADER_OR_FOLLOWER once the session has ended, and
-	// OFFSET_OUT_OF_RANGE if the follower has to follow again because the log start has passed from.
+	// OFFSET_OUT_OF_RANGE if the follower has to follow again because the log start has moved past the offset from.
 	Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRead, error)
 	// Acked records the follower's durable end and log start. Acknowledgements are cumulative and must arrive in the order in which they
-	// were sent. It never blocks. INVALID_REQUEST means that the follower acknowledged more than there is: close its connection.
+	// were sent. It never blocks. INVALID_REQUEST means that the follower acknowledged more than the leader's log contains: close its connection.
 	Acked(durable, logStart kafka.Offset) error
 	// InSync reports whether the high watermark waits for the follower.
 	InSync() bool
@@ -92,7 +92,7 @@ type FollowerRead struct {
 	Next          kafka.Offset        // after the last batch; without batches, the offset below which none remain
 	Gaps          bool                // compaction removed records or deletions: the follower has to use AppendCompacted
 	Epochs        []kafka.EpochOffset // with gaps: the leader epochs that start in the range
-	Deletes       kafka.Offset        // deletions below it may be missing; see log.CompactedRange
+	Deletes       kafka.Offset        // deletions below this offset may be missing; see log.CompactedRange
 	HighWatermark kafka.Offset
 	LogStart      kafka.Offset // of the leader's files
 	LogEnd        kafka.Offset

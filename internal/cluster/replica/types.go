@@ -14,7 +14,7 @@ const (
 	AcksAll    Acks = -1
 )
 
-// Origin says who appends.
+// Origin identifies the source of an append.
 type Origin = record.Origin
 
 // AppendRequest is a request to append to a led partition.

@@ -8,9 +8,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// What package tier needs to upload the log of a led partition.
+// This file has the methods that package tier needs to upload the log of a led partition.
 
-// LastStable returns the last stable offset. The errors are those of Snapshot.
+// LastStable returns the last stable offset. It returns the same errors as Snapshot.
 func (p *Partition) LastStable(epoch kafka.LeaderEpoch) (kafka.Offset, error) {
 	s, err := p.Snapshot(epoch)
 	return s.LastStable, err
@@ -36,10 +36,10 @@ func (p *Partition) Log() (store.Reader, error) { return p.disk.Log() }
 // Seal closes the active segment, and returns the offset at which the next one begins.
 func (p *Partition) Seal() (kafka.Offset, error) { return p.disk.Seal() }
 
-// ScrubIfCorrupt searches the log for damage if err is that of a read that has found some. So another replica leads soon, and this one is repaired. It never blocks.
+// ScrubIfCorrupt searches the log for damage if err comes from a read that found corruption, so that another replica soon leads and this replica is repaired. It never blocks.
 func (p *Partition) ScrubIfCorrupt(err error) { p.scrubIfCorrupt(err) }
 
-// RefuseTiered makes this node refuse records from clients for topics with remote storage; nil ends that.
+// RefuseTiered makes this node refuse records from clients for topics with remote storage; a nil error ends the refusal.
 func (m *Manager) RefuseTiered(err error) {
 	if err == nil {
 		m.node.refusal.Store(nil)
@@ -58,7 +58,7 @@ func (m *Manager) RefuseSuperseded(err error) {
 	m.node.superseded.Store(&err)
 }
 
-// HoldTiered says whether followers keep the records that their leaders have only in the bucket.
+// HoldTiered sets whether followers keep the records that their leaders have only in the bucket.
 func (m *Manager) HoldTiered(hold bool) {
 	if m.node.holdsTiered.Swap(hold) && !hold {
 		for _, p := range m.Partitions() {
@@ -69,7 +69,7 @@ func (m *Manager) HoldTiered(hold bool) {
 	}
 }
 
-// releasable returns the offset from which on a follower keeps its records, whatever its leader does.
+// releasable returns the first offset that a follower must keep, even if its leader's files start later.
 func (p *Partition) releasable() kafka.Offset {
 	if t := p.tier.Load(); !t.Empty() && p.node.holdsTiered.Load() {
 		return t.Start

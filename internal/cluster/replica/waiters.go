@@ -94,7 +94,7 @@ func (q *waitQueue) deliver(w *waiter, err error) {
 	to.Acknowledged(err)
 }
 
-// withdraw removes the waiter of an Await. It returns false if that was answered.
+// withdraw removes the waiter of an Await. It returns false if the waiter was already answered.
 func (q *waitQueue) withdraw(to Acknowledged) bool {
 	for _, w := range q.waiting[q.head:] {
 		if w.to == to {
@@ -139,7 +139,7 @@ func (q *waitQueue) close(err error) {
 	q.free = nil
 }
 
-// stop stops the timer of a waiter that will not be reused, which would keep the partition in memory until it fires.
+// stop stops the timer of a waiter that will not be reused. The timer would keep the partition in memory until it fires.
 func (w *waiter) stop() {
 	if w.timer != nil {
 		w.timer.Stop()

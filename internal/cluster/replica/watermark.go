@@ -11,17 +11,17 @@ import (
 // progress computes the high watermark of a led partition. It is pure: the caller holds the mutex and acts on the results.
 //
 // The high watermark is the lowest durable end over the maximal in-sync set: the committed members and those of the outstanding
-// proposal. Proposed members make it stricter, so it is correct whichever set the controller chooses (KIP-497). It moves only while
-// the committed members suffice for min.insync.replicas (KIP-966). Replicas that a reassignment adds do not count for that: a topic
+// proposal. Proposed members make the minimum stricter, so the high watermark is correct whichever set the controller chooses (KIP-497). The high watermark moves only while
+// the committed members suffice for min.insync.replicas (KIP-966). Replicas that a reassignment adds do not count towards min.insync.replicas: a topic
 // with one replica would otherwise refuse acks=all while it moves.
 type progress struct {
 	local         kafka.BrokerID
 	replicas      []kafka.BrokerID // assigned, in order of preference
-	adding        []kafka.BrokerID // those of replicas that a reassignment adds
+	adding        []kafka.BrokerID // the replicas that a reassignment adds
 	committed     []kafka.BrokerID // in-sync set of the metadata, sorted
 	proposed      []kafka.BrokerID // in-sync set of the outstanding proposal, sorted; nil if there is none
 	minInsync     int              // as configured
-	follows       bool             // the replica follows: of the ends, only the local one matters
+	follows       bool             // this replica is a follower: only the local end matters
 	ends          []replicaEnd     // one for each assigned replica, sorted by broker
 	highWatermark kafka.Offset
 
@@ -37,13 +37,12 @@ type replicaEnd struct {
 	end    kafka.Offset // durable end; NoOffset before the first acknowledgement
 	known  kafka.Offset // the highest end in this leader epoch: a member that follows again does not count as lagging
 
-	streamed bool      // it follows in this epoch
-	since    time.Time // of streamed
-	caughtUp time.Time // the last time at which it had all records, as of the last look
+	streamed bool      // the replica follows in this epoch
+	since    time.Time // when streamed last changed
+	caughtUp time.Time // when the replica last had all records, as of the last look
 }
 
-// assign sets the replicas and the committed in-sync set, which it keeps and does not change, and removes replicas that are no longer assigned. An outstanding proposal
-// remains until it is answered.
+// assign sets the replicas and the committed in-sync set, and removes replicas that are no longer assigned. It retains the slices without modifying them. An outstanding proposal remains until it is answered.
 func (p *progress) assign(replicas, adding, committed []kafka.BrokerID) {
 	p.replicas, p.adding, p.committed = replicas, adding, committed
 	if !slices.IsSorted(committed) {
@@ -67,7 +66,7 @@ func (p *progress) assign(replicas, adding, committed []kafka.BrokerID) {
 	p.ends = ends
 }
 
-// elect starts a leader epoch, in which acknowledgements and proposals of earlier ones do not count.
+// elect starts a leader epoch, in which acknowledgements and proposals of earlier epochs do not count.
 func (p *progress) elect() {
 	for i := range p.ends {
 		if p.ends[i].broker != p.local {
@@ -77,7 +76,7 @@ func (p *progress) elect() {
 	p.proposed = nil
 }
 
-// durable records a replica's durable end. Within an epoch it only grows, so late messages have no effect.
+// durable records a replica's durable end. Within an epoch the end only grows, so late messages have no effect.
 func (p *progress) durable(broker kafka.BrokerID, end kafka.Offset) {
 	if r := p.replica(broker); r != nil {
 		r.end = max(r.end, end)
@@ -85,15 +84,14 @@ func (p *progress) durable(broker kafka.BrokerID, end kafka.Offset) {
 	}
 }
 
-// reset replaces a replica's durable end, also by a lower one: its log was truncated, or it follows again.
+// reset replaces a replica's durable end, even with a lower offset, after the replica has truncated its log or follows again.
 func (p *progress) reset(broker kafka.BrokerID, end kafka.Offset) {
 	if r := p.replica(broker); r != nil {
 		r.end = end
 	}
 }
 
-// advance moves the high watermark as far as the members allow, and reports whether it moved. It never moves backwards: a member
-// that joins below it does not undo earlier commits.
+// advance moves the high watermark as far as the members allow, and reports whether it moved. The high watermark never moves backwards: a member that joins with a lower end does not undo earlier commits.
 func (p *progress) advance() bool {
 	if p.underMinInsync() {
 		return false

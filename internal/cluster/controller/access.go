@@ -13,7 +13,7 @@ func (c *Controller) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) er
 	return err
 }
 
-// ChangeScramCredentials changes credentials. It returns an error for each change, nil if it is accepted; err means that none is.
+// ChangeScramCredentials changes credentials. errs has one entry per change, nil if the change was accepted. A non-nil err means that no change was accepted.
 func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) (errs []error, err error) {
 	if cmd.EndConnections { // a controller of an older release would ignore the field
 		if err := c.Barrier(ctx); err != nil {
@@ -26,7 +26,7 @@ func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.Ch
 	return c.runAccess(ctx, cmd, false)
 }
 
-// ChangeQuotas changes client quotas. It returns an error for each change, nil if it is accepted; err means that none is.
+// ChangeQuotas changes client quotas. errs has one entry per change, nil if the change was accepted. A non-nil err means that no change was accepted.
 func (c *Controller) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas, validateOnly bool) (errs []error, err error) {
 	return c.runAccess(ctx, cmd, validateOnly)
 }

@@ -23,11 +23,12 @@ const (
 type barrier struct {
 	waiting []waiter // for the next round
 	active  []waiter // of the round under way
-	round   uint64   // its number, also its context in Raft; starts at random, so that answers to an earlier process never match
-	index   uint64   // to wait for; 0 until Raft has answered
-	began   time.Time
-	leader  uint64      // when the round began
-	timer   clock.Timer // delays the next round; nil if it is not delayed
+	// round numbers the active round and is its context in Raft. It starts at random, so that answers to an earlier process never match.
+	round  uint64
+	index  uint64 // the index to wait for; 0 until Raft has answered
+	began  time.Time
+	leader uint64      // when the round began
+	timer  clock.Timer // delays the next round; nil if there is no delay
 
 	postponed []*raftpb.Message // ReadIndex requests of other nodes that this leader cannot answer yet
 }
@@ -89,7 +90,7 @@ func (b *barrier) stop(err error) {
 	b.active, b.waiting = nil, nil
 }
 
-// readable reports whether Raft answers ReadIndex correctly. It drops requests while it knows no leader. A leader that is the
+// readable reports whether Raft answers ReadIndex correctly. Raft drops requests while it knows no leader. A leader that is the
 // only voter answers with its known commit index, which may be too low before an entry of its own term is applied.
 func (l *loop) readable() bool {
 	return l.known != raft.None && (l.leading == 0 || l.imageTerm == l.leading)

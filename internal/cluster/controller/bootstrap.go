@@ -32,7 +32,7 @@ type BootstrapOptions struct {
 	ClusterID string
 	// Voters is the same list on all nodes, empty on a node that joins.
 	Voters []VoterAddress
-	// FirstUser of a new cluster; nil for none. The node that forms it must have one if any of the voters has.
+	// FirstUser is the first user of a new cluster; nil for none. If any voter has a first user, the node that forms the cluster must have one.
 	FirstUser *FirstUser
 	// Join is the address of any member.
 	Join string
@@ -55,15 +55,14 @@ type Start struct {
 // not return.
 func (s Start) Joins() bool { return s.join }
 
-// Bootstrap determines which cluster this node belongs to. Call it before Open. While it waits for other nodes, it logs which ones;
-// the error names them, too, if ctx ends.
+// Bootstrap determines which cluster this node belongs to. Call it before Open. While it waits for other nodes, Bootstrap logs their names; if ctx ends, the error names them, too.
 //
-//   - A node with metadata belongs to their cluster.
+//   - A node with metadata belongs to the cluster of these metadata.
 //   - A node without configured peers forms a cluster of one node (in Open).
 //   - An empty node that finds a member joins its cluster. If the cluster was formed with this data directory as a voter, the node
 //     becomes that voter; it has never voted.
 //   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they are empty and have the same list.
-//     The others write the formation first, the lowest one last.
+//     The others write the formation first, the lowest voter last.
 //
 // docs/internals/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
 func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
@@ -161,7 +160,8 @@ func (l *Links) begin(b *bootstrap) {
 }
 
 const (
-	answerTimeout = time.Second // of one node, doubled up to answerMax while that is too short for a connection to it
+	// answerTimeout limits the wait for one node's answer. It doubles, up to answerMax, while it is too short to connect to the node.
+	answerTimeout = time.Second
 	answerMax     = 8 * time.Second
 	roundSoon     = 5 * time.Millisecond  // before the next round if something has changed
 	roundMin      = 25 * time.Millisecond // between two rounds, doubled up to roundMax

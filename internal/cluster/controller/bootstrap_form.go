@@ -17,8 +17,7 @@ import (
 
 const challengeBytes = 16
 
-// form runs on the lowest voter when all others have answered that they are empty. The others write the formation first; this node
-// writes it when all have confirmed.
+// form runs on the lowest voter when all others have answered that they are empty. The other voters write the formation first; this node writes it when all of them have confirmed.
 func (b *bootstrap) form(ctx context.Context) {
 	voters, at := []metadata.Voter{b.self}, b.o.Links.self.Release.Highest
 	for i, t := range b.targets {
@@ -73,7 +72,7 @@ func (b *bootstrap) welcome(ctx context.Context, from peer.Identity, m *pb.Hello
 	switch {
 	case b.formation != nil:
 		formation := b.formation
-		if !formedWith(formation, from) { // it learns nothing about users
+		if !formedWith(formation, from) { // a node outside the formation learns nothing about users
 			formation = &pb.ClusterFormed{ClusterId: formation.GetClusterId(), Voters: formation.GetVoters(), Level: formation.GetLevel()}
 		}
 		return &pb.HelloAnswer{State: pb.HelloAnswer_MEMBER, ClusterId: formation.GetClusterId(), Formation: formation,

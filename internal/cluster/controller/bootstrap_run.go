@@ -19,13 +19,13 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// bootstrap is the state of one Bootstrap. The fields from mustJoin on belong to its goroutine; other goroutines post to the inbox.
+// bootstrap is the state of one Bootstrap. The fields from mustJoin on belong to Bootstrap's goroutine; other goroutines post to the inbox.
 type bootstrap struct {
 	o       BootstrapOptions
 	self    metadata.Voter
 	list    string // the configured voters
-	voter   bool   // this node is one of them
-	lowest  bool   // with the lowest ID
+	voter   bool   // this node is a configured voter
+	lowest  bool   // this node is the voter with the lowest ID
 	targets []target
 	journal Options
 	inbox   *inbox
@@ -36,21 +36,21 @@ type bootstrap struct {
 	mustJoin bool                        // an earlier process of this node was joining
 	asked    map[kafka.BrokerID][16]byte // incarnation of the last Hello, by broker
 	lowestAt [16]byte                    // data directory of the node at the lowest voter's address
-	// challenge is the last one sent, and bound the data directory that it was sent to. A Form is accepted only from that
+	// challenge is the last challenge sent, and bound is the data directory that received it. A Form is accepted only from that
 	// directory and with that challenge.
 	challenge []byte
 	bound     [16]byte
-	formation *pb.ClusterFormed // set once it is durable here
+	formation *pb.ClusterFormed // set once the formation is durable here
 
 	forming bool // this node is the lowest voter and waits for confirmations
 
 	round    round
-	patience time.Duration // with each answer of a round
+	patience time.Duration // the timeout of each answer in a round
 	backoff  time.Duration
 	timer    clock.Timer
 	waiting  string // last logged
 	logged   time.Time
-	since    time.Time // when it began to wait
+	since    time.Time // when the wait began
 	result   *Start
 	err      error
 }
@@ -175,7 +175,7 @@ func (b *bootstrap) answered(ctx context.Context, number, i int, s helloResult) 
 	}
 }
 
-// conclude decides after a round.
+// conclude evaluates the answers of a finished round.
 func (b *bootstrap) conclude(ctx context.Context) {
 	if b.formation != nil || b.result != nil {
 		return
@@ -226,7 +226,7 @@ func (b *bootstrap) arm(ctx context.Context, wait time.Duration) {
 	b.timer = b.o.Clock.AfterFunc(wait, func() { b.inbox.post(func() { b.ask(ctx) }) })
 }
 
-// found handles the answer of a member: this node becomes the voter that it was formed as, or joins.
+// found handles the answer of a member: this node becomes a voter if the cluster was formed with it, and otherwise joins.
 func (b *bootstrap) found(member *pb.HelloAnswer) {
 	formation, err := metadata.VotersOf(member.GetFormation().GetVoters())
 	if err == nil && !b.mustJoin && b.listed(formation) && !member.GetUsersMissing() {
@@ -297,7 +297,7 @@ func (b *bootstrap) belong(clusterID string) error {
 	return nil
 }
 
-// wait logs which nodes are missing, when that changes and every waitingLog.
+// wait logs which nodes are missing, when the list changes and every waitingLog.
 func (b *bootstrap) wait() {
 	text := b.waitingFor()
 	now := b.o.Clock.Now()
@@ -328,7 +328,7 @@ func (b *bootstrap) waitingFor() string {
 	return fmt.Sprintf("waiting for broker %d to form it", b.o.Voters[0].ID)
 }
 
-// obstacle returns what keeps the lowest voter from forming the cluster, "" if nothing does.
+// obstacle returns why the lowest voter cannot form the cluster; "" if it can.
 func (b *bootstrap) obstacle() string {
 	var missing []string
 	for i, s := range b.round.answers {

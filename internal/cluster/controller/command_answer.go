@@ -142,7 +142,8 @@ func quorumMessage(q metadata.Quorum) *pb.DescribeQuorumAnswer {
 	m := &pb.DescribeQuorumAnswer{Leader: int32(q.Leader), Term: q.Term, Committed: int64(q.Committed)}
 	for i, member := range metadata.VoterMessages(votersIn(q)) {
 		at := &q.Members[i]
-		m.Members = append(m.Members, &pb.DescribeQuorumAnswer_Member{Member: member, Votes: at.Votes, End: int64(at.End), HeardMs: millisOf(at.Heard), CaughtUpMs: millisOf(at.CaughtUp)})
+		m.Members = append(m.Members, &pb.DescribeQuorumAnswer_Member{Member: member, Votes: at.Votes, End: int64(at.End),
+			HeardMs: millisOf(at.Heard), CaughtUpMs: millisOf(at.CaughtUp)})
 	}
 	return m
 }

@@ -134,7 +134,7 @@ func createTopicsOf(m *pb.CreateTopics) (decide.CreateTopics, error) {
 	return c, nil
 }
 
-// startOf sets what the logs of a fork or restored topic start with.
+// startOf sets the tiers and shares with which a fork or restored topic starts.
 func startOf(m *pb.CreateTopics_Topic, topic *metadata.CreateTopic) error {
 	for _, t := range m.GetTiers() {
 		tier, err := metadata.TierOf(t)

@@ -22,8 +22,8 @@ import (
 // callsMax is the number of calls that may wait for the loop at a time.
 const callsMax = 10_000
 
-// Controller is the metadata.Store of this node. While it leads, it also writes the cluster's metadata. All methods are safe for
-// concurrent use. Those that change metadata wait for a quorum: do not hold a lock while calling them.
+// Controller is the metadata.Store of this node. While this node leads, the Controller also writes the cluster's metadata. All methods are safe for
+// concurrent use. Methods that change metadata wait for a quorum: do not hold a lock while calling them.
 type Controller struct {
 	o         Options
 	id        uint64 // Raft ID
@@ -31,10 +31,10 @@ type Controller struct {
 	inbox     *inbox
 	room      chan struct{}            // a token for each call under way
 	leader    atomic.Uint64            // Raft ID; 0 if unknown
-	term      atomic.Uint64            // the last one in which a leader was known
+	term      atomic.Uint64            // the last term in which a leader was known
 	elections atomic.Int64             // terms in which a leader became known
 	process   atomic.Pointer[[16]byte] // the last incarnation that this process registered; nil before
-	loop      *loop                    // only its own goroutine may touch it; others post to the inbox
+	loop      *loop                    // owned by the loop's goroutine; others post to the inbox
 	ended     sync.WaitGroup           // the loop
 }
 
@@ -137,7 +137,7 @@ func (c *Controller) mine(r *recovered) error {
 	return nil
 }
 
-// Close hands the leadership over, if this node has it and another voter can take it, and stops. Calls under way return
+// Close hands the leadership over, if this node leads and another voter can take over, and stops. Calls under way return
 // REQUEST_TIMED_OUT; images stay readable.
 func (c *Controller) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
@@ -170,7 +170,7 @@ type sender int
 const (
 	senderUnknown sender = iota // the message has another recipient or a false sender
 	senderMember                // the sender considers itself a member
-	senderLeader                // it leads, in a term that is not outdated
+	senderLeader                // the sender leads, in a term that is not outdated
 )
 
 // Receive takes a Raft message from a node's Transport.Send. It drops messages for the Raft ID of an earlier data directory, and
@@ -239,7 +239,7 @@ func (c *Controller) Controller() kafka.BrokerID {
 // Status is what this node knows about the controller.
 type Status struct {
 	Leader kafka.BrokerID // kafka.NoLeader if unknown
-	Term   uint64         // the last one in which this node knew a leader
+	Term   uint64         // the last term in which this node knew a leader
 	// Elections is the number of terms since the start in which a leader became known.
 	Elections int64
 }

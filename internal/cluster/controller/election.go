@@ -42,7 +42,7 @@ func (e *election) isDead(id uint64) bool {
 }
 
 // late reports whether a message comes from a process that has just died. Such a message would make its sender the known leader
-// again. After an election timeout the proof of death is ignored, in case it is wrong.
+// again. After an election timeout the proof of death is ignored, in case the proof is wrong.
 func (l *loop) late(from uint64, incarnation [16]byte) bool {
 	d, dead := l.election.dead[from]
 	return dead && d.incarnation == incarnation && l.o.Clock.Now().Sub(d.at) < electionTicks*l.o.tick
@@ -94,7 +94,7 @@ func (l *loop) hasten() {
 	l.armCampaign(time.Duration(rank) * l.o.tick / 2)
 }
 
-// insist makes a voter campaign again soon if votes are split after Raft's timeout has elected it a candidate.
+// insist makes a voter campaign again soon if the votes are split after Raft's timeout has made the voter a candidate.
 func (l *loop) insist() {
 	rank, live := l.rank()
 	if rank < 0 || l.election.left > 0 {
@@ -137,7 +137,7 @@ func (l *loop) campaign() {
 	l.armCampaign(wait)
 }
 
-// rank returns this node's position by broker ID among the voters not known to be dead, negative if it is no voter.
+// rank returns this node's position by broker ID among the voters not known to be dead, or a negative number if this node is not a voter.
 func (l *loop) rank() (rank, live int) {
 	type voter struct {
 		id     uint64

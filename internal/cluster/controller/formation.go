@@ -32,7 +32,7 @@ func NewClusterID() string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// newSecret returns random bytes for the cluster's secret, nil if it has one.
+// newSecret returns random bytes for the cluster's secret, or nil if the cluster already has a secret.
 func newSecret(img *metadata.Image) []byte {
 	if img.Secret() != nil {
 		return nil
@@ -42,7 +42,7 @@ func newSecret(img *metadata.Image) []byte {
 	return secret
 }
 
-// formAlone returns the formation of a cluster of this node.
+// formAlone returns the formation of a cluster that consists of this node.
 func (o *Options) formAlone() (*pb.ClusterFormed, error) {
 	clusterID, voters := o.ClusterID, o.voters
 	if clusterID == "" {
@@ -56,7 +56,7 @@ func (o *Options) formAlone() (*pb.ClusterFormed, error) {
 }
 
 // firstState returns the first state of a cluster: a snapshot at index 1 with the cluster's ID, level, voters and first user, the same on all voters.
-// No election takes place in its term, 1.
+// The snapshot has term 1, in which no election takes place.
 func firstState(formation *pb.ClusterFormed) *recovered {
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Term: 1, Records: []*pb.Record{{
 		Reason: "cluster formed",
@@ -75,8 +75,7 @@ func firstState(formation *pb.ClusterFormed) *recovered {
 	}
 }
 
-// joining returns the state of a node that will receive its metadata from others. It keeps term and vote of an earlier process that
-// received none, but not its commit index.
+// joining returns the state of a node that will receive its metadata from other nodes. The term and vote of an earlier process that received no metadata are kept, but its commit index is not.
 func joining(earlier *raftpb.HardState) *recovered {
 	hardState := &raftpb.HardState{}
 	if earlier != nil {

@@ -18,8 +18,7 @@ import (
 // confirmRetry is the time after which an unanswered round of confirmation is repeated.
 const confirmRetry = 300 * time.Millisecond
 
-// Heartbeat sends a broker's heartbeat to the controller and returns the answer once this node has applied the metadata that it
-// depends on. It does not retry. NOT_CONTROLLER and REQUEST_TIMED_OUT mean that the heartbeat may not have arrived,
+// Heartbeat sends a broker's heartbeat to the controller and returns the answer once this node has applied the metadata that the answer depends on. Heartbeat does not retry. NOT_CONTROLLER and REQUEST_TIMED_OUT mean that the heartbeat may not have arrived,
 // STALE_BROKER_EPOCH that another process has registered as the broker, BROKER_ID_NOT_REGISTERED that the broker was removed.
 func (c *Controller) Heartbeat(ctx context.Context, hb metadata.Heartbeat) (metadata.HeartbeatAnswer, error) {
 	if len(hb.Damaged) > metadata.DamagedPartitionsMax {
@@ -39,8 +38,8 @@ func (c *Controller) Heartbeat(ctx context.Context, hb metadata.Heartbeat) (meta
 // SyncAge returns how long the current sync of the metadata WAL has been running, 0 if none is.
 func (c *Controller) SyncAge() time.Duration { return c.loop.journal.syncAge() }
 
-// processDied reports the proof that a process is dead: its connection closed, and a new one was refused or answered by another
-// incarnation. cause is for people. It does not block.
+// processDied reports the proof that a process is dead: its connection closed, and a new connection was refused or answered by another
+// incarnation. cause is a human-readable description. processDied does not block.
 func (c *Controller) processDied(id kafka.BrokerID, incarnation [16]byte, cause string) {
 	c.inbox.post(func() {
 		l := c.loop
@@ -54,7 +53,7 @@ func (c *Controller) processAlive(id kafka.BrokerID, incarnation [16]byte) {
 }
 
 // confirmations are the answers that wait until a quorum has confirmed this node's leadership, in a round of Raft's ReadIndex that
-// began after the request arrived. Without it, a leader that is cut off would grant leases while its successor fences, or answer
+// began after the request arrived. Without this confirmation, a leader that is cut off would grant leases while its successor fences brokers, or answer
 // from outdated metadata.
 type confirmations struct {
 	early      []*call // heartbeats that arrived before this leader knew what is committed
@@ -62,16 +61,16 @@ type confirmations struct {
 	monitoring uint64  // the term in which this leader began to monitor brokers
 	heartbeats []*waitingHeartbeat
 	answers    []*waitingAnswer
-	round      uint64 // the last one begun
-	confirmed  uint64 // the last one confirmed
+	round      uint64 // the last round begun
+	confirmed  uint64 // the last round confirmed
 	began      time.Time
 }
 
 type waitingHeartbeat struct {
 	call  *call
 	hb    metadata.Heartbeat
-	round uint64 // that confirms it; 0 until it begins
-	// counts: the heartbeat came from the broker itself, so that its answer may grant a lease.
+	round uint64 // the confirming round; 0 until that round begins
+	// counts is true if the heartbeat came from the broker itself, so that the answer may grant a lease.
 	counts bool
 }
 
@@ -79,7 +78,7 @@ type waitingHeartbeat struct {
 type waitingAnswer struct {
 	call   *call
 	result result
-	round  uint64 // that confirms it; 0 until it begins
+	round  uint64 // the confirming round; 0 until that round begins
 }
 
 // newest returns the image with all proposals.
@@ -118,8 +117,7 @@ func (l *loop) startMonitoring() {
 	}
 }
 
-// takeHeartbeat handles a heartbeat on the leader. Several of one process may wait for their answers: those far away send the next one before a
-// quorum can confirm the leadership.
+// takeHeartbeat handles a heartbeat on the leader. Several heartbeats of one process may wait for their answers, because distant brokers send the next heartbeat before a quorum can confirm the leadership.
 func (l *loop) takeHeartbeat(c *call) {
 	hb := c.command.(metadata.Heartbeat)
 	hb.Damaged = hb.Damaged[:min(len(hb.Damaged), metadata.DamagedPartitionsMax)]
@@ -134,9 +132,9 @@ func (l *loop) takeHeartbeat(c *call) {
 	l.enqueueOwn(commands)
 }
 
-// heartbeatResult returns the answer to a confirmed heartbeat. Errors carry no offset, because a removed broker cannot apply it.
+// heartbeatResult returns the answer to a confirmed heartbeat. Errors carry no offset, because a removed broker cannot apply the offset.
 //
-// A broker that receives nothing from the controller sends its heartbeat through another node, to learn whether it was removed. Such a
+// A broker that receives nothing from the controller sends its heartbeat through another node, to learn whether the broker was removed. Such a
 // heartbeat grants no lease, because the controller may be unable to reach the broker.
 func (l *loop) heartbeatResult(w *waitingHeartbeat) result {
 	answer, err := l.liveness.Answer(l.image, l.newest(), w.hb)
@@ -254,7 +252,7 @@ func (l *loop) serveConfirmations() {
 	})
 }
 
-// awaitConfirmation queues the answers of commands that write nothing. Liveness needs no confirmation for its own.
+// awaitConfirmation queues the answers of commands that write nothing. Commands of Liveness need no confirmation.
 func (l *loop) awaitConfirmation(p *proposal) {
 	for i, c := range p.calls {
 		if c.notify != nil {
@@ -267,10 +265,10 @@ func (l *loop) awaitConfirmation(p *proposal) {
 
 func (b *confirmations) isConfirmed(round uint64) bool { return round != 0 && round <= b.confirmed }
 
-// mayGrant is false while the leadership is being handed over, because this node cannot know when it ends.
+// mayGrant reports whether leases may be granted. It is false during a handover, because this node cannot know when its leadership ends.
 func (l *loop) mayGrant() bool { return l.node.BasicStatus().LeadTransferee == raft.None }
 
-// leadershipChanged resets what belongs to one leadership. previous is the Raft ID of the previous leader, 0 if unknown.
+// leadershipChanged resets the state that belongs to one leadership. previous is the Raft ID of the previous leader, 0 if unknown.
 func (l *loop) leadershipChanged(previous uint64) {
 	l.requeueUnconfirmed()
 	l.refuseHeartbeats(kafka.ErrNotController.With("the controller lost its leadership"))
@@ -289,8 +287,7 @@ func (l *loop) leadershipChanged(previous uint64) {
 	})
 }
 
-// requeueUnconfirmed queues commands whose answers are unconfirmed again, because they have had no effect and the next leader can
-// decide them. Commands of Liveness are dropped.
+// requeueUnconfirmed puts commands with unconfirmed answers back into the queue, because they have had no effect and the next leader can decide them. Commands of Liveness are dropped.
 func (l *loop) requeueUnconfirmed() {
 	var queue []*call
 	for _, w := range l.confirm.answers {
@@ -308,7 +305,7 @@ func (l *loop) requeueUnconfirmed() {
 // checkBrokers runs with each tick. A controller with a slow disk hands over its leadership first, because its decisions would wait
 // for the disk. late is the delay of the loop.
 //
-// The votes of other nodes can elect one whose disk hangs or is full. Until its first entry is on the disk, it neither decides anything nor hears
+// The votes of other nodes can elect a leader whose disk hangs or is full. Until its first entry is on the disk, such a leader neither decides anything nor hears
 // from the brokers; it hands over to a voter that has the entry.
 func (l *loop) checkBrokers(late time.Duration) {
 	if l.leading == 0 {

@@ -29,7 +29,7 @@ type journal struct {
 }
 
 // openJournal opens the metadata WAL and recovers its content. durable receives the number of durable payloads, failed a final
-// error. The WAL's goroutines call both, and they must not block.
+// error. The WAL's goroutines call both functions, which must not block.
 func openJournal(o *Options, durable func(count int64), failed func(error)) (*journal, *recovered, error) {
 	log, err := wal.Open(wal.Options{
 		FS:             o.FS,
@@ -49,7 +49,7 @@ func openJournal(o *Options, durable func(count int64), failed func(error)) (*jo
 		return nil, nil, errors.Join(err, log.Close())
 	}
 	if needed := r.needed(); needed > 0 {
-		log.Release(needed) // the last process may have died before releasing them
+		log.Release(needed) // the last process may have died before releasing old files
 	}
 	names, err := o.FS.ReadDir(o.Dir)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent it.
+// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent the change.
 func (c *Controller) RaiseLevel(ctx context.Context, to compat.Level, validateOnly bool) (compat.Level, error) {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		// An older release has no such command.
@@ -30,7 +30,7 @@ func (c *Controller) RaiseLevel(ctx context.Context, to compat.Level, validateOn
 // Releases returns the known releases of the registered brokers' processes. It does not block.
 func (c *Controller) Releases() map[kafka.BrokerID]compat.Release { return c.o.releases(c.Image()) }
 
-// releases takes the releases from the processes' introductions below level 1, where the metadata do not contain them.
+// releases returns the brokers' releases. Below level 1 the metadata do not contain releases, so they come from the processes' introductions.
 func (o *Options) releases(img *metadata.Image) map[kafka.BrokerID]compat.Release {
 	all := map[kafka.BrokerID]compat.Release{}
 	for b := range img.Brokers() {

@@ -36,8 +36,7 @@ type LinksOptions struct {
 	Logger *slog.Logger
 }
 
-// Links is the Transport over a peer.Node. From the start it also answers what other nodes ask about the cluster. At first it knows
-// nothing, then Bootstrap runs, then a controller is attached.
+// Links is the Transport over a peer.Node. From the start it also answers other nodes' questions about the cluster. It passes through three phases: at first it knows nothing, then Bootstrap runs, then a controller is attached.
 type Links struct {
 	o    LinksOptions
 	self peer.Identity
@@ -45,7 +44,7 @@ type Links struct {
 	mu struct {
 		sync.Mutex
 		controller *Controller
-		bootstrap  *bootstrap // while it runs
+		bootstrap  *bootstrap // set while Bootstrap runs
 		join       string     // as configured
 		voters     string     // as configured
 		routes     routes
@@ -70,18 +69,17 @@ type routes struct {
 	forwarded int                       // commands forwarded to any member
 }
 
-// learned is a member known only from its own Raft messages. Without a route back to it, this node might never receive the metadata
-// that name it.
+// learned is a member known only from its own Raft messages. Without a route back to the member, this node might never receive the metadata that name the member.
 type learned struct {
 	raftID  uint64
 	broker  kafka.BrokerID
 	address string
 }
 
-// learnedMax bounds them, because a removed node that does not know of its removal still introduces itself as a member.
+// learnedMax bounds the number of learned members, because a removed node that does not know of its removal still introduces itself as a member.
 const learnedMax = 8
 
-// route is a broker's address, and the address in the image when it was set.
+// route is the address in use for a broker, and the broker's address in the image when the route was set.
 type route struct {
 	address, image string
 }
@@ -200,7 +198,7 @@ func (l *Links) route(members map[kafka.BrokerID]string, broker map[uint64]kafka
 	}
 }
 
-// keepLearnedLocked keeps the leader among the learned members until the image has it. Other members introduce themselves again.
+// keepLearnedLocked keeps the leader among the learned members until the image includes the leader. Other members introduce themselves again.
 func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 	leader := uint64(0)
 	if c := l.mu.controller; c != nil {
@@ -212,7 +210,7 @@ func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 	})
 }
 
-// heard corrects a broker's address to the one that its process names, and learns members that the image does not have.
+// heard corrects a broker's address to the address that its process names, and learns members that the image does not have.
 func (l *Links) heard(from peer.Identity, as sender) {
 	raftID := RaftID(from.Directory)
 	if as == senderUnknown || from.Address == "" || from.Broker == l.self.Broker {
@@ -304,8 +302,7 @@ func (l *Links) Forward(ctx context.Context, to uint64, command Command) (Answer
 	return l.forwardAny(ctx, body)
 }
 
-// forwardAny tries the members one after the other until one accepts the command. Each call starts with another member, because a
-// silent one uses up the time.
+// forwardAny tries the members one after the other until one accepts the command. Each call starts with another member, because a silent member uses up the timeout.
 func (l *Links) forwardAny(ctx context.Context, body []byte) (Answer, error) {
 	members, first := l.members()
 	var refused *Answer

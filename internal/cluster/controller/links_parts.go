@@ -19,7 +19,7 @@ const (
 	partsReceiving = 4       // messages received at a time; a further one replaces the oldest
 )
 
-// parts is a large message of which not all parts have arrived.
+// parts is a large message that has arrived only in part.
 type parts struct {
 	from     [16]byte // incarnation
 	transfer uint64
@@ -101,7 +101,7 @@ func (l *Links) gather(from peer.Identity, part *pb.RaftPart) ([]byte, error) {
 			return nil, fmt.Errorf("message of %d bytes exceeds the limit of %d", part.GetSize(), messageBytes)
 		}
 		if p == nil && len(l.mu.receiving) >= partsReceiving {
-			l.forgetOldestLocked() // if its sender is alive, it starts again
+			l.forgetOldestLocked() // a live sender starts again
 		}
 		l.mu.begun++
 		p = &parts{from: from.Incarnation, transfer: part.GetTransfer(), number: l.mu.begun}

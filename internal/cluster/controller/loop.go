@@ -19,7 +19,7 @@ const (
 	heartbeatTicks = 2
 )
 
-// loop owns the Raft node and everything that depends on it. Only its goroutine touches the fields; others post to the inbox.
+// loop owns the Raft node and everything that depends on Raft. Only the loop's goroutine touches the fields; other goroutines post to the inbox.
 type loop struct {
 	o       *Options
 	id      uint64 // Raft ID
@@ -45,7 +45,7 @@ type loop struct {
 	leaderSeen  time.Time // the last time that a leader was known, or the start
 	// leaderHeard is the time of the last message from the known leader, or when it became known.
 	leaderHeard time.Time
-	leading     uint64 // the term in which this node leads; 0 if it does not
+	leading     uint64 // the term in which this node leads; 0 if it does not lead
 	err         error  // final: the journal failed, or the log cannot be read
 
 	writes    []write // passed to the journal, oldest first
@@ -127,7 +127,7 @@ func (l *loop) onTick() {
 	l.ticked = now
 	to := l.node.BasicStatus().LeadTransferee
 	l.node.Tick()
-	if to != raft.None && l.mayGrant() { // it did not take over in time
+	if to != raft.None && l.mayGrant() { // the transferee did not take over in time
 		l.transfer.retry = now.Add(transferPause)
 	}
 	l.member.due = true
@@ -137,8 +137,7 @@ func (l *loop) onTick() {
 	l.tick.Reset(l.o.tick)
 }
 
-// forgetSilent forgets a silent leader. For voters Raft does this. Another node would wait forever, although it may have been removed,
-// or another leader elected.
+// forgetSilent forgets a silent leader, as Raft does for voters. A node that is not a voter would otherwise wait forever, although it may have been removed, or another leader may have been elected.
 func (l *loop) forgetSilent(late time.Duration) {
 	now := l.o.Clock.Now()
 	if l.leaderHeard = l.leaderHeard.Add(late); l.leaderHeard.After(now) {
@@ -163,7 +162,7 @@ func (l *loop) fail(err error) {
 	l.o.Fatal(err)
 }
 
-// write passes a payload to the journal. The loop calls done when it is durable.
+// write passes a payload to the journal. The loop calls done when the payload is durable.
 func (l *loop) write(payload []byte, done func()) position {
 	at, err := l.journal.write(payload)
 	if err != nil {

@@ -19,13 +19,14 @@ const caughtUpLag = 100
 // voterChanges keeps Raft's membership in step with the image: every registered broker is a learner or voter, and the voters are data
 // directories in use.
 type voterChanges struct {
-	proposed uint64 // index of the last change; the next one waits until it is applied
+	// proposed is the index of the last change. The next change waits until the last one is applied.
+	proposed uint64
 	// The image and membership for which nothing was left to do.
 	image     *metadata.Image
 	confState *raftpb.ConfState
 	due       bool                // a tick has passed since the last check
 	waits     bool                // for a learner to catch up or a change to be applied: check again with the next tick
-	followed  *metadata.Image     // the last one passed to the Transport
+	followed  *metadata.Image     // the last image passed to the Transport
 	contacts  map[uint64]*contact // by Raft ID; of this leadership
 }
 
@@ -50,7 +51,7 @@ func (l *loop) progress() []progressOf {
 	return all
 }
 
-// outside reports whether this node is no member: it is joining or was removed.
+// outside reports whether this node is not a member, because it is joining or was removed.
 func (l *loop) outside() bool {
 	cs := l.confState
 	return !slices.Contains(slices.Concat(cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext()), l.id)
@@ -73,7 +74,7 @@ func (l *loop) caughtUp() map[uint64]bool {
 	return caughtUp
 }
 
-// lost returns since when a voter must have been down to lose its vote to a live broker; zero for never.
+// lost returns the cutoff for lost voters: a voter that has been down since then loses its vote to a live broker. The zero time means that no voter does.
 func (l *loop) lost() time.Time {
 	if l.o.VoterLost == nil {
 		return time.Time{}
@@ -132,7 +133,7 @@ func (l *loop) proposeMembership(plan membershipPlan) {
 	c := &l.commands
 	if c.speculative == nil {
 		if len(c.proposals) > 0 {
-			return // the speculative image is unknown until they are applied
+			return // the speculative image is unknown until the proposals are applied
 		}
 		c.speculative = l.image
 	}

@@ -12,13 +12,13 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// votersWanted is the number of voters that a cluster gets once it has as many live brokers.
+// votersWanted is the number of voters that a cluster gets once it has that many live brokers.
 const votersWanted = 3
 
 // membershipPlan is one change of the membership; without changes there is nothing to do.
 type membershipPlan struct {
 	changes []*raftpb.ConfChangeSingle
-	voters  []metadata.Voter // after the change; nil if they stay
+	voters  []metadata.Voter // after the change; nil if the voters do not change
 	reason  string
 	waits   bool // for a learner to catch up before the next change
 }
@@ -30,7 +30,7 @@ func (p membershipPlan) removes(id uint64) bool {
 }
 
 // planMembership returns the next change. It is pure. caughtUp are the reachable members that have almost all of the log. Voters that have been
-// down since lost are replaced; a zero time means that none is.
+// down since lost are replaced; if lost is zero, no voter is replaced.
 func planMembership(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, lost time.Time) membershipPlan {
 	p := newPlanner(img, cs, caughtUp, lost)
 	if !p.learners() {
@@ -56,8 +56,7 @@ func newPlanner(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]b
 	return p
 }
 
-// votes plans the next change of the voters. A change after which no majority could vote waits. It does not keep others waiting, which may
-// replace the voters that it lacks.
+// votes plans the next change of the voters. A change that would leave no majority able to vote has to wait. It does not block other changes, which may replace the missing voters.
 func (p *planner) votes() {
 	for i, step := range []func() bool{p.replacement, p.removal, p.addition, p.growth, p.departure} {
 		if !step() {
@@ -67,7 +66,7 @@ func (p *planner) votes() {
 			return
 		}
 		p.plan = membershipPlan{waits: true}
-		if i == 0 { // no learner can replace a lost disk, and so no other voter
+		if i == 0 { // if no learner can replace a lost disk, none can replace another voter
 			return
 		}
 	}
@@ -99,7 +98,7 @@ func (p *planner) change(kind raftpb.ConfChangeType, id uint64) {
 	p.plan.changes = append(p.plan.changes, &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: &id})
 }
 
-// learners removes learners whose data directory is not registered, and adds registered ones.
+// learners removes learners whose data directory is not registered, and adds registered brokers as learners.
 func (p *planner) learners() bool {
 	for _, id := range slices.Sorted(slices.Values(p.cs.GetLearners())) {
 		if p.registered[id] == nil {
@@ -120,7 +119,7 @@ func (p *planner) learners() bool {
 	return false
 }
 
-// candidates returns the learners that can become voters now, by broker ID, those that drain last.
+// candidates returns the learners that can become voters now, sorted by broker ID, with draining brokers last.
 func (p *planner) candidates() []*metadata.Broker {
 	var list, draining []*metadata.Broker
 	for b := range p.img.Brokers() {
@@ -143,8 +142,7 @@ func (p *planner) lasting() []*metadata.Broker {
 	return slices.DeleteFunc(p.candidates(), func(b *metadata.Broker) bool { return p.img.Draining(b.ID) })
 }
 
-// replacement replaces a voter whose data directory is gone by a learner: the same broker's if possible, else one that has no own place
-// to take. A voter without a replacement is removed if its broker was removed, votes with its new directory, or must not vote.
+// replacement replaces a voter whose data directory is gone with a learner: the same broker's new directory if possible, otherwise a learner that is not needed to replace its own former directory. A voter without a replacement is removed if its broker was removed, votes with its new directory, or must not vote.
 func (p *planner) replacement() bool {
 	gone := p.gone()
 	for _, v := range gone {
@@ -229,7 +227,7 @@ func (p *planner) growth() bool {
 	return true
 }
 
-// voters returns Raft's voters by broker ID, without those that the image does not have.
+// voters returns Raft's voters by broker ID, except voters that are missing from the image.
 func (p *planner) voters() []metadata.Voter {
 	known := map[uint64]metadata.Voter{}
 	for _, v := range p.img.Voters() {

@@ -9,8 +9,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// ErrOldCopy says that the data directory lacks data that this node has acknowledged: it was restored from a backup or a snapshot. Its
-// votes and its in-sync replicas would be wrong.
+// ErrOldCopy means that the data directory lacks data that this node has acknowledged: the directory was restored from a backup or a snapshot. The node's votes and its in-sync replicas would be wrong.
 var ErrOldCopy = errors.New("the data directory is an old copy")
 
 // restoreAdvice says what to do when metadata are missing.
@@ -47,8 +46,7 @@ func (l *loop) servedUnknown(events []metadata.Event) error {
 	return nil
 }
 
-// servedBefore is servedUnknown for a snapshot, which has no events. It relies on the offset of the broker's last change of state: a
-// process that serves has changed it since its registration, and other causes are visible. It misses the case that this process registered
+// servedBefore is servedUnknown for a snapshot, which has no events. It relies on the offset of the broker's last change of state: a serving process has changed the state since its registration, and other causes of a change are visible in the image. The check misses the case that this process registered
 // before the leader took the snapshot.
 func (l *loop) servedBefore(img *metadata.Image) error {
 	b := img.Broker(l.o.NodeID)

@@ -23,10 +23,10 @@ type Options struct {
 	NodeID kafka.BrokerID
 	// Directory is the random ID of the data directory; the Raft ID derives from it.
 	Directory [16]byte
-	// ClusterID is the cluster that this node belongs to; metadata of another one are refused. A node without metadata forms a cluster
-	// with this ID, a random one if it is empty.
+	// ClusterID is the cluster that this node belongs to; metadata of another cluster are refused. A node without metadata forms a cluster
+	// with this ID, or with a random ID if ClusterID is empty.
 	ClusterID string
-	// Joined: this node has had metadata before. If there are none, they are lost, and no cluster is formed.
+	// Joined means that this node has had metadata before. If the metadata are missing, they count as lost, and no cluster is formed.
 	Joined bool
 
 	Defaults decide.Defaults
@@ -38,14 +38,14 @@ type Options struct {
 	// VoterLost returns how long a voter may be down before a live broker gets its vote; 0 for ever. It must not block. nil means 0.
 	VoterLost func() time.Duration
 
-	// Release of this node; by default the levels of this program without a name.
+	// Release is this node's release; by default an unnamed release with the levels of this program.
 	Release compat.Release
 	// Peer returns the process that last introduced itself as a broker (peer.Node.Status). It must not block. nil if unknown.
 	Peer func(kafka.BrokerID) (peer.Identity, bool)
 
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Fatal is called at most once, when the metadata WAL fails or holds what this release cannot read. The process must stop.
+	// Fatal is called at most once, when the metadata WAL fails or holds data that this release cannot read. The process must stop.
 	Fatal func(error)
 	// FirstUser of the cluster, if this node forms one alone; nil for none.
 	FirstUser *FirstUser

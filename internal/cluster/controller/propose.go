@@ -33,7 +33,7 @@ type result struct {
 	offset metadata.Offset
 	// forward is the Raft ID of the leader to forward the command to; 0 if this is the answer.
 	forward uint64
-	// relay: forward the command to any member, because this node knows no leader.
+	// relay means that the command is to be forwarded to any member, because this node knows no leader.
 	relay bool
 }
 
@@ -49,7 +49,7 @@ func (c *call) answer(r result) {
 type commands struct {
 	queue     []*call
 	proposals []*proposal
-	// speculative is the image with all proposals. nil: the next decision starts from the applied image.
+	// speculative is the image with all proposals. If it is nil, the next decision starts from the applied image.
 	speculative *metadata.Image
 	decided     bool // a proposal of this node was applied
 }
@@ -59,7 +59,7 @@ type proposal struct {
 	index, term uint64
 	calls       []*call
 	results     []result
-	// The images before and after the entry, so that it need not be applied twice.
+	// The images before and after the entry, so that the entry need not be applied twice.
 	base, image *metadata.Image
 	events      []metadata.Event
 }
@@ -99,8 +99,7 @@ func (l *loop) loseProposals() {
 	l.commands.proposals, l.commands.speculative = nil, nil
 }
 
-// folded returns the batch of an entry that this node proposed, if it was applied to the image that it was decided on. Otherwise it
-// returns false, and the entry has to be applied.
+// folded returns the batch that was computed when this node proposed the entry, provided that the entry was decided on the current image. Otherwise it returns false, and the entry has to be applied.
 func (l *loop) folded(e *raftpb.Entry) (metadata.Batch, bool) {
 	if len(l.commands.proposals) == 0 {
 		return metadata.Batch{}, false
@@ -113,7 +112,7 @@ func (l *loop) folded(e *raftpb.Entry) (metadata.Batch, bool) {
 	return metadata.Batch{Image: p.image, Events: p.events}, true
 }
 
-// applied answers the calls of the entry at index, and fails those of earlier entries.
+// applied answers the calls of the entry at index, and fails the calls of earlier entries.
 func (l *loop) applied(index, term uint64) {
 	c := &l.commands
 	for len(c.proposals) > 0 && c.proposals[0].index <= index {
@@ -134,8 +133,7 @@ func (l *loop) applied(index, term uint64) {
 	}
 }
 
-// decide decides the queued commands and proposes one entry for all of them. Commands gather while an append is being written, because
-// the next one would only wait for it. It returns true if it proposed an entry.
+// decide decides the queued commands and proposes one entry for all of them. Commands gather while an append is being written, because the next append would only wait for the current one. The result is true if an entry was proposed.
 func (l *loop) decide() bool {
 	c := &l.commands
 	if len(c.queue) == 0 || l.err != nil {
@@ -150,7 +148,7 @@ func (l *loop) decide() bool {
 	}
 	if c.speculative == nil {
 		if len(c.proposals) > 0 {
-			return false // the speculative image is unknown until they are applied
+			return false // the speculative image is unknown until the proposals are applied
 		}
 		c.speculative = l.image
 	}
@@ -192,7 +190,7 @@ func (l *loop) passOn() {
 	l.commands.queue = rest
 }
 
-// showsMembership reports whether the answer to a command shows that its sender is no longer a member, or makes it a member again.
+// showsMembership reports whether the answer to a command shows that its sender is no longer a member, or makes the sender a member again.
 func showsMembership(command any) bool {
 	switch command.(type) {
 	case metadata.RegisterBroker, metadata.Heartbeat:
@@ -202,7 +200,7 @@ func showsMembership(command any) bool {
 }
 
 // forgotten reports whether this node has known no leader for so long that it may have been removed without receiving the entry that
-// removed it. It then sends heartbeats and registrations through other members; registering makes it a member again.
+// removed it. The node then sends heartbeats and registrations through other members; registering makes it a member again.
 func (l *loop) forgotten() bool {
 	return l.o.Transport != nil && l.o.Clock.Now().Sub(l.leaderSeen) > 3*electionTicks*l.o.tick
 }

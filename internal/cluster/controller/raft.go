@@ -10,7 +10,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// storage is what Raft reads: recent entries from memory and, for followers that lag too far, a snapshot of the current image. It belongs
+// storage provides Raft with recent entries from memory and, for followers that lag too far, a snapshot of the current image. It belongs
 // to the loop.
 type storage struct {
 	*raft.MemoryStorage
@@ -70,7 +70,7 @@ func (c *Controller) raftConfig(s raft.Storage, applied uint64) *raft.Config {
 	}
 }
 
-// raftLogger logs Raft's messages, those about elections at debug level.
+// raftLogger logs Raft's messages. Messages about elections are logged at debug level.
 type raftLogger struct{ log *slog.Logger }
 
 func (r raftLogger) Debug(v ...any)                 {}
@@ -86,7 +86,7 @@ func (r raftLogger) Errorf(format string, v ...any) {
 	r.log.Error("raft: " + fmt.Sprintf(format, v...))
 }
 
-// Raft calls these when an invariant is broken, and expects them not to return.
+// Raft calls these methods when an invariant is broken, and expects them not to return.
 func (r raftLogger) Fatal(v ...any)                 { panic("raft: " + fmt.Sprint(v...)) }
 func (r raftLogger) Fatalf(format string, v ...any) { panic("raft: " + fmt.Sprintf(format, v...)) }
 func (r raftLogger) Panic(v ...any)                 { panic("raft: " + fmt.Sprint(v...)) }

@@ -104,7 +104,7 @@ func (l *loop) respond(responses []*raftpb.Message) {
 }
 
 // storageAppend writes a hard state, entries and a snapshot, and responds when they are durable. A change of the commit index alone is
-// not written: it goes with the next payload, and an older one does no harm after a crash; see also saveCommit.
+// not written: the index goes with the next payload, and an older index does no harm after a crash; see also saveCommit.
 func (l *loop) storageAppend(m *raftpb.Message) {
 	mustWrite := len(m.GetEntries()) > 0
 	if m.GetTerm() != 0 {
@@ -214,7 +214,7 @@ func (l *loop) applyConfChange(e *raftpb.Entry) (*pb.Entry, error) {
 }
 
 // saveCommit writes the commit index after a change of the membership. If nodes that restart together forgot that the change is complete, they
-// would need the votes of nodes that have left with it.
+// would need the votes of nodes that the change removed.
 func (l *loop) saveCommit(index uint64) error {
 	if l.savedCommit >= index {
 		return nil
@@ -228,7 +228,7 @@ func (l *loop) saveCommit(index uint64) error {
 	return nil
 }
 
-// decodeConfChange decodes a change of the membership and the records that it carries. Like the change itself, they are valid in any
+// decodeConfChange decodes a change of the membership and the records that it carries. Like the change itself, the records are valid in any
 // term.
 func decodeConfChange(e *raftpb.Entry) (raftpb.ConfChangeI, *pb.Entry, error) {
 	if e.GetType() == raftpb.EntryConfChange {

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// recovered is the state that the payloads of a metadata WAL lead to.
+// recovered is the state that results from replaying a metadata WAL.
 type recovered struct {
 	image     *metadata.Image          // of the last complete snapshot; nil if there is none
 	meta      *raftpb.SnapshotMetadata // of that snapshot
@@ -130,7 +130,7 @@ func (r *recovered) install() error {
 	return nil
 }
 
-// check completes the recovery: it drops entries that the snapshot covers, and the rest must follow the snapshot without a gap.
+// check completes the recovery: it drops entries that the snapshot covers, and checks that the remaining entries follow the snapshot without a gap.
 func (r *recovered) check() error {
 	if r.image == nil {
 		switch {
@@ -165,7 +165,7 @@ func (r *recovered) check() error {
 	}
 	last := r.last()
 	if r.begun != nil && r.installed && r.hardState.GetCommit() > last {
-		r.hardState.Commit = &last // it belonged to a snapshot from another node that is incomplete here
+		r.hardState.Commit = &last // the commit index was for a received snapshot that is incomplete
 	}
 	if r.hardState.GetCommit() > last {
 		return fmt.Errorf("metadata WAL: entry %d is committed, but the last one is %d; %s", r.hardState.GetCommit(), last, restoreAdvice)

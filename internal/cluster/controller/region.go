@@ -14,13 +14,13 @@ func (c *Controller) MirrorPartitions(ctx context.Context, cmd metadata.MirrorPa
 	return err
 }
 
-// Promote ends following the directory of another cluster.
+// Promote makes this cluster stop following the directory of another cluster.
 func (c *Controller) Promote(ctx context.Context, directory string) error {
 	_, err := c.run(ctx, decide.Promote{Directory: directory}, false)
 	return err
 }
 
-// SkipProducerIDs reserves no producer IDs below above any more.
+// SkipProducerIDs makes all later allocations of producer IDs start at above or higher.
 func (c *Controller) SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error {
 	if c.Image().NextProducerID() >= above {
 		return nil

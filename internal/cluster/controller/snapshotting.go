@@ -13,8 +13,8 @@ import (
 // snapshotWindow is the number of chunks of a snapshot that are written before the loop waits for the disk.
 const snapshotWindow = 4
 
-// snapshotting keeps the metadata WAL short: when it has grown, the image is written as a snapshot, between other writes, and everything
-// before it is released.
+// snapshotting keeps the metadata WAL short: when the WAL has grown, the image is written as a snapshot, between other writes, and everything
+// before the snapshot is released.
 type snapshotting struct {
 	grown     int64      // bytes of appends since the last snapshot
 	size      int64      // bytes of the last snapshot
@@ -50,7 +50,7 @@ func (l *loop) considerSnapshot() {
 	if s.meta != nil || l.err != nil || index <= s.index { // index is ahead while a snapshot is being installed
 		return
 	}
-	// A snapshot that is due waits until this node's broker has registered. It is written at once, so that even a short-lived process
+	// A snapshot that is due waits until this node's broker has registered. The snapshot is then written at once, so that even a short-lived process
 	// completes it.
 	due := s.due && (l.leading == 0 || l.commands.decided)
 	window := snapshotWindow
@@ -74,14 +74,14 @@ func (l *loop) beginSnapshot(meta *raftpb.SnapshotMetadata, img *metadata.Image,
 	s.meta, s.image = meta, img
 	s.next, s.end = iter.Pull(img.Snapshot())
 	s.size, s.due, s.index = 0, false, meta.GetIndex()
-	s.grown = 0 // later appends count towards the next one
+	s.grown = 0 // later appends count towards the next snapshot
 	s.begin = l.write(payload, func() {}).at
 	l.continueSnapshot(meta, window)
 }
 
 func (l *loop) continueSnapshot(meta *raftpb.SnapshotMetadata, window int) {
 	s := &l.snapshot
-	if s.meta != meta { // replaced by another one
+	if s.meta != meta { // replaced by another snapshot
 		return
 	}
 	index := meta.GetIndex()

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Barrier returns once this node has applied everything that was committed when it was called. Errors are retriable.
+// Barrier returns once this node has applied everything that was committed at the time of the call. Errors are retriable.
 func (c *Controller) Barrier(ctx context.Context) error {
 	done := make(chan error, 1)
 	if !c.inbox.post(func() { c.loop.barrier.waiting = append(c.loop.barrier.waiting, waiter{ctx, done}) }) {
@@ -28,7 +28,7 @@ func (c *Controller) Barrier(ctx context.Context) error {
 type Command struct {
 	Command      any
 	ValidateOnly bool
-	// Relay: the sender knows no leader; the receiver forwards the command once more.
+	// Relay means that the sender knows no leader, so the receiver forwards the command once more.
 	Relay bool
 	// Timeout is how long the sender waits; 0 for as long as the connection lasts.
 	Timeout time.Duration
@@ -48,7 +48,7 @@ const commandTimeout = 30 * time.Second
 const retryPause = 20 * time.Millisecond
 
 // run runs a command on the controller and waits until this node has applied the result. validateOnly decides without writing. If an
-// attempt had no effect, it retries, possibly with the next controller. If the effect is unknown, it retries only repeatable commands.
+// attempt had no effect, run retries, possibly with the next controller. If the effect is unknown, run retries only repeatable commands.
 func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (any, error) {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -133,10 +133,11 @@ func (c *Controller) forward(ctx context.Context, r result, command Command) (An
 }
 
 // repeatable reports whether a command may be run twice. These commands carry a random ID or a target value by which a second run
-// recognizes the success of the first, or their effect is harmless.
+// recognizes the success of the first run, or their effect is harmless.
 func repeatable(command any) bool {
 	switch c := command.(type) {
-	case metadata.SetConfig: // then the second run fails, because the resource has changed, and the caller looks again
+	// With a base, a second run fails because the resource has changed, and the caller computes the change again.
+	case metadata.SetConfig:
 		return c.Base > 0
 	case decide.CreateTopics, metadata.RegisterBroker, decide.AllocateProducerIDs, decide.SkipProducerIDs, decide.RaiseLevel, metadata.ChangeTier, decide.ForgetTier,
 		metadata.ClaimBucket,
@@ -206,7 +207,7 @@ func (c *Controller) enqueue(call *call) (result, error) {
 func (c *Controller) CreateTopics(ctx context.Context, topics []metadata.CreateTopic, validateOnly bool) []metadata.CreateTopicResult {
 	results := make([]metadata.CreateTopicResult, len(topics))
 	var requested []metadata.CreateTopic
-	var at []int // where their results go
+	var at []int // the indexes in results of the requested topics
 	for i, t := range topics {
 		if t.ID.IsZero() {
 			t.ID = kafka.NewTopicID()
@@ -265,7 +266,7 @@ func (c *Controller) SetConfig(ctx context.Context, cmd metadata.SetConfig, vali
 	return err
 }
 
-// AllocateProducerIDs reserves a block of producer IDs and returns the first one and their number.
+// AllocateProducerIDs reserves a block of producer IDs and returns the first ID and the size of the block.
 func (c *Controller) AllocateProducerIDs(ctx context.Context) (kafka.ProducerID, int64, error) {
 	value, err := c.run(ctx, decide.AllocateProducerIDs{}, false)
 	if err != nil {
@@ -293,8 +294,7 @@ func (c *Controller) UnregisterBroker(ctx context.Context, id kafka.BrokerID) er
 	return err
 }
 
-// ReassignPartitions moves replicas to other brokers. It returns an error for each partition, nil if its move is accepted; err means
-// that none is.
+// ReassignPartitions moves replicas to other brokers. errs has one entry per partition, nil if the move was accepted. A non-nil err means that no move was accepted.
 func (c *Controller) ReassignPartitions(ctx context.Context, cmd metadata.ReassignPartitions) (errs []error, err error) {
 	value, err := c.run(ctx, cmd, false)
 	if err != nil {

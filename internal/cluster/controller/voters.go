@@ -16,7 +16,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// votersLevel is the cluster level from which on operators can choose the voters.
+// votersLevel is the lowest cluster level at which operators can choose the voters.
 const votersLevel compat.Level = 2
 
 // ChangeVoter adds a voter, or removes one for good. With wait, it returns once the voters have changed.
@@ -47,7 +47,7 @@ func (c *Controller) controllerRuns(l compat.Level) error {
 }
 
 // changeVoter records whether the broker may vote. The command is accepted only if the voters can change accordingly now, so that nothing is
-// left to happen later; reconcile proposes the change. changing means that another one is being committed.
+// left to happen later; reconcile proposes the change. changing means that another change of the voters is being committed.
 func changeVoter(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, changing bool, c metadata.ChangeVoter) (decide.Decision, error) {
 	if img.Level() < votersLevel {
 		return decide.Decision{}, kafka.ErrUnsupportedVersion.With("changing the voters requires cluster level %d; the cluster is at level %d: "+
@@ -111,7 +111,7 @@ func votersText(voters []metadata.Voter) string {
 	return strings.Join(list, ", ")
 }
 
-// removal takes the vote of brokers that must not vote. Another broker takes their place if there would be fewer than three voters.
+// removal removes a voter whose broker must not vote. Another broker takes its place if there would be fewer than three voters.
 func (p *planner) removal() bool {
 	for _, v := range p.present() {
 		if p.img.Vote(v.ID) != metadata.VoteNever {
@@ -130,7 +130,7 @@ func (p *planner) removal() bool {
 	return false
 }
 
-// addition makes a broker a voter that must be one.
+// addition adds a broker that is configured to be a voter.
 func (p *planner) addition() bool {
 	for b := range p.img.Brokers() {
 		if p.img.Vote(b.ID) != metadata.VoteAlways || slices.Contains(p.cs.GetVoters(), RaftID(b.Directory)) || !slices.Contains(p.lasting(), b) {
@@ -144,8 +144,7 @@ func (p *planner) addition() bool {
 	return false
 }
 
-// departure gives the vote of a broker that drains, or that has been down for long, to one that stays. One of two voters that drains needs no
-// successor: the cluster would have no controller once it is stopped.
+// departure moves the vote of a broker that is draining, or has been down for long, to a broker that stays. If one of only two voters is draining, it is removed without a successor: otherwise the cluster would have no controller once that voter stops.
 func (p *planner) departure() bool {
 	for _, v := range p.present() {
 		b := p.registered[RaftID(v.Directory)]
@@ -180,8 +179,7 @@ func (p *planner) departure() bool {
 	return false
 }
 
-// exchange removes a voter, and adds another one in the same change unless it is nil. The only voter leads, and can leave only once another one
-// leads: it is removed by a later change.
+// exchange removes voter v and, unless to is nil, adds to in the same change. A sole voter is the leader and can leave only once another voter leads, so a later change removes it.
 func (p *planner) exchange(v metadata.Voter, to *metadata.Broker, reason string) {
 	if to != nil {
 		p.change(raftpb.ConfChangeAddNode, RaftID(to.Directory))

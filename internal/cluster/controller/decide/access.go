@@ -12,17 +12,17 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// AccessLevel is the cluster level from which on the metadata can hold rules of access control, credentials and quotas.
+// AccessLevel is the lowest cluster level at which the metadata can hold rules of access control, credentials and quotas.
 const AccessLevel = 3
 
-// SuperUsersLevel is the cluster level from which on the metadata can name super users.
+// SuperUsersLevel is the lowest cluster level at which the metadata can name super users.
 const SuperUsersLevel = 5
 
-// endConnectionsLevel is the cluster level from which on a new password can end connections.
+// endConnectionsLevel is the lowest cluster level at which a new password can end connections.
 const endConnectionsLevel = 8
 
 const (
-	// accessMax limits the rules, the credentials and the entities with quotas of a cluster, each.
+	// accessMax is a cluster's limit for each of these: rules, credentials, and entities with quotas.
 	accessMax = 100_000
 	// accessNameMax is the longest name of a user, client ID or address in bytes.
 	accessNameMax = 1024
@@ -45,7 +45,7 @@ func AccessUnsupported(at compat.Level) error {
 		"run `chronik cluster upgrade` once all nodes run this release", AccessLevel, at)
 }
 
-// changeACLs writes only what changes.
+// changeACLs writes only the rules that actually change.
 func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
 	if err := s.checkAccessLevel(); err != nil {
 		return Decision{}, err
@@ -78,7 +78,7 @@ func sortedRules(rules []acl.Rule, keep func(acl.Rule) bool) []acl.Rule {
 	return slices.Compact(rules)
 }
 
-// changeScram is answered with an error for each change, nil if it is accepted.
+// changeScram answers with one error per change, nil if the change is accepted.
 func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) {
 	if err := s.checkAccessLevel(); err != nil {
 		return Decision{}, err
@@ -112,7 +112,7 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 }
 
 // endConnections returns the records that remove the credentials of the users whose passwords a
-// command sets; nodes close the connections of removed credentials. errs are those of the changes.
+// command sets; nodes close the connections of removed credentials. errs holds the error of each change.
 // The command is accepted whole or not at all, so that no user is left without a password.
 func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) ([]*pb.Record, error) {
 	if err := CheckEndConnections(s.Image.Level()); err != nil {
@@ -182,7 +182,7 @@ func checkCredential(c metadata.ScramChange, exists bool) error {
 	return nil
 }
 
-// changeQuotas is answered with an error for each change, nil if it is accepted.
+// changeQuotas answers with one error per change, nil if the change is accepted.
 func (s State) changeQuotas(c metadata.ChangeQuotas) (Decision, error) {
 	if err := s.checkAccessLevel(); err != nil {
 		return Decision{}, err
@@ -225,7 +225,7 @@ func (s State) changeQuotas(c metadata.ChangeQuotas) (Decision, error) {
 	return d, nil
 }
 
-// quotaKeys has the keys of entities of users and client IDs, and of addresses. The value is whether it must be an integer.
+// quotaKeys holds the valid quota keys: first for users and client IDs, then for addresses. The map's value tells whether the quota must be an integer.
 var quotaKeys = [2]map[string]bool{
 	{metadata.ProducerByteRateQuota: true, metadata.ConsumerByteRateQuota: true, metadata.RequestPercentageQuota: false, metadata.ControllerMutationRateQuota: false},
 	{metadata.ConnectionCreationRateQuota: true},

@@ -15,8 +15,7 @@ const (
 	addReplicasMax = 64   // partitions that get replicas, which then copy the whole log
 )
 
-// BalanceLeaders makes preferred replicas, the first of each partition, leaders again where they are in sync. It is answered with
-// the number of partitions that it changes.
+// BalanceLeaders returns the leadership of each partition to its preferred replica, the first in the list, if that replica is in sync. The answer is the number of changed partitions.
 type BalanceLeaders struct {
 	Settled []kafka.BrokerID // brokers that have been live for a while
 	Max     int              // partitions to change
@@ -51,8 +50,7 @@ func countOf(records []*pb.Record) func(*metadata.Image) any {
 }
 
 // AddReplicas gives the partitions of internal topics the replicas that they lack. These topics are created when they are first
-// needed, often on a single node, and grow as brokers join. Live replicas are never moved. It is answered with the number of
-// partitions that it changes.
+// needed, often on a single node, and grow as brokers join. Live replicas are never moved. The answer is the number of changed partitions.
 type AddReplicas struct {
 	Settled []kafka.BrokerID // brokers that have been live for a while
 	Max     int              // partitions to change
@@ -91,7 +89,7 @@ func (s State) addReplicas(c AddReplicas) Decision {
 	return d
 }
 
-// addReplicasTo returns the record that adds a partition's missing replicas, or nil if it lacks none or no broker can take one.
+// addReplicasTo returns the record that adds a partition's missing replicas, or nil if no replica is missing or no broker can take one.
 // Replicas on unregistered brokers are replaced.
 func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settled []kafka.BrokerID) *pb.Record {
 	switch {
@@ -101,7 +99,8 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 		return s.withoutLost(topic, p)
 	case p.Placed(): // package rebalance replaces its lost replicas
 		return nil
-	case s.Image.MovesStopped(): // if brokers are started with that, their first internal topics must grow nevertheless
+	// Only a stop at run time counts: if brokers are started with moves disabled, their first internal topics must still grow.
+	case s.Image.MovesStopped():
 		return nil
 	}
 	var kept []kafka.BrokerID
@@ -124,12 +123,11 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 	} else {
 		ch.next.Replicas = next
 	}
-	ch.elect(s) // one of the old replicas: the new ones are not in sync yet
+	ch.elect(s) // elects an old replica: the new replicas are not in sync yet
 	return ch.record(s.Image)
 }
 
-// withoutLost makes a reassignment that only adds replicas go on without those whose brokers are lost. If no other broker can take their place, it
-// would never end, and until then the replicas that it has added do not count for min.insync.replicas.
+// withoutLost drops the new replicas on lost brokers from a reassignment that only adds replicas. If no other broker can take their place, the reassignment would never end, and until it ends, its added replicas do not count for min.insync.replicas.
 func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Record {
 	r := p.Reassignment
 	target := slices.DeleteFunc(slices.Clone(r.Target), func(id kafka.BrokerID) bool {
@@ -145,8 +143,7 @@ func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Rec
 	return ch.record(s.Image)
 }
 
-// extended adds brokers to the replicas that a partition keeps, in the order in which a new partition would prefer them. Its first
-// choice becomes the preferred leader, so that leaders spread over the brokers.
+// extended adds brokers to the replicas that a partition keeps, in the order in which a new partition would prefer them. The first choice becomes the preferred leader, so that leaders spread over the brokers.
 func (s State) extended(topic *metadata.Topic, index int32, kept, settled []kafka.BrokerID, want int) []kafka.BrokerID {
 	next, ring := slices.Clone(kept), s.ring()
 	if len(ring) == 0 {

@@ -13,7 +13,7 @@ import (
 const syncKey = "sync"
 
 // registerBroker answers with the broker's epoch. A broker that is alone is live at once, and the partitions that its earlier
-// process led get a new leader epoch in the same records. In a cluster it stays fenced until its first heartbeat that reports
+// process led get a new leader epoch in the same records. In a cluster the broker stays fenced until its first heartbeat that reports
 // ready: its leaderships move to other brokers, and it leaves the in-sync sets, except as the last member.
 func (s State) registerBroker(c metadata.RegisterBroker) (Decision, error) {
 	if err := s.checkRegistration(c); err != nil {
@@ -106,7 +106,7 @@ func (s State) dropUntrusted(ch *partitionChange, c metadata.RegisterBroker, wip
 	case c.Unclean && s.syncsByInterval(ch.topic):
 		ch.reason = fmt.Sprintf("broker %d registered after an unclean stop; the topic's sync is interval", c.ID)
 		ch.ineligible = []kafka.BrokerID{c.ID}
-		if len(without(ch.old.ELR, c.ID)) > 0 { // these have all committed records: wait for one of them
+		if len(without(ch.old.ELR, c.ID)) > 0 { // the ELR has all committed records: wait for one of its members
 			ch.next.ISR = without(ch.next.ISR, c.ID)
 		} else {
 			ch.leave(c.ID)
@@ -161,7 +161,7 @@ func (s State) checkRegistration(c metadata.RegisterBroker) error {
 
 // unregisterBroker removes the broker from the in-sync sets, except as the last member, and moves its leaderships. With fewer
 // brokers the default of min.insync.replicas may fall, which clears eligible leaders of other partitions. A later broker with the
-// same ID is a new one, which does not drain, and is neither cordoned, emptied nor excluded from the voters.
+// same ID is a new broker, which does not drain, and is neither cordoned, emptied nor excluded from the voters.
 func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	if s.Image.Broker(c.ID) == nil {
 		return Decision{}, kafka.ErrBrokerIDNotRegistered.With("Broker ID %d is not currently registered", c.ID)
@@ -193,7 +193,7 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	return Decision{Records: records}, nil
 }
 
-// forgetMembership returns the record that removes what operators have decided about the broker as a member of the cluster.
+// forgetMembership returns the record that removes the operators' settings for the broker's membership: drain, vote, cordon and the emptied mark.
 func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
 	r := metadata.BrokerConfig(id)
 	m := &pb.ConfigChanged{ResourceType: int32(r.Type), ResourceName: r.Name}

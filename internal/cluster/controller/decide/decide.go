@@ -19,7 +19,7 @@ type State struct {
 	Damaged  Damages
 	// Leased are the brokers whose process has a valid lease. Only RegisterBroker reads it.
 	Leased map[kafka.BrokerID]bool
-	// Lost: brokers that have been fenced since then do not return; zero if any may. Only AddReplicas reads it.
+	// Lost is a cutoff: brokers that have been fenced since then are not expected to return. If Lost is zero, any broker may return. Only AddReplicas reads it.
 	Lost time.Time
 	// Releases are the known releases of the brokers' processes. Only RaiseLevel reads it.
 	Releases map[kafka.BrokerID]compat.Release
@@ -27,15 +27,15 @@ type State struct {
 	Secret []byte
 }
 
-// Defaults are the values of what a command leaves open.
+// Defaults supply the values that a command leaves unset.
 type Defaults struct {
 	Partitions int32 // of a topic (num.partitions)
 	// ReplicationFactor of a topic (default.replication.factor). 0 follows the number of registered brokers: 3 from three
 	// brokers on, else 1.
 	ReplicationFactor int16
-	// OffsetsReplicationFactor is that of __consumer_offsets (offsets.topic.replication.factor); 0 for ReplicationFactor.
+	// OffsetsReplicationFactor is the replication factor of __consumer_offsets (offsets.topic.replication.factor); 0 for ReplicationFactor.
 	OffsetsReplicationFactor int16
-	// SyncInterval: topics are synced by interval unless their configuration says otherwise.
+	// SyncInterval means that topics are synced by interval unless their configuration says otherwise.
 	SyncInterval bool
 }
 
@@ -50,7 +50,7 @@ type Damages map[kafka.BrokerID]map[kafka.TopicPartition]bool
 
 func (d Damages) has(id kafka.BrokerID, tp kafka.TopicPartition) bool { return d[id][tp] }
 
-// The commands beside those of package metadata. BrokerState, BalanceLeaders and AddReplicas come from Liveness.
+// The commands that package metadata does not define. BrokerState, BalanceLeaders and AddReplicas come from Liveness.
 type (
 	// CreateTopics is answered with a []metadata.CreateTopicResult in the order of the topics.
 	CreateTopics struct{ Topics []metadata.CreateTopic }
@@ -61,15 +61,15 @@ type (
 	}
 	// AllocateProducerIDs is answered with the first kafka.ProducerID of a block of ProducerIDBlock.
 	AllocateProducerIDs struct{}
-	// SkipProducerIDs is AllocateProducerIDs of IDs from Above on.
+	// SkipProducerIDs is like AllocateProducerIDs, but the block starts at Above or higher.
 	SkipProducerIDs struct{ Above kafka.ProducerID }
-	// Promote ends following the directory of another cluster, which becomes that of this cluster.
+	// Promote makes this cluster stop following the directory of another cluster, and take that directory as its own.
 	Promote struct{ Directory string }
 	// UnregisterBroker removes a broker from the cluster.
 	UnregisterBroker struct{ ID kafka.BrokerID }
 	// ForgetTier removes a deleted topic from the dropped tiers.
 	ForgetTier struct{ ID kafka.TopicID }
-	// RaiseLevel is answered with the cluster's level after it.
+	// RaiseLevel is answered with the cluster's resulting level.
 	RaiseLevel struct{ To compat.Level }
 )
 

@@ -12,9 +12,9 @@ type fitness int
 
 const (
 	fit           fitness = iota
-	slow                  // its disk takes seconds for a sync or is nearly full
-	shuttingDown          // it leads only partitions that no other broker can lead
-	damagedLeader         // it leads and its replica is damaged: it stays until another can lead, and is never elected
+	slow                  // the disk takes seconds for a sync or is nearly full
+	shuttingDown          // leads only partitions that no other broker can lead
+	damagedLeader         // a leader with a damaged replica: stays until another can lead, never elected
 	unfit                 // fenced, not registered, or its replica is damaged
 )
 
@@ -34,9 +34,8 @@ func (s State) fitness(id kafka.BrokerID) fitness {
 // live reports whether the broker is registered and not fenced.
 func (s State) live(id kafka.BrokerID) bool { return s.fitness(id) != unfit }
 
-// fitnessFor returns the broker's fitness for one partition. A damaged replica is not elected, because its followers would
-// truncate to it, unless it is the only replica, or the only one that a move does not add. A damaged leader without a successor goes
-// on serving what is intact.
+// fitnessFor returns the broker's fitness for one partition. A damaged replica is not elected, because its followers would truncate their logs to match, unless it is the only replica, not counting replicas that a move adds. A damaged leader without a successor goes
+// on serving its intact records.
 func (c *partitionChange) fitnessFor(s State, id kafka.BrokerID) fitness {
 	f := s.fitness(id)
 	if f == unfit || slices.Equal(c.next.Settled(c.next.Replicas), []kafka.BrokerID{id}) || !s.Damaged.has(id, c.topic.TopicPartition(c.old.Index)) {
@@ -48,14 +47,14 @@ func (c *partitionChange) fitnessFor(s State, id kafka.BrokerID) fitness {
 	return unfit
 }
 
-// elect chooses the fittest leader from the ISR: the current one if no other is fitter, else the first in order of preference.
-// If no replica of the ISR is live, a live one of the ELR becomes leader and the only member of the ISR (KIP-966). Otherwise
+// elect chooses the fittest leader from the ISR: the current leader if no other replica is fitter, else the first in order of preference.
+// If no replica of the ISR is live, a live member of the ELR becomes leader and the only member of the ISR (KIP-966). Otherwise
 // the partition has no leader.
 func (c *partitionChange) elect(s State) {
 	if id := c.fittest(s, c.next.ISR); id != kafka.NoLeader {
 		c.next.Leader = id
 		if len(c.next.ISR) == 1 && !slices.Contains(c.next.Reassignment.Adding(), id) {
-			c.completeReassignment() // controllers of older releases left it in progress
+			c.completeReassignment() // controllers of older releases left the reassignment in progress
 		}
 		return
 	}
@@ -63,7 +62,8 @@ func (c *partitionChange) elect(s State) {
 	c.next.Leader = c.fittest(s, eligible)
 	if c.next.Leader != kafka.NoLeader {
 		c.next.ISR = []kafka.BrokerID{c.next.Leader}
-		c.completeReassignment() // perhaps to this replica alone: no later change of the in-sync set would do it
+		// The target may be this replica alone; then no later change of the in-sync set would complete the reassignment.
+		c.completeReassignment()
 	}
 }
 
@@ -81,8 +81,8 @@ func (c *partitionChange) fittest(s State, of []kafka.BrokerID) kafka.BrokerID {
 }
 
 // setPartitionLeader elects a leader. Errors are those of Kafka's ElectLeaders: PREFERRED_LEADER_NOT_AVAILABLE if the preferred
-// replica (the first) was requested and cannot lead, ELIGIBLE_LEADERS_NOT_AVAILABLE if no replica can, and ELECTION_NOT_NEEDED
-// if the partition has the requested leader, or has one and none was named.
+// replica (the first) was requested and cannot lead, ELIGIBLE_LEADERS_NOT_AVAILABLE if no replica can lead, and ELECTION_NOT_NEEDED
+// if the partition has the requested leader, or has a leader and the command named none.
 func (s State) setPartitionLeader(c metadata.SetPartitionLeader) (Decision, error) {
 	topic, p, err := s.find(c.Partition)
 	if err != nil {
@@ -100,14 +100,14 @@ func (s State) setPartitionLeader(c metadata.SetPartitionLeader) (Decision, erro
 	if err != nil {
 		return Decision{}, err
 	}
-	if !slices.Contains(p.Reassignment.Adding(), ch.next.Leader) { // otherwise keep the old replicas: they may have more
+	// If a new replica was elected, keep the old replicas: they may have more records.
+	if !slices.Contains(p.Reassignment.Adding(), ch.next.Leader) {
 		ch.completeReassignment()
 	}
 	return s.partitionDecision(ch), nil
 }
 
-// electAny elects any replica. An unclean election takes any live one, but prefers those that were complete before a move
-// began, and among them those without damage.
+// electAny elects any replica. An unclean election takes any live replica, but prefers replicas that were complete before a move began, and among these the undamaged ones.
 func (s State) electAny(ch *partitionChange, unclean bool) error {
 	topic, p := ch.topic, ch.old
 	if p.Leader != kafka.NoLeader {
@@ -132,7 +132,7 @@ func (s State) electAny(ch *partitionChange, unclean bool) error {
 	return nil
 }
 
-// anyOf returns a live one of the replicas, without damage if there is one.
+// anyOf returns a live replica from the list, preferably an undamaged one.
 func (s State) anyOf(ch *partitionChange, replicas []kafka.BrokerID) kafka.BrokerID {
 	if id := ch.fittest(s, replicas); id != kafka.NoLeader {
 		return id
@@ -143,7 +143,7 @@ func (s State) anyOf(ch *partitionChange, replicas []kafka.BrokerID) kafka.Broke
 	return kafka.NoLeader
 }
 
-// electUnclean elects a replica that may lack committed records. No other replica stays eligible: records that only they have
+// electUnclean elects a replica that may lack committed records. No other replica stays eligible: records that only the other replicas have
 // are no longer committed.
 func (c *partitionChange) electUnclean(leader kafka.BrokerID) {
 	c.next.Leader = leader
@@ -172,7 +172,7 @@ func (s State) electNamed(ch *partitionChange, leader kafka.BrokerID, unclean bo
 	case unclean && (f == unfit || !slices.Contains(p.ISR, leader) && !slices.Contains(p.ELR, leader)):
 		ch.electUnclean(leader)
 		return nil
-	case unclean && slices.Contains(p.ELR, leader): // it has all committed records
+	case unclean && slices.Contains(p.ELR, leader): // an ELR member has all committed records
 		ch.next.ISR = []kafka.BrokerID{leader}
 	case unclean:
 	case f == unfit:

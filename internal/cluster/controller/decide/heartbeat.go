@@ -8,8 +8,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Heartbeat records a heartbeat and returns the commands that follow from it; answer the heartbeat after they are applied. img is
-// the newest image, including proposals. An error is the answer.
+// Heartbeat records a heartbeat and returns the commands that follow from it; answer the heartbeat after the commands are applied. img is
+// the newest image, including proposals. An error is the heartbeat's answer.
 func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Heartbeat) ([]any, error) {
 	b, err := registered(img, hb)
 	if err != nil {
@@ -54,8 +54,7 @@ func strain(hb *metadata.Heartbeat) string {
 	return ""
 }
 
-// unfence clears the fence of a broker that is ready and has applied the loss of its leaderships, so that it no longer acts on
-// the old ones.
+// unfence clears the fence of a broker that is ready and has applied the loss of its leaderships, so that the broker no longer acts on its old leaderships.
 func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heartbeat) {
 	if !hb.Ready || hb.ShuttingDown || hb.Applied < b.StateOffset {
 		return
@@ -68,8 +67,7 @@ func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heart
 	}
 }
 
-// change sets what the heartbeat of a live broker changes. A controlled shutdown is repeated with each heartbeat, because the
-// partitions that the broker leads alone may have got other in-sync replicas.
+// change fills c with the changes that follow from a live broker's heartbeat. A controlled shutdown is repeated with each heartbeat, because partitions that only this broker could lead may have gained other in-sync replicas.
 func (v *Liveness) change(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, p *process) {
 	hb := p.last
 	switch {

@@ -51,7 +51,7 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 		case slices.Contains(p.ISR, m.Broker): // members may stay
 		case b.InControlledShutdown:
 			return refuse(kafka.ErrIneligibleReplica, "broker %d shuts down", m.Broker)
-		case b.Slow && !s.Image.UnderMinInsync(topic, p): // below it a slow replica is better than none
+		case b.Slow && !s.Image.UnderMinInsync(topic, p): // below the minimum, a slow replica beats none
 			return refuse(kafka.ErrIneligibleReplica, "broker %d has a slow or full disk", m.Broker)
 		case s.Damaged.has(m.Broker, c.Partition):
 			return refuse(kafka.ErrIneligibleReplica, "the replica on broker %d is damaged", m.Broker)

@@ -11,7 +11,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// raiseLevel refuses and names each registered broker, fenced or not, whose release is unknown or cannot run at the new level.
+// raiseLevel refuses the change if any registered broker, fenced or not, runs a release that is unknown or cannot run at the new level. The error names each such broker.
 func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 	answer := func(img *metadata.Image) any { return img.Level() }
 	now := s.Image.Level()
@@ -41,7 +41,7 @@ func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 	return Decision{Records: append([]*pb.Record{levelRaised(c.To, releases)}, s.secretCreated(c.To)...), Answer: answer}, nil
 }
 
-// SecretLevel is the cluster level from which on the metadata can hold the cluster's secret.
+// SecretLevel is the lowest cluster level at which the metadata can hold the cluster's secret.
 const SecretLevel = 4
 
 // secretCreated creates the cluster's secret, unless it exists or the level does not allow it. Every broker registers before it serves clients, so
@@ -60,8 +60,7 @@ func levelRaised(to compat.Level, releases map[kafka.BrokerID]compat.Release) *p
 	}
 }
 
-// raisedAlone raises the level together with the registration of the only broker. It returns the level after it, and creates the cluster's secret if that
-// allows it.
+// raisedAlone raises the level together with the registration of the only broker. It returns the resulting level, and creates the cluster's secret if that level allows one.
 func (s State) raisedAlone(c metadata.RegisterBroker) (records []*pb.Record, at compat.Level) {
 	at = s.Image.Level()
 	others := slices.ContainsFunc(s.Image.Voters(), func(v metadata.Voter) bool { return v.ID != c.ID })

@@ -30,21 +30,21 @@ type LivenessOptions struct {
 	ElectionTimeout time.Duration
 }
 
-// Liveness is what the leading controller knows of the brokers' processes. Its methods return commands for [State.Decide]; the
+// Liveness is the leading controller's view of the brokers' processes. Its methods return commands for [State.Decide]; the
 // caller reports their results to Done. Everything but the proofs of death is reset with each leadership.
 //
-// The controller counts a lease from the receipt of a heartbeat, the broker from sending it, so that the broker's lease ends
+// The controller counts a lease from the receipt of a heartbeat, the broker from the time of sending, so that the broker's lease ends
 // first. Two rules keep this true:
 //
 //   - A new controller does not know its predecessor's last heartbeats and counts from its own election. For the predecessor's
-//     own broker it may count from an earlier time: a leader without a quorum answers no heartbeats, and no voter elects another
+//     own broker the new controller may count from an earlier time: a leader without a quorum answers no heartbeats, and no voter elects another
 //     leader within an election timeout of the last message.
 //   - If the controller's loop was delayed, heartbeats may wait in its inbox: the delay extends all leases.
 type Liveness struct {
 	o       LivenessOptions
 	began   time.Time // of the leadership; zero without one
 	brokers map[kafka.BrokerID]*process
-	proofs  map[kafka.BrokerID]proof // of death; another leader may need them after this one has died
+	proofs  map[kafka.BrokerID]proof // of death; a later leadership may need them if the leader dies
 	damages Damages                  // cache of Damaged; nil if outdated
 
 	handOver  time.Time // the last attempt to hand over the leadership
@@ -65,18 +65,18 @@ func (r *round) due(now time.Time, interval time.Duration) bool {
 // process is the state of one registration.
 type process struct {
 	epoch     kafka.BrokerEpoch
-	heardAt   time.Time // when its lease began; at first, when this leader began to count
+	heardAt   time.Time // when the lease began; at first, when this leader began to count
 	heard     bool      // there was a heartbeat
 	last      metadata.Heartbeat
 	fastSince time.Time // syncs have been fast since then; zero if the last one was slow
 	liveSince time.Time // without a fence
 	pending   int       // commands under way
-	fencing   bool      // one of them fences the broker
-	// relieved is the offset from which it led nothing that another broker could lead; 0 if it has not asked to shut down.
+	fencing   bool      // one of these commands fences the broker
+	// relieved is the offset from which the broker has led no partition that another broker could lead; 0 if the broker has not asked to shut down.
 	relieved metadata.Offset
 }
 
-// proof says that a process is dead.
+// proof is the evidence that a process is dead.
 type proof struct {
 	incarnation [16]byte
 	cause       string
@@ -150,7 +150,7 @@ func (v *Liveness) Tick(now time.Time, img *metadata.Image, late time.Duration) 
 	return v.addReplicas(v.balance(commands, now, img), now, img)
 }
 
-// fence appends the command that fences a broker, unless it is under way. The only broker is never fenced, because no other
+// fence appends the command that fences a broker, unless such a command is under way. The only broker is never fenced, because no other
 // could take over.
 func (v *Liveness) fence(commands []any, img *metadata.Image, b *metadata.Broker, reason string) []any {
 	p := v.brokers[b.ID]
@@ -228,9 +228,7 @@ func (v *Liveness) ProcessAlive(id kafka.BrokerID, incarnation [16]byte) {
 	}
 }
 
-// ShouldHandOver reports whether this node, self, should hand over its leadership because its disk is slow or nearly full and
-// that of another live voter is not: among slow ones, the leadership would go round. A leader that has not begun to monitor the brokers knows
-// nothing of their disks. It returns true at most once a second.
+// ShouldHandOver reports whether this node, self, should hand over its leadership because its disk is slow or nearly full while another live voter's disk is not. Among slow voters only, the leadership would circle. A leader that has not begun to monitor the brokers knows nothing of their disks. The result is true at most once a second.
 func (v *Liveness) ShouldHandOver(now time.Time, img *metadata.Image, self kafka.BrokerID, syncAge time.Duration) bool {
 	own := metadata.Heartbeat{SyncAge: syncAge}
 	if p := v.brokers[self]; p != nil {

@@ -13,7 +13,7 @@ import (
 
 // place assigns the replicas of partitions first to first+count-1. It keeps no state: the starting point is a hash of the topic ID,
 // so that small topics spread, too. Each live broker is the preferred leader of every n-th partition. For the other replicas, live
-// brokers come before others, then those in the racks used least. The order shifts with each round, so that the partitions of
+// brokers come before others, then brokers in the least-used racks. The order shifts with each round, so that the partitions of
 // one leader have followers on all brokers. Errors are Kafka's.
 func (s State) place(topic kafka.TopicID, first, count, replicationFactor int) ([][]kafka.BrokerID, error) {
 	refuse := func(format string, args ...any) error {
@@ -73,8 +73,7 @@ func (s State) ring() []*metadata.Broker {
 	return ring
 }
 
-// reluctance ranks brokers for new partitions, the best first: those that are slow or shut down, then draining, then fenced ones.
-// Those that an operator has emptied are the last.
+// reluctance ranks brokers for new partitions; lower is better. After healthy brokers come brokers that are slow or shutting down, then draining brokers, then fenced brokers, and last brokers that an operator has emptied.
 func (s State) reluctance(b *metadata.Broker) int {
 	switch {
 	case s.spared(b.ID):

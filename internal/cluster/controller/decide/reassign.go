@@ -9,11 +9,11 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// reassignLevel is the cluster level from which on the metadata can hold reassignments.
+// reassignLevel is the lowest cluster level at which the metadata can hold reassignments.
 const reassignLevel = 2
 
 // reassignPartitions starts, changes and cancels moves of replicas (KIP-455). It refuses single partitions, never the whole command,
-// and is answered with an error for each partition, nil if it is accepted. Error codes are Kafka's.
+// and answers with one error per partition, nil if the move is accepted. Error codes are Kafka's.
 func (s State) reassignPartitions(c metadata.ReassignPartitions) (Decision, error) {
 	if s.Image.Level() < reassignLevel {
 		return Decision{}, kafka.ErrUnsupportedVersion.With("replicas can move from cluster level %d on, and the cluster is at level %d; "+
@@ -88,7 +88,7 @@ func (s State) reassign(r metadata.Reassign, keepReplicationFactor bool, reason 
 }
 
 // moveTo sets the target of the partition's replicas. Replicas that an earlier reassignment was adding and that are not wanted any
-// more leave at once; those of original stay until the target is in sync.
+// more leave at once; the original replicas stay until the target is in sync.
 func (c *partitionChange) moveTo(original, target []kafka.BrokerID) {
 	c.next.Replicas = slices.Clone(target)
 	c.next.Reassignment = &metadata.Reassignment{Original: original, Target: slices.Clone(target), PlacedFrom: c.old.PlacedFrom}
@@ -100,8 +100,7 @@ func (c *partitionChange) moveTo(original, target []kafka.BrokerID) {
 	c.completeReassignment()
 }
 
-// completeReassignment makes the target the partition's replicas once all that it adds are in sync. If their number falls, all that
-// stay must be in sync. Other replicas do not count: one that is out of sync must not prevent its own replacement.
+// completeReassignment makes the target the partition's replicas once all added replicas are in sync. If the number of replicas falls, all remaining replicas must be in sync. Other replicas do not count: an out-of-sync replica must not prevent its own replacement.
 func (c *partitionChange) completeReassignment() {
 	r := c.next.Reassignment
 	if r == nil {

@@ -6,8 +6,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// checkRegion refuses to begin or to end following by a change of the configuration where records could be lost: only an empty cluster can begin, and
-// Promote ends it.
+// checkRegion refuses a configuration change that starts or ends following another cluster if records could be lost: only an empty cluster can start following, and Promote ends following.
 func (s State) checkRegion(c metadata.SetConfig) error {
 	after := func(key string) string {
 		value, named := c.Values[key]
@@ -61,7 +60,7 @@ func (s State) checkRegion(c metadata.SetConfig) error {
 	return nil
 }
 
-// mirrorPartitions writes only what changes.
+// mirrorPartitions writes only the tiers and leader epochs that actually change.
 func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 	topic := s.Image.TopicByID(c.Topic)
 	switch {
@@ -96,7 +95,7 @@ func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 	return d, nil
 }
 
-// promote ends following. If it has ended already, an earlier attempt succeeded.
+// promote ends following. If following has already ended, an earlier attempt succeeded.
 func (s State) promote(c Promote) (Decision, error) {
 	all := metadata.Resource{Type: metadata.BrokerResource}
 	switch follows := s.Image.Follows(); {

@@ -9,8 +9,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// BrokerState changes a broker's state and, in the same entry, its leaderships and in-sync sets. It is answered with whether it
-// changed anything.
+// BrokerState changes a broker's state and, in the same entry, its leaderships and in-sync sets. The answer reports whether anything changed.
 type BrokerState struct {
 	ID kafka.BrokerID
 	// Epoch is the registration to change, AnyEpoch for the current one. If the broker has registered again, nothing changes.
@@ -21,7 +20,7 @@ type BrokerState struct {
 	// Damaged are replicas of the broker that leave ISR and ELR.
 	Damaged []kafka.TopicPartition
 	Reason  string
-	// Stopped: the broker had announced its shutdown, so that its fencing is no reason for a warning.
+	// Stopped means that the broker had announced its shutdown, so that its fencing is no reason for a warning.
 	Stopped bool
 }
 
@@ -56,7 +55,7 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 	c.Fenced.apply(&next.Fenced)
 	c.ShuttingDown.apply(&next.InControlledShutdown)
 	c.Slow.apply(&next.Slow)
-	if next.Fenced { // the broker reports both again when it returns
+	if next.Fenced { // the broker reports both flags again when it returns
 		next.InControlledShutdown, next.Slow = false, false
 	}
 	record := &pb.Record{
@@ -93,7 +92,7 @@ func stateName(b *metadata.Broker) string {
 	return "unfenced"
 }
 
-// moved returns the changes of the broker's partitions after its state has changed in the image. It leaves in-sync sets or, if
+// moved returns the changes of the broker's partitions after its state has changed in the image. The broker leaves in-sync sets or, if
 // it returns, is elected where there is no leader.
 func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Record {
 	leaves := b.Fenced || b.InControlledShutdown || b.Slow
@@ -120,7 +119,7 @@ func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Reco
 	return records
 }
 
-// leaves removes the broker from the ISR. A slow one stays if acks=all would fail without it.
+// leaves removes the broker from the ISR. A slow broker stays if acks=all would fail without it.
 func (s State) leaves(ch *partitionChange, b *metadata.Broker) {
 	if b.Fenced || b.InControlledShutdown {
 		ch.leave(b.ID)
@@ -130,7 +129,7 @@ func (s State) leaves(ch *partitionChange, b *metadata.Broker) {
 }
 
 // dropDamaged removes damaged replicas from ISR and ELR. The last member of an ISR stays, and remains leader: its intact records
-// can still be read, and no other replica has them. Partitions that the records before already change are left to the next
+// can still be read, and no other replica has them. Partitions that are already changed by the records in before are left to the next
 // heartbeat, because a second change would be computed on the same state.
 func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, before []*pb.Record) []*pb.Record {
 	if len(damaged) == 0 {
@@ -164,7 +163,7 @@ func (s State) replaceDamaged(ch *partitionChange, id kafka.BrokerID) {
 	if ch.fittest(s, others) != kafka.NoLeader {
 		ch.next.ISR = others
 	} else if eligible := ch.fittest(s, without(ch.old.ELR, id)); eligible != kafka.NoLeader && slices.Contains(ch.next.ISR, id) {
-		ch.next.ISR = []kafka.BrokerID{eligible} // it has all committed records and is intact
+		ch.next.ISR = []kafka.BrokerID{eligible} // an intact replica with all committed records
 	}
 	if ch.next.Leader == id || !slices.Contains(ch.next.ISR, ch.next.Leader) {
 		ch.elect(s)

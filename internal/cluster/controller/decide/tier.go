@@ -81,7 +81,7 @@ func (s State) forgetTier(c ForgetTier) (Decision, error) {
 	}}}, nil
 }
 
-// startWithTiers adds the tiers of a fork or a restored topic to its record. A partition begins in a leader epoch above those of its records, so
+// startWithTiers adds the tiers of a fork or a restored topic to its record. A partition begins in a leader epoch above the epochs of its records, so
 // that epochs never fall along the log.
 func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) error {
 	switch {

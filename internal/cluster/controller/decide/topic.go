@@ -37,7 +37,7 @@ func (s State) createTopics(c CreateTopics) Decision {
 			if record, err = s.createTopic(t); record != nil {
 				records := append([]*pb.Record{record}, s.endEmptied(t.Assignment...)...)
 				d.Records = append(d.Records, records...)
-				if i+1 < len(c.Topics) { // the next topics are checked against this one, too
+				if i+1 < len(c.Topics) { // check the next topics against this topic, too
 					s.Image, _ = s.Image.Apply(offset, &pb.Entry{Records: records})
 				}
 			}
@@ -172,8 +172,7 @@ func (s State) checkAssignment(assignment [][]kafka.BrokerID, first, replication
 	return nil
 }
 
-// checkReplicas checks the requested replicas of a partition; has are its present ones, and keeps those that no move removes. One of these may
-// stay on a broker that was removed, because others may have to be replaced first.
+// checkReplicas checks the requested replicas of a partition. has lists its present replicas, and keeps the replicas that no move removes. A replica in keeps may stay on a removed broker, because other replicas may have to be replaced first.
 func (s State) checkReplicas(replicas, has, keeps []kafka.BrokerID) error {
 	if len(replicas) == 0 {
 		return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes an empty replica list.")
@@ -261,8 +260,7 @@ func (s State) createPartitions(c metadata.CreatePartitions) (Decision, error) {
 	return d, nil
 }
 
-// newPartition returns a partition without records. Its ISR consists of the live replicas; slow ones and those that shut down
-// are left out if there are better ones. placed says that an operator has chosen the replicas.
+// newPartition returns a partition without records. Its ISR consists of the live replicas; replicas on brokers that are slow or shutting down are left out if better replicas exist. placed means that an operator has chosen the replicas.
 func (s State) newPartition(replicas []kafka.BrokerID, placed bool) *pb.Partition {
 	p := &metadata.Partition{Replicas: replicas, Leader: kafka.NoLeader}
 	if placed && s.marksPlaced() {

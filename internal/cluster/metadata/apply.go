@@ -321,8 +321,7 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 	f.events = append(f.events, ConfigChanged{meta, r})
 }
 
-// crashLoopLevel is the cluster level from which on a broker that registers without ever serving stays down since the same time. Otherwise one
-// that fails at each start would never count as lost.
+// crashLoopLevel is the lowest cluster level at which a broker that registers again without ever serving keeps the time since which it is down. Otherwise a broker that fails at each start would never count as lost.
 const crashLoopLevel compat.Level = 7
 
 func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {

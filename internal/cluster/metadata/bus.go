@@ -14,8 +14,7 @@ var ErrClosed = errors.New("the metadata of this node is closed")
 // DefaultRetained is the number of batches that a bus keeps for slow cursors.
 const DefaultRetained = 1024
 
-// eventsRetained limits the events in all kept batches, and eventsKept those that all cursors have read: they keep former states of thousands
-// of partitions in memory.
+// eventsRetained limits the events in all retained batches, and eventsKept limits the events that all cursors have already read. Retained events keep former states of thousands of partitions in memory.
 const (
 	eventsRetained = 100_000
 	eventsKept     = 4096
@@ -45,7 +44,7 @@ type Bus struct {
 	}
 }
 
-// NewBus returns a bus with a first image. It keeps that many batches; 0 means DefaultRetained.
+// NewBus returns a bus with a first image. retained is the number of batches to keep; 0 means DefaultRetained.
 func NewBus(img *Image, retained int) *Bus {
 	b := &Bus{}
 	b.image.Store(img)
@@ -61,7 +60,7 @@ func NewBus(img *Image, retained int) *Bus {
 // Image returns the newest image.
 func (b *Bus) Image() *Image { return b.image.Load() }
 
-// Publish makes the batch's image the newest. Its offset must be higher than the last one. There must be only one publisher.
+// Publish makes the batch's image the newest. The image's offset must be higher than the previous image's. There must be only one publisher.
 func (b *Bus) Publish(batch Batch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -136,7 +135,7 @@ func (b *Bus) wakeChannelLocked() <-chan struct{} {
 	return b.mu.wake
 }
 
-// WaitApplied returns when the newest image has reached the offset. The error is that of ctx, or ErrClosed.
+// WaitApplied returns when the newest image has reached the offset. The error is ctx.Err() or ErrClosed.
 func (b *Bus) WaitApplied(ctx context.Context, offset Offset) error {
 	for b.Image().offset < offset {
 		b.mu.Lock()
@@ -158,7 +157,7 @@ func (b *Bus) WaitApplied(ctx context.Context, offset Offset) error {
 	return nil
 }
 
-// Subscribe returns a cursor on the batches after an offset: that of an image that the caller has processed, or 0 to receive everything as
+// Subscribe returns a cursor on the batches after an offset: the offset of an image that the caller has processed, or 0 to receive everything as
 // the difference from the empty image.
 func (b *Bus) Subscribe(name string, after Offset) *Cursor {
 	b.mu.Lock()
@@ -196,7 +195,7 @@ func (b *Bus) Lag() map[string]int64 {
 	return lag
 }
 
-// Cursor reads the batches with events in commit order. If the bus no longer has the next one, the cursor returns a SnapshotInstalled
+// Cursor reads the batches with events in commit order. If the bus no longer has the next batch, the cursor returns a SnapshotInstalled
 // instead. Next and Poll may be called by one goroutine only.
 type Cursor struct {
 	bus    *Bus
@@ -205,7 +204,7 @@ type Cursor struct {
 	closed bool   // guarded by bus.mu
 }
 
-// Next waits for the next batch. The error is that of ctx, or ErrClosed.
+// Next waits for the next batch. The error is ctx.Err() or ErrClosed.
 func (c *Cursor) Next(ctx context.Context) (Batch, error) {
 	for {
 		batch, wake, err := c.look()

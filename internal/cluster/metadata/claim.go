@@ -8,7 +8,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// ClaimLevel is the level from which on the metadata contain claims.
+// ClaimLevel is the lowest cluster level at which the metadata contain claims.
 const ClaimLevel compat.Level = 8
 
 // claimsMax is the number of claims that an image keeps.
@@ -24,7 +24,7 @@ type Claim struct {
 }
 
 // ClaimBucket commits a claim; the controller sets its Offset. Forced means that the claim replaces
-// another history: all leader epochs rise by PromotedEpochs, above those of its records.
+// another history: all leader epochs rise by PromotedEpochs, above the epochs of that history's records.
 type ClaimBucket struct {
 	Claim  Claim
 	Forced bool
@@ -33,7 +33,7 @@ type ClaimBucket struct {
 // Claims returns the last claims, oldest first; the slice must not be changed.
 func (img *Image) Claims() []Claim { return img.claims }
 
-// Claim returns the one of Claims that has an ID.
+// Claim returns the claim with the given ID from Claims.
 func (img *Image) Claim(id [16]byte) (Claim, bool) {
 	i := slices.IndexFunc(img.claims, func(c Claim) bool { return c.ID == id })
 	if i < 0 {
@@ -42,10 +42,9 @@ func (img *Image) Claim(id [16]byte) (Claim, bool) {
 	return img.claims[i], true
 }
 
-// bucketClaimed keeps the claims with the previous number, however many attempts fail to write the
-// next one: one of them is the newest in the bucket.
+// bucketClaimed keeps the claims with the previous number, however many attempts to write the next object fail, because one of these claims is the newest in the bucket.
 func (f *fold) bucketClaimed(m *pb.BucketClaim) {
-	next, _ := ClaimOf(m) // DecodeEntry has checked it
+	next, _ := ClaimOf(m) // DecodeEntry has checked the claim
 	next.Offset = f.img.offset
 	claims := append(slices.Clone(f.img.claims), next)
 	if len(claims) > claimsMax {

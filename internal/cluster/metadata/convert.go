@@ -189,7 +189,7 @@ func TopicMessages(topic *Topic) (*pb.SnapshotTopic, []*pb.Partition) {
 	return m, partitions
 }
 
-// TopicOf is the inverse of TopicMessages. It fails if the messages are not those of a topic.
+// TopicOf is the inverse of TopicMessages. It fails if the messages do not describe a valid topic.
 func TopicOf(m *pb.SnapshotTopic, partitions []*pb.Partition) (*Topic, error) {
 	if len(m.GetId()) != 16 {
 		return nil, fmt.Errorf("topic %q: ID has %d bytes, want 16", m.GetName(), len(m.GetId()))

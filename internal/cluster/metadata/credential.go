@@ -48,12 +48,11 @@ type ScramCredential struct {
 	StoredKey  []byte
 	ServerKey  []byte
 	Iterations int32
-	// Since is the offset from which on this node knows that the user has had a credential for the
-	// mechanism. A new password keeps it. It is not stored, and can differ between nodes.
+	// Since is the earliest offset from which this node knows the user to have had a credential for the mechanism. A new password does not change Since. The value is not stored, and can differ between nodes.
 	Since Offset
 }
 
-// NewScramCredential derives the credential from a salted password, which is not kept. It returns one without keys for an unknown mechanism.
+// NewScramCredential derives the credential from a salted password, which is not kept. For an unknown mechanism, the credential has no keys.
 func NewScramCredential(mechanism string, salt, saltedPassword []byte, iterations int32) ScramCredential {
 	c := ScramCredential{Salt: slices.Clone(salt), Iterations: iterations}
 	digest := map[string]func() hash.Hash{ScramSHA256: sha256.New, ScramSHA512: sha512.New}[mechanism]
@@ -87,7 +86,7 @@ func (img *Image) setCredential(u ScramUser, c ScramCredential) {
 }
 
 // Succeeding returns the image of a snapshot as the successor of an earlier image. Unchanged
-// credentials keep their Since. The others count as new, because the snapshot does not tell whether
+// credentials keep their Since. Other credentials count as new, because the snapshot does not tell whether
 // they were removed meanwhile.
 func (img *Image) Succeeding(earlier *Image) *Image {
 	next := *img
@@ -128,7 +127,7 @@ func (img *Image) ScramCredentials() iter.Seq2[ScramUser, ScramCredential] {
 // ScramCredentialCount returns the number of credentials.
 func (img *Image) ScramCredentialCount() int { return img.credentials.len() }
 
-// ScramMessage converts a credential; the zero credential removes the user's in a ScramCredentialChanged.
+// ScramMessage converts a credential; the zero credential in a ScramCredentialChanged removes the user's credential.
 func ScramMessage(u ScramUser, c ScramCredential) *pb.ScramCredential {
 	return &pb.ScramCredential{User: u.Name, Mechanism: int32(ScramNumber(u.Mechanism)), Salt: slices.Clone(c.Salt),
 		StoredKey: slices.Clone(c.StoredKey), ServerKey: slices.Clone(c.ServerKey), Iterations: c.Iterations}

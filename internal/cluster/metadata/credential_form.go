@@ -26,7 +26,7 @@ const (
 	base62 = base36 + "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 )
 
-// alphabets are those of salts that tools write as text, smallest first.
+// alphabets are the character sets of salts that tools write as text, smallest first.
 var alphabets = []string{base36[:16], base36, base62 + "+/", base62 + "-_"}
 
 func formOf(c ScramCredential) ScramForm {
@@ -68,7 +68,7 @@ func (img *Image) UserForm(user string) UserForm {
 // UserForms yields the forms of the cluster's users, and how many users have each of them.
 func (img *Image) UserForms() iter.Seq2[UserForm, int] { return img.userForms.all() }
 
-// countUserForm changes the number of users that have the form of this one.
+// countUserForm adds change to the number of users who have the same form as this user.
 func (img *Image) countUserForm(user string, change int) {
 	f := img.UserForm(user)
 	if f == (UserForm{}) {

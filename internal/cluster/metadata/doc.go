@@ -5,7 +5,7 @@
 //     size of the cluster.
 //   - Applying a record cannot fail and depends only on the image and the record: at equal offsets, images are equal byte for byte in their
 //     snapshot form.
-//   - A subscriber reads batches of events by offset, in order. If it lags too far, it receives the difference of two images instead.
+//   - A subscriber reads batches of events by offset, in order. A subscriber that lags too far receives the difference of two images instead.
 //
 // Start reading at store.go, then image.go, apply.go and bus.go.
 package metadata

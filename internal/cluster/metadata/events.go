@@ -5,7 +5,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Event is a change made by a committed record. These are all events.
+// Event is a change made by a committed record. This file defines all events.
 type Event interface{ Meta() EventMeta }
 
 // EventMeta has the offset and the reason of the record that caused an event.
@@ -24,7 +24,7 @@ type (
 		EventMeta
 		Topic *Topic
 	}
-	// TopicDeleted replaces events for each partition.
+	// TopicDeleted is the only event for a deleted topic; there are no events for its partitions.
 	TopicDeleted struct {
 		EventMeta
 		Topic *Topic
@@ -47,7 +47,7 @@ type (
 		Topic     *Topic
 		Partition *Partition
 	}
-	// TierChanged means that another part of the partition's log is in the bucket.
+	// TierChanged means that the part of the partition's log that is in the bucket has changed.
 	TierChanged struct {
 		EventMeta
 		Topic     *Topic

@@ -26,7 +26,7 @@ type Image struct {
 
 	voters    []Voter // sorted by ID; replaced by each change
 	formation []Voter
-	// formedWithUsers: the first record had users.
+	// formedWithUsers means that the first record had users.
 	formedWithUsers bool
 
 	level          compat.Level
@@ -194,7 +194,7 @@ func (img *Image) Config(r Resource) map[string]string {
 	return nil
 }
 
-// ConfigChangedAt returns an offset since which the resource's configuration has not changed. It is the last change if the image still has it.
+// ConfigChangedAt returns an offset since which the resource's configuration has not changed. This is the offset of the last change, if the image still records that change.
 func (img *Image) ConfigChangedAt(r Resource) Offset {
 	if r.Type == TopicResource {
 		if topic := img.Topic(r.Name); topic != nil {
@@ -219,7 +219,7 @@ func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 	}
 }
 
-// SameMembers reports whether two images have the same brokers, in the same state, and the same voters. It compares no single brokers.
+// SameMembers reports whether two images have the same brokers, in the same state, and the same voters. It does not compare individual brokers.
 func (img *Image) SameMembers(other *Image) bool {
 	return img.brokers.root == other.brokers.root && slices.Equal(img.voters, other.voters)
 }

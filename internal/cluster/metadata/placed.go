@@ -8,11 +8,11 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// PlacedLevel is the cluster level from which on the metadata record what operators have placed.
+// PlacedLevel is the lowest cluster level at which the metadata record which replicas operators have placed.
 const PlacedLevel compat.Level = 8
 
 // Placed reports whether an operator has chosen the partition's replicas and their order. The
-// controller then changes only those on brokers that drain, are lost or were removed.
+// controller then changes only replicas on brokers that drain, are lost or were removed.
 func (p *Partition) Placed() bool { return len(p.PlacedFrom) > 0 }
 
 // Target returns the replicas that the partition has when its reassignment is complete.
@@ -29,13 +29,12 @@ func (p *Partition) Vacated() []kafka.BrokerID { return without(p.PlacedFrom, p.
 // EmptiedKey is the configuration key of a broker whose last replica an operator has moved away.
 const EmptiedKey = "broker.emptied"
 
-// Emptied reports whether the broker gets replicas only if no other one can take them.
+// Emptied reports whether the broker gets replicas only if no other broker can take them.
 func (img *Image) Emptied(id kafka.BrokerID) bool {
 	return strings.EqualFold(strings.TrimSpace(img.Config(BrokerConfig(id))[EmptiedKey]), "true")
 }
 
-// EmptiedAdvice names emptied brokers and the way to release them, as the end of a message; "" if
-// there are none.
+// EmptiedAdvice returns a message suffix that names emptied brokers and explains how to release them; "" if there are none.
 func EmptiedAdvice(ids ...kafka.BrokerID) string {
 	var advice strings.Builder
 	for _, id := range ids {

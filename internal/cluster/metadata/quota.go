@@ -49,7 +49,7 @@ func (e QuotaEntity) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// Quotas are the client quotas of an Image. They are immutable; images share them until one changes, so that callers can compare the pointer.
+// Quotas are the client quotas of an Image. They are immutable; images share them until a quota changes, so that callers can compare the pointer.
 type Quotas struct {
 	entities tree[QuotaEntity, map[string]float64] // never empty maps
 }
@@ -94,7 +94,7 @@ func (q *Quotas) Client(key, user, clientID string) (value float64, e QuotaEntit
 	if user == "" { // of a certificate without a subject
 		u = all
 	}
-	if clientID == "" { // otherwise c would be absent, and the quota of the user would precede
+	if clientID == "" { // otherwise c would be absent, and the user's quota would take precedence
 		c = all
 	}
 	for _, e := range [...]QuotaEntity{{User: u, ClientID: c}, {User: u, ClientID: all}, {User: u}, {User: all, ClientID: c}, {User: all, ClientID: all}, {User: all},

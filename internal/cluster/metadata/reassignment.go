@@ -10,11 +10,11 @@ import (
 )
 
 // Reassignment is a move of a partition's replicas that is not complete (KIP-455); it is immutable. While it lasts, the
-// partition's Replicas are Target followed by those of Original that leave.
+// partition's Replicas are Target followed by the replicas of Original that leave.
 type Reassignment struct {
 	Original []kafka.BrokerID // the replicas before the move; a cancellation returns to them
-	Target   []kafka.BrokerID // the replicas after it
-	// PlacedFrom is that of the partition before the move; a cancellation returns to it.
+	Target   []kafka.BrokerID // the replicas after the move
+	// PlacedFrom is the partition's PlacedFrom before the move; a cancellation restores it.
 	PlacedFrom []kafka.BrokerID
 }
 
@@ -26,7 +26,7 @@ func (r *Reassignment) Adding() []kafka.BrokerID {
 	return without(r.Target, r.Original)
 }
 
-// Removing returns the replicas that leave once it is complete, in order of preference; nil for a nil Reassignment.
+// Removing returns the replicas that leave once the reassignment is complete, in order of preference; nil for a nil Reassignment.
 func (r *Reassignment) Removing() []kafka.BrokerID {
 	if r == nil {
 		return nil
@@ -34,7 +34,7 @@ func (r *Reassignment) Removing() []kafka.BrokerID {
 	return without(r.Original, r.Target)
 }
 
-// Equal reports whether both are the same move.
+// Equal reports whether r and other are the same move.
 func (r *Reassignment) Equal(other *Reassignment) bool {
 	if r == nil || other == nil {
 		return r == other
@@ -75,13 +75,13 @@ func (img *Image) UnderMinInsync(topic *Topic, p *Partition) bool {
 // DrainKey is the configuration key of a broker whose replicas are to move to other brokers.
 const DrainKey = "broker.drain"
 
-// Draining reports whether the broker's replicas are to move to other brokers. It gets no new ones.
+// Draining reports whether the broker's replicas are to move to other brokers. A draining broker gets no new replicas.
 func (img *Image) Draining(id kafka.BrokerID) bool {
 	value := img.Config(BrokerConfig(id))[DrainKey]
 	return strings.EqualFold(strings.TrimSpace(value), "true")
 }
 
-// DrainToKey is the configuration key of a draining broker with the broker that is to take its replicas and its vote.
+// DrainToKey is the configuration key of a draining broker that names the broker that is to take over its replicas and its vote.
 const DrainToKey = "broker.drain.to"
 
 // DrainTo returns the broker that is to take the replicas and the vote of a draining broker where possible; kafka.NoLeader for any.
@@ -93,10 +93,10 @@ func (img *Image) DrainTo(id kafka.BrokerID) kafka.BrokerID {
 	return kafka.BrokerID(to)
 }
 
-// RebalanceKey is the configuration key of all brokers that says whether replicas move without a request.
+// RebalanceKey is the cluster-wide broker configuration key that controls whether replicas move without a request.
 const RebalanceKey = "rebalance.enable"
 
-// MovesStopped reports whether an operator has stopped such moves at run time, in contrast to a value that the brokers were started with.
+// MovesStopped reports whether an operator has stopped automatic moves at run time. The value that the brokers were started with does not count.
 func (img *Image) MovesStopped() bool {
 	value := img.Config(Resource{Type: BrokerResource})[RebalanceKey]
 	return strings.EqualFold(strings.TrimSpace(value), "false")

@@ -6,14 +6,13 @@ import (
 
 // Configuration keys of all brokers in a cluster that follows another one.
 const (
-	// FollowsKey is the directory in the bucket of the followed cluster. While it is set, this cluster is a copy: it takes topics and records only
-	// from there.
+	// FollowsKey is the directory in the bucket of the followed cluster. While the key is set, this cluster is a copy: it takes topics and records only from that directory.
 	FollowsKey = "region.follows"
-	// PromoteKey is set to the ID of the cluster that owns the directory to replace that cluster by this one.
+	// PromoteKey requests that this cluster replace the followed cluster. The value is the ID of the cluster that owns the directory.
 	PromoteKey = "region.promote"
-	// RestoresKey is "true" while this cluster is restored from the directory: it keeps what it has, and clients wait for the end.
+	// RestoresKey is "true" while this cluster is restored from the directory: the cluster keeps its existing data, and clients wait until the restore ends.
 	RestoresKey = "region.restores"
-	// DiscardsKey is "true" while this cluster removes the records that the followed one has lost.
+	// DiscardsKey is "true" while this cluster removes the records that the followed cluster has lost.
 	DiscardsKey = "region.discards"
 )
 
@@ -28,10 +27,10 @@ func (img *Image) Restores() bool {
 	return img.Config(Resource{Type: BrokerResource})[RestoresKey] != ""
 }
 
-// DiscardReason is the reason of leader epochs in which replicas remove such records.
+// DiscardReason is the reason of leader epochs in which replicas remove records that the followed cluster has lost.
 const DiscardReason = "discarding records that the followed cluster has lost"
 
-// Discards reports whether this cluster removes the records that the followed one has lost.
+// Discards reports whether this cluster removes the records that the followed cluster has lost.
 func (img *Image) Discards() bool {
 	return img.Config(Resource{Type: BrokerResource})[DiscardsKey] != ""
 }
@@ -49,13 +48,12 @@ type MirrorPartitions struct {
 // MirrorPartition is a change of one partition.
 type MirrorPartition struct {
 	Index int32
-	// Tier is that of the followed cluster; nil if it stays.
+	// Tier is the partition's tier in the followed cluster; nil for no change.
 	Tier *Tier
-	// LeaderEpoch is the least that the partition gets: those of its records must be lower. With a higher one, replicas that end before the tier
-	// continue at its end.
+	// LeaderEpoch is the minimum leader epoch for the partition; the epochs of its records must be lower. When the epoch rises, replicas that end before the tier continue at the end of the tier.
 	LeaderEpoch kafka.LeaderEpoch
 }
 
 // PromotedEpochs is the number by which leader epochs rise when a cluster replaces another one. Clients ignore metadata with a lower epoch than they
-// know, and the other cluster may have had more elections than its last backup has.
+// know, and the other cluster may have had more elections than its last backup records.
 const PromotedEpochs = 1000

@@ -20,7 +20,7 @@ import (
 // in big endian, followed by a SnapshotChunk of that length. The CRC covers everything but itself.
 const (
 	snapshotMagic = "CHMS"
-	// snapshotVersion is written at level 0, snapshotVersionLeveled from level 1 on. The second one has fields that a release of level 0 would
+	// snapshotVersion is written at level 0, snapshotVersionLeveled from level 1 on. The leveled version has fields that a release of level 0 would
 	// skip.
 	snapshotVersion        = 1
 	snapshotVersionLeveled = 2

@@ -10,14 +10,14 @@ import (
 )
 
 // Store is the metadata for request handlers, partitions and coordinators. Changes return when a quorum has committed their records and this
-// node's Image has them. Their errors are *kafka.Error with the refused name and the reason. REQUEST_TIMED_OUT means that the outcome is
+// node's Image contains the records. Errors are *kafka.Error with the refused name and the reason. REQUEST_TIMED_OUT means that the outcome is
 // unknown.
 type Store interface {
 	// Image returns the newest image applied on this node. It needs no lock, I/O or network.
 	Image() *Image
 	// Subscribe returns a cursor that starts after an offset; see Cursor.
 	Subscribe(name string, after Offset) *Cursor
-	// Barrier returns once this node has applied everything that was committed when it was called.
+	// Barrier returns once this node has applied everything that was committed at the time of the call.
 	Barrier(ctx context.Context) error
 	// WaitApplied returns once this node has applied the offset.
 	WaitApplied(ctx context.Context, offset Offset) error
@@ -35,18 +35,18 @@ type Store interface {
 
 	RegisterBroker(ctx context.Context, cmd RegisterBroker) (kafka.BrokerEpoch, error)
 	UnregisterBroker(ctx context.Context, id kafka.BrokerID) error
-	// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent it.
+	// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent the change.
 	RaiseLevel(ctx context.Context, to compat.Level, validateOnly bool) (compat.Level, error)
 	// ChangeVoter returns once the change is recorded; with wait, once the voters have changed. DUPLICATE_VOTER and VOTER_NOT_FOUND mean that
 	// there is nothing to change, REQUEST_TIMED_OUT that the voters cannot change now.
 	ChangeVoter(ctx context.Context, cmd ChangeVoter, wait bool) error
 	DescribeQuorum(ctx context.Context) (Quorum, error)
-	// ReassignPartitions returns an error for each partition, nil if its move is accepted. err means that none is.
+	// ReassignPartitions returns one error per partition, nil if the move was accepted. A non-nil err means that no move was accepted.
 	ReassignPartitions(ctx context.Context, cmd ReassignPartitions) (errs []error, err error)
 	SetPartitionLeader(ctx context.Context, cmd SetPartitionLeader) error
 	// ChangeACLs changes all rules of the command or none.
 	ChangeACLs(ctx context.Context, cmd ChangeACLs) error
-	// ChangeScramCredentials and ChangeQuotas return an error for each change, nil if it is accepted. err means that none is.
+	// ChangeScramCredentials and ChangeQuotas return one error per change, nil if the change was accepted. A non-nil err means that no change was accepted.
 	ChangeScramCredentials(ctx context.Context, cmd ChangeScramCredentials) (errs []error, err error)
 	ChangeQuotas(ctx context.Context, cmd ChangeQuotas, validateOnly bool) (errs []error, err error)
 	UpdateISR(ctx context.Context, cmd UpdateISR) (kafka.PartitionEpoch, error)
@@ -54,11 +54,11 @@ type Store interface {
 	ChangeTier(ctx context.Context, cmd ChangeTier) error
 	// MirrorPartitions changes partitions while this cluster follows another one.
 	MirrorPartitions(ctx context.Context, cmd MirrorPartitions) error
-	// Promote ends following the directory, which becomes that of this cluster. All leader epochs rise by PromotedEpochs.
+	// Promote makes this cluster stop following the directory and take it as its own. All leader epochs rise by PromotedEpochs.
 	Promote(ctx context.Context, directory string) error
-	// SkipProducerIDs makes AllocateProducerIDs return IDs from above on.
+	// SkipProducerIDs makes AllocateProducerIDs return only IDs that are at least above.
 	SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error
-	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It fails while forks have records in them.
+	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It fails while forks have records in these objects.
 	ForgetTier(ctx context.Context, id kafka.TopicID) error
 	// ClaimBucket adds a claim to Image.Claims.
 	ClaimBucket(ctx context.Context, cmd ClaimBucket) error
@@ -74,13 +74,12 @@ type CreateTopic struct {
 	Assignment        [][]kafka.BrokerID
 	Config            map[string]string
 	Internal          bool
-	// Tiers are, by partition, what the logs of a fork or restored topic start with: the first new record follows their End. The zero Tier
-	// stands for an empty log. Their number must be that of the partitions.
+	// Tiers holds, by partition, the tier with which the log of a fork or restored topic starts: the first new record follows the tier's End. The zero Tier stands for an empty log. There must be one tier per partition.
 	Tiers []Tier
-	// ForkOf is the topic whose objects the fork shares; zero if there is none. Each of Tiers must be a part of the source's, of
+	// ForkOf is the topic whose objects the fork shares; zero if there is none. Each of Tiers must be a part of the source's tier, of
 	// the same generation.
 	ForkOf kafka.TopicID
-	// Shares are those of a restored fork, whose source may not exist. Nil for a new fork: they follow from ForkOf.
+	// Shares are the shares of a restored fork, whose source may not exist. For a new fork, Shares is nil and the shares follow from ForkOf.
 	Shares []Share
 	Reason string
 }
@@ -106,7 +105,7 @@ type ResourceType int8
 const (
 	TopicResource         ResourceType = 2
 	BrokerResource        ResourceType = 4
-	ClientMetricsResource ResourceType = 16 // older releases keep it, but do not change it
+	ClientMetricsResource ResourceType = 16 // older releases keep this type, but do not change it
 	GroupResource         ResourceType = 32
 )
 
@@ -125,7 +124,7 @@ type SetConfig struct {
 	Replace  bool
 	Base     Offset
 	Reason   string
-	// SuperUserRemains: after a change of SuperUsersKey, somebody who can log in is still a super user. Otherwise one of them must have a password.
+	// SuperUserRemains asserts that, after a change of SuperUsersKey, somebody who can log in is still a super user. Otherwise one of the remaining super users must have a password.
 	SuperUserRemains bool
 }
 
@@ -160,7 +159,7 @@ type Reassign struct {
 	Partition kafka.TopicPartition
 	// Replicas are the replicas after the move, in order of preference. Nil cancels the reassignment that is in progress.
 	Replicas  []kafka.BrokerID
-	Base      kafka.PartitionEpoch // AnyPartitionEpoch, or the one that the move is based on
+	Base      kafka.PartitionEpoch // AnyPartitionEpoch, or the epoch that the move is based on
 	Placement Placement
 }
 
@@ -198,7 +197,7 @@ type ChangeScramCredentials struct {
 	Reason         string
 }
 
-// ScramChange sets a credential. The zero credential removes the user's.
+// ScramChange sets a credential. The zero credential removes the user's credential.
 type ScramChange struct {
 	User       ScramUser
 	Credential ScramCredential
@@ -222,7 +221,7 @@ type ISRMember struct {
 	Epoch  kafka.BrokerEpoch
 }
 
-// DamagedPartitionsMax is how many damaged partitions a heartbeat names; others follow as those are repaired.
+// DamagedPartitionsMax is how many damaged partitions a heartbeat names; more are named as the first ones are repaired.
 const DamagedPartitionsMax = 4096
 
 // Heartbeat is sent by each broker to the controller, twice a second and when something changes.
@@ -232,7 +231,7 @@ type Heartbeat struct {
 	Incarnation [16]byte
 	// Applied is the offset of the broker's image.
 	Applied Offset
-	// Ready: the broker serves requests. Its fence is cleared once it has applied its own registration.
+	// Ready means that the broker serves requests. Its fence is cleared once the broker has applied its own registration.
 	Ready bool
 	// ShuttingDown requests a controlled shutdown.
 	ShuttingDown bool
@@ -246,14 +245,13 @@ type Heartbeat struct {
 
 // HeartbeatAnswer is the controller's answer. A quorum has confirmed that no other controller was elected before the heartbeat arrived.
 type HeartbeatAnswer struct {
-	// Fenced: the broker must not act as a leader.
+	// Fenced means that the broker must not act as a leader.
 	Fenced bool
-	// MayShutDown: the broker leads nothing that another could lead, and all live brokers have applied that.
+	// MayShutDown means that the broker leads no partition that another broker could lead, and that all live brokers have applied this state.
 	MayShutDown bool
-	// Term is the controller's.
+	// Term is the controller's Raft term.
 	Term uint64
-	// Lease is how long the broker may lead the partitions that its image assigns to it, counted from when it sent the heartbeat; 0 if
-	// it is fenced.
+	// Lease is how long the broker may lead the partitions that its image assigns to it, counted from when the heartbeat was sent; 0 if the broker is fenced.
 	Lease time.Duration
 	// Offset is the metadata offset that the answer depends on. The lease is valid once the broker has applied it.
 	Offset Offset

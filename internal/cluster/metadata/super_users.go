@@ -9,7 +9,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// SuperUsersKey is the configuration key of all brokers with the cluster's super users.
+// SuperUsersKey is the cluster-wide broker configuration key that lists the cluster's super users.
 const SuperUsersKey = "super.users"
 
 var allBrokers = Resource{Type: BrokerResource}

@@ -16,7 +16,7 @@ type Tier struct {
 	Manifest    [16]byte // names the manifest that lists the objects; zero in a fork that started without records
 	Objects     int32
 	Bytes       int64             // of record batches
-	LeaderEpoch kafka.LeaderEpoch // of the leader that committed it
+	LeaderEpoch kafka.LeaderEpoch // of the leader that committed the tier
 	// Generation counts how often everything was deleted from the bucket although the log continued to exist, so that offsets may be uploaded
 	// again in other objects.
 	Generation int32
@@ -38,12 +38,12 @@ func (t *Tier) Range() (start, end kafka.Offset) {
 	return t.Start, t.End
 }
 
-// Equal reports whether both are the same tier; both may be nil.
+// Equal reports whether t and other are the same tier; both may be nil.
 func (t *Tier) Equal(other *Tier) bool {
 	return t == other || t != nil && other != nil && *t == *other
 }
 
-// Share names a topic whose objects contain records of a fork. The records are those from the end of the previous share up to Ends.
+// Share names a topic whose objects contain records of a fork. These records range from the end of the previous share up to Ends.
 type Share struct {
 	Topic kafka.TopicID
 	Ends  []kafka.Offset // by partition
@@ -59,9 +59,8 @@ type DroppedTier struct {
 	Since time.Time // of the deletion
 }
 
-// ChangeTier commits an upload, a new start, or both. It is a compare-and-set on the leader epoch and on the manifest: Base is that of the
-// tier that the change was computed on, zero if there is none. FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION mean that the change has lost
-// and never takes effect. After REQUEST_TIMED_OUT it may have been committed, so the uploaded objects must stay; the same command can be
+// ChangeTier commits an upload, a new start, or both. It is a compare-and-set on the leader epoch and on the manifest: Base is the manifest of the tier that the change was computed on, zero if there is none. FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION mean that the change has lost
+// and never takes effect. After REQUEST_TIMED_OUT the change may have been committed, so the uploaded objects must stay; the same command can be
 // repeated. Start never falls. End falls only if everything is deleted from the bucket: to an empty tier with another manifest. A change
 // of Start alone, or to an empty tier that does not end earlier, may keep the manifest. The controller sets LeaderEpoch and
 // Generation of Tier.
@@ -106,7 +105,7 @@ func (img *Image) HasDroppedTier(id kafka.TopicID) bool {
 // DroppedTierCount returns the number of DroppedTiers.
 func (img *Image) DroppedTierCount() int { return img.dropped.len() }
 
-// SharesOf returns the records that forks still have in objects of a partition, one range for each fork that has any. The partition's topic may
+// SharesOf returns the records that forks still have in objects of a partition, one range for each fork that has such records. The partition's topic may
 // have been deleted.
 func (img *Image) SharesOf(tp kafka.TopicPartition) []OffsetRange {
 	var ranges []OffsetRange
@@ -135,10 +134,10 @@ func (img *Image) ForksOf(id kafka.TopicID) []*Topic {
 	return topics
 }
 
-// shared returns the topic's records in objects of another topic's partition. Partitions of a fork have the indexes of the source's.
+// shared returns the topic's records in objects of another topic's partition. Partitions of a fork have the same indexes as the source's partitions.
 func (t *Topic) shared(tp kafka.TopicPartition) OffsetRange {
 	p := t.Partitions.At(tp.Partition)
-	if p == nil || p.Tier.Empty() || p.Tier.Generation > 0 { // it shares nothing once it has emptied its tier
+	if p == nil || p.Tier.Empty() || p.Tier.Generation > 0 { // a fork shares nothing once it has emptied its tier
 		return OffsetRange{}
 	}
 	start := p.Tier.Start
@@ -177,7 +176,7 @@ func (t *Topic) InheritedShares(ends []kafka.Offset) []Share {
 	return shares
 }
 
-// addForks notes for each topic in Shares that this one has records in its objects.
+// addForks registers topic as a fork of each topic in its Shares.
 func (img *Image) addForks(topic *Topic) {
 	for _, s := range topic.Shares {
 		forks, _ := img.forks.get(s.Topic)

@@ -9,7 +9,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TierLevel is the cluster level from which on the metadata can contain tiers.
+// TierLevel is the lowest cluster level at which the metadata can contain tiers.
 const TierLevel compat.Level = 4
 
 func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
@@ -120,7 +120,7 @@ func sharesOf(messages []*pb.Share) []Share {
 	return shares
 }
 
-// checkFork checks where the records of a fork come from. A topic that is no fork has neither.
+// checkFork checks where the records of a fork come from. A topic that is not a fork has neither forkOf nor shares.
 func checkFork(forkOf []byte, shares []*pb.Share) error {
 	if n := len(forkOf); n != 0 && n != 16 {
 		return fmt.Errorf("ID of the forked topic has %d bytes, want 16", n)

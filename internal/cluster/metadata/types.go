@@ -19,8 +19,8 @@ type Topic struct {
 	Config       map[string]string // overrides by Kafka's key
 	ConfigOffset Offset            // last change of Config
 	Partitions   Partitions
-	ForkOf       kafka.TopicID // the topic that this one was forked from; zero if it is no fork
-	Shares       []Share       // whose objects contain records of a fork, in the order of the records
+	ForkOf       kafka.TopicID // the source of this fork; zero if this topic is not a fork
+	Shares       []Share       // topics whose objects hold this fork's records, in record order
 }
 
 // TopicPartition returns the ID of one of the topic's partitions.
@@ -60,12 +60,12 @@ type Partition struct {
 	Reassignment   *Reassignment // nil while the replicas do not move
 	Tier           *Tier         // nil if nothing was uploaded
 	History        []Change      // the last changes, oldest first
-	// PlacedFrom is nil unless an operator has placed the replicas. It has those that the partition
+	// PlacedFrom is nil unless an operator has placed the replicas. It lists the replicas that the partition
 	// would have without the operator's moves.
 	PlacedFrom []kafka.BrokerID
 }
 
-// Creation returns the first change of the partition, nil if the history no longer has it.
+// Creation returns the first change of the partition, nil if the history no longer contains that change.
 func (p *Partition) Creation() *Change {
 	if int(p.PartitionEpoch) != len(p.History)-1 {
 		return nil
@@ -81,11 +81,11 @@ type Change struct {
 	ISR         []kafka.BrokerID
 }
 
-// Cause is the entry that changed a partition. Partitions that it changed for the same reason share it.
+// Cause is the entry that changed a partition. Partitions that the entry changed for the same reason share one Cause.
 type Cause struct {
 	Offset Offset
 	Time   time.Time
-	Reason string // for people
+	Reason string // human-readable
 }
 
 // Broker is a registered broker. It is immutable.
@@ -98,13 +98,14 @@ type Broker struct {
 	Endpoints   []Endpoint
 	// ClusterAddress is the host:port of the port for other nodes; empty on a single node.
 	ClusterAddress string
-	// Release is the release that the process runs; the zero value below level 1, where the metadata do not contain it.
+	// Release is the release that the process runs; the zero value below level 1, where the metadata do not contain releases.
 	Release compat.Release
 	Fenced  bool
-	// InControlledShutdown: the broker leads only what no other broker can lead, and enters no ISR.
+	// InControlledShutdown means that the broker leads only partitions that no other broker can lead, and enters no ISR.
 	InControlledShutdown bool
-	Slow                 bool // its disk takes seconds for a sync or is nearly full; the same applies until it has recovered
-	// Time, offset and reason of the last change of its state or registration; see crashLoopLevel for an exception.
+	// Slow means that the broker's disk takes seconds for a sync or is nearly full. Until the disk recovers, the broker is restricted as in a controlled shutdown.
+	Slow bool
+	// Time, offset and reason of the last change of the broker's state or registration; see crashLoopLevel for an exception.
 	Since       time.Time
 	StateOffset Offset
 	Reason      string

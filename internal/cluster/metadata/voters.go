@@ -8,8 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// VoterKey is the configuration key of a broker that says whether it may be a voter of the controller. A removal by an operator is stored
-// here, because the controller would otherwise make the broker a voter again.
+// VoterKey is the broker configuration key that controls whether the broker may be a voter of the controller. A removal by an operator is stored here, because the controller would otherwise make the broker a voter again.
 const VoterKey = "broker.voter"
 
 // Vote is the value of VoterKey.
@@ -39,8 +38,7 @@ func BrokerConfig(id kafka.BrokerID) Resource {
 // SameConfigs reports whether no configuration of a broker or group has changed between two images.
 func (img *Image) SameConfigs(other *Image) bool { return img.configs.root == other.configs.root }
 
-// ChangeVoter makes a broker a voter of the controller, or removes it from the voters for good (KIP-853). The directory is that of the
-// broker's registration or, for a removal, of the voter.
+// ChangeVoter makes a broker a voter of the controller, or removes it from the voters for good (KIP-853). Directory is the broker's registered directory or, for a removal, the voter's directory.
 type ChangeVoter struct {
 	ID        kafka.BrokerID
 	Directory [16]byte
@@ -60,7 +58,7 @@ type Quorum struct {
 type QuorumMember struct {
 	Voter
 	Votes bool
-	End   Offset // the last offset that it is known to have; 0 if unknown
-	// Heard is the time of its last message, and CaughtUp the last time at which it had all metadata; zero if unknown.
+	End   Offset // the last offset that the member is known to have; 0 if unknown
+	// Heard is the time of the member's last message, and CaughtUp the last time at which the member had all metadata; zero if unknown.
 	Heard, CaughtUp time.Time
 }

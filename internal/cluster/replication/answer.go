@@ -16,7 +16,7 @@ func (o *outbound) answer(f *feed) {
 		o.mu.Lock()
 		if f.state == feedEnded {
 			o.mu.Unlock()
-			o.s.unlist(f) // it may have ended before enlist
+			o.s.unlist(f) // the feed may have ended before enlist
 			return
 		}
 		if f.state == feedParked {
@@ -56,7 +56,7 @@ func (o *outbound) stream(f *feed, d replica.FollowDecision) {
 		}
 		o.mu.Lock()
 	}
-	if f.state == feedEnded { // it ended before it had a session
+	if f.state == feedEnded { // the feed ended before it had a session
 		o.mu.Unlock()
 		o.s.unlist(f)
 		d.Session.Close()
@@ -70,7 +70,7 @@ func (o *outbound) stream(f *feed, d replica.FollowDecision) {
 	o.s.log.Debug("replicating to a follower", "partition", f.request.id, "broker", o.follower, "kind", o.kind, "from", d.From, "leaderEpoch", f.request.leaderEpoch)
 }
 
-// reply answers with a decision other than FollowStream; the sender writes it.
+// reply answers with a decision other than FollowStream; the sender writes the answer.
 func (o *outbound) reply(f *feed, d replica.FollowDecision) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -83,7 +83,7 @@ func (o *outbound) reply(f *feed, d replica.FollowDecision) {
 	o.queueLocked(f)
 }
 
-// park defers the Follow. It returns false if it has to be answered again immediately.
+// park defers the Follow. It returns false if the Follow has to be answered again immediately.
 func (o *outbound) park(f *feed) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -144,7 +144,7 @@ func (o *outbound) expireParked() {
 		o.mu.parked[0] = nil
 		o.mu.parked = o.mu.parked[1:]
 		switch f.state {
-		case feedAdmitting: // it is being answered again
+		case feedAdmitting: // the Follow is being answered again
 			f.until = time.Time{}
 		case feedParked:
 			o.mu.pending--

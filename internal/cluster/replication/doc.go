@@ -12,7 +12,7 @@
 // another group commit is running, the WAL's writer syncs while the reader continues, and the link's writer acknowledges after
 // [Streams.Durable]. The leader passes acknowledgements to the partition's session, which moves the high watermark.
 //
-// Two connections per pair of nodes, dialled by the follower, are shared by all partitions: hot, and catch-up for those that lag
+// Two connections per pair of nodes, dialled by the follower, are shared by all partitions: hot, and catch-up for partitions that lag
 // far behind. To move a partition, the follower follows again on the other connection from its log end, so there is neither a gap
 // nor a duplicate.
 //
@@ -22,10 +22,10 @@
 //   - A leader sends in the epoch of the Follow; a follower appends only in the epoch in which it follows.
 //   - An Ack covers only what is on the follower's disk.
 //   - Replicas that are not in sync are sent data within limits (throttle.go, pace.go), so that they disturb neither producers nor each other.
-//   - A slow follower delays nothing: what it has not received stays in the leader's log files, not in memory.
+//   - A slow follower delays nothing: records that it has not received stay in the leader's log files, not in memory.
 //   - No mutex of this package is held over I/O or a call to another package.
 //
-// A link (one per leader and kind) owns the follower's side of a connection, an outbound the leader's. Start reading at streams.go,
+// A link (one per leader and kind) owns the follower's side of a connection, and an outbound owns the leader's side. Start reading at streams.go,
 // then outbound.go and sender.go for the leader, link.go and receiver.go for the follower. The frames are in frames.go and
 // docs/internals/format/stream.md.
 package replication

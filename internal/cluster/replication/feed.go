@@ -15,18 +15,19 @@ type feed struct {
 
 	// Guarded by o.mu.
 	state   feedState
-	again   bool // leadership started during the answer: answer again before parking it
+	again   bool // leadership started during the answer: answer again before parking
 	until   time.Time
 	queued  bool // in o.mu.dirty
-	starved bool // its window is full, or a limit is reached: an ack queues it
+	starved bool // the window is full or a limit is reached; an ack queues the feed
 	held    bool // in o.mu.held
 	lagging bool // the high watermark moved since the last read
 	listed  bool // in o.mu.lagging
 	due     bool // the high watermark has waited long enough
-	early   ack  // the last ack that arrived before the session; its session is 0 if there was none
+	// early is the last ack that arrived before the session started. early.session is 0 if there was none.
+	early   ack
 	window  window
-	reply   *replica.FollowDecision // the answer, unless it is FollowStream; the sender writes it
-	session replica.Session         // nil before there is one
+	reply   *replica.FollowDecision // the answer for the sender to write, unless it is FollowStream
+	session replica.Session         // nil until the session starts
 
 	// Used by the sender.
 	next          kafka.Offset
@@ -35,7 +36,7 @@ type feed struct {
 	perOffset     float64 // recent average of bytes per offset
 	growth        growth
 	limits        []limit
-	limitsAt      metadata.Offset // of the image that limits follow from; -1 before the first
+	limitsAt      metadata.Offset // of the image that limits were computed from; -1 at first
 }
 
 type feedState uint8
@@ -70,8 +71,7 @@ func (f *feed) backlog(logEnd kafka.Offset) int64 {
 	return int64(float64(logEnd-f.next) * f.perOffset)
 }
 
-// window has the unacknowledged bytes of one partition, by end offset. Its size is limited: when it is full, pairs of entries are
-// merged. That of an idle partition takes no memory.
+// window tracks the unacknowledged bytes of one partition, by end offset. The number of entries is limited: when the window is full, pairs of entries are merged. The window of an idle partition takes no memory.
 type window struct {
 	bytes   int64
 	entries []windowEntry

@@ -24,7 +24,7 @@ const (
 	frameAppendCompacted byte = 22
 )
 
-// sessionID numbers the Follows of a process from 1, over all its connections, so that of two Follows of a partition the later one
+// sessionID numbers the Follows of a process from 1, over all its connections, so that of two Follows of a partition the later Follow
 // has the higher number.
 type sessionID uint64
 
@@ -108,7 +108,7 @@ func (m ack) appendTo(b []byte) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
 }
 
-// checkAcks checks the size; nextAck relies on it.
+// checkAcks checks the frame's size, on which nextAck relies.
 func checkAcks(b []byte) error { return several(b, ackSize, "Ack") }
 
 func nextAck(b []byte) (m ack, rest []byte) {
@@ -165,7 +165,7 @@ func appendEpochs(b []byte, epochs []kafka.EpochOffset) []byte {
 	return b
 }
 
-// decodeReset copies what it returns.
+// decodeReset returns data that does not point into b.
 func decodeReset(b []byte) (m reset, err error) {
 	if len(b) < resetSize {
 		return m, errSize(b, "Reset")
@@ -225,7 +225,7 @@ func (m watermark) appendTo(b []byte) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
 }
 
-// checkWatermarks checks the size; nextWatermark relies on it.
+// checkWatermarks checks the frame's size, on which nextWatermark relies.
 func checkWatermarks(b []byte) error { return several(b, watermarkSize, "Watermark") }
 
 func nextWatermark(b []byte) (m watermark, rest []byte) {
@@ -235,7 +235,7 @@ func nextWatermark(b []byte) (m watermark, rest []byte) {
 	return m, d
 }
 
-// refuse rejects a Follow or ends a session. leaderEpoch is the one known to the sender.
+// refuse rejects a Follow or ends a session. leaderEpoch is the epoch known to the sender.
 type refuse struct {
 	session     sessionID
 	leaderEpoch kafka.LeaderEpoch

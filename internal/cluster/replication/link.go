@@ -10,7 +10,7 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// link is the follower's side of one connection, with the partitions that follow over it. While there are any, one goroutine dials
+// link is the follower's side of one connection, with the partitions that follow over it. While the link has partitions, one goroutine dials
 // and writes (Follows, acks) and another one reads. Everything below work is guarded by source.mu, except where noted.
 type link struct {
 	s    *Streams
@@ -71,7 +71,7 @@ func (l *link) queueAckLocked(f *following) {
 	}
 }
 
-// leaveLocked removes a partition that moves to the other link. Its pending ack is dropped, because the Follow there includes one.
+// leaveLocked removes a partition that moves to the other link. Its pending ack is dropped, because the Follow on the other link includes an ack.
 func (l *link) leaveLocked(f *following) {
 	delete(l.partitions, f.id)
 	if f.ackQueued {
@@ -139,7 +139,7 @@ func (l *link) pause(d time.Duration) {
 	l.reachable = false
 }
 
-// use replicates over a new connection until it ends or is idle. It returns false if the connection failed before a frame arrived.
+// use replicates over a new connection until the connection ends or is idle. It returns false if the connection failed before a frame arrived.
 func (l *link) use(c conn) bool {
 	l.src.mu.Lock()
 	if l.closed {
@@ -185,7 +185,7 @@ func (l *link) use(c conn) bool {
 	return l.active || idle
 }
 
-// writing is what the writer takes at a time.
+// writing is the work that the writer takes at one time.
 type writing struct {
 	follows []*following
 	acks    []*following
@@ -225,7 +225,7 @@ func (l *link) take(w *writing, again bool) bool {
 		if l.broken || l.closed {
 			return false
 		}
-		if l.writing { // the reader, which signals if there is more to do
+		if l.writing { // the reader is writing, and signals if there is more to do
 			continue
 		}
 		if len(l.follows)+len(l.acks)+len(l.stops) > 0 {
@@ -296,7 +296,8 @@ func (l *link) writeFollow(c conn, f *following) {
 		l.src.mu.Unlock()
 		return
 	}
-	if err != nil { // it follows in another epoch or not at all, which is or will be reported
+	// The partition follows in another epoch or not at all; that change is or will be reported.
+	if err != nil {
 		l.src.mu.Unlock()
 		l.s.forget(f)
 		return
@@ -309,7 +310,7 @@ func (l *link) writeFollow(c conn, f *following) {
 	c.EndFrame(follow{
 		session: id, id: f.id, leaderEpoch: f.epoch, logEnd: at.LogEnd, lastEpoch: at.LastEpoch, brokerEpoch: l.s.o.BrokerEpoch(),
 	}.appendTo(c.BeginFrame(frameFollow)))
-	// Read the durable end only now: if it moved after FollowPosition, Durable was called without a session and had no effect.
+	// Read the durable end only now: if the end moved after FollowPosition, Durable was called without a session and had no effect.
 	if durable, logStart, err := f.p.AckPosition(f.epoch); err == nil {
 		c.EndFrame(ack{id, f.epoch, durable, logStart}.appendTo(c.BeginFrame(frameAck)))
 	}
@@ -333,7 +334,7 @@ func (l *link) writeAcks(c conn, acks []*following) {
 			continue
 		}
 		durable, logStart, err := f.p.AckPosition(f.epoch)
-		if err != nil { // it follows in another epoch
+		if err != nil { // the partition follows in another epoch
 			continue
 		}
 		b = ack{id, f.epoch, durable, logStart}.appendTo(b)

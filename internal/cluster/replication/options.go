@@ -20,11 +20,10 @@ type Options struct {
 	Peers *peer.Node
 	// BrokerEpoch returns this broker's current epoch, which every Follow includes (KIP-903).
 	BrokerEpoch func() kafka.BrokerEpoch
-	// Image returns the current metadata, which limit the replication to replicas that are not in sync. Only the automatic limits apply
-	// if it is nil; otherwise Config is required.
+	// Image returns the current metadata, which limit the replication to replicas that are not in sync. If Image is nil, only the automatic limits apply; otherwise Config is required.
 	Image  func() *metadata.Image
 	Config *config.Live
-	// Syncs returns the syncs of this node's write-ahead log, to which the automatic limits adapt; nil if they do not.
+	// Syncs returns the sync statistics of this node's write-ahead log, to which the automatic limits adapt. If Syncs is nil, the limits do not adapt.
 	Syncs  func() wal.Syncs
 	Clock  clock.Clock  // clock.System if nil
 	Logger *slog.Logger // discards if nil
@@ -44,8 +43,7 @@ type Limits struct {
 	StreamWindow int64
 	// FrameBytes is the number of bytes of a partition per frame, unless one batch is larger; 256 KiB.
 	FrameBytes int
-	// CatchUpBytes is the backlog at which a partition with a full window moves to the catch-up connection; 4 MiB. It moves back
-	// when less than an eighth of it remains.
+	// CatchUpBytes is the backlog at which a partition with a full window moves to the catch-up connection; 4 MiB. The partition moves back when its backlog is below an eighth of CatchUpBytes.
 	CatchUpBytes int64
 	// CatchUpRate limits the replication to replicas that lag while there is traffic that producers wait for, in bytes per second; 32
 	// MiB/s, or twice the rate of that traffic if that is more. MoveRate does the same for replicas that reassignments add; 8 MiB/s, or a
@@ -56,7 +54,7 @@ type Limits struct {
 	Parked int
 	// ParkedFor is the time after which a parked Follow is rejected; 2 s.
 	ParkedFor time.Duration
-	// WatermarkDelay is the time for which a new high watermark waits for a batch to be sent with; 5 ms.
+	// WatermarkDelay is how long a new high watermark waits for a batch to carry it; 5 ms.
 	WatermarkDelay time.Duration
 	// Linger is the time for which a connection without partitions stays open; 5 s.
 	Linger time.Duration

@@ -22,8 +22,9 @@ type outbound struct {
 		sync.Mutex
 		sessions map[sessionID]*feed
 		dirty    []*feed // feeds for the sender, in order
-		wanted   bool    // the sender has to look at dirty now; otherwise it waits for an ack or for more bytes
-		deferred int     // bytes appended that wait in this way
+		// wanted means that the sender has to look at dirty now. Otherwise the sender waits for an ack or for more bytes.
+		wanted   bool
+		deferred int     // appended bytes that wait for an ack or for more bytes
 		small    int     // small writes since the last Ack frame
 		spare    []*feed // reused as the next dirty
 		waiting  []*feed // feeds that wait for room in the stream's window
@@ -43,10 +44,10 @@ type outbound struct {
 	marks  []watermark   // used by the sender
 	gapped []byte        // used by the sender: buffer for batches with gaps
 	unsent int64         // used by the sender: bytes of batches in the connection's buffer
-	hot    int64         // used by the sender: those of replicas without limits
+	hot    int64         // used by the sender: unsent bytes for replicas without limits
 }
 
-// serve handles a connection dialled by a follower, until it ends.
+// serve handles a connection dialled by a follower, until the connection ends.
 func (s *Streams) serve(c conn) {
 	<-s.started
 	o := &outbound{s: s, conn: c, follower: c.Peer().Broker, kind: c.Kind(), ended: make(chan struct{})}
@@ -243,7 +244,7 @@ func (o *outbound) freeLocked(f *feed, bytes int64) {
 	}
 	o.mu.inFlight -= bytes
 	if o.mu.inFlight == 0 {
-		o.wakeLocked() // no ack would wake it
+		o.wakeLocked() // no further ack would wake the sender
 	}
 	if o.s.o.Limits.StreamWindow-o.mu.inFlight >= roomMin && len(o.mu.waiting) > 0 {
 		for _, g := range o.mu.waiting {
@@ -275,7 +276,7 @@ func (o *outbound) wakeLocked() {
 		return
 	}
 	o.mu.wanted = true
-	if !o.mu.sending { // otherwise it checks again after sending
+	if !o.mu.sending { // otherwise the sender checks again after sending
 		o.work.Signal()
 	}
 }

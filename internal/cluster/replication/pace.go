@@ -9,38 +9,35 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Producers wait for syncs of the write-ahead log, and copies delay these. So the automatic rates follow them: the pace of copies changes slowly towards a
-// target for that delay, and is halved if syncs take half as long again as without copies. (This is TCP's additive increase and multiplicative decrease with a
-// target for the delay, as in LEDBAT, RFC 6817.) The sending and the receiving node both do it, each for its own disk.
+// Producers wait for syncs of the write-ahead log, and copies delay these syncs. So the automatic rates adapt to the syncs: the pace of copies changes slowly towards a target delay, and is halved if syncs take 50% longer than without copies. (This is TCP's additive increase and multiplicative decrease with a target for the delay, as in LEDBAT, RFC 6817.) The sending and the receiving node both adapt, each for its own disk.
 
 const (
 	paceInterval = time.Second
 	paceStep     = 1.0 / 16 // the largest increase
-	// delayMin is the least delay of syncs that halves the pace: requests take longer for other reasons.
+	// delayMin is the smallest delay of syncs that halves the pace: requests take longer than that for other reasons.
 	delayMin = 500 * time.Microsecond
 
-	// A reading needs that many syncs, or that much time in which one was running.
+	// A reading needs readingSyncs syncs, or readingBusy of time during which a sync was running.
 	readingSyncs = 32
 	readingBusy  = time.Second / 2
-	// recentReadings and quietReadings determine the present duration of syncs, and that without copies.
+	// recentReadings is the number of readings that determine the present duration of syncs, and quietReadings the number that determine the duration without copies.
 	recentReadings = 4
 	quietReadings  = 12
 
-	// The load changes during long copies. They therefore pause for pauseReadings when a minute begins, unless syncs were measured without them within
-	// quietValid. All nodes do that at the same time, because they may share a disk. The first reading does not count.
+	// The load changes during long copies. Copies therefore pause for pauseReadings at the start of a minute, unless syncs were measured without copies within quietValid. All nodes pause at the same time, because they may share a disk. The first reading of a pause does not count.
 	pauseReadings = 5
 	quietValid    = 30 * time.Second
 )
 
-// copies are one kind of copies to replicas that are not in sync. Their automatic rate is share times that of the traffic that producers wait for, and at
-// least least, both times the pace.
+// copies describes one kind of copies to replicas that are not in sync. Their automatic rate is pace * max(least, share * traffic), where traffic is the rate of the bytes that producers wait for.
 type copies struct {
 	least            int64 // bytes per second
 	share            float64
 	senders          int64   // a node receives that many times the rate at which it sends
 	slowest, fastest float64 // bounds of the pace
-	idle             float64 // the pace approaches it while there are no copies
-	target           float64 // the delay of syncs at which the pace stays, as a share of that which halves it
+	idle             float64 // the value that the pace approaches while there are no copies
+	// target is the delay of syncs at which the pace stays constant, as a share of the delay that halves the pace.
+	target float64
 
 	bits   atomic.Uint64 // of the pace
 	waited atomic.Bool   // a copy has waited for the rate since the last reading
@@ -62,7 +59,7 @@ func (c *copies) setPace(pace float64) {
 	c.bits.Store(math.Float64bits(min(max(pace, c.slowest), c.fastest)))
 }
 
-// reading has counters at a time.
+// reading holds the counters at one point in time.
 type reading struct {
 	at     time.Time
 	syncs  wal.Syncs
@@ -79,7 +76,7 @@ type pacer struct {
 	recent   average   // duration of syncs in seconds
 	since    int       // readings in recent
 	quiet    []float64 // the last durations without copies
-	measured time.Time // of the last of them, or of the last pause
+	measured time.Time // time of the last quiet reading, or of the last pause
 }
 
 func newPacer(now time.Time, kinds ...*copies) *pacer {
@@ -89,7 +86,7 @@ func newPacer(now time.Time, kinds ...*copies) *pacer {
 	return &pacer{kinds: kinds, measured: now}
 }
 
-// read judges what has happened since the last reading.
+// read evaluates the changes since the last reading.
 func (p *pacer) read(now reading) {
 	syncs := wal.Syncs{Count: now.syncs.Count - p.last.syncs.Count, Seconds: now.syncs.Seconds - p.last.syncs.Seconds, Squares: now.syncs.Squares - p.last.syncs.Squares}
 	copying, hot := now.copied > p.last.copied, now.hot > p.last.hot
@@ -128,8 +125,7 @@ func (p *pacer) addQuiet(took float64) {
 	p.quiet = append(p.quiet, took)
 }
 
-// quietValue returns the duration of syncs without copies. Like in recent, no reading counts much more than the usual one: otherwise a long sync or some
-// seconds of bulk writes would hide how much copies delay the others.
+// quietValue returns the duration of syncs without copies. As in recent, no reading counts much more than a typical reading: otherwise a long sync or some seconds of bulk writes would hide how much copies delay the other syncs.
 func (p *pacer) quietValue() float64 {
 	sorted := slices.Sorted(slices.Values(p.quiet))
 	median, sum := sorted[(len(sorted)-1)/2], 0.0
@@ -152,7 +148,7 @@ func (p *pacer) adjust(took float64) {
 		case strain >= 1:
 			c.setPace(c.pace() / 2)
 			p.forget()
-		case waited || strain > c.target: // otherwise it is unknown what a higher rate does
+		case waited || strain > c.target: // otherwise the effect of a higher rate is unknown
 			c.setPace(c.pace() + paceStep*(1-max(strain, 0)/c.target))
 		}
 	}
@@ -161,7 +157,7 @@ func (p *pacer) adjust(took float64) {
 // tolerance returns the delay of syncs that halves the pace, in seconds.
 func tolerance(quiet float64) float64 { return max(quiet/2, delayMin.Seconds()) }
 
-// average is a moving average over a number of readings: the older, the less they count.
+// average is a moving average over a number of readings, in which older readings count less.
 type average struct{ sum, weight float64 }
 
 func (a *average) add(value, readings float64) {
@@ -172,8 +168,7 @@ func (a *average) add(value, readings float64) {
 // value returns 0 without readings.
 func (a *average) value() float64 { return a.sum / max(a.weight, 1) }
 
-// typical returns the average duration of the sync that runs at a random moment, in seconds. Records meet these: the average of all syncs would hide a few
-// long ones, although most records wait for them.
+// typical returns the average duration of the sync that runs at a random moment, in seconds. Records wait for such a sync: the plain average of all syncs would hide a few long syncs, although most records wait for those.
 func typical(s wal.Syncs) float64 {
 	if s.Seconds <= 0 {
 		return 0

@@ -39,9 +39,7 @@ func (l *link) receive(c conn) error {
 // commitBytes is the number of appended bytes above which the WAL's writer syncs them, while the reader continues.
 const commitBytes = 128 << 10
 
-// commit syncs and acknowledges what the reader has appended, on the reader's goroutine. What the leader sends meanwhile would have
-// to wait for the next group commit anyway, and waking the WAL's writer and then the link's would take as long as the rest of the
-// work.
+// commit syncs and acknowledges the reader's appends, on the reader's goroutine. Frames that the leader sends meanwhile would have to wait for the next group commit anyway, and waking the WAL's writer and then the link's writer would take as long as the rest of the work.
 func (l *link) commit(c conn) {
 	l.src.mu.Lock()
 	l.committing = true
@@ -64,7 +62,7 @@ func (l *link) commit(c conn) {
 	}
 	l.src.mu.Lock()
 	l.writing = false
-	// The writer has ignored signals meanwhile. Without a reason, it would wake up for nothing after each commit.
+	// The writer has ignored signals meanwhile. Signal it only if there is work, or it would wake up for nothing after each commit.
 	if len(l.follows)+len(l.acks)+len(l.stops) > 0 || len(l.partitions) == 0 {
 		l.work.Signal()
 	}
@@ -116,7 +114,7 @@ func (l *link) handle(frame peer.Frame) error {
 	return nil
 }
 
-// find returns the partition of a current session in its epoch, or nil. retried means that it had failed before.
+// find returns the partition of a current session in its epoch, or nil. retried means that the partition had failed before.
 func (l *link) find(id sessionID, epoch kafka.LeaderEpoch) (f *following, retried bool) {
 	l.src.mu.Lock()
 	defer l.src.mu.Unlock()
@@ -139,7 +137,7 @@ func (l *link) append(body []byte) error {
 	}
 	l.received(m.session, m.leaderEpoch, arrival{m.base, m.highWatermark, int64(len(batches))}, func(f *following) error {
 		hold := l.kind == peer.Hot && l.unsyncedBytes+len(batches) <= commitBytes
-		if hold { // even if it fails, because it may have appended before the epoch ended
+		if hold { // even if the append fails: it may have written before the epoch ended
 			l.unsynced = f.p
 			l.unsyncedBytes += len(batches)
 		}
@@ -164,7 +162,7 @@ func (l *link) appendCompacted(body []byte) error {
 func (l *link) received(id sessionID, epoch kafka.LeaderEpoch, r arrival, do func(*following) error) {
 	f, retried := l.find(id, epoch)
 	if f == nil {
-		return // the session ended before the leader received it
+		return // the session has ended, and the leader did not know yet
 	}
 	l.s.stats.framesReceived.Add(1)
 	l.s.stats.bytesReceived.Add(r.bytes)

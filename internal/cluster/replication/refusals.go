@@ -8,8 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// refusalDelay is the time for which refusals are gathered before they are logged: when a broker starts or stops to lead, its followers get
-// one for each partition.
+// refusalDelay is the time for which refusals are gathered before they are logged: when a broker starts or stops leading, its followers get one refusal for each partition.
 const refusalDelay = time.Second
 
 // refusals are the rejected replication requests that are not logged yet.
@@ -21,7 +20,7 @@ type refusals struct {
 	}
 }
 
-// refusalGroup is what a leader rejected for one cause.
+// refusalGroup counts the requests that one leader rejected for one cause.
 type refusalGroup struct {
 	leader     kafka.BrokerID
 	code       int16
@@ -61,7 +60,7 @@ func (s *Streams) logRefusals() {
 	}
 }
 
-// endRefusals logs what is left when the streams close.
+// endRefusals logs the remaining refusals when the streams close.
 func (s *Streams) endRefusals() {
 	r := &s.refusals
 	r.mu.Lock()

@@ -64,7 +64,8 @@ func (l *link) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*follow
 			return
 		}
 		if err != nil {
-			l.s.log.Warn("cannot truncate or reset a log as requested by its leader; retrying", "partition", f.id, "topic", f.p.Topic(), "leader", l.src.leader, "leaderEpoch", f.epoch, "error", err)
+			l.s.log.Warn("cannot truncate or reset a log as requested by its leader; retrying",
+				"partition", f.id, "topic", f.p.Topic(), "leader", l.src.leader, "leaderEpoch", f.epoch, "error", err)
 			l.src.retryLaterLocked(f)
 			return
 		}

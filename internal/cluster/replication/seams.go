@@ -9,7 +9,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// What this package uses of packages peer and replica, so that tests can replace it.
+// These interfaces are the parts of packages peer and replica that this package uses. Tests replace them.
 
 // conn is a *peer.Conn. One goroutine reads while another writes.
 type conn interface {

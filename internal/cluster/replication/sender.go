@@ -24,8 +24,7 @@ var appendHead [appendSize]byte
 func (o *outbound) send() {
 	defer func() { _ = o.conn.Close() }() // ends the reader, too
 	for feeds := o.take(false); feeds != nil; feeds = o.take(true) {
-		// Let goroutines that are about to append run first, so that their batches are in the same frame. Without any this takes no
-		// time.
+		// Let goroutines that are about to append run first, so that their batches are in the same frame. If there are no such goroutines, yielding takes no time.
 		runtime.Gosched()
 		if !o.pass(feeds) {
 			return
@@ -33,7 +32,7 @@ func (o *outbound) send() {
 	}
 }
 
-// pass sends a frame for each feed that has something. It returns false if the connection has ended.
+// pass sends a frame for each feed that has something to send. It returns false if the connection has ended.
 func (o *outbound) pass(feeds []*feed) bool {
 	for _, f := range feeds {
 		o.look(f)
@@ -45,7 +44,7 @@ func (o *outbound) pass(feeds []*feed) bool {
 	return o.flush()
 }
 
-// take waits for dirty feeds. again means that the sender has sent the previous ones. It returns nil once the connection is closed.
+// take waits for dirty feeds. again means that the sender has sent the previous feeds. It returns nil once the connection is closed.
 func (o *outbound) take(again bool) []*feed {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -69,18 +68,17 @@ func (o *outbound) takeLocked() []*feed {
 	feeds := o.mu.dirty
 	clear(o.mu.spare)
 	o.mu.dirty = o.mu.spare[:0]
-	o.mu.spare = feeds // its users are finished with it before the next take
+	o.mu.spare = feeds // no longer in use by the time of the next take
 	return feeds
 }
 
 const (
-	// inlineBytes always fit into the socket's buffers, so that a write does not block.
+	// inlineBytes is a size that always fits into the socket's buffers, so that a write does not block.
 	inlineBytes = 32 << 10
-	// holdBytes justify a write at any time.
+	// holdBytes is the amount of data that justifies a write at any time.
 	holdBytes = 16 << 10
-	// smallWrites is the number of smaller writes that are made immediately after an ack. Further ones wait for the next ack, or
-	// until there are holdBytes or a holdShare of the bytes in flight: while the follower's disk is busy, they would only wait
-	// there for the next group commit.
+	// smallWrites is the number of writes below holdBytes that are made immediately after an ack. Further writes wait for the next ack, or
+	// until there are holdBytes or a holdShare of the bytes in flight: while the follower's disk is busy, the bytes would only wait there for the next group commit.
 	smallWrites = 4
 	holdShare   = 4
 )
@@ -95,7 +93,7 @@ func (o *outbound) appended(f *feed, bytes int) {
 	o.sendAndUnlock()
 }
 
-// held is appended for a caller that calls released later.
+// held is like appended, for a caller that calls released later.
 func (o *outbound) held(f *feed, bytes int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -104,7 +102,7 @@ func (o *outbound) held(f *feed, bytes int) {
 
 func (o *outbound) released(f *feed) {
 	o.mu.Lock()
-	if !f.queued || len(o.mu.dirty) == 0 { // it was sent with another feed
+	if !f.queued || len(o.mu.dirty) == 0 { // the feed was sent with another feed
 		o.mu.Unlock()
 		return
 	}
@@ -125,7 +123,7 @@ func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	return true
 }
 
-// sendAndUnlock sends the dirty feeds. If nothing is in flight, so that a write cannot block, and the sender is idle, the caller does it, because waking the
+// sendAndUnlock sends the dirty feeds. If nothing is in flight, so that a write cannot block, and the sender is idle, the caller's goroutine sends, because waking the
 // sender would take longer. The sender waits if there were several small writes since the last ack and there are few bytes to send.
 func (o *outbound) sendAndUnlock() {
 	if o.mu.deferred > inlineBytes || o.kind != peer.Hot || o.mu.sending || o.mu.inFlight > 0 || o.mu.wanted {
@@ -225,7 +223,7 @@ func (o *outbound) look(f *feed) {
 
 // sendCompacted sends a range in which compaction left gaps.
 func (o *outbound) sendCompacted(f *feed, got *replica.FollowerRead, batches []byte) {
-	batches = append(o.gapped[:0], batches...) // they are where the frame will be built
+	batches = append(o.gapped[:0], batches...) // the batches lie where the frame will be built
 	o.gapped = batches
 	r := &f.request
 	o.conn.EndFrame(appendCompacted{
@@ -257,7 +255,7 @@ func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
 		f.starved = true
 		return 0, false, false
 	case all < roomMin && o.mu.inFlight > 0:
-		f.queued = true // it is in waiting instead
+		f.queued = true // the feed is queued in waiting instead
 		o.mu.waiting = append(o.mu.waiting, f)
 		return 0, false, false
 	}

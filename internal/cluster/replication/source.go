@@ -34,10 +34,10 @@ type following struct {
 
 	// Guarded by src.mu.
 	link         *link
-	session      sessionID // the current one; 0 if there is none
-	followQueued bool      // it is in its link's follows
-	ackQueued    bool      // it is in its link's acks, and nowhere else
-	repairing    bool      // it is being truncated or reset, and follows afterwards
+	session      sessionID // the current session; 0 if there is none
+	followQueued bool      // in the link's follows
+	ackQueued    bool      // in the link's acks, and in no other link's
+	repairing    bool      // the log is being truncated or reset; follow afterwards
 	gone         bool      // replaced, or no longer followed
 	retries      int       // successive
 	retry        clock.Timer
@@ -55,7 +55,7 @@ type arrival struct {
 	bytes               int64
 }
 
-// follow replaces what the partition followed before.
+// follow makes the partition follow leader in the epoch, replacing its previous leader and epoch.
 func (s *Streams) follow(p partition, leader kafka.BrokerID, epoch kafka.LeaderEpoch) {
 	f := &following{p: p, id: p.ID(), epoch: epoch}
 	s.followed.Lock()
@@ -161,7 +161,7 @@ func (src *source) linkLocked(kind peer.Kind) *link {
 func (src *source) add(f *following) {
 	src.mu.Lock()
 	defer src.mu.Unlock()
-	if !f.gone { // it may have been removed already
+	if !f.gone { // f may have been removed already
 		src.placeLocked(f, peer.Hot)
 	}
 }
@@ -194,7 +194,7 @@ func (src *source) remove(f *following) {
 		delete(l.partitions, f.id)
 	}
 	if len(l.partitions) == 0 {
-		l.work.Signal() // it is idle
+		l.work.Signal() // the link is idle
 	}
 }
 

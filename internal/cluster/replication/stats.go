@@ -21,15 +21,15 @@ type counters struct {
 type Stats struct {
 	Inbound, Outbound       int     // connections from followers, connections to leaders
 	HotFeeds, CatchUpFeeds  int     // followers of partitions led here, by connection
-	ThrottledFeeds          int     // of these, those that wait for a limit
-	LimitedBytes            int64   // of BytesSent, those sent to followers that are not in sync
-	LaggingPace, AddedPace  float64 // at which these are copied, as a share of their normal rate
+	ThrottledFeeds          int     // of these feeds, the ones that wait for a limit
+	LimitedBytes            int64   // the part of BytesSent for followers that are not in sync
+	LaggingPace, AddedPace  float64 // pace of copies, as a share of their normal rate
 	InFlightBytes           int64   // sent to followers and not acknowledged
 	FramesSent, BytesSent   int64   // Append and Watermark frames to followers, and bytes of their batches
 	Writes                  int64   // writes to connections for these frames
 	FramesReceived          int64   // from leaders
 	BytesReceived           int64
-	CompactedReceived       int64 // of the frames, those with compacted ranges
+	CompactedReceived       int64 // received frames with compacted ranges
 	AckFramesSent           int64
 	AckFramesReceived       int64
 	Follows, Parked         int64

@@ -90,7 +90,7 @@ func newStreams(o Options, dial dialer) *Streams {
 	return s
 }
 
-// Start begins to serve followers. Following works without it.
+// Start begins to serve followers. Following a leader works without Start.
 func (s *Streams) Start(replicas Replicas) {
 	s.start(func(id kafka.TopicPartition) (partition, error) {
 		p, err := replicas.Partition(id)
@@ -149,7 +149,7 @@ func (s *Streams) begin(f func()) bool {
 	return true
 }
 
-// Follow starts following leader in the epoch, in place of what p followed before. It never blocks and does not call p.
+// Follow starts following leader in the epoch, replacing p's previous leader and epoch. It never blocks and does not call p.
 func (s *Streams) Follow(p *replica.Partition, leader kafka.BrokerID, epoch kafka.LeaderEpoch) {
 	s.follow(p, leader, epoch)
 }
@@ -164,13 +164,13 @@ func (s *Streams) Lead(p *replica.Partition, _ kafka.LeaderEpoch) { s.leads(p.ID
 // a single producer does not have to wait for another goroutine. It never blocks.
 func (s *Streams) Appended(p *replica.Partition, bytes int) { s.appended(p.ID(), bytes) }
 
-// Held notes new batches of a led partition. They are sent after Release, or earlier with others.
+// Held notes new batches of a led partition. The batches are sent after Release, or earlier together with other batches.
 func (s *Streams) Held(p *replica.Partition, bytes int) { s.held(p.ID(), bytes) }
 
-// Release sends what is held for the followers of a partition, like Appended.
+// Release sends the held batches for the followers of a partition, like Appended.
 func (s *Streams) Release(p *replica.Partition) { s.release(p.ID()) }
 
-// Changed sends new records or the log start of a led partition, or ends its sessions if it is no longer led. It never blocks and
+// Changed sends new records or the log start of a led partition, or ends its sessions if this node no longer leads it. It never blocks and
 // does not call p.
 func (s *Streams) Changed(p *replica.Partition) { s.changed(p.ID()) }
 

@@ -11,11 +11,9 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// Replicas that are not in sync are copied beside what producers write. The leader limits that per replica, so that neither producers
-// nor the other replicas of a connection wait. Which limits apply follows from the metadata: see [rebalance.ThrottleOf]. A replica that
-// the high watermark waits for has none.
+// Replicas that are not in sync are copied alongside the producers' writes. The leader limits the copying per replica, so that neither producers nor the other replicas of a connection wait. The metadata determine which limits apply: see [rebalance.ThrottleOf]. A replica that the high watermark waits for has no limit.
 
-// budget is a rate that several replicas share. What is sent beyond it is a debt, which delays the next frame. A negative debt makes up for
+// budget is a rate that several replicas share. Bytes sent beyond the rate are a debt, which delays the next frame. A negative debt makes up for
 // timers that fire late.
 type budget struct {
 	mu   sync.Mutex
@@ -47,20 +45,20 @@ func (b *budget) spend(bytes int64) {
 	b.debt += float64(bytes)
 }
 
-// growth accounts for what producers write to a partition while a replica is copied. Automatic limits do not count it: otherwise a copy would
+// growth accounts for the bytes that producers write to a partition while a replica is copied. Automatic limits do not count these bytes: otherwise a copy would
 // never end if producers write faster than the limit.
 type growth struct {
-	end   kafka.Offset // of what was written, as of the last frame; 0 before the first
+	end   kafka.Offset // end of the written records at the last frame; 0 before the first
 	bytes int64        // written since the first frame and not copied yet
-	// What is written during a pause is owed, and added to bytes along with later writes. Otherwise it would be copied in one burst.
+	// Bytes written during a pause are owed, and are added to bytes gradually along with later writes. Otherwise they would be copied in one burst.
 	paused bool
 	owed   int64
 }
 
-// owedShare is the number of written bytes with which one that is owed is added.
+// owedShare is the number of newly written bytes for which one owed byte is added.
 const owedShare = 4
 
-// charge returns how many of a frame's bytes count.
+// charge returns how many of a frame's bytes count against automatic limits.
 func (g *growth) charge(bytes int64, end kafka.Offset, perOffset float64) int64 {
 	if g.end > 0 && end > g.end {
 		if written := int64(float64(end-g.end) * perOffset); g.paused {
@@ -80,20 +78,20 @@ const (
 	// throttleLook is the longest time for which a replica waits before its limits are checked again.
 	throttleLook = time.Second
 	// copyBytes is the size of frames to replicas with a limit. It is above wal.reference.min.bytes, so that the follower's write-ahead log
-	// does not contain the records: group commits would write them, too, and producers wait for these.
+	// does not contain the records: group commits would write them, too, and producers wait for group commits.
 	copyBytes = 512 << 10
 	// throttleFrames is the least number of frames per second at the limit.
 	throttleFrames = 16
 )
 
-// limit is a budget at a rate in bytes per second. rebalance.Automatic means that of the kind of copies.
+// limit is a budget at a rate in bytes per second. The rate rebalance.Automatic stands for the automatic rate of copies.
 type limit struct {
 	budget *budget
 	rate   int64
 	copies *copies
 }
 
-// budgets are those of a node for one direction.
+// budgets holds a node's budgets for one direction.
 type budgets struct {
 	catchUp budget // replicas that lag, automatic
 	moves   budget // replicas that are being added
@@ -155,7 +153,7 @@ func (s *Streams) limitsOf(limits []limit, b *budgets, img *metadata.Image, kind
 	return limits
 }
 
-// check returns how long a limit delays the next frame, and its rate at normal pace; 0 if there is none at present.
+// check returns how long a limit delays the next frame, and the limit's rate at normal pace, which is 0 if nothing is limited at present.
 func (s *Streams) check(now time.Time, l *limit) (wait time.Duration, normal float64) {
 	if l.rate != rebalance.Automatic {
 		normal = float64(max(1, l.rate))
@@ -186,7 +184,7 @@ type traffic struct {
 const (
 	// trafficWindow is the time over which the rate is measured.
 	trafficWindow = time.Second / 2
-	// trafficPause is the time without traffic after which it has ended. Before, producers may be stalled, and copies must not get faster.
+	// trafficPause is the time without bytes after which traffic counts as ended. Until then producers may only be stalled, and copies must not get faster.
 	trafficPause = 2 * time.Second
 )
 
@@ -196,7 +194,7 @@ func (t *traffic) rate(now time.Time, count int64) float64 {
 	if passed := now.Sub(t.at); passed >= trafficWindow && count > t.count || passed >= trafficPause {
 		t.last = float64(count-t.count) / passed.Seconds()
 		t.at, t.count = now, count
-	} else if t.last == 0 && count > t.count { // it has just started
+	} else if t.last == 0 && count > t.count { // the traffic has just started
 		t.last = float64(count-t.count) / trafficWindow.Seconds()
 	}
 	return t.last
@@ -265,7 +263,7 @@ func (o *outbound) hold(f *feed, wait time.Duration) {
 	}
 }
 
-// release lets held replicas try again. Those that still exceed a limit are held again.
+// release lets held replicas try again. Replicas that still exceed a limit are held again.
 func (o *outbound) release() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -316,7 +314,7 @@ func (l *link) receivedLate(f *following, r arrival) {
 // pauseLook is the time after which a reader that pauses checks whether it may continue.
 const pauseLook = 50 * time.Millisecond
 
-// anyInSync reports whether producers wait for a partition of the connection. After a burst, replicas that are in sync use it, too.
+// anyInSync reports whether producers wait for a partition of the connection. After a burst, replicas that are in sync use the catch-up connection, too.
 func (l *link) anyInSync(self kafka.BrokerID) bool {
 	img := l.s.image()
 	if img == nil {

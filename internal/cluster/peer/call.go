@@ -72,7 +72,7 @@ func millisLeft(ctx context.Context) uint32 {
 	return uint32(min(max(left, 1), math.MaxUint32))
 }
 
-// run starts the handler of a received call, or responds that it cannot.
+// run starts the handler of a received call, or responds that the call cannot run.
 func (c *control) run(id uint64, m Method, millis uint32, body []byte, release func()) error {
 	handler := c.node.handlers[m].Load()
 	self := c.node.Self().Broker

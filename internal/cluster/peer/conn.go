@@ -50,7 +50,7 @@ func (c *Conn) ReadFrame() (Frame, error) {
 func (c *Conn) Ready() bool { return c.reader.ready() }
 
 // BeginFrame starts a frame. The caller appends the body to the returned slice, which may contain earlier frames, and passes
-// the result to EndFrame. Flush sends it.
+// the result to EndFrame. Flush sends the frame.
 //
 //	b := c.BeginFrame(typeAppend)
 //	b = binary.LittleEndian.AppendUint64(b, offset)

@@ -43,7 +43,7 @@ type control struct {
 		wake    sync.Cond
 		pending []byte
 		spare   []byte // the buffer written last, for reuse
-		last    error  // if set, the connection ends with it once pending is written
+		last    error  // if set, ends the connection once pending is written
 		closed  bool
 
 		calls    map[uint64]*waiter
@@ -148,9 +148,7 @@ func (c *control) writeLoop() {
 	}
 }
 
-// depart closes the connection so that the peer receives what was written last: first this side's half, then the rest when the
-// peer has closed its half. Closing at once, with unread bytes on this side, would send a reset, which discards what the peer
-// has not read.
+// depart closes the connection so that the peer receives the last bytes written: it closes this side's half first, and the rest when the peer has closed its half. Closing at once, with unread bytes on this side, would send a reset, which discards the bytes that the peer has not read.
 func (c *control) depart(last error) {
 	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		timer := c.node.opts.Clock.NewTimer(byeLimit / 2)
@@ -163,7 +161,7 @@ func (c *control) depart(last error) {
 	c.close(last)
 }
 
-// lastReason returns why this side ends the connection; nil if it does not.
+// lastReason returns why this side ends the connection; nil if this side is not ending it.
 func (c *control) lastReason() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -252,7 +250,7 @@ func (c *control) readLoop() error {
 	}
 }
 
-// receive handles a frame. release releases the memory of body; done means that the caller must call it.
+// receive handles a frame. release releases the memory of body; done means that the caller must call release.
 func (c *control) receive(typ byte, body []byte, release func()) (done bool, err error) {
 	f := fields{b: body}
 	switch {
@@ -320,7 +318,7 @@ const (
 	statusNotRun = 3 // text
 )
 
-// answered wakes the caller, unless it has given up.
+// answered wakes the caller, unless the caller has given up.
 func (c *control) answered(id uint64, status byte, body []byte) {
 	c.mu.Lock()
 	w := c.mu.calls[id]
@@ -333,7 +331,7 @@ func (c *control) answered(id uint64, status byte, body []byte) {
 	close(w.answered)
 }
 
-// decodeAnswer converts a response to what the handler returned.
+// decodeAnswer converts a response to the handler's result and error.
 func decodeAnswer(from kafka.BrokerID, m Method, status byte, body []byte) ([]byte, error) {
 	switch status {
 	case statusOK:

@@ -8,8 +8,8 @@
 // Invariants: a connection begins with a handshake that identifies both nodes and their processes. A node of another cluster,
 // or another node than the intended one, is refused with the reason. Every frame has a CRC, and a mismatch ends the connection.
 // Silence for longer than Limits.Silence ends the connections with a peer but does not prove that it died; a refused redial or
-// another incarnation does ([Event]). Memory and queues are bounded. After [Node.Close] no goroutine is left.
+// another incarnation does prove it ([Event]). Memory and queues are bounded. After [Node.Close] no goroutine is left.
 //
-// State: [Node] owns the set of connections, and one goroutine per peer its control connection. The wire format is in
+// State: [Node] owns the set of connections, and one goroutine per peer owns the peer's control connection. The wire format is in
 // docs/internals/format/peer.md. Start reading at node.go, then outgoing.go and conn.go.
 package peer

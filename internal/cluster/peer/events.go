@@ -15,16 +15,16 @@ const (
 	Down EventKind = 2 // disconnected, or the reason has become known
 )
 
-// Event is a change of the control connection to a peer. One failure may cause several: Down when the connection ends, and Down
+// Event is a change of the control connection to a peer. One failure may cause several events: Down when the connection ends, and Down
 // again if the redial proves that the peer died.
 type Event struct {
 	Kind   EventKind
 	Broker kafka.BrokerID
 	// Identity is the connected process (Up), or the last one (Down).
 	Identity Identity
-	// Refused: the redial was refused, so nothing listens there. This proves that the process of Identity died.
+	// Refused means that the redial was refused, so nothing listens there. This proves that the process of Identity died.
 	Refused bool
-	// Replaced: another process responded to the redial. This proves that the process of Identity died. Up follows.
+	// Replaced is set if another process responded to the redial. This proves that the process of Identity died. Up follows.
 	Replaced *Identity
 }
 
@@ -37,9 +37,9 @@ type Status struct {
 	Connected bool
 	// Identity is the connected process, or the last one; its Incarnation is zero if there was none.
 	Identity Identity
-	// Refused: the redial was refused, so the process of Identity is dead.
+	// Refused means that the redial was refused, so the process of Identity is dead.
 	Refused bool
-	// Left: the process of Identity has announced its shutdown.
+	// Left means that the process of Identity has announced its shutdown.
 	Left bool
 	// LastHeard is the time of the last data from the peer; zero if there was none.
 	LastHeard time.Time

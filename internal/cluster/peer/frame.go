@@ -44,7 +44,7 @@ type frameReader struct {
 
 	buf        []byte
 	start, end int    // unread part of buf
-	full       bool   // the last read filled it
+	full       bool   // the last read filled buf
 	large      []byte // the last body that did not fit in buf
 }
 

@@ -51,7 +51,7 @@ type RefusedError struct {
 }
 
 func (e *RefusedError) Error() string {
-	if e.By.Incarnation == [16]byte{} { // it does not identify itself to strangers
+	if e.By.Incarnation == [16]byte{} { // the peer does not identify itself to strangers
 		return fmt.Sprintf("refused by %s: %s", e.By.Address, e.Text)
 	}
 	return fmt.Sprintf("refused by %s: %s", e.By, e.Text)
@@ -85,7 +85,7 @@ func (id Identity) appendTo(b []byte) []byte {
 	return b
 }
 
-// appendRelease appends the last fields of a message. Releases of level 0 ignore them.
+// appendRelease appends the last fields of a message. Releases of level 0 ignore these fields.
 func (id Identity) appendRelease(b []byte) []byte {
 	b = append(b, byte(id.Release.Lowest), byte(id.Release.Highest), byte(id.Level))
 	name := id.Release.Name[:min(len(id.Release.Name), stringMax)]
@@ -230,8 +230,7 @@ func (h hello) objection(self Identity, servesData bool) string {
 	return ""
 }
 
-// levels returns why two nodes must not connect: the release of one does not support the level of the other's cluster; "" if
-// both do.
+// levels returns why two nodes must not connect: one node's release does not support the level of the other node's cluster. It returns "" if the levels are compatible.
 func levels(a, b Identity) string {
 	member, other := a, b
 	switch {
@@ -291,7 +290,7 @@ func (n *Node) welcomePeer(in incoming) (hello, Identity, error) {
 	}
 	me := n.Self()
 	objection := n.vet(in, h.identity.Broker)
-	if objection != "" { // a stranger learns only what it knows
+	if objection != "" { // a stranger learns nothing that it does not already know
 		me = Identity{Broker: h.expected, Address: in.conn.LocalAddr().String()}
 	} else {
 		objection = h.objection(me, n.data.Load() != nil)

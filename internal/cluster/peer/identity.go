@@ -29,7 +29,7 @@ func (id Identity) String() string {
 	return fmt.Sprintf("broker %d (process %s) at %s", id.Broker, hex.EncodeToString(id.Incarnation[:4]), id.Address)
 }
 
-// SameProcess reports whether both identify the same process.
+// SameProcess reports whether id and other identify the same process.
 func (id Identity) SameProcess(other Identity) bool {
 	return id.Broker == other.Broker && id.Directory == other.Directory && id.Incarnation == other.Incarnation
 }

@@ -84,7 +84,7 @@ func (l *link) reason() error {
 // identity returns the identity of the peer.
 func (l *link) identity() Identity { return *l.peer.Load() }
 
-// register adds a connection to the node's before its first use. It returns net.ErrClosed if the node is closing, and a *RefusedError if the
+// register adds a connection to the node's connections before its first use. It returns net.ErrClosed if the node is closing, and a *RefusedError if the
 // cluster's level was raised since the handshake: SetLevel does not know the connection yet.
 func (n *Node) register(l *link, c *control) error {
 	n.mu.Lock()
@@ -171,7 +171,7 @@ func (n *Node) release(conn net.Conn) {
 	delete(n.mu.sockets, socketOf(conn))
 }
 
-// within closes conn after d unless done is called first. done reports whether it was in time.
+// within closes conn after d unless done is called first. done reports whether it was called in time.
 func (n *Node) within(d time.Duration, conn net.Conn) (done func() bool) {
 	timer := n.opts.Clock.AfterFunc(d, func() { _ = conn.Close() })
 	return timer.Stop

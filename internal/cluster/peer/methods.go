@@ -33,8 +33,8 @@ const (
 	PartitionBounds Method = 22 // call: to a partition leader, for the lag of groups; at any level, because callers do without a response
 	SaveReport      Method = 23 // call: the node saves its logs' ends and groups' offsets in the bucket; from level 8 on
 
-	SkippedOffsets   Method = 30 // call: to a partition leader, for the offsets that are not lag; at any level, likewise
-	OpenTransactions Method = 31 // call: the open transactions that a group may wait for; at any level, likewise
+	SkippedOffsets   Method = 30 // call: to a partition leader, for the offsets that are not lag; any level, see PartitionBounds
+	OpenTransactions Method = 31 // call: the open transactions that a group may wait for; any level, see PartitionBounds
 	ProbeBucket      Method = 32 // call: whether the node finds an object in its bucket; at any level, like PartitionBounds
 )
 

@@ -18,12 +18,12 @@ import (
 	"chronik/internal/base/wire"
 )
 
-// Errors of a call, besides those of its handler.
+// Errors of a call, other than the handler's errors.
 var (
-	// ErrNotSent: no handler ran or will run. The peer is not connected, a queue is full, or there is no handler for the
+	// ErrNotSent means that no handler ran or will run. The peer is not connected, a queue is full, or there is no handler for the
 	// method.
 	ErrNotSent = errors.New("call not sent")
-	// ErrOutcomeUnknown: the connection or the context ended after the call was sent.
+	// ErrOutcomeUnknown means that the connection or the context ended after the call was sent.
 	ErrOutcomeUnknown = errors.New("call outcome unknown")
 )
 
@@ -179,7 +179,7 @@ func (n *Node) sendBye(controls []*control) {
 // Self returns the node's identity.
 func (n *Node) Self() Identity { return *n.self.Load() }
 
-// SetClusterID sets the node's cluster and notifies the peers. Those of another cluster are disconnected.
+// SetClusterID sets the node's cluster and notifies the peers. Peers of another cluster are disconnected.
 func (n *Node) SetClusterID(id string) {
 	n.mu.Lock()
 	self := n.Self()
@@ -196,7 +196,7 @@ func (n *Node) SetClusterID(id string) {
 	}
 }
 
-// SetLevel sets the cluster's level. Peers whose release does not support it are disconnected: what is written from now on, they would misread.
+// SetLevel sets the cluster's level. Peers whose release does not support the level are disconnected, because they would misread data written from now on.
 func (n *Node) SetLevel(l compat.Level) {
 	n.mu.Lock()
 	self := n.Self()
@@ -219,7 +219,7 @@ func (n *Node) SetLevel(l compat.Level) {
 // Handle sets the handler of a method. Before that, calls fail with ErrNotSent.
 func (n *Node) Handle(m Method, h Handler) { n.handlers[m].Store(&h) }
 
-// OnNotify sets the receiver of a method's notifications; before that they are dropped. It is called in order on the
+// OnNotify sets the receiver of a method's notifications; until then, the notifications are dropped. f is called in order on the
 // connection's reading goroutine, so it must not block. body is valid during the call only.
 func (n *Node) OnNotify(m Method, f func(from Identity, body []byte)) {
 	r := Receiver(f)
@@ -227,11 +227,10 @@ func (n *Node) OnNotify(m Method, f func(from Identity, body []byte)) {
 }
 
 // OnData sets the function that serves the data connections of peers, each in a goroutine of its own. The connection is closed
-// when it returns. Before that, data connections are refused.
+// when the function returns. Until OnData is called, data connections are refused.
 func (n *Node) OnData(f func(c *Conn)) { n.data.Store(&f) }
 
-// Watch adds a receiver of events. Events of one peer arrive in order, those of different peers may be concurrent. It must not
-// block. Status has the state before the first event.
+// Watch adds a receiver of events. Events of one peer arrive in order; events of different peers may be concurrent. f must not block. Status has the state before the first event.
 func (n *Node) Watch(f func(Event)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

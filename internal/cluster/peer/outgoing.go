@@ -28,15 +28,16 @@ type outgoing struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	ended   chan struct{}
-	before  *outgoing // the same broker at its earlier address: this goroutine starts after that one has ended
-	running bool      // guarded by Node.mu
+	// before is the same broker at its earlier address. This goroutine starts after the goroutine of before has ended.
+	before  *outgoing
+	running bool // guarded by Node.mu
 
 	mu struct {
 		sync.Mutex
 		control  *control // nil while not connected
 		identity Identity // of the connected process, or the last one
 		known    bool     // identity is set
-		here     bool     // it has been connected at this address
+		here     bool     // the peer has been connected at this address
 		refused  bool
 		err      error
 		logged   bool // the outage was logged
@@ -212,7 +213,7 @@ func (o *outgoing) down(reason error) {
 	o.node.emit(Event{Kind: Down, Broker: o.id, Identity: last})
 }
 
-// failed records why the peer cannot be connected. If it was connected at this address and now refuses, its process is dead.
+// failed records why the peer cannot be connected. If the peer was connected at this address and now refuses connections, its process is dead.
 func (o *outgoing) failed(err error) {
 	o.mu.Lock()
 	dead := o.mu.here && !o.mu.refused && errors.Is(err, syscall.ECONNREFUSED)

@@ -15,23 +15,22 @@ import (
 
 // TLS encrypts the connections and identifies both nodes by their certificates, before the handshake of package peer.
 type TLS struct {
-	// Files have this node's certificate and the authorities of all nodes. The node refreshes them.
+	// Files holds this node's certificate and the authorities of all nodes. The node refreshes the files.
 	Files *certs.Source
 	// Name is the name of each node in its certificate.
 	Name certs.NodeName
-	// Required refuses connections without TLS, and certificates that do not identify the node. Otherwise these are logged and accepted,
-	// and nodes without TLS are dialled without it: this is for the time in which TLS is enabled node by node.
+	// Required refuses connections without TLS, and certificates that do not identify the node. If Required is false, such connections are logged and accepted, and nodes without TLS are dialled without TLS. That mode serves to enable TLS node by node.
 	Required bool
 }
 
-// UntrustedError is returned if the certificate of a dialled node does not identify it.
+// UntrustedError is returned if the certificate of a dialled node does not identify that node.
 type UntrustedError struct{ Text string }
 
 func (e *UntrustedError) Error() string { return "not trusted: " + e.Text }
 
 var (
 	errNoTLS = errors.New("TLS handshake interrupted: the remote side may run without TLS (cluster.tls=off), or has just stopped")
-	// errOnlyTLS: this node has no TLS.
+	// errOnlyTLS means that the remote side uses TLS, but this node does not.
 	errOnlyTLS = errors.New("the remote side uses TLS, but this node does not: set cluster.tls")
 )
 
@@ -58,7 +57,7 @@ func (n *Node) secure(socket net.Conn) (incoming, error) {
 		return in, nil
 	}
 	config := n.tlsConfig()
-	config.ClientAuth = tls.RequireAnyClientCert // objection verifies it, so that both nodes can log the reason
+	config.ClientAuth = tls.RequireAnyClientCert // objection verifies the certificate, so both nodes can log the reason
 	conn := tls.Server(replayed, config)
 	if err := conn.Handshake(); err != nil {
 		return in, fmt.Errorf("TLS handshake: %w", err)
@@ -66,7 +65,7 @@ func (n *Node) secure(socket net.Conn) (incoming, error) {
 	return incoming{conn, conn, conn.ConnectionState().PeerCertificates}, nil
 }
 
-// secureDialled makes the TLS handshake on a dialled connection and checks that it leads to the expected broker.
+// secureDialled makes the TLS handshake on a dialled connection and checks that the connection leads to the expected broker.
 func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Conn, error) {
 	config := n.tlsConfig()
 	config.InsecureSkipVerify = true // objection verifies the certificate, which has a node's name instead of a host's
@@ -132,7 +131,7 @@ func (n *Node) objection(chain []*x509.Certificate, usage x509.ExtKeyUsage, id k
 	return ""
 }
 
-// vet returns why the certificate of the dialling node, or a missing one, prevents the connection; "" if it does not.
+// vet returns why the dialling node's certificate, or the lack of one, prevents the connection; "" if the connection is allowed.
 func (n *Node) vet(in incoming, id kafka.BrokerID) string {
 	if n.opts.TLS == nil {
 		return ""
@@ -144,7 +143,7 @@ func (n *Node) vet(in incoming, id kafka.BrokerID) string {
 	return text
 }
 
-// tolerates reports whether a connection is accepted despite an objection, and logs it then.
+// tolerates reports whether a connection is accepted despite an objection, and if so, logs the objection.
 func (n *Node) tolerates(id kafka.BrokerID, text string) bool {
 	if n.opts.TLS.Required {
 		return false
@@ -187,7 +186,7 @@ func (n *Node) refreshCertificates() {
 	}
 }
 
-// replayedConn is a connection from which bytes were read that Read returns again.
+// replayedConn is a connection whose Read first returns head, the bytes that were already read from it.
 type replayedConn struct {
 	net.Conn
 	head []byte

@@ -44,7 +44,7 @@ type Agent struct {
 	}
 }
 
-// state is what the agent knows and what was requested of it.
+// state holds the agent's view of its membership and the requests made of the agent.
 type state struct {
 	ready, shuttingDown bool
 	fenced              bool  // according to the last response
@@ -53,7 +53,7 @@ type state struct {
 	unregistered        bool  // the registration was removed: register again
 
 	sent        uint64 // number of heartbeats
-	answered    uint64 // number of the latest one with a response
+	answered    uint64 // number of the latest answered heartbeat
 	outstanding int
 	failing     bool // the last heartbeat failed
 	leased      bool // whether the lease was valid when last logged
@@ -106,13 +106,12 @@ func (a *Agent) Ready(ctx context.Context) error {
 	return nil
 }
 
-// LeaseValid reports whether the lease is valid, so that this broker may act as the leader that its image says it is. Check it when a
-// response is sent. Without other brokers it is always valid, because no other broker can lead.
+// LeaseValid reports whether the lease is valid, so that this broker may lead the partitions that its image assigns to it. Check the lease when a response is sent. Without other brokers the lease is always valid, because no other broker can lead.
 func (a *Agent) LeaseValid() bool {
 	return a.alone() || a.o.Clock.Now().Sub(a.base) < time.Duration(a.leaseEnd.Load())
 }
 
-// alone reports whether no other broker is registered, nor can be without this node: removed brokers may still be voters.
+// alone reports whether no other broker is registered, and none can register without this node: removed brokers may still be voters.
 func (a *Agent) alone() bool {
 	img := a.o.Controller.Image()
 	b := img.Broker(a.id)
@@ -120,7 +119,7 @@ func (a *Agent) alone() bool {
 	return img.BrokerCount() == 1 && !others && b != nil && b.Incarnation == a.o.Registration.Incarnation && a.ctx.Err() == nil
 }
 
-// BrokerEpoch returns the epoch of the registration; -1 before it.
+// BrokerEpoch returns the epoch of the registration; -1 before the broker has registered.
 func (a *Agent) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(a.epoch.Load()) }
 
 // Changed sends a heartbeat at once, because the result of Damaged or SyncAge changed. It does not block.
@@ -171,7 +170,7 @@ func (a *Agent) Status() Status {
 		Lease: time.Duration(a.leaseEnd.Load()) - a.o.Clock.Now().Sub(a.base)}
 }
 
-// wait returns nil once reached returns true, or an error if it no longer can.
+// wait returns nil once reached returns true, or an error if that state can no longer be reached.
 func (a *Agent) wait(ctx context.Context, reached func(*state) bool) error {
 	for {
 		a.mu.Lock()

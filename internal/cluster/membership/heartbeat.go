@@ -37,7 +37,7 @@ func (a *Agent) interval() time.Duration {
 	return a.o.Interval
 }
 
-// send sends a heartbeat in a goroutine of its own, so that a missing response does not delay the next one.
+// send sends a heartbeat in a goroutine of its own, so that a missing response does not delay the next heartbeat.
 func (a *Agent) send() {
 	syncAge, damaged := a.o.SyncAge(), a.o.Damaged()
 	if len(damaged) > metadata.DamagedPartitionsMax {
@@ -54,7 +54,7 @@ func (a *Agent) send() {
 	hb := a.beatOf(&a.mu.state)
 	a.mu.Unlock()
 	hb.SyncAge, hb.Damaged, hb.DiskFull = syncAge, damaged, a.o.DiskFull != nil && a.o.DiskFull()
-	sent := a.o.Clock.Now() // before the controller can receive it
+	sent := a.o.Clock.Now() // before the controller can receive the heartbeat
 	a.done.Go(func() {
 		ctx, cancel := context.WithTimeout(a.ctx, a.o.Lease)
 		defer cancel()
@@ -63,7 +63,7 @@ func (a *Agent) send() {
 	})
 }
 
-// answered handles a response. It is ignored if a later heartbeat was already answered.
+// answered handles a response. The response is ignored if a later heartbeat was already answered.
 func (a *Agent) answered(number uint64, sent time.Time, hb metadata.Heartbeat, answer metadata.HeartbeatAnswer, err error) {
 	var fatal error
 	a.update(func(s *state) {

@@ -22,7 +22,7 @@ type Controller interface {
 // Options of an [Agent].
 type Options struct {
 	Controller Controller
-	// Registration is sent unchanged. Its Incarnation is the one in the process's peer.Identity.
+	// Registration is sent unchanged. Its Incarnation must match the Incarnation in the process's peer.Identity.
 	Registration metadata.RegisterBroker
 
 	// Lease bounds the lease that the controller grants (broker.lease.ms); default 2 s. Interval is the time between

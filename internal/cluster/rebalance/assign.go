@@ -41,7 +41,8 @@ func (p *planner) assign(part *partition, to []kafka.BrokerID, has map[kafka.Bro
 		}
 		left := max(0, part.bytes-has[id][tp])
 		b.used, b.peak = b.used+left, b.peak+left
-		stays := slices.Contains(part.topic.Partitions.At(part.index).Replicas, id) // a move in progress was to remove it
+		// If the replica stays, a move in progress was to remove it.
+		stays := slices.Contains(part.topic.Partitions.At(part.index).Replicas, id)
 		if !stays && b.capacity > 0 && b.peak > b.capacity/100*diskMaxPercent {
 			p.unmet = append(p.unmet, Unmet{Topic: part.topic.Name, Partition: part.index, Goal: Disks, Broker: id,
 				Reason: fmt.Sprintf("the disk of broker %d would be more than %d %% full", id, diskMaxPercent)})

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// Level is the cluster level from which on replicas can move.
+	// Level is the lowest cluster level at which replicas can move.
 	Level = 2
 	// checkInterval is the longest time between two steps. Sizes change without an event.
 	checkInterval = 30 * time.Second
-	// resumeInterval is that time if a broker did not respond, and until this node finds that it has become the controller.
+	// resumeInterval replaces checkInterval if a broker did not respond, and until this node finds that it has become the controller.
 	resumeInterval = 5 * time.Second
 	// eventDelay collects events that come together.
 	eventDelay = time.Second
@@ -37,14 +37,14 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Usage is what a broker has on its disk.
+// Usage describes a broker's disk and the replicas on it.
 type Usage struct {
 	Disk     Disk
 	Replicas map[kafka.TopicPartition]int64 // sizes in bytes
 }
 
 // Balancer moves replicas while its node is the controller. It keeps no state: each step computes a new plan from the metadata, so
-// a crash or another controller changes nothing but the time.
+// a crash or another controller only delays the moves.
 type Balancer struct {
 	o       Options
 	changed chan struct{} // a slot of one
@@ -136,7 +136,7 @@ func relevant(event metadata.Event) bool {
 	case metadata.PartitionAssigned:
 		return e.Partition.Reassignment == nil && e.Partition.PartitionEpoch > 0 // a move ended
 	case metadata.ISRUpdated:
-		return len(e.Partition.ISR) == len(e.Partition.Replicas) // moves may have waited for it
+		return len(e.Partition.ISR) == len(e.Partition.Replicas) // moves may have waited for this
 	case metadata.ConfigChanged:
 		return e.Resource.Type == metadata.BrokerResource
 	case metadata.BrokerUnfenced, metadata.BrokerRemoved, metadata.LevelRaised, metadata.SnapshotInstalled:
@@ -182,7 +182,7 @@ func (b *Balancer) Step(ctx context.Context) {
 		return
 	}
 	for i, m := range moves {
-		if errs[i] != nil { // it changed meanwhile; the next step looks again
+		if errs[i] != nil { // the partition changed meanwhile; the next step looks again
 			b.o.Logger.Info("rebalance: move not started", "topic", m.Topic, "partition", m.Partition.Partition, "error", errs[i])
 			continue
 		}
@@ -231,7 +231,7 @@ func (b *Balancer) lost(img *metadata.Image, c *config.Config) map[kafka.BrokerI
 	return lost
 }
 
-// Moving is Cluster with the rates of the moves in progress, for which it may have to wait a little.
+// Moving is like Cluster, but also measures the rates of the moves in progress, for which it may have to wait a little.
 func (b *Balancer) Moving(ctx context.Context) (Cluster, error) {
 	c, err := b.Cluster(ctx)
 	if err != nil || b.samples.enough(c.Image) || !b.pause(ctx, progressStep) {
@@ -240,7 +240,7 @@ func (b *Balancer) Moving(ctx context.Context) (Cluster, error) {
 	return b.Cluster(ctx)
 }
 
-// Cluster collects what a plan depends on. Live brokers that do not respond are an error.
+// Cluster collects the inputs of a plan. Live brokers that do not respond are an error.
 func (b *Balancer) Cluster(ctx context.Context) (Cluster, error) {
 	img := b.o.Store.Image()
 	c := Cluster{Image: img, Sizes: map[kafka.TopicPartition]int64{}, Disks: map[kafka.BrokerID]Disk{}, Lost: b.lost(img, b.o.Config.Load()),
@@ -293,7 +293,7 @@ func (s *slots) take(topic *metadata.Topic) {
 
 // next returns the moves of the plan that may start now, for at most limit partitions that move at the same time. A partition of an
 // internal topic moves alone, because each switch makes a coordinator load its state anew. Repairs wait only for other repairs: an
-// operator can start any number of moves, and throttle them so that they never end.
+// operator can start any number of moves, and throttle them so that those moves never end.
 func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 	all, repairs := &slots{internal: map[kafka.TopicID]bool{}}, &slots{internal: map[kafka.TopicID]bool{}}
 	take := func(topic *metadata.Topic, repair bool) {
@@ -303,7 +303,7 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 	}
 	for topic := range cluster.Image.Topics() {
 		for p := range topic.Partitions.All() {
-			if p.Reassignment != nil && copies(cluster.Image, p) { // others may stand still for ever
+			if p.Reassignment != nil && copies(cluster.Image, p) { // other moves may stand still for ever
 				take(topic, slices.ContainsFunc(p.Reassignment.Removing(), cluster.gone))
 			}
 		}
@@ -315,7 +315,8 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 			continue
 		}
 		topic := cluster.Image.TopicByID(m.Partition.Topic)
-		if again := topic.Partitions.At(m.Partition.Partition).Reassignment != nil; !again { // otherwise it replaces a dead target
+		// A partition that is already moving needs no further slot: the move replaces a dead target.
+		if again := topic.Partitions.At(m.Partition.Partition).Reassignment != nil; !again {
 			ahead := all
 			if m.Repair {
 				ahead = repairs
@@ -332,7 +333,7 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 
 // copies reports whether a reassignment can make progress.
 func copies(img *metadata.Image, p *metadata.Partition) bool {
-	still := func(id kafka.BrokerID) bool { // the replacement of a broker that is gone keeps the place
+	still := func(id kafka.BrokerID) bool { // the move keeps its slot while a broker that is gone is replaced
 		broker := img.Broker(id)
 		return broker != nil && !broker.Fenced && broker.Slow && !slices.Contains(p.ISR, id)
 	}

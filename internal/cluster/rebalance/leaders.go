@@ -6,8 +6,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// spreadLeaders evens out the preferred leaders by the order of replicas: first those of each topic, because its partitions often have
-// similar traffic, then those of all topics together. Cordoned brokers take part: no replica is added.
+// spreadLeaders evens out the preferred leaders by reordering replicas: first within each topic, because a topic's partitions often have similar traffic, then over all topics together. Cordoned brokers take part, because no replica is added.
 func (p *planner) spreadLeaders() {
 	for topic := range p.topics() {
 		leads := make([]int, len(p.brokers))
@@ -38,7 +37,7 @@ func (p *planner) spreadLeaders() {
 	}
 }
 
-// preferLeast gives each partition its least loaded replica as preferred leader, where better agrees. It reports whether one has changed.
+// preferLeast gives each partition its least loaded replica as preferred leader, where better agrees. It reports whether a preferred leader has changed.
 func (p *planner) preferLeast(partitions []*partition, better func(part *partition, from, to *broker) bool) (changed bool) {
 	for _, part := range partitions {
 		if part.moving {
@@ -47,7 +46,8 @@ func (p *planner) preferLeast(partitions []*partition, better func(part *partiti
 		from, best := p.byID[part.to[0]], (*broker)(nil)
 		for _, id := range part.to[1:] {
 			to := p.byID[id]
-			if to.serves && better(part, from, to) && (best == nil || cmp.Or(cmp.Compare(part.leads[to.index], part.leads[best.index]), cmp.Compare(to.preferred, best.preferred)) < 0) {
+			if to.serves && better(part, from, to) && (best == nil ||
+				cmp.Or(cmp.Compare(part.leads[to.index], part.leads[best.index]), cmp.Compare(to.preferred, best.preferred)) < 0) {
 				best = to
 			}
 		}
@@ -99,8 +99,7 @@ func (p *planner) spreadTopicLeaders(topic []*partition) {
 	}
 }
 
-// relieve takes one preferred leader off a broker. If it shares no partition with a broker that has at least two fewer, others pass one on: this
-// is a breadth-first search for the way. It reports false if there is none, which later calls for other brokers do not change.
+// relieve takes one preferred leadership off a broker. If the broker shares no partition with a broker that has at least two fewer, intermediate brokers each pass a leadership on; a breadth-first search finds the path. relieve reports false if there is no path, and later calls for other brokers do not change that.
 func (p *planner) relieve(topic []*partition, from *broker) bool {
 	leads, reached := topic[0].leads, make([]*partition, len(p.brokers)) // by broker index: the partition that it would lead
 	var to *broker

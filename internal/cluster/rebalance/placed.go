@@ -25,11 +25,10 @@ func (p *planner) countPlaced(m *metadata.Partition) {
 }
 
 // fills reports whether the broker gets replicas for an even spread. Filling the room that an
-// operator has made would undo the work of one who empties a broker in several steps.
+// operator has made would undo the work of an operator who empties a broker in several steps.
 func (b *broker) fills() bool { return b.takes && b.vacated <= 0 }
 
-// reserve returns the emptied broker that takes the partition's replica of from, which leaves; nil
-// if there is none. It must be the successor of from, or the last place for a lost replica.
+// reserve returns the emptied broker that takes over the partition's replica from the leaving broker from; nil if there is none. The emptied broker must be the successor of from, or the last place left for a lost replica.
 func (p *planner) reserve(part *partition, from, best *broker) *broker {
 	fits := func(b *broker) bool {
 		return b != nil && b.emptied && b.serves && !b.cordoned && hasRoom(part, b)
@@ -53,7 +52,7 @@ func (p *planner) emptiedBesides(others ...kafka.BrokerID) (ids []kafka.BrokerID
 	return ids
 }
 
-// placedAdvice names the replicas that an operator has placed on a broker, as the end of a message.
+// placedAdvice returns a message suffix about the replicas that an operator has placed on a broker.
 func placedAdvice(b *broker) string {
 	if b.placed == 0 {
 		return ""

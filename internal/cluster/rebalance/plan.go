@@ -7,8 +7,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Goal is what a move serves. Goals are met in this order, and none undoes an earlier one. The first four are hard: where one
-// cannot be met, the plan says so. Only Evacuate applies to partitions that an operator has placed.
+// Goal is the purpose of a move. Goals are met in this order, and no goal undoes an earlier goal. The first four are hard: where such a goal cannot be met, the plan says so. Only Evacuate applies to partitions that an operator has placed.
 type Goal int
 
 const (
@@ -47,7 +46,7 @@ func (g Goal) String() string {
 const (
 	diskTargetPercent = 80
 	diskMaxPercent    = 95
-	// A disk above diskTargetPercent is relieved down to diskSettledPercent, and other disks take data up to that. So growth does not undo
+	// A disk above diskTargetPercent is relieved down to diskSettledPercent, and other disks take data up to the same level. So growth does not undo
 	// a plan at once.
 	diskSettledPercent = 75
 	// Disks that differ by more than diskSpreadPercent are evened out until they differ by at most diskEvenPercent.
@@ -60,13 +59,13 @@ const (
 	settledPercent = 3
 )
 
-// Cluster is what a plan depends on.
+// Cluster holds the inputs of a plan.
 type Cluster struct {
 	Image *metadata.Image
-	// Sizes are the sizes of partitions in bytes; 0 if unknown. Replicas are those of single replicas.
+	// Sizes are the sizes of partitions in bytes; 0 if unknown. Replicas holds the sizes of individual replicas.
 	Sizes    map[kafka.TopicPartition]int64
 	Replicas map[kafka.BrokerID]map[kafka.TopicPartition]int64
-	// Disks are those that the brokers reported. One that is missing is not bounded.
+	// Disks holds the disks that the brokers reported. A missing disk counts as unlimited.
 	Disks map[kafka.BrokerID]Disk
 	// Lost are brokers that are given up although they are registered.
 	Lost map[kafka.BrokerID]bool
@@ -77,7 +76,7 @@ type Disk struct{ Capacity, Used int64 }
 
 // Plan is a list of moves, in the order in which they should start.
 type Plan struct {
-	// Offset is that of the image that the plan depends on.
+	// Offset is the offset of the image that the plan was computed from.
 	Offset  metadata.Offset
 	Moves   []Move
 	Unmet   []Unmet
@@ -90,8 +89,8 @@ type Move struct {
 	Topic     string
 	From, To  []kafka.BrokerID // in order of preference
 	Bytes     int64            // to copy
-	Goal      Goal             // the first one that the move serves
-	Repair    bool             // it replaces a replica of a broker that is lost or not registered
+	Goal      Goal             // the first goal that the move serves
+	Repair    bool             // the move replaces a replica on a lost or unregistered broker
 }
 
 // Unmet is a hard goal that the plan does not meet for a partition.
@@ -99,22 +98,21 @@ type Unmet struct {
 	Topic     string
 	Partition int32
 	Goal      Goal
-	Broker    kafka.BrokerID // with the replica or the disk; kafka.NoLeader if it is about several
+	Broker    kafka.BrokerID // with the replica or the disk; kafka.NoLeader for several brokers
 	Reason    string
-	// WaitsFor are the brokers that can take the replica, or have its records, once they are live and their disks are not slow. Without any, the
+	// WaitsFor are the brokers that can take the replica, or have its records, once they are live and their disks are not slow. If the list is empty, the
 	// goal cannot be met unless somebody changes the cluster.
 	WaitsFor []kafka.BrokerID
 }
 
-// Load is what a broker has before and after the plan.
+// Load is a broker's load before and after the plan.
 type Load struct {
 	ID                         kafka.BrokerID
 	ReplicasBefore, Replicas   int
-	PreferredBefore, Preferred int   // partitions of which it is the preferred leader
+	PreferredBefore, Preferred int   // partitions whose preferred leader is the broker
 	DiskBefore, Disk, DiskPeak int64 // bytes used; the peak is before any source has deleted its replica
 	DiskCapacity               int64 // 0 if unknown
-	Leaves                     bool  // it drains, is lost or is not registered
-	// Vacated is how many more replicas operators have moved off it than onto it. While there are
-	// any, it gets none for an even spread.
+	Leaves                     bool  // the broker drains, is lost or is not registered
+	// Vacated is how many more replicas operators have moved off the broker than onto it. While Vacated is positive, the broker gets no replicas for an even spread.
 	Vacated int
 }

@@ -15,7 +15,7 @@ type planner struct {
 	brokers    []*broker // sorted by ID
 	byID       map[kafka.BrokerID]*broker
 	partitions []*partition // sorted by topic and index
-	racks      int          // that have a broker which serves
+	racks      int          // number of racks with a broker that serves
 	unmet      []Unmet
 }
 
@@ -23,17 +23,16 @@ type broker struct {
 	id     kafka.BrokerID
 	index  int // in planner.brokers
 	rack   string
-	leaves bool // nothing may stay on it
-	gone   bool // it leaves because it is lost or not registered
-	serves bool // it stays, and is neither fenced, slow nor shutting down
-	takes  bool // new replicas may be placed on it: it serves, and is neither cordoned nor emptied
+	leaves bool // no replica may stay on the broker
+	gone   bool // leaves because it is lost or not registered
+	serves bool // stays, and is neither fenced, slow nor shutting down
+	takes  bool // accepts new replicas: serves, and is neither cordoned nor emptied
 
 	cordoned bool
 	emptied  bool // by an operator
-	// vacated is how many more replicas operators have moved off it than onto it, and placed how
-	// many of its replicas they have placed.
+	// vacated is how many more replicas operators have moved off the broker than onto it. placed is how many of the broker's replicas operators have placed.
 	vacated, placed int
-	// successor takes its replicas where possible; kafka.NoLeader for any broker.
+	// successor takes this broker's replicas where possible; kafka.NoLeader for any broker.
 	successor kafka.BrokerID
 
 	replicas, preferred int
@@ -47,8 +46,7 @@ type partition struct {
 	index int32
 	// from are the replicas, or the target of the reassignment that is in progress.
 	from, to []kafka.BrokerID
-	// moving partitions, those without a leader to copy from, and those that an operator has placed
-	// are left as they are, except for their evacuation.
+	// moving is true for partitions that are left as they are, except for their evacuation: partitions that already move, have no leader to copy from, or were placed by an operator.
 	moving bool
 	bytes  int64
 	goal   Goal
@@ -129,7 +127,7 @@ func newPlanner(c Cluster) *planner {
 	return p
 }
 
-// count adds what a reassignment in progress still copies to the disks, and takes off what it will delete.
+// count adds to the disks' usage the bytes that a reassignment in progress has yet to copy, and subtracts the bytes that it will delete.
 func (p *planner) count(c Cluster, tp kafka.TopicPartition, m *metadata.Partition) {
 	for _, id := range m.Reassignment.Adding() {
 		left := max(0, c.Sizes[tp]-c.Replicas[id][tp])
@@ -177,7 +175,7 @@ func (b *broker) above(percent, more int64) bool {
 	return b.capacity > 0 && b.used+more > b.capacity/100*percent
 }
 
-// racksOf returns the number of racks of the partition's replicas, with one replica on another broker.
+// racksOf returns the number of racks that the partition's replicas would span after one replica has moved between the given brokers.
 func (p *planner) racksOf(part *partition, from, to *broker) int {
 	racks := make([]string, 0, 8)
 	for _, id := range part.to {
@@ -192,7 +190,7 @@ func (p *planner) racksOf(part *partition, from, to *broker) int {
 	return len(racks)
 }
 
-// losesRack reports whether the partition is in fewer racks with one replica on another broker.
+// losesRack reports whether moving one replica between the given brokers would leave the partition in fewer racks.
 func (p *planner) losesRack(part *partition, from, to *broker) (loses bool) {
 	if from.rack == to.rack {
 		return false
@@ -246,7 +244,7 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 			if !empties(from) {
 				continue
 			}
-			if only := p.awaited(part); len(only) > 0 { // a move would not end until then
+			if only := p.awaited(part); len(only) > 0 { // a move could not end before one of them returns
 				p.stay(part, from, only, "only the brokers %v have all its records, and none of them can lead now", only)
 				continue
 			}
@@ -280,7 +278,7 @@ func (p *planner) stay(part *partition, on *broker, waitsFor []kafka.BrokerID, r
 	p.unmet = append(p.unmet, Unmet{Topic: part.topic.Name, Partition: part.index, Goal: Evacuate, Broker: on.id, WaitsFor: waitsFor, Reason: fmt.Sprintf(reason, args...)})
 }
 
-// awaited returns the brokers of which one must return before a partition without a leader has one, and can be copied.
+// awaited returns the brokers of which one must return before a leaderless partition has a leader again and can be copied.
 func (p *planner) awaited(part *partition) []kafka.BrokerID {
 	m := part.topic.Partitions.At(part.index)
 	if m.Leader != kafka.NoLeader {
@@ -305,7 +303,7 @@ func (p *planner) later(part *partition, from *broker) (ids []kafka.BrokerID) {
 	return ids
 }
 
-// why tells what keeps the other brokers from taking a replica of the partition.
+// why explains why the other brokers cannot take a replica of the partition.
 func (p *planner) why(part *partition) string {
 	has, full, closed := 0, 0, 0
 	for _, b := range p.brokers {
@@ -328,7 +326,7 @@ func (p *planner) fail(part *partition, goal Goal, reason string) {
 	p.unmet = append(p.unmet, Unmet{Topic: part.topic.Name, Partition: part.index, Goal: goal, Broker: kafka.NoLeader, Reason: reason})
 }
 
-// spreadRacks moves replicas that share a rack to racks without one.
+// spreadRacks moves replicas that share a rack to racks without a replica of the partition.
 func (p *planner) spreadRacks() {
 	for _, part := range p.partitions {
 		if part.moving {
@@ -395,7 +393,7 @@ func on(partitions []*partition, b *broker) []*partition {
 	return on
 }
 
-// plan is the result.
+// plan returns the finished plan.
 func (p *planner) plan(offset metadata.Offset) Plan {
 	plan := Plan{Offset: offset, Unmet: p.unmet}
 	for _, part := range p.partitions {

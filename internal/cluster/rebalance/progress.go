@@ -23,11 +23,11 @@ const (
 
 // Progress is the state of a reassignment that is in progress.
 type Progress struct {
-	Bytes, Copied int64            // of all replicas that it adds
+	Bytes, Copied int64            // of all replicas that the reassignment adds
 	WaitsFor      []kafka.BrokerID // replicas that are not in sync yet
 	Rate          float64          // copied bytes per second; 0 if unknown
 	Left          time.Duration    // until the expected end; negative if unknown
-	Reasons       []string         // why it stands still, or does not end; sentences
+	Reasons       []string         // sentences on why the move stands still or does not end
 }
 
 // sample is a reassignment at a point in time.
@@ -37,15 +37,15 @@ type sample struct {
 	target       []kafka.BrokerID
 }
 
-// samples are those of the last progressWindow, by partition.
+// samples holds the samples of the last progressWindow, by partition.
 type samples struct {
 	mu sync.Mutex
 	of map[kafka.TopicPartition][]sample
-	// gains is how fast what is left for a broker shrinks, in bytes per second. Its moves share a limit, so one of them may fall behind for a while.
+	// gains is the rate at which each broker's remaining bytes shrink, in bytes per second. A broker's moves share a limit, so one move may fall behind for a while.
 	gains map[kafka.BrokerID]float64
 }
 
-// rates returns the time that samples span, and per second how much was copied, and by how much what is left has shrunk.
+// rates returns the time that the samples span, the bytes copied per second, and the rate at which the remaining bytes have shrunk.
 func rates(list []sample) (passed time.Duration, copies, shrinks float64) {
 	if len(list) < 2 {
 		return 0, 0, 0
@@ -67,7 +67,7 @@ func (s *samples) enough(img *metadata.Image) bool {
 	return len(s.of) > 0 || MovingPartitions(img) == 0
 }
 
-// add adds the current state of all reassignments and forgets those that have ended.
+// add adds the current state of all reassignments and forgets the reassignments that have ended.
 func (s *samples) add(now time.Time, c Cluster) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,7 +80,7 @@ func (s *samples) add(now time.Time, c Cluster) {
 			}
 			tp := topic.TopicPartition(p.Index)
 			list := s.of[tp]
-			if len(list) > 0 && !slices.Equal(list[0].target, p.Reassignment.Target) { // they are of an earlier one
+			if len(list) > 0 && !slices.Equal(list[0].target, p.Reassignment.Target) { // samples of an earlier reassignment
 				list = nil
 			}
 			for len(list) > 1 && now.Sub(list[1].at) >= progressWindow {
@@ -102,7 +102,7 @@ func (s *samples) add(now time.Time, c Cluster) {
 	s.of = next
 }
 
-// copied returns how much there is to copy to the replicas that a reassignment adds, and how much they have.
+// copied returns the total bytes to copy to the replicas that a reassignment adds, and the bytes that these replicas already have.
 func (c *Cluster) copied(tp kafka.TopicPartition, p *metadata.Partition) (bytes, copied int64) {
 	for _, id := range p.Reassignment.Adding() {
 		bytes += c.Sizes[tp]
@@ -142,7 +142,7 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 		case r.Rate == 0:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("broker %d has received nothing for %v%s", id, passed.Round(time.Second), limit))
 		case limit.Moves == Automatic && min(limit.Leader, limit.Follower) == Unlimited && (gains[id] > 0 || passed < progressWindow):
-			// It gets the share of the others when these have ended, or makes up for a pause of all copies.
+			// The move gets the share of the broker's other moves when they have ended, or makes up for a pause of all copies.
 		default:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("producers write as fast as broker %d receives, so the move does not end%s", id, limit))
 		}
@@ -228,7 +228,7 @@ func (c *Cluster) hasSpare(tp kafka.TopicPartition) bool {
 	return false
 }
 
-// String returns the limit that applies as the end of a sentence; "" if there is none.
+// String returns a sentence suffix that describes the limit; "" if there is no limit.
 func (t Throttle) String() string {
 	switch {
 	case t.Leader != Unlimited || t.Follower != Unlimited:

@@ -9,8 +9,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Resize plans the moves that give each partition of a topic that number of replicas. New replicas are placed as [Make] does it. Those
-// that leave are the ones on brokers that leave, out of sync, in a rack with another replica, or on the fullest brokers.
+// Resize plans the moves that give each partition of a topic the given number of replicas. New replicas are placed as in [Make]. The first replicas to be removed are on leaving brokers, out of sync, in a rack with another replica, or on the fullest brokers.
 func Resize(c Cluster, topic *metadata.Topic, replicas int) (Plan, error) {
 	p := newPlanner(c)
 	for _, part := range p.partitions {
@@ -56,7 +55,7 @@ func (p *planner) grow(part *partition) bool {
 
 func (p *planner) shrink(part *partition, isr []kafka.BrokerID) {
 	worst, worstRacks := -1, 0
-	placed := part.topic.Partitions.At(part.index).Placed() // it keeps its preferred leader
+	placed := part.topic.Partitions.At(part.index).Placed() // keeps its preferred leader
 	for i, id := range slices.Backward(part.to) {           // the preferred leader last
 		b := p.byID[id]
 		racks := p.racksOf(&partition{to: slices.Delete(slices.Clone(part.to), i, i+1)}, nil, nil)

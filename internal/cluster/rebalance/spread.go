@@ -22,7 +22,7 @@ func (p *planner) topics() iter.Seq[[]*partition] {
 	}
 }
 
-// spreadTopic evens out a topic's replicas over the brokers that take some, where one has many more than another.
+// spreadTopic evens out a topic's replicas over the brokers that take replicas, if one broker has many more than another.
 func (p *planner) spreadTopic(partitions []*partition) {
 	spread := partitions[0].spread
 	if slices.Max(spread) <= spreadMin {
@@ -50,7 +50,7 @@ func harmless(part *partition, from, to *broker) bool {
 	return part.spread[from.index] > part.spread[to.index] && !overfills(from, to, part.bytes)
 }
 
-// extremes returns the broker that has most, and the one that has least, of those that count; nil if there are none.
+// extremes returns the greatest and the least broker under compare, among the brokers that counts accepts; nil if there are none.
 func (p *planner) extremes(counts func(*broker) bool, compare func(a, b *broker) int) (most, least *broker) {
 	for _, b := range p.brokers {
 		if !counts(b) {
@@ -71,14 +71,13 @@ func overfills(from, to *broker, bytes int64) bool {
 	return to.crowded(bytes) && (from.capacity == 0 || (to.used+bytes)*100/to.capacity > from.used*100/from.capacity+1)
 }
 
-// uneven reports whether one of two counts is more than percent off the mean, and they differ by that much and by more than allowed. Racks of different
-// sizes may keep both of them off the mean.
+// uneven reports whether most or least is more than percent off the mean, and the two differ by more than that margin and by more than allowed. Racks of different sizes may keep both counts off the mean.
 func uneven(most, least, mean, percent, allowed int) bool {
 	margin := mean * percent / 100
 	return max(most-mean, mean-least) > margin && most-least > max(allowed, margin)
 }
 
-// meanReplicas returns the mean number of replicas of the brokers that take some.
+// meanReplicas returns the mean number of replicas of the brokers that take new replicas.
 func (p *planner) meanReplicas() int {
 	total, takers := 0, 0
 	for _, b := range p.brokers {
@@ -101,7 +100,7 @@ func (p *planner) spreadReplicas() {
 	})
 }
 
-// spreadDisks moves replicas from fuller to emptier disks, in percent, if these differ much. The number of replicas may become as
+// spreadDisks moves replicas from fuller to emptier disks, in percent, if the disks differ much. The number of replicas may become as
 // uneven as the earlier goals allow.
 func (p *planner) spreadDisks() {
 	mean := p.meanReplicas()
@@ -126,7 +125,7 @@ func (p *planner) spreadDisks() {
 	})
 }
 
-// rangeAfter returns the least and the most that a broker which takes replicas has of a count, once one has moved.
+// rangeAfter returns the lowest and the highest value of count among the brokers that take replicas, after one replica has moved between the given brokers.
 func (p *planner) rangeAfter(from, to *broker, count func(*broker) int) (least, most int) {
 	least, most = count(from)-1, count(to)+1
 	for _, b := range p.brokers {

@@ -25,7 +25,7 @@ type Options struct {
 	Replica func(kafka.TopicPartition) (Replica, error)
 	// Coordinated returns this node's open transactions that include one of the partitions.
 	Coordinated func(context.Context, []kafka.TopicPartition) []Named
-	// These send a request to Handle, HandleSkipped and HandleTransactions of another node. They are
+	// These functions send a request to Handle, HandleSkipped and HandleTransactions of another node. They are
 	// nil on a node without peers.
 	Call, CallSkipped, CallTransactions func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
 	// SkippedOnOlder returns the skipped offsets of the first spans from a leader that has refused
@@ -56,7 +56,7 @@ type known struct {
 const (
 	// callTime limits how long a silent leader delays a scrape of the metrics.
 	callTime = time.Second
-	// callPartitions is the most partitions of a call: connections between nodes also carry heartbeats.
+	// callPartitions limits the partitions per call, because connections between nodes also carry heartbeats.
 	callPartitions = 10_000
 )
 
@@ -68,7 +68,7 @@ func New(o Options) *Finder {
 	return f
 }
 
-// Find returns the bounds of partitions. It leaves out those whose leader does not respond, unless this node has a replica.
+// Find returns the bounds of partitions. It leaves out partitions whose leader does not respond, unless this node has a replica.
 func (f *Finder) Find(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	found := f.askLeaders(ctx, ids)
 	for _, id := range ids {
@@ -82,7 +82,7 @@ func (f *Finder) Find(ctx context.Context, ids []kafka.TopicPartition) map[kafka
 	return found
 }
 
-// askLeaders returns what the leaders say about those partitions of which this node has no replica that is in sync.
+// askLeaders asks the leaders for the bounds of the partitions of which this node has no in-sync replica.
 func (f *Finder) askLeaders(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	byLeader := map[kafka.BrokerID][]kafka.TopicPartition{}
 	for _, id := range ids {
@@ -121,8 +121,7 @@ func (f *Finder) elsewhere(id kafka.TopicPartition) (leader kafka.BrokerID, ok b
 	return p.Leader, true
 }
 
-// HasRecord reports whether a partition may have the record at an offset. It does not block: if another node has to be asked, it returns true, and a later
-// call has the response.
+// HasRecord reports whether a partition may have the record at an offset. It does not block: if another node has to be asked, HasRecord returns true, and a later call uses the response.
 func (f *Finder) HasRecord(id kafka.TopicPartition, at kafka.Offset) bool {
 	b, ok := f.o.Local(id)
 	if _, ask := f.elsewhere(id); ask {
@@ -134,7 +133,7 @@ func (f *Finder) HasRecord(id kafka.TopicPartition, at kafka.Offset) bool {
 	return b.Start <= at && at < b.End
 }
 
-// recent returns what the leader has said lately, or else has it asked.
+// recent returns the bounds from a recent response of the leader. If there is none, it makes Run ask the leader.
 func (f *Finder) recent(id kafka.TopicPartition) (Bounds, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -151,7 +150,7 @@ func (f *Finder) recent(id kafka.TopicPartition) (Bounds, bool) {
 
 func (f *Finder) outdated(k known) bool { return f.o.Clock.Now().Sub(k.at) > f.o.MaxAge() }
 
-// Run asks other nodes for HasRecord until ctx ends.
+// Run queries other nodes on behalf of HasRecord until ctx ends.
 func (f *Finder) Run(ctx context.Context) {
 	for {
 		select {

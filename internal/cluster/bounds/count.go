@@ -21,7 +21,7 @@ type Replica interface {
 const (
 	countTime  = callTime / 2
 	countBytes = 64 << 20
-	talliesMax = 20_000 // that are kept for later requests
+	talliesMax = 20_000 // tallies kept for later requests
 )
 
 // counter counts for one request.
@@ -46,7 +46,7 @@ func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
 		}
 		local := min(max(s.From, r.LocalStart()), s.To)
 		t := c.tally(ctx, r, Span{s.ID, local, s.To}, false)
-		// If the disk has records, the group lags anyway, which is not worth a download.
+		// If the local files have records in the span, the group lags anyway, and an exact count is not worth a download.
 		if counts[i] = t.Skipped; s.From < local && t.Done() && !t.Found {
 			inBucket = append(inBucket, func() { counts[i] += c.tally(ctx, r, Span{s.ID, s.From, local}, true).Skipped })
 		}
@@ -70,7 +70,7 @@ func (c *counter) tally(ctx context.Context, r Replica, s Span, inBucket bool) T
 		from := t.Next
 		res, err := c.read(r, &t, isolation)
 		switch {
-		case err != nil: // what cannot be read is lag
+		case err != nil: // offsets that cannot be read count as lag
 			return t
 		case res.Pending:
 			select {

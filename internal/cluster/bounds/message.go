@@ -45,7 +45,7 @@ func (f *Finder) Handle(request []byte) ([]byte, error) {
 	return response, nil
 }
 
-// decodeResponse adds the bounds that a response has to found.
+// decodeResponse adds the bounds in a response to the map found.
 func decodeResponse(response []byte, ids []kafka.TopicPartition, found map[kafka.TopicPartition]Bounds) {
 	if len(response) != len(ids)*responseSize {
 		return

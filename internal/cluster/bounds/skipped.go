@@ -17,8 +17,7 @@ type Span struct {
 	From, To kafka.Offset
 }
 
-// Skipped returns how many offsets of each span are not lag; see Tally. Its time and what it reads
-// are limited. The shortest spans come first, and the others may count too few.
+// Skipped returns how many offsets of each span are not lag; see Tally. The time spent and the bytes read are limited. The shortest spans are counted first, and the counts of other spans may be too low.
 func (f *Finder) Skipped(ctx context.Context, spans []Span) map[Span]int64 {
 	byNode := map[kafka.BrokerID][]Span{}
 	for _, s := range shortestFirst(spans) {
@@ -49,7 +48,7 @@ func (f *Finder) Skipped(ctx context.Context, spans []Span) map[Span]int64 {
 	return all
 }
 
-// shortestFirst returns the different spans that are not empty.
+// shortestFirst returns the distinct non-empty spans, sorted by length.
 func shortestFirst(spans []Span) []Span {
 	different := map[Span]bool{}
 	for _, s := range spans {

@@ -8,27 +8,26 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Sizes of what a Tally reads, in bytes.
+// Sizes of a Tally's reads, in bytes.
 const (
 	tallyFirst = 16 << 10
 	tallyStep  = 512 << 10
-	tallyMax   = 4 << 20 // once it has found a record
+	tallyMax   = 4 << 20 // once the tally has found a record
 )
 
 // Tally counts the offsets of a range that are not lag: markers, aborted records, and gaps before
 // the first record. It looks only at markers and at the headers of other batches.
 //
-// A tally reads until it finds a record, so that a range without records has no lag. Then it goes
-// on for a limited size, and only in a log with transactions. All later offsets are lag.
+// A tally reads until it finds a record, so that a range without records has no lag. Then the tally continues for a limited number of bytes, and only in a log with transactions. All later offsets are lag.
 type Tally struct {
-	Next, End kafka.Offset // what is left of the range
+	Next, End kafka.Offset // the rest of the range
 	Skipped   int64
 	Found     bool // there is a record
 
 	transactions bool
 	bytes        int
 	// undecided is the lag in each transaction whose marker is still to come. After an open
-	// transaction, fetches do not say which ones are aborted.
+	// transaction, fetches do not say which transactions are aborted.
 	undecided map[kafka.ProducerID]int64
 }
 
@@ -45,7 +44,7 @@ func (t *Tally) Wants() int {
 	return tallyStep
 }
 
-// Pass says that there are no batches before an offset.
+// Pass tells the tally that there are no batches before an offset.
 func (t *Tally) Pass(to kafka.Offset) {
 	to = max(t.Next, min(to, t.End))
 	if !t.Found {
@@ -54,7 +53,7 @@ func (t *Tally) Pass(to kafka.Offset) {
 	t.Next = to
 }
 
-// Add counts the batches of one fetch from Next on. The last one may be only a header. aborted are
+// Add counts the batches of one fetch from Next on. The last batch may be only a header. aborted are
 // the transactions that the fetch returned, sorted by their first offsets.
 func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
 	open := map[kafka.ProducerID]bool{} // aborted transactions whose marker is still to come

@@ -32,8 +32,7 @@ type Named struct {
 	Timeout  int32            `json:"timeout"` // milliseconds
 }
 
-// OpenTransactions asks all nodes for the open transactions in partitions. What a node that does
-// not respond knows is missing.
+// OpenTransactions asks all nodes for the open transactions in partitions. The result lacks the information of nodes that do not respond.
 func (f *Finder) OpenTransactions(ctx context.Context, ids []kafka.TopicPartition) Transactions {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
@@ -47,7 +46,8 @@ func (f *Finder) OpenTransactions(ctx context.Context, ids []kafka.TopicPartitio
 		calls.Go(func() {
 			var there Transactions
 			response, err := f.o.CallTransactions(ctx, b.ID, request)
-			if err != nil || json.Unmarshal(response, &there) != nil { // it is down, or runs an older release
+			// The call fails if the node is down or runs an older release.
+			if err != nil || json.Unmarshal(response, &there) != nil {
 				return
 			}
 			mu.Lock()

@@ -10,8 +10,7 @@ import (
 // recordBytes returns about how many bytes a record takes in a batch.
 func recordBytes(r Record) int { return r.Size() + 24 }
 
-// encodeBatches appends the records of operations to dst in as few batches as possible. Batches have up to batchBytes; an operation with
-// more than that has a batch of its own, so that a failover keeps all of it or nothing, and is split only above batchMax. Records of a
+// encodeBatches appends the records of operations to dst in as few batches as possible. A batch holds up to batchBytes. A larger operation gets its own batch, so that a failover keeps the whole operation or none of it; the operation is split only above batchMax. Records of a
 // transaction are in batches of its producer.
 func encodeBatches(dst []byte, b *record.Builder, ops []output, millis int64, batchBytes, batchMax int) ([]byte, error) {
 	b.Reset()

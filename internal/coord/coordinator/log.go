@@ -55,7 +55,7 @@ func (e notBegunError) Error() string { return e.err.Error() }
 
 func (e notBegunError) Unwrap() error { return e.err }
 
-// notBegun returns NOT_COORDINATOR for an operation that did not start. Callers can repeat it without running it twice.
+// notBegun returns NOT_COORDINATOR for an operation that did not start. Callers can retry without running the operation twice.
 func notBegun(format string, args ...any) error {
 	return notBegunError{kafka.ErrNotCoordinator.With(format, args...)}
 }
@@ -66,8 +66,7 @@ func NeverBegun(err error) bool {
 	return errors.As(err, &e)
 }
 
-// ResponseError maps an error of the coordinator's log to the error for its clients: they handle errors of a coordinator, not those of a
-// partition that they did not name.
+// ResponseError maps an error of the coordinator's log to the error for its clients: clients expect coordinator errors, not errors of a partition that they never named.
 func ResponseError(err error) error {
 	var e *kafka.Error
 	if !errors.As(err, &e) {

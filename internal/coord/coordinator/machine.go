@@ -31,7 +31,7 @@ type Replayed struct {
 	Record
 	Offset        kafka.Offset
 	Millis        int64            // the record's timestamp
-	ProducerID    kafka.ProducerID // NoProducerID unless the batch is a producer's
+	ProducerID    kafka.ProducerID // NoProducerID unless a producer wrote the batch
 	ProducerEpoch kafka.ProducerEpoch
 	Transactional bool
 	Control       bool // Key and Value are a transaction marker
@@ -49,10 +49,10 @@ type Tx struct {
 	timers    *Timers
 }
 
-// output is what one operation writes.
+// output holds the writes of one operation.
 type output struct {
 	records  []Record
-	producer *kafka.Producer        // of the transaction with the records; nil for none
+	producer *kafka.Producer        // owns the records' transaction; nil outside a transaction
 	marker   *record.EndTransaction // ends the producer's transaction; excludes records
 }
 

@@ -20,7 +20,7 @@ type Placement[M Machine] struct {
 	Create func() metadata.CreateTopic
 }
 
-// Follow applies all changes of the metadata, and passes them to changed, until ctx ends. subscriber is its name for the metrics.
+// Follow applies all changes of the metadata, and passes them to changed, until ctx ends. subscriber names the caller in the metrics.
 func (p *Placement[M]) Follow(ctx context.Context, subscriber string, changed func(metadata.Batch)) {
 	cursor := p.Store.Subscribe(subscriber, 0)
 	defer cursor.Close()
@@ -164,15 +164,14 @@ func javaHash(s string) int32 {
 	return h
 }
 
-// The default number of partitions. It is fixed when the topic is created, so a single node gets some to spread over later nodes. Each
+// The default number of partitions. It is fixed when the topic is created, so a single node gets several, which can spread over nodes that join later. Each
 // partition costs files and a replication stream.
 const (
 	partitionsAlone   = 4
 	partitionsCluster = 16
 )
 
-// PartitionsOf returns the number of partitions of a new internal topic in a cluster with this number of nodes: configured, unless that is
-// -1.
+// PartitionsOf returns the number of partitions of a new internal topic in a cluster with this number of nodes: configured, unless configured is -1.
 func PartitionsOf(configured int32, nodes int) int32 {
 	switch {
 	case configured > 0:

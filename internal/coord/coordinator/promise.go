@@ -42,16 +42,16 @@ func (p *Promise[R]) Wait(ctx context.Context) (R, error) {
 // Done reports whether the promise has an answer.
 func (p *Promise[R]) Done() bool { return p.settled.Load() }
 
-// Begun is false once the answer is that the operation did not start; see NeverBegun.
+// Begun reports false once the promise has failed because the operation did not start; see NeverBegun.
 func (p *Promise[R]) Begun() bool {
 	if !p.Done() {
 		return true
 	}
-	<-p.done // is closed at once
+	<-p.done // is closed right after Done becomes true
 	return !NeverBegun(p.err)
 }
 
-// Fail sets an error as the answer, unless there is one already.
+// Fail sets an error as the answer, unless the promise already has an answer.
 func (p *Promise[R]) Fail(err error) {
 	if p.settled.CompareAndSwap(false, true) {
 		p.err = err
@@ -59,7 +59,7 @@ func (p *Promise[R]) Fail(err error) {
 	}
 }
 
-// Resolve sets the answer, unless there is one already. Operations use Answer instead.
+// Resolve sets the answer, unless the promise already has one. Operations use Answer instead.
 func (p *Promise[R]) Resolve(value R) {
 	if p.settled.CompareAndSwap(false, true) {
 		p.value = value
@@ -67,7 +67,7 @@ func (p *Promise[R]) Resolve(value R) {
 	}
 }
 
-// Answer sets the answer of an operation. It is delivered once all records that the operation read or wrote are committed, and becomes an
+// Answer sets the answer of an operation. The answer is delivered once all records that the operation read or wrote are committed, and becomes an
 // error if they are not.
 func Answer[R any](tx *Tx, p *Promise[R], value R) {
 	tx.answers = append(tx.answers, answer[R]{p, value, nil})

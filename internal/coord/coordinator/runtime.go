@@ -31,7 +31,7 @@ type Options[M Machine] struct {
 }
 
 const (
-	// queueMax is the maximum number of unanswered operations of a shard. Further ones get COORDINATOR_LOAD_IN_PROGRESS, on which all clients
+	// queueMax is the maximum number of unanswered operations of a shard. Further operations get COORDINATOR_LOAD_IN_PROGRESS, on which all clients
 	// retry.
 	queueMax = 16384
 	loadsMax = 8 // shards that replay their logs at the same time
@@ -160,8 +160,7 @@ func (r *Runtime[M]) submit(partition int32, op operation[M]) {
 	s.submit(op)
 }
 
-// Do queues an operation on the machine of a partition and returns its promise. The operation answers the promise, or the machine keeps it
-// for a later operation. Do does not block; operations run in the order of the calls.
+// Do queues an operation on the machine of a partition and returns its promise. The operation answers the promise, or the machine keeps the promise for a later operation. Do does not block; operations run in the order of the calls.
 func Do[M Machine, R any](r *Runtime[M], partition int32, op func(m M, tx *Tx, p *Promise[R])) *Promise[R] {
 	p := NewPromise[R]()
 	r.submit(partition, operation[M]{run: func(m M, tx *Tx) { op(m, tx, p) }, fail: p.Fail})
@@ -177,7 +176,7 @@ func DoAll[M Machine, R any](r *Runtime[M], read func(m M) R) []*Promise[R] {
 	return all
 }
 
-// Notify queues an operation that informs the machine of a change elsewhere on the node. It ignores QueueMax. If the shard does not serve,
+// Notify queues an operation that informs the machine of a change elsewhere on the node. The operation is exempt from queueMax. If the shard does not serve,
 // Notify calls missed instead; a machine that loads later has to read the current state.
 func (r *Runtime[M]) Notify(partition int32, op func(m M, tx *Tx), missed func()) {
 	r.submit(partition, operation[M]{run: op, fail: func(error) { missed() }, notification: true})

@@ -35,10 +35,10 @@ type shard[M Machine] struct {
 	timers  *Timers
 	alarm   clock.Timer
 	armed   time.Time // deadline of alarm; zero if it is not set
-	blocked time.Time // since when the open batch is full; zero if it is not full
+	blocked time.Time // when the open batch became full; zero if it is not full
 	open    batch     // collects operations while others are in flight
 	flight  []batch   // appended and not committed, in order
-	refused refusal   // of the last append of open
+	refused refusal   // retry state after a failed append of open
 	end     kafka.Offset
 	spare   []operation[M]
 	buf     []byte
@@ -67,8 +67,8 @@ type batch struct {
 	answers  []settler
 	hooks    []func() // see Tx.OnCommit
 	ops      int
-	end      kafka.Offset // once appended
-	deadline time.Time    // of the answers
+	end      kafka.Offset // log end offset after the batch; set by the append
+	deadline time.Time    // when the waiting answers time out
 }
 
 func newShard[M Machine](r *Runtime[M], partition int32, epoch kafka.LeaderEpoch) *shard[M] {
@@ -139,7 +139,8 @@ func (s *shard[M]) run() {
 			err = s.serve(m)
 			s.unload(m, err)
 			if s.rt.opts.Clock.Now().Sub(began) > backoffMax {
-				backoff = backoffMin // only then: a log that rejects every append is not replayed in a loop
+				// Reset the backoff only after serving for a while, so that a log that rejects every append is not replayed in a tight loop.
+				backoff = backoffMin
 			}
 		}
 		if s.ctx.Err() != nil {

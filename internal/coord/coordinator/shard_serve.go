@@ -40,7 +40,7 @@ func (s *shard[M]) serve(m M) error {
 	}
 }
 
-// pauseMin is the shortest pause that extends timers. They are extended by as much again, for the requests that arrived during the pause.
+// pauseMin is the shortest pause that extends timers. Timers are extended by the pause plus pauseMin, to leave time for the requests that arrived during the pause.
 const pauseMin = time.Second
 
 // extendTimers extends all timers by the time in which no operations could run, because the open batch was full and nothing was committed,
@@ -182,17 +182,17 @@ func (s *shard[M]) flush() error {
 }
 
 // refusal describes appends that failed because too few replicas were in sync. As nothing was appended, the state is still that of the log
-// with the open batch. It is zero after a successful append.
+// with the open batch. The refusal is zero after a successful append.
 type refusal struct {
-	again time.Time     // of the next attempt
+	again time.Time     // time of the next attempt
 	wait  time.Duration // between the last two attempts
-	until time.Time     // deadline
+	until time.Time     // deadline for all attempts
 }
 
 // The in-sync set usually recovers within milliseconds.
 const retryMin, retryMax = 5 * time.Millisecond, 80 * time.Millisecond
 
-// scheduleRetry sets the time of the next attempt to append the open batch; false after the commit timeout.
+// scheduleRetry sets the time of the next attempt to append the open batch. It returns false after the commit timeout.
 func (s *shard[M]) scheduleRetry(now time.Time) bool {
 	if r := &s.refused; r.until.IsZero() {
 		*r = refusal{now.Add(retryMin), retryMin, now.Add(s.rt.opts.CommitTimeout())}
@@ -265,7 +265,8 @@ func (s *shard[M]) expire(b *batch, err error) {
 // arm sets the alarm to the next timer or deadline.
 func (s *shard[M]) arm() {
 	next, ok := s.timers.Next()
-	ok = ok && !s.full() // a full batch blocks timers, so a due one would wake the loop again and again
+	// A full batch blocks timers, so a due timer would wake the loop again and again.
+	ok = ok && !s.full()
 	if len(s.flight) > 0 && (!ok || s.flight[0].deadline.Before(next)) {
 		next, ok = s.flight[0].deadline, true
 	}
@@ -278,7 +279,8 @@ func (s *shard[M]) arm() {
 	}
 	now := s.rt.opts.Clock.Now()
 	if s.armed.After(now) && !s.armed.After(next) {
-		return // an early alarm is set again: cheaper than a reset with every heartbeat
+		// An alarm that fires early is simply set again, which is cheaper than a reset on every heartbeat.
+		return
 	}
 	s.armed = next
 	d := max(next.Sub(now), 0)

@@ -11,7 +11,7 @@ type TimerKey struct {
 	A, B string
 }
 
-// Timers are a machine's timers, ordered by deadline and then by when they were set. Their owner has to run those that are due.
+// Timers are a machine's timers, ordered by deadline and then by when they were set. The owner must run the timers that are due.
 type Timers struct {
 	byKey map[TimerKey]*timerEntry
 	heap  timerHeap

@@ -15,7 +15,7 @@ type Logs struct {
 	byID map[kafka.TopicPartition]*Log
 }
 
-// Open returns the log of a partition for its leader in the epoch, as the option Open of a service.
+// Open returns the log of a partition for its leader in the epoch, and can serve as a service's Options.Open.
 func (l *Logs) Open(_ context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -39,7 +39,7 @@ func (l *Logs) All() []*Log {
 	return all
 }
 
-// Log is the log of one partition in memory. By default it commits what is appended at once.
+// Log is the log of one partition in memory. By default appended batches are committed immediately.
 type Log struct {
 	mu struct {
 		sync.Mutex
@@ -52,12 +52,12 @@ type state struct {
 	leaderless    bool
 	leaseExpired  bool
 	batches       []byte
-	count         int // of appended batches
+	count         int // number of appended batches
 	end           kafka.Offset
 	highWatermark kafka.Offset
 	manual        bool  // only Commit moves the high watermark
-	failNext      error // of the next append
-	refuse        error // of all appends
+	failNext      error // returned by the next append
+	refuse        error // returned by all appends
 	refused       int
 	watchers      map[chan<- struct{}]int
 }
@@ -69,7 +69,7 @@ func NewLog() *Log {
 	return l
 }
 
-// Lead returns the log as its leader in the epoch uses it. Leaders of earlier epochs get errors from then on.
+// Lead returns the log as seen by the leader of the given epoch. Leaders of earlier epochs get errors from then on.
 func (l *Log) Lead(epoch kafka.LeaderEpoch) (coordinator.Log, error) {
 	var err error
 	l.change(func(s *state) {

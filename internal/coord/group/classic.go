@@ -27,7 +27,7 @@ func (s State) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"}[s]
 }
 
-// from has, for each state, the states from which a group can enter it.
+// from lists, for each state, the states from which a group can enter that state.
 var from = map[State][]State{
 	Empty:               {PreparingRebalance},
 	PreparingRebalance:  {Stable, CompletingRebalance, Empty},
@@ -35,7 +35,7 @@ var from = map[State][]State{
 	Stable:              {CompletingRebalance},
 }
 
-// consumerProtocol is the protocol type of consumers. The coordinator can read only their subscriptions.
+// consumerProtocol is the protocol type of consumers. Their subscriptions are the only member metadata that the coordinator can parse.
 const consumerProtocol = "consumer"
 
 // classic is a group of the classic protocol. A group that only has offsets has no members and no protocol type.
@@ -45,23 +45,24 @@ type classic struct {
 	previous     State
 	stateSince   int64 // milliseconds; -1 if unknown
 	protocolType string
-	protocol     *string // of this generation
+	protocol     *string // chosen for this generation
 	generation   int32
 	leader       string // member ID; "" for none
 
-	members     []*member // in the order in which they joined
-	byID        map[string]*member
-	static      map[string]string   // group.instance.id -> member ID
-	pendingJoin map[string]struct{} // received a member ID and have to join again with it (KIP-394)
-	pendingSync map[string]struct{} // have to send SyncGroup
+	members []*member // in the order in which they joined
+	byID    map[string]*member
+	static  map[string]string // group.instance.id -> member ID
+	// pendingJoin has the clients that received a member ID and must join again with it (KIP-394).
+	pendingJoin map[string]struct{}
+	pendingSync map[string]struct{} // members that must still send SyncGroup
 	supported   map[string]int      // protocol -> number of members that support it
 	awaiting    int                 // members with a waiting JoinGroup
 	newMember   bool                // a member joined since the last extension of the initial delay
 
 	subscribed     map[string]struct{} // topics of all members; nil if unknown
 	grown          map[string]struct{} // topics with partitions that may be unassigned; see rejoinLater
-	implied        bool                // has offsets, but no record of its own
-	needsRebalance bool                // after loading; see Machine.putDowngraded
+	implied        bool                // the group has offsets, but no record of its own
+	needsRebalance bool                // the group must rebalance after loading; see Machine.putDowngraded
 }
 
 func newClassic(id string, now int64) *classic {

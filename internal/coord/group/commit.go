@@ -20,7 +20,7 @@ type Commit struct {
 	InstanceID      *string
 	RetentionMillis int64 // -1 for the retention of the configuration
 	Topics          []CommitTopic
-	// Copied: the offsets are those of another cluster. They need no member, and the group may have some.
+	// Copied marks offsets that come from another cluster. Such a commit needs no member and is accepted even if the group has members.
 	Copied bool
 }
 
@@ -29,7 +29,7 @@ type CommitTopic struct {
 	Name       string
 	ID         kafka.TopicID
 	Partitions []kmsg.OffsetCommitRequestTopicPartition
-	// Times are those of the commits by partition, in milliseconds since 1970; nil for now.
+	// Times are the commit times by partition, in milliseconds since 1970; nil means now.
 	Times []int64
 }
 
@@ -183,7 +183,7 @@ func (m *Machine) validateConsumerCommit(g *consumerGroup, r *Commit) error {
 	return nil
 }
 
-// staleEpoch returns the error for a request with another epoch than the member's.
+// staleEpoch returns the error for a request whose epoch differs from the member's.
 func (mb *consumerMember) staleEpoch(epoch int32) error {
 	if mb.classic != nil {
 		return kafka.ErrIllegalGeneration.With("generation %d does not match the member epoch %d of %s", epoch, mb.epoch, mb.id)

@@ -21,19 +21,19 @@ type memberState int8
 
 const (
 	memberStable     memberState = 0
-	memberUnrevoked  memberState = 1 // it has to revoke partitions and has not confirmed that
-	memberUnreleased memberState = 2 // it waits for partitions that other members have not revoked
+	memberUnrevoked  memberState = 1 // the member must revoke partitions and has not yet confirmed
+	memberUnreleased memberState = 2 // the member waits for other members to revoke partitions
 	memberUnknown    memberState = 127
 )
 
 // consumerGroup is a group of the consumer protocol (KIP-848). During a migration it also has members of the classic protocol. The group
 // epoch increases with every change that requires a new target assignment. The target epoch is the group epoch of the present target
-// assignment, and a member's epoch that of the last target that it has reached.
+// assignment, and a member's epoch is the epoch of the last target that the member has reached.
 type consumerGroup struct {
 	id          string
 	epoch       int32
 	targetEpoch int32 // -1 for none
-	hash        int64 // of the subscribed topics' metadata in this epoch
+	hash        int64 // hash of the subscribed topics' metadata in this epoch
 	// partitionsHash is hash without racks. It is not stored: 0 after a load, until the subscriptions are resolved.
 	partitionsHash int64
 	legacy         bool // the log has a record of kind partitionMetadataKind
@@ -43,14 +43,14 @@ type consumerGroup struct {
 	static  map[string]string          // group.instance.id -> member ID
 	targets map[string]assign.Assignment
 	regexes map[string]resolvedRegex
-	// owners has the member that is assigned each partition or has not revoked it; nil during a replay.
+	// owners maps each partition to the member that is assigned the partition or has not yet revoked it; nil during a replay.
 	owners map[kafka.TopicPartition]string
 
-	// unstorable has the members whose target assignments are too large for a record, with the sizes. They are removed with their next heartbeat.
+	// unstorable has the members whose target assignments are too large for a record, with the sizes. Such a member is removed at its next heartbeat.
 	unstorable map[string]int
 
 	stale  bool   // the subscribed topics may have changed
-	rights Rights // of the regular expressions; unknown after a replay
+	rights Rights // limit the matches of regular expressions; unknown after a replay
 }
 
 // consumerMember is a member of a consumer group. It is immutable.
@@ -70,7 +70,7 @@ type consumerMember struct {
 	previousEpoch int32
 	state         memberState
 	assigned      epochAssignment
-	pending       epochAssignment // to be revoked
+	pending       epochAssignment // partitions that the member must revoke
 }
 
 // classicMember has the fields of members that use the classic protocol.
@@ -86,7 +86,7 @@ func newConsumerGroup(id string) *consumerGroup {
 	}
 }
 
-// put adds a member or replaces the one with the same ID.
+// put adds a member or replaces the member with the same ID.
 func (g *consumerGroup) put(mb *consumerMember) {
 	old := g.members[mb.id]
 	if old == nil {
@@ -147,7 +147,7 @@ func (g *consumerGroup) own(mb *consumerMember) {
 }
 
 // indexOwners sets owners after a replay. During the replay a partition may have two owners, because compaction removes records in between.
-// It returns partitions that still have two, which means that the log is invalid.
+// indexOwners returns the partitions that still have two owners, which means that the log is invalid.
 func (g *consumerGroup) indexOwners() []kafka.TopicPartition {
 	var twice []kafka.TopicPartition
 	g.owners = map[kafka.TopicPartition]string{}
@@ -175,7 +175,7 @@ func (mb *consumerMember) reconciledTo(targetEpoch int32) bool {
 	return mb.state == memberStable && mb.epoch == targetEpoch
 }
 
-// away reports whether it is a static member that has left temporarily.
+// away reports whether mb is a static member that has left temporarily.
 func (mb *consumerMember) away() bool { return mb.epoch == epochStaticLeave }
 
 // The states of a consumer group in Kafka's APIs.
@@ -201,7 +201,7 @@ func (g *consumerGroup) state() string {
 	return stateStable
 }
 
-// settled reports whether all members, except those that are away, have their target assignment.
+// settled reports whether all members, except absent static members, have their target assignment.
 func (g *consumerGroup) settled() bool {
 	if g.epoch > g.targetEpoch {
 		return false
@@ -214,7 +214,7 @@ func (g *consumerGroup) settled() bool {
 	return true
 }
 
-// assignor returns the assignor that most members request, in a tie the first by name, or fallback if no member requests one.
+// assignor returns the assignor that most members request, in a tie the first by name, or fallback if no member requests an assignor.
 func (g *consumerGroup) assignor(fallback string) string {
 	votes := map[string]int{}
 	for _, mb := range g.members { // in any order
@@ -260,7 +260,7 @@ func (g *consumerGroup) classicMembers() int {
 // shareWith is the number of members whose subscriptions shareTopics compares.
 const shareWith = 4
 
-// shareTopics returns the list of another member with the same topics, if there is one, to save memory: members of one application usually
+// shareTopics returns another member's slice of the same topics, if there is one, to save memory: members of one application usually
 // have equal subscriptions, which can be long.
 func (g *consumerGroup) shareTopics(topics []string) []string {
 	for _, id := range g.order[:min(len(g.order), shareWith)] {

@@ -102,7 +102,7 @@ func (g *consumerGroup) supportsClassic(r *JoinRequest) bool {
 	})
 }
 
-// classicUpdate returns the change of a JoinGroup. It does not apply it.
+// classicUpdate returns the change that a JoinGroup asks for, without applying the change.
 func (m *Machine) classicUpdate(g *consumerGroup, r *JoinRequest, id string, unknown bool, sub kmsg.ConsumerMemberMetadata) (memberUpdate, error) {
 	j := memberUpdate{old: g.members[id], known: true, owned: m.ownedBy(sub), reason: r.reason()}
 	if r.InstanceID != nil {
@@ -210,7 +210,7 @@ func (m *Machine) syncConsumer(tx *coordinator.Tx, g *consumerGroup, r *SyncRequ
 	return resp, nil
 }
 
-// expectRejoin sets the rebalance timeout for the next JoinGroup of a classic member, unless it is set already.
+// expectRejoin sets the rebalance timeout for the next JoinGroup of a classic member, unless the timeout is already running.
 func (m *Machine) expectRejoin(tx *coordinator.Tx, g *consumerGroup, mb *consumerMember) {
 	if key := rejoinKey(g.id, mb.id); !tx.Scheduled(key) {
 		m.fenceAfter(tx, key, g.id, mb.id, millis(mb.rebalanceTimeout), "member did not join again in time", nil)

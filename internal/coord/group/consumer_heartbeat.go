@@ -22,12 +22,12 @@ type ConsumerHeartbeatRequest struct {
 
 // Rights decide which topics a regular expression can match. The zero value allows all.
 type Rights struct {
-	// Rules identifies the rules of access control. If it has changed, the group resolves its regular expressions again.
+	// Rules identifies the rules of access control. When Rules changes, the group resolves its regular expressions again.
 	Rules       any
 	MayDescribe func(topic string) bool
 }
 
-// owned returns the partitions that the member reports as its own; false if the request has none.
+// owned returns the partitions that the member reports as its own; false if the request omits them.
 func (r *ConsumerHeartbeatRequest) owned() (assign.Assignment, bool) {
 	if r.Topics == nil {
 		return nil, false
@@ -39,7 +39,7 @@ func (r *ConsumerHeartbeatRequest) owned() (assign.Assignment, bool) {
 	return normalized(out), true
 }
 
-// full reports whether the request has all fields, as a member's first request and those after an error do.
+// full reports whether the request has all fields, like a member's first request and any request after an error.
 func (r *ConsumerHeartbeatRequest) full() bool {
 	return r.RebalanceTimeoutMillis != -1 && (r.SubscribedTopicNames != nil || r.SubscribedTopicRegex != nil) && r.Topics != nil
 }
@@ -86,7 +86,7 @@ func (m *Machine) ConsumerHeartbeat(tx *coordinator.Tx, r *ConsumerHeartbeatRequ
 	if err := m.removeUnstorable(tx, g, after, limits.RecordMaxBytes); err != nil {
 		return nil, err
 	}
-	if before.classic != nil { // it has changed its protocol and will not send JoinGroup
+	if before.classic != nil { // the member has switched protocols and will not send JoinGroup
 		tx.Cancel(rejoinKey(g.id, after.id))
 		tx.Cancel(resyncKey(g.id, after.id))
 	}
@@ -144,8 +144,7 @@ func validateHeartbeat(r *ConsumerHeartbeatRequest, c *ConsumerLimits) error {
 	return nil
 }
 
-// consumerFor returns the group of a heartbeat, or a new one for a member that joins. If upgrade is not nil, it replaces a classic group by
-// this one and must be called before any other change.
+// consumerFor returns the group of a heartbeat, or a new group for a member that joins. If upgrade is not nil, upgrade replaces a classic group by g and must be called before any other change.
 func (m *Machine) consumerFor(r *ConsumerHeartbeatRequest, limits *Limits, c *ConsumerLimits) (g *consumerGroup, upgrade func(*coordinator.Tx), err error) {
 	if g := m.consumers[r.Group]; g != nil {
 		return g, nil, nil
@@ -165,14 +164,14 @@ func (m *Machine) consumerFor(r *ConsumerHeartbeatRequest, limits *Limits, c *Co
 // memberUpdate is the change of a member that a request asks for, without its assignment.
 type memberUpdate struct {
 	old      *consumerMember // nil for a new member
-	replaced *consumerMember // the static member that it replaces
+	replaced *consumerMember // the static member that next replaces
 	next     *consumerMember
 	owned    assign.Assignment
-	known    bool // false if the request does not report them
+	known    bool // false if the request does not report owned partitions
 	reason   string
 }
 
-// memberUpdate returns the change of a heartbeat. It does not apply it.
+// memberUpdate returns the change that a heartbeat asks for, without applying the change.
 func (g *consumerGroup) memberUpdate(r *ConsumerHeartbeatRequest) (j memberUpdate, err error) {
 	j.owned, j.known = r.owned()
 	if r.InstanceID == nil {
@@ -225,7 +224,7 @@ func (g *consumerGroup) dynamic(r *ConsumerHeartbeatRequest) (*consumerMember, e
 	return mb, nil
 }
 
-// staticFor returns the member with the request's group.instance.id, either as the same member or as one that is replaced.
+// staticFor returns the member with the request's group.instance.id, as same if the request comes from that member, or as replaced if the request takes its place.
 func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *consumerMember, err error) {
 	current := g.members[g.static[*r.InstanceID]]
 	switch {
@@ -237,7 +236,7 @@ func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *
 	case current == nil:
 		return g.members[r.MemberID], nil, nil
 	case current.id == r.MemberID:
-		// The same process joins again, after a lost answer or after it was fenced. Kafka up to 4.2 refuses that until the session has expired.
+		// The same process joins again, after a lost answer or after it was fenced. Kafka up to 4.2 refuses such a join until the session has expired.
 		return current, nil, nil
 	case current.classic == nil && !current.away():
 		return nil, nil, kafka.ErrUnreleasedInstanceID.With("Static member %s with instance id %s cannot join the group because the instance id "+

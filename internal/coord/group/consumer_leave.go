@@ -34,7 +34,7 @@ func (m *Machine) consumerLeave(tx *coordinator.Tx, r *ConsumerHeartbeatRequest)
 	if r.MemberEpoch == epochStaticLeave {
 		away := *mb
 		away.epoch, away.pending = epochStaticLeave, nil
-		away.assigned = assignedIn(0, mb.assigned.partitions()) // its successor starts at epoch 0 and must be able to commit
+		away.assigned = assignedIn(0, mb.assigned.partitions()) // the member's successor starts at epoch 0 and must be able to commit
 		g.put(&away)
 		tx.Append(assignmentRecord(g.id, &away))
 		tx.Cancel(revokeKey(g.id, mb.id))
@@ -78,8 +78,7 @@ func (m *Machine) fence(tx *coordinator.Tx, g *consumerGroup, removed []*consume
 	}
 }
 
-// removeUnstorable removes a member whose target assignment is too large for a record, and returns the error for its client. It returns nil
-// for other members.
+// removeUnstorable removes a member whose target assignment is too large for a record, and returns the error for its client. For any other member it returns nil.
 func (m *Machine) removeUnstorable(tx *coordinator.Tx, g *consumerGroup, mb *consumerMember, recordMax int) error {
 	size := g.unstorable[mb.id]
 	if size == 0 {
@@ -131,7 +130,7 @@ func (m *Machine) watchRevocation(tx *coordinator.Tx, g *consumerGroup, before, 
 	}
 }
 
-// fenceAfter removes a member after d if still is nil or returns true then.
+// fenceAfter removes a member after d, provided that the callback still is nil or returns true at that time.
 func (m *Machine) fenceAfter(tx *coordinator.Tx, key coordinator.TimerKey, group, member string, d time.Duration, why string,
 	still func(*consumerMember) bool) {
 	tx.After(key, d, func(tx *coordinator.Tx) {
@@ -151,7 +150,7 @@ func (m *Machine) loadConsumers(tx *coordinator.Tx) {
 	for _, id := range m.consumerIDs() {
 		g := m.consumers[id]
 		if old := m.groups[id]; old != nil && len(old.members) == 0 {
-			delete(m.groups, id) // created for the offsets
+			delete(m.groups, id) // the classic group was created only for the offsets
 		} else if old != nil {
 			m.logger.Info("log has both a classic and a consumer group, keeping the classic one", "group", id)
 			g.tombstones(tx) // otherwise these records would reappear after an upgrade

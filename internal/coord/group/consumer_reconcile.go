@@ -19,11 +19,12 @@ type reconciliation struct {
 }
 
 // step returns the member after the step, or mb itself if there is no change. A member reaches the target epoch once it has confirmed the
-// revocation of all partitions outside its target. It then receives the partitions that other members have revoked.
+// revocation of all partitions outside its target. The member then receives the partitions that other members have revoked.
 func (r *reconciliation) step(mb *consumerMember) *consumerMember {
 	switch {
 	case mb.state == memberUnknown:
-		next := *mb // written by another version: start again, without any unconfirmed partitions
+		// Another version wrote this state: start again, without any unconfirmed partitions.
+		next := *mb
 		next.epoch = r.targetEpoch
 		return r.next(&next)
 	case mb.reconciledTo(r.targetEpoch) && r.resubscribe, mb.state == memberUnrevoked && r.has(mb.pending):

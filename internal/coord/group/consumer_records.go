@@ -143,7 +143,7 @@ func targetRecord(group, member string, a assign.Assignment) coordinator.Record 
 // tagEpochs is a tagged field of the partitions in ConsumerGroupCurrentMemberAssignmentValue (KIP-1251).
 const tagEpochs = 0
 
-// assignmentRecord has a member's epoch, its assigned partitions and those that it has to revoke.
+// assignmentRecord has a member's epoch, its assigned partitions and the partitions that the member must revoke.
 func assignmentRecord(group string, mb *consumerMember) coordinator.Record {
 	v := kbin.AppendInt32(value(), mb.epoch)
 	v = kbin.AppendInt32(v, mb.previousEpoch)
@@ -166,7 +166,7 @@ func appendEpochAssignment(v []byte, h epochAssignment) []byte {
 // the assignmentRecord twice while the member revokes some of its partitions.
 func assignmentBytesMax(group, member string, a assign.Assignment) int {
 	const (
-		fields    = 64      // of the key and the value, apart from the names
+		fields    = 64      // fixed fields of key and value, without the names
 		topic     = 16 + 17 // the ID, three lengths and the tags
 		partition = 4 + 4   // with its epoch
 	)
@@ -185,7 +185,7 @@ func regexRecord(group, pattern string, r resolvedRegex) coordinator.Record {
 	return coordinator.Record{Key: kindKey(regexKind, group, pattern), Value: noTags(v)}
 }
 
-// records writes all records of a group that replaces a classic one.
+// records writes all records of a group that replaces a classic group.
 func (g *consumerGroup) records(tx *coordinator.Tx) {
 	for _, id := range g.order {
 		tx.Append(memberRecord(g.id, g.members[id]))
@@ -200,7 +200,7 @@ func (g *consumerGroup) records(tx *coordinator.Tx) {
 	}
 }
 
-// tombstones removes all records of a group from the log, those of its members first.
+// tombstones removes all records of a group from the log, the members' records first.
 func (g *consumerGroup) tombstones(tx *coordinator.Tx) {
 	for _, id := range g.order {
 		tx.Append(assignmentTombstone(g.id, id))
@@ -221,8 +221,7 @@ func (g *consumerGroup) tombstones(tx *coordinator.Tx) {
 	tx.Append(epochTombstone(g.id))
 }
 
-// markRecord has newPartitions.mark. It is a regular expression of a group without a name: other versions ignore it, as no such group
-// exists.
+// markRecord stores newPartitions.mark. The record is encoded as a regular expression of a group with an empty name; no such group exists, so other versions ignore the record.
 func markRecord(at kafka.Offset, millis int64) coordinator.Record {
 	return regexRecord("", "", resolvedRegex{version: int64(at), time: millis})
 }

@@ -12,8 +12,7 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// replayConsumer applies a record of a consumer group. Because of compaction it relies on no order, only on the last record of each key and
-// on tombstones.
+// replayConsumer applies a record of a consumer group. Compaction removes records, so the replay cannot rely on their order, only on the last record of each key and on tombstones.
 func (m *Machine) replayConsumer(kind int16, rec coordinator.Replayed) error {
 	key := fieldsOf(rec.Key[2:])
 	group, name := key.String(), ""
@@ -145,7 +144,7 @@ func (m *Machine) replayTombstone(g *consumerGroup, kind int16, name string) {
 	case memberKind:
 		target, known := g.targets[name]
 		g.remove(name)
-		if known { // it has a record of its own
+		if known { // the target assignment has its own record
 			g.targets[name] = target
 		}
 	case targetEpochKind:
@@ -193,7 +192,7 @@ func (f *fields) done() error {
 	return nil
 }
 
-// tags reads tagged fields. It passes each to read, which may be nil and ignores unknown ones.
+// tags reads tagged fields. It passes each field to read, which may be nil and should ignore unknown tags.
 func (f *fields) tags(read func(number uint32, content *fields)) {
 	for n := f.Uvarint(); n > 0 && f.Ok(); n-- {
 		number, size := f.Uvarint(), f.Uvarint()
@@ -233,7 +232,7 @@ func (f *fields) assignment() (out assign.Assignment) {
 	return normalized(out)
 }
 
-// epochAssignment reads partitions with their epochs. Partitions without one get the given epoch.
+// epochAssignment reads partitions with their epochs. Partitions without a stored epoch get the given epoch.
 func (f *fields) epochAssignment(epoch int32) epochAssignment {
 	var out epochAssignment
 	f.items(func() {

@@ -65,12 +65,11 @@ func (s *subscriptions) of(mb *consumerMember) []kafka.TopicID {
 	return ids
 }
 
-// topicHashes are hashes of everything that the assignment depends on apart from the members; 0 without subscribed topics. They differ from Kafka's,
-// which is never compared with them.
+// topicHashes are hashes of everything that the assignment depends on apart from the members; 0 without subscribed topics. Kafka computes its hash differently, but the two are never compared.
 type topicHashes struct {
-	partitions int64 // of the IDs and partitions of the subscribed topics
-	all        int64 // of their racks, too, if a member has one
-	moving     bool  // the racks count, and may change again because replicas are moving
+	partitions int64 // covers the IDs and partitions of the subscribed topics
+	all        int64 // also covers the replicas' racks if any member has a rack
+	moving     bool  // racks are hashed and may change again: replicas are moving
 }
 
 func (m *Machine) hashTopics(g *consumerGroup) topicHashes {
@@ -88,7 +87,7 @@ func (m *Machine) hashTopics(g *consumerGroup) topicHashes {
 	var buf []byte
 	for _, id := range slices.SortedFunc(maps.Keys(s.seen), assign.Compare) {
 		_, partitions, racks, _ := s.topics.Topic(s.seen[id])
-		if !anyRack { // the assignors ignore them, so a move of replicas needs no new epoch
+		if !anyRack { // the assignors ignore racks then, so moving replicas needs no new epoch
 			racks = nil
 		}
 		buf = append(append(buf[:0], id[:]...), s.seen[id]...)
@@ -109,12 +108,11 @@ func (m *Machine) hashTopics(g *consumerGroup) topicHashes {
 // resolvedRegex has the topics that match a regular expression of the group's members. It is immutable.
 type resolvedRegex struct {
 	topics  []string // sorted
-	version int64    // of the metadata
+	version int64    // metadata offset at which the topics were resolved
 	time    int64    // milliseconds
 }
 
-// subscribe updates the group's regular expressions after a member has changed its own. It resolves a new one at once, while Kafka does so
-// in the background.
+// subscribe updates the group's regular expressions after a member has changed its expression. A new expression is resolved immediately, whereas Kafka resolves it in the background.
 func (m *Machine) subscribe(tx *coordinator.Tx, g *consumerGroup, old, next string) {
 	if old == next {
 		return

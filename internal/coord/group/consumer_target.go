@@ -9,8 +9,7 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// advance applies a member's update, computes a new target assignment for the group if one is due, and moves the member towards its own. It
-// returns the member before and after that; a new member that replaces a static one has the old one's state before.
+// advance applies a member's update, computes a new target assignment for the group if necessary, and moves the member towards its target. It returns the member before and after the change. If a new member replaces a static member, before has the replaced member's state.
 func (m *Machine) advance(tx *coordinator.Tx, g *consumerGroup, j memberUpdate) (before, after *consumerMember) {
 	before = j.old
 	if before == nil {
@@ -117,7 +116,7 @@ func (m *Machine) raise(tx *coordinator.Tx, g *consumerGroup, why Rebalance) {
 	m.logger.Debug("new group epoch", "group", g.id, "epoch", g.epoch, "cause", why.Cause, "member", why.Member)
 }
 
-// refresh resolves the subscriptions again and starts a new group epoch if the result has changed. Other racks alone wait until the last move
+// refresh resolves the subscriptions again and starts a new group epoch if the result has changed. If only racks have changed, the new epoch waits until the last move
 // of the subscribed topics has ended, so that the group rebalances once instead of for each partition.
 func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup, by *consumerMember) {
 	changed := m.resolveAll(tx, g)
@@ -140,7 +139,7 @@ func (m *Machine) dropLegacy(tx *coordinator.Tx, g *consumerGroup) {
 	}
 }
 
-// retarget computes the target assignment for the group epoch and writes the changes.
+// retarget computes the target assignment for the group epoch and writes the changed targets to the log.
 func (m *Machine) retarget(tx *coordinator.Tx, g *consumerGroup) {
 	limits := m.limits()
 	c := limits.Consumer(g.id)

@@ -106,7 +106,7 @@ func (m *Machine) ConsumerDescribe(id string) kmsg.ConsumerGroupDescribeResponse
 // classicStates maps the states of consumer groups to those of classic groups.
 var classicStates = map[string]State{stateEmpty: Empty, stateAssigning: PreparingRebalance, stateReconciling: CompletingRebalance, stateStable: Stable}
 
-// describeAsClassic describes a consumer group for tools that only know DescribeGroups. Apache Kafka returns that the group does not exist.
+// describeAsClassic describes a consumer group for tools that only know DescribeGroups. Apache Kafka answers that such a group does not exist.
 func (m *Machine) describeAsClassic(row *kmsg.DescribeGroupsResponseGroup, g *consumerGroup) {
 	limits := m.limits()
 	row.State, row.ProtocolType = classicStates[g.state()].String(), consumerProtocol

@@ -10,15 +10,14 @@
 // Invariants:
 //
 //   - A classic member owns its assignment only in the generation for which the leader computed it.
-//   - A partition of a consumer group gets a new owner only when the previous one has confirmed its revocation or was removed.
+//   - A partition of a consumer group gets a new owner only when the previous owner has confirmed its revocation or was removed.
 //   - Clients only receive committed state.
-//   - Members are ordered (classic ones by when they joined, others by ID), so that equal inputs lead to equal groups.
+//   - Members are ordered (classic members by when they joined, others by ID), so that equal inputs lead to equal groups.
 //   - An operation is refused before it changes anything. There is no undo.
 //
-// Differences from Kafka that clients can observe: a second JoinGroup or SyncGroup of a member answers the first one with
+// Differences from Kafka that clients can observe: a second JoinGroup or SyncGroup of a member answers the member's first request with
 // REBALANCE_IN_PROGRESS instead of leaving it unanswered; a static consumer that joins again with its own member ID does not get
-// UNRELEASED_INSTANCE_ID; regular expressions are resolved in the heartbeat that sets them, and after changes of topics in the next
-// one, not up to ten seconds later.
+// UNRELEASED_INSTANCE_ID; regular expressions are resolved in the heartbeat that sets them, and again in the next heartbeat after topics change, not up to ten seconds later.
 //
 // The consumer protocol relies on clients in one case: a consumer that has reported a partition as not owned must not take it
 // later because of an earlier response.

@@ -108,7 +108,7 @@ func (a epochAssignment) split(keep func(kafka.TopicPartition) bool) (kept, rest
 	return kept, rest
 }
 
-// add appends a partition, which must sort after the present ones. It modifies a, so only the function that builds a may call it.
+// add appends a partition, which must sort after the existing partitions. It modifies a, so only the function that builds a may call it.
 func (a epochAssignment) add(tp kafka.TopicPartition, epoch int32) epochAssignment {
 	if len(a) == 0 || a[len(a)-1].topic != tp.Topic {
 		return append(a, epochTopic{tp.Topic, []int32{tp.Partition}, []int32{epoch}})
@@ -118,7 +118,7 @@ func (a epochAssignment) add(tp kafka.TopicPartition, epoch int32) epochAssignme
 	return a
 }
 
-// union returns the partitions of both. Partitions in both have the epoch of a.
+// union returns the partitions of a and b. A partition that is in both keeps its epoch from a.
 func (a epochAssignment) union(b epochAssignment) epochAssignment {
 	var out epochAssignment
 	for len(a) > 0 || len(b) > 0 {

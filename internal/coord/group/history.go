@@ -17,21 +17,22 @@ const (
 
 // Rebalance is the cause and the result of a rebalance: a new generation of a classic group, or a new epoch of a consumer group.
 type Rebalance struct {
-	Time   time.Time
-	Epoch  int32         // the resulting generation or group epoch; the previous one while a classic group is still rebalancing
+	Time time.Time
+	// Epoch is the resulting generation or group epoch; the previous generation while a classic group is still rebalancing.
+	Epoch  int32
 	Cause  string        // such as "member joined"; "" if the rebalance needs no entry of its own
 	Member string        // ID of the member that caused it; "" for none
 	Client string        // client ID and host of that member
 	Reason string        // reason sent by the client (KIP-800), or details such as the topic
-	Took   time.Duration // until the group was stable again; 0 before that
+	Took   time.Duration // time until the group was stable again; 0 while in progress
 }
 
-// causes returns a Rebalance that was caused by the member.
+// causes returns a Rebalance that names the member as its cause.
 func (mb *member) causes(cause, reason string) Rebalance {
 	return Rebalance{Cause: cause, Member: mb.id, Client: clientOf(mb.clientID, mb.clientHost), Reason: reason}
 }
 
-// allCause returns a Rebalance that was caused by all of the members, of which there must be at least one.
+// allCause returns a Rebalance that names all the members as its cause. members must not be empty.
 func allCause(cause string, members []*member) Rebalance {
 	r := members[0].causes(cause, "")
 	if len(members) > 1 {
@@ -44,7 +45,7 @@ func clientOf(id, host string) string {
 	return strings.TrimSpace(id + " at " + strings.TrimPrefix(host, "/"))
 }
 
-// history has the last rebalances of each group of a machine, oldest first. It is not in the log: a new coordinator starts without it.
+// history has the last rebalances of each group of a machine, oldest first. The history is not stored in the log, so a new coordinator starts with an empty history.
 type history struct {
 	groups map[string][]Rebalance
 	stats  *rebalanceCounters // shared by the machines of a node; may be nil
@@ -69,7 +70,7 @@ func (h *history) inProgress(group string) bool {
 	return len(rows) > 0 && rows[len(rows)-1].Took == 0
 }
 
-// end completes the entries of the rebalance in progress, if any. Its duration counts from the first cause.
+// end completes the entries of the rebalance in progress, if any. The duration counts from the first cause.
 func (h *history) end(tx *coordinator.Tx, group string, epoch int32) {
 	rows := h.groups[group]
 	var took time.Duration
@@ -92,7 +93,7 @@ type Rebalances struct {
 	Count   int64
 	Seconds float64
 	Bounds  []float64 // upper bounds of Buckets, in seconds
-	Buckets []int64   // not cumulative; the last one has no bound
+	Buckets []int64   // not cumulative; the last bucket has no upper bound
 }
 
 var rebalanceBounds = [...]float64{0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300}

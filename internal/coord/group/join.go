@@ -29,8 +29,7 @@ func (r *JoinRequest) Prepare() {
 	}
 }
 
-// protocolsMax limits the metadata of a member's protocols together, as a multiple of the largest record. Only the chosen one is stored,
-// but all are in memory.
+// protocolsMax limits the metadata of a member's protocols together, as a multiple of the largest record. Only the chosen protocol is stored, but all are kept in memory.
 const protocolsMax = 4
 
 // storable reports whether a group with this member can be stored, whichever protocol is chosen.
@@ -111,7 +110,7 @@ func (m *Machine) Join(tx *coordinator.Tx, r *JoinRequest, p *JoinPromise) {
 }
 
 // accepts reports whether group.max.size allows the member. During a rebalance only members that have joined count, so that a group that is
-// too large loses those that join last.
+// too large loses the members that join last.
 func (g *classic) accepts(memberID string, maxSize int) bool {
 	mb := g.byID[memberID]
 	switch g.state {
@@ -286,7 +285,7 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 			resp = g.joined(mb, g.leader == id)
 			resp.SkipAssignment = g.leader == id
 		} else {
-			// An older client computes an assignment if it is the leader. The previous leader's ID prevents that.
+			// An older client computes an assignment if it is the leader. Reporting the previous leader's ID prevents the computation.
 			resp.LeaderID = oldLeader
 		}
 		m.answerJoin(tx, g, mb, resp)

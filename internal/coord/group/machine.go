@@ -20,11 +20,12 @@ type Limits struct {
 	MinSessionTimeout     time.Duration
 	MaxSessionTimeout     time.Duration
 	InitialRebalanceDelay time.Duration
-	MaxSize               int           // members of a group
-	OffsetsRetention      time.Duration // of unused offsets, after the retention of their data; negative: unlimited
-	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables them
+	MaxSize               int // members of a group
+	// OffsetsRetention is how long unused offsets outlive their topic's retention; negative means unlimited.
+	OffsetsRetention      time.Duration
+	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables the checks
 	OffsetMetadataMax     int           // UTF-16 code units of a committed offset's metadata
-	RecordMaxBytes        int           // of one record, from max.message.bytes of __consumer_offsets
+	RecordMaxBytes        int           // size limit of one record, from max.message.bytes of __consumer_offsets
 	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the topic does not exist.
 	DataRetention func(topic string) time.Duration
 	// HasRecord reports whether a partition may have the record at an offset. Nil is the same as false.
@@ -33,24 +34,25 @@ type Limits struct {
 	Consumer func(group string) ConsumerLimits
 }
 
-// ConsumerLimits are the configuration of one consumer group, including its own keys.
+// ConsumerLimits are the configuration of one consumer group, including the group's overrides.
 type ConsumerLimits struct {
 	SessionTimeout    time.Duration
 	HeartbeatInterval time.Duration
 	MaxSize           int      // members
-	Assignors         []string // that members may choose; the first is the default
+	Assignors         []string // the assignors that members may choose; the first is the default
 	MigrationPolicy   string   // bidirectional, upgrade, downgrade or disabled
 }
 
 // Machine has the groups of one partition of __consumer_offsets. It is a coordinator.Machine, without a clock, goroutines or I/O.
 type Machine struct {
-	limits        func() Limits
-	newID         func() string // returns the random part of a member ID
-	logger        *slog.Logger
-	loaded        func() // called after the replay; may be nil
-	topics        func() Topics
-	groups        map[string]*classic
-	consumers     map[string]*consumerGroup // of the consumer protocol (KIP-848); an ID is either here or in groups
+	limits func() Limits
+	newID  func() string // returns the random part of a member ID
+	logger *slog.Logger
+	loaded func() // called after the replay; may be nil
+	topics func() Topics
+	groups map[string]*classic
+	// consumers has the groups of the consumer protocol (KIP-848). An ID is either here or in groups.
+	consumers     map[string]*consumerGroup
 	patterns      *regex.Cache
 	offsets       map[string]*groupOffsets
 	newPartitions newPartitions
@@ -62,7 +64,8 @@ type Machine struct {
 func New(limits func() Limits, topics func() Topics, newID func() string, logger *slog.Logger) *Machine {
 	return &Machine{
 		limits: limits, topics: topics, newID: newID, logger: logger,
-		groups: make(map[string]*classic), consumers: make(map[string]*consumerGroup), patterns: regex.NewCache(), offsets: make(map[string]*groupOffsets), history: history{groups: make(map[string][]Rebalance)},
+		groups: make(map[string]*classic), consumers: make(map[string]*consumerGroup), patterns: regex.NewCache(),
+		offsets: make(map[string]*groupOffsets), history: history{groups: make(map[string][]Rebalance)},
 		newPartitions: newPartitions{pending: make(map[string]int32), mark: kafka.NoOffset},
 		txns:          newTransactions(),
 	}

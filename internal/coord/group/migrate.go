@@ -13,7 +13,7 @@ import (
 )
 
 // A migration replaces the records of a group in one batch, unless they exceed the maximum size of a batch. In that case a failover can keep
-// only the first records. So the record of the classic group decides: it is removed last in an upgrade and written first in a downgrade. A
+// only the first records. So the record of the classic group decides: that record is removed last in an upgrade and written first in a downgrade. A
 // coordinator that finds both keeps the classic group, which has all members, and removes the records of the consumer group; see
 // loadConsumers.
 
@@ -25,8 +25,7 @@ const (
 	migrateDisabled  = "disabled"
 )
 
-// upgraded returns a consumer group that can replace a classic group, for a member of the consumer protocol that joins. It has the same
-// members with their present assignments. upgrade applies the change; before that the state is unchanged. It returns GROUP_ID_NOT_FOUND if
+// upgraded returns a consumer group that can replace a classic group, for a member of the consumer protocol that joins. The new group has the same members with their present assignments. The state is unchanged until the returned function is called. upgraded returns GROUP_ID_NOT_FOUND if
 // the classic group cannot be upgraded.
 func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*consumerGroup, func(*coordinator.Tx), error) {
 	g := newConsumerGroup(old.id)
@@ -63,7 +62,7 @@ func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*co
 	return g, func(tx *coordinator.Tx) { m.upgrade(tx, old, g) }, nil
 }
 
-// upgradedMember returns a classic member for the consumer group, or the reason why that is not possible.
+// upgradedMember converts a classic member for the consumer group, or returns the reason why the member cannot be converted.
 func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (next *consumerMember, why string) {
 	const malformed = "the embedded consumer protocol is malformed"
 	if len(mb.protocols) == 0 {
@@ -125,7 +124,7 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 	}
 }
 
-// downgradable reports whether only members of the classic protocol remain without these members.
+// downgradable reports whether only members of the classic protocol remain once the removed members are gone.
 func (g *consumerGroup) downgradable(removed []*consumerMember) bool {
 	staying, classic := len(g.members)-len(removed), g.classicMembers()
 	for _, mb := range removed {
@@ -153,8 +152,8 @@ func (m *Machine) mayDowngrade(next *classic) bool {
 	return ok
 }
 
-// downgrade replaces the consumer group by a classic group without these members and starts a rebalance. It returns false, without any
-// change, if that is not allowed.
+// downgrade replaces the consumer group by a classic group without the removed members and starts a rebalance. It returns false, without any
+// change, if the downgrade is not allowed.
 func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []*consumerMember, why Rebalance) bool {
 	var staying []*consumerMember
 	for _, id := range g.order {
@@ -171,7 +170,7 @@ func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []*con
 	return true
 }
 
-// downgradeFor is downgrade for a classic member that replaces the last member of the consumer protocol, a static one. The group rebalances
+// downgradeFor is downgrade for a classic member that replaces the last member of the consumer protocol, which is a static member. The group rebalances
 // only if the subscription differs. It returns nil if the downgrade is not allowed.
 func (m *Machine) downgradeFor(tx *coordinator.Tx, g *consumerGroup, replaced *consumerMember, j memberUpdate) *kmsg.JoinGroupResponse {
 	targets := maps.Clone(g.targets)
@@ -219,7 +218,7 @@ func (m *Machine) downgraded(tx *coordinator.Tx, g *consumerGroup, staying []*co
 }
 
 // putDowngraded replaces the consumer group by the classic group. If the group has to rebalance, its record has no leader, so that a
-// coordinator that loads it before that starts the rebalance; see Loaded.
+// coordinator that loads the record before the rebalance completes starts the rebalance again; see Loaded.
 func (m *Machine) putDowngraded(tx *coordinator.Tx, g *consumerGroup, next *classic, rebalances bool) {
 	leader := next.leader
 	if rebalances {

@@ -12,21 +12,18 @@ import (
 )
 
 // A partition that is created after a group has subscribed to its topic is read from offset 0, whatever auto.offset.reset is: with "latest" a
-// consumer would skip the records from before it discovered the partition. The coordinator commits offset 0 when the metadata have the
-// partition, or when a client fetches its committed offset, whichever is first. It does not replace a committed offset.
+// consumer would skip the records written before the consumer discovered the partition. The coordinator commits offset 0 when the partition appears in the metadata, or when a client fetches its committed offset, whichever is first. An existing committed offset is never replaced.
 
 // newPartitions determines which partitions are new to the groups of a machine. It depends only on the order of metadata changes, not on
 // time.
 type newPartitions struct {
-	// known is the view of the metadata whose partitions have start offsets in all groups, except those in pending; nil until the machine
-	// is loaded.
+	// known is the latest view of the metadata for whose partitions all groups have start offsets, except for the topics in pending; nil until the machine is loaded.
 	known Topics
 	// pending has the topics for which groups still need start offsets, with their first new partition.
 	pending map[string]int32
-	// mark is the last metadata offset that was written to the log for the next coordinator: partitions that were created after it are new
-	// to all groups in the log that read them. NoOffset if the log has none.
+	// mark is the last metadata offset that was written to the log for the next coordinator. A partition created after the mark is new to every group in the log that reads its topic. NoOffset if the log has no mark.
 	mark kafka.Offset
-	// due reports whether the log needs a new mark, because groups received start offsets or subscribed to partitions after the last one.
+	// due reports whether the log needs a new mark, because groups received start offsets or subscribed to partitions after the last mark.
 	due bool
 }
 
@@ -69,7 +66,7 @@ func (n *newPartitions) update(names []string, now Topics) {
 	n.known = now
 }
 
-// reads reports whether a group reads a topic: it has a subscription or committed offsets. A group that never had members does not, because
+// reads reports whether a group reads a topic, that is, has a subscription or committed offsets for the topic. A group that never had members reads no topic, because
 // its consumers choose their partitions themselves.
 func (m *Machine) reads(group, topic string) bool {
 	if c := m.consumers[group]; c != nil {
@@ -166,8 +163,7 @@ func (m *Machine) topicsOf(group string) []string {
 
 var startsKey = coordinator.TimerKey{Kind: "starts"}
 
-// commitPending commits the pending start offsets of the groups with IDs after the given one, with further operations if there are more
-// than stepRecords. Then it writes a mark if one is due.
+// commitPending commits the pending start offsets of the groups whose IDs sort after the given ID; after stepRecords records, a follow-up operation continues the work. Finally it writes a mark if one is due.
 func (m *Machine) commitPending(tx *coordinator.Tx, after string) {
 	if topics := slices.Sorted(maps.Keys(m.newPartitions.pending)); len(topics) > 0 {
 		if after == "" {
@@ -195,7 +191,7 @@ func (m *Machine) commitPending(tx *coordinator.Tx, after string) {
 }
 
 // subscribing must be called before a group subscribes to topics. It commits the start offsets of new partitions for the groups that
-// already read them, because for the new subscriber no present partition is new.
+// already read the topics, because no existing partition counts as new for the new subscriber.
 func (m *Machine) subscribing(tx *coordinator.Tx, names []string) {
 	topics := m.topics()
 	if m.newPartitions.known == nil || !slices.ContainsFunc(names, func(name string) bool {
@@ -218,8 +214,7 @@ func (m *Machine) subscribing(tx *coordinator.Tx, names []string) {
 }
 
 // The leader of a classic group assigns the partitions in its own metadata, which clients refresh every five minutes (metadata.max.age.ms).
-// So the coordinator starts a rebalance when a topic has unassigned partitions: after rejoinAfter, as clients may have noticed them, and up to
-// rejoinTries times, each time after four times as long, as the leader may still have old metadata.
+// So the coordinator starts a rebalance when a topic has unassigned partitions. The coordinator first waits for rejoinAfter, because clients may notice the partitions themselves. It tries up to rejoinTries times and waits four times longer each time, because the leader may still have old metadata.
 const (
 	rejoinAfter = time.Second
 	rejoinTries = 4
@@ -276,7 +271,7 @@ func (m *Machine) rejoinLater(tx *coordinator.Tx, g *classic, after time.Duratio
 }
 
 // unassigned returns the first topic in grown with an unassigned partition, and a member that reads the topic. Fetch sessions make that
-// client refresh its metadata (package kafkaapi), so it is the better leader. Both are "" if there is none.
+// client refresh its metadata (package kafkaapi), so that member is the better leader. Both results are "" if there is no such topic.
 func (g *classic) unassigned(topics Topics) (topic, reader string) {
 	assigned, readers := map[string]map[int32]struct{}{}, map[string]string{}
 	for _, mb := range g.members {

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// committed is a committed offset. It is small because a node can have those of many thousand groups.
+// committed is a committed offset. The struct is kept small because a node can hold the offsets of many thousand groups.
 type committed struct {
 	offset      kafka.Offset
 	commitTime  int64 // milliseconds
@@ -61,7 +61,7 @@ func (o *groupOffsets) at(topic string, partition int32) *committed {
 	return &t.partitions[i]
 }
 
-// all yields the offsets by topic and partition. They must not change meanwhile.
+// all yields the offsets by topic and partition. The offsets must not change during the iteration.
 func (o *groupOffsets) all() iter.Seq2[string, *committed] {
 	return func(yield func(string, *committed) bool) {
 		if o == nil {
@@ -127,7 +127,7 @@ type topicPartition struct {
 	partition int32
 }
 
-// deleteOffsets removes the offsets of a group for which drop is true, including those of open transactions.
+// deleteOffsets removes the offsets of a group for which drop is true, including the pending offsets of open transactions.
 func (m *Machine) deleteOffsets(tx *coordinator.Tx, group string, drop func(topic string, c *committed) bool) {
 	m.dropOffsets(tx, group, drop)
 	for _, p := range m.forgetPending(group, drop) {
@@ -154,7 +154,7 @@ func (m *Machine) dropOffset(tx *coordinator.Tx, group, topic string, partition 
 	tx.Append(offsetTombstone(group, topic, partition))
 }
 
-// groupsWith returns the groups for whose offsets want is true, sorted.
+// groupsWith returns the groups whose offsets satisfy want, sorted.
 func (m *Machine) groupsWith(want func(*groupOffsets) bool) []string {
 	var groups []string
 	for id, o := range m.offsets {
@@ -190,7 +190,7 @@ func (m *Machine) DropDeleted(tx *coordinator.Tx, exists func(kafka.TopicID) boo
 	}, removed)
 }
 
-// dropEverywhere removes offsets of all groups, with further operations if there are more than stepRecords.
+// dropEverywhere removes offsets of all groups. After stepRecords records, a follow-up operation continues the work.
 func (m *Machine) dropEverywhere(tx *coordinator.Tx, key coordinator.TimerKey, has func(*groupOffsets) bool, drop func(topic string, c *committed) bool) {
 	for _, group := range m.groupsWith(has) {
 		if tx.Appended() >= stepRecords {
@@ -226,7 +226,7 @@ func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []Fetch
 	return codes, nil
 }
 
-// FetchTopic requests committed offsets of a topic. If it has an ID, offsets of a deleted topic with the same name do not match.
+// FetchTopic requests committed offsets of a topic. If ID is set, offsets of a deleted topic with the same name do not match.
 type FetchTopic struct {
 	Name       string
 	ID         kafka.TopicID
@@ -236,7 +236,7 @@ type FetchTopic struct {
 // FetchedTopic has committed offsets of a topic.
 type FetchedTopic struct {
 	Name       string
-	ID         kafka.TopicID // from the request
+	ID         kafka.TopicID // copied from the request
 	Partitions []FetchedOffset
 }
 
@@ -250,7 +250,7 @@ type FetchedOffset struct {
 	ErrorCode   int16
 }
 
-// Fetch returns committed offsets: those of the topics, or all if topics is nil. An unknown group has none.
+// Fetch returns committed offsets: those of the given topics, or all offsets if topics is nil. An unknown group has none.
 func (m *Machine) Fetch(group string, topics []FetchTopic) []FetchedTopic {
 	exists := m.groupOf(group) != nil
 	if topics == nil {
@@ -292,7 +292,7 @@ func (m *Machine) fetched(group, topic string, partition int32, c *committed) Fe
 	return f
 }
 
-// ValidateFetch checks the member ID and epoch of an OffsetFetch. Only consumer groups have them.
+// ValidateFetch checks the member ID and epoch of an OffsetFetch. Only consumer groups have member epochs.
 func (m *Machine) ValidateFetch(group string, memberID *string, memberEpoch int32) error {
 	g := m.consumers[group]
 	if g == nil || memberID == nil && memberEpoch < 0 {

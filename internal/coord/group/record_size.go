@@ -10,20 +10,20 @@ import (
 )
 
 // recordsMax is max.message.bytes of __consumer_offsets, unless message.max.bytes is larger. The records of a group grow with its members and their
-// partitions: this is enough for an assignment of 400,000 partitions. Ordinary batches are smaller (coordinator.BatchBytesMax).
+// partitions: the limit is enough for an assignment of 400,000 partitions. Ordinary batches are smaller (coordinator.BatchBytesMax).
 const recordsMax = 16 << 20
 
 // maxMessageBytes is the topic key that limits the size of records.
 const maxMessageBytes = "max.message.bytes"
 
-// allowLargeRecords sets max.message.bytes of a topic that was created without it, by an older release. Older releases respect it as well.
+// allowLargeRecords sets max.message.bytes of __consumer_offsets if an older release created the topic without that key. Older releases respect the key as well.
 func (s *Service) allowLargeRecords() {
 	img := s.opts.Store.Image()
 	topic := img.Topic(kafka.OffsetsTopic)
 	if topic == nil || s.bounds().batch >= recordsMax {
 		return
 	}
-	if set := topic.Config[maxMessageBytes]; set != "" && set != fmt.Sprint(1<<20+12) { // older releases set that if message.max.bytes was smaller
+	if set := topic.Config[maxMessageBytes]; set != "" && set != fmt.Sprint(1<<20+12) { // older releases set this value if message.max.bytes was smaller
 		return
 	}
 	value := fmt.Sprint(recordsMax)
@@ -56,7 +56,7 @@ func (s *Service) bounds() *bounds {
 	if topic != nil {
 		resolved, _ = c.ResolveTopic(topic.Config) // unknown keys were logged
 	}
-	// An append, which begins with a batch of other operations, must fit in a segment.
+	// An append, which may begin with a batch of other operations, must fit in a segment.
 	largest := int(min(resolved.MaxMessageBytes, resolved.SegmentBytes-coordinator.BatchBytesMax))
 	b := &bounds{config: c, topic: topic, record: largest - recordOverhead, batch: largest}
 	s.cachedBounds.Store(b)

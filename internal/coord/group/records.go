@@ -98,7 +98,7 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 		return m.replayGroup(rec)
 	case epochKind, partitionMetadataKind, memberKind, targetEpochKind, targetKind, assignmentKind, regexKind:
 		return m.replayConsumer(kind, rec)
-	default: // as in Kafka: another version may have written it
+	default: // as in Kafka: another version may have written the record
 		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))
 		return nil
 	}
@@ -165,7 +165,7 @@ func (m *Machine) replayGroup(rec coordinator.Replayed) error {
 	}
 	for i := range v.Members {
 		row := &v.Members[i]
-		if g.byID[row.MemberID] != nil { // invalid; the first one counts
+		if g.byID[row.MemberID] != nil { // a duplicate is invalid; the first member counts
 			continue
 		}
 		mb := &member{

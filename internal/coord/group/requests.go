@@ -23,7 +23,7 @@ func answering[R any](s *Service, group string, op func(m *Machine, tx *coordina
 	})
 }
 
-// Join queues a JoinGroup. The request's frame may be reused when it returns.
+// Join queues a JoinGroup. The request's frame may be reused once Join returns.
 func (s *Service) Join(r *JoinRequest) *JoinPromise {
 	if r.Group == "" {
 		p := coordinator.NewPromise[*kmsg.JoinGroupResponse]()
@@ -34,7 +34,7 @@ func (s *Service) Join(r *JoinRequest) *JoinPromise {
 	return do(s, r.Group, func(m *Machine, tx *coordinator.Tx, p *JoinPromise) { m.Join(tx, r, p) })
 }
 
-// Sync queues a SyncGroup. The request's frame may be reused when it returns.
+// Sync queues a SyncGroup. The request's frame may be reused once Sync returns.
 func (s *Service) Sync(r *SyncRequest) *SyncPromise {
 	if r.Group == "" {
 		return coordinator.Failed[*kmsg.SyncGroupResponse](kafka.ErrInvalidGroupID)
@@ -71,8 +71,7 @@ func (s *Service) Commit(r *Commit) *coordinator.Promise[[][]int16] {
 	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([][]int16, error) { return m.Commit(tx, r) })
 }
 
-// Fetch queues an OffsetFetch of one group; see Machine.FetchStarts. For a consumer group, a memberID or memberEpoch that is not of a current
-// member leads to UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH. Other clients send nil and a negative epoch.
+// Fetch queues an OffsetFetch of one group; see Machine.FetchStarts. For a consumer group, a memberID or memberEpoch that does not match a current member leads to UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH. Other clients send nil and a negative epoch.
 func (s *Service) Fetch(group string, memberID *string, memberEpoch int32, topics []FetchTopic) *coordinator.Promise[[]FetchedTopic] {
 	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([]FetchedTopic, error) {
 		if err := m.ValidateFetch(group, memberID, memberEpoch); err != nil {

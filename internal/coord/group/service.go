@@ -103,7 +103,8 @@ func (s *Service) Start() {
 			changed := topicChanges{view: imageTopics{batch.Image}}
 			for _, e := range batch.Events {
 				changed.note(e)
-				if _, skips := e.(metadata.SnapshotInstalled); skips { // a difference lacks the topics that were created and deleted in between
+				// Comparing two images misses topics that were created and deleted in between.
+				if _, skips := e.(metadata.SnapshotInstalled); skips {
 					for _, partition := range s.runtime.Led() {
 						s.loaded(partition)
 					}
@@ -132,7 +133,7 @@ func (s *Service) loaded(partition int32) {
 		s.runtime.WaitServing(s.ctx, partition)
 		s.runtime.Notify(partition, func(m *Machine, tx *coordinator.Tx) {
 			if err == nil { // otherwise the offsets stay, which is safe: Fetch compares topic IDs
-				// Not one image: DropDeleted may continue after commits for newer topics.
+				// Read the current image on every call: DropDeleted may continue after commits for newer topics.
 				m.DropDeleted(tx, func(id kafka.TopicID) bool { return s.opts.Store.Image().TopicByID(id) != nil })
 			}
 			now := m.topics()
@@ -151,7 +152,7 @@ func (s *Service) Coordinator(ctx context.Context, group string) (kafka.BrokerID
 	return s.placement.Find(ctx, group)
 }
 
-// consumerLimits returns the current configuration of a consumer group, including its own keys.
+// consumerLimits returns the current configuration of a consumer group, including the group's overrides.
 func (s *Service) consumerLimits(group string) ConsumerLimits {
 	own := s.opts.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: group})
 	c := s.opts.Config.Load().ResolveGroup(own)

@@ -42,8 +42,7 @@ func (t imageTopics) Topic(name string) (id kafka.TopicID, partitions int, racks
 	return topic.ID, topic.Partitions.Len(), t.racks(topic), true
 }
 
-// racks returns the racks of each partition's replicas; nil if no broker has a rack. Replicas that a move adds count when it ends, so that it
-// causes one rebalance at most.
+// racks returns the racks of each partition's replicas; nil if no broker has a rack. Replicas that a move adds count only when the move ends, so that the move causes one rebalance at most.
 func (t imageTopics) racks(topic *metadata.Topic) [][]string {
 	if !t.anyRack() {
 		return nil
@@ -163,7 +162,7 @@ type topicChanges struct {
 	all     bool
 	deleted []*metadata.Topic
 	grown   map[string]struct{} // topics that may have new partitions
-	view    Topics              // of the metadata after the last change
+	view    Topics              // the metadata after the last change
 }
 
 func (c *topicChanges) empty() bool { return !c.all && len(c.names) == 0 }

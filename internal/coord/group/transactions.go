@@ -13,11 +13,11 @@ import (
 
 // Offsets that are committed in a transaction (TxnOffsetCommit, KIP-447) are written to the log at once, in batches of their producer. They
 // take effect with the commit marker, which the shard writes in an operation. If a partition has several committed offsets, the last one in
-// the log counts, not the one that took effect last: a replay gives the same result.
+// the log wins, rather than the offset that took effect last, so that a replay gives the same result.
 
 // transactions has the open transactions that commit offsets in this partition of __consumer_offsets.
 type transactions struct {
-	// written counts the records of offsets, starting from the log end offset. It gives each committed offset its place.
+	// written counts offset records, starting from the log end offset. The count gives each committed offset its place in the log order.
 	written   kafka.Offset
 	producers map[kafka.ProducerID]*producer
 	pending   map[groupPartition]int // number of open transactions with an offset of the partition
@@ -58,7 +58,7 @@ func (t *transactions) producer(id kafka.ProducerID) *producer {
 	return p
 }
 
-// TransactionCheck identifies a request to the transaction coordinator whether the producer's transaction may begin in this partition; see
+// TransactionCheck identifies a request that asks the transaction coordinator whether the producer's transaction may begin in this partition; see
 // log.TransactionCheck.
 type TransactionCheck struct {
 	producer kafka.Producer
@@ -70,11 +70,11 @@ type TxnCommit struct {
 	Commit
 	Producer kafka.Producer
 	V2       bool // the producer has a new epoch in each transaction (KIP-890)
-	// check is the one that the transaction coordinator confirmed; nil before that.
+	// check is the check that the transaction coordinator has confirmed; nil until then.
 	check *TransactionCheck
 }
 
-// TxnCommitted is the result of a TxnCommit: codes as those of Machine.Commit, or a check that the transaction coordinator has to confirm
+// TxnCommitted is the result of a TxnCommit: either error codes as from Machine.Commit, or a check that the transaction coordinator has to confirm
 // first.
 type TxnCommitted struct {
 	Codes [][]int16
@@ -106,14 +106,14 @@ func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, err
 	return TxnCommitted{Codes: codes}, nil
 }
 
-// validateTxnCommit checks the member if the request names one. Otherwise only the producer's epoch fences.
+// validateTxnCommit checks the member if the request names one. Otherwise the producer's epoch is the only protection against zombies.
 func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
 	if c := m.consumers[r.Group]; c != nil {
 		if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
 			return nil
 		}
 		err := m.validateConsumerCommit(c, r)
-		if errors.Is(err, kafka.ErrStaleMemberEpoch) { // unknown to producers, which would stop for good instead of aborting the transaction
+		if errors.Is(err, kafka.ErrStaleMemberEpoch) { // producers do not know this error and would stop for good instead of aborting
 			err = kafka.ErrIllegalGeneration.With("%v", err)
 		}
 		return err
@@ -160,7 +160,7 @@ func (m *Machine) EndTransaction(tx *coordinator.Tx, of kafka.Producer, end reco
 	case of.Epoch < p.epoch, v2 && of.Epoch == p.epoch && len(p.offsets) > 0:
 		return kafka.ErrInvalidProducerEpoch.With("transaction marker of %v: the current epoch is %d", of, p.epoch)
 	case v2 && of.Epoch == p.epoch:
-		return nil // repeated
+		return nil // a repeated marker
 	case end.CoordinatorEpoch < p.coordinatorEpoch:
 		return kafka.ErrTransactionCoordinatorFenced.With("transaction marker of %v with coordinator epoch %d: the current one is %d", of, end.CoordinatorEpoch, p.coordinatorEpoch)
 	}
@@ -176,7 +176,7 @@ func (m *Machine) EndTransaction(tx *coordinator.Tx, of kafka.Producer, end reco
 func (m *Machine) ended(of kafka.Producer, end record.EndTransaction, millis int64) {
 	p := m.txns.producer(of.ID)
 	p.epoch, p.coordinatorEpoch, p.used = of.Epoch, end.CoordinatorEpoch, millis
-	for at, c := range p.offsets { // in any order: each has another partition
+	for at, c := range p.offsets { // in any order: the partitions are distinct
 		m.dropPending(p, at)
 		if end.Type != record.ControlCommit {
 			continue
@@ -228,7 +228,7 @@ func (m *Machine) replayMarker(rec coordinator.Replayed) {
 	}
 }
 
-// producersKept is how long a producer without an open transaction is kept. The partition's log keeps it for a shorter time.
+// producersKept is how long a producer without an open transaction is kept. The partition's log forgets the producer sooner.
 const producersKept = 48 * time.Hour
 
 func (m *Machine) expireProducers(now int64) {
@@ -239,7 +239,7 @@ func (m *Machine) expireProducers(now int64) {
 	}
 }
 
-// TxnCommit runs a TxnOffsetCommit and waits for the result. If the transaction is not open in the group's partition, it first calls agree,
+// TxnCommit runs a TxnOffsetCommit and waits for the result. If the transaction is not open in the group's partition, TxnCommit first calls agree,
 // which requests the consent of the transaction coordinator.
 func (s *Service) TxnCommit(ctx context.Context, r *TxnCommit, agree func(ctx context.Context) error) ([][]int16, error) {
 	try := func() (TxnCommitted, error) {

@@ -20,11 +20,11 @@ type View struct {
 	State      string
 	StateSince time.Time // zero if unknown
 	Epoch      int32     // generation or group epoch
-	Protocol   string    // or assignor
+	Protocol   string    // the protocol of a classic group, or the assignor
 	Members    []MemberView
 	Offsets    []OffsetView // by topic and partition
 	History    []Rebalance  // oldest first
-	WaitsFor   []string     // sentences
+	WaitsFor   []string     // what the group waits for, as sentences
 	// Pending has the partitions, as TOPIC/PARTITION, whose offsets are in an open transaction.
 	Pending map[kafka.ProducerID][]string
 }
@@ -49,7 +49,7 @@ type OffsetView struct {
 	Metadata  string // from the client
 }
 
-// View returns the state of a group; ok is false if it does not exist.
+// View returns the state of a group; ok is false if the group does not exist.
 func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 	limits := m.limits()
 	if g := m.groups[id]; g != nil {
@@ -160,7 +160,7 @@ func (mb *MemberView) name() string {
 	return mb.ID
 }
 
-// assignedPartitions counts the partitions in a consumer's assignment by topic; nil if it is invalid.
+// assignedPartitions counts the partitions in a consumer's assignment by topic; nil if the assignment is invalid.
 func assignedPartitions(assignment []byte) map[string]int {
 	if len(assignment) == 0 {
 		return nil
@@ -176,7 +176,7 @@ func assignedPartitions(assignment []byte) map[string]int {
 	return counts
 }
 
-// View returns the state of a group; ok is false if it does not exist. It fails if this node does not coordinate the group.
+// View returns the state of a group; ok is false if the group does not exist. View fails if this node does not coordinate the group.
 func (s *Service) View(ctx context.Context, group string) (v View, ok bool, err error) {
 	p := do(s, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[*View]) {
 		var answer *View
@@ -192,13 +192,13 @@ func (s *Service) View(ctx context.Context, group string) (v View, ok bool, err 
 	return *answer, true, nil
 }
 
-// Views returns the groups that this node coordinates, except those of partitions that move meanwhile.
+// Views returns the groups that this node coordinates, omitting the groups of partitions that move during the call.
 func (s *Service) Views(ctx context.Context) []View {
 	all, _ := s.LoadedViews(ctx)
 	return all
 }
 
-// LoadedViews is Views. loaded reports whether the partition of a group has responded: then the group is in the list, or does not exist.
+// LoadedViews is like Views. In addition, loaded reports whether a group's partition has responded; if so, a group that is not in the list does not exist.
 func (s *Service) LoadedViews(ctx context.Context) (all []View, loaded func(group string) bool) {
 	led := s.runtime.Led()
 	promises := make([]*coordinator.Promise[[]View], len(led))

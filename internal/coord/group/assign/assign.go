@@ -40,7 +40,7 @@ type Member struct {
 // Input is everything that an assignment depends on.
 type Input struct {
 	Members []Member // in ascending order of ID
-	Topics  []Topic  // in ascending order of ID; those without subscribers are ignored
+	Topics  []Topic  // in ascending order of ID; topics without subscribers are ignored
 }
 
 // Assignor computes the target assignment of a group.

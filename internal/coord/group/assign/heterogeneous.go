@@ -59,7 +59,7 @@ func (h *heterogeneous) assign() []int32 {
 	return h.owner
 }
 
-// deal assigns the topic's unassigned partitions to the subscribers with the fewest partitions, in a tie to one in a local rack.
+// deal assigns the topic's unassigned partitions to the subscribers with the fewest partitions, preferring a subscriber in a local rack in a tie.
 func (h *heterogeneous) deal(t *topic) {
 	byRack := make([]*memberHeap, h.racks.n)
 	var used []int32
@@ -122,7 +122,7 @@ func (h *heterogeneous) balance(t *topic) (moved int) {
 				own[h.owner[i]] = append(own[h.owner[i]], int32(i))
 			}
 		}
-		if len(own[from]) == 0 { // it has only partitions of other topics
+		if len(own[from]) == 0 { // the member has only partitions of other topics
 			most.remove(from)
 			continue
 		}
@@ -143,7 +143,7 @@ func (h *heterogeneous) balance(t *topic) (moved int) {
 // pickAmong is the maximum number of partitions that pick compares.
 const pickAmong = 64
 
-// pick removes from a member a partition for another one, preferably one that becomes local.
+// pick removes and returns one of from's partitions, preferably a partition that is local to the member to.
 func (h *heterogeneous) pick(own [][]int32, from, to int32) int32 {
 	list := own[from]
 	best, most := len(list)-1, -2
@@ -167,7 +167,7 @@ func (h *heterogeneous) pick(own [][]int32, from, to int32) int32 {
 	return partition
 }
 
-// exchange swaps partitions of a topic between two members if one becomes local and the other does not become remote.
+// exchange swaps partitions of a topic between two members if one partition becomes local and the other does not become remote.
 func (h *heterogeneous) exchange() {
 	rack := make([]int32, h.partitions)
 	for i, m := range h.owner {

@@ -110,7 +110,7 @@ func (p *problem) current() {
 	}
 }
 
-// topic returns a topic that the member subscribes to; nil if it does not.
+// topic returns a topic that the member subscribes to; nil if the member does not subscribe to it.
 func (p *problem) topic(m int, id kafka.TopicID) *topic {
 	rows := p.subscribed[m]
 	i, ok := slices.BinarySearchFunc(rows, id, func(t int32, id kafka.TopicID) int { return Compare(p.topics[t].ID, id) })

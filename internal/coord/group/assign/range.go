@@ -7,7 +7,7 @@ import (
 
 // Range assigns to each member a contiguous range of every subscribed topic. Members are ordered by group.instance.id, then dynamic members
 // by ID. Topics with the same number of partitions and the same subscribers get the same ranges, as joins of streams require. As in Kafka,
-// it is not sticky: a new member moves the ranges of those after it.
+// it is not sticky: a new member moves the ranges of the members after it.
 //
 // If racks are known and contiguous ranges are not the most local assignment, members keep the sizes of their ranges, but first receive the
 // partition numbers that are local to them in all of these topics. This is the rule of the client-side assignor (KIP-881).

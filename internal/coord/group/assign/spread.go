@@ -1,6 +1,6 @@
 package assign
 
-// improveRacks is the maximum number of racks for which partitions move between racks to make others local. With more racks, a partition is
+// improveRacks is the maximum number of racks for which partitions move between racks to make other partitions local. With more racks, a partition is
 // local only if its rack has capacity.
 const improveRacks = 64
 
@@ -9,7 +9,7 @@ const improveRacks = 64
 // stays with the rack that reserved it. The search starts from the partitions that members keep, so that few partitions move.
 type spread struct {
 	*homogeneous
-	rack     []int32 // by partition; none before its placement
+	rack     []int32 // by partition; none until the partition is placed
 	members  []int   // by rack
 	count    []int   // by rack: number of partitions
 	reserved []int   // by rack: number of larger shares; their sum is at most extra
@@ -18,8 +18,8 @@ type spread struct {
 	lists *rackLists // nil if partitions do not move between racks
 	dead  []bool     // by rack: no path leads to a rack with capacity, and none will later
 	via   []step     // by rack: last step of the path
-	queue []int32    // of the search
-	seen  []bool     // by rack, of the search
+	queue []int32    // racks that the search has reached, in order
+	seen  []bool     // by rack: whether the search has reached the rack
 }
 
 // step is an edge of a path: the partition leaves rack from.
@@ -164,7 +164,7 @@ func (s *spread) visit(rack int32, by step) {
 	}
 }
 
-// ends applies the path to the rack if it is complete.
+// ends reports whether the augmenting path can end at the rack, and if so applies the path.
 func (s *spread) ends(rack int32, partition int) bool {
 	from := s.rack[partition]
 	switch {
@@ -176,7 +176,7 @@ func (s *spread) ends(rack int32, partition int) bool {
 			return false
 		}
 		s.take(displaced)
-		if from != none { // they swap racks
+		if from != none { // the two partitions swap racks
 			defer s.put(displaced, from)
 		}
 	}

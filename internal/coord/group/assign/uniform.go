@@ -28,12 +28,11 @@ func (Uniform) Assign(in Input) []Assignment {
 	}
 }
 
-// homogeneous assigns partitions if all members have the same subscription. Each member gets the minimum share, and some get one more
-// partition. It first chooses which partitions the members keep and the racks of the others (spread.go), then the members within each rack.
+// homogeneous assigns partitions if all members have the same subscription. Each member gets the minimum share, and some get one more partition. The assignor first chooses which partitions the members keep and the racks of the other partitions (spread.go), then the members within each rack.
 type homogeneous struct {
 	*problem
 	minimum int     // partitions of every member
-	extra   int     // members with one more
+	extra   int     // number of members with one more partition
 	kept    []int   // by member: number of kept partitions
 	keeper  []int32 // by partition: the member that keeps it
 }
@@ -56,7 +55,7 @@ func (h *homogeneous) assign() []int32 {
 }
 
 // allowances returns how many partitions each member may keep, and how many of its partitions are local. Larger shares go to members that
-// have more than the minimum, first to those with more local partitions than that.
+// have more than the minimum, first to members whose local partitions alone exceed the minimum.
 func (h *homogeneous) allowances() (allowed []int, local []int) {
 	members := len(h.in.Members)
 	owned, local := make([]int, members), make([]int, members)
@@ -89,7 +88,7 @@ func (h *homogeneous) allowances() (allowed []int, local []int) {
 // keep lets members keep partitions within their allowance, local ones first.
 func (h *homogeneous) keep(s *spread) {
 	allowed, local := h.allowances()
-	others := make([]int, len(allowed)) // number of remote partitions that they may keep
+	others := make([]int, len(allowed)) // by member: number of remote partitions to keep
 	for m := range others {
 		local[m] = min(local[m], allowed[m])
 		others[m] = allowed[m] - local[m]
@@ -119,7 +118,7 @@ func (h *homogeneous) keep(s *spread) {
 // fill assigns the other partitions of each rack to its members in turn, so that they share the partitions of each topic.
 func (h *homogeneous) fill(s *spread) []int32 {
 	for i, m := range h.keeper {
-		if m != none && s.rack[i] != h.racks.ofMember[m] { // it has moved to another rack
+		if m != none && s.rack[i] != h.racks.ofMember[m] { // the partition has moved to another rack
 			h.kept[m]--
 			h.keeper[i] = none
 		}

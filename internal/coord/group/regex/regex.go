@@ -11,7 +11,7 @@ import (
 // PatternMax is the maximum size of a pattern in bytes, because the size of the compiled expression grows with it.
 const PatternMax = 4096
 
-// cachedMax is the maximum number of patterns in a Cache. Others are compiled each time.
+// cachedMax is the maximum number of patterns in a Cache. Further patterns are compiled on every use.
 const cachedMax = 10_000
 
 // Names are the topics of one version of the metadata.
@@ -35,7 +35,7 @@ func compile(pattern string) (*regexp.Regexp, error) {
 		return nil, kafka.ErrInvalidRegularExpression.With("invalid regular expression %q: %v", pattern, err)
 	}
 	whole, err := regexp.Compile(`\A(?:` + pattern + `)\z`)
-	if err != nil { // for example if it is nested too deeply now
+	if err != nil { // for example if the added group nests too deeply
 		return nil, kafka.ErrInvalidRegularExpression.With("invalid regular expression %q: %v", pattern, err)
 	}
 	return whole, nil
@@ -49,7 +49,7 @@ type Cache struct {
 type resolved struct {
 	compiled *regexp.Regexp // nil if the pattern is invalid
 	literals []string       // see literals
-	offset   kafka.Offset   // version of topics; -1 for none
+	offset   kafka.Offset   // metadata offset at which topics was resolved; -1 for none
 	topics   []string
 }
 
@@ -64,7 +64,7 @@ func newResolved(pattern string) *resolved {
 // NewCache returns an empty cache.
 func NewCache() *Cache { return &Cache{patterns: make(map[string]*resolved)} }
 
-// Resolve returns the matching topics, sorted. The slice is shared and must not be modified; it stays the same until the result changes. An
+// Resolve returns the matching topics, sorted. The slice is shared and must not be modified; the same slice is returned until the result changes. An
 // invalid pattern has no matches. The time is linear in the names, about microseconds for a hundred topics, so an operation can call
 // Resolve.
 func (c *Cache) Resolve(pattern string, names Names) []string {
@@ -111,8 +111,7 @@ func (r *resolved) matches(name string) bool {
 const literalsMax = 64
 
 // literals returns the names that a pattern contains literally, alone or as alternatives: "^(__consumer_offsets|orders)$" has two, ".*" and
-// "__consumer_.*" have none. Only such a name matches an internal topic. A name can have ".*" on both sides, because some clients add that
-// to search within names.
+// "__consumer_.*" have none. Only such a name matches an internal topic. A name can have ".*" on both sides, because some clients add the wildcards to search within names.
 func literals(pattern string) []string {
 	re, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {

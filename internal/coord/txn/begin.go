@@ -19,7 +19,7 @@ type Init struct {
 // named reports whether the client sends its previous producer ID and epoch.
 func (r *Init) named() bool { return r.Producer.ID != kafka.NoProducerID }
 
-// Init assigns the next producer epoch to the client, after it has aborted an open transaction. A client that was replaced by another gets
+// Init assigns the next producer epoch to the client, after aborting any open transaction. A client that was replaced by another gets
 // PRODUCER_FENCED.
 func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka.Producer]) {
 	t := m.byID[r.ID]
@@ -60,12 +60,12 @@ func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka
 
 var errNoProducerID = kafka.ErrCoordinatorLoadInProgress.With("no producer ID is reserved")
 
-// continues reports whether the client may use the transactional ID: it names no producer, or the current one or its predecessor.
+// continues reports whether the client may use the transactional ID, which is the case if the request names no producer, the current producer or its predecessor.
 func (t *transaction) continues(r *Init) bool {
 	switch {
 	case !r.named(), t.producer.Epoch == record.NoProducerEpoch:
 		return true
-	case t.status == Ongoing: // a replaced client must not abort it
+	case t.status == Ongoing: // a replaced client must not abort the open transaction
 		return r.Producer == t.producer
 	case r.Producer.ID == t.producer.ID:
 		return r.Producer.Epoch == t.producer.Epoch || r.Producer.Epoch == t.lastEpoch
@@ -73,7 +73,7 @@ func (t *transaction) continues(r *Init) bool {
 	return r.Producer.ID == t.previous && r.Producer.Epoch == t.lastEpoch && t.lastEpoch >= epochLast
 }
 
-// nextEpoch sets the producer for the answer to r: the present one if r repeats a request, otherwise one with the next epoch, or a new
+// nextEpoch sets the producer for the answer to r: the current producer if r repeats a request, otherwise the same ID with the next epoch, or a new
 // producer ID after the last epoch.
 func (m *Machine) nextEpoch(t *transaction, r *Init) error {
 	known := r.named() && t.producer.Epoch != record.NoProducerEpoch

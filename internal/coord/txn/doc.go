@@ -9,12 +9,12 @@
 //
 //   - A partition is in the transaction's committed state before the first batch of the transaction is appended to it.
 //   - The outcome is committed (PrepareCommit, PrepareAbort) before the first marker is sent, and never changes.
-//   - A transaction is complete once every marker is committed. Until then the transactional ID cannot begin another.
+//   - A transaction is complete once every marker is committed. Until then the transactional ID cannot begin another transaction.
 //   - A producer epoch belongs to one client. Epoch 32,767 is used only for fencing.
 //
-// Operations on a transaction whose markers are being written wait for up to 100 ms. Then they get CONCURRENT_TRANSACTIONS, on
+// Operations on a transaction whose markers are being written wait for up to 100 ms. After that the operations get CONCURRENT_TRANSACTIONS, on
 // which clients retry.
 //
 // Start reading at transaction.go, then machine.go, begin.go and end.go. The protocol is that of KIP-98, KIP-360 and KIP-890:
-// clients of version 2 get a new epoch with each transaction, and the first batch adds its partition instead of a request.
+// clients of version 2 get a new epoch with each transaction, and the first batch adds its partition without a separate request.
 package txn

@@ -45,7 +45,7 @@ func (m *Machine) End(tx *coordinator.Tx, r *End, p *coordinator.Promise[kafka.P
 	coordinator.Answer(tx, p, next)
 }
 
-// checkEnd reports whether the request repeats the one that ended the last transaction, or returns why it is invalid.
+// checkEnd reports whether the request repeats the request that ended the last transaction, or returns why the request is invalid.
 func (t *transaction) checkEnd(r *End) (repeated bool, err error) {
 	if r.Version >= V2 {
 		// Each transaction has its own epoch.
@@ -136,8 +136,7 @@ func (m *Machine) decide(tx *coordinator.Tx, t *transaction, commit bool, versio
 	return next, nil
 }
 
-// abort aborts an open transaction without its client, which the next epoch fences. It changes nothing if it needs a producer ID and none
-// is reserved; the caller has to retry.
+// abort aborts an open transaction on the coordinator's initiative and raises the epoch, which fences the client. If a new producer ID is needed and none is reserved, abort changes nothing and the caller must retry.
 func (m *Machine) abort(tx *coordinator.Tx, t *transaction, reason string) {
 	if _, err := m.decide(tx, t, false, V2); err != nil {
 		m.logger.Warn("cannot abort transaction, will retry", "transactional.id", t.id, "reason", reason, "error", err)
@@ -146,11 +145,11 @@ func (m *Machine) abort(tx *coordinator.Tx, t *transaction, reason string) {
 	m.logger.Info("transaction aborted", "transactional.id", t.id, "producer", int64(t.producer.ID), "reason", reason)
 }
 
-// Marked removes partitions whose marker is written, or which were deleted. The last one completes the transaction.
+// Marked removes partitions whose marker is written, or which were deleted. Removing the last partition completes the transaction.
 func (m *Machine) Marked(tx *coordinator.Tx, id string, producer kafka.Producer, topics []Topic) {
 	t := m.byID[id]
 	if t == nil || !t.preparing() || t.producer != producer {
-		return // of an earlier transaction
+		return // the markers belong to an earlier transaction
 	}
 	t.remove(topics)
 	if len(t.topics) == 0 {

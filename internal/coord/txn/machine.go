@@ -14,20 +14,20 @@ import (
 
 // Limits are the configuration of transactions. They may change at any time.
 type Limits struct {
-	Expiration     time.Duration // of unused transactional IDs
-	ExpirationScan time.Duration // interval between searches for unused IDs; 0 disables them
-	RecordMaxBytes int           // of one record
+	Expiration     time.Duration // how long unused transactional IDs are kept
+	ExpirationScan time.Duration // interval between searches for unused IDs; 0 disables the search
+	RecordMaxBytes int           // size limit of one record
 }
 
 // Machine has the transactional IDs of one partition of __transaction_state. It is a coordinator.Machine, without a clock, goroutines or
 // I/O.
 type Machine struct {
 	limits func() Limits
-	nextID func() (kafka.ProducerID, bool) // false if none is reserved
+	nextID func() (kafka.ProducerID, bool) // false if no ID is reserved
 	send   func(Markers)                   // must not block
 	logger *slog.Logger
 	byID   map[string]*transaction
-	count  uint64 // of deferred operations, for the keys of their timers
+	count  uint64 // counts deferred operations, for the keys of their timers
 }
 
 // New returns an empty machine. It calls send with the markers of each transaction whose outcome is committed.
@@ -132,7 +132,7 @@ func (t *transaction) runDeferred(tx *coordinator.Tx) {
 	}
 }
 
-// expiryStep is the maximum number of tombstones of one operation, so that others can run in between.
+// expiryStep is the maximum number of tombstones of one operation, so that other operations can run in between.
 const expiryStep = 1000
 
 var expiryKey = coordinator.TimerKey{Kind: "expiry"}

@@ -71,7 +71,7 @@ type sender struct {
 	}
 }
 
-// lane separates markers that are sent again from the others. Their partitions may lack replicas for long, and their requests wait for them.
+// lane separates retried markers from new markers. The partitions of retried markers may lack replicas for a long time, and a request with such markers waits for those partitions.
 type lane struct {
 	broker kafka.BrokerID
 	again  bool
@@ -90,7 +90,7 @@ type delivery struct {
 }
 
 const (
-	requestsMax  = 4 // in flight to one broker in each lane
+	requestsMax  = 4 // requests in flight to one broker in each lane
 	writeTimeout = 10 * time.Second
 	retryMin     = 20 * time.Millisecond
 	retryMax     = time.Second
@@ -99,8 +99,7 @@ const (
 // send sends markers to the leaders of their partitions. It does not block.
 func (s *sender) send(m Markers) { s.route(&delivery{Markers: m}, false) }
 
-// route queues markers by leader. Partitions without a leader are retried. Unknown partitions are looked up again after a barrier, which
-// sets sure: then they were deleted and need no marker.
+// route queues markers by leader. Partitions without a leader are retried. Unknown partitions are looked up again after a barrier, with sure set; partitions that are still unknown then were deleted and need no marker.
 func (s *sender) route(d *delivery, sure bool) {
 	if !s.current(d) {
 		return
@@ -247,7 +246,7 @@ func (s *sender) answered(d *delivery, topics []kmsg.WriteTxnMarkersResponseMark
 			case 0, kafka.ErrInvalidProducerEpoch.Code: // a later epoch in the log means that the marker was written
 				written = append(written, one)
 			case kafka.ErrTransactionCoordinatorFenced.Code:
-				return // a newer coordinator sends them
+				return // a newer coordinator sends the markers
 			default:
 				failed, last = append(failed, one), p.ErrorCode
 			}
@@ -275,13 +274,13 @@ type Writer struct {
 const (
 	// writeWait is the timeout for the commit of a marker.
 	writeWait = 5 * time.Second
-	// shareWait is how long committed markers wait for the others of their request. The sender repeats those.
+	// shareWait is how long committed markers wait for the other markers of their request. The sender retries the markers that are still uncommitted then.
 	shareWait = 500 * time.Millisecond
 )
 
 // pending is a marker that was appended and is not committed.
 type pending struct {
-	code *int16 // of the response
+	code *int16 // the marker's error code in the response
 	wait func(context.Context) error
 }
 
@@ -314,7 +313,7 @@ func (w *Writer) Write(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) *k
 	return resp
 }
 
-// await waits for the commits until the deadline, or shareWait longer than for the first one.
+// await waits for the commits until the deadline. Once a marker has its result, await waits at most shareWait for the other markers.
 func (w *Writer) await(ctx context.Context, waits []pending, deadline time.Time) {
 	for open := waits; len(open) > 0; {
 		within, cancel := context.WithCancel(ctx)

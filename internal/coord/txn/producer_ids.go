@@ -30,7 +30,7 @@ func (p *ProducerIDs) Take() (kafka.ProducerID, bool) {
 	return p.mu.next - 1, true
 }
 
-// Next is Take, but waits for a block. If that fails it returns COORDINATOR_LOAD_IN_PROGRESS, on which clients retry.
+// Next is Take, but waits for a block. If no block can be reserved, Next returns COORDINATOR_LOAD_IN_PROGRESS, on which clients retry.
 func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	for {
 		if id, ok := p.Take(); ok {
@@ -67,7 +67,7 @@ func (p *ProducerIDs) Reserve(ctx context.Context) error {
 	}
 }
 
-// Refill reserves a block if there is none and nobody else does.
+// Refill reserves a block if no ID is left and no reservation is in progress.
 func (p *ProducerIDs) Refill(ctx context.Context) {
 	p.mu.Lock()
 	needed := p.mu.next >= p.mu.end && p.mu.filling == nil
@@ -76,7 +76,7 @@ func (p *ProducerIDs) Refill(ctx context.Context) {
 	}
 	p.mu.Unlock()
 	if needed {
-		_ = p.fill(ctx) // whoever needs an ID tries again
+		_ = p.fill(ctx) // the next caller that needs an ID tries again
 	}
 }
 

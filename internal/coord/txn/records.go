@@ -15,7 +15,7 @@ import (
 const (
 	keyVersion   = 0
 	valueVersion = 1
-	// lastEpochTag is a tagged field of chronik, which Kafka ignores. Without it, an InitProducerId that is repeated after a failover would fence
+	// lastEpochTag is a tagged field of chronik, which Kafka ignores. Without the field, an InitProducerId that is repeated after a failover would fence
 	// its producer.
 	lastEpochTag = 1000
 )
@@ -55,7 +55,7 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 	if len(rec.Key) < 2 {
 		return kafka.ErrInvalidRecord.With("key has %d bytes", len(rec.Key))
 	}
-	if kind := binary.BigEndian.Uint16(rec.Key); kind != keyVersion { // as in Kafka: a later version may have written it
+	if kind := binary.BigEndian.Uint16(rec.Key); kind != keyVersion { // as in Kafka: a later version may have written the record
 		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))
 		return nil
 	}

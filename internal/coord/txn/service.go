@@ -65,7 +65,7 @@ func NewService(o Options) *Service {
 	return s
 }
 
-// nextID returns a new producer ID; false if none is reserved. A transaction in the last epoch of its producer needs one to end, and there may be
+// nextID returns a new producer ID; false if none is reserved. A transaction in the last epoch of its producer needs a new ID to end, and there may be
 // no client whose InitProducerId would reserve a block.
 func (s *Service) nextID() (kafka.ProducerID, bool) {
 	id, ok := s.opts.IDs.Take()
@@ -173,7 +173,7 @@ func (s *Service) List(want func(*Description) bool) []*coordinator.Promise[[]De
 	return coordinator.DoAll(s.placement.Runtime, func(m *Machine) []Description { return m.List(want) })
 }
 
-// marked reports written markers to the machine. If the shard does not serve, it sends the markers again after loading.
+// marked reports written markers to the machine. If the shard does not serve, the machine sends the markers again after loading.
 func (s *Service) marked(m *Markers, topics []Topic) {
 	s.placement.Runtime.Notify(m.Coordinator, func(machine *Machine, tx *coordinator.Tx) { machine.Marked(tx, m.ID, m.Producer, topics) }, func() {})
 }
@@ -220,10 +220,10 @@ func readAddAnswer(body []byte) error {
 	return kafka.ByCode(resp.ErrorCode)
 }
 
-// AddOf returns the request for one transaction of a batched AddPartitionsToTxn. Only brokers send these: to verify the partitions of a v1
-// client, or to add those of a v2 client.
+// AddOf returns the request for one transaction of a batched AddPartitionsToTxn. Only brokers send such requests: to verify the partitions of a v1 client, or to add the partitions of a v2 client.
 func AddOf(t *kmsg.AddPartitionsToTxnRequestTransaction) *Add {
-	r := &Add{ID: t.TransactionalID, Producer: kafka.Producer{ID: kafka.ProducerID(t.ProducerID), Epoch: kafka.ProducerEpoch(t.ProducerEpoch)}, VerifyOnly: t.VerifyOnly, Version: V2}
+	r := &Add{ID: t.TransactionalID,
+		Producer: kafka.Producer{ID: kafka.ProducerID(t.ProducerID), Epoch: kafka.ProducerEpoch(t.ProducerEpoch)}, VerifyOnly: t.VerifyOnly, Version: V2}
 	for _, topic := range t.Topics {
 		r.Topics = append(r.Topics, Topic{topic.Topic, topic.Partitions})
 	}

@@ -9,7 +9,7 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Status is the state of a transactional ID, with the numbers in __transaction_state.
+// Status is the state of a transactional ID. The numbers are stored in __transaction_state.
 type Status int8
 
 // Kafka also has Dead and PrepareEpochFence (6 and 7), but never stores them.
@@ -41,16 +41,16 @@ const (
 	V2 Version = 2
 )
 
-// epochLast is the last epoch of a client. The next one is used only for fencing.
+// epochLast is the last epoch of a client. The next epoch is used only for fencing.
 const epochLast kafka.ProducerEpoch = math.MaxInt16 - 1
 
 // transaction is the state of one transactional ID.
 type transaction struct {
 	id       string
 	producer kafka.Producer
-	// lastEpoch is the epoch before the present one, to detect repeated requests; NoProducerEpoch if another client had it.
+	// lastEpoch is the epoch before the current epoch, kept to detect repeated requests; NoProducerEpoch if that epoch belonged to another client.
 	lastEpoch kafka.ProducerEpoch
-	previous  kafka.ProducerID // the producer ID before the present one
+	previous  kafka.ProducerID // the producer ID before the current ID
 	next      kafka.ProducerID // the producer ID after this transaction; NoProducerID if it does not change
 	timeout   int32            // milliseconds
 	status    Status
@@ -58,7 +58,7 @@ type transaction struct {
 	topics    []Topic
 	started   int64 // milliseconds; -1 without a transaction
 	updated   int64
-	// uncommitted counts the InitProducerId records that are not committed. Meanwhile a repeated request gets no further epoch.
+	// uncommitted counts the InitProducerId records that are not committed. While any is uncommitted, a repeated request does not get another epoch.
 	uncommitted int
 	deferred    []*deferred
 }

@@ -43,7 +43,7 @@ type Event struct {
 const (
 	// queued is the maximum number of events that wait for the file.
 	queued = 4096
-	// different is the maximum number of different refusals and failed logins in a minute. Further ones count as equal.
+	// different is the maximum number of different refusals and failed logins in a minute. Further events are treated as equal to each other.
 	different = 10_000
 )
 
@@ -54,7 +54,7 @@ type Log struct {
 	clock  clock.Clock
 	logger *slog.Logger
 	queue  chan []byte
-	lost   atomic.Int64 // since the last write
+	lost   atomic.Int64 // events lost since the last write
 	limit  clock.LogLimit[string]
 	done   chan struct{}
 	closed sync.Once
@@ -81,7 +81,7 @@ func Open(path string, node int32, c clock.Clock, logger *slog.Logger) (*Log, er
 	return l, nil
 }
 
-// Add writes an event. Refusals and failed logins that equal one of the last minute are only counted.
+// Add writes an event. Refusals and failed logins that repeat an event of the last minute are only counted.
 func (l *Log) Add(e Event) {
 	if l == nil {
 		return
@@ -94,7 +94,7 @@ func (l *Log) Add(e Event) {
 		}
 	}
 	line, err := json.Marshal(e)
-	if err != nil { // no field can fail
+	if err != nil { // cannot happen: every field can be encoded
 		l.logger.Error("cannot encode an audit event", "error", err)
 		return
 	}
@@ -152,7 +152,7 @@ func (l *Log) run() {
 	}
 }
 
-// write appends to the file. If the file was renamed or removed, as log rotation does, it creates a new one.
+// write appends to the file. If the file was renamed or removed, as log rotation does, write creates a new file.
 func (l *Log) write(text []byte) {
 	if now := l.clock.Now(); now.Sub(l.checked) >= time.Second {
 		l.checked = now
@@ -177,7 +177,7 @@ func (l *Log) same(at os.FileInfo) bool {
 	return err == nil && os.SameFile(open, at)
 }
 
-// report logs the first of several errors.
+// report logs only the first of consecutive errors.
 func (l *Log) report(err error) {
 	if err != nil && !l.failing {
 		l.logger.Error("audit log is incomplete: cannot write to its file", "error", err)

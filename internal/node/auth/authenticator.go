@@ -23,9 +23,9 @@ func Principal(user string) string { return "User:" + user }
 // Options configure an Authenticator.
 type Options struct {
 	Security config.Security
-	// Image returns the current metadata, which have the cluster's users; nil means that there are none.
+	// Image returns the current metadata, which have the cluster's users; nil means that the cluster has no users.
 	Image func() *metadata.Image
-	// Secret determines the salts of unknown users: it is the same on all nodes, and clients cannot know it.
+	// Secret determines the salts of unknown users. The secret is the same on all nodes and unknown to clients.
 	Secret func() []byte
 	// Fetch returns the JWKS with the keys that verify tokens.
 	Fetch  func(ctx context.Context) ([]byte, error)
@@ -60,8 +60,7 @@ func New(o Options) *Authenticator {
 	return a
 }
 
-// Maintain starts an update of the issuer's keys if one is due; ctx ends it. The caller calls it
-// about once a second. It does not block.
+// Maintain starts an update of the issuer's keys if one is due; ctx cancels the update. Maintain must be called about once a second, and does not block.
 func (a *Authenticator) Maintain(ctx context.Context) {
 	if a.tokens != nil {
 		a.tokens.keys.maintain(ctx)
@@ -76,12 +75,11 @@ func (a *Authenticator) FailureDelay() time.Duration { return a.opts.Security.Fa
 
 // exchange is the authentication of one client with one mechanism.
 type exchange interface {
-	// next takes a message of the client and returns the answer. The exchange ends when it returns an identity or an error, unless there is
-	// an answer beside the error, which the client has to acknowledge.
+	// next takes a message of the client and returns the answer. The exchange ends when next returns an identity or an error. An error together with an answer does not end the exchange yet: the client must acknowledge the answer.
 	next(ctx context.Context, message []byte) (answer []byte, who *identity, err error)
 }
 
-// begin starts an exchange. The mechanism is enabled.
+// begin starts an exchange. The mechanism must be enabled.
 func (a *Authenticator) begin(mechanism string) exchange {
 	switch mechanism {
 	case config.Plain:
@@ -96,8 +94,9 @@ func (a *Authenticator) begin(mechanism string) exchange {
 type Failure struct {
 	Mechanism string
 	User      string // as the client claims; may be empty
-	Reason    string // for the log: it tells what clients must not learn, but no secrets; empty if it was already returned
-	Answer    string // for the client
+	// Reason is for the log. It may reveal facts that clients must not learn, but no secrets. It is empty if an earlier Failure of the exchange had the reason.
+	Reason string
+	Answer string // for the client
 }
 
 func (f *Failure) Error() string {

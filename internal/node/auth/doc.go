@@ -1,7 +1,6 @@
 // Package auth authenticates Kafka clients: SASL with PLAIN, SCRAM and OAUTHBEARER, and the names in client certificates.
 //
-// An Authenticator belongs to a listener. Its sessions, one per connection, decide which requests a client may send before it is
-// authenticated and when it has to authenticate again (KIP-368). They do no I/O; the server reads the requests and writes the answers.
+// An Authenticator belongs to a listener. Its sessions, one per connection, decide which requests a client may send before authenticating and when the client must authenticate again (KIP-368). Sessions do no I/O; package listener reads the requests and writes the answers.
 // Users come from the cluster's metadata, through [Options.Image], and from the configuration. A [Grant] tells
 // whether the credential of a login still exists.
 //

@@ -18,23 +18,21 @@ import (
 )
 
 const (
-	// fetchPause is the time between two updates that clients cause: they can name unknown keys at
-	// any rate. After a failed update it is failurePause.
+	// fetchPause is the minimum time between two updates that clients trigger, because clients can name unknown keys at any rate. After a failed update, failurePause applies instead.
 	fetchPause   = 10 * time.Second
 	failurePause = time.Second
-	fetchTimeout = 10 * time.Second // of an update
+	fetchTimeout = 10 * time.Second // limits a whole update
 	// An update makes up to fetchTries requests. The pause between them begins at retryPause, and doubles.
 	fetchTries = 5
 	retryPause = 100 * time.Millisecond
-	// updateWait is how long a client waits for an update that is due although its key is known.
+	// updateWait is how long a client waits for a due update even though the client's key is known.
 	updateWait = 2 * time.Second
 	// staleMax is how long keys stay valid beyond their refresh interval while updates fail.
 	staleMax = 24 * time.Hour
-	maxKeys  = 100 // of an issuer
+	maxKeys  = 100 // per issuer
 )
 
-// keySet has the issuer's public keys. It updates them at an interval, and when a token names an
-// unknown key or has another signature, as after a rotation.
+// keySet has the issuer's public keys. The keys are updated periodically, and when a token names an unknown key or its signature matches no key, as after a rotation.
 type keySet struct {
 	refresh time.Duration
 	fetch   func(context.Context) ([]byte, error)
@@ -44,15 +42,15 @@ type keySet struct {
 	mu struct {
 		sync.Mutex
 		keys    []*signingKey
-		fetched time.Time     // when the update began that returned keys
-		ended   time.Time     // the last update
+		fetched time.Time     // when the last successful update began
+		ended   time.Time     // when the last update ended
 		asked   time.Time     // when a client last caused an update
 		err     error         // of the last update
-		running chan struct{} // closed at the end of an update in progress; nil without one
+		running chan struct{} // closed when the update in progress ends; nil if no update runs
 	}
 }
 
-// signingKey is a key of the issuer. Sessions refer to the one that signed their token.
+// signingKey is a key of the issuer. Sessions refer to the key that signed their token.
 type signingKey struct {
 	jose.JSONWebKey
 	withdrawn atomic.Bool
@@ -84,8 +82,7 @@ func (s *keySet) maintainLocked(ctx context.Context) (due bool) {
 	return true
 }
 
-// find returns the keys with an ID, or all keys if the token names none. If an update is due, it
-// waits for it, unless the issuer is known to fail.
+// find returns the keys with an ID, or all keys if the token names none. If an update is due, find waits for the update, unless the last update failed.
 func (s *keySet) find(ctx context.Context, id string) ([]*signingKey, error) {
 	s.mu.Lock()
 	if s.maintainLocked(context.WithoutCancel(ctx)) && s.mu.err == nil {
@@ -109,8 +106,8 @@ func (s *keySet) find(ctx context.Context, id string) ([]*signingKey, error) {
 	return found, nil
 }
 
-// renew updates the keys for a token that none of them has signed: an issuer can give a new key a
-// new ID, the ID of an old one, or none. It reports whether there may be other keys now.
+// renew updates the keys for a token that no known key has signed: an issuer can give a new key a
+// new ID, the ID of an old key, or no ID. renew reports whether the keys may have changed.
 func (s *keySet) renew(ctx context.Context) bool {
 	s.mu.Lock()
 	now := s.clock.Now()
@@ -152,7 +149,7 @@ func matching(keys []*signingKey, id string) []*signingKey {
 	return found
 }
 
-// update fetches the keys. After an error, the previous ones stay valid.
+// update fetches the keys. After an error, the previous keys stay valid.
 func (s *keySet) update(ctx context.Context, began time.Time) {
 	keys, err := s.read(ctx)
 	s.mu.Lock()
@@ -173,7 +170,7 @@ func (s *keySet) update(ctx context.Context, began time.Time) {
 	close(done)
 }
 
-// replaceLocked sets the keys, and marks those as withdrawn that are not among them.
+// replaceLocked installs the published keys and marks previous keys that are no longer published as withdrawn.
 func (s *keySet) replaceLocked(published []jose.JSONWebKey) {
 	var keys []*signingKey
 	for _, p := range published {

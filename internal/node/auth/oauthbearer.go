@@ -16,7 +16,7 @@ import (
 )
 
 // bearer is an exchange with OAUTHBEARER (RFC 7628): one message with a token. A refused token gets an answer without an error, which the
-// client acknowledges with the byte 1; only then the authentication fails.
+// client acknowledges with the byte 1; only then does the authentication fail.
 type bearer struct {
 	verifier *tokenVerifier
 	refused  bool
@@ -45,7 +45,7 @@ func (b *bearer) next(ctx context.Context, message []byte) ([]byte, *identity, e
 }
 
 // CheckToken returns the user of a token outside of a Kafka connection. OAUTHBEARER must be enabled.
-// The grant also ends with the token. The error is for the log.
+// The grant also ends when the token expires. The error is for the log.
 func (a *Authenticator) CheckToken(ctx context.Context, token string) (user string, _ *Grant, _ error) {
 	who, err := a.tokens.verify(ctx, token)
 	if err != nil {
@@ -86,7 +86,7 @@ func parseBearer(message string) (authorizationID, token string, ok bool) {
 	return id, token, token != ""
 }
 
-// signatures are the accepted algorithms: none has a secret that is shared with the issuer.
+// signatures are the accepted algorithms: all are asymmetric, so no secret is shared with the issuer.
 var signatures = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
 // tokenVerifier verifies tokens in the form of signed JWTs.
@@ -120,7 +120,7 @@ func (v *tokenVerifier) verify(ctx context.Context, token string) (*identity, er
 	}
 	var claims jwt.Claims
 	var all map[string]any
-	if err := parsed.UnsafeClaimsWithoutVerification(&claims, &all); err != nil { // signer has verified it
+	if err := parsed.UnsafeClaimsWithoutVerification(&claims, &all); err != nil { // signer has verified the token
 		return nil, errors.New("the token has a claim of the wrong type")
 	}
 	want := jwt.Expected{Time: v.clock.Now()}

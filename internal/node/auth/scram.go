@@ -20,7 +20,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// usualForm is that of the credentials which `chronik user add` creates.
+// usualForm is the form of the credentials that `chronik user add` creates.
 var usualForm = metadata.ScramForm{Iterations: 8192, SaltBytes: 24}
 
 // scramMechanism is SCRAM-SHA-256 or SCRAM-SHA-512.
@@ -48,8 +48,7 @@ type account struct {
 	grant *Grant
 }
 
-// find returns the credential of a user. For an unknown user it is invented, so that clients cannot
-// find out who exists. Inventing one for the others, too, makes both take the same time.
+// find returns the credential of a user. An unknown user gets an invented credential, so that clients cannot find out who exists. find invents a credential for known users too, so that both cases take the same time.
 func (m *scramMechanism) find(img *metadata.Image, user string, form metadata.UserForm) account {
 	like := m.invented(user, form)
 	if password, ok := m.a.opts.Security.Users[user]; ok {
@@ -84,15 +83,15 @@ func (m *scramMechanism) derive(password string, salt []byte, iterations int) me
 	return metadata.ScramCredential{Salt: salt, StoredKey: h.Sum(nil), ServerKey: m.sign(salted, []byte("Server Key")), Iterations: int32(iterations)}
 }
 
-// scramExchange is an exchange with SCRAM: two messages. The library handles the first. It would refuse the second one of librdkafka before
+// scramExchange is an exchange with SCRAM: two messages. The library handles the first message. It would refuse the second message of librdkafka before
 // 2.6.1, which sends its own part of the nonce twice (librdkafka#4895).
 type scramExchange struct {
 	mechanism *scramMechanism
 	user      string
 	stored    account
-	header    string // of the client's first message: channel binding and authorization ID
-	first     string // the rest of that message
-	challenge string // the answer to it: nonce, salt, iterations
+	header    string // from the client's first message: channel binding and authorization ID
+	first     string // the rest of the client's first message
+	challenge string // the server's answer: nonce, salt, iterations
 }
 
 func (e *scramExchange) next(_ context.Context, message []byte) ([]byte, *identity, error) {

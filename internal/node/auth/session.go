@@ -29,7 +29,7 @@ const (
 	failed                      // accepts nothing
 )
 
-// reauthenticationPause is the minimum time between two authentications of a connection after its first one (KIP-368).
+// reauthenticationPause is the minimum time between two authentications of a connection, not counting the first authentication (KIP-368).
 const reauthenticationPause = time.Second
 
 // Session is the authentication of one connection. Only Revoked may be called concurrently.
@@ -40,18 +40,18 @@ type Session struct {
 	exchange  exchange
 	bare      bool // tokens have no request header
 
-	user    string                // of the first authentication; it never changes
+	user    string                // set by the first authentication; never changes
 	grant   atomic.Pointer[Grant] // of the last authentication
 	expires time.Time
-	began   time.Time // the last authentication after the first one; zero if there was none
+	began   time.Time // start of the last reauthentication; zero if there was none
 }
 
 // identity is the result of an exchange.
 type identity struct {
 	user    string
 	grant   *Grant
-	expires time.Time // zero if it does not
-	refresh time.Time // when the client should authenticate again, if it expires
+	expires time.Time // zero if the identity does not expire
+	refresh time.Time // when the client should authenticate again; set with expires
 }
 
 // NewSession returns the session of a new connection.
@@ -95,7 +95,7 @@ func (s *Session) Admit(key int16, supported bool) error {
 	return errors.New("the client has not authenticated: this listener requires SASL")
 }
 
-// ErrExpired is the error of requests after the end of a session. Old clients that cannot authenticate again connect again.
+// ErrExpired is the error of requests after the end of a session. Old clients that cannot reauthenticate open a new connection.
 var ErrExpired = errors.New("the session has expired, and the client has not authenticated again")
 
 // Expired reports whether the client has to authenticate again.
@@ -140,7 +140,7 @@ func (s *Session) Handshake(version int16, mechanism string) error {
 }
 
 // Authenticate takes a message of the client and returns the answer. lifetime is the time after which the client has to authenticate again;
-// 0 if it does not, or if the exchange goes on. After a *Failure without an answer, the connection must be closed; with one, the answer is sent
+// 0 if the session does not expire or the exchange goes on. After a *Failure without an answer, the connection must be closed; if there is an answer, it is sent
 // as if there were no error.
 func (s *Session) Authenticate(ctx context.Context, message []byte) (answer []byte, lifetime time.Duration, err error) {
 	if s.phase == authenticated {

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// compareLevel is the cluster level from which on leaders compare their replicas with those of other brokers.
+// compareLevel is the first cluster level at which leaders compare their replicas with the replicas on other brokers.
 const compareLevel = 2
 
 // compareReplica sends a request about the comparison of replicas to another broker.
@@ -18,7 +18,7 @@ func (b *Broker) compareReplica(ctx context.Context, id kafka.BrokerID, body []b
 	return b.peers.Call(ctx, id, peer.CompareReplica, body)
 }
 
-// answerComparisons answers such requests.
+// answerComparisons handles the compareReplica requests of other brokers.
 func (b *Broker) answerComparisons() {
 	if b.peers == nil {
 		return

@@ -14,10 +14,10 @@ import (
 	"chronik/internal/remote/standby"
 )
 
-// commitVersion is that of the OffsetCommit messages between nodes. They are part of the format between nodes.
+// commitVersion is the version of the OffsetCommit messages between nodes, and so part of the peer protocol.
 const commitVersion = 9
 
-// startBackups saves the metadata and the state of this node in the bucket, if there is one.
+// startBackups saves the metadata and the state of this node in the bucket, if a bucket is configured.
 func (b *Broker) startBackups() {
 	if b.peers != nil {
 		b.peers.Handle(peer.CommitOffsets, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
@@ -54,7 +54,7 @@ func (b *Broker) startBackups() {
 // reportForBackup returns the partitions that this node leads and the groups that it coordinates.
 func (b *Broker) reportForBackup(ctx context.Context) (backup.Local, bool) {
 	leased := b.leaseValid()
-	emptied := b.controller.Image().Level() >= backup.SaveLevel // older releases would report such logs as lost
+	emptied := b.controller.Image().Level() >= backup.SaveLevel // older releases would report emptied logs as lost
 	var logs []backup.Log
 	for _, p := range b.replicas.Partitions() {
 		if s, err := p.Bounds(kafka.NoLeaderEpoch); err == nil && (s.HighWatermark > s.LogStart || emptied && s.LogStart > 0) {
@@ -67,7 +67,8 @@ func (b *Broker) reportForBackup(ctx context.Context) (backup.Local, bool) {
 	for _, v := range views {
 		g := backup.Group{ID: backup.Text(v.Group)}
 		for _, o := range v.Offsets {
-			g.Offsets = append(g.Offsets, backup.Offset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Metadata: backup.Text(o.Metadata), Committed: o.Committed.UnixMilli()})
+			g.Offsets = append(g.Offsets, backup.Offset{Topic: o.Topic, Partition: o.Partition,
+				Offset: o.Offset, Metadata: backup.Text(o.Metadata), Committed: o.Committed.UnixMilli()})
 		}
 		if len(g.Offsets) > 0 {
 			groups = append(groups, g)
@@ -111,8 +112,7 @@ func (b *Broker) commitRestored(ctx context.Context, g backup.Group) error {
 	return err
 }
 
-// commitHere commits the offsets of a group that this node coordinates, except those of partitions for which the group has committed: they are newer
-// if a restore is repeated.
+// commitHere commits the offsets of a group that this node coordinates, but skips partitions that already have a committed offset: if a restore is repeated, the existing offsets are newer.
 func (b *Broker) commitHere(ctx context.Context, req *kmsg.OffsetCommitRequest) error {
 	if err := b.controller.Barrier(ctx); err != nil { // the topics may be new
 		return err
@@ -143,7 +143,7 @@ func (b *Broker) commitHere(ctx context.Context, req *kmsg.OffsetCommitRequest) 
 	return b.commit(ctx, c)
 }
 
-// commit returns the first error of a partition, if there is one.
+// commit commits the offsets and returns the first error of the request or of a partition.
 func (b *Broker) commit(ctx context.Context, c *group.Commit) error {
 	codes, err := b.groups.Commit(c).Wait(ctx)
 	if err != nil {

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// stopSaveLimit is the time for which a stop waits for the bucket.
+	// stopSaveLimit is how long a stopping node waits for the bucket.
 	stopSaveLimit = 3 * time.Second
-	// reportsLimit is the time for which a flush waits for the reports of the nodes.
+	// reportsLimit is how long a flush waits for the reports of the nodes.
 	reportsLimit = 3 * time.Second
 )
 
-// saveMetadata returns once a backup has all changes that were committed before.
+// saveMetadata returns once a backup has all changes that were committed before the call.
 func (b *Broker) saveMetadata(ctx context.Context) error {
 	if err := b.controller.Barrier(ctx); err != nil {
 		return err
@@ -28,8 +28,8 @@ func (b *Broker) saveMetadata(ctx context.Context) error {
 	return b.backups.SaveMetadata(ctx)
 }
 
-// saveReports lets all live nodes save the ends of their logs and the offsets of their groups.
-// Below backup.SaveLevel only this node does.
+// saveReports makes all live nodes save the ends of their logs and the offsets of their groups.
+// Below backup.SaveLevel only this node saves its report.
 func (b *Broker) saveReports(ctx context.Context) error {
 	img := b.controller.Image()
 	var calls errgroup.Group
@@ -56,7 +56,7 @@ func (b *Broker) saveAll(ctx context.Context) error {
 	return b.saveReports(ctx)
 }
 
-// answerSaveReport handles such calls of other nodes.
+// answerSaveReport handles the saveReports calls of other nodes.
 func (b *Broker) answerSaveReport(ctx context.Context, _ peer.Identity, _ []byte) ([]byte, error) {
 	if err := b.controller.Barrier(ctx); err != nil { // a promotion may just have ended
 		return nil, err
@@ -64,7 +64,7 @@ func (b *Broker) answerSaveReport(ctx context.Context, _ peer.Identity, _ []byte
 	return nil, b.backups.SaveReport(ctx)
 }
 
-// saveFlushed saves the metadata that name the objects of a flush, and what else a restore needs.
+// saveFlushed saves the metadata that name the objects of a flush, and the nodes' reports, which a restore also needs.
 func (b *Broker) saveFlushed(ctx context.Context) error {
 	if err := b.saveMetadata(ctx); err != nil {
 		return kafka.ErrKafkaStorageError.With("the records are uploaded, but the backup that names them is not: %v", err)
@@ -77,7 +77,7 @@ func (b *Broker) saveFlushed(ctx context.Context) error {
 	return nil
 }
 
-// saveAtStop saves what has changed since the last backup. It needs no quorum for the metadata.
+// saveAtStop saves the changes since the last backup. Saving the metadata needs no quorum.
 func (b *Broker) saveAtStop(ctx context.Context) {
 	if ctx.Err() != nil || b.controller.Image().Follows() != "" {
 		return

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/views/search"
 )
 
-// startBounds lets this node find the bounds of all partitions, and tell other nodes those of its replicas.
+// startBounds lets this node find the bounds of all partitions, and tell other nodes the bounds of its replicas.
 func (b *Broker) startBounds() {
 	o := bounds.Options{
 		Node: kafka.BrokerID(b.cfg.NodeID), Image: b.controller.Image, Clock: b.deps.Clock,
@@ -32,7 +32,8 @@ func (b *Broker) startBounds() {
 			return p, nil
 		},
 		Coordinated: b.coordinatedTransactions, SkippedOnOlder: b.skippedOnOlder,
-		MaxAge: func() time.Duration { return b.live.Load().OffsetsRetentionCheck + time.Minute }, // one check asks, the next one decides
+		// One check of the offsets' retention requests the bounds, and the next check uses them.
+		MaxAge: func() time.Duration { return b.live.Load().OffsetsRetentionCheck + time.Minute },
 	}
 	if b.peers == nil {
 		b.bounds = bounds.New(o)
@@ -85,8 +86,7 @@ func (b *Broker) coordinatedTransactions(ctx context.Context, ids []kafka.TopicP
 	return named
 }
 
-// skippedOnOlder counts the offsets before the first record of spans by a search, which leaders of
-// older releases know. So a group that has read everything has no lag during an upgrade either.
+// skippedOnOlder counts the offsets before the first record of each span by running a search, which leaders of older releases support. A group that has read everything therefore shows no lag, even during an upgrade.
 func (b *Broker) skippedOnOlder(ctx context.Context, leader kafka.BrokerID, spans []bounds.Span) []int64 {
 	const spansMax, within = 1000, 300 * time.Millisecond
 	var parts []search.Part

@@ -57,21 +57,21 @@ type Deps struct {
 	Listen func(network, address string) (net.Listener, error)
 	// Dial connects to other nodes and checks advertised addresses; nil means net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Bucket replaces the bucket that the configuration names; nil to open that.
+	// Bucket replaces the bucket that the configuration names; nil opens the configured bucket.
 	Bucket bucket.Bucket
-	// MirrorPoll is the longest time between two looks for changes of a followed cluster; 0 means the default of package standby.
+	// MirrorPoll is the longest time between two polls for changes of a followed cluster; 0 means the default of package standby.
 	MirrorPoll time.Duration
-	// FirstUser of a new cluster; nil for none. A node that is alone adds it later, too, if there is no super user.
+	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user at a later start if there is no super user.
 	FirstUser *controller.FirstUser
-	// ResetFirstUser gives FirstUser its password and all rights again, likewise.
+	// ResetFirstUser restores the password and all rights of FirstUser. It works only on a single node.
 	ResetFirstUser bool
-	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and returns it; nil means no limit.
+	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and returns the limit; nil means no limit.
 	OpenFiles func(wanted int) (limit int, err error)
-	// RecoverySyncs is that of store.Options.
+	// RecoverySyncs is passed to store.Options.
 	RecoverySyncs int
 	// Unmounted returns the mount point at or above dir that /etc/fstab lists and that has nothing mounted, or ""; nil disables the check.
 	Unmounted func(dir string) string
-	// Fatal is called once, with the error that prevents the node from making data durable. Nothing is acknowledged after it, and the
+	// Fatal is called once, with the error that prevents the node from making data durable. Nothing is acknowledged after the call, and the
 	// process must exit.
 	Fatal func(error)
 }
@@ -102,7 +102,7 @@ type Broker struct {
 	groups      *group.Service
 	txns        *txn.Service
 	balancer    *rebalance.Balancer // nil on a node without a cluster listener
-	bucket      bucket.Bucket       // nil without one, like remote and tables
+	bucket      bucket.Bucket       // nil without a bucket, as are remote and tables
 	remote      *tier.Reader
 	uploads     *tier.Manager   // nil without a bucket
 	backups     *backup.Service // nil without a bucket
@@ -121,7 +121,7 @@ type Broker struct {
 	streams         *replication.Streams
 	agent           *membership.Agent
 	begin           controller.Start                        // the result of forming or joining the cluster
-	opened          atomic.Pointer[replica.Manager]         // replicas, for the agent's goroutine
+	opened          atomic.Pointer[replica.Manager]         // the field replicas, for the agent's goroutine
 	cancelHandOver  atomic.Pointer[context.CancelCauseFunc] // see watchQuorum
 
 	incarnation [16]byte       // random, identifies this process
@@ -177,7 +177,7 @@ func (b *Broker) Start(ctx context.Context) error {
 	return nil
 }
 
-// openListeners is the first step: a port in use is the most likely mistake, and is reported before any data is touched.
+// openListeners is the first step: a port in use is the most likely mistake, and so is reported before any data is touched.
 func (b *Broker) openListeners(ctx context.Context) (err error) {
 	if err := b.checkProtection(); err != nil {
 		return err
@@ -240,13 +240,13 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 		b.admin.Attach(httpapi.Components{NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller})
 	}
 	b.handlers.Store = b.clientStore()
-	// The other nodes replicate metadata only to registered brokers: this one may be new, or may have been removed while it was stopped.
+	// The other nodes replicate metadata only to registered brokers: this broker may be new, or may have been removed while it was stopped.
 	if b.peers != nil {
 		if err := b.register(ctx); err != nil {
 			return err
 		}
 	}
-	// Until the log is replayed, the image is that of the last snapshot, which may lack later configuration changes.
+	// Until the log is replayed, the image comes from the last snapshot, which may lack later configuration changes.
 	if err := b.controller.Barrier(ctx); err != nil {
 		return fmt.Errorf("replay the metadata: %w", err)
 	}
@@ -373,13 +373,14 @@ func (b *Broker) serve(context.Context) error {
 	if b.admin != nil {
 		b.admin.Attach(httpapi.Components{
 			NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
-			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams, Tier: b.uploads, TierReader: b.remote, Search: b.search, LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
+			Groups: b.groups, Bounds: b.bounds, Transactions: b.txns, Balancer: b.balancer, Streams: b.streams,
+			Tier: b.uploads, TierReader: b.remote, Search: b.search, LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
 			BucketProblems: b.BucketProblems,
 		})
 	}
 	cursor := b.controller.Subscribe("configuration", b.controller.Image().Offset())
-	b.refreshConfig() // it may have changed while the partitions were opened
+	b.refreshConfig() // the configuration may have changed while the partitions were opened
 	b.done.Go(func() { b.followConfig(cursor) })
 	b.server.Start()
 	b.warnOpen()
@@ -440,7 +441,7 @@ func (b *Broker) fatal(err error) {
 	}
 }
 
-// topicName names a topic in messages of the storage, which has only IDs.
+// topicName returns a topic's name for messages of the store, which knows only IDs.
 func (b *Broker) topicName(id [16]byte) string {
 	if c := b.controller; c != nil {
 		if topic := c.Image().TopicByID(id); topic != nil {
@@ -450,7 +451,7 @@ func (b *Broker) topicName(id [16]byte) string {
 	return kafka.TopicID(id).Hex()
 }
 
-// Serves returns the addresses that the node listens on, with the prefix tls://, sasl:// or sasl+tls:// if clients need it. httpAddr is empty if HTTP is off,
+// Serves returns the addresses that the node listens on, with the prefix tls://, sasl:// or sasl+tls:// if clients need the prefix. httpAddr is empty if HTTP is off,
 // and has the prefix https:// with TLS.
 func (b *Broker) Serves() (kafkaAddrs []string, httpAddr string) {
 	for i, addr := range b.server.Addrs() {

@@ -18,18 +18,17 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// admitMax limits how long a start waits for the other nodes to look for its probe.
+// admitMax limits how long a start waits for the other nodes to look for this node's probe.
 const admitMax = 3 * time.Second
 
-// bucketState passes what the node knows about the owner of the bucket on to its replicas.
+// bucketState passes the node's knowledge of who owns the bucket to the replicas.
 type bucketState struct {
-	backups atomic.Pointer[backup.Service] // set once the node looks at the bucket
+	backups atomic.Pointer[backup.Service] // set once the node starts to watch the bucket
 	mu      sync.Mutex                     // orders the calls of bucketChanged
-	shared  bool                           // most voters have this node's bucket
+	shared  bool                           // a majority of the voters use this node's bucket
 }
 
-// admitBucket refuses a node whose bucket is not that of the cluster, before its replicas start.
-// These keep uploaded records until there is proof of the opposite.
+// admitBucket refuses to start a node whose bucket is not the cluster's bucket. It runs before the replicas start. The replicas keep their local copies of uploaded records until the bucket is proven to be the right one.
 func (b *Broker) admitBucket(ctx context.Context) error {
 	b.store.HoldTiered(true)
 	b.replicas.HoldTiered(true)
@@ -61,15 +60,14 @@ func (b *Broker) admitBucket(ctx context.Context) error {
 	return nil
 }
 
-// watchOwner looks at the bucket before clients connect, so that a copy refuses their records from
-// the start.
+// watchOwner checks who owns the bucket before clients connect, so that a copy of a cluster refuses the clients' records from the start.
 func (b *Broker) watchOwner() {
 	b.bucketState.backups.Store(b.backups)
 	b.handlers.ClaimBucket = b.backups.Claim
 	if img := b.controller.Image(); img.Level() >= metadata.TierLevel && backup.UsesBucket(img) != "" {
 		ctx, cancel := context.WithTimeout(b.ctx, fenceCheckMax)
 		defer cancel()
-		_ = b.backups.Confirm(ctx) // Run repeats it
+		_ = b.backups.Confirm(ctx) // Run retries the check
 	}
 }
 
@@ -93,7 +91,7 @@ func (b *Broker) setDiffered(differed bool) error {
 }
 
 // hasUpload reports whether the bucket has the manifest or the last object of a tier. Package tier
-// replaces a manifest that is lost alone.
+// replaces the manifest if only the manifest is lost.
 func (b *Broker) hasUpload(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error) {
 	if _, err := b.bucket.Stat(ctx, format.ManifestKey(directory, id, t.Manifest)); !errors.Is(err, bucket.ErrNotFound) {
 		return err == nil, err
@@ -130,7 +128,7 @@ func (b *Broker) bucketChanged() {
 }
 
 // BucketProblems returns why nodes cannot use the bucket until an operator acts, as far as this
-// node knows. It must not be called before Start has returned.
+// node knows. BucketProblems must not be called before Start has returned.
 func (b *Broker) BucketProblems() []string {
 	problems := b.sharing.Problems()
 	if b.backups != nil {
@@ -141,8 +139,7 @@ func (b *Broker) BucketProblems() []string {
 	return problems
 }
 
-// LocalStart returns the first offset of a partition on this node's disk; 0 without a replica. It
-// must not be called before Start has returned.
+// LocalStart returns the first offset of a partition on this node's disk; 0 without a replica. LocalStart must not be called before Start has returned.
 func (b *Broker) LocalStart(id kafka.TopicPartition) kafka.Offset {
 	p, err := b.replicas.Partition(id)
 	if err != nil {

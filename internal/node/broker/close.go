@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	abortLimit    = 5 * time.Second // for Close after a failed start
-	handOverLimit = 3 * time.Second // for other nodes to take over leaderships
+	abortLimit    = 5 * time.Second // timeout of Close after a failed start
+	handOverLimit = 3 * time.Second // time for other nodes to take over leaderships
 )
 
 // errNoQuorum ends a handover: leaders cannot be elected without a majority of the voters.
@@ -103,7 +103,7 @@ func (b *Broker) handOver(ctx context.Context) {
 	}
 }
 
-// watchQuorum cancels a handover once a majority of the voters has stopped. A voter counts as stopped if it said so or refuses connections,
+// watchQuorum cancels a handover once a majority of the voters has stopped. A voter counts as stopped if it announced its stop or refuses connections,
 // not if it is merely disconnected.
 func (b *Broker) watchQuorum() {
 	cancel := b.cancelHandOver.Load()
@@ -121,7 +121,7 @@ func (b *Broker) watchQuorum() {
 	}
 }
 
-// abort closes what a failed start has opened.
+// abort closes the components that a failed start has opened.
 func (b *Broker) abort() {
 	ctx, cancel := context.WithTimeout(context.Background(), abortLimit)
 	defer cancel()

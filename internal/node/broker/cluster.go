@@ -43,7 +43,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	return nil
 }
 
-// openCluster opens the listener for other nodes, together with those for clients; see openListeners.
+// openCluster opens the listener for other nodes, at the same time as the listeners for clients; see openListeners.
 func (b *Broker) openCluster() (err error) {
 	addr := b.cfg.ClusterAddr()
 	if addr == "" {
@@ -88,7 +88,7 @@ func (b *Broker) certificates() []*certs.Source {
 	return list
 }
 
-// openPeers creates b.peers. It accepts and opens connections only after Start, so that handlers can be registered before.
+// openPeers creates b.peers. The peer node accepts and opens connections only after its Start, so that handlers can be registered first.
 func (b *Broker) openPeers(ctx context.Context) (err error) {
 	if b.clusterListener == nil {
 		return nil
@@ -144,7 +144,7 @@ func (b *Broker) ready(ctx context.Context) error {
 	return nil
 }
 
-// syncAge returns the age of the oldest fdatasync in progress, of the write-ahead logs of data and metadata.
+// syncAge returns the age of the oldest fdatasync in progresson the write-ahead logs of data and metadata.
 func (b *Broker) syncAge() time.Duration { return max(b.store.SyncAge(), b.controller.SyncAge()) }
 
 // damaged returns the partitions whose local replica is known to be corrupt.
@@ -155,7 +155,7 @@ func (b *Broker) damaged() []kafka.TopicPartition {
 	return nil
 }
 
-// damageChanged sends a heartbeat with the new list to the controller.
+// damageChanged sends a heartbeat with the new list of damaged replicas to the controller.
 func (b *Broker) damageChanged() {
 	if b.agent != nil {
 		b.agent.Changed()
@@ -168,11 +168,11 @@ func (b *Broker) leaseValid() bool { return b.agent == nil || b.agent.LeaseValid
 const (
 	// silentAfter is the time without a message after which a connected broker counts as failed: three pings.
 	silentAfter = 750 * time.Millisecond
-	// electionTime is the longest election of a controller. After the lease and an election, the controller has fenced a failed broker.
+	// electionTime is the longest time that the election of a controller takes. After the lease and an election, the controller has fenced a failed broker.
 	electionTime = 2 * time.Second
 )
 
-// connectionLost reports whether a broker has recently disconnected or become silent, which is known before the controller fences it.
+// connectionLost reports whether a broker has recently disconnected or become silent, which this node notices before the controller fences the broker.
 func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	if b.peers == nil {
 		return false

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// Names in the data directory, beside those of package store.
+// Names in the data directory, in addition to the names of package store.
 const (
 	pidName         = "chronik.pid"
 	metadataDirName = "metadata"
@@ -61,7 +61,7 @@ func (b *Broker) writePid() {
 
 func (b *Broker) removePid() { _ = b.deps.FS.Remove(b.pidFile()) }
 
-// locked adds the process that uses the data directory to the error of its lock.
+// locked adds the ID of the process that holds the data directory to a locking error.
 func (b *Broker) locked(err error) error {
 	if !errors.Is(err, vfs.ErrLocked) {
 		return err

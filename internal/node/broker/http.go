@@ -31,7 +31,7 @@ func (b *Broker) openHTTP(listeners []listener.ListenerOptions) (err error) {
 	if b.cfg.HTTPS {
 		files := listener.TLSOptions{CertFile: b.cfg.TLSCert, KeyFile: b.cfg.TLSKey, MinVersion: b.cfg.TLSMin, MaxVersion: b.cfg.TLSMax, ClientCAFile: b.cfg.HTTPClientCA}
 		if o.ClientCertificates {
-			files.ClientAuth = config.CertificateRequested // reads need none
+			files.ClientAuth = config.CertificateRequested // reads need no certificate
 		}
 		certificates, err := listener.OpenCertificates(files, o.Logger)
 		if err != nil {
@@ -43,7 +43,8 @@ func (b *Broker) openHTTP(listeners []listener.ListenerOptions) (err error) {
 	}
 	if !given && o.AuthorizeReads && !loopback(b.cfg.HTTP) {
 		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the right to describe the cluster to read over HTTP; "+
-			"set http.reads.authorize=true to require it on this host, too (behind a proxy), or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)", "address", b.cfg.HTTP)
+			"set http.reads.authorize=true to require it on this host, too (behind a proxy), or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)",
+			"address", b.cfg.HTTP)
 	}
 	if b.admin, err = httpapi.New(o); err != nil {
 		return inUse(err, "http")
@@ -55,8 +56,8 @@ func (b *Broker) openHTTP(listeners []listener.ListenerOptions) (err error) {
 
 // ownNames returns the names by which programs on this machine may address the HTTP listener.
 func (b *Broker) ownNames() []string {
-	listens, _, _ := config.SplitHostPort(b.cfg.HTTP) // checked with the configuration
-	machine, _ := os.Hostname()                       // without it, clients use another name
+	listens, _, _ := config.SplitHostPort(b.cfg.HTTP) // the address was validated with the configuration
+	machine, _ := os.Hostname()                       // without a host name, clients use another name
 	names := []string{listens, machine}
 	for i := range b.cfg.Kafka {
 		advertised, _ := b.cfg.Advertised(i)

@@ -21,7 +21,7 @@ const (
 	redirectsMax = 10
 )
 
-// issuerKeys is where the JWKS of a listener comes from.
+// issuerKeys is the source of a listener's JWKS.
 type issuerKeys config.OAuth
 
 // fetch returns the JWKS.
@@ -75,7 +75,7 @@ func (k issuerKeys) open(ctx context.Context) (io.ReadCloser, error) {
 	return response.Body, nil
 }
 
-// checkRedirect keeps a request that began with TLS from getting keys without it.
+// checkRedirect refuses redirects from HTTPS to plain HTTP, and too many redirects.
 func checkRedirect(next *http.Request, before []*http.Request) error {
 	if before[0].URL.Scheme == "https" && next.URL.Scheme != "https" {
 		return errors.New("redirected to an address without TLS")
@@ -86,8 +86,7 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// authorities returns those of the issuer's server; nil for those of the system. The file is read
-// each time, so that it can be replaced.
+// authorities returns the certificate authorities for the issuer's server; nil means the system's authorities. The file is read on every call, so that it can be replaced.
 func (k issuerKeys) authorities() (*x509.CertPool, error) {
 	if k.CA == "" {
 		return nil, nil
@@ -104,7 +103,7 @@ func (k issuerKeys) authorities() (*x509.CertPool, error) {
 }
 
 // checkIssuerFiles returns an error if a file that tokens depend on cannot be read. An issuer that
-// does not respond is no reason not to start.
+// does not respond does not prevent the start.
 func (b *Broker) checkIssuerFiles(ctx context.Context) error {
 	for i, l := range b.cfg.Kafka {
 		s := b.cfg.SecurityOf(i)

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/remote/standby"
 )
 
-// startMirror follows another cluster if the metadata say so.
+// startMirror starts the standby service, which follows another cluster if the metadata say so.
 func (b *Broker) startMirror() {
 	if b.peers != nil {
 		b.peers.Handle(peer.FollowOffsets, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
@@ -52,12 +52,12 @@ func (b *Broker) startMirror() {
 // Region returns how this cluster follows another one.
 func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b.mirror.Status(ctx) }
 
-// keepsUser reports whether a user is a super user of this cluster. Its password stays while this cluster follows another one.
+// keepsUser reports whether a user is a super user of this cluster. A super user keeps its password while this cluster follows another one.
 func (b *Broker) keepsUser(name string) bool {
 	return slices.Contains(b.cfg.Access.SuperUsers, "User:"+name) || slices.Contains(b.controller.Image().ACLs().SuperUsers(), "User:"+name)
 }
 
-// followOffsets commits the offsets that a group has in the followed cluster at its coordinator.
+// followOffsets takes a group's offsets from the followed cluster and commits them at the group's coordinator in this cluster.
 func (b *Broker) followOffsets(ctx context.Context, g backup.Group) error {
 	coordinator, err := b.groups.Coordinator(ctx, string(g.ID))
 	switch {
@@ -75,11 +75,10 @@ func (b *Broker) followOffsets(ctx context.Context, g backup.Group) error {
 	return err
 }
 
-// renewAfter is the age from which on a followed offset is committed again, so that it does not expire here while the group has members there.
+// renewAfter is the age at which a followed offset is committed again, so that the offset does not expire in this cluster while the group has members in the followed cluster.
 const renewAfter = 12 * time.Hour
 
-// followHere commits offsets of a group that this node coordinates. Of two commits the later one counts, whichever cluster it was made in. While the group has members here, their
-// commits count.
+// followHere commits offsets of a group that this node coordinates. The later of two commits wins, whichever cluster it was made in. While the group has members in this cluster, the members' commits win.
 func (b *Broker) followHere(ctx context.Context, g backup.Group) error {
 	if err := b.controller.Barrier(ctx); err != nil { // the topics may be new
 		return err
@@ -137,5 +136,5 @@ func (b *Broker) followHere(ctx context.Context, g backup.Group) error {
 	return b.commit(ctx, c)
 }
 
-// clientStore is the metadata for requests of clients.
+// clientStore returns the metadata store that client requests use.
 func (b *Broker) clientStore() metadata.Store { return standby.Guard(b.controller, b.keepsUser) }

@@ -12,20 +12,19 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// ErrUnprotected is the cause of a start that would open a secured node or cluster because a
-// setting is missing. The error names the settings that protect it, and those that open it.
+// ErrUnprotected fails a start that would leave a secured node or cluster unprotected because a setting is missing. The wrapping error names the settings that restore the protection and the settings that turn it off explicitly.
 var ErrUnprotected = errors.New("see docs/operate/security.md")
 
 // protectionPrefix begins the names of empty files in the data directory, one for each protection
-// that the node last ran with. The metadata cannot tell that: many open clusters have users.
+// that the node last ran with. The metadata cannot replace these files, because many open clusters have users.
 const protectionPrefix = "protected."
 
 // protection is a part of the configuration that must not get lost by omission.
 type protection struct {
 	name    string
-	on      bool   // in this configuration
-	omitted bool   // it is off, and no setting says so
-	missing string // what is wrong then, and the next step
+	on      bool   // the protection is on in this configuration
+	omitted bool   // the protection is off, and no setting says so explicitly
+	missing string // for the error if omitted: what is missing, and how to fix it
 }
 
 func (b *Broker) protections() []protection {
@@ -55,7 +54,7 @@ func (b *Broker) checkProtection() error {
 		if !p.omitted {
 			continue
 		}
-		// Other errors are those of the data directory, which the store reports.
+		// Any other error concerns the data directory, and the store reports it.
 		if _, err := b.deps.FS.Stat(b.protectionFile(p)); err == nil {
 			errs = append(errs, fmt.Errorf("the node of %s last ran with %s; %w", b.cfg.DataDir, p.missing, ErrUnprotected))
 		}
@@ -63,7 +62,7 @@ func (b *Broker) checkProtection() error {
 	if len(errs) > 0 || !b.cfg.OmitsClusterTLS() || !b.restrictsClients() || loopback(b.cfg.ClusterAddr()) {
 		return errors.Join(errs...)
 	}
-	// A member starts, or a cluster could not be upgraded and restarted; see warnClusterPort.
+	// Only a new node is refused. An existing member must start, or its cluster could not be upgraded and restarted; see warnClusterPort.
 	if _, err := b.deps.FS.Stat(path.Join(b.cfg.DataDir, store.IdentityName)); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clients need authentication or rights, but %s; %w", b.openClusterPort(), ErrUnprotected)
 	}
@@ -81,7 +80,7 @@ func (b *Broker) openClusterPort() string {
 }
 
 // recordProtection makes the files in the data directory match the configuration. A node on a full
-// disk starts without them.
+// disk starts without the files.
 func (b *Broker) recordProtection() {
 	for _, p := range b.protections() {
 		name := b.protectionFile(p)
@@ -101,7 +100,7 @@ func (b *Broker) recordProtection() {
 }
 
 // checkRules returns an error if the metadata show that the cluster has access control, and this
-// node's configuration does not mention it. That covers nodes that join, and directories of
+// node's configuration does not mention access control. The check covers nodes that join, and directories of
 // releases that did not record their protection.
 func (b *Broker) checkRules() error {
 	rules := b.controller.Image().ACLs()
@@ -120,7 +119,7 @@ func (b *Broker) checkRules() error {
 }
 
 // warnClusterPort logs that the cluster port is a way around the users and rules of the cluster.
-// The node calls it once it has the metadata.
+// The node calls warnClusterPort once the metadata are loaded.
 func (b *Broker) warnClusterPort() {
 	img := b.controller.Image()
 	restricted := b.restrictsClients() || img.ScramCredentialCount() > 0 || img.ACLs().Len() > 0

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// usageVersion is that of the DescribeLogDirs messages between nodes. They are part of the format between nodes.
+// usageVersion is the version of the DescribeLogDirs messages between nodes, and so part of the peer protocol.
 const usageVersion = 4
 
 // startBalancer moves replicas between brokers while this node is the controller.
@@ -31,7 +31,7 @@ func (b *Broker) startBalancer() {
 	b.done.Go(func() { b.balancer.Run(b.ctx) })
 }
 
-// usageOf returns what a broker has on its disk.
+// usageOf returns the disk usage of a broker.
 func (b *Broker) usageOf(ctx context.Context, id kafka.BrokerID) (rebalance.Usage, error) {
 	var resp *kmsg.DescribeLogDirsResponse
 	if id == kafka.BrokerID(b.cfg.NodeID) {

@@ -10,10 +10,10 @@ import (
 	"chronik/internal/remote/publish"
 )
 
-// fenceCheckMax limits how long a start waits for the bucket to say whether another cluster has taken over this one's directory.
+// fenceCheckMax limits how long a start waits for the bucket to say whether another cluster has taken over this cluster's directory.
 const fenceCheckMax = 3 * time.Second
 
-// packBackups lets packs be deleted only when other objects may be.
+// packBackups allows packs to be deleted only when other objects may be deleted, too.
 type packBackups struct{ *backup.Service }
 
 func (p packBackups) Saved() metadata.Offset { return p.Deletable() }

@@ -17,7 +17,8 @@ func (b *Broker) listeners() []listener.ListenerOptions {
 		s := b.cfg.SecurityOf(i)
 		o := listener.ListenerOptions{Name: l.Given, Address: l.Addr, PrincipalRules: s.PrincipalRules}
 		if l.TLS {
-			o.TLS = &listener.TLSOptions{CertFile: s.TLSCert, KeyFile: s.TLSKey, ClientCAFile: s.TLSClientCA, ClientAuth: s.TLSClientAuth, MinVersion: s.TLSMin, MaxVersion: s.TLSMax}
+			o.TLS = &listener.TLSOptions{CertFile: s.TLSCert, KeyFile: s.TLSKey, ClientCAFile: s.TLSClientCA,
+				ClientAuth: s.TLSClientAuth, MinVersion: s.TLSMin, MaxVersion: s.TLSMax}
 		}
 		if l.SASL {
 			o.Auth = b.authenticator(s)
@@ -27,14 +28,14 @@ func (b *Broker) listeners() []listener.ListenerOptions {
 	return list
 }
 
-// authenticator returns what authenticates clients with these settings and the cluster's users.
+// authenticator returns an Authenticator for these settings and the cluster's users.
 func (b *Broker) authenticator(s config.Security) *auth.Authenticator {
 	image := func() *metadata.Image { return b.controller.Image() } // the controller opens later
 	return auth.New(auth.Options{Security: s, Image: image, Secret: b.saltSecret, Fetch: issuerKeys(s.OAuth).fetch,
 		Clock: b.deps.Clock, Logger: b.log.With("component", "server")})
 }
 
-// saltSecret returns the cluster's secret. Below the level that has one, the IDs of the data directories serve instead: they never change, and clients
+// saltSecret returns the cluster's secret. Below the cluster level that introduces the secret, the IDs of the data directories serve instead: the IDs never change, and clients
 // need the right to describe the cluster to learn them.
 func (b *Broker) saltSecret() []byte {
 	img := b.controller.Image()
@@ -48,7 +49,7 @@ func (b *Broker) saltSecret() []byte {
 	return secret
 }
 
-// withoutUsers returns the listeners that require a password although nobody has one.
+// withoutUsers returns the listeners that require a password although no user has a password.
 func (b *Broker) withoutUsers() []string {
 	if b.controller.Image().ScramCredentialCount() > 0 {
 		return nil
@@ -62,7 +63,7 @@ func (b *Broker) withoutUsers() []string {
 	return list
 }
 
-// warnOpen logs the listeners that anyone on the network can use, and those and access control that nobody can pass.
+// warnOpen warns about listeners that anyone on the network can use, and about listeners and access control that admit nobody.
 func (b *Broker) warnOpen() {
 	if closed := b.withoutUsers(); len(closed) > 0 {
 		b.log.Warn("clients cannot log in, because there are no users; set sasl.jaas.config, or add users through another listener (docs/operate/security.md)",

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/views/table/registry"
 )
 
-// openTables starts to write the tables of topics into the bucket, if there is one.
+// openTables starts to write the tables of topics into the bucket, if a bucket is configured.
 func (b *Broker) openTables() error {
 	if b.bucket == nil {
 		return nil

@@ -47,9 +47,9 @@ func (b *Broker) flushTier(ctx context.Context, topic *metadata.Topic) error {
 	return first.With("%s; %d more partitions failed", first.Msg, len(errs)-1)
 }
 
-// flushPartition flushes one partition, also through a change of its leader.
+// flushPartition flushes one partition, and retries if the leader changes.
 func (b *Broker) flushPartition(ctx context.Context, id kafka.TopicPartition) error {
-	if follows := b.controller.Image().Follows(); follows != "" { // nobody here uploads them
+	if follows := b.controller.Image().Follows(); follows != "" { // a standby cluster does not upload records
 		return kafka.ErrPolicyViolation.With("this cluster follows cluster %s: upload the records there", follows)
 	}
 	for {
@@ -82,7 +82,7 @@ func (b *Broker) flushAt(ctx context.Context, id kafka.TopicPartition) error {
 	return err
 }
 
-// answerFlush handles such calls of other nodes. The answer is the offset up to which the records are in the bucket.
+// answerFlush handles the FlushTier calls of other nodes. The answer is the offset up to which the records are in the bucket.
 func (b *Broker) answerFlush(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
 	if len(body) != 20 {
 		return nil, fmt.Errorf("a FlushTier call has %d bytes, want 20", len(body))

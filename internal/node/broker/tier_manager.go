@@ -6,7 +6,7 @@ import (
 	"chronik/internal/remote/tier"
 )
 
-// startUploads starts to move closed segments to the bucket, if there is one.
+// startUploads starts to move closed segments to the bucket, if a bucket is configured.
 func (b *Broker) startUploads() {
 	if b.bucket == nil {
 		if b.live.Load().RegionPublishInterval > 0 {
@@ -34,7 +34,7 @@ func (b *Broker) startUploads() {
 	b.startPublisher()
 }
 
-// stopUploads interrupts uploads. The next leaders repeat them.
+// stopUploads interrupts uploads. The next leaders repeat the uploads.
 func (b *Broker) stopUploads() {
 	if b.uploads != nil {
 		b.uploads.Close()

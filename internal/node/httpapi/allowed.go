@@ -16,18 +16,18 @@ import (
 	"chronik/internal/node/auth"
 )
 
-// tokenMin is the minimum length of a token: a shorter one could be guessed.
+// tokenMin is the minimum length of a token: a shorter token could be guessed.
 const tokenMin = 20
 
-// allowed returns the login of a request that needs rights, or a refusal. A browser must not be able to change the cluster for another site. It adds no
-// Authorization header by itself, but sends client certificates; the check of the origin refuses such requests.
+// allowed returns the login of a request that needs rights, or a refusal. A browser must not be able to change the cluster for another site. A browser adds no Authorization header by itself, but does send client certificates; the check of the origin refuses such requests.
 func (s *Server) allowed(r *http.Request) (*login, error) {
 	if s.opts.Tokens == "" && !s.opts.ClientCertificates {
 		what := "changes over HTTP are disabled on this node"
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
 			what = "the node has neither users with passwords nor tokens"
 		}
-		return nil, refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/reference/http.md", what))
+		return nil, refuse(http.StatusForbidden,
+			kafka.ErrClusterAuthorizationFailed.With("%s: set http.admin.tokens or http.admin.ca and restart it; see docs/reference/http.md", what))
 	}
 	if err := s.foreignOrigin(r); err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (s *Server) allowed(r *http.Request) (*login, error) {
 		}
 		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the request needs %s", need))
 	}
-	// The file is small and changes are rare: reading it each time makes a removed token invalid at once.
+	// The file is small and changes are rare: reading the file on every request revokes a removed token immediately.
 	tokens, err := readTokens(s.opts.Tokens)
 	if err != nil {
 		s.opts.Logger.Error("tokens cannot be read; changes over HTTP are refused", "error", err)
@@ -81,7 +81,7 @@ type tokens []struct {
 	hash [sha256.Size]byte
 }
 
-// owner returns the name of the token's owner, "" for an unknown token. Its duration does not depend on how much of a token is right.
+// owner returns the name of the token's owner, "" for an unknown token. The running time does not depend on how much of a token is right.
 func (t tokens) owner(given string) (name string) {
 	hash := sha256.Sum256([]byte(given))
 	for i := range t {

@@ -21,17 +21,17 @@ import (
 )
 
 const (
-	changesMax = 4                // changes in progress, so that reads have slots of their own
-	changeMax  = 20 * time.Second // duration of a change; longer than an election
+	changesMax = 4                // limit of changes in progress; reads have their own slots
+	changeMax  = 20 * time.Second // timeout of a change; longer than an election
 )
 
 // ResultView is the response to a successful change.
 type ResultView struct {
 	DryRun bool            `json:"dry_run"`         // nothing was changed
-	Offset metadata.Offset `json:"metadata_offset"` // of the node that responds, after the change
+	Offset metadata.Offset `json:"metadata_offset"` // applied by the responding node, after the change
 	// Topic is the topic that was created.
 	Topic *CreatedView `json:"topic,omitempty"`
-	// Audit is the started audit. It is complete on a node once completed_request in GET /v1/audit has this value.
+	// Audit identifies the started audit. The audit is complete on a node once completed_request in GET /v1/audit has this value.
 	Audit string `json:"audit,omitempty"`
 	// Moves are the moves of replicas that the change starts or, for a drain, plans.
 	Moves []MoveView `json:"moves,omitempty"`
@@ -49,7 +49,7 @@ type CreatedView struct {
 	Replicas   int16  `json:"replicas"`
 }
 
-// noBody is the body of a request that takes none.
+// noBody is the body of a request that takes no body.
 type noBody struct{}
 
 // changeRequest is an accepted request to change the cluster.
@@ -66,10 +66,10 @@ type refusal struct {
 	status  int
 	problem Problem
 
-	// Of refusals with status 401 or 403:
+	// Only for refusals with status 401 or 403:
 	foreign bool           // the request may be from a web page
-	audited bool           // as a failed login
-	event   auditlog.Event // has the principal and the right that it lacks, if any
+	audited bool           // already written to the audit log as a failed login
+	event   auditlog.Event // the principal and the missing right, if any
 }
 
 func (r *refusal) Error() string { return r.problem.Error }
@@ -83,7 +83,7 @@ func refuseField(field, format string, args ...any) *refusal {
 	return &refusal{status: http.StatusBadRequest, problem: Problem{Error: field + ": " + fmt.Sprintf(format, args...), Code: kafka.ErrInvalidRequest.Name, Field: field}}
 }
 
-// statusOf is the status of Kafka's errors. That of others is 400.
+// statusOf maps Kafka's error codes to HTTP statuses. All other errors get 400.
 var statusOf = map[int16]int{
 	kafka.ErrUnknownServerError.Code:         http.StatusInternalServerError,
 	kafka.ErrKafkaStorageError.Code:          http.StatusInternalServerError,
@@ -159,7 +159,7 @@ func change[Body any](run func(ctx context.Context, c *changeRequest, body *Body
 	}
 }
 
-// runs returns the components of a node that serves Kafka clients. Otherwise it responds with 503 and returns nil.
+// runs returns the components of a node that serves Kafka clients. Otherwise runs responds with 503 and returns nil.
 func (s *Server) runs(w http.ResponseWriter) *Components {
 	c := s.opened(w)
 	if c != nil && c.API == nil {
@@ -181,7 +181,7 @@ func (s *Server) accept(w http.ResponseWriter, r *http.Request, components *Comp
 	if r.Method == http.MethodDelete && r.PathValue("node") != "" && !strings.HasSuffix(r.URL.Path, "/drain") {
 		flags["lost"] = &c.lost
 	}
-	query, err := url.ParseQuery(r.URL.RawQuery) // URL.Query would drop what it does not understand
+	query, err := url.ParseQuery(r.URL.RawQuery) // URL.Query would silently drop malformed parameters
 	if err != nil {
 		return nil, refuseField("query", "%v", err)
 	}
@@ -203,13 +203,12 @@ func (c *changeRequest) call(ctx context.Context, req kmsg.Request) kmsg.Respons
 	return c.API.Call(ctx, c.client, "HTTP: "+c.client.Principal, req)
 }
 
-// needs returns a refusal if the client lacks a right on the cluster. Changes check it before
-// anything whose error would describe the cluster.
+// needs returns a refusal if the client lacks a right on the cluster. Changes call needs before any step whose error would reveal something about the cluster.
 func (c *changeRequest) needs(o acl.Operation) error {
 	return c.checkAccess(c.client, o, acl.Cluster, acl.ClusterName)
 }
 
-// node returns the broker in the path to a client with a right on the cluster.
+// node returns the broker that the path names, provided that the client has the given right on the cluster.
 func (c *changeRequest) node(right acl.Operation) (kafka.BrokerID, error) {
 	if err := c.needs(right); err != nil {
 		return 0, err
@@ -221,8 +220,7 @@ func (c *changeRequest) node(right acl.Operation) (kafka.BrokerID, error) {
 	return id, nil
 }
 
-// setConfig sets keys of a resource, or removes those whose value is nil. All of them are checked first: Kafka's API would set the valid ones
-// even if it refuses others.
+// setConfig sets keys of a resource, or removes the keys whose value is nil. All keys are validated first, because Kafka's API would set the valid keys even if it refuses others.
 func (c *changeRequest) setConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]*string) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()

@@ -21,7 +21,7 @@ import (
 
 // ClusterChange is the body of PATCH /v1/cluster.
 type ClusterChange struct {
-	Level *compat.Level `json:"level"` // all registered nodes must support it; it cannot be lowered
+	Level *compat.Level `json:"level"` // all registered nodes must support the level; it cannot be lowered
 }
 
 func changeCluster(ctx context.Context, c *changeRequest, body *ClusterChange) (v ResultView, err error) {
@@ -43,7 +43,7 @@ func changeCluster(ctx context.Context, c *changeRequest, body *ClusterChange) (
 type RebalanceChange struct {
 	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in progress. Drains and removals continue.
 	Enabled *bool `json:"enabled,omitempty"`
-	// Release lets the cluster move again what operators have placed. A request has either this field or enabled.
+	// Release allows the cluster to move replicas again that operators have placed. A request has either this field or enabled.
 	Release *Release `json:"release,omitempty"`
 }
 
@@ -76,7 +76,7 @@ func changeRebalance(ctx context.Context, c *changeRequest, body *RebalanceChang
 	return v, err
 }
 
-// cluster returns what plans of moves depend on.
+// cluster returns the state from which moves are planned.
 func (c *changeRequest) cluster(ctx context.Context) (rebalance.Cluster, error) {
 	if c.Balancer == nil {
 		return rebalance.Cluster{}, refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("this node is not part of a cluster: there are no other nodes for replicas"))
@@ -144,8 +144,7 @@ func (c *changeRequest) setDrain(ctx context.Context, id kafka.BrokerID, drain, 
 	return c.setConfig(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), map[string]*string{metadata.DrainKey: drain, metadata.DrainToKey: to})
 }
 
-// CheckDrain returns an error that names the partitions that would stay on a node. Those that only wait for other nodes to return are no
-// reason against its drain. The plan must be one for the drain.
+// CheckDrain returns an error that names the partitions that would stay on a node. Partitions that only wait for other nodes to return do not prevent the drain. v must be the plan of the drain.
 func (v *BalanceView) CheckDrain(id kafka.BrokerID) error {
 	var names []string
 	reason, first := "", ""
@@ -178,7 +177,7 @@ func (v *BalanceView) ReplicasOn(id kafka.BrokerID) int {
 	return 0
 }
 
-// unregister removes a stopped node. Unless it is lost, it must have no replicas.
+// unregister removes a stopped node. Unless the node is declared lost, it must have no replicas.
 func unregister(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView, err error) {
 	id, err := c.node(acl.Alter)
 	if err != nil {

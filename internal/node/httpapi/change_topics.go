@@ -26,9 +26,9 @@ type NewTopic struct {
 	Partitions *int32            `json:"partitions,omitempty"` // by default num.partitions
 	Replicas   *int16            `json:"replicas,omitempty"`   // by default default.replication.factor
 	Config     map[string]string `json:"config,omitempty"`
-	// ForkOf is a topic with remote storage: the new one begins with its records, and shares them in the bucket.
+	// ForkOf is a topic with remote storage: the new topic begins with that topic's records, and shares them in the bucket.
 	ForkOf string `json:"fork_of,omitempty"`
-	// At limits them to the records before a time, as RFC 3339 or in milliseconds since 1970. By default a fork has all records up to now.
+	// At limits the fork to the records before a time, as RFC 3339 or in milliseconds since 1970. By default a fork has all records up to now.
 	At string `json:"at,omitempty"`
 }
 
@@ -91,8 +91,7 @@ func deleteTopic(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView
 	return v, kafkaError(deleted.ErrorCode, deleted.ErrorMessage)
 }
 
-// TopicChange is the body of PATCH /v1/topics/{topic}. It has exactly one field: the changes are committed one by one, and only part of them
-// might succeed.
+// TopicChange is the body of PATCH /v1/topics/{topic}. The body must have exactly one field, because changes are committed one by one and a combination could succeed only in part.
 type TopicChange struct {
 	// Partitions is the new number of partitions; it can only rise.
 	Partitions *int32 `json:"partitions,omitempty"`
@@ -217,7 +216,7 @@ func (c *changeRequest) move(ctx context.Context, to []kafka.BrokerID) (v Result
 	return v, err
 }
 
-// planMove returns the plan of a move, and refuses one that would fill a disk. The controller cannot: it does not know the sizes.
+// planMove returns the plan of a move, and refuses a move that would fill a disk. The controller cannot check that, because it does not know the sizes of replicas.
 func (c *changeRequest) planMove(ctx context.Context, move metadata.Reassign) ([]MoveView, error) {
 	cluster, err := c.cluster(ctx)
 	if err != nil {
@@ -238,7 +237,7 @@ func (c *changeRequest) planMove(ctx context.Context, move metadata.Reassign) ([
 	return moves, nil
 }
 
-// CheckMove returns an error that names the disks that would be too full. The plan must be one for the move of a partition.
+// CheckMove returns an error that names the disks that would be too full. v must be the plan of one partition's move.
 func (v *BalanceView) CheckMove() error {
 	var name string
 	var reasons []string
@@ -254,14 +253,14 @@ func (v *BalanceView) CheckMove() error {
 		name, strings.Join(reasons, "; "))
 }
 
-// reassign starts moves, and cancels those without replicas. It returns the cancelled ones.
+// reassign starts moves; a move without replicas cancels the move in progress. It returns the partitions whose moves were cancelled.
 func (c *changeRequest) reassign(ctx context.Context, img *metadata.Image, moves []metadata.Reassign) (cancelled []string, err error) {
 	if len(moves) == 0 {
 		return nil, nil
 	}
 	var errs []error
 	if c.dryRun {
-		// The request has no dry run. The rules are those of the controller, applied to this node's metadata.
+		// Kafka's request has no dry run, so apply the controller's rules to this node's metadata.
 		if err := c.needs(acl.Alter); err != nil {
 			return nil, err
 		}
@@ -276,8 +275,7 @@ func (c *changeRequest) reassign(ctx context.Context, img *metadata.Image, moves
 	return resultOf(img, moves, errs)
 }
 
-// resultOf returns the cancelled moves, and the first error with the number of changes that were made nevertheless: each partition changes
-// for itself.
+// resultOf returns the cancelled moves, and the first error with the number of changes that were made nevertheless: each partition succeeds or fails independently.
 func resultOf(img *metadata.Image, moves []metadata.Reassign, errs []error) (cancelled []string, err error) {
 	made, refused := 0, (*refusal)(nil)
 	for i, m := range moves {
@@ -305,7 +303,7 @@ func resultOf(img *metadata.Image, moves []metadata.Reassign, errs []error) (can
 func (c *changeRequest) requestMoves(ctx context.Context, img *metadata.Image, moves []metadata.Reassign) ([]error, error) {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.TimeoutMillis, req.AllowReplicationFactorChange = int32(changeMax.Milliseconds()), true
-	for _, m := range moves { // one topic for each, so that the results have the same order
+	for _, m := range moves { // one topic entry per move, so that the results keep the order
 		topic := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 		topic.Topic = img.TopicByID(m.Partition.Topic).Name
 		p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()

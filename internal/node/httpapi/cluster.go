@@ -13,16 +13,16 @@ import (
 // ClusterView is the response to GET /v1/cluster.
 type ClusterView struct {
 	ClusterID  string           `json:"cluster_id"`
-	Node       kafka.BrokerID   `json:"node"`       // that responded
+	Node       kafka.BrokerID   `json:"node"`       // the node that responded
 	Controller kafka.BrokerID   `json:"controller"` // -1 if unknown
 	Term       uint64           `json:"term"`
-	Offset     metadata.Offset  `json:"metadata_offset"` // applied by Node
+	Offset     metadata.Offset  `json:"metadata_offset"` // applied by the responding node
 	Level      compat.Level     `json:"level"`           // as defined in package compat
 	Voters     []kafka.BrokerID `json:"voters"`
 	Learners   []kafka.BrokerID `json:"learners"`
 	Brokers    []BrokerView     `json:"brokers"`
 	Topics     int              `json:"topics"`
-	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as Node knows.
+	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as the responding node knows.
 	BucketProblems []string `json:"bucket_problems,omitempty"`
 	Health
 }
@@ -47,15 +47,16 @@ type BrokerView struct {
 	Cluster   string            `json:"cluster_address,omitempty"`
 	Release   *ReleaseView      `json:"release,omitempty"` // absent if unknown
 	Voter     bool              `json:"voter"`
-	Draining  bool              `json:"draining"`                  // its replicas move to other brokers, or have moved
-	Cordoned  bool              `json:"cordoned"`                  // it keeps its replicas and gets no new ones
-	Emptied   bool              `json:"emptied,omitempty"`         // by an operator; it gets replicas only if no other broker can take them
-	Offset    *metadata.Offset  `json:"metadata_offset,omitempty"` // applied; only of the node that responded
-	Level     *compat.Level     `json:"level,omitempty"`           // likewise
-	Leads     int               `json:"leads"`                     // partitions
-	Replicas  int               `json:"replicas"`
-	InSync    int               `json:"in_sync"`
-	// IgnoresRules is set, only for the node that responded, if it runs without access control
+	Draining  bool              `json:"draining"` // the broker's replicas are moving, or have moved, to other brokers
+	Cordoned  bool              `json:"cordoned"` // the broker keeps its replicas and gets no new replicas
+	// Emptied is true if an operator has emptied the broker, which then gets replicas only if no other broker can take them.
+	Emptied  bool             `json:"emptied,omitempty"`
+	Offset   *metadata.Offset `json:"metadata_offset,omitempty"` // applied offset; only for the responding node
+	Level    *compat.Level    `json:"level,omitempty"`           // applied level; only for the responding node
+	Leads    int              `json:"leads"`                     // number of partitions that the broker leads
+	Replicas int              `json:"replicas"`
+	InSync   int              `json:"in_sync"`
+	// IgnoresRules is set, only for the node that responded, if that node runs without access control
 	// although the cluster has rules.
 	IgnoresRules bool `json:"ignores_rules,omitempty"`
 	// OnlyCopies is the number of partitions whose acknowledged records are known to be complete only on this broker.
@@ -119,7 +120,7 @@ func clusterView(c *Components) ClusterView {
 	return v
 }
 
-// quorum returns the brokers that commit the metadata, and those that only receive them, both sorted.
+// quorum returns the brokers that commit the metadata, and the brokers that only receive the metadata, both sorted.
 func quorum(img *metadata.Image, self kafka.BrokerID) (voters, learners []kafka.BrokerID) {
 	for _, v := range img.Voters() {
 		voters = append(voters, v.ID)
@@ -140,7 +141,7 @@ func quorum(img *metadata.Image, self kafka.BrokerID) (voters, learners []kafka.
 type brokerCounts struct {
 	led              Health // Offline is always 0
 	replicas, inSync int
-	alone            int // partitions of which it has the only copy
+	alone            int // partitions whose only copy is on the broker
 }
 
 // onlyCopy reports whether no other broker is known to have all acknowledged records of the partition.
@@ -193,9 +194,10 @@ type TopicView struct {
 	Name     string            `json:"name"`
 	ID       string            `json:"id"`
 	Internal bool              `json:"internal"`
-	Replicas int               `json:"replicas"`          // of partition 0
-	Config   map[string]string `json:"config"`            // set on the topic itself
-	ForkOf   string            `json:"fork_of,omitempty"` // the topic that this one was forked from, or its ID if it was deleted
+	Replicas int               `json:"replicas"` // number of replicas of partition 0
+	Config   map[string]string `json:"config"`   // set on the topic itself
+	// ForkOf is the name of the topic that this topic was forked from, or that topic's ID if it was deleted.
+	ForkOf string `json:"fork_of,omitempty"`
 	Health
 }
 
@@ -203,7 +205,7 @@ type TopicView struct {
 type TopicsView struct {
 	Offset metadata.Offset `json:"metadata_offset"`
 	Topics []TopicView     `json:"topics"`
-	Next   string          `json:"next,omitempty"` // the next page is ?after=Next; absent on the last one
+	Next   string          `json:"next,omitempty"` // the next page is ?after=Next; absent on the last page
 }
 
 // TopicDetail is the response to GET /v1/topics/NAME.
@@ -224,7 +226,8 @@ type PartitionView struct {
 	ELR            []kafka.BrokerID     `json:"elr"`
 	Target         []kafka.BrokerID     `json:"target,omitempty"` // the replicas after the reassignment in progress
 	Bucket         *BucketView          `json:"bucket,omitempty"` // absent if nothing was uploaded
-	Placed         bool                 `json:"placed,omitempty"` // an operator has chosen the replicas, and they stay
+	// Placed is true if an operator has chosen the replicas, so that the cluster does not move them.
+	Placed bool `json:"placed,omitempty"`
 }
 
 // BucketView is the part of a partition that is in the bucket.
@@ -232,7 +235,7 @@ type BucketView struct {
 	Start   kafka.Offset `json:"start_offset"`
 	End     kafka.Offset `json:"end_offset"`
 	Objects int32        `json:"objects"`
-	Bytes   int64        `json:"bytes"` // of record batches
+	Bytes   int64        `json:"bytes"` // size of the record batches
 }
 
 func topicView(img *metadata.Image, t *metadata.Topic) TopicView {

@@ -47,14 +47,14 @@ type Components struct {
 	Mirror       *standby.Service     // always nil without a bucket
 	Publisher    *publish.Publisher   // always nil without a bucket
 	Tables       *table.Service       // always nil without a bucket
-	Certificates []*certs.Source      // all that the node uses
+	Certificates []*certs.Source      // all certificates that the node uses
 	LeaseValid   func() bool          // whether the node may serve reads and acks=1 as a leader
 	Tier         *tier.Manager        // nil without a bucket
-	TierReader   *tier.Reader         // likewise
+	TierReader   *tier.Reader         // nil without a bucket
 	Search       *search.Service
 	Now          func() time.Time
 
-	BucketProblems func() []string // why nodes cannot use the bucket, as far as this one knows
+	BucketProblems func() []string // why nodes cannot use the bucket, as far as this node knows
 }
 
 // Metadata is a *[controller.Controller]. Its methods do not block.
@@ -82,7 +82,7 @@ func (s *Server) Attach(c Components) {
 	}
 }
 
-// serving returns the components, or nil unless the node serves: only then all of them are set.
+// serving returns the components, or nil until the node serves: only then are all components set.
 func (s *Server) serving() *Components {
 	if s.opts.Ready != nil && s.opts.Ready() != nil {
 		return nil
@@ -103,7 +103,7 @@ func (c *Components) replica(tp kafka.TopicPartition) (s *replica.Status, transa
 	return &status, p.OpenTransaction()
 }
 
-// followerLag is the number of records that a follower has not acknowledged as durable; -1 if it has not acknowledged any in this epoch.
+// followerLag is the number of records that a follower has not acknowledged as durable; -1 if the follower has acknowledged nothing in this epoch.
 func followerLag(leader *replica.Status, f *replica.FollowerStatus) int64 {
 	if f.Durable < 0 {
 		return -1

@@ -19,7 +19,7 @@ import (
 const bodyMax = 64 << 10
 
 // decodeBody decodes the request's JSON body into a struct. Unknown, repeated and null fields are errors, so that a misspelled change does
-// not become another one. A struct without fields accepts no body; for others, no body is an empty object.
+// not become a different change. A struct without fields accepts no body; for other structs, a missing body means an empty object.
 func decodeBody(w http.ResponseWriter, r *http.Request, into any) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bodyMax))
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {

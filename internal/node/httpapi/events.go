@@ -15,7 +15,7 @@ import (
 
 const (
 	streamsMax     = 32               // open event streams
-	streamStallMax = 10 * time.Second // in which a client must read what was sent
+	streamStallMax = 10 * time.Second // time within which a client must read the data sent to it
 	keepAlive      = 15 * time.Second // interval of comments in a stream without events
 )
 
@@ -23,7 +23,7 @@ const (
 var EventTypes = []string{"TopicCreated", "TopicDeleted", "PartitionAssigned", "PartitionLeaderChanged", "ISRUpdated", "TierChanged", "ConfigChanged",
 	"BrokerRegistered", "BrokerFenced", "BrokerUnfenced", "BrokerStateChanged", "BrokerRemoved", "VotersChanged", "LevelRaised", "SnapshotInstalled"}
 
-// EventView is one event of GET /v1/events. Fields that its type does not have are absent.
+// EventView is one event of GET /v1/events. Fields that do not apply to the event's type are absent.
 type EventView struct {
 	Type   string          `json:"type"`
 	Offset metadata.Offset `json:"metadata_offset"`
@@ -40,7 +40,7 @@ type EventView struct {
 	ResourceType string `json:"resource_type,omitempty"` // topic, broker, group, client-metrics
 	Resource     string `json:"resource,omitempty"`
 
-	// From is set in SnapshotInstalled: the following events, up to the next one with an SSE id, are the difference between the metadata
+	// From is set in SnapshotInstalled: the following events, up to the next event with an SSE id, are the difference between the metadata
 	// at From and at Offset. Changes in between that were undone are missing.
 	From *metadata.Offset `json:"from,omitempty"`
 }
@@ -91,7 +91,7 @@ func eventView(event metadata.Event) EventView {
 }
 
 // getEvents streams metadata events after the offset in Last-Event-ID or ?after=, or new events only. An offset may have several events;
-// only the last of them carries the SSE id, so that a client that is disconnected before it resumes with all of them.
+// only the last event carries the SSE id, so that a client that is disconnected earlier receives all events of the offset again when it resumes.
 func (s *Server) getEvents(w http.ResponseWriter, r *http.Request) {
 	c := s.opened(w)
 	if c == nil {
@@ -124,7 +124,7 @@ func (s *Server) getEvents(w http.ResponseWriter, r *http.Request) {
 	follow(ctx, cursor, after, out)
 }
 
-// stream starts a stream of server-sent events, which ends with ctx. If there are too many, it responds with 503 and returns no writer.
+// stream starts a stream of server-sent events, which ends with ctx. If there are too many streams, stream responds with 503 and returns no writer.
 func (s *Server) stream(w http.ResponseWriter, r *http.Request) (ctx context.Context, out *eventWriter, end func()) {
 	if s.streams.Add(1) > streamsMax {
 		s.streams.Add(-1)
@@ -135,7 +135,7 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request) (ctx context.Con
 	ctx, cancel := context.WithCancel(r.Context())
 	stop := context.AfterFunc(s.closing, cancel)
 	out = &eventWriter{w: w, control: http.NewResponseController(w)}
-	_ = out.control.SetReadDeadline(time.Time{}) // it would end the request
+	_ = out.control.SetReadDeadline(time.Time{}) // a read deadline would end the stream
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	return ctx, out, func() {
@@ -152,7 +152,7 @@ func follow(ctx context.Context, cursor *metadata.Cursor, after metadata.Offset,
 		batch, err := cursor.Next(wait)
 		cancel()
 		switch {
-		case err == nil && batch.Image.Offset() <= after: // another node, ahead of this one, has sent it to the client
+		case err == nil && batch.Image.Offset() <= after: // a node that is ahead of this node has already sent the batch to the client
 			continue
 		case err == nil:
 			err = out.batch(batch)
@@ -180,7 +180,7 @@ func (o *eventWriter) comment(text string) error {
 const flushBytes = 64 << 10
 
 func (o *eventWriter) batch(batch metadata.Batch) error {
-	var last *EventView // written once it is known whether it gets the id
+	var last *EventView // held back until it is known whether this event gets the id
 	emit := func(v EventView) error {
 		if last != nil {
 			o.add(*last, false)

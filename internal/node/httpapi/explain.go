@@ -13,13 +13,12 @@ import (
 	"chronik/internal/remote/tier"
 )
 
-// Explanation is the response to GET /v1/explain/TOPIC/PARTITION: the state of a partition, its causes, and what it waits for. All but
-// Live comes from the metadata, which keep the history of a partition in their snapshots.
+// Explanation is the response to GET /v1/explain/TOPIC/PARTITION: the state of a partition, its causes, and what it waits for. All fields except Live come from the metadata, whose snapshots keep the history of each partition.
 type Explanation struct {
 	Topic   string          `json:"topic"`
 	TopicID string          `json:"topic_id"`
-	Node    kafka.BrokerID  `json:"node"`            // that responded
-	Offset  metadata.Offset `json:"metadata_offset"` // applied by Node
+	Node    kafka.BrokerID  `json:"node"`            // the node that responded
+	Offset  metadata.Offset `json:"metadata_offset"` // applied by the responding node
 	PartitionView
 	MinInsync   int          `json:"min_insync_replicas"`
 	LeaderSince *ChangeView  `json:"leader_since"` // the change that elected the leader in its current epoch
@@ -28,7 +27,7 @@ type Explanation struct {
 	WaitsFor    []string     `json:"waits_for"` // sentences; empty if the partition is healthy
 	Notes       []string     `json:"notes"`     // sentences about anything else that is unusual
 	History     []ChangeView `json:"history"`   // oldest first
-	Live        *LiveView    `json:"live"`      // null if Node has no replica
+	Live        *LiveView    `json:"live"`      // null if the responding node has no replica
 }
 
 // ChangeView is one change of a partition.
@@ -61,7 +60,7 @@ type LiveView struct {
 	Damaged       int               `json:"damaged_ranges"` // ranges of offsets that are corrupt and not served
 	Lease         bool              `json:"lease"`
 	Proposed      []kafka.BrokerID  `json:"proposed_isr,omitempty"`
-	Followers     []FollowerView    `json:"followers,omitempty"` // only of the leader
+	Followers     []FollowerView    `json:"followers,omitempty"` // only on the leader
 	// Storage compares this node's files with the bucket; absent if the partition has no remote storage.
 	Storage *tier.Description `json:"storage,omitempty"`
 }
@@ -69,14 +68,15 @@ type LiveView struct {
 // FollowerView is a follower's progress as known to the leader.
 type FollowerView struct {
 	Broker    kafka.BrokerID `json:"broker"`
-	Connected bool           `json:"connected"`   // it replicates in the leader's epoch
+	Connected bool           `json:"connected"`   // the follower replicates in the leader's epoch
 	Since     time.Time      `json:"since"`       // the last change of Connected
-	Durable   kafka.Offset   `json:"durable_end"` // -1 if it has not acknowledged any offset
-	Lag       int64          `json:"lag"`         // records; -1 like Durable
-	Lagging   string         `json:"lagging"`     // why it does not belong in the in-sync set; "" if it does
+	Durable   kafka.Offset   `json:"durable_end"` // -1 if the follower has not acknowledged any offset
+	Lag       int64          `json:"lag"`         // in records; -1 if the follower has not acknowledged any offset
+	// Lagging is why the follower does not belong in the in-sync set; "" if it belongs there.
+	Lagging string `json:"lagging"`
 }
 
-// explain explains a partition. local is nil if the node has no replica of it; transaction is a sentence about its oldest open transaction.
+// explain explains a partition. local is nil if the node has no replica of the partition; transaction is a sentence about the partition's oldest open transaction.
 func explain(c *Components, img *metadata.Image, t *metadata.Topic, p *metadata.Partition, local *replica.Status, transaction string) Explanation {
 	e := Explanation{
 		Topic: t.Name, TopicID: t.ID.String(), Node: c.NodeID, Offset: img.Offset(), PartitionView: partitionView(p),
@@ -103,8 +103,9 @@ func explain(c *Components, img *metadata.Image, t *metadata.Topic, p *metadata.
 	}
 	e.WaitsFor = append(e.WaitsFor, x.waits()...)
 	if local != nil && len(local.Damaged) > 0 {
-		e.WaitsFor = append(e.WaitsFor, fmt.Sprintf("%d ranges of offsets are corrupt on node %d and not served: they are restored from another replica, if there is one; the node's log names them",
-			len(local.Damaged), c.NodeID))
+		e.WaitsFor = append(e.WaitsFor,
+			fmt.Sprintf("%d ranges of offsets are corrupt on node %d and not served: they are restored from another replica, if there is one; the node's log names them",
+				len(local.Damaged), c.NodeID))
 	}
 	if local != nil && local.Continues != "" {
 		e.WaitsFor = append(e.WaitsFor, local.Continues)
@@ -116,20 +117,22 @@ func explain(c *Components, img *metadata.Image, t *metadata.Topic, p *metadata.
 		e.Notes = append(e.Notes, placedNote(t, p))
 	}
 	if img.Mirrors(t) {
-		e.Notes = append(e.Notes, fmt.Sprintf("its records come from cluster %s, which this cluster follows: clients cannot write them here; see chronik region status", img.Follows()))
+		e.Notes = append(e.Notes,
+			fmt.Sprintf("its records come from cluster %s, which this cluster follows: clients cannot write them here; see chronik region status", img.Follows()))
 		if c.Mirror != nil {
 			e.WaitsFor = append(e.WaitsFor, c.Mirror.Waits(t.TopicPartition(p.Index))...)
 		}
 	}
 	if c.Metadata.Status().Leader == kafka.NoLeader {
 		voters, _ := quorum(img, c.NodeID)
-		e.WaitsFor = append(e.WaitsFor, fmt.Sprintf("no controller is known to node %d, so leaders and in-sync sets cannot change: %d of the voters %s must be running and connected",
-			c.NodeID, len(voters)/2+1, brokers(voters)))
+		e.WaitsFor = append(e.WaitsFor,
+			fmt.Sprintf("no controller is known to node %d, so leaders and in-sync sets cannot change: %d of the voters %s must be running and connected",
+				c.NodeID, len(voters)/2+1, brokers(voters)))
 	}
 	return e
 }
 
-// notes are sentences about what is unusual about a replica, but does not block it.
+// notes returns sentences about conditions that are unusual for a replica but do not block it.
 func notes(node kafka.BrokerID, img *metadata.Image, t *metadata.Topic, local *replica.Status, transaction string) []string {
 	var all []string
 	if local.KeepsAll {
@@ -137,8 +140,9 @@ func notes(node kafka.BrokerID, img *metadata.Image, t *metadata.Topic, local *r
 		if _, err := config.Default().ResolveTopic(t.Config); err != nil {
 			unknown = "the topic's configuration (" + strings.ReplaceAll(err.Error(), "\n", "; ") + ")"
 		}
-		all = append(all, fmt.Sprintf("retention and compaction are off on node %d, because its release does not support all of %s: install the release of the other nodes, or remove the unknown keys",
-			node, unknown))
+		all = append(all,
+			fmt.Sprintf("retention and compaction are off on node %d, because its release does not support all of %s: install the release of the other nodes, or remove the unknown keys",
+				node, unknown))
 	}
 	for _, note := range []string{local.Expired.String(), transaction} {
 		if note != "" {
@@ -148,7 +152,7 @@ func notes(node kafka.BrokerID, img *metadata.Image, t *metadata.Topic, local *r
 	return all
 }
 
-// since returns the first of the latest changes that are all the same. complete means that the history begins with the partition's creation.
+// since returns the change that began the current state: the first of the trailing changes for which same is true. complete means that the history begins with the partition's creation.
 func since(history []ChangeView, complete bool, same func(a, b ChangeView) bool) *ChangeView {
 	if len(history) == 0 {
 		return nil

@@ -4,7 +4,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// explainStorage adds what is in the bucket, and what prevents uploads.
+// explainStorage adds the partition's state in the bucket, and the reason if uploads fail.
 func (c *Components) explainStorage(e *Explanation, id kafka.TopicPartition) {
 	if e.Live == nil {
 		return

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// transactionOld is the age from which on a transaction is named although the group has
-	// uncommitted records before it: members may have read them.
+	// transactionOld is the age at which an open transaction is reported even though the group has not committed all records before the transaction: members may already have read those records.
 	transactionOld = 5 * time.Second
-	waitsMax       = 10 // sentences about transactions, and partitions in each
+	// waitsMax limits the sentences about transactions, and the partitions in each sentence.
+	waitsMax = 10
 )
 
 // readPartition is a partition that a group reads.
@@ -29,7 +29,7 @@ type readPartition struct {
 	next kafka.Offset // NoOffset without a committed offset
 }
 
-// partitionsOf returns the partitions with committed offsets, and those of assigned topics.
+// partitionsOf returns the partitions with committed offsets, and the partitions of assigned topics.
 func partitionsOf(img *metadata.Image, v *group.View, offsets []GroupOffset) (all []readPartition) {
 	listed := map[kafka.TopicPartition]bool{}
 	add := func(t *metadata.Topic, partition int32, next kafka.Offset) {
@@ -89,7 +89,7 @@ func (c *Components) transactionWaits(ctx context.Context, v *group.View, offset
 	return waits
 }
 
-// stops returns the places at which the group stops, by the producer of the transaction.
+// stops returns the offsets at which open transactions block the group, by the producer of the transaction.
 func (c *Components) stops(ctx context.Context, read []readPartition, open []bounds.Oldest, named map[kafka.ProducerID]bounds.Named) map[kafka.ProducerID][]string {
 	before := make([]bounds.Span, len(open))
 	for i, o := range open {
@@ -111,7 +111,8 @@ func (c *Components) stops(ctx context.Context, read []readPartition, open []bou
 func transactionWait(producer kafka.ProducerID, named map[kafka.ProducerID]bounds.Named, effect string, now time.Time) string {
 	n, ok := named[producer]
 	if !ok {
-		return fmt.Sprintf("the end of an open transaction of producer %d: %s; `chronik txn list` shows its transactional ID, or `chronik txn find-hanging` that it has none", producer, effect)
+		return fmt.Sprintf("the end of an open transaction of producer %d: %s; `chronik txn list` shows its transactional ID, or `chronik txn find-hanging` that it has none",
+			producer, effect)
 	}
 	age := max(0, now.Sub(time.UnixMilli(n.Started))).Round(time.Second)
 	return fmt.Sprintf("the end of the transaction of %q, open for %v of at most %v: %s; if its producer is gone, `chronik txn abort` with this ID ends it",

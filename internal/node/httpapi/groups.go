@@ -24,25 +24,26 @@ type GroupList struct {
 // GroupRow is one group of a GroupList.
 type GroupRow struct {
 	Group string `json:"group"`
-	// GroupBase64 is the ID of a group that is not UTF-8, which group cannot hold exactly.
+	// GroupBase64 is the group ID in base64, for an ID that is not UTF-8 and so does not fit exactly in the field "group".
 	GroupBase64 string `json:"group_base64,omitempty"`
 	Type        string `json:"type"` // classic or consumer
 	State       string `json:"state"`
 	Epoch       int32  `json:"epoch"` // the generation of a classic group, the group epoch of a consumer group
 	Members     int    `json:"members"`
-	Lag         int64  `json:"lag"` // records, of the partitions whose end is known
+	Lag         int64  `json:"lag"` // in records, summed over the partitions whose end is known
 }
 
 // GroupView is the response to GET /v1/groups/GROUP: the state of a group, its last rebalances, and what it waits for.
 type GroupView struct {
 	Node kafka.BrokerID `json:"node"` // the coordinator, which responded
 	GroupRow
-	Protocol   string          `json:"protocol"`    // the assignor
-	StateSince *time.Time      `json:"state_since"` // null if unknown
-	WaitsFor   []string        `json:"waits_for"`   // sentences; empty if the group waits for nothing
-	MemberRows []GroupMember   `json:"member_list"`
-	Offsets    []GroupOffset   `json:"offsets"`
-	History    []RebalanceView `json:"history"` // rebalances since Node became the coordinator, oldest first
+	Protocol   string        `json:"protocol"`    // the assignor
+	StateSince *time.Time    `json:"state_since"` // null if unknown
+	WaitsFor   []string      `json:"waits_for"`   // sentences; empty if the group waits for nothing
+	MemberRows []GroupMember `json:"member_list"`
+	Offsets    []GroupOffset `json:"offsets"`
+	// History has the rebalances since the responding node became the coordinator, oldest first.
+	History []RebalanceView `json:"history"`
 }
 
 // GroupMember is one member.
@@ -52,7 +53,7 @@ type GroupMember struct {
 	Client   string         `json:"client"`
 	Host     string         `json:"host"`
 	Epoch    int32          `json:"epoch"`
-	Assigned map[string]int `json:"assigned"` // partitions by topic
+	Assigned map[string]int `json:"assigned"` // number of partitions by topic
 	Waits    string         `json:"awaited,omitempty"`
 }
 
@@ -63,12 +64,13 @@ type GroupOffset struct {
 	Offset    kafka.Offset `json:"committed"`
 	Time      time.Time    `json:"committed_at"`
 	Start     kafka.Offset `json:"start"` // log start offset; -1 if the leader does not respond
-	End       kafka.Offset `json:"end"`   // high watermark; likewise
-	Lag       int64        `json:"lag"`   // Lag, without markers and aborted records; -1 if End is unknown
+	End       kafka.Offset `json:"end"`   // high watermark; -1 if the leader does not respond
+	// Lag is the number of offsets left to read, without markers and aborted records; -1 if End is unknown.
+	Lag int64 `json:"lag"`
 }
 
 // Lag is the number of offsets between a group's position and the end of a partition. The position is the committed offset, or the log start
-// offset if that is higher. -1 if nothing is committed: the group may start anywhere then.
+// offset if that is higher. Lag is -1 if nothing is committed, because the group may then start anywhere.
 func Lag(committed, start, end kafka.Offset) int64 {
 	if committed < 0 {
 		return -1
@@ -84,7 +86,7 @@ type RebalanceView struct {
 	Member string    `json:"member,omitempty"`
 	Client string    `json:"client,omitempty"`
 	Reason string    `json:"reason,omitempty"`
-	Took   float64   `json:"took_seconds"` // 0 while it is in progress
+	Took   float64   `json:"took_seconds"` // 0 while the rebalance is in progress
 }
 
 // groupsWait bounds how long a request waits for the coordinators of groups.
@@ -167,13 +169,13 @@ func groupRow(v *group.View, offsets []GroupOffset) GroupRow {
 	return r
 }
 
-// groupLogs is what the lag of groups needs to know about partitions.
+// groupLogs holds the facts about partitions from which the lag of groups is computed.
 type groupLogs struct {
 	bounds  map[kafka.TopicPartition]bounds.Bounds
 	skipped map[bounds.Span]int64
 }
 
-// unread returns the offsets after a committed one; none if either is unknown.
+// unread returns the span after a committed offset; the span is empty if the offset or the partition's bounds are unknown.
 func (l *groupLogs) unread(id kafka.TopicPartition, committed kafka.Offset) bounds.Span {
 	b, ok := l.bounds[id]
 	if !ok || committed < 0 {

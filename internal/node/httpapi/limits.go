@@ -13,11 +13,11 @@ import (
 // have longer deadlines.
 const (
 	connectionsMax = 256              // further connections are closed at once
-	requestMax     = 30 * time.Second // to receive a request with its body, which is ignored
-	answerMax      = 30 * time.Second // for the client to read the response
+	requestMax     = 30 * time.Second // time to receive a request with its body, which is ignored
+	answerMax      = 30 * time.Second // time for the client to read the response
 	profileMax     = 120              // duration of a profile, in seconds
 	profilesMax    = 4                // profiles in progress
-	profileGrace   = 1 * time.Minute  // for the client to read a profile
+	profileGrace   = 1 * time.Minute  // time for the client to read a profile
 )
 
 // inTime limits the time in which the client must read the response.
@@ -61,7 +61,7 @@ func (s *Server) profile(h http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		control := http.NewResponseController(w)
-		_ = control.SetReadDeadline(time.Time{}) // it would end the request
+		_ = control.SetReadDeadline(time.Time{}) // a read deadline would end the request
 		_ = control.SetWriteDeadline(time.Now().Add(profileMax*time.Second + profileGrace))
 		h(w, r)
 	}

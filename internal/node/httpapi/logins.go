@@ -37,7 +37,7 @@ var mechanismNames = [mechanisms]string{"password", "token", "oauth", "certifica
 // login is an authenticated client.
 type login struct {
 	principal string
-	valid     func() bool // whether its credential still exists, for streams
+	valid     func() bool // whether the credential still exists; checked during streams
 }
 
 func granted(user string, grant *auth.Grant) *login {
@@ -50,7 +50,7 @@ type logins struct {
 	warned            clock.LogLimit[failedLogin]
 }
 
-// failedLogin identifies failures, to log repeated ones less often.
+// failedLogin identifies failures, to log repeated failures less often.
 type failedLogin struct {
 	remote    netip.Addr
 	by        mechanism
@@ -68,7 +68,7 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login, 
 	if len(s.opts.Passwords) == 0 {
 		return nil, s.refuseLogin(failed, http.StatusUnauthorized, "the node has no users with passwords")
 	}
-	// Concurrently, because a failure returns after a delay.
+	// Check the listeners concurrently, because each failure returns only after a delay.
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	var accepted atomic.Pointer[login]
@@ -163,7 +163,7 @@ func (s *Server) watchHandshake(conn net.Conn, state http.ConnState) {
 	addr, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
 	failed := failedLogin{remote: addr.Addr().Unmap(), by: byCertificate}
 	if claimed := unverified.UnverifiedCertificates; len(claimed) > 0 {
-		principal, _ := auth.FromCertificate(claimed[0], s.opts.PrincipalRules) // empty if it has none
+		principal, _ := auth.FromCertificate(claimed[0], s.opts.PrincipalRules) // empty if the certificate yields no principal
 		failed.principal = clip(principal)
 	}
 	s.loginFailed(failed, unverified.Error())

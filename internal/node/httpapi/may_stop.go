@@ -13,16 +13,16 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// mayStopBarrier limits how long a node waits for a controller before it refuses to tell.
+// mayStopBarrier limits how long a node waits for a controller before the node refuses to answer.
 const mayStopBarrier = 3 * time.Second
 
 // MayStopView is the response to GET /v1/may-stop/NODE.
 type MayStopView struct {
 	MayStop bool     `json:"may_stop"`
-	Reasons []string `json:"reasons"` // against it
+	Reasons []string `json:"reasons"` // why the node may not stop
 }
 
-// getMayStop needs a controller: an isolated node does not know which others are running.
+// getMayStop needs a controller: an isolated node does not know which other nodes are running.
 func getMayStop(c *Components, r *http.Request) (any, int, error) {
 	if c.API != nil {
 		ctx, cancel := context.WithTimeout(r.Context(), mayStopBarrier)
@@ -84,7 +84,7 @@ func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID)
 	return reasons
 }
 
-// withoutVote reports whether a voter has returned with an empty disk and has no vote yet: that of its former disk is lost.
+// withoutVote reports whether a voter has returned with an empty disk and has no vote yet: the vote of its former disk is lost.
 func withoutVote(img *metadata.Image, b *metadata.Broker) bool {
 	return slices.ContainsFunc(img.Voters(), func(v metadata.Voter) bool { return v.ID == b.ID && v.Directory != b.Directory })
 }

@@ -100,7 +100,7 @@ func (c *eventCounts) follow(ctx context.Context, cursor *metadata.Cursor) {
 func (c *eventCounts) count(event metadata.Event) {
 	switch e := event.(type) {
 	case metadata.ISRUpdated:
-		h := e.Partition.History // its last entry is this change
+		h := e.Partition.History // the last entry is this change
 		if len(h) < 2 {
 			return
 		}
@@ -125,7 +125,7 @@ func (c *eventCounts) samples(out samples) {
 }
 
 const (
-	// lagSeriesMax bounds the time series of committed offsets in one scrape; the others are only counted.
+	// lagSeriesMax bounds the time series of committed offsets in one scrape; further offsets are only counted.
 	lagSeriesMax = 20_000
 	// scrapeWait bounds how long a scrape waits for coordinators.
 	scrapeWait = 2 * time.Second
@@ -157,7 +157,8 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 			labels := []string{"group", v.Group, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
 			out.gauge("chronik_group_committed_offset", "Committed offset of a group, by partition.", int64(o.Offset), labels...)
 			if o.Lag >= 0 {
-				out.gauge("chronik_group_lag", "Offsets from a group's committed offset, or the log start offset if that is higher, to the high watermark, without markers and aborted records, by partition; absent while its leader does not respond.",
+				out.gauge("chronik_group_lag",
+					"Offsets from a group's committed offset, or the log start offset if that is higher, to the high watermark, without markers and aborted records, by partition; absent while its leader does not respond.",
 					o.Lag, labels...)
 			}
 		}

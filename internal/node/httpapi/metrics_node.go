@@ -10,7 +10,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// nodeSamples collects the node's metrics. A node that does not serve yet has only one.
+// nodeSamples collects the node's metrics. A node that does not serve yet reports only chronik_serving.
 func (s *Server) nodeSamples(out samples) {
 	c := s.serving()
 	out.gauge("chronik_serving", "1 while the node serves Kafka clients.", truth(c != nil))
@@ -148,7 +148,8 @@ func streamSamples(out samples, s replication.Stats) {
 	out.gauge(feeds, feedsHelp, int64(s.CatchUpFeeds), "connection", "catch-up")
 	out.gauge("chronik_stream_feeds_throttled", "Partitions of which a follower that is not in sync waits for a limit.", int64(s.ThrottledFeeds))
 	out.counter("chronik_stream_limited_bytes_total", "Bytes of record batches sent to followers that are not in sync.", s.LimitedBytes)
-	const pace, paceHelp = "chronik_stream_copy_pace", "Share of the normal rate at which replicas that are not in sync are copied while producers write; it falls while copies delay syncs."
+	const pace, paceHelp = "chronik_stream_copy_pace",
+		"Share of the normal rate at which replicas that are not in sync are copied while producers write; it falls while copies delay syncs."
 	out.fraction(pace, paceHelp, s.LaggingPace, "replicas", "lagging")
 	out.fraction(pace, paceHelp, s.AddedPace, "replicas", "added")
 	out.gauge("chronik_stream_unacknowledged_bytes", "Bytes sent to followers and not acknowledged.", s.InFlightBytes)

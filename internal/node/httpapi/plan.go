@@ -14,8 +14,7 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// planFor returns the plan that the parameters of GET /v1/rebalance describe, and the cluster that it is for: as it is, or as it would be with a drain, its
-// end, a lost node, another replication factor or the move of a partition.
+// planFor returns the plan that the parameters of GET /v1/rebalance describe, and the cluster state on which the plan is based. The plan is for the current cluster, or assumes a drain, the end of a drain, a lost node, another replication factor or the move of a partition.
 func planFor(c rebalance.Cluster, q url.Values) (rebalance.Cluster, rebalance.Plan, error) {
 	if name := q.Get("topic"); name != "" {
 		topic, err := findTopic(c.Image, name)
@@ -58,7 +57,7 @@ func planFor(c rebalance.Cluster, q url.Values) (rebalance.Cluster, rebalance.Pl
 	return c, plan, nil
 }
 
-// withDrain returns the cluster as it would be if the broker drained, to another one or to any, or no longer did.
+// withDrain returns the cluster as it would be if the broker were draining, to the given broker or to any broker, or had stopped draining.
 func withDrain(c rebalance.Cluster, id kafka.BrokerID, drains bool, to kafka.BrokerID) rebalance.Cluster {
 	m := &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource), ResourceName: strconv.Itoa(int(id))}
 	if drains {
@@ -70,7 +69,7 @@ func withDrain(c rebalance.Cluster, id kafka.BrokerID, drains bool, to kafka.Bro
 	return c
 }
 
-// planMove plans the move of one partition to the brokers of the parameter to, or its cancellation with cancel=true.
+// planMove plans the move of one partition to the brokers in the parameter "to", or its cancellation with cancel=true.
 func planMove(c rebalance.Cluster, topic *metadata.Topic, q url.Values) (plan rebalance.Plan, err error) {
 	index, err := strconv.ParseInt(q.Get("partition"), 10, 32)
 	if err != nil {
@@ -90,7 +89,7 @@ func planMove(c rebalance.Cluster, topic *metadata.Topic, q url.Values) (plan re
 	return planReassign(c, move)
 }
 
-// planReassign plans a move or its cancellation. The rules are those of the controller.
+// planReassign plans a move or its cancellation. It applies the controller's rules.
 func planReassign(c rebalance.Cluster, move metadata.Reassign) (plan rebalance.Plan, err error) {
 	d, err := decide.State{Image: c.Image}.Decide(metadata.ReassignPartitions{Partitions: []metadata.Reassign{move}})
 	if err == nil {

@@ -14,10 +14,10 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// progressInterval is the time between two states of the moves. One query of the nodes serves all streams.
+// progressInterval is the time between two reports on the moves. One query of the nodes serves all streams.
 const progressInterval = time.Second
 
-// endID is the id of the last event of a progress stream. Browsers reconnect with it; the response 204 stops them.
+// endID is the id of the last event of a progress stream. Browsers reconnect with this id, and the response 204 stops them.
 const endID = "end"
 
 // The types of events of GET /v1/rebalance/progress. The last two end the stream.
@@ -30,13 +30,13 @@ const (
 // ProgressView is the state of the moves of replicas, in the events of GET /v1/rebalance/progress.
 type ProgressView struct {
 	Offset       metadata.Offset `json:"metadata_offset"`
-	Moving       []MovingView    `json:"moving"`        // in progress
-	Bytes        int64           `json:"bytes"`         // to copy for them
-	Copied       int64           `json:"bytes_copied"`  // of Bytes
+	Moving       []MovingView    `json:"moving"`        // moves in progress
+	Bytes        int64           `json:"bytes"`         // bytes to copy for the moves in progress
+	Copied       int64           `json:"bytes_copied"`  // the part of those bytes that is already copied
 	Planned      int             `json:"planned"`       // partitions whose move has not started
-	PlannedBytes int64           `json:"planned_bytes"` // to copy for them
+	PlannedBytes int64           `json:"planned_bytes"` // bytes to copy for the planned moves
 	Unmet        []UnmetView     `json:"unmet"`
-	Replicas     *int            `json:"replicas,omitempty"` // on the node of the parameter node
+	Replicas     *int            `json:"replicas,omitempty"` // replicas left on the node that the parameter "node" names
 }
 
 // progress is the last computed plan, which all streams share.
@@ -53,7 +53,7 @@ func newProgress() progress {
 	return p
 }
 
-// balance returns a plan that is at most half a progressInterval old and based on metadata from the offset on.
+// balance returns a plan that is at most half a progressInterval old and based on metadata at or after the offset from.
 func (s *Server) balance(ctx context.Context, c *Components, from metadata.Offset) (rebalance.Cluster, BalanceView, error) {
 	p := &s.progress
 	select {
@@ -73,7 +73,7 @@ func (s *Server) balance(ctx context.Context, c *Components, from metadata.Offse
 	return p.cluster, p.view, nil
 }
 
-// getProgress streams the state of the moves until none is left or, with the parameter node, until that node is empty.
+// getProgress streams the state of the moves until no move is left or, with the parameter node, until that node is empty.
 func (s *Server) getProgress(w http.ResponseWriter, r *http.Request) {
 	c := s.runs(w)
 	if c == nil {
@@ -127,7 +127,7 @@ func (s *Server) followMoves(ctx context.Context, c *Components, node kafka.Brok
 		switch {
 		case ctx.Err() != nil:
 			return
-		case err != nil: // a node has failed, and is fenced soon
+		case err != nil: // a node has failed and will soon be fenced
 			err = out.comment("waiting: " + strings.ReplaceAll(err.Error(), "\n", "; "))
 		default:
 			v := progressView(cluster.Image, balance, node)
@@ -154,7 +154,7 @@ func (s *Server) followMoves(ctx context.Context, c *Components, node kafka.Brok
 	}
 }
 
-// sameProgress ignores the offset, which other changes of the metadata raise, too.
+// sameProgress compares two views but ignores the offset, which unrelated metadata changes also raise.
 func sameProgress(a, b ProgressView) bool {
 	a.Offset = b.Offset
 	return reflect.DeepEqual(a, b)

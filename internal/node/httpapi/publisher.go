@@ -12,11 +12,13 @@ func (c *Components) publisherSamples(out samples) {
 	if c.Publisher.Refusal() != nil {
 		refusing = 1
 	}
-	out.gauge("chronik_region_refusing", "1 if this node refuses records for topics with remote storage, because another cluster has taken over its directory in the bucket, else 0.", refusing)
+	out.gauge("chronik_region_refusing",
+		"1 if this node refuses records for topics with remote storage, because another cluster has taken over its directory in the bucket, else 0.", refusing)
 	if !s.Active {
 		return
 	}
-	out.fraction("chronik_region_publish_lag_seconds", "The age of the oldest records of partitions led by this node that may not be published for a second region yet, in seconds.", s.Lag.Seconds())
+	out.fraction("chronik_region_publish_lag_seconds",
+		"The age of the oldest records of partitions led by this node that may not be published for a second region yet, in seconds.", s.Lag.Seconds())
 	out.gauge("chronik_region_publish_lag_bytes", "Bytes of partitions led by this node that are not published for a second region.", s.Bytes)
 	out.counter("chronik_region_packs_total", "Objects with new records that this node has published for a second region.", s.Packs)
 	out.counter("chronik_region_published_bytes_total", "Bytes of record batches in them.", s.Packed)

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// guarded applies the checks that all routes share: that of the site, and the right to describe
+// guarded applies the checks that all routes share: the check for foreign sites, and the right to describe
 // the cluster for reads. Changes and reads of records check their own rights.
 func (s *Server) guarded(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -60,7 +60,7 @@ func (s *Server) guarded(next http.Handler) http.Handler {
 	})
 }
 
-// accessCheck is the interval at which the access of the client of a stream is checked again.
+// accessCheck is the interval at which the rights of a stream's client are checked again.
 const accessCheck = time.Second
 
 // while returns a context that ends soon after a client has lost its access.
@@ -98,8 +98,7 @@ func (s *Server) needsDescribe(r *http.Request) bool {
 	return s.opts.AuthorizeLoopback || !remote(r).IsLoopback()
 }
 
-// reader returns the login of a client of Kafka with a password or an OAuth token, which allow
-// reading only, or else that of [Server.allowed].
+// reader returns the login of a Kafka client that sends its password or OAuth token; both allow only reading. For other credentials it returns the result of [Server.allowed].
 func (s *Server) reader(r *http.Request) (*login, error) {
 	if user, password, ok := r.BasicAuth(); ok {
 		return s.checkPassword(r, user, password)

@@ -9,8 +9,7 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// anonymous returns the client of a request as one without credentials, or nil if such a client
-// cannot read records: then it cannot over Kafka either, or all reads need a login.
+// anonymous returns the request's client with the anonymous principal. It returns nil if anonymous clients may not read records, because they cannot read over Kafka either or because all reads need a login.
 func (s *Server) anonymous(r *http.Request) *kafkaapi.Conn {
 	if s.opts.AuthorizeLoopback || s.opts.ReadsAnonymously == nil || !s.opts.ReadsAnonymously(remote(r)) {
 		return nil
@@ -37,7 +36,7 @@ func (s *Server) searcher(r *http.Request) (*kafkaapi.Conn, error) {
 	if who == nil || hasCredentials(r) {
 		return s.loggedIn(r)
 	}
-	return who, s.foreignHost(r) // on every listener, because records are at stake
+	return who, s.foreignHost(r) // not only on loopback, because the response has records
 }
 
 // mayReadColumns returns a refusal unless the client may read the topic: the names of columns are

@@ -15,14 +15,13 @@ import (
 
 // BalanceView is the response to GET /v1/rebalance.
 type BalanceView struct {
-	Offset  metadata.Offset `json:"metadata_offset"` // that the plan depends on
-	Moving  []MovingView    `json:"moving"`          // in progress
-	Planned []MoveView      `json:"planned"`         // not started
-	Seconds int64           `json:"planned_seconds"` // that the planned moves take at the limits of the nodes
+	Offset  metadata.Offset `json:"metadata_offset"` // the metadata on which the plan is based
+	Moving  []MovingView    `json:"moving"`          // moves in progress
+	Planned []MoveView      `json:"planned"`         // moves that have not started
+	Seconds int64           `json:"planned_seconds"` // time that the planned moves take at the nodes' rate limits
 	Unmet   []UnmetView     `json:"unmet"`
 	Brokers []LoadView      `json:"brokers"`
-	// Placed is what the plan leaves as operators have placed it, and Released what the parameters
-	// of the request release. Both are absent in older releases.
+	// Placed lists the placements by operators that the plan leaves alone, and Released the placements that the request's parameters release. Both are absent in older releases.
 	Placed   *PlacedView `json:"placed,omitempty"`
 	Released *PlacedView `json:"released,omitempty"`
 }
@@ -34,11 +33,11 @@ type MovingView struct {
 	From      []kafka.BrokerID `json:"from"`
 	To        []kafka.BrokerID `json:"to"`
 	WaitsFor  []kafka.BrokerID `json:"waits_for"`        // replicas that are not in sync yet
-	Bytes     int64            `json:"bytes"`            // to copy
-	Copied    int64            `json:"bytes_copied"`     // of Bytes
+	Bytes     int64            `json:"bytes"`            // bytes to copy
+	Copied    int64            `json:"bytes_copied"`     // the part of those bytes that is already copied
 	Rate      int64            `json:"bytes_per_second"` // 0 if nothing was copied recently
 	Seconds   int64            `json:"seconds_left"`     // until the expected end; -1 if unknown
-	Reasons   []string         `json:"reasons"`          // why it stands still or does not end
+	Reasons   []string         `json:"reasons"`          // why the move is stalled or does not finish
 }
 
 // MoveView is a planned change of a partition's replicas.
@@ -49,8 +48,8 @@ type MoveView struct {
 	To        []kafka.BrokerID `json:"to"`
 	Bytes     int64            `json:"bytes"`
 	Goal      string           `json:"goal"`
-	Postponed string           `json:"postponed"` // why it cannot start now; empty if it can
-	// PartitionEpoch is the one that the move is based on; absent in older releases.
+	Postponed string           `json:"postponed"` // why the move cannot start now; empty if it can
+	// PartitionEpoch is the partition epoch that the move is based on; absent in older releases.
 	PartitionEpoch *kafka.PartitionEpoch `json:"partition_epoch,omitempty"`
 }
 
@@ -63,10 +62,10 @@ type UnmetView struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Goal      string `json:"goal"`
-	// Broker has the replica or the disk; absent if the goal concerns several.
+	// Broker is the broker with the replica or the disk; absent if the goal concerns several brokers.
 	Broker *kafka.BrokerID `json:"broker,omitempty"`
 	Reason string          `json:"reason"`
-	// WaitsFor are the nodes that can take the replica, or have its records, once they are running. Without any, the cluster has to be changed first.
+	// WaitsFor are the nodes that can take the replica, or have its records, once they are running. If there are no such nodes, the cluster has to be changed first.
 	WaitsFor []kafka.BrokerID `json:"waits_for"`
 }
 
@@ -82,14 +81,14 @@ type LoadView struct {
 	Disk            int64          `json:"disk_bytes"`
 	DiskPeak        int64          `json:"disk_bytes_peak"`
 	DiskCapacity    int64          `json:"disk_bytes_capacity"` // 0 if unknown
-	// Vacated is how many more replicas operators have moved off it than onto it. While there are any, it is not filled up.
+	// Vacated is how many more replicas operators have moved off the broker than onto it. While the number is positive, the cluster does not refill the broker.
 	Vacated int `json:"replicas_vacated"`
 }
 
 // planBarrier limits how long a plan waits for changes that the client may have made at other nodes.
 const planBarrier = 2 * time.Second
 
-// catchUp precedes a plan. Without a controller, the state of this node is still useful.
+// catchUp waits for current metadata before a plan is made. It ignores errors: without a controller, the state of this node is still useful.
 func (c *Components) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, planBarrier)
 	defer cancel()
@@ -151,7 +150,8 @@ func balanceView(b *rebalance.Balancer, c rebalance.Cluster, plan rebalance.Plan
 		v.Unmet = append(v.Unmet, view)
 	}
 	for _, b := range plan.Brokers {
-		v.Brokers = append(v.Brokers, LoadView{b.ID, b.Leaves, b.ReplicasBefore, b.Replicas, b.PreferredBefore, b.Preferred, b.DiskBefore, b.Disk, b.DiskPeak, b.DiskCapacity, b.Vacated})
+		v.Brokers = append(v.Brokers, LoadView{b.ID, b.Leaves, b.ReplicasBefore, b.Replicas,
+			b.PreferredBefore, b.Preferred, b.DiskBefore, b.Disk, b.DiskPeak, b.DiskCapacity, b.Vacated})
 	}
 	return v
 }

@@ -35,7 +35,7 @@ func (c *Components) checkAccess(who *kafkaapi.Conn, o acl.Operation, resource a
 	return r
 }
 
-// refuseClient responds with an error. Metrics and the audit log record those about access.
+// refuseClient responds with an error. Metrics and the audit log record the errors that deny access.
 func (s *Server) refuseClient(w http.ResponseWriter, r *http.Request, err error) {
 	refused := refusalOf(err)
 	switch refused.status {
@@ -54,7 +54,7 @@ func (s *Server) refuseClient(w http.ResponseWriter, r *http.Request, err error)
 func (s *Server) recordRefusal(r *http.Request, err error) {
 	var own *refusal
 	switch {
-	case !errors.As(err, &own): // of Kafka's API, which has audited it
+	case !errors.As(err, &own): // an error of Kafka's API, which has already audited it
 		s.refusals.forbidden.Add(1)
 		return
 	case own.foreign:
@@ -75,7 +75,7 @@ func (s *Server) recordRefusal(r *http.Request, err error) {
 	s.opts.Audit.Add(e)
 }
 
-// loggedMax is the length up to which logs have a text that a client chose, in bytes.
+// loggedMax is the maximum length in bytes of a client-chosen text in logs.
 const loggedMax = 300
 
 func clip(text string) string { return text[:min(len(text), loggedMax)] }

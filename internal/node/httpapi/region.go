@@ -13,23 +13,25 @@ import (
 
 // RegionView is the response to GET /v1/region: how this cluster follows another one.
 type RegionView struct {
-	Follows string `json:"follows"` // the directory of the followed cluster in the bucket; empty if there is none
+	// Follows is the followed cluster's directory in the bucket; empty if this cluster follows no other.
+	Follows string `json:"follows"`
 	Cluster string `json:"cluster"` // the ID of the cluster that uses the directory now
-	// Fenced is why this cluster does not use its directory in the bucket, if it follows none.
+	// Fenced is why this cluster does not use its directory in the bucket, if it follows no other cluster.
 	Fenced   string     `json:"fenced,omitempty"`
 	Saved    *time.Time `json:"saved"` // when the other cluster last saved its metadata
 	Promotes bool       `json:"promotes"`
-	// Published: the other cluster publishes its new records (region.publish.interval.ms).
+	// Published is true if the followed cluster publishes its new records (region.publish.interval.ms).
 	Published bool `json:"published"`
-	// LagSeconds is the age of the newest records that this cluster has completely; null if they are not published, or none are known to be complete.
-	LagSeconds *float64              `json:"lag_seconds"`
-	LagBytes   int64                 `json:"lag_bytes"`   // published, but not here yet
-	LagRecords int64                 `json:"lag_records"` // offsets that the other cluster is known to have and this one has not
+	// LagSeconds is the age of the newest records that this cluster has completely; null if the followed cluster does not publish records, or no records are known to be complete.
+	LagSeconds *float64 `json:"lag_seconds"`
+	LagBytes   int64    `json:"lag_bytes"` // published, but not yet in this cluster
+	// LagRecords is the number of offsets that the followed cluster is known to have and this cluster lacks.
+	LagRecords int64                 `json:"lag_records"`
 	Problems   []string              `json:"problems"`
 	Partitions []RegionPartitionView `json:"partitions"`
 }
 
-// RegionPartitionView compares a partition with that of the followed cluster.
+// RegionPartitionView compares a partition with the same partition in the followed cluster.
 type RegionPartitionView struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -37,8 +39,8 @@ type RegionPartitionView struct {
 	KnownEnd  kafka.Offset `json:"known_end_offset"` // in the followed cluster, as last reported
 	Reported  *time.Time   `json:"reported"`
 	Missing   int64        `json:"missing_records"`
-	Waits     string       `json:"waits,omitempty"` // why it does not continue
-	// Differs: this cluster has records that the other one has lost (chronik region discard).
+	Waits     string       `json:"waits,omitempty"` // why the partition makes no progress
+	// Differs is true if this cluster has records that the followed cluster has lost; see chronik region discard.
 	Differs bool `json:"differs,omitempty"`
 }
 
@@ -54,7 +56,7 @@ func getRegion(c *Components, r *http.Request) (any, int, error) {
 		if err := c.Backups.Fenced(); err != nil {
 			v.Fenced = err.Error()
 		}
-		if c.Publisher != nil && c.Publisher.Refusal() != nil { // it also says what to do
+		if c.Publisher != nil && c.Publisher.Refusal() != nil { // the refusal also tells the operator what to do
 			v.Fenced = c.Publisher.Refusal().Error()
 		}
 		return v, http.StatusOK, nil
@@ -62,7 +64,8 @@ func getRegion(c *Components, r *http.Request) (any, int, error) {
 	if err != nil {
 		return nil, http.StatusServiceUnavailable, err
 	}
-	v := RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: millisOrNull(s.Saved), Promotes: s.Promotes != "", Published: s.Published, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
+	v := RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: millisOrNull(s.Saved), Promotes: s.Promotes != "",
+		Published: s.Published, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
 		Partitions: []RegionPartitionView{}}
 	if s.Published && s.Applied > 0 {
 		v.LagSeconds = new(lagSeconds(c.Now(), s.Applied))
@@ -98,7 +101,8 @@ func (c *Components) regionSamples(out samples) {
 	s := c.Mirror.Local()
 	out.gauge("chronik_region_lag_bytes", "Bytes that the followed cluster has published and that the partitions led by this node lack.", s.Behind)
 	if at, published := s.AppliedUntil(); published {
-		out.fraction("chronik_region_lag_seconds", "The age of the newest records of the followed cluster that the partitions led by this node have completely, in seconds; +Inf while there are none.",
+		out.fraction("chronik_region_lag_seconds",
+			"The age of the newest records of the followed cluster that the partitions led by this node have completely, in seconds; +Inf while there are none.",
 			lagSeconds(c.Now(), at))
 	}
 	failing := int64(0)

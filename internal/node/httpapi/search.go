@@ -23,29 +23,30 @@ import (
 type SearchView struct {
 	Records []FoundRecord `json:"records"`
 	More    bool          `json:"more"`    // there may be more matching records: the limit was reached
-	Covered []CoveredView `json:"covered"` // what was searched
+	Covered []CoveredView `json:"covered"` // the ranges that were searched
 	// Missing are the ranges that could not be searched.
 	Missing []MissingView `json:"missing"`
-	// WithoutIndex are the topics without chronik.search=true, of which all records were read.
+	// WithoutIndex are the topics without chronik.search=true, whose records were all read.
 	WithoutIndex []string `json:"without_index"`
 	Milliseconds float64  `json:"milliseconds"` // duration of the search
-	// Hints are sentences about parts of the query that are probably meant otherwise, and about
+	// Hints are sentences about parts of the query that probably do not mean what the user intended, and about
 	// records that an open transaction holds back.
 	Hints []string `json:"hints,omitempty"`
 }
 
 // FoundRecord is a record. Bytes that are not valid UTF-8 are in the fields with base64.
 type FoundRecord struct {
-	Topic       string        `json:"topic"`
-	Partition   int32         `json:"partition"`
-	Offset      kafka.Offset  `json:"offset"`
-	Timestamp   int64         `json:"timestamp"` // milliseconds since 1970; -1 for none
-	Key         *string       `json:"key"`
-	KeyBase64   string        `json:"key_base64,omitempty"`
-	Value       *string       `json:"value"`
-	ValueBase64 string        `json:"value_base64,omitempty"`
-	ValueSize   int           `json:"value_size,omitempty"` // in bytes, if the value is larger than 1 MiB: then it is cut
-	Headers     []FoundHeader `json:"headers,omitempty"`
+	Topic       string       `json:"topic"`
+	Partition   int32        `json:"partition"`
+	Offset      kafka.Offset `json:"offset"`
+	Timestamp   int64        `json:"timestamp"` // milliseconds since 1970; -1 for none
+	Key         *string      `json:"key"`
+	KeyBase64   string       `json:"key_base64,omitempty"`
+	Value       *string      `json:"value"`
+	ValueBase64 string       `json:"value_base64,omitempty"`
+	// ValueSize is the full size in bytes of a value that was truncated because it is larger than 1 MiB.
+	ValueSize int           `json:"value_size,omitempty"`
+	Headers   []FoundHeader `json:"headers,omitempty"`
 }
 
 // FoundHeader is a header of a record.
@@ -61,8 +62,9 @@ type CoveredView struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
 	From      kafka.Offset `json:"from"`
-	To        kafka.Offset `json:"to"`   // exclusive
-	Read      int64        `json:"read"` // offsets whose records were compared; the index excluded the others
+	To        kafka.Offset `json:"to"` // exclusive
+	// Read is the number of offsets whose records were compared; the index excluded the other offsets.
+	Read int64 `json:"read"`
 }
 
 // MissingView is a range of offsets that could not be searched.
@@ -80,8 +82,7 @@ const (
 	searchTimeMax = 10 * time.Minute
 )
 
-// getSearch searches the topics of the request: all that the client may read, without internal ones, if it names none. With trace, the records are in
-// the order of their timestamps.
+// getSearch searches the topics that the request names or, if it names none, all non-internal topics that the client may read. With trace, the records are in the order of their timestamps.
 func getSearch(trace bool) func(*Server) http.HandlerFunc {
 	return func(s *Server) http.HandlerFunc {
 		return s.inTime(func(w http.ResponseWriter, r *http.Request) {
@@ -90,7 +91,7 @@ func getSearch(trace bool) func(*Server) http.HandlerFunc {
 				return
 			}
 			control := http.NewResponseController(w)
-			_ = control.SetReadDeadline(time.Time{}) // it would end the request
+			_ = control.SetReadDeadline(time.Time{}) // a read deadline would end the request
 			_ = control.SetWriteDeadline(time.Time{})
 			v, err := s.search(c, r, trace)
 			_ = control.SetWriteDeadline(time.Now().Add(s.answerMax))
@@ -224,7 +225,7 @@ func searchView(found *search.Result, without []string) *SearchView {
 	return v
 }
 
-// textOf returns bytes as text or, if they are not, in base64.
+// textOf returns bytes as text or, if they are not valid UTF-8, in base64.
 func textOf(b []byte) (*string, string) {
 	if b == nil {
 		return nil, ""

@@ -30,27 +30,26 @@ type Options struct {
 	Connections int
 	// Tokens is the file with the tokens that allow changes; empty for none.
 	Tokens string
-	// ClientCertificates: a client certificate that TLS has verified allows changes.
+	// ClientCertificates lets a client certificate that TLS has verified authorize changes.
 	ClientCertificates bool
-	PrincipalRules     config.PrincipalRules // of client certificates
-	// AuthorizeReads: clients on other hosts need the right to describe the cluster to read more than the node's health.
+	PrincipalRules     config.PrincipalRules // map client certificates to principals
+	// AuthorizeReads makes clients on other hosts need the right to describe the cluster to read anything but the node's health.
 	AuthorizeReads bool
 	// AuthorizeLoopback extends AuthorizeReads to clients on this machine, which may be proxies.
 	AuthorizeLoopback bool
 	// Names are the names of this machine that requests without credentials may have as their host.
 	Names []string
-	// ReadsAnonymously reports whether clients at an address may read records without authentication; nil for none.
+	// ReadsAnonymously reports whether clients at an address may read records without authentication; nil means that no client may.
 	ReadsAnonymously func(client netip.Addr) bool
-	// Passwords check those of the users of Kafka's listeners, for reading.
+	// Passwords check the passwords of the Kafka listeners' users. Such a login allows only reading.
 	Passwords []*auth.Authenticator
-	// Issuers check the OAuth tokens of the clients of Kafka's listeners, for reading.
+	// Issuers check the OAuth tokens of the Kafka listeners' clients. Such a login allows only reading.
 	Issuers []*auth.Authenticator
 	// Audit records failed logins and refusals; nil for no audit log.
 	Audit *auditlog.Log
 	// TLS is the configuration for HTTPS; nil for plain HTTP.
 	TLS *tls.Config
-	// VerifyClient checks the certificate of an open connection with the present authorities. TLS
-	// with client certificates requires it.
+	// VerifyClient checks the certificate of an open connection against the current authorities. It is required for TLS with client certificates.
 	VerifyClient func(chain []*x509.Certificate) error
 	// Ready returns why the node does not serve Kafka clients; nil while it does.
 	Ready func() error
@@ -65,7 +64,7 @@ type Server struct {
 	loopback bool // only this machine reaches the listener
 	http     *http.Server
 	done     sync.WaitGroup
-	closing  context.Context // ends with Close, and event streams with it
+	closing  context.Context // ends with Close; event streams end with this context
 	close    context.CancelFunc
 	slots    chan struct{} // one for each /v1 request in progress
 	changes  chan struct{} // one for each change in progress
@@ -76,14 +75,14 @@ type Server struct {
 
 	logins      logins
 	refusals    refusalCounts
-	warnScraper sync.Once // about the first refused read
+	warnScraper sync.Once // warns about the first refused read
 	// answerMax is the time in which a client must have read its response.
 	answerMax time.Duration
 
 	components atomic.Pointer[Components] // nil before Attach
 	events     eventCounts
 	metrics    func() http.Handler // creates the registry at the first scrape: most nodes in tests are never scraped
-	collect    func(samples)       // what /metrics consists of; replaced in tests
+	collect    func(samples)       // collects the samples of /metrics; replaced in tests
 }
 
 // New opens the listening socket, so that a port in use is reported here. The server responds after Start.
@@ -120,7 +119,7 @@ func New(opts Options) (*Server, error) {
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       requestMax,
 		IdleTimeout:       time.Minute,
-		MaxHeaderBytes:    512 << 10, // a search that is far too long is still told so
+		MaxHeaderBytes:    512 << 10, // large enough that an overlong search gets a helpful error
 		ErrorLog:          slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
 	}
 	return s, nil
@@ -149,14 +148,15 @@ func (s *Server) Close(ctx context.Context) error {
 	if err != nil {
 		err = s.http.Close()
 	}
-	_ = s.listener.Close() // of a server that was not started
+	_ = s.listener.Close() // in case the server was never started
 	s.done.Wait()
 	return err
 }
 
 func (s *Server) getIndex(w http.ResponseWriter, _ *http.Request) {
 	_, _ = fmt.Fprintf(w, "chronik %s\n\n/metrics      Prometheus metrics\n/healthz      200 unless the node has failed\n"+
-		"/readyz       200 while the node serves Kafka clients\n/v1/          JSON: cluster, topics, explain/TOPIC/PARTITION, groups, events; all of it is in /v1/openapi.json\n/debug/pprof/ profiles\n", s.opts.Version)
+		"/readyz       200 while the node serves Kafka clients\n/v1/          JSON: cluster, topics, explain/TOPIC/PARTITION, groups, events; all of it is in /v1/openapi.json\n/debug/pprof/ profiles\n",
+		s.opts.Version)
 }
 
 func state(check func() error, fine string) http.HandlerFunc {

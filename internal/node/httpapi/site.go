@@ -19,7 +19,7 @@ func (s *Server) foreignSite(r *http.Request) error {
 	if err := s.foreignHost(r); err != nil {
 		return err
 	}
-	unsafe := *r // the check lets reads pass
+	unsafe := *r // the origin check lets reads pass, so check the request as a POST
 	unsafe.Method = http.MethodPost
 	return s.foreignOrigin(&unsafe)
 }
@@ -46,8 +46,7 @@ func (s *Server) foreignHost(r *http.Request) error {
 	return refuseForeign("%q is not a name of this cluster's nodes: use the IP address or localhost, or send credentials", clip(r.Host))
 }
 
-// localNames are names of this machine that no public server can resolve. The empty one is that of
-// HTTP/1.0, which browsers do not use.
+// localNames are names of this machine that no public server can resolve. The empty name comes from HTTP/1.0, which browsers do not use.
 var localNames = []string{"", "localhost", "host.docker.internal", "host.containers.internal"}
 
 func (s *Server) knownHost(host string) bool {

@@ -16,8 +16,8 @@ const verifyPart = 3 * time.Second
 // TierVerification is the response to GET /v1/tier/verify.
 type TierVerification struct {
 	Node     kafka.BrokerID `json:"node"`
-	Objects  int            `json:"objects"` // that were found to be right in this part
-	Bytes    int64          `json:"bytes"`   // of record batches in them
+	Objects  int            `json:"objects"` // objects that passed verification in this part
+	Bytes    int64          `json:"bytes"`   // size of the record batches in these objects
 	Findings []TierFinding  `json:"findings"`
 	Next     string         `json:"next,omitempty"` // absent after the last part
 }

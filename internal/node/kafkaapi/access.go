@@ -37,7 +37,7 @@ func NewAuthorizer(c config.Access) *acl.Authorizer {
 	return a
 }
 
-// access returns what the client may do from now on. It must run on the read side.
+// access returns what the client may do from now on. access must run on the read side.
 func (h *Handlers) access(c *Conn) access {
 	if h.Authorizer == nil {
 		return access{}
@@ -81,7 +81,7 @@ func (a *access) may(o acl.Operation, resource acl.Resource, name string) bool {
 // mayCluster is may for the cluster.
 func (a *access) mayCluster(o acl.Operation) bool { return a.may(o, acl.Cluster, acl.ClusterName) }
 
-// check returns an error if the client may not run the operation on a resource. It does not depend on whether the resource exists.
+// check returns an error if the client may not run the operation on a resource. The result does not depend on whether the resource exists.
 func (a *access) check(o acl.Operation, resource acl.Resource, name string) error {
 	if a.may(o, resource, name) {
 		return nil
@@ -124,7 +124,7 @@ func (a *access) checkConfig(o acl.Operation, kind kmsg.ConfigResourceType, name
 	return a.checkCluster(o)
 }
 
-// authorized returns the field authorized_operations of a resource (KIP-430). all is its value without access control.
+// authorized returns the field authorized_operations of a resource (KIP-430). all is the field's value without access control.
 func (a *access) authorized(resource acl.Resource, name string, all int32) int32 {
 	if a.by == nil {
 		return all

@@ -58,7 +58,7 @@ func (h *Handlers) describeACLs(_ context.Context, r *Request) Reply {
 	}
 }
 
-// invalid makes an error INVALID_REQUEST; nil stays nil.
+// invalid wraps an error as INVALID_REQUEST; nil stays nil.
 func invalid(err error) error {
 	if err == nil {
 		return nil
@@ -66,7 +66,7 @@ func invalid(err error) error {
 	return kafka.ErrInvalidRequest.With("%v", err)
 }
 
-// createACLs (key 30). Valid rules are created even if others are refused. A rule that exists counts as created.
+// createACLs (key 30). Valid rules are created even if other rules are refused. A rule that exists counts as created.
 func (h *Handlers) createACLs(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.CreateACLsRequest)
 	return func(ctx context.Context) Response {

@@ -126,7 +126,7 @@ func (h *Handlers) RefreshConfig() error {
 	return nil
 }
 
-// alterList appends the elements that the list lacks, or removes those that it has. A list that is not set starts as
+// alterList appends the operation's elements that the list lacks, or removes the elements that the list has. A list that is not set starts as
 // the key's default.
 func alterList(k *config.Key, current map[string]string, o configOperation) string {
 	value, ok := current[o.name]

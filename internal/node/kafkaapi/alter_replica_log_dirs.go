@@ -10,8 +10,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// alterReplicaLogDirs (key 34, KIP-113) moves replicas between the data directories of a node. A node has one, so the request only confirms
-// where a replica is. `kafka-reassign-partitions.sh` sends it with the assignment that it prints for a rollback.
+// alterReplicaLogDirs (key 34, KIP-113) moves replicas between the data directories of a node. A node has only one data directory, so the request only confirms
+// where a replica is. `kafka-reassign-partitions.sh` sends the request with the assignment that it prints for a rollback.
 //
 //	2   flexible
 func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request) Reply {
@@ -33,9 +33,9 @@ func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request) Reply {
 						row.ErrorCode = kafka.CodeOf(refused)
 					case filepath.Clean(dir.Dir) != h.dataDir():
 						row.ErrorCode = kafka.ErrLogDirNotFound.Code
-					case !here[topicIndex{t.Topic, p}] && h.cordoned(): // no reassignment will create it
+					case !here[topicIndex{t.Topic, p}] && h.cordoned(): // no reassignment will create the replica
 						row.ErrorCode = kafka.ErrInvalidReplicaAssignment.Code
-					case !here[topicIndex{t.Topic, p}]: // the client asks again once the reassignment has created it
+					case !here[topicIndex{t.Topic, p}]: // the client asks again once the reassignment has created the replica
 						row.ErrorCode = kafka.ErrReplicaNotAvailable.Code
 					}
 					rt.Partitions = append(rt.Partitions, row)

@@ -19,24 +19,21 @@ type Request struct {
 	ClientID string
 	Conn     *Conn
 	Body     kmsg.Request
-	Received time.Time // from when on a timeout in Body counts; zero stands for now
+	Received time.Time // when a timeout in Body starts; zero means now
 
 	// Ready may be set by a handler. It reports, without blocking, whether the reply would return at once. The server
-	// then delays responses that are already encoded, to send several in one write. Without Ready it sends them before
-	// it runs the reply.
+	// then delays responses that are already encoded, to send several in one write. Without Ready, the server sends the encoded responses before running the reply.
 	Ready func() bool
 
-	// Pending may be set by a handler instead of Ready, if the reply waits for one event after another. The server then runs the reply once it
-	// does not wait, without a goroutine of the connection.
+	// Pending may be set by a handler instead of Ready, if the reply waits for one event after another. The server then runs the reply only once the reply would no longer wait, so that no goroutine of the connection has to block.
 	Pending Pending
 
-	// Detached may be set by a handler that has copied what it needs of Body. The server then releases the request's
+	// Detached may be set by a handler that has copied everything that it needs from Body. The server then releases the request's
 	// memory as soon as the handler returns: a JoinGroup waits for the requests of all other members, which need
 	// memory, too.
 	Detached bool
 
-	// Mutate may be set by the server. It charges the client for partitions that it creates or deletes, and returns an error if
-	// its quota is exceeded (KIP-599). A negative number takes back the charge of a Metadata request.
+	// Mutate may be set by the server. It charges the client for created or deleted partitions, and returns an error if the client's quota is exceeded (KIP-599). A negative number takes back the charge of a Metadata request.
 	Mutate func(partitions int) error
 
 	// Fetchable may be set by the server. It returns how many of maxBytes a Fetch may return; 0 if the client has exceeded its quota, so that the
@@ -46,7 +43,7 @@ type Request struct {
 	// OverQuota may be set by the server. A Produce then appends nothing, and returns this error.
 	OverQuota error
 
-	// Worked may be set by the server. The reply of a Fetch adds the time in which it has not waited.
+	// Worked may be set by the server. The reply of a Fetch adds its working time, which excludes waits.
 	Worked *time.Duration
 
 	access  access
@@ -65,7 +62,7 @@ func (r *Request) Reset() {
 
 // Pending is a reply that may have to wait. Its methods are called by one goroutine at a time.
 type Pending interface {
-	// Waits reports whether the reply would wait. If so, wake is called later, when this may have changed; it does not block.
+	// Waits reports whether the reply would wait. If so, wake is called later, when the answer may have changed; wake must not block.
 	Waits(wake func()) bool
 	// Cancel is called after Waits has returned true. It returns false if wake is about to be called. Otherwise wake is not called, and the
 	// reply returns at once if its context has ended.
@@ -82,16 +79,16 @@ func (r *Request) mutate(partitions int) error {
 // Conn describes the client's connection to the handlers.
 type Conn struct {
 	ID              uint64
-	Listener        string     // from the configuration, such as "127.0.0.1:9092"
+	Listener        string     // name from the configuration, such as "127.0.0.1:9092"
 	Local           Address    // the address that the client dialled, if it can be determined
 	Remote          netip.Addr // the client
 	TLS             bool
 	SoftwareName    string // from ApiVersions (KIP-511)
 	SoftwareVersion string
 	Principal       string // "User:ANONYMOUS" without authentication
-	host            string // Remote as rules of access control contain it
+	host            string // Remote in the form that access rules use
 
-	// deferredProduces counts Produce requests that append on the write side. Later ones of the connection queue behind
+	// deferredProduces counts Produce requests that append on the write side. Later Produce requests of the connection queue behind
 	// them.
 	deferredProduces atomic.Int32
 }
@@ -106,7 +103,7 @@ type Address struct {
 // returns the response. ctx ends with the connection or the node.
 type Reply func(ctx context.Context) Response
 
-// Response is a message that kmsg encodes, or an encoded body with file sections. Exactly one is set, or neither if
+// Response is a message that kmsg encodes, or an encoded body with file sections. Exactly one of Message and Payload is set, or neither if
 // Kafka sends no response (Produce with acks=0).
 type Response struct {
 	Message kmsg.Response

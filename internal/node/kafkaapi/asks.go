@@ -2,7 +2,7 @@ package kafkaapi
 
 import "chronik/internal/base/acl"
 
-// asks has the rights that each API asks a client for. An API may need only some of them, and those on cluster-wide operations are often
+// asks has the rights that each API asks a client for. An API may need only some of its rights, and the rights on cluster-wide operations are often
 // alternatives; Apache Kafka's handler of the key is the definition. TestAsks compares the table with the handlers.
 var asks = map[int16][]Ask{
 	0:  {{acl.Write, acl.Topic}, {acl.Write, acl.TransactionalID}},
@@ -34,14 +34,14 @@ var asks = map[int16][]Ask{
 	30: {{acl.Alter, acl.Cluster}},
 	31: {{acl.Alter, acl.Cluster}},
 	32: {{acl.DescribeConfigs, acl.Topic}, {acl.DescribeConfigs, acl.Group}, {acl.DescribeConfigs, acl.Cluster}},
-	33: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}}, // the last for super.users
+	33: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}}, // the last right is for super.users
 	34: {{acl.Alter, acl.Cluster}},
 	35: {{acl.Describe, acl.Cluster}},
 	36: {}, // authentication
 	37: {{acl.Alter, acl.Topic}},
 	42: {{acl.Delete, acl.Group}},
 	43: {{acl.Alter, acl.Cluster}},
-	44: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}}, // likewise
+	44: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}}, // the last right is for super.users
 	45: {{acl.Alter, acl.Cluster}},
 	46: {{acl.Describe, acl.Cluster}},
 	47: {{acl.Delete, acl.Group}, {acl.Read, acl.Topic}},

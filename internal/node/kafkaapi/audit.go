@@ -17,13 +17,13 @@ import (
 	"chronik/internal/node/auditlog"
 )
 
-// denial is the last right that the client of a request lacked. It is a refusal if the response says so: lists leave out what a client may not see.
+// denial is the last right that the client of a request lacked. The denial counts as a refusal only if the response has an error for it, because lists silently omit the resources that a client may not see.
 type denial struct {
 	acl.Request
 	any bool
 }
 
-// audited runs a request and adds what it changed, or the right that it lacked, to the audit log.
+// audited runs a request and adds the request's changes, or the right that the client lacked, to the audit log.
 func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 	denied := &denial{}
 	r.access.denied = denied
@@ -112,7 +112,7 @@ func errorCodes(v reflect.Value, codes map[int16]bool) {
 	}
 }
 
-// changesOf describes what a request changes; nil if it changes nothing. Passwords are left out, and the values of all keys but those of topics and super.users.
+// changesOf describes what a request changes; nil if it changes nothing. Passwords are left out, as are the values of all keys except topic keys and super.users.
 func changesOf(body kmsg.Request) []string {
 	for _, describe := range []func(kmsg.Request, func(string, ...any)){topicChanges, accessChanges, clusterChanges} {
 		var list []string
@@ -177,7 +177,8 @@ func accessChanges(body kmsg.Request, add func(string, ...any)) {
 	switch req := body.(type) {
 	case *kmsg.CreateACLsRequest:
 		for _, c := range req.Creations {
-			add("%s", acl.Rule{Resource: c.ResourceType, Pattern: c.ResourcePatternType, Name: c.ResourceName, Principal: c.Principal, Host: c.Host, Operation: c.Operation, Permission: c.PermissionType})
+			add("%s", acl.Rule{Resource: c.ResourceType, Pattern: c.ResourcePatternType, Name: c.ResourceName,
+				Principal: c.Principal, Host: c.Host, Operation: c.Operation, Permission: c.PermissionType})
 		}
 	case *kmsg.DeleteACLsRequest:
 		for _, f := range req.Filters {
@@ -257,7 +258,7 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 	}
 }
 
-// forkText describes the source of a new topic that is a fork; it is empty for others.
+// forkText describes the source of a new topic that is a fork; the text is empty for other topics.
 func forkText(configs []kmsg.CreateTopicsRequestTopicConfig) string {
 	var of, at string
 	for _, c := range configs {
@@ -282,7 +283,7 @@ func textOr(s *string, other string) string {
 	return *s
 }
 
-// configText has the value only of topic keys, none of which is a secret: a client may set a password by mistake.
+// configText describes a change of a key. It includes the value only for topic keys, none of which is a secret, and for super.users: a client may set a password by mistake.
 func configText(kind kmsg.ConfigResourceType, resource, key string, value *string) string {
 	text := fmt.Sprintf("%s %s: %s", strings.ToLower(kind.String()), resource, key)
 	ofTopic := kind == kmsg.ConfigResourceTypeTopic && config.TopicKey(key) != nil

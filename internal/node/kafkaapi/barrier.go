@@ -14,7 +14,7 @@ import (
 const barrierMillis = 2000
 
 // barriers records the last failed barrier. Without a controller, a connection full of requests that each need a
-// barrier would otherwise wait for each of them.
+// barrier would otherwise wait for every barrier to time out.
 type barriers struct {
 	mu     sync.Mutex
 	failed time.Time
@@ -62,12 +62,13 @@ func (h *Handlers) partition(topic string, index int32) (*replica.Partition, err
 
 // barrierOnce runs at most one barrier for a request, however many partitions it names. It can be used concurrently.
 type barrierOnce struct {
-	mu   sync.Mutex
-	done chan struct{} // closed after the barrier; nil before it starts. Unlike a sync.Once, it can be awaited on a simulated clock
-	err  error         // why the metadata may be stale
+	mu sync.Mutex
+	// done is closed after the barrier; nil before the barrier starts. Unlike a sync.Once, a channel can be awaited on a simulated clock.
+	done chan struct{}
+	err  error // why the metadata may be stale
 }
 
-// wait runs the barrier on the first call and returns its error on each.
+// wait runs the barrier on the first call and returns the barrier's error on every call.
 func (s *barrierOnce) wait(ctx context.Context, h *Handlers) error {
 	s.mu.Lock()
 	first := s.done == nil
@@ -85,7 +86,7 @@ func (s *barrierOnce) wait(ctx context.Context, h *Handlers) error {
 }
 
 // onPartition calls use with a partition. If the error may be due to stale metadata (unknown topic, newer leader epoch,
-// leadership not taken over yet), it waits for a barrier and calls use again, so it must run on the write side. If the
+// leadership not taken over yet), onPartition waits for a barrier and calls use again, so onPartition must run on the write side. If the
 // barrier fails, an unknown partition is reported as NOT_LEADER_OR_FOLLOWER, on which all clients of these APIs refresh
 // their metadata.
 func (h *Handlers) onPartition(ctx context.Context, s *barrierOnce, topic string, index int32, use func(*replica.Partition) error) error {
@@ -124,7 +125,7 @@ func (h *Handlers) maybeStale(code int16, topic string, index int32) bool {
 	return false
 }
 
-// leads reports whether the metadata names this node as the leader. It may not have taken over yet.
+// leads reports whether the metadata names this node as the leader. The node may not have taken over yet.
 func (h *Handlers) leads(topic *metadata.Topic, index int32) bool {
 	if topic == nil {
 		return false

@@ -10,7 +10,7 @@ import (
 )
 
 // Call runs a request that did not arrive on a Kafka connection, in the newest version, and returns its response. Changes are thus
-// subject to the same rules, however they are requested. client is the origin of the request in the causes of changes.
+// subject to the same rules, however they are requested. client names the origin of the request in the recorded causes of changes.
 func (h *Handlers) Call(ctx context.Context, conn *Conn, client string, body kmsg.Request) kmsg.Response {
 	version := lookup(body.Key()).MaxVersion
 	body.SetVersion(version)
@@ -23,7 +23,7 @@ func (h *Handlers) CheckAccess(conn *Conn, o acl.Operation, resource acl.Resourc
 	return may.check(o, resource, name)
 }
 
-// CheckStopped returns an error if the broker is live. It could not be unregistered, because it would register again.
+// CheckStopped returns an error if the broker is live. A live broker cannot be unregistered, because it would register again.
 func (h *Handlers) CheckStopped(id kafka.BrokerID) error {
 	if b := h.Store.Image().Broker(id); b != nil && !b.Fenced {
 		return kafka.ErrInvalidRequest.With("broker %d is live: stop it first", id)

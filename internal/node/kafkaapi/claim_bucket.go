@@ -10,9 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// ClaimKey is a broker key that, like [FlushKey], is a request and stores nothing: the value true
-// makes a cluster that is fenced from the bucket by another history, or by missing objects, the
-// owner of its directory there.
+// ClaimKey is a broker key that, like [FlushKey], is a request and stores nothing. The value true makes the cluster the owner of its directory in the bucket, if another history or missing objects have fenced the cluster from the bucket.
 const ClaimKey = "bucket.claim"
 
 func (c *configChange) claims() bool {

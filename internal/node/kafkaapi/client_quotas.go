@@ -16,7 +16,7 @@ import (
 // quotaTypes are Kafka's names of the parts of a quota's entity.
 var quotaTypes = []string{"user", "client-id", "ip"}
 
-// quotaPart returns the part of a type, nil for an unknown type.
+// quotaPart returns the entity's part of the given type, nil for an unknown type.
 func quotaPart(e *metadata.QuotaEntity, entityType string) *metadata.QuotaPart {
 	switch entityType {
 	case "user":
@@ -90,7 +90,7 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) er
 	return nil
 }
 
-// matchesQuota reports whether the entity has all parts of the filter and, if it is strict, no others.
+// matchesQuota reports whether the entity has all parts of the filter and, if the filter is strict, no other parts.
 func matchesQuota(req *kmsg.DescribeClientQuotasRequest, e metadata.QuotaEntity) bool {
 	parts := 0
 	for _, name := range quotaTypes {
@@ -109,7 +109,7 @@ func matchesQuota(req *kmsg.DescribeClientQuotasRequest, e metadata.QuotaEntity)
 	return !req.Strict || parts == len(req.Components)
 }
 
-// quotaName returns a name as connections are compared with it: an IP address in its usual spelling.
+// quotaName returns a name in the form in which it is compared with connections: an IP address gets its canonical spelling.
 func quotaName(entityType, name string) string {
 	if entityType == "ip" {
 		if addr, err := netip.ParseAddr(name); err == nil {
@@ -129,7 +129,7 @@ func (h *Handlers) alterClientQuotas(_ context.Context, r *Request) Reply {
 		cmd := metadata.ChangeQuotas{Reason: reason(r, "AlterClientQuotas")}
 		refused := r.access.checkCluster(acl.AlterConfigs)
 		errs := make([]error, len(req.Entries))
-		var at []int // the entries of cmd.Changes
+		var at []int // index in req.Entries of each element of cmd.Changes
 		for i := range req.Entries {
 			change, err := quotaChange(h.Store.Image().Quotas(), &req.Entries[i])
 			if refused != nil {
@@ -176,7 +176,7 @@ func quotaChange(quotas *metadata.Quotas, entry *kmsg.AlterClientQuotasRequestEn
 		case e.Name == nil:
 			part.Default = true
 		default:
-			if part.Name = *e.Name; quotas.Of(c.Entity) == nil { // otherwise it exists in this spelling
+			if part.Name = *e.Name; quotas.Of(c.Entity) == nil { // otherwise a quota already exists with this spelling
 				part.Name = quotaName(e.Type, *e.Name)
 			}
 		}

@@ -132,7 +132,8 @@ func (h *Handlers) checkFeature(r *Request, u kmsg.UpdateFeaturesRequestFeatureU
 	case u.Feature == LevelFeature && r.Version >= 1 && u.UpgradeType != upgrade && compat.Level(u.MaxVersionLevel) > img.Level():
 		return kafka.ErrInvalidUpdateVersion.With("%s is %d and cannot be downgraded to %d", LevelFeature, img.Level(), u.MaxVersionLevel)
 	case u.Feature != LevelFeature && u.MaxVersionLevel != features(img)[at].finalized:
-		return kafka.ErrInvalidUpdateVersion.With("feature %q has version %d, which follows from %s and cannot be changed itself", u.Feature, features(img)[at].finalized, LevelFeature)
+		return kafka.ErrInvalidUpdateVersion.With("feature %q has version %d, which follows from %s and cannot be changed itself",
+			u.Feature, features(img)[at].finalized, LevelFeature)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (v *view) alive(id kafka.BrokerID) bool {
 	return ok && !v.img.Broker(id).Fenced
 }
 
-// controller returns the broker to send administrative requests to. Any broker accepts them, so it is this one if the
+// controller returns the broker to send administrative requests to. Any broker accepts such requests, so the result is this broker if the
 // controller is unknown or unreachable.
 func (h *Handlers) controller(v *view) int32 {
 	if id := h.Store.Controller(); id != kafka.NoLeader && v.alive(id) && !h.unreachable(id) {
@@ -100,7 +100,7 @@ type leaderHint struct {
 	epoch kafka.LeaderEpoch
 }
 
-// leaderHint returns the partition's leader. ok is false if it is uncertain: the client would retry at once, so this
+// leaderHint returns the partition's leader. ok is false if the leader is uncertain: the client would retry at once, so this
 // node names itself only once it has taken over.
 func (h *Handlers) leaderHint(conn *Conn, topic string, partition int32) (leaderHint, bool) {
 	image := h.Store.Image()

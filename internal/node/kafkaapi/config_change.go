@@ -23,9 +23,8 @@ type resourceKey struct {
 	name string
 }
 
-// configChange changes the configuration of one resource. Valid keys are set even if others are refused; the error
-// names the refused ones. If a refused key decides which records a topic keeps, nothing is changed: half of the request
-// could delete records that all of it would keep.
+// configChange changes the configuration of one resource. Valid keys are set even if other keys are refused; the error names the refused keys. If a refused key decides which records a topic keeps, nothing is changed: half of the request
+// could delete records that the whole request would keep.
 type configChange struct {
 	h            *Handlers
 	key          resourceKey
@@ -35,7 +34,7 @@ type configChange struct {
 	reason       string
 	principal    string // who changes the super users
 
-	refused []refusal // by the last attempt
+	refused []refusal // the keys that the last attempt refused
 }
 
 type configOperation struct {
@@ -118,12 +117,12 @@ func (c *configChange) commit(ctx context.Context) error {
 	return c.h.Store.SetConfig(ctx, cmd, c.validateOnly)
 }
 
-// changesSuperUsers reports whether the request names the cluster's super users. One that replaces all values without naming them keeps them.
+// changesSuperUsers reports whether the request names the cluster's super users. A request that replaces all values without naming super.users keeps the super users.
 func (c *configChange) changesSuperUsers() bool {
 	return c.key.kind == kmsg.ConfigResourceTypeBroker && slices.ContainsFunc(c.operations, func(o configOperation) bool { return o.name == metadata.SuperUsersKey })
 }
 
-// refusal returns an error that names the refused keys and says what happened to the others.
+// refusal returns an error that names the refused keys and says what happened to the other keys.
 func (c *configChange) refusal(others string) error {
 	texts := make([]string, len(c.refused))
 	for i, r := range c.refused {
@@ -276,7 +275,7 @@ func (c *configChange) checkResource() error {
 	return unknownResource(c.key.kind)
 }
 
-// ofMember reports whether the change concerns only the membership of a registered broker. Any broker accepts it, because that one may be down.
+// ofMember reports whether the change concerns only the membership of a registered broker. Any broker accepts such a change, because the named broker may be down.
 func (c *configChange) ofMember() bool {
 	id, err := strconv.ParseInt(c.key.name, 10, 32)
 	others := func(o configOperation) bool { k := config.BrokerKey(o.name); return k == nil || !k.Member }

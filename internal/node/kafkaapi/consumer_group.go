@@ -46,7 +46,7 @@ func (a *access) topicRights() group.Rights {
 		return group.Rights{}
 	}
 	kept := *a
-	kept.denied = nil // the group uses it after the request
+	kept.denied = nil // the group keeps this copy after the request has ended
 	return group.Rights{Rules: a.rules, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
 }
 
@@ -120,7 +120,7 @@ func (h *Handlers) consumerGroupDescribe(_ context.Context, r *Request) Reply {
 	}
 }
 
-// checkMembers returns an error if members of the group read topics that the client may not see. As in Kafka, the answer is then without members.
+// checkMembers returns an error if members of the group read topics that the client may not see. As in Kafka, the answer then has no members.
 func (a *access) checkMembers(g *kmsg.ConsumerGroupDescribeResponseGroup) error {
 	if a.by == nil {
 		return nil

@@ -128,7 +128,7 @@ func (a *access) refusedCreations(names map[string]int) map[string]error {
 func (h *Handlers) imageForCreation(ctx context.Context, req *kmsg.CreateTopicsRequest, refused map[string]error) *metadata.Image {
 	img := h.Store.Image()
 	if slices.ContainsFunc(req.Topics, func(t kmsg.CreateTopicsRequestTopic) bool {
-		known := img.Topic(t.Topic) != nil || img.Collision(t.Topic) != "" // it may have been deleted through another node
+		known := img.Topic(t.Topic) != nil || img.Collision(t.Topic) != "" // the topic may have been deleted through another node
 		leveled := img.Level() < compat.Newest && len(t.Configs) > 0       // the level decides which keys are allowed and may just have been raised
 		return refused[t.Topic] == nil && (known || leveled)
 	}) {
@@ -162,7 +162,7 @@ func (h *Handlers) createAll(ctx context.Context, commands []metadata.CreateTopi
 }
 
 // createTopicCommand validates a topic in Kafka's order: name, existence, configuration, partitions. The controller
-// checks what depends on the state of the cluster.
+// runs the checks that depend on the state of the cluster.
 func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r *Request, t *kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
 	cmd := metadata.CreateTopic{Name: t.Topic, ID: kafka.NewTopicID(), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor,
 		Internal: kafka.IsInternalTopic(t.Topic), Reason: reason(r, "CreateTopics")}

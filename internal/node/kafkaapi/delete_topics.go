@@ -92,7 +92,7 @@ func requestedDeletions(req *kmsg.DeleteTopicsRequest) []deletion {
 
 // resolveDeletions looks up names and IDs. Duplicates are reported once, with an error.
 //
-// What a client may not describe looks the same whether or not it exists.
+// A topic that the client may not describe gets the same answer whether or not it exists.
 func (h *Handlers) resolveDeletions(ctx context.Context, a *access, topics []deletion) []deletion {
 	img := h.Store.Image()
 	var barrier barrierOnce

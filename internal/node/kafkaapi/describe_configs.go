@@ -71,7 +71,7 @@ func (h *Handlers) describeConfigs(_ context.Context, r *Request) Reply {
 }
 
 // asksForHTTPAddress reports whether a client requests only the HTTP address of a broker. Like the
-// addresses in Metadata it needs no right: a user who may only read topics finds the search by it.
+// addresses in Metadata, this address needs no right: a user who may only read topics needs the address to search.
 func asksForHTTPAddress(r *kmsg.DescribeConfigsRequestResource) bool {
 	return r.ResourceType == kmsg.ConfigResourceTypeBroker && slices.Equal(r.ConfigNames, []string{"http"})
 }
@@ -155,7 +155,7 @@ func (h *Handlers) configEntries(img *metadata.Image, conn *Conn, resource *kmsg
 	return nil, unknownResource(resource.ResourceType)
 }
 
-// unknownEntries returns the keys that a newer release set and this one does not know.
+// unknownEntries returns the keys that a newer release set and this release does not know.
 func unknownEntries(values map[string]string, find func(string) *config.Key, source config.Source) []config.Entry {
 	var entries []config.Entry
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -187,8 +187,7 @@ func withClusterDefault(img *metadata.Image, e config.Entry) config.Entry {
 	return e
 }
 
-// effective fills in the values that do not follow from the strongest source alone: the super users are those of the cluster and of this node, and
-// the node chooses the port of HTTP if it is 0.
+// effective fills in the values that do not follow from the strongest source alone: the super users combine the cluster's list and this node's list, and the node chooses the HTTP port if the configured port is 0.
 func (h *Handlers) effective(e config.Entry) config.Entry {
 	switch {
 	case e.Key.Name == metadata.SuperUsersKey:

@@ -79,7 +79,7 @@ func (h *Handlers) describeTopicPartitions(_ context.Context, r *Request) Reply 
 	}
 }
 
-// split returns the names for which is returns true, and the others.
+// split returns the names that satisfy the predicate, and the other names.
 func split(names []string, is func(string) bool) (yes, no []string) {
 	for _, name := range names {
 		if is(name) {
@@ -91,7 +91,7 @@ func split(names []string, is func(string) bool) (yes, no []string) {
 	return yes, no
 }
 
-// partitionPage returns the names to describe, sorted, and the first partition of a topic if it is not 0.
+// partitionPage returns the names to describe, sorted, and the partition at which the cursor's topic starts.
 func partitionPage(img *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) (names []string, from map[string]int32, err error) {
 	after := ""
 	if req.Cursor != nil {
@@ -134,7 +134,7 @@ func absentPartitions(name string, code int16) kmsg.DescribeTopicPartitionsRespo
 	return t
 }
 
-// describePartitions describes at most room partitions. next is the first one left out, -1 for none.
+// describePartitions describes at most room partitions. next is the first omitted partition, -1 for none.
 func (v *view) describePartitions(topic *metadata.Topic, from, room int32) (rt kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
 	rt = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	rt.Topic, rt.TopicID, rt.IsInternal, rt.AuthorizedOperations = &topic.Name, topic.ID, topic.Internal, topicOperations

@@ -18,7 +18,7 @@ const (
 	uncleanElection   = 1 // elects any live replica if there is no leader; committed records may be lost
 )
 
-// electLeaders (key 43, KIP-183). If all partitions are requested (null), only those that needed an election are
+// electLeaders (key 43, KIP-183). If all partitions are requested (null), only the partitions that needed an election are
 // reported.
 //
 //	1   election type (KIP-460), an error for the whole request
@@ -69,7 +69,7 @@ func (h *Handlers) doElectLeaders(ctx context.Context, r *Request, req *kmsg.Ele
 		}
 		return &resp.Topics[i]
 	}
-	for i := range req.Topics { // as in Kafka, every topic has a row, even an empty one
+	for i := range req.Topics { // as in Kafka, every topic has a row, even without partitions
 		row(req.Topics[i].Topic)
 	}
 	if req.Topics == nil && refused == nil {
@@ -145,7 +145,7 @@ func (e *elections) find(one election) *metadata.Partition {
 	return nil
 }
 
-// elect requests the election from the controller, again if the partition has changed since.
+// elect requests the election from the controller, and retries if the partition has changed meanwhile.
 func (e *elections) elect(ctx context.Context, one *election) error {
 	for tries := 0; ; tries++ {
 		topic := e.h.Store.Image().Topic(one.topic)

@@ -9,7 +9,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A client whose broker fails queries another broker for the new leader, often before the controller has elected one. A
+// A client whose broker fails queries another broker for the new leader, often before the controller has elected a leader. A
 // response that names the failed broker costs the client its connection timeout (10 s in franz-go and Java). Such
 // responses therefore wait for the election.
 

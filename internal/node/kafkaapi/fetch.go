@@ -26,7 +26,7 @@ import (
 //	17  directory ID of a follower (KIP-853)
 //	18  high watermark of a follower (KIP-1166)
 //
-// It runs on the write side: the requests of a session must run in order, and waiting for data must not block the
+// The request runs on the write side: the requests of a session must run in order, and waiting for data must not block the
 // connection's read side.
 func (h *Handlers) fetch(_ context.Context, r *Request) Reply {
 	m := r.Body.(*kmsg.FetchRequest)
@@ -55,7 +55,7 @@ type fetch struct {
 	nodes   []nodeEndpoint
 	readers readReplicas // replicas in the client's rack
 	barrier barrierOnce
-	worked  *time.Duration  // nil, or the time in which the request has not waited
+	worked  *time.Duration  // accumulates the request's working time without waits; may be nil
 	wake    chan<- struct{} // signalled when records from the bucket have arrived; nil before the fetch waits
 }
 
@@ -101,7 +101,7 @@ func (f *fetch) throttled() Response {
 	return f.encode(0, id)
 }
 
-// work counts the time since began, unless it is zero.
+// work adds the time since began to the working time, unless began is zero.
 func (f *fetch) work(began time.Time) {
 	if !began.IsZero() {
 		*f.worked += f.h.Clock.Now().Sub(began)
@@ -119,7 +119,7 @@ func (f *fetch) sessionLimits() sessionLimits {
 	return sessionLimits{f.config.FetchSessionsMax, f.config.FetchSessionPartitionsMax}
 }
 
-// begin determines the partitions to read: those in the request, or those of its session.
+// begin determines the partitions to read: the request's partitions, or the partitions of the request's session.
 func (f *fetch) begin() error {
 	switch f.req.sessionEpoch {
 	case initialSessionEpoch, finalSessionEpoch:
@@ -169,7 +169,7 @@ func (f *fetch) resolve() {
 }
 
 // maybeStale reports whether an error may disappear once this node has applied all committed metadata. A leader that does not know its successor
-// yet lacks the newest offsets, and a consumer that gets OFFSET_OUT_OF_RANGE for one of them skips or repeats records.
+// yet lacks the newest offsets, and a consumer that gets OFFSET_OUT_OF_RANGE for such an offset skips or repeats records.
 func (f *fetch) maybeStale() bool {
 	for i := range f.entries {
 		e := &f.entries[i]
@@ -180,7 +180,7 @@ func (f *fetch) maybeStale() bool {
 	return false
 }
 
-// catchUp waits for a barrier and reads again before unknown topics and offsets are reported. If it fails, they are reported as
+// catchUp waits for a barrier and reads again before unknown topics and offsets are reported. If the barrier fails, they are reported as
 // NOT_LEADER_OR_FOLLOWER, on which clients refresh their metadata; consumers treat LEADER_NOT_AVAILABLE and similar
 // errors as bugs.
 func (f *fetch) catchUp(ctx context.Context, minBytes, maxBytes int) (enough bool) {
@@ -206,7 +206,7 @@ func (f *fetch) read(ctx context.Context) bool {
 			return false
 		}
 	}
-	if f.pending() { // like Kafka, whatever the client's limit (KIP-1018)
+	if f.pending() { // as in Kafka, regardless of the client's maximum wait (KIP-1018)
 		wait = f.config.RemoteFetchMaxWait
 	}
 	if enough || wait <= 0 || f.mustReturn() || f.recordsAreOld(wait) {

@@ -36,8 +36,7 @@ type fetchEntry struct {
 	topic string // the topic's name; empty if the ID is unknown
 	fetchParams
 
-	// refused: failed without reading the partition. As in Kafka, such entries come last in the response and do not end
-	// the wait.
+	// refused is set if the entry failed without reading the partition. As in Kafka, such entries come last in the response and do not end the wait.
 	refused         bool
 	unchanged       bool // nothing new for the session: omitted from the response
 	code            int16
@@ -46,7 +45,7 @@ type fetchEntry struct {
 	lastStable      kafka.Offset
 	logStart        kafka.Offset
 	aborted         []log.AbortedTransaction
-	withAborted     bool // the list is present, though perhaps empty
+	withAborted     bool // the response has the list of aborted transactions, even if empty
 	diverging       *kafka.EpochOffset
 	leaderHint      kafka.BrokerID // KIP-951; NoLeader for none
 	leaderEpoch     kafka.LeaderEpoch
@@ -57,7 +56,8 @@ type fetchEntry struct {
 	size            int  // of records, in bytes
 	full            bool // data remains beyond maxBytes
 	more            bool // data remains that only the next fetch can return
-	pending         bool // data is being downloaded from the bucket, or cannot be: without other records, the response waits
+	// pending is set while data is being downloaded from the bucket, or cannot be downloaded. The response then waits unless it has other records.
+	pending bool
 }
 
 // clear removes the result of the previous attempt.
@@ -82,7 +82,7 @@ func (e *fetchEntry) fail(err error) {
 	e.code = kafka.CodeOf(err)
 }
 
-// fetchPartitionsMax bounds the partitions of one request. Each uses more memory here than on the wire.
+// fetchPartitionsMax bounds the partitions of one request. Each partition uses more memory here than on the wire.
 const fetchPartitionsMax = 200_000
 
 // newFetchRequest converts a decoded request, using entries as buffer. For a duplicate partition the last parameters

@@ -27,7 +27,7 @@ type nodeEndpoint struct {
 }
 
 // encode writes everything but the records into one buffer. Records become file sections, which go from the page cache
-// to the socket; without a file they are copied. Releasing the payload releases the records and returns the entries to
+// to the socket; records without a file are copied. Releasing the payload releases the records and returns the entries to
 // the pool.
 func (r *fetchResponse) encode(entriesOf *fetchEntries) (*wire.Payload, error) {
 	w := payloadWriter{buf: make([]byte, 0, 64+128*min(len(r.entries), 64))}
@@ -95,7 +95,7 @@ func releaseRecords(entries []fetchEntry) {
 // topicGroup is a run of entries of one topic.
 type topicGroup struct{ entries []int }
 
-// groups groups consecutive entries of the same topic: first those that were read, then those that were refused.
+// groups groups consecutive entries of the same topic: first the entries that were read, then the refused entries.
 // Entries without changes for the session are omitted.
 func (r *fetchResponse) groups() []topicGroup {
 	order := make([]int, 0, min(len(r.entries), 64))
@@ -255,7 +255,7 @@ func (w *payloadWriter) noTags(flexible bool) {
 	}
 }
 
-// copiedMax is the size from which on records in memory are sent from there instead of being copied into the response.
+// copiedMax is the size at which records in memory are sent in place instead of being copied into the response.
 const copiedMax = 64 << 10
 
 func (w *payloadWriter) records(e *fetchEntry) (err error) {

@@ -33,7 +33,7 @@ type sessionPartition struct {
 	fetchParams            // of the last request
 	highWatermark   kafka.Offset
 	logStart        kafka.Offset
-	knownPartitions int32 // that the client knows; see newPartitions
+	knownPartitions int32 // number of partitions that the client knows; see newPartitions
 	prev, next      *sessionPartition
 }
 
@@ -42,13 +42,13 @@ type fetchSession struct {
 	id                 int32
 	epoch              int32  // of the next request
 	topicIDs           bool   // the session's version identifies topics by ID
-	principal          string // only this one may use the session: it has names of topics
+	principal          string // only this principal may use the session, which reveals topic names
 	partitions         map[fetchKey]*sessionPartition
 	order              sessionPartition // sentinel of the ring
-	newPartitionsSince time.Time        // since when a topic has partitions that the client may not know; zero for none
+	newPartitionsSince time.Time        // when a topic got partitions that the client may not know; zero for none
 	created            time.Time
 	lastUsed           time.Time
-	// evictable: old enough, at its last use, to be replaced by a larger session.
+	// evictable is set if the session was old enough at its last use to be replaced by a larger session.
 	evictable bool
 }
 
@@ -95,15 +95,14 @@ func (s *fetchSession) remove(k fetchKey) {
 	}
 }
 
-// rotate moves a partition that was just read to the end, so that the limit on the response's size does not starve
-// others.
+// rotate moves a partition that was just read to the end, so that the limit on the response's size does not starve other partitions.
 func (s *fetchSession) rotate(p *sessionPartition) {
 	p.unlink()
 	s.pushBack(p)
 }
 
 // fetchSessions is the node's session cache; the zero value is empty. It limits the number of sessions, evicting stale
-// or smaller ones as Kafka does, and the partitions of all sessions.
+// or smaller sessions as Kafka does, and the total number of partitions of all sessions.
 type fetchSessions struct {
 	mu struct {
 		sync.Mutex
@@ -118,7 +117,7 @@ type sessionLimits struct {
 	partitions int // of all sessions
 }
 
-// drop closes a session of the principal, as does a full fetch that names it.
+// drop closes a session of the principal. A full fetch closes the session that it names.
 func (c *fetchSessions) drop(id int32, principal string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +131,7 @@ func (c *fetchSessions) dropLocked(s *fetchSession) {
 	c.mu.partitions -= len(s.partitions)
 }
 
-// resume applies an incremental request to its session and calls each for all its partitions in reading order. If the
+// resume applies an incremental request to its session and calls the function each for all partitions of the session in reading order. If the
 // session is empty afterwards, it is closed, and resume returns nil without an error.
 func (c *fetchSessions) resume(r *fetchRequest, limits sessionLimits, now time.Time, each func(*sessionPartition)) (*fetchSession, error) {
 	c.mu.Lock()
@@ -214,7 +213,7 @@ func (c *fetchSessions) create(r *fetchRequest, entries []fetchEntry, limits ses
 }
 
 // evictLocked makes space for a session of the given size. It removes the least recently used session if it was idle
-// for two minutes, else the smallest one older than that if it is smaller than the new one.
+// for two minutes, or else the smallest session that is older than two minutes, if that session is smaller than the new session.
 func (c *fetchSessions) evictLocked(size int, now time.Time) bool {
 	var oldest, smallest *fetchSession
 	for _, s := range c.mu.byID {
@@ -277,7 +276,7 @@ func (p *sessionPartition) changed(e *fetchEntry) bool {
 		changed, p.logStart = true, e.logStart
 	}
 	if e.code != 0 {
-		p.highWatermark = kafka.NoOffset // sent again after the error
+		p.highWatermark = kafka.NoOffset // so that the high watermark is sent again after the error
 	}
 	return changed
 }
@@ -295,7 +294,7 @@ const (
 )
 
 // countPartitions sets the topic's number of partitions. For a new session it also determines how many the client
-// knows: those created with the topic or longer than metadataAgeMax ago.
+// knows: the partitions created with the topic or longer than metadataAgeMax ago.
 func (e *fetchEntry) countPartitions(topic *metadata.Topic, now time.Time) {
 	e.partitionCount = int32(topic.Partitions.Len())
 	if e.knownPartitions != 0 {

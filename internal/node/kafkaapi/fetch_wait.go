@@ -55,7 +55,7 @@ func (f *fetch) hasRecords() bool {
 	return false
 }
 
-// pending reports whether records are being downloaded from the bucket. They delay only a response without other records.
+// pending reports whether records are being downloaded from the bucket. Downloads delay only a response without other records.
 func (f *fetch) pending() bool {
 	for i := range f.entries {
 		if f.entries[i].pending {
@@ -65,8 +65,7 @@ func (f *fetch) pending() bool {
 	return false
 }
 
-// quietWaits is how many times the client's maximum wait partitions must have been silent to count as no longer written. With 1, a client that
-// reads the same records twice would wait only once.
+// quietWaits is how long partitions must have been silent, as a multiple of the client's maximum wait, to count as no longer written. With 1, a client that reads the same records twice would wait only once.
 const quietWaits = 4
 
 // recordsAreOld reports whether the records found are much older than the client's maximum wait, so that waiting for more is
@@ -104,7 +103,7 @@ func (f *fetch) mustReturn() bool {
 // minBytes, or as much as fits. The first batch is returned even if it exceeds all limits, so that a consumer always
 // makes progress.
 //
-// A response contains whole batches, so a partition with more data than its limit rarely fills it. It counts as full.
+// A response contains whole batches, so a partition with more data than its limit rarely reaches the limit exactly. Such a partition counts as full.
 func (f *fetch) readOnce(minBytes, maxBytes int) (enough bool) {
 	defer f.work(f.workBegins())
 	left, first := max(0, maxBytes), true

@@ -75,7 +75,7 @@ func (h *Handlers) coordinator(ctx context.Context, barrier *barrierOnce, r *Req
 	if at.err != nil {
 		return fail(at.err)
 	}
-	if id := at.leaderOf(key); h.unreachableBrokers(h.Store.Image())[id] { // connecting to it could take the client long
+	if id := at.leaderOf(key); h.unreachableBrokers(h.Store.Image())[id] { // connecting to that broker could take the client a long time
 		return fail(kafka.ErrCoordinatorNotAvailable.With("coordinator of %[2]s (broker %[1]d) is disconnected, no other elected yet", id, key))
 	}
 	id, addr, err := h.liveCoordinator(ctx, r, key, at)
@@ -100,7 +100,7 @@ func (a *access) mayFind(keyType int8, key string) error {
 	return nil
 }
 
-// coordinators looks up coordinators of one type. err is set if there are none.
+// coordinators looks up coordinators of one type. err is set if this type has no coordinators.
 type coordinators struct {
 	leaderOf func(key string) kafka.BrokerID
 	find     func(ctx context.Context, key string) (kafka.BrokerID, error)

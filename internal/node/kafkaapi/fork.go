@@ -18,14 +18,13 @@ import (
 	"chronik/internal/remote/tier"
 )
 
-// CreateTopics with these keys in a topic's configuration creates a fork: a topic that begins with the records of another one. They are not
-// stored. Without ForkAtKey, the fork has all records up to now.
+// CreateTopics with these keys in a topic's configuration creates a fork: a topic that begins with the records of another topic. The keys are not stored. Without ForkAtKey, the fork has all records up to now.
 const (
 	ForkOfKey = "fork.of" // the name of the source
 	ForkAtKey = "fork.at" // the fork has the records before this time; see ParseForkTime
 )
 
-// ParseForkTime parses a time as RFC 3339, with or without seconds, or as milliseconds since 1970. It returns such milliseconds.
+// ParseForkTime parses a time as RFC 3339, with or without seconds, or as milliseconds since 1970. The result is in milliseconds since 1970.
 func ParseForkTime(text string) (int64, error) {
 	if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms >= 0 {
 		return ms, nil
@@ -41,14 +40,14 @@ func ParseForkTime(text string) (int64, error) {
 // clockDifferenceMax is how far the clock of a client may be ahead.
 const clockDifferenceMax = time.Minute
 
-// fork is what a fork begins with.
+// fork describes the records that a fork begins with.
 type fork struct {
 	source *metadata.Topic
 	before int64 // milliseconds since 1970
 }
 
-// forkOf turns a request for a fork into one for a topic like the source, without the keys for forks. The fork is nil for any other request. The
-// records of a fork do not expire unless the request says so: many are older than the source's retention.
+// forkOf turns a request for a fork into a request for a topic like the source, without the keys for forks. The fork is nil for any other request. The
+// records of a fork do not expire unless the request says so: many records are older than the source's retention.
 func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic) (*fork, error) {
 	given := map[string]*string{}
 	for _, c := range t.Configs {
@@ -73,7 +72,8 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 	case f.source.Internal:
 		return nil, kafka.ErrInvalidTopic.With("topic %s is internal and cannot be forked", *name)
 	case h.Tier == nil || !f.source.Tiered():
-		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in a bucket, so no other topic can share them; set its key %s=true", *name, metadata.RemoteStorageKey)
+		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in a bucket, so no other topic can share them; set its key %s=true",
+			*name, metadata.RemoteStorageKey)
 	case t.NumPartitions != -1 && int(t.NumPartitions) != f.source.Partitions.Len():
 		return nil, kafka.ErrInvalidPartitions.With("a fork has as many partitions as its source: topic %s has %d, not %d", *name, f.source.Partitions.Len(), t.NumPartitions)
 	}
@@ -86,14 +86,15 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 			return nil, err
 		}
 		if now := h.Clock.Now(); f.before > now.Add(clockDifferenceMax).UnixMilli() {
-			return nil, kafka.ErrInvalidRequest.With("topic %s: %s is in the future: it is %s now; leave it out to get all records up to now", t.Topic, ForkAtKey, now.UTC().Format(time.RFC3339))
+			return nil, kafka.ErrInvalidRequest.With("topic %s: %s is in the future: it is %s now; leave it out to get all records up to now",
+				t.Topic, ForkAtKey, now.UTC().Format(time.RFC3339))
 		}
 	}
 	values := maps.Clone(f.source.Config)
 	values["retention.ms"], values["retention.bytes"] = "-1", "-1"
 	// A second table of the whole history would outlive the fork.
 	delete(values, "chronik.table")
-	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") }) // they name brokers
+	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") }) // these keys name brokers
 	t.Configs = slices.DeleteFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool { return c.Name == ForkOfKey || c.Name == ForkAtKey })
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		if _, set := given[key]; !set {
@@ -108,13 +109,13 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 	return f, nil
 }
 
-// forkAttempts is the number of times that a fork is prepared. The source's oldest records may expire meanwhile.
+// forkAttempts limits how often a fork is prepared, because the source's oldest records may expire during an attempt.
 const forkAttempts = 5
 
-// unforkMax limits how long the response waits for the deletion of what a failed fork has written.
+// unforkMax limits how long the response waits for the deletion of the manifests that a failed fork has written.
 const unforkMax = time.Second
 
-// createForks creates topics, and forks one after another. forks has one element for each command, nil for a topic that is no fork.
+// createForks creates topics, and forks one after another. forks has one element for each command, nil for a topic that is not a fork.
 func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTopic, forks []*fork, validateOnly bool) []metadata.CreateTopicResult {
 	results := make([]metadata.CreateTopicResult, len(commands))
 	var plain []metadata.CreateTopic
@@ -143,7 +144,7 @@ func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *
 			result = h.createAll(ctx, []metadata.CreateTopic{cmd}, false)[0]
 			err = result.Err
 		}
-		if err == nil || errors.Is(err, kafka.ErrRequestTimedOut) && result.Err != nil { // it may exist
+		if err == nil || errors.Is(err, kafka.ErrRequestTimedOut) && result.Err != nil { // the fork may exist
 			return result
 		}
 		result = metadata.CreateTopicResult{Err: err}

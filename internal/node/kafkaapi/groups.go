@@ -26,7 +26,7 @@ func (h *Handlers) listGroups(_ context.Context, r *Request) Reply {
 		for _, p := range shards {
 			rows, err := p.Wait(ctx)
 			if errors.Is(err, kafka.ErrNotCoordinator) {
-				continue // the new coordinator lists it
+				continue // the new coordinator lists the partition's groups
 			}
 			if err != nil {
 				resp.Groups, resp.ErrorCode = nil, h.groupError("ListGroups", "", err)
@@ -126,7 +126,7 @@ func (h *Handlers) groupError(what, group string, err error) int16 {
 	return kafka.CodeOf(err)
 }
 
-// atCoordinator waits for an operation. If this node refused it because another broker coordinates the group, it waits
+// atCoordinator waits for an operation. If this node refused the operation because another broker coordinates the group, atCoordinator waits
 // for a barrier and tries again: the client may have newer metadata from another node.
 func atCoordinator[R any](ctx context.Context, h *Handlers, p *coordinator.Promise[R], again func() *coordinator.Promise[R]) (R, error) {
 	v, err := p.Wait(ctx)

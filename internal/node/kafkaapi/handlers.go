@@ -27,22 +27,23 @@ type Handlers struct {
 	IDs      *txn.ProducerIDs
 	Static   *config.Config // configuration at start
 	Config   *config.Live   // current configuration
-	HTTPPort int32          // that the node listens on; 0 without HTTP
+	HTTPPort int32          // the node's HTTP port; 0 without HTTP
 	Clock    clock.Clock
 	Logger   *slog.Logger
 	// Volume returns the size of the data directory's file system and its free space, in bytes.
 	Volume func() (total, usable int64, err error)
 	// Unreachable reports whether a broker has disconnected or is silent. nil means never.
 	Unreachable func(id kafka.BrokerID) bool
-	APIs        []Key // Table(); the table itself refers to the handlers
-	// Tier moves segments to the bucket; nil without one.
+	// APIs is Table(). It is a field because the table itself refers to the handlers.
+	APIs []Key
+	// Tier moves segments to the bucket; nil without a bucket.
 	Tier *tier.Manager
-	// FlushTier uploads all records of a topic to the bucket, FlushPartition those of one partition; nil without a bucket.
+	// FlushTier uploads all records of a topic to the bucket, and FlushPartition the records of one partition; both are nil without a bucket.
 	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
 	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
 	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a bucket.
 	ClaimBucket func(ctx context.Context) error
-	// Authorizer decides what clients may do; nil for everything. See NewAuthorizer.
+	// Authorizer decides what clients may do; nil allows everything. See NewAuthorizer.
 	Authorizer *acl.Authorizer
 	Audit      *auditlog.Log // nil for none
 

@@ -56,8 +56,7 @@ func (h *Handlers) listOffsets(_ context.Context, r *Request) Reply {
 	}
 }
 
-// startsMillis limits the time for all special offsets of a request. They are known at once, but their leader epochs may be in the bucket; after that
-// time they are left out.
+// startsMillis limits the time for all special offsets of a request. The offsets are known at once, but their leader epochs may be in the bucket; after the limit, the epochs are omitted.
 const startsMillis = 3000
 
 // searchMillis returns the time for all searches by time.
@@ -69,7 +68,7 @@ func (l *listOffsets) searchMillis() int32 {
 	return timeout
 }
 
-// together gives answers that may wait for the bucket, at the same time.
+// together computes concurrently the answers that may wait for the bucket.
 func (l *listOffsets) together(ctx context.Context, answers []func(context.Context), millis int32) {
 	if len(answers) == 0 {
 		return
@@ -84,7 +83,7 @@ type listOffsets struct {
 	h         *Handlers
 	access    *access
 	req       *kmsg.ListOffsetsRequest
-	duplicate map[topicIndex]int // occurrences of each partition; nil for a single one
+	duplicate map[topicIndex]int // occurrences of each partition; nil if there is only one partition
 	barrier   barrierOnce
 }
 

@@ -17,7 +17,7 @@ import (
 // autoCreateMillis bounds the creation of topics by a Metadata request.
 const autoCreateMillis = 5_000
 
-// metadata (key 3). If it creates topics, it responds once clients can produce to them: after an error they back off
+// metadata (key 3). If it creates topics, it responds once clients can produce to them: after an error, clients would back off for
 // 100 ms.
 //
 //	0   an empty list means all topics
@@ -34,11 +34,10 @@ func (h *Handlers) metadata(_ context.Context, r *Request) Reply {
 	}
 }
 
-// fencedListedMax is how long librdkafka still receives a fenced broker, about as long as from Apache Kafka.
+// fencedListedMax is how long responses to librdkafka still list a fenced broker, about as long as Apache Kafka does.
 const fencedListedMax = 9 * time.Second
 
-// stillListed reports whether the client receives a fenced broker. If it was the group's coordinator, a transactional
-// producer of librdkafka looks for the new one only while the old one is listed, and otherwise waits forever
+// stillListed reports whether the response to this client lists a fenced broker. If that broker was the group's coordinator, a transactional producer of librdkafka looks for the new coordinator only while the old coordinator is listed, and otherwise waits forever
 // (confluentinc/librdkafka#5511).
 func (h *Handlers) stillListed(c *Conn, b *metadata.Broker) bool {
 	return strings.Contains(c.SoftwareName+c.SoftwareVersion, "rdkafka") && h.Clock.Now().Sub(b.Since) < fencedListedMax
@@ -60,8 +59,8 @@ func (h *Handlers) describeMetadata(ctx context.Context, r *Request, req *kmsg.M
 	})
 	v := h.view(r.Conn)
 	for b := range v.img.Brokers() {
-		// This node is listed even while fenced. After a failure of all nodes it may know only one other broker, which
-		// stays down; a client that receives only that one never reconnects.
+		// This node is listed even while fenced. After a failure of all nodes this node may know only one other broker, which
+		// stays down; a client that receives only that broker never reconnects.
 		if addr, rack, ok := v.address(b.ID); ok && (!b.Fenced || b.ID == h.NodeID || h.stillListed(r.Conn, b)) {
 			mb := kmsg.NewMetadataResponseBroker()
 			mb.NodeID, mb.Host, mb.Port, mb.Rack = int32(b.ID), addr.Host, addr.Port, orNull(rack)
@@ -154,12 +153,12 @@ func metadataError(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse, err e
 type requestedTopics struct {
 	names      []string // without duplicates
 	unknownIDs []kafka.TopicID
-	hidden     []kmsg.MetadataResponseTopic // that the client may not describe; without an error code
+	hidden     []kmsg.MetadataResponseTopic // topics that the client may not describe; the error code is not set yet
 	missing    int                          // number of unknown names
 	staleErr   error                        // why the metadata may be stale
 }
 
-// code returns the error for an unknown topic. If the metadata may be stale it is one on which all clients retry.
+// code returns the error for an unknown topic. If the metadata may be stale, the error is one on which all clients retry.
 func (a *requestedTopics) code(absent int16) int16 {
 	if a.staleErr != nil && unknown(absent) {
 		return kafka.ErrLeaderNotAvailable.Code
@@ -214,7 +213,7 @@ func (a *access) mayCreateTopic(name string) bool {
 	return a.mayCluster(acl.Create) || a.may(acl.Create, acl.Topic, name)
 }
 
-// metadataTopics looks up the requested topics and creates missing ones. Either way it takes one round trip to the
+// metadataTopics looks up the requested topics and creates missing topics. Either way it takes one round trip to the
 // controller: the response to a creation brings this node up to date, like a barrier.
 func (h *Handlers) metadataTopics(ctx context.Context, r *Request, req *kmsg.MetadataRequest) requestedTopics {
 	find := func() requestedTopics { return findTopics(h.Store.Image(), &r.access, req) }
@@ -296,8 +295,7 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 	return staleErr
 }
 
-// absent returns the error for a name without a topic. INVALID_TOPIC_EXCEPTION ends consumers, so it is only for names that no topic can ever have, and not
-// for those that collide with another topic.
+// absent returns the error for a name without a topic. INVALID_TOPIC_EXCEPTION ends consumers, so that error is only for names that no topic can ever have, and not for names that collide with another topic.
 func absent(name string) int16 {
 	if err := kafka.CheckTopicName(name); err != nil {
 		return kafka.CodeOf(err)

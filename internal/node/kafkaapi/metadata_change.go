@@ -10,7 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// minWait is the least time for a request: a commit takes some, even if the client allows none.
+// minWait is the minimum timeout of a request: a commit takes time, even if the client allows none.
 const minWait = time.Second
 
 // within returns a context that ends after the client's timeout in milliseconds.
@@ -38,7 +38,7 @@ func (h *Handlers) pause(ctx context.Context, d time.Duration) bool {
 func (h *Handlers) clientError(what string, err error) error {
 	var known *kafka.Error
 	switch {
-	case errors.Is(err, kafka.ErrNotController): // the client need not find another node: any one accepts these requests
+	case errors.Is(err, kafka.ErrNotController): // the client need not find another node: every node accepts these requests
 		return kafka.ErrRequestTimedOut.With("%s: no controller reached in time: %v", what, err)
 	case err == nil, errors.As(err, &known):
 		return err
@@ -49,8 +49,7 @@ func (h *Handlers) clientError(what string, err error) error {
 	return kafka.ErrUnknownServerError.With("%s: %v", what, err)
 }
 
-// waitApplied returns once this node's partitions match its metadata, so that clients can use what the response
-// contains.
+// waitApplied returns once this node's partitions match its metadata, so that clients can use the partitions that the response names.
 func (h *Handlers) waitApplied(ctx context.Context) error {
 	if h.Replicas == nil {
 		return nil

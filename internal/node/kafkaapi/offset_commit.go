@@ -107,7 +107,7 @@ func (c *commit) resolve(img *metadata.Image, a *access, t *kmsg.OffsetCommitReq
 	}
 }
 
-// queue sends the known partitions to the coordinator. It returns nil if there are none.
+// queue sends the known partitions to the coordinator. It returns nil if no partition is known.
 func (c *commit) queue(h *Handlers) *coordinator.Promise[[][]int16] {
 	if len(c.into) == 0 {
 		return nil
@@ -141,7 +141,7 @@ func (c *commit) refuse(err error) {
 	}
 }
 
-// makeRetriable replaces errors for unknown partitions, which may be due to stale metadata, with one on which all
+// makeRetriable replaces errors for unknown partitions, which may be due to stale metadata, with an error on which all
 // clients retry.
 func (c *commit) makeRetriable() {
 	for i := range c.resp.Topics {

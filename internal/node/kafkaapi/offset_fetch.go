@@ -101,7 +101,7 @@ type groupFetch struct {
 	img      *metadata.Image
 	access   *access
 	refused  error                               // the client may not describe the group
-	hidden   []kmsg.OffsetFetchRequestGroupTopic // topics that it may not describe
+	hidden   []kmsg.OffsetFetchRequestGroupTopic // topics that the client may not describe
 	topics   []group.FetchTopic                  // nil for all
 	unknown  []kmsg.OffsetFetchRequestGroupTopic
 	missing  bool  // a topic or partition is unknown here; the response must not claim that it has no committed offset
@@ -113,7 +113,7 @@ type groupFetch struct {
 func newGroupFetch(img *metadata.Image, req *kmsg.OffsetFetchRequestGroup, all *kmsg.OffsetFetchRequest, a *access) *groupFetch {
 	version := all.Version
 	f := &groupFetch{req: req, version: version, stable: all.RequireStable, img: img, access: a, refused: a.check(acl.Describe, acl.Group, req.Group)}
-	if f.refused == nil && img.Restores() { // otherwise consumers that already wait would begin anew
+	if f.refused == nil && img.Restores() { // otherwise waiting consumers would start over without their offsets
 		f.refused = kafka.ErrNotCoordinator.With("the cluster is being restored")
 	}
 	if req.Topics == nil || f.refused != nil {
@@ -183,7 +183,7 @@ func (f *groupFetch) response(ctx context.Context, h *Handlers) kmsg.OffsetFetch
 		row.Topic = t.Name
 		if f.version >= 10 {
 			topic := f.img.Topic(t.Name)
-			if topic == nil { // deleted since the commit: it has no ID
+			if topic == nil { // the topic was deleted since the commit, and has no ID
 				continue
 			}
 			row.TopicID = topic.ID

@@ -46,7 +46,8 @@ func (h *Handlers) offsetForLeaderEpoch(_ context.Context, r *Request) Reply {
 // epochMillis bounds the wait for the ends of all epochs that only the bucket knows. Then the client gets OFFSET_NOT_AVAILABLE and asks again.
 const epochMillis = 10_000
 
-func (h *Handlers) epochEnd(ctx context.Context, barrier *barrierOnce, topic string, in *kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
+func (h *Handlers) epochEnd(ctx context.Context, barrier *barrierOnce, topic string,
+	in *kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	out := kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: in.Partition, LeaderEpoch: -1, EndOffset: -1}
 	var end kafka.EpochOffset
 	err := h.onPartition(ctx, barrier, topic, in.Partition, func(p *replica.Partition) (err error) {

@@ -26,7 +26,7 @@ import (
 //	11, 12  errors and rules of transactions (KIP-890)
 //	13  topic IDs (KIP-516)
 //
-// It appends on the read side, which keeps the order of the connection's requests, and awaits the acknowledgement on
+// The handler appends on the read side, which keeps the order of the connection's requests, and awaits the acknowledgement on
 // the write side. Partitions that this node may not know yet are appended there, too; see produce_deferred.go.
 func (h *Handlers) produce(_ context.Context, r *Request) Reply {
 	p := r.produce
@@ -60,7 +60,7 @@ type produce struct {
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
 	failed   bool
 	wait     produceProgress
-	hold     replica.Hold // of the appends in progress
+	hold     replica.Hold // used by the appends in progress
 
 	// Space for the usual request with one partition, and a method value, to avoid allocations.
 	oneTopic     [1]kmsg.ProduceResponseTopic
@@ -89,7 +89,7 @@ type produceWait struct {
 	partition *replica.Partition
 	appended  replica.Appended
 	acks      replica.Acks
-	err       error // the result, once Waits is past it
+	err       error // the result, once Waits has passed this append
 }
 
 func (p *produce) appendAll() {
@@ -137,7 +137,7 @@ func (p *produce) appendAll() {
 
 // refusal returns an error that applies to the whole request.
 func (p *produce) refusal() error {
-	var first record.Batch // that is transactional
+	var first record.Batch // the first transactional batch
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
 			b := record.Batch(p.req.Topics[i].Partitions[j].Records)
@@ -208,7 +208,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		if err := p.begin(partition, in.Records); err != nil {
 			return err
 		}
-		acks = replica.AcksAll // EndTxn relies on it
+		acks = replica.AcksAll // EndTxn relies on the batch being committed
 	}
 	appended, err := partition.Append(replica.AppendRequest{
 		Batches:     in.Records,

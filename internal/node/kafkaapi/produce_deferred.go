@@ -11,13 +11,13 @@ import (
 
 // A partition that is unknown, or not led by this node, may have been created through another node a moment ago. Kafka
 // returns an error, and the client retries after a pause. Here the write side waits for a barrier and appends then.
-// Later requests of the connection queue behind it, which keeps their order; a retrying client cannot guarantee that.
+// Later requests of the connection queue behind the deferred request, which keeps their order; a retrying client cannot guarantee that.
 
 // partitionIndex is the position of a partition in the request.
 type partitionIndex struct{ topic, partition int }
 
 // maybeStale reports whether the error may disappear once this node has applied all committed metadata. After an election, the former leader
-// may send producers here before this node knows the result. They would retry after a pause, for all partitions that they write to here.
+// may send producers here before this node knows the result. The producers would then pause before retrying, which delays all partitions that they write to on this node.
 func (p *produce) maybeStale(topic *metadata.Topic, answer *kmsg.ProduceResponseTopicPartition) bool {
 	if answer.ErrorCode != kafka.ErrNotLeaderOrFollower.Code {
 		return unknown(answer.ErrorCode)
@@ -29,7 +29,7 @@ func (p *produce) maybeStale(topic *metadata.Topic, answer *kmsg.ProduceResponse
 	return err == nil && partition.MayLead()
 }
 
-// countDeferred makes later requests of the connection queue behind this one if it appends on the write side.
+// countDeferred makes later requests of the connection queue behind this request if the request appends on the write side.
 func (p *produce) countDeferred() {
 	if p.deferred() && p.r.Conn != nil {
 		p.r.Conn.deferredProduces.Add(1)
@@ -39,7 +39,7 @@ func (p *produce) countDeferred() {
 // deferred reports whether the write side still has to append.
 func (p *produce) deferred() bool { return p.queued || len(p.stale) > 0 || len(p.begins) > 0 }
 
-// appendDeferred appends what the read side did not. It blocks.
+// appendDeferred appends the batches that the read side has left. It blocks.
 func (p *produce) appendDeferred(ctx context.Context) {
 	if p.queued {
 		p.queued = false

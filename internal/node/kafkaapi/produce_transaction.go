@@ -15,8 +15,7 @@ import (
 )
 
 // Before the first batch of a transaction is appended to a partition, the transaction's coordinator must confirm that
-// the partition belongs to the open transaction (v1 clients have added it) or add it (v2 clients, KIP-890). This waits,
-// so it runs on the write side.
+// the partition belongs to the open transaction (v1 clients have added the partition) or add the partition (v2 clients, KIP-890). That request waits, so it runs on the write side.
 
 // errBegins means that the coordinator must be asked before the append.
 var errBegins = errors.New("a transaction begins in this partition")
@@ -44,7 +43,7 @@ func (p *produce) begin(partition *replica.Partition, batch record.Batch) error 
 	return errBegins
 }
 
-// beginTransaction asks the coordinator about all partitions in which a transaction begins, and appends to them.
+// beginTransaction asks the coordinator about all partitions in which a transaction begins, and appends to those partitions.
 func (p *produce) beginTransaction(ctx context.Context) {
 	begins := p.begins
 	p.begins = nil
@@ -120,7 +119,7 @@ func unanswered(err error) bool {
 	return code == kafka.ErrNotEnoughReplicas.Code || code == kafka.ErrConcurrentTransactions.Code
 }
 
-// beginError maps the coordinator's error to one that the request's version supports.
+// beginError maps the coordinator's error to an error that the request's version supports.
 func (p *produce) beginError(err error) error {
 	if err == nil {
 		return nil

@@ -2,11 +2,11 @@ package kafkaapi
 
 import "sync/atomic"
 
-// produceProgress is how far Waits has got: it awaits the acknowledgements of a request one after the other.
+// produceProgress records the progress of Waits, which awaits the acknowledgements of a request one after the other.
 type produceProgress struct {
-	next    int    // index of the first one in produce.waits without a result
-	awaited bool   // by the partition, which calls Acknowledged
-	wake    func() // of the server
+	next    int    // index of the first append in produce.waits without a result
+	awaited bool   // the partition awaits that append and will call Acknowledged
+	wake    func() // the listener's callback, passed to Waits
 
 	acknowledged atomic.Bool // set last by Acknowledged
 	err          error

@@ -84,7 +84,7 @@ func quorumNodes(q metadata.Quorum) []kmsg.DescribeQuorumResponseNode {
 	nodes := []kmsg.DescribeQuorumResponseNode{}
 	for i, m := range q.Members {
 		host, port, err := config.SplitHostPort(m.Address)
-		if err != nil || i > 0 && q.Members[i-1].ID == m.ID { // no address on a single node; a replaced disk is a member of its own
+		if err != nil || i > 0 && q.Members[i-1].ID == m.ID { // a single node has no address; a replaced disk is a separate member
 			continue
 		}
 		nodes = append(nodes, kmsg.DescribeQuorumResponseNode{NodeID: int32(m.ID),
@@ -101,7 +101,7 @@ func timestamp(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// addRaftVoter (key 80, KIP-853). The voter's address is the one that its broker has registered, not the one of the request.
+// addRaftVoter (key 80, KIP-853). The voter's address comes from the broker's registration, not from the request.
 //
 //	1   AckWhenCommitted (KIP-1186)
 func (h *Handlers) addRaftVoter(_ context.Context, r *Request) Reply {

@@ -13,11 +13,11 @@ import (
 // readReplicas selects replicas for one Fetch request. The zero value selects none.
 type readReplicas struct {
 	view view
-	rack string // the client's; empty to read from the leader
+	rack string // the client's rack; empty to read from the leader
 	room []replica.ReadReplica
 }
 
-// readReplicas returns a selection for consumers in another rack than this node.
+// readReplicas returns a selection for consumers whose rack differs from this node's rack.
 func (h *Handlers) readReplicas(conn *Conn, r *fetchRequest) readReplicas {
 	if r.rack == "" || r.replicaID >= 0 {
 		return readReplicas{}

@@ -10,7 +10,7 @@ import (
 )
 
 // baseTag is chronik's own tagged field (KIP-482) of a partition in AlterPartitionReassignments: the partition epoch that the move is based on,
-// as INT32. Kafka has no such field, and numbers its tags from 0. Older releases ignore it.
+// as INT32. Kafka has no such field, and numbers its tags from 0. Older releases ignore the field.
 const baseTag = 10_000
 
 // SetBase makes a move conditional: it is refused with INVALID_UPDATE_VERSION unless the partition still has this epoch.

@@ -21,8 +21,7 @@ func SetRelease(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
 	p.UnknownTags.Set(releaseTag, nil)
 }
 
-// placementOf returns who has chosen the replicas. A move with a base is from a plan of the
-// cluster, for another number of replicas.
+// placementOf returns who has chosen the replicas. A move with a base comes from the cluster's own plan for a new replication factor.
 func placementOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) metadata.Placement {
 	placement := metadata.Place
 	if base != metadata.AnyPartitionEpoch {
@@ -37,7 +36,7 @@ func placementOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base ka
 }
 
 // PlacedKey is a read-only topic key with the partitions that an operator has placed, as a JSON
-// array of their numbers. DescribeConfigs returns it only if a request names it.
+// array of their numbers. DescribeConfigs returns the key only on explicit request.
 const PlacedKey = "chronik.placed.partitions"
 
 func placedPartitions(t *metadata.Topic) config.Entry {
@@ -49,7 +48,7 @@ func placedPartitions(t *metadata.Topic) config.Entry {
 	}
 	value, err := json.Marshal(placed)
 	if err != nil {
-		panic(err) // numbers
+		panic(err) // cannot happen: numbers always encode
 	}
 	k := &config.Key{Name: PlacedKey, Type: config.String, Doc: "The partitions whose replicas an operator has placed."}
 	return config.Entry{Key: k, Value: string(value), Set: true, Source: config.FromDefault}

@@ -33,7 +33,7 @@ func (h *Handlers) doAlterPartitionReassignments(ctx context.Context, r *Request
 	}
 	cmd := metadata.ReassignPartitions{KeepReplicationFactor: !resp.AllowReplicationFactorChange, Reason: reason(r, "AlterPartitionReassignments")}
 	var barrier barrierOnce
-	var rows []*kmsg.AlterPartitionAssignmentsResponseTopicPartition // of cmd.Partitions
+	var rows []*kmsg.AlterPartitionAssignmentsResponseTopicPartition // the response row of each element of cmd.Partitions
 	resp.Topics = make([]kmsg.AlterPartitionAssignmentsResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		topic := h.Store.Image().Topic(t.Topic)
@@ -82,7 +82,7 @@ func (h *Handlers) doAlterPartitionReassignments(ctx context.Context, r *Request
 	return resp
 }
 
-// refusedReassignments repeats the error of the request for each partition. Java clients report an UnknownServerException without it.
+// refusedReassignments repeats the error of the request for each partition. Java clients report an UnknownServerException otherwise.
 func refusedReassignments(req *kmsg.AlterPartitionAssignmentsRequest, err error) []kmsg.AlterPartitionAssignmentsResponseTopic {
 	topics := make([]kmsg.AlterPartitionAssignmentsResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {
@@ -125,7 +125,7 @@ func (h *Handlers) listPartitionReassignments(_ context.Context, r *Request) Rep
 	}
 }
 
-// appendReassignments adds a topic with those of the given partitions that move; nil stands for all.
+// appendReassignments adds a topic with its moving partitions among the given partitions; nil means all partitions.
 func appendReassignments(rows []kmsg.ListPartitionReassignmentsResponseTopic, topic *metadata.Topic, partitions []int32) []kmsg.ListPartitionReassignmentsResponseTopic {
 	row := kmsg.ListPartitionReassignmentsResponseTopic{Topic: topic.Name}
 	add := func(p *metadata.Partition) {

@@ -62,7 +62,7 @@ const endConnectionsTag = 10_000
 
 // EndConnections makes a request replace all credentials of its users at once, which ends their
 // connections. Such a request can set both mechanisms of a user; a broker that does not know the
-// field refuses that with DUPLICATE_RESOURCE.
+// field refuses the request with DUPLICATE_RESOURCE.
 func EndConnections(req *kmsg.AlterUserSCRAMCredentialsRequest) {
 	req.UnknownTags.Set(endConnectionsTag, []byte{})
 }
@@ -91,7 +91,8 @@ func (h *Handlers) alterUserScramCredentials(_ context.Context, r *Request) Repl
 		}
 		errs := h.changeCredentials(ctx, r, &cmd)
 		for i, c := range cmd.Changes {
-			resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: c.User.Name, ErrorCode: kafka.CodeOf(errs[i]), ErrorMessage: kafka.Message(errs[i])})
+			resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: c.User.Name,
+				ErrorCode: kafka.CodeOf(errs[i]), ErrorMessage: kafka.Message(errs[i])})
 		}
 		return Response{Message: resp}
 	}
@@ -114,7 +115,7 @@ func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metad
 	cmd.Changes = nil
 	var errs []error
 	var valid []metadata.ScramChange
-	var at []int // their positions in errs
+	var at []int // position in errs of each valid change
 	refused := r.access.checkCluster(acl.Alter)
 	for _, c := range all {
 		n := count[key(c)]

@@ -13,7 +13,7 @@ type Key struct {
 // Name returns Kafka's name of the API.
 func (k *Key) Name() string { return kmsg.NameForKey(k.Key) }
 
-// table defines the APIs and versions. ApiVersions, the version checks and docs/reference/kafka-api.md are derived from it.
+// table defines the APIs and versions. ApiVersions, the version checks and docs/reference/kafka-api.md are derived from the table.
 //
 // Produce is advertised from version 0, because old librdkafka disables compression otherwise (KAFKA-18659). The server
 // responds to versions below 3 with UNSUPPORTED_VERSION.

@@ -11,8 +11,7 @@ import (
 	"chronik/internal/coord/txn"
 )
 
-// initProducerID (key 22, KIP-98) returns a producer ID for an idempotent producer, or the next epoch for a
-// transactional one.
+// initProducerID (key 22, KIP-98) returns a producer ID for an idempotent producer, or the next epoch for a transactional producer.
 //
 //	2   flexible
 //	3   the producer's current ID and epoch (KIP-360); ignored without a transactional ID, as in Kafka
@@ -42,8 +41,7 @@ func (h *Handlers) initProducerID(_ context.Context, r *Request) Reply {
 // producerIDMillis bounds an InitProducerId request.
 const producerIDMillis = 5_000
 
-// checkProducer checks the right to use the transactional ID or, without one, to produce at all: a producer is idempotent by default, so that the
-// right to write to a topic is enough (KIP-679).
+// checkProducer checks the right to use the transactional ID or, without one, to produce at all: a producer is idempotent by default, so the right to write to a topic is enough (KIP-679).
 func (a *access) checkProducer(transactionalID *string) error {
 	if transactionalID != nil {
 		return a.check(acl.Write, acl.TransactionalID, *transactionalID)
@@ -98,7 +96,7 @@ func (h *Handlers) newProducer(ctx context.Context, a *access, req *kmsg.InitPro
 	return p, err
 }
 
-// addPartitionsToTxn (key 24). If a partition is unknown none is added; the others get OPERATION_NOT_ATTEMPTED. Clients cannot add internal
+// addPartitionsToTxn (key 24). If a partition is unknown, no partition is added, and the other partitions get OPERATION_NOT_ATTEMPTED. Clients cannot add internal
 // topics: AddOffsetsToTxn adds the partition with a group's offsets.
 //
 //	2   PRODUCER_FENCED
@@ -159,7 +157,7 @@ func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request) Reply {
 	}
 }
 
-// exists reports whether the partition exists, after a barrier if it is unknown.
+// exists reports whether the partition exists, waiting for a barrier first if this node does not know the partition.
 func (h *Handlers) exists(ctx context.Context, barrier *barrierOnce, topic string, index int32) bool {
 	known := func() bool {
 		t := h.Store.Image().Topic(topic)

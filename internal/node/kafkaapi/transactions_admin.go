@@ -32,7 +32,7 @@ func (h *Handlers) listTransactions(_ context.Context, r *Request) Reply {
 		for _, p := range shards {
 			rows, err := p.Wait(ctx)
 			if errors.Is(err, kafka.ErrNotCoordinator) {
-				continue // the new coordinator lists it
+				continue // the new coordinator lists the partition's transactions
 			}
 			if err != nil {
 				resp.TransactionStates, resp.ErrorCode = nil, h.groupError("ListTransactions", "", err)
@@ -166,7 +166,7 @@ func (h *Handlers) describeProducers(_ context.Context, r *Request) Reply {
 }
 
 // writeTxnMarkers (key 27) ends transactions in partitions that this node leads. Only tools that abort hanging
-// transactions use it (KIP-664); coordinators write markers themselves.
+// transactions send this request (KIP-664); coordinators write markers themselves.
 func (h *Handlers) writeTxnMarkers(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.WriteTxnMarkersRequest)
 	if !r.access.mayCluster(acl.Alter) && !r.access.mayCluster(acl.ClusterAction) {

@@ -17,7 +17,7 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// Authentication runs on the read side, so that it decides the principal of exactly the requests after it. Those that are already in progress
+// Authentication runs on the read side, so that it decides the principal of exactly the requests after it. Requests that are already in progress
 // are not affected.
 
 func isSASL(key int16) bool { return key == auth.HandshakeKey || key == auth.AuthenticateKey }
@@ -61,7 +61,7 @@ func (c *connection) acceptToken() error {
 	return nil
 }
 
-// answer returns the reply with a result of the session. After a failure, it sends the response with a delay, against guessing, and closes
+// answer returns the reply with a result of the session. After a failure, it sends the response with a delay, to slow down password guessing, and closes
 // the connection.
 func (c *connection) answer(m kmsg.Response, err error) kafkaapi.Reply {
 	if err == nil {
@@ -92,7 +92,7 @@ func (c *connection) admitted() {
 		return
 	}
 	c.listener.logins.count(c.session.Mechanism(), true)
-	if c.api.Principal == "" { // it never changes, so that replies in progress can read it
+	if c.api.Principal == "" { // the principal never changes, so replies in progress can read it
 		c.api.Principal = c.session.Principal()
 		c.authenticated.Store(true)
 	}
@@ -100,8 +100,7 @@ func (c *connection) admitted() {
 
 const alterCredentialsKey = 51
 
-// endIfRevoked closes the connection if the client's credential no longer exists. Both sides call
-// it for each request, so that none is dispatched or answered once the node knows of the removal.
+// endIfRevoked closes the connection if the client's credential no longer exists. The read side and the write side call it for each request, so that no request is dispatched or answered once the node knows of the removal.
 func (c *connection) endIfRevoked() {
 	if c.session == nil {
 		return
@@ -132,7 +131,7 @@ func messageOf(err error) *string {
 	return kafka.Message(err)
 }
 
-// failure identifies failed authentications, to log repeated ones less often.
+// failure identifies failed authentications, to log repeated failures less often.
 type failure struct{ remote, mechanism, user string }
 
 func (c *connection) logFailure(err error) {
@@ -173,7 +172,7 @@ func (c *connection) auditCertificate(claimed []*x509.Certificate, why error) {
 	c.server.opts.Audit.Add(event)
 }
 
-// logins counts the authentications of a listener, by mechanism. Clients that fail before they name a valid one have the last element.
+// logins counts the authentications of a listener, by mechanism. Clients that fail before they name a valid mechanism are counted in the last element.
 type logins []login
 
 type login struct {

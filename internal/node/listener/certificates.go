@@ -10,8 +10,7 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// Certificates are the TLS files of another listener of the node, such as that of HTTP. Each use
-// looks for changed files.
+// Certificates are the TLS files of another listener of the node, such as the HTTP listener. Every use checks whether the files have changed.
 type Certificates struct {
 	files    *tlsFiles
 	checking sync.Mutex
@@ -43,7 +42,7 @@ func (c *Certificates) VerifyClient(chain []*x509.Certificate) error {
 }
 
 func (c *Certificates) refresh() {
-	if c.checking.TryLock() { // otherwise another client looks
+	if c.checking.TryLock() { // otherwise another client's goroutine is checking the files
 		c.files.source.Refresh()
 		c.checking.Unlock()
 	}

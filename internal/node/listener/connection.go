@@ -21,21 +21,20 @@ import (
 	"chronik/internal/node/quota"
 )
 
-// connection is a client connection. The read loop owns the fields from reader to session, the goroutine that has the turn the fields from current to
-// linger. The atomics are shared with each other and the sweeper.
+// connection is a client connection. The read loop owns the fields from reader to session, and the goroutine that has the turn owns the fields from current to linger. Both share the atomics with each other and with the sweeper.
 type connection struct {
 	server   *Server
 	listener *listener
 	conn     net.Conn        // *tls.Conn on a TLS listener
 	socket   net.Conn        // below TLS; closing it does not block
-	timed    *timedSocket    // socket with TLS; nil without
+	timed    *timedSocket    // the socket under a TLS connection; nil without TLS
 	raw      syscall.RawConn // of a plain TCP socket; nil otherwise
 	api      kafkaapi.Conn
 	opened   time.Time
 	ctx      context.Context // ends when no more responses can be sent
 	cancel   context.CancelFunc
 	queue    chan *inflight
-	wakeFunc func()        // wake
+	wakeFunc func()        // the method value of wake
 	blocking chan struct{} // passes the turn to the write loop
 
 	reader   *wire.FrameReader
@@ -54,21 +53,23 @@ type connection struct {
 	smallFetch bool        // the last Fetch response had few bytes beside records
 	linger     clock.Timer // closes the socket some time after the last response; nil before
 
-	turns         atomic.Int32                      // 0 if no goroutine has the turn; else it increases when there may be more to do
+	turns         atomic.Int32                      // 0 if no goroutine has the turn; otherwise raised when there may be more to do
 	writes        atomic.Bool                       // the write loop was started
 	finished      atomic.Bool                       // the last response was written
 	authenticated atomic.Bool                       // set once, on a listener with SASL
-	certificate   atomic.Pointer[clientCertificate] // set once; nil without one
-	draining      atomic.Bool                       // no more requests are read, but those in the queue get their responses
-	broken        atomic.Bool                       // no more responses are written
-	pausedUntil   atomic.Int64                      // no requests are read before, in nanoseconds since opened; 0 for no pause
-	pausedBy      atomic.Pointer[quota.Client]      // the quotas that caused the pause
-	read          atomic.Int64                      // requests
-	done          atomic.Int64                      // requests that are completed
-	written       atomic.Int64                      // bytes
-	writing       atomic.Bool
-	copied        atomic.Int64 // bytes reserved for responses
-	sweep         sweepState
+	certificate   atomic.Pointer[clientCertificate] // set once; nil without a client certificate
+	// draining is set once no more requests are read. Queued requests still get their responses.
+	draining atomic.Bool
+	broken   atomic.Bool // no more responses are written
+	// pausedUntil is when requests are read again, in nanoseconds since opened; 0 for no pause.
+	pausedUntil atomic.Int64
+	pausedBy    atomic.Pointer[quota.Client] // the quotas that caused the pause
+	read        atomic.Int64                 // number of requests read
+	done        atomic.Int64                 // number of requests completed
+	written     atomic.Int64                 // number of bytes written
+	writing     atomic.Bool
+	copied      atomic.Int64 // bytes reserved for responses
+	sweep       sweepState
 }
 
 // inflight is a request in progress.
@@ -84,10 +85,10 @@ type inflight struct {
 	quotas        *quota.Client       // nil without quotas
 	throttle      time.Duration       // time that the client must wait
 	bare          bool                // the response is a token without a header
-	produce       kmsg.ProduceRequest // request.Body points to it for Produce, so that its memory is reused
+	produce       kmsg.ProduceRequest // request.Body points here for Produce, so that the memory is reused
 }
 
-// timing is what the latency of a response is computed from.
+// timing holds the data from which the latency of a response is computed.
 type timing struct {
 	key   int16
 	began time.Time
@@ -145,7 +146,7 @@ func (c *connection) serve() {
 	close(c.queue)
 	c.wake()
 	<-c.ctx.Done()
-	c.wake() // a reply may wait, but for no longer
+	c.wake() // a reply may still be waiting; end the wait
 }
 
 func (c *connection) handshake() bool {
@@ -203,7 +204,7 @@ func (c *connection) drain() {
 }
 
 // closeGracefully closes the connection after the client had time to receive the responses. Closing a socket with unread requests sends a
-// reset, after which the client could lose them.
+// reset, after which the client could lose the responses.
 func (c *connection) closeGracefully() {
 	half, ok := c.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {

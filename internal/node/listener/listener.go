@@ -135,7 +135,7 @@ func (s *Server) admit(l *listener, conn net.Conn) {
 	go c.serve()
 }
 
-// refuseConnection counts a refused connection, and logs the 1st, 2nd, 4th, 8th and so on.
+// refuseConnection counts a refused connection, and logs the 1st, 2nd, 4th, 8th refusal and so on.
 func (s *Server) refuseConnection(l *listener, limit string, ip netip.Addr) {
 	if n := s.counters.refusedConnections.Add(1); n&(n-1) == 0 {
 		s.opts.Logger.Warn("connection refused: too many connections", "listener", l.Name, "client", ip, "limit", limit, "refused", n)

@@ -9,7 +9,7 @@ import (
 // Encoded responses above countedBytes count against ResponsesInFlightBytes until they are written, except sections of files. Beyond this limit,
 // the sweeper disconnects clients that do not read their responses, and replies whose responses may be large wait.
 
-// responsesPoll is the interval at which these replies check the limit.
+// responsesPoll is the interval at which waiting replies check the limit.
 const responsesPoll = 100 * time.Millisecond
 
 // awaitResponses waits while encoded responses exceed the limit, if the response to the request may be large.
@@ -26,7 +26,7 @@ func (c *connection) awaitResponses(it *inflight) {
 	}
 }
 
-// encodersMax bounds the responses that may be large and are encoded concurrently, because they count only once they are encoded.
+// encodersMax bounds the responses that may be large and are encoded concurrently, because a response counts against the limit only once it is encoded.
 const encodersMax = 4
 
 // encodeSlot waits for a slot to encode a response that may be large, and returns the function that releases it.
@@ -66,8 +66,7 @@ func (s *Server) responsesOver() bool {
 	return s.responses.Used() > s.opts.Limits.ResponsesInFlightBytes
 }
 
-// responseGrows reports whether the size of responses depends on the cluster or the request. Records of a Fetch are not copied, so that the
-// last Fetch of the connection predicts the next one.
+// responseGrows reports whether the size of responses depends on the cluster or the request. Records of a Fetch are not copied, so the connection's last Fetch response predicts the size of the next response.
 func (c *connection) responseGrows(key int16) bool {
 	switch key {
 	case produceKey, apiVersionsKey, offsetCommitKey, findCoordinatorKey, joinGroupKey, heartbeatKey, leaveGroupKey, syncGroupKey, initProducerIDKey,
@@ -111,8 +110,8 @@ func (c *connection) reservePayload(key int16, p *wire.Payload) (release func())
 	}
 }
 
-// decodedMemory is the budget for decoded requests, which stay in memory until their responses are encoded. A quarter of it is reserved for
-// small requests on connections without other requests in progress, so that these are served while large requests wait.
+// decodedMemory is the budget for decoded requests, which stay in memory until their responses are encoded. A quarter of the budget is reserved for
+// small requests on connections without other requests in progress, so that small requests are served while large requests wait.
 type decodedMemory struct {
 	large *wire.Budget // for all requests
 	small *wire.Budget

@@ -18,8 +18,8 @@ import (
 type Handlers interface {
 	// Lookup returns the advertised versions of an API key.
 	Lookup(key int16) (minVersion, maxVersion int16, ok bool)
-	// Dispatch runs the first half of a request and returns the second. It is called in the order of the connection's requests, and must
-	// not wait for other nodes, commits or data. The server calls every Reply exactly once, so that it can release resources; if the
+	// Dispatch runs the first half of a request and returns the second half. Dispatch is called in the order of the connection's requests, and must
+	// not wait for other nodes, commits or data. The server calls every Reply exactly once, so that the Reply can release resources; if the
 	// connection is closed, the context has ended.
 	Dispatch(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply
 }
@@ -47,7 +47,7 @@ type ListenerOptions struct {
 	Address        string                // host:port
 	TLS            *TLSOptions           // nil without TLS
 	PrincipalRules config.PrincipalRules // of client certificates
-	Auth           *auth.Authenticator   // of SASL; nil without it
+	Auth           *auth.Authenticator   // authenticates SASL clients; nil without SASL
 }
 
 // TLSOptions configure TLS. Changed files are reloaded.
@@ -62,13 +62,16 @@ type TLSOptions struct {
 
 // Limits bound the resources that clients can use, except the number of connections. The configuration has their defaults.
 type Limits struct {
-	RequestBytes           int32         // of one request
-	PreAuthRequestBytes    int32         // of one request before authentication, on listeners with SASL
-	RequestsInFlightBytes  int64         // frames of all requests in progress
-	DecodedInFlightBytes   int64         // memory allocated to decode them
-	ResponsesInFlightBytes int64         // encoded responses above 4 KiB; beyond it, slow readers are disconnected
-	QueuedReplies          int           // per connection
-	Idle                   time.Duration // of a connection without requests in progress; negative for no limit
-	WriteStall             time.Duration // in which a client must read some of its response; 0 means Idle
-	Handshake              time.Duration // of TLS, and until a client has authenticated
+	RequestBytes          int32 // size of one request
+	PreAuthRequestBytes   int32 // size of one request before authentication, on listeners with SASL
+	RequestsInFlightBytes int64 // frames of all requests in progress
+	DecodedInFlightBytes  int64 // memory allocated to decode the requests in progress
+	// ResponsesInFlightBytes limits encoded responses above 4 KiB. Beyond the limit, slow readers are disconnected.
+	ResponsesInFlightBytes int64
+	QueuedReplies          int // per connection
+	// Idle is how long a connection may have no request in progress; negative for no limit.
+	Idle time.Duration
+	// WriteStall is the time within which a client must read some of its response; 0 means Idle.
+	WriteStall time.Duration
+	Handshake  time.Duration // time for the TLS handshake, and for a client to authenticate
 }

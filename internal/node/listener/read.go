@@ -17,7 +17,7 @@ import (
 const (
 	produceKey     = 0
 	apiVersionsKey = 18
-	// minProduceVersion is the lowest supported version of Produce. Lower ones are advertised, because old versions of librdkafka do not
+	// minProduceVersion is the lowest supported version of Produce. Lower versions are advertised, because old versions of librdkafka do not
 	// compress otherwise (KAFKA-18659), but the response is UNSUPPORTED_VERSION.
 	minProduceVersion = 3
 )
@@ -25,7 +25,7 @@ const (
 // pausedFrame is the largest request, in bytes, that is kept in memory during a pause.
 const pausedFrame = 16 << 10
 
-// readLoop reads and dispatches requests until the connection is closed or a request is invalid: what follows it may not be a request.
+// readLoop reads and dispatches requests until the connection is closed or a request is invalid: the bytes after an invalid request may not be a request.
 func (c *connection) readLoop() {
 	for !c.draining.Load() {
 		c.awaitQuota()
@@ -69,7 +69,7 @@ func (c *connection) refuse(err error) {
 	c.logRefusal(header, "connection closed: request refused", err)
 }
 
-// refusal identifies refused requests, to log repeated ones less often.
+// refusal identifies refused requests, to log repeated refusals less often.
 type refusal struct {
 	client       string
 	key, version int16
@@ -79,7 +79,7 @@ type refusal struct {
 // maxLoggedID is the logged part of a client ID, in bytes.
 const maxLoggedID = 100
 
-// logRefusal logs a refused request, repeated ones at debug level. h is nil if there is no request header.
+// logRefusal logs a refused request; repetitions are logged at debug level. h is nil if there is no request header.
 func (c *connection) logRefusal(h *wire.Header, message string, err error) {
 	kind := refusal{client: c.clientID, key: -1, error: fmt.Sprint(c.api.Remote, err)}
 	if h != nil {
@@ -113,7 +113,7 @@ func (c *connection) limitFrames() {
 	c.reader.SetLimit(limit)
 }
 
-// accept checks, decodes and dispatches c.frame, and takes ownership of it unless it returns an error.
+// accept checks, decodes and dispatches c.frame, and takes ownership of the frame unless the result is an error.
 func (c *connection) accept() error {
 	if c.session != nil && c.session.ExpectsToken() {
 		return c.acceptToken()
@@ -199,7 +199,7 @@ func (c *connection) reserveDecoded(it *inflight, n int64) error {
 	if err == nil {
 		it.decoded, it.decodedFrom = n, from
 	}
-	if waited { // the client's timeout is for the rest
+	if waited { // the wait for memory does not count against the client's timeout
 		it.request.Received = c.server.opts.Clock.Now()
 	}
 	return err
@@ -241,7 +241,7 @@ func (c *connection) log(level slog.Level, message string, err error) {
 		"client", c.clientID, "error", err)
 }
 
-// newInflight returns an inflight with an empty request. Those for Produce are reused after recycle.
+// newInflight returns an inflight with an empty request. An inflight for Produce is reused after recycle.
 func (s *Server) newInflight(key int16) *inflight {
 	if key != produceKey {
 		return &inflight{request: kafkaapi.Request{Body: kmsg.RequestForKey(key)}}
@@ -265,7 +265,7 @@ func (s *Server) recycle(it *inflight) {
 	if cap(topics) > maxRecycledTopics {
 		return
 	}
-	clear(topics[:cap(topics)]) // they point into the frame
+	clear(topics[:cap(topics)]) // the topics point into the frame
 	it.request.Reset()
 	*it = inflight{request: it.request, produce: kmsg.ProduceRequest{Topics: topics[:0]}}
 	s.produces.Put(it)

@@ -10,7 +10,7 @@ import (
 type responders struct {
 	mu struct {
 		sync.Mutex
-		ready  []*connection // from first on
+		ready  []*connection // the connections from index first on are waiting
 		first  int
 		idle   int
 		closed bool
@@ -19,7 +19,7 @@ type responders struct {
 	done sync.WaitGroup
 }
 
-// respondersShare is the number of connections that a responder takes at once. More are shared by several.
+// respondersShare is the number of connections that a responder takes at once. More connections are shared among several responders.
 const respondersShare = 4
 
 func (r *responders) init() { r.work = sync.NewCond(&r.mu.Mutex) }

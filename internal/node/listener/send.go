@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	writeBytes    = 256 << 10 // per system call, so that the sweeper sees the progress of slow clients
-	copyBytes     = 256 << 10 // buffer for file sections on TLS connections
-	copyBytesLean = 32 << 10  // the same while memory for responses is short: two TLS records
-	sendfileBytes = 4 << 20   // per system call
+	writeBytes = 256 << 10 // per system call, so that the sweeper sees the progress of slow clients
+	copyBytes  = 256 << 10 // buffer for file sections on TLS connections
+	// copyBytesLean replaces copyBytes while memory for responses is short: two TLS records.
+	copyBytesLean = 32 << 10
+	sendfileBytes = 4 << 20 // per system call
 )
 
 // sender writes to one socket. It keeps the functions for syscall.RawConn, because a new closure for each call would be an allocation.
@@ -37,7 +38,7 @@ type sender struct {
 func (s *sender) init(c *connection) {
 	s.c = c
 	timed := func(call func(fd uintptr) bool) func(fd uintptr) bool {
-		return func(fd uintptr) bool { // without the time that the client takes to read
+		return func(fd uintptr) bool { // excludes the time that the client takes to read
 			defer c.work.end(c.work.begin())
 			return call(fd)
 		}
@@ -89,7 +90,7 @@ func (s *sender) write(p []byte, more bool) (int, error) {
 	return s.n, s.err
 }
 
-// try writes what the socket takes at once.
+// try writes as much of p as the socket accepts without blocking.
 func (s *sender) try(p []byte) (int, error) {
 	s.prompt = true
 	n, err := s.write(p, false)

@@ -114,7 +114,7 @@ func (s *Server) Start() {
 
 // Shutdown stops accepting connections and reading requests, and waits until the requests in progress have their responses. After half of
 // the time until ctx ends, or after two seconds, it cancels the contexts of replies that still wait, and writes their responses. When ctx
-// ends, it closes the remaining connections and returns an error. All goroutines have ended when it returns.
+// ends, it closes the remaining connections and returns an error. All goroutines have ended when Shutdown returns.
 func (s *Server) Shutdown(ctx context.Context) error {
 	for _, c := range s.stopAccepting() {
 		c.drain()

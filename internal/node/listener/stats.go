@@ -31,7 +31,7 @@ type Stats struct {
 // LoginStats counts authentications with SASL.
 type LoginStats struct {
 	Listener  string // its address
-	Mechanism string // empty for clients that failed before they named one
+	Mechanism string // empty for clients that failed before they named a mechanism
 	Succeeded int64
 	Failed    int64
 }
@@ -42,7 +42,7 @@ type APIStats struct {
 	Name        string
 	Requests    int64 // with a response
 	Unsupported int64 // refused because the API key or version is not supported
-	// Latency counts requests by the time from reading the frame to writing the response: bucket i has those of at most
+	// Latency counts requests by the time from reading the frame to writing the response: bucket i counts latencies of at most
 	// LatencyBounds[i] that do not belong to a lower bucket; the last bucket has no bound.
 	Latency    [len(LatencyBounds) + 1]int64
 	LatencySum float64 // seconds
@@ -53,7 +53,7 @@ var LatencyBounds = [...]float64{
 	0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10,
 }
 
-// maxKeys is the number of API keys with their own counters, plus one for all others.
+// maxKeys is the number of API keys with their own counters, plus one for all other keys.
 const maxKeys = 129
 
 // counters are the counters of a Server.

@@ -23,7 +23,7 @@ func (w *stopwatch) begin() (now time.Time) {
 	return now
 }
 
-// end adds the time since began, unless that is zero.
+// end adds the time since began, unless began is zero.
 func (w *stopwatch) end(began time.Time) {
 	if !began.IsZero() {
 		w.total += w.clock.Now().Sub(began)

@@ -20,21 +20,22 @@ const (
 
 // sweepState is the sweeper's state of a connection.
 type sweepState struct {
-	activity    int64 // bytes read and written plus completed requests, at activeAt
-	activeAt    time.Time
-	written     int64
-	writtenAt   time.Time // the last change of written, or the start of a write
-	blocked     int64     // bytes written at blockedAt
-	blockedAt   time.Time // since when other requests wait for memory that the client occupies; zero if they do not
-	request     int64     // number of the partially received request
+	activity  int64 // bytes read and written plus completed requests, at activeAt
+	activeAt  time.Time
+	written   int64
+	writtenAt time.Time // the last change of written, or the start of a write
+	blocked   int64     // bytes written at blockedAt
+	// blockedAt is when other requests began to wait for memory that the client occupies; zero if no request waits.
+	blockedAt   time.Time
+	request     int64 // number of the partially received request
 	requestAt   time.Time
 	requestBase int64 // bytes of the request at requestAt
-	closed      bool  // by the sweeper
-	revoked     bool  // at the previous sweep
+	closed      bool  // the sweeper has closed the connection
+	revoked     bool  // the credential was revoked at the previous sweep
 }
 
-// sweep closes connections that are idle, whose client does not read its responses, or that occupy memory for which others wait. While the
-// limit of connections is reached, it also closes those that have never sent a request. It replaces deadlines on every read and write, which
+// sweep closes connections that are idle, whose client does not read its responses, or that occupy memory for which other connections wait. While the
+// limit of connections is reached, sweep also closes connections that have never sent a request. The sweeper replaces deadlines on every read and write, which
 // would need a timer for each request.
 func (s *Server) sweep() {
 	defer s.goroutines.Done()
@@ -66,7 +67,8 @@ func (s *Server) sweep() {
 				s.disconnect(c, "no request received, and the limit of connections is reached", &s.counters.idle)
 				continue
 			}
-			c.liftPause() // the read loop may wait for a request, not for the pause
+			// The read loop may be waiting for a request, and then does not check the pause.
+			c.liftPause()
 			s.sweepOne(c, now, framesWaiting, responsesOver)
 		}
 	}
@@ -96,7 +98,7 @@ func (s *Server) sweepOne(c *connection, now time.Time, framesWaiting, responses
 
 // disconnect closes and counts a connection.
 func (s *Server) disconnect(c *connection, why string, counter *atomic.Int64) {
-	if c.sweep.closed { // it stays in the list until its sendfile call returns
+	if c.sweep.closed { // a closed connection stays in the list until its sendfile call returns
 		return
 	}
 	c.sweep.closed = true
@@ -155,8 +157,7 @@ func (c *connection) responseStalled(now time.Time) bool {
 	return limit >= 0 && now.Sub(st.writtenAt) >= limit
 }
 
-// responseBlocks reports whether the client reads its responses too slowly while other requests wait for memory that they, or the requests
-// queued behind them, occupy.
+// responseBlocks reports whether the client reads its responses too slowly while other requests wait for memory that these responses, or the requests queued behind them, occupy.
 func (c *connection) responseBlocks(now time.Time, framesWaiting, responsesOver bool) bool {
 	st := &c.sweep
 	occupies := responsesOver && c.copied.Load() > 0 || framesWaiting && c.read.Load() > c.done.Load()+1

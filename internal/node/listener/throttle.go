@@ -17,10 +17,9 @@ import (
 
 const (
 	// pauseMax bounds the time in which a connection is not read, so that the client's next request
-	// does not time out. While a client is further than this beyond its quota, its requests that
-	// would use more are refused; otherwise the quota would not hold.
+	// does not time out. While a client would have to pause for longer than pauseMax, requests that would use more of the quota are refused; otherwise the quota would not hold.
 	pauseMax = 30 * time.Second
-	// throttleMax bounds the time to wait in a response, which a removed quota cannot shorten.
+	// throttleMax bounds the throttle time in a response, because removing a quota cannot shorten a time that the client has already received.
 	throttleMax = 15 * time.Second
 	// pauseCheck is the interval at which a paused connection looks for changed quotas.
 	pauseCheck = time.Second
@@ -70,8 +69,8 @@ func (c *connection) chargeProduce(it *inflight, size int) error {
 	return nil
 }
 
-// limitFetch returns the function that limits the size of a Fetch response to the rest of the quota. A client that has used it up gets an empty response,
-// which does not count, and pauses until it can fetch the quota of a second at once. It runs on the write side.
+// limitFetch returns the function that limits the size of a Fetch response to the rest of the quota. A client that has used up its quota gets an empty response,
+// which does not count, and pauses until it can fetch one second's quota at once. The function runs on the write side.
 func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 	return func(maxBytes int) int {
 		now := c.server.opts.Clock.Now()
@@ -83,11 +82,11 @@ func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 	}
 }
 
-// strictMutations are the versions from which on clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599), by API key.
+// strictMutations are the first versions in which clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599), by API key.
 var strictMutations = map[int16]int16{19: 6, 20: 5, 37: 3} // CreateTopics, DeleteTopics, CreatePartitions
 
 // limitMutations returns the function that charges the client for created and deleted partitions. Clients that do not understand the error
-// pause instead, as long as that is enough. It runs on the write side.
+// pause instead, as long as pausing can enforce the quota. The function runs on the write side.
 func (c *connection) limitMutations(it *inflight, strict bool) func(partitions int) error {
 	return func(partitions int) error {
 		now := c.server.opts.Clock.Now()
@@ -106,7 +105,7 @@ func (c *connection) limitMutations(it *inflight, strict bool) func(partitions i
 const metadataKey = 3
 
 // limitCreations returns the function that charges the client for topics that its Metadata request creates. As in Apache Kafka, the client does not pause if
-// its quota is exceeded: the topic is missing, and the client asks again. It runs on the write side.
+// its quota is exceeded: the topic is missing, and the client asks again. The function runs on the write side.
 func (c *connection) limitCreations(it *inflight) func(partitions int) error {
 	return func(partitions int) error {
 		now := c.server.opts.Clock.Now()
@@ -122,7 +121,7 @@ func mutationsExceeded(wait time.Duration) error {
 	return kafka.ErrThrottlingQuotaExceeded.With("the quota controller_mutation_rate is exceeded; retry in %v", wait.Round(time.Millisecond))
 }
 
-// chargeTime applies the quota of processing time after a request was dispatched. What the write side does for the request is charged with its response.
+// chargeTime applies the quota of processing time after a request was dispatched. The write side's work for the request is charged with its response.
 func (c *connection) chargeTime(it *inflight) {
 	if it.timed() {
 		now := c.server.opts.Clock.Now()
@@ -130,7 +129,7 @@ func (c *connection) chargeTime(it *inflight) {
 	}
 }
 
-// timed reports whether the processing time of the request counts for a quota. As in Apache Kafka, that of a Produce with acks=0 does not: without a
+// timed reports whether the processing time of the request counts for a quota. As in Apache Kafka, the time of a Produce with acks=0 does not count: without a
 // response, the client cannot learn how long to wait.
 func (it *inflight) timed() bool {
 	return it.quotas.Limited(quota.Requests) && it.answered()
@@ -141,14 +140,13 @@ func (it *inflight) answered() bool { return it.key != produceKey || it.produce.
 
 func percent(d time.Duration) float64 { return 100 * d.Seconds() }
 
-// pause adds to the client's use of a resource, and makes it wait if its quota is exceeded.
+// pause adds to the client's use of a resource, and makes the client wait if its quota is exceeded.
 func (c *connection) pause(it *inflight, r quota.Resource, amount float64, now time.Time) time.Duration {
 	return c.wait(it, r, c.server.quotas.Use(it.quotas, r, amount, now), now)
 }
 
-// wait makes the client wait: the response tells it for how long, and no request is read from the
-// connection in that time (KIP-219). It returns the time without the bounds. The pause after a
-// request without a response has none, because refusing the next one would lose its records.
+// wait makes the client wait: the response says for how long, and no request is read from the
+// connection in that time (KIP-219). wait returns the time before pauseMax and throttleMax are applied. The pause after a request without a response is unbounded, because refusing the next request would lose its records.
 func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now time.Time) time.Duration {
 	if r == quota.Requests {
 		d = min(d, time.Second) // KIP-124
@@ -172,7 +170,7 @@ func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now t
 	}
 }
 
-// liftPause ends the pause if the quotas that caused it have changed, and reports whether it has.
+// liftPause ends the pause if the quotas that caused it have changed, and reports whether the pause was ended.
 func (c *connection) liftPause() bool {
 	until := c.pausedUntil.Load()
 	return until > 0 && c.server.quotas.Changed(c.pausedBy.Load(), c.server.clientQuotas()) && c.pausedUntil.CompareAndSwap(until, 0)
@@ -198,7 +196,7 @@ func (c *connection) awaitQuota() {
 	}
 }
 
-// throttle sets the response's time to wait. It first charges the client for fetched bytes, and for the time that the write side has worked since the previous
+// throttle sets the response's throttle time. It first charges the client for fetched bytes, and for the time that the write side has worked since the previous
 // response.
 func (c *connection) throttle(it *inflight, response *kafkaapi.Response) {
 	if it.quotas == nil {
@@ -219,13 +217,13 @@ func (c *connection) throttle(it *inflight, response *kafkaapi.Response) {
 	case kmsg.SetThrottleResponse:
 		m.SetThrottle(millis)
 	case nil:
-		if it.key == fetchKey && response.Payload != nil { // its body begins with the throttle time
+		if it.key == fetchKey && response.Payload != nil { // a Fetch response begins with the throttle time
 			binary.BigEndian.PutUint32(response.Payload.Parts[0].Bytes, uint32(millis))
 		}
 	}
 }
 
-// admitRate returns why a new connection exceeds the connection rate of its IP address; "" if it does not.
+// admitRate returns why a new connection exceeds the connection rate of its IP address; "" if the connection is within the rate.
 func (s *Server) admitRate(ip netip.Addr) string {
 	if s.quotas.Admit(s.clientQuotas(), ip, s.opts.Clock.Now()) {
 		return ""
@@ -233,7 +231,7 @@ func (s *Server) admitRate(ip netip.Addr) string {
 	return "connection_creation_rate of the address"
 }
 
-// paceConnections waits after a new connection while there are more than max.connection.creation.rate. Others wait in the kernel's queue.
+// paceConnections waits after a new connection while connections arrive faster than max.connection.creation.rate. Further connections wait in the kernel's queue.
 func (s *Server) paceConnections() {
 	rate := s.opts.ConnectionLimits().Rate
 	if rate == 0 || rate == math.MaxInt32 {

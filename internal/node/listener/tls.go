@@ -18,7 +18,7 @@ type tlsFiles struct {
 	opts    TLSOptions
 	source  *certs.Source
 	current atomic.Pointer[tlsConfig]
-	checked time.Time // the files; owned by the sweeper's goroutine
+	checked time.Time // when the files were last checked; owned by the sweeper's goroutine
 }
 
 // tlsConfig is the configuration for new connections with these files.
@@ -82,7 +82,8 @@ func (f *tlsFiles) refresh(now time.Time) {
 // clientCertificate is the verified certificate of a connection.
 type clientCertificate struct {
 	chain []*x509.Certificate
-	files *certs.Loaded // whose authorities have accepted it; owned by the sweeper after the handshake
+	// files has the authorities that accepted the certificate. The sweeper owns the field after the handshake.
+	files *certs.Loaded
 }
 
 // distrusted reports whether the authority of the client's certificate was removed from the

@@ -3,7 +3,7 @@ package listener
 import "chronik/internal/node/kafkaapi"
 
 // A connection's responses are sent by one goroutine at a time, which has the turn: the read loop after a request, a responder after a reply has
-// stopped waiting, or the write loop, the only one that may block. What happens meanwhile is left to the goroutine that has the turn. So most
+// stopped waiting, or the write loop, which alone may block. Work that arrives meanwhile is left to the goroutine that has the turn. So most
 // Produce requests need no goroutine but the read loop and a responder, which responds to all requests of a group commit.
 
 // wake makes sure that a goroutine looks at the connection's replies. It does not block.
@@ -17,7 +17,7 @@ func (c *connection) wake() {
 	}
 }
 
-// enqueue adds a request after the ones in progress, and responds to it if that does not block.
+// enqueue adds a request after the requests in progress, and responds to it if that does not block.
 func (c *connection) enqueue(it *inflight) {
 	select {
 	case c.queue <- it:
@@ -54,7 +54,7 @@ func (c *connection) passTurn() {
 	c.blocking <- struct{}{} // does not block: only the goroutine that has the turn sends
 }
 
-// startWriting starts the write loop, which many connections of producers do not need before they end.
+// startWriting starts the write loop, which many producer connections need only when they end.
 func (c *connection) startWriting() {
 	if c.writes.CompareAndSwap(false, true) {
 		c.server.goroutines.Add(1)
@@ -124,7 +124,7 @@ func (c *connection) advance(mayBlock bool) bool {
 	return true
 }
 
-// state reports whether a reply waits, so that wake will be called, or may block.
+// state reports whether a reply waits, in which case wake will be called, and whether running the reply may block.
 func (c *connection) state(r *kafkaapi.Request, key int16) (waits, blocks bool) {
 	if r.Pending == nil {
 		return false, r.Ready == nil || c.responseGrows(key) || !r.Ready()

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// acceptUnsupported handles a request with an unsupported API key or version. If the response in the client's version has a field for it, the
+// acceptUnsupported handles a request with an unsupported API key or version. If the response in the client's version has an error field, the
 // client gets UNSUPPORTED_VERSION. Otherwise the returned error closes the connection, as Apache Kafka does for all APIs but ApiVersions.
 func (c *connection) acceptUnsupported(h *wire.Header, known bool, minVersion, maxVersion int16) error {
 	it := &inflight{key: h.Key, version: h.Version, correlationID: h.CorrelationID, began: c.server.opts.Clock.Now()}
@@ -55,7 +55,7 @@ func unsupportedApiVersions(minVersion, maxVersion int16) kmsg.Response {
 }
 
 // unsupported encodes a response in the request's version, with the error for each item of the request. It returns nil if the response has no
-// error field in this version: the client would take it for success.
+// error field in this version: the client would take the response for a success.
 func (c *connection) unsupported(it *inflight, h *wire.Header) ([]byte, error) {
 	request := kmsg.RequestForKey(h.Key)
 	if request == nil || h.Version < 0 || h.Version > request.MaxVersion() {
@@ -76,7 +76,7 @@ func (c *connection) unsupported(it *inflight, h *wire.Header) ([]byte, error) {
 			it.releaseDecoded()
 			return nil, err
 		}
-		if p, ok := request.(*kmsg.ProduceRequest); ok && p.Acks == 0 { // without a response
+		if p, ok := request.(*kmsg.ProduceRequest); ok && p.Acks == 0 { // acks=0 gets no response
 			it.releaseDecoded()
 			return nil, nil
 		}

@@ -11,8 +11,8 @@ import (
 
 const (
 	smallBuffer  = 512      // initial size of the response buffer, in bytes
-	flushBytes   = 64 << 10 // of encoded responses are written without waiting for more
-	countedBytes = 4 << 10  // of encoded responses do not count against the limit
+	flushBytes   = 64 << 10 // encoded responses of this size are written without waiting for more
+	countedBytes = 4 << 10  // encoded responses up to this size do not count against the limit
 )
 
 // respond runs a reply, and encodes a message or writes a payload. It reports whether the connection must be closed after the response.
@@ -114,7 +114,7 @@ func (c *connection) flush() {
 	c.sent()
 }
 
-// tryFlush is flush if the socket takes all bytes at once. Otherwise it returns false, and the rest remains to be flushed.
+// tryFlush is like flush, but does not block. If the socket does not accept all bytes at once, tryFlush returns false and the rest stays in the buffer.
 func (c *connection) tryFlush() bool {
 	if c.out == nil || c.broken.Load() {
 		c.flush()

@@ -28,16 +28,16 @@ type Tracker struct {
 	mu   struct {
 		sync.Mutex
 		usages map[identity]*usage
-		quotas *metadata.Quotas // of the last call of Update
-		limit  int              // of usages, before those that are not in use are removed
+		quotas *metadata.Quotas // passed to the last call of Update
+		limit  int              // number of usages at which unused usages are removed
 	}
 }
 
-// identity is a client whose use is measured. A quota for a user applies to all its client IDs together, and the other way round.
+// identity is a client whose use is measured. A quota for a user applies to all its client IDs together, and a quota for a client ID to all its users together.
 type identity struct {
 	resource       Resource
 	user, clientID string
-	entity         metadata.QuotaEntity // that has the quota
+	entity         metadata.QuotaEntity // the entity that has the quota
 }
 
 // New returns a Tracker.
@@ -49,7 +49,7 @@ func New(now time.Time) *Tracker {
 
 const usagesMin = 1000
 
-// Client has the quotas of a user and client ID. It does not change; nil has none.
+// Client has the quotas of a user and client ID. A Client is immutable; a nil Client has no quotas.
 type Client struct {
 	quotas         *metadata.Quotas
 	user, clientID string
@@ -88,7 +88,7 @@ func (t *Tracker) Client(last *Client, q *metadata.Quotas, user, clientID string
 	return c
 }
 
-// Changed reports whether a client has other quotas in q than it had.
+// Changed reports whether the client's quotas in q differ from the quotas in c.
 func (t *Tracker) Changed(c *Client, q *metadata.Quotas) bool {
 	now := t.Client(c, q, c.user, c.clientID)
 	if now == nil {
@@ -102,8 +102,7 @@ func (t *Tracker) Changed(c *Client, q *metadata.Quotas) bool {
 	return false
 }
 
-// Update forgets what clients have used beyond quotas that were removed or changed, so that it does
-// not count if such a quota is set again. It does nothing if q is that of the last call.
+// Update forgets the clients' use in excess of quotas that were removed or changed, so that the excess does not count if such a quota is set again. It does nothing if q is the same as in the last call.
 func (t *Tracker) Update(q *metadata.Quotas, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -113,7 +112,7 @@ func (t *Tracker) Update(q *metadata.Quotas, now time.Time) {
 	t.mu.quotas = q
 	for of, u := range t.mu.usages {
 		if of.resource != connections {
-			u.add(0, q.Of(of.entity)[keys[of.resource]], now.Sub(t.base)) // a rate of 0 empties it
+			u.add(0, q.Of(of.entity)[keys[of.resource]], now.Sub(t.base)) // a rate of 0 empties the usage
 		}
 	}
 }
@@ -129,13 +128,13 @@ func (t *Tracker) Use(c *Client, r Resource, amount float64, now time.Time) time
 	return t.pause(&c.limits[r], amount, now)
 }
 
-// Left returns how much of a resource the client can use before it must pause. The client must have a quota for it.
+// Left returns how much of a resource the client can use before it must pause. The client must have a quota for the resource.
 func (t *Tracker) Left(c *Client, r Resource, now time.Time) float64 {
 	return t.left(&c.limits[r], now)
 }
 
 // Wait returns how long the client must wait before it can use an amount of a resource at once, or what its quota allows in a second if that is less. The
-// client must have a quota for it.
+// client must have a quota for the resource.
 func (t *Tracker) Wait(c *Client, r Resource, amount float64, now time.Time) time.Duration {
 	l := &c.limits[r]
 	return l.over(t.add(l, 0, now) + min(amount, l.rate))
@@ -145,7 +144,7 @@ func (t *Tracker) pause(l *limit, amount float64, now time.Time) time.Duration {
 	return l.over(t.add(l, amount, now))
 }
 
-// over returns the time after which a level has fallen to that of the burst.
+// over returns how long a level takes to fall to the burst allowance.
 func (l *limit) over(level float64) time.Duration {
 	return time.Duration(min(max(level/l.rate-burst.Seconds(), 0), pauseMax.Seconds()) * float64(time.Second))
 }
@@ -154,7 +153,7 @@ func (t *Tracker) left(l *limit, now time.Time) float64 {
 	return max(0, l.rate*burst.Seconds()-t.add(l, 0, now))
 }
 
-// add returns the level of the client's usage.
+// add adds an amount to the client's usage and returns the new level.
 func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
 	for {
 		u := l.usage.Load()
@@ -179,7 +178,7 @@ func (t *Tracker) usage(of identity, now time.Time) *usage {
 	if u := t.mu.usages[of]; u != nil {
 		return u
 	}
-	if len(t.mu.usages) >= t.mu.limit { // clients choose their IDs
+	if len(t.mu.usages) >= t.mu.limit { // clients choose their IDs, so the map could grow without bound
 		for other, u := range t.mu.usages {
 			if u.remove(now.Sub(t.base)) {
 				delete(t.mu.usages, other)

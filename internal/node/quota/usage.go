@@ -9,7 +9,7 @@ import (
 const burst = 10 * time.Second
 
 // usage is a leaky bucket: the level rises with the use and falls with the rate of the quota. Above burst, the client pauses. Kafka sums
-// up the use of the last ten seconds instead, and so forgets that of larger requests before they are paid for.
+// up the use of the last ten seconds instead, and so forgets large requests before they are paid for.
 type usage struct {
 	mu      sync.Mutex
 	level   float64
@@ -40,7 +40,7 @@ func (u *usage) drain(at time.Duration) {
 	}
 }
 
-// remove reports whether the level is 0; the usage is then invalid.
+// remove marks the usage as removed if its level is 0, and reports whether the usage is removed. A removed usage is invalid.
 func (u *usage) remove(at time.Duration) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -60,7 +60,7 @@ func (a *Authenticator) verify(ctx context.Context, user, password string) (*Gra
 	return stored.grant, nil
 }
 
-// CheckPassword authenticates a user outside of a Kafka connection. A failure is a *[Failure]and is returned only after the listener's failure delay.
+// CheckPassword authenticates a user outside of a Kafka connection. A failure is a *[Failure], and is returned only after the listener's failure delay.
 func (a *Authenticator) CheckPassword(ctx context.Context, user, password string) (*Grant, error) {
 	grant, err := a.verify(ctx, user, password)
 	if err != nil {

@@ -144,7 +144,7 @@ func (b *Broker) ready(ctx context.Context) error {
 	return nil
 }
 
-// syncAge returns the age of the oldest fdatasync in progresson the write-ahead logs of data and metadata.
+// syncAge returns the age of the oldest fdatasync in progress on the write-ahead logs of data and metadata.
 func (b *Broker) syncAge() time.Duration { return max(b.store.SyncAge(), b.controller.SyncAge()) }
 
 // damaged returns the partitions whose local replica is known to be corrupt.

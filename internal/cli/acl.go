@@ -63,7 +63,8 @@ func (r *resourceFlags) rules(user, operations string, topics []string) ([]acl.R
 	for o := range strings.SplitSeq(operations, ",") {
 		operation, err := kmsg.ParseACLOperation(o)
 		if err != nil || operation < acl.All {
-			return nil, fmt.Errorf("unknown operation %q: want read, write, create, delete, alter, describe, describe-configs, alter-configs, idempotent-write, cluster-action or all", o)
+			return nil, fmt.Errorf("unknown operation %q: want read, write, create, delete, alter, describe, describe-configs, alter-configs, idempotent-write, cluster-action or all",
+				o)
 		}
 		add := func(resource acl.Resource, names ...string) {
 			for _, name := range names {
@@ -151,8 +152,7 @@ begin with the rest; * alone for all.`,
 	return cmd
 }
 
-// noteUnknownUser prints a hint if a rule names a user that the cluster does not have, which may be
-// a typo. It is no error: users of certificates, tokens and the configuration are not listed.
+// noteUnknownUser prints a hint if a rule names a user that the cluster does not have, which may be a typo. An unknown user is not an error: users of certificates, tokens and the configuration are not listed.
 func noteUnknownUser(ctx context.Context, cmd *cobra.Command, client *kgo.Client, user string) {
 	name := strings.TrimPrefix(user, "User:")
 	if name == "" || name == acl.Any || name == "ANONYMOUS" || strings.Contains(name, "=") { // the subject of a certificate
@@ -217,7 +217,7 @@ shows them.`,
 	return cmd
 }
 
-// filters returns what selects the rules of a user: args are the user, operations and topics. A host matters if it was given.
+// filters returns the filters that select the rules of a user. args are the user, operations and topics. The host matters only if it was given.
 func (r *resourceFlags) filters(args []string, ofHost bool) ([]kmsg.DeleteACLsRequestFilter, error) {
 	principal := principalOf(args[0])
 	every := kmsg.DeleteACLsRequestFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Principal: &principal,
@@ -257,7 +257,8 @@ func removeRules(ctx context.Context, cmd *cobra.Command, client *kgo.Client, re
 			failed = append(failed, err)
 		}
 		for _, m := range result.MatchingACLs {
-			rule := acl.Rule{Resource: m.ResourceType, Pattern: m.ResourcePatternType, Name: m.ResourceName, Principal: m.Principal, Host: m.Host, Operation: m.Operation, Permission: m.PermissionType}
+			rule := acl.Rule{Resource: m.ResourceType, Pattern: m.ResourcePatternType, Name: m.ResourceName,
+				Principal: m.Principal, Host: m.Host, Operation: m.Operation, Permission: m.PermissionType}
 			if _, err := fmt.Fprintln(cmd.OutOrStdout(), "removed:", rule); err != nil {
 				return err
 			}

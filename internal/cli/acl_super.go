@@ -80,7 +80,7 @@ do. One that can log in always remains.`
 					return fmt.Errorf("%s is no super user of the cluster: `chronik acl super` shows all", principalOf(user))
 				}
 			}
-			// One request: after the first one, a user who removes itself may lack the right to remove others.
+			// Use one request: a user who has removed itself may lack the right to remove others in a second request.
 			all := strings.Join(principals, ";")
 			if err := alterBrokers(ctx, admin, kadm.AlterConfig{Op: op, Name: metadata.SuperUsersKey, Value: &all}); err != nil {
 				return err
@@ -125,7 +125,7 @@ type superUser struct {
 	From      string `json:"from"` // "cluster", or "node 1" for its configuration
 }
 
-// superUsers returns the super users of the cluster, and those in the configuration of the live nodes.
+// superUsers returns the super users of the cluster, and the super users in the configuration of the live nodes.
 func superUsers(ctx context.Context, admin *kadm.Client) ([]superUser, error) {
 	brokers, err := admin.ListBrokers(ctx)
 	if err != nil {

@@ -59,7 +59,7 @@ needed.`,
 	return cmd
 }
 
-// authorizerOf returns the configuration of access control of the broker that answers first. All nodes should have the same.
+// authorizerOf returns the configuration of access control of the broker that answers first. All nodes should have the same configuration.
 func authorizerOf(ctx context.Context, client *kgo.Client) (*acl.Authorizer, error) {
 	admin := kadm.NewClient(client)
 	brokers, err := admin.ListBrokers(ctx)
@@ -97,7 +97,7 @@ type decision struct {
 	ruleRow
 	Allowed bool     `json:"allowed"`
 	Reason  string   `json:"reason"`
-	Rule    *ruleRow `json:"rule,omitempty"` // that decides
+	Rule    *ruleRow `json:"rule,omitempty"` // the rule that decides
 }
 
 // explainRights prints the decision about each question. The questions are rules without a permission.

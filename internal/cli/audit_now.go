@@ -13,7 +13,7 @@ import (
 	"chronik/internal/node/httpapi"
 )
 
-// auditNow makes all running nodes verify and compare their replicas, and returns once they have. path is that of their audits.
+// auditNow makes all running nodes verify and compare their replicas, and returns once they have finished. path is the HTTP path of their audits.
 func (c *clusterFlags) auditNow(cmd *cobra.Command, path, topic string) error {
 	views, err := c.audits(cmd, path)
 	if err != nil {

@@ -57,7 +57,8 @@ nothing.`,
 	} {
 		cmd.AddCommand(newWorkload(w.use, w.short, w.example, w.defaults, w.run))
 	}
-	cmd.AddCommand(newBenchSuite(), newBenchCeiling(), newBenchDiscard(), newBenchFailover(), newBenchMembers(), newBenchColdStart(), newBenchScale(), newBenchSearch(), newCeilingNode())
+	cmd.AddCommand(newBenchSuite(), newBenchCeiling(), newBenchDiscard(), newBenchFailover(),
+		newBenchMembers(), newBenchColdStart(), newBenchScale(), newBenchSearch(), newCeilingNode())
 	return cmd
 }
 
@@ -151,7 +152,8 @@ func newWorkload(use, short, example string, o bench.Options, run func(context.C
 	f.BoolVar(&o.KeepTopic, "keep", false, "keep the temporary topic")
 	f.StringVar(&o.Driver, "driver", bench.DriverClient, "client (franz-go) or raw (prebuilt requests)")
 	f.IntVar(&o.RecordBytes, "record-size", 1024, "size of a record's value in bytes")
-	f.IntVar(&o.BatchSize, "batch", cmp.Or(o.BatchSize, 1), "records per batch (metadata: topics per request; commit: partitions per request; transactions: records per transaction)")
+	f.IntVar(&o.BatchSize, "batch", cmp.Or(o.BatchSize, 1),
+		"records per batch (metadata: topics per request; commit: partitions per request; transactions: records per transaction)")
 	f.DurationVar(&o.Linger, "linger", 0, "time that the client waits for more records for a batch")
 	f.StringVar(&acks, "acks", "all", "required acknowledgements: 0, 1 or all")
 	f.IntVar(&o.Connections, "connections", 1, "number of connections, or of clients")

@@ -71,7 +71,7 @@ func (f *certFlags) check() error {
 
 func (f *certFlags) lifetime() time.Duration { return time.Duration(f.days) * 24 * time.Hour }
 
-// authority returns the authority in the directory. If there is none, it creates one if the caller says so.
+// authority returns the authority in the directory. If there is none and create is true, it creates one.
 func (f *certFlags) authority(create bool) (*certs.Authority, error) {
 	d := certs.Directory(f.dir)
 	a, err := d.Authority()
@@ -235,7 +235,7 @@ func hostsOf(given []string, nodes int) ([][]string, error) {
 	return all, nil
 }
 
-// printNodes prints what to do with the files of nodes.
+// printNodes prints how to install the files of nodes.
 func (f *certFlags) printNodes(cmd *cobra.Command, dir string) error {
 	p := &lines{w: cmd.OutOrStdout()}
 	if f.renew {

@@ -23,7 +23,7 @@ type certView struct {
 	NotBefore time.Time `json:"not_before"`
 	NotAfter  time.Time `json:"not_after"`
 	Expires   time.Time `json:"expires"`              // of the certificate, or earlier of an authority in the files
-	ExpiresBy string    `json:"expires_by,omitempty"` // that authority
+	ExpiresBy string    `json:"expires_by,omitempty"` // the authority that expires earlier
 	Uses      []string  `json:"uses"`                 // servers, clients, authority
 	SHA256    string    `json:"sha256"`
 }

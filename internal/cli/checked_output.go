@@ -11,12 +11,12 @@ import (
 // checkedOutput is the standard output of commands. It remembers a failed write, so that no command succeeds with a part of its output missing.
 type checkedOutput struct {
 	to  io.Writer
-	err atomic.Pointer[error] // the first
+	err atomic.Pointer[error] // the first error
 }
 
 func (o *checkedOutput) Write(b []byte) (int, error) {
 	n, err := o.to.Write(b)
-	if err != nil && !errors.Is(err, syscall.EPIPE) { // a reader like head has what it wants
+	if err != nil && !errors.Is(err, syscall.EPIPE) { // a reader like head has read enough
 		o.err.CompareAndSwap(nil, new(err))
 	}
 	return n, err

@@ -54,7 +54,8 @@ func addClientFlags(cmd *cobra.Command) *clientFlags {
 	}
 	f := cmd.PersistentFlags()
 	c.flags = f
-	f.StringSliceVarP(&c.bootstrap, "bootstrap", "b", strings.Split(bootstrap, ","), "connect to these brokers first, `HOST:PORT,...` (environment: "+envBootstrap+"); by default, also try ports 9093 and 9094")
+	f.StringSliceVarP(&c.bootstrap, "bootstrap", "b", strings.Split(bootstrap, ","),
+		"connect to these brokers first, `HOST:PORT,...` (environment: "+envBootstrap+"); by default, also try ports 9093 and 9094")
 	c.addFlags(f)
 	f.DurationVar(&c.timeout, "timeout", 30*time.Second, "time limit for responses of the brokers")
 	return c
@@ -100,9 +101,11 @@ func (c *clientFlags) open(opts ...kgo.Opt) (*kgo.Client, error) {
 			return nil, usage(fmt.Errorf("--bootstrap %s: want HOST:PORT, such as %s", addr, strings.TrimRight(rest, "/")))
 		}
 	}
-	all := append(bench.QuickFailover(), kgo.RequestTimeoutOverhead(min(c.timeout, 10*time.Second)), kgo.SeedBrokers(c.seeds()...), kgo.ClientID("chronik-cli"), kgo.RetryTimeout(c.timeout))
+	all := append(bench.QuickFailover(), kgo.RequestTimeoutOverhead(min(c.timeout, 10*time.Second)),
+		kgo.SeedBrokers(c.seeds()...), kgo.ClientID("chronik-cli"), kgo.RetryTimeout(c.timeout))
 	all = append(all, secured...)
-	if c.answered { // then a connection that closes at once means a stopped broker, not a wrong --tls
+	// after a response, a connection that closes at once means a stopped broker, not a wrong --tls
+	if c.answered {
 		all = append(all, kgo.AlwaysRetryEOF())
 	}
 	client, err := kgo.NewClient(append(all, opts...)...)
@@ -123,8 +126,7 @@ func (c *clientFlags) ping(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
-// whyRefused returns the most telling error after a failed ping, which returns that of the last
-// seed: a seed that is down must not hide that another one has refused the password.
+// whyRefused returns the most telling error after a failed ping, which returns only the last seed's error. A seed that is down must not hide that another seed has refused the password.
 func whyRefused(ctx context.Context, client *kgo.Client, last error) error {
 	seeds := client.SeedBrokers()
 	if !unreachable(last) || len(seeds) < 2 {
@@ -196,12 +198,12 @@ func (c *clientFlags) asking(cmd *cobra.Command, f func(context.Context, *kgo.Cl
 	return c.explain(f(ctx, client))
 }
 
-// admin is asking with an admin client.
+// admin is like asking, but passes an admin client.
 func (c *clientFlags) admin(cmd *cobra.Command, f func(context.Context, *kadm.Client) error) error {
 	return c.asking(cmd, func(ctx context.Context, client *kgo.Client) error { return f(ctx, kadm.NewClient(client)) })
 }
 
-// interruptible makes the first interrupt end the command's context instead of the process, so that the command can say what continues without it.
+// interruptible makes the first interrupt end the command's context instead of the process, so that the command can say which work continues after it exits.
 func interruptible(cmd *cobra.Command) (stop func()) {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)

@@ -34,7 +34,7 @@ type clientSecurity struct {
 	tls       bool
 	ca        string // PEM file
 	cert, key string // PEM files
-	anyName   bool   // of the broker, in its certificate
+	anyName   bool   // accept any broker name in the certificate
 
 	mechanism     string
 	user          string
@@ -53,10 +53,12 @@ func (s *clientSecurity) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.cert, "tls-cert", "", "authenticate with the client certificate in this PEM `FILE`; implies --tls")
 	f.StringVar(&s.key, "tls-key", "", "private key of --tls-cert, a PEM `FILE`; by default in the same file")
 	f.StringVar(&s.user, "user", "", "authenticate as this user (environment: "+envUser+")")
-	f.StringVar(&s.passwordFile, "password-file", "", "read the password from the first line of this `FILE`, - for standard input (environment, with the password itself: "+envPassword+")")
+	f.StringVar(&s.passwordFile, "password-file", "",
+		"read the password from the first line of this `FILE`, - for standard input (environment, with the password itself: "+envPassword+")")
 	f.StringVar(&s.tokenFile, "token-file", "", "authenticate with the OAUTHBEARER token in this `FILE`")
 	f.StringVar(&s.mechanism, "sasl-mechanism", "", "PLAIN, SCRAM-SHA-256 (default), SCRAM-SHA-512 or OAUTHBEARER")
-	f.StringVar(&s.commandConfig, "command-config", "", "read the connection settings from a properties `FILE`, as Kafka's tools do; flags override it (environment: "+envCommandConfig+")")
+	f.StringVar(&s.commandConfig, "command-config", "",
+		"read the connection settings from a properties `FILE`, as Kafka's tools do; flags override it (environment: "+envCommandConfig+")")
 }
 
 // options returns the client's options. It reads all files.

@@ -28,7 +28,7 @@ const nodeTimeout = 3 * time.Second
 type clusterFlags struct {
 	*clientFlags
 	http    []string
-	reached map[kafka.BrokerID]bool // brokers that responded over Kafka to find
+	reached map[kafka.BrokerID]bool // brokers that responded to find over Kafka
 }
 
 func addClusterFlags(cmd *cobra.Command) *clusterFlags {
@@ -59,7 +59,8 @@ func newCluster() *cobra.Command {
 
 // find returns the HTTP addresses given by --http, or those in the brokers' configuration.
 func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
-	if err := c.readCommandConfig(c.flags); err != nil { // HTTP needs its authorities and its user, too
+	// HTTP needs the file's authorities and user, too
+	if err := c.readCommandConfig(c.flags); err != nil {
 		return nil, usage(err)
 	}
 	conf, err := c.tlsConfig()
@@ -95,7 +96,8 @@ func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
 		}
 	}
 	if len(found) == 0 {
-		if err := addressDenial(ctx, adm); err != nil && slices.Contains(addrs, "") { // of older releases
+		// older releases may refuse the address
+		if err := addressDenial(ctx, adm); err != nil && slices.Contains(addrs, "") {
 			return nil, err
 		}
 		return nil, fmt.Errorf("none of the %d brokers has an HTTP address (http=none, or another Kafka broker); give one with --http HOST:PORT", len(meta.Brokers))
@@ -103,8 +105,7 @@ func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
 	return c.loggedIn(found), nil
 }
 
-// httpOfAll returns the HTTP address of each broker, "" for those that do not respond within nodeTimeout. Requests that are left then end
-// when the client is closed, because the client does not cancel a connection that is being opened.
+// httpOfAll returns the HTTP address of each broker, "" for brokers that do not respond within nodeTimeout. Pending requests then end when the client is closed, because the client does not cancel a connection that is being opened.
 func httpOfAll(ctx context.Context, client *kgo.Client, brokers []kadm.BrokerDetail) []string {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
@@ -135,7 +136,7 @@ func httpOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail) string
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	resource := kmsg.NewDescribeConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID))
-	resource.ConfigNames = []string{"http"} // alone, this key needs no right
+	resource.ConfigNames = []string{"http"} // requested alone, this key needs no right
 	req.Resources = append(req.Resources, resource)
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
@@ -201,14 +202,15 @@ func askEach[T any](ctx context.Context, found []httpNode, path string, node fun
 	return answers, errs
 }
 
-// wrongNodeError means that the HTTP address in a node's configuration, such as 127.0.0.1:6092, is that of another node here.
+// wrongNodeError means that the HTTP address in a node's configuration, such as 127.0.0.1:6092, reaches another node from this machine.
 type wrongNodeError struct {
 	asked    httpNode
 	answered kafka.BrokerID
 }
 
 func (e *wrongNodeError) Error() string {
-	return fmt.Sprintf("%s is node %d, not node %d: the address in its configuration is not valid on this machine; give the right ones with --http", e.asked.url(""), e.answered, e.asked.ID)
+	return fmt.Sprintf("%s is node %d, not node %d: the address in its configuration is not valid on this machine; give the right ones with --http",
+		e.asked.url(""), e.answered, e.asked.ID)
 }
 
 func newClusterStatus(c *clusterFlags) *cobra.Command {
@@ -252,8 +254,7 @@ every partition has a leader and all replicas in sync, and no node has a wrong b
 	return cmd
 }
 
-// clusterStatus returns the view with the highest metadata offset, completed with what other nodes report about themselves; nil if no node
-// responds.
+// clusterStatus returns the view with the highest metadata offset, completed with the reports of the other nodes about themselves; nil if no node responds.
 func clusterStatus(ctx context.Context, found []httpNode) (*httpapi.ClusterView, []error) {
 	views, errs := askEach(ctx, found, "/v1/cluster", func(v *httpapi.ClusterView) kafka.BrokerID { return v.Node })
 	best := newest(views)
@@ -297,8 +298,10 @@ func printStatus(cmd *cobra.Command, v *httpapi.ClusterView, errs []error) error
 	if len(v.Learners) > 0 {
 		learners = ", learners " + idsOf(v.Learners)
 	}
-	if _, err := fmt.Fprintf(w, "cluster %s: %d of %d brokers live, %s, voters %s%s, metadata at %d, level %d\n%s, %s: %d under-replicated, %d below min.insync.replicas, %d without a leader\n\n",
-		v.ClusterID, liveOf(v), len(v.Brokers), controller, idsOf(v.Voters), learners, v.Offset, v.Level, counted(v.Topics, "topic"), counted(v.Partitions, "partition"), v.UnderReplicated, v.UnderMinISR, v.Offline); err != nil {
+	if _, err := fmt.Fprintf(w,
+		"cluster %s: %d of %d brokers live, %s, voters %s%s, metadata at %d, level %d\n%s, %s: %d under-replicated, %d below min.insync.replicas, %d without a leader\n\n",
+		v.ClusterID, liveOf(v), len(v.Brokers), controller, idsOf(v.Voters), learners, v.Offset, v.Level,
+		counted(v.Topics, "topic"), counted(v.Partitions, "partition"), v.UnderReplicated, v.UnderMinISR, v.Offline); err != nil {
 		return err
 	}
 	var rows [][]string

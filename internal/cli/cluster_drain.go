@@ -105,7 +105,7 @@ func newClusterUndrain(c *clusterFlags) *cobra.Command {
 	return cmd
 }
 
-// undrain needs no HTTP. With it, it also tells if the node stays empty.
+// undrain needs no HTTP. If HTTP is available, it also tells if the node stays empty.
 func (c *clusterFlags) undrain(cmd *cobra.Command, id int32) error {
 	if err := c.setDrain(cmd, id, false); err != nil {
 		return err
@@ -129,7 +129,7 @@ func (c *clusterFlags) setDrain(cmd *cobra.Command, id int32, drain bool) error 
 	return c.alterMember(cmd, id, map[string]string{metadata.DrainKey: "", metadata.DrainToKey: ""})
 }
 
-// drained returns a condition for watchMoves: the node has no replicas. It fails if that will never be.
+// drained returns a condition for watchMoves: the node has no replicas. It fails if the drain is cancelled or cannot finish.
 func drained(id int32) func(*httpapi.BalanceView) (bool, error) {
 	drains := false
 	node := kafka.BrokerID(id)

@@ -87,7 +87,7 @@ func (c *clusterFlags) moved(cmd *cobra.Command, topic, name string, wanted func
 	})
 }
 
-// moveQuery asks for the plan of a move to the given nodes, or back to the present ones without any.
+// moveQuery asks for the plan of a move to the given nodes, or, if to is empty, back to the present nodes.
 func moveQuery(topic string, partition int32, to []int32) string {
 	query := fmt.Sprintf("?topic=%s&partition=%d", url.QueryEscape(topic), partition)
 	if len(to) == 0 {
@@ -99,7 +99,7 @@ func moveQuery(topic string, partition int32, to []int32) string {
 // checkMove refuses a move that would fill a disk. Kafka's request, which starts it, does not look at disks.
 func (c *clusterFlags) checkMove(cmd *cobra.Command, topic string, partition int32, to []int32) error {
 	plan, err := c.plan(cmd.Context(), moveQuery(topic, partition, to))
-	if err != nil { // a move needs no HTTP, and the controller refuses what is invalid
+	if err != nil { // a move needs no HTTP, and the controller refuses invalid moves
 		note(cmd, "free disk space is not checked: %v", err)
 		return nil
 	}
@@ -151,7 +151,7 @@ func (c *clusterFlags) startMove(cmd *cobra.Command, topic string, partition int
 	})
 }
 
-// replicasOf returns the number of a partition's replicas, without those that a move adds; 0 if it is unknown.
+// replicasOf returns the number of a partition's replicas, without the replicas that a move adds; 0 if it is unknown.
 func replicasOf(ctx context.Context, adm *kadm.Client, topic string, partition int32) (int, error) {
 	topics, err := adm.ListTopicsWithInternal(ctx, topic)
 	if err != nil {
@@ -164,7 +164,7 @@ func replicasOf(ctx context.Context, adm *kadm.Client, topic string, partition i
 	return len(topics[topic].Partitions[partition].Replicas) - len(moving[topic][partition].AddingReplicas), nil
 }
 
-// settled returns a condition for watchMoves: none of the topic's partitions moves, or not the given one. A partition below 0 stands for all.
+// settled returns a condition for watchMoves: the given partition does not move. A negative partition stands for all partitions of the topic.
 func settled(topic string, partition int32) func(*httpapi.BalanceView) (bool, error) {
 	return func(v *httpapi.BalanceView) (bool, error) {
 		return !slices.ContainsFunc(v.Moving, func(m httpapi.MovingView) bool {

@@ -74,7 +74,7 @@ func pause(ctx context.Context, d time.Duration) error {
 // mayStart reports whether a planned move starts without an operator.
 func mayStart(m httpapi.MoveView) bool { return m.Postponed != rebalance.Disabled }
 
-// nothingToMove reports whether no move is in progress or planned. It fails if the planned ones will not start.
+// nothingToMove reports whether no move is in progress or planned. It fails if the planned moves will not start.
 func nothingToMove(v *httpapi.BalanceView) (bool, error) {
 	if len(v.Moving) == 0 && len(v.Planned) > 0 && !slices.ContainsFunc(v.Planned, mayStart) {
 		return false, fmt.Errorf("%s planned, but none starts: %s ('chronik cluster rebalance --start' changes that)", counted(len(v.Planned), "move"), rebalance.Disabled)
@@ -82,7 +82,7 @@ func nothingToMove(v *httpapi.BalanceView) (bool, error) {
 	return len(v.Moving)+len(v.Planned) == 0, nil
 }
 
-// tellBalance prints the state of a cluster in which nothing is left to move. Racks and full disks are no failure: the cluster works with them.
+// tellBalance prints the state of a cluster in which nothing is left to move. Unmet goals for racks and full disks are not a failure: the cluster works with them.
 func tellBalance(w io.Writer, v *httpapi.BalanceView) error {
 	p := &lines{w: w}
 	if len(v.Unmet) == 0 {
@@ -151,8 +151,7 @@ func progressText(v *httpapi.BalanceView) string {
 	return out.String()
 }
 
-// secondsLeft returns when all moves in progress are expected to end; -1 if that is unknown. Moves to a node share its rate: those that are slow now
-// become faster when others end.
+// secondsLeft returns when all moves in progress are expected to end; -1 if that is unknown. Moves to a node share its rate: slow moves become faster when other moves end.
 func secondsLeft(moves []httpapi.MovingView) (longest int64) {
 	left, rate := map[kafka.BrokerID]float64{}, map[kafka.BrokerID]float64{}
 	for _, m := range moves {
@@ -178,8 +177,7 @@ func secondsLeft(moves []httpapi.MovingView) (longest int64) {
 	return longest
 }
 
-// secondsInAll returns when the planned moves are expected to end, too; -1 if that is unknown. They are taken to continue at the rate of those in
-// progress, in bytes per second, or without one at the limits of the nodes.
+// secondsInAll returns when the planned moves are expected to end, too; -1 if that is unknown. It assumes that they run at the rate of the moves in progress, in bytes per second, or at the limits of the nodes if that rate is 0.
 func secondsInAll(v *httpapi.BalanceView, rate int64) int64 {
 	var planned, starting float64
 	for _, m := range v.Planned {

@@ -141,7 +141,7 @@ func (c *clusterFlags) get(ctx context.Context, path string, response any) error
 	return errors.Join(errs...)
 }
 
-// unavailableMax is longer than it takes to notice that a node has failed. Until then, no other one can plan.
+// unavailableMax is longer than it takes to notice that a node has failed. Until then, no other node can plan.
 const unavailableMax = 5 * time.Second
 
 func (c *clusterFlags) plan(ctx context.Context, query string) (*httpapi.BalanceView, error) {

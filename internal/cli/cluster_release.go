@@ -140,7 +140,7 @@ func placedText(v *httpapi.PlacedView) string {
 	return strings.Join(parts, ", and ")
 }
 
-// printPlaced tells what the plan leaves as it is.
+// printPlaced tells which placements of an operator the plan keeps.
 func printPlaced(p *lines, v *httpapi.BalanceView) {
 	if v.Placed == nil { // from an older release
 		return
@@ -189,7 +189,7 @@ func addPlaced(ctx context.Context, client *kgo.Client, topics []topicDescriptio
 	return nil
 }
 
-// notePlacedLevel warns if the cluster's level is too low to keep what an operator places.
+// notePlacedLevel warns if the cluster's level is too low to keep an operator's placement of replicas.
 func (c *clusterFlags) notePlacedLevel(cmd *cobra.Command) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, stopStatusMax))
 	defer cancel()

@@ -22,7 +22,7 @@ import (
 type removal struct {
 	c                  *clusterFlags
 	node               int32
-	to                 int32 // takes the replicas and the vote; -1 for any node
+	to                 int32 // the node that takes the replicas and the vote; -1 for any node
 	lost, wait, dryRun bool
 }
 
@@ -125,7 +125,7 @@ func (r *removal) run(cmd *cobra.Command) error {
 	return err
 }
 
-// preview prints what the removal of an empty or lost node leads to.
+// preview prints the consequences of removing an empty or lost node.
 func (r *removal) preview(cmd *cobra.Command, node *httpapi.BrokerView) error {
 	but := ""
 	if node.Replicas > 0 {
@@ -144,7 +144,7 @@ func (r *removal) preview(cmd *cobra.Command, node *httpapi.BrokerView) error {
 	return err
 }
 
-// unregister succeeds also if an earlier attempt has, whose result is unknown: the node that has just stopped may have been the controller.
+// unregister also succeeds if an earlier attempt with an unknown result has succeeded: the node that has just stopped may have been the controller.
 func (r *removal) unregister(cmd *cobra.Command) error {
 	err := r.c.unregister(cmd, r.node)
 	if errors.Is(err, kerr.BrokerIDNotRegistered) {
@@ -153,7 +153,7 @@ func (r *removal) unregister(cmd *cobra.Command) error {
 	return err
 }
 
-// observed is what a removal depends on.
+// observed is the state that a removal depends on.
 type observed struct {
 	*httpapi.ClusterView
 	onlyCopy []string // partitions whose only in-sync replica is on the node, as far as the user may see them
@@ -196,7 +196,7 @@ func (c *clusterFlags) partitionsWith(cmd *cobra.Command, match func(kadm.Partit
 	return names, err
 }
 
-// refusals returns why the node cannot be removed, or its removal not begin.
+// refusals returns why the node cannot be removed, or why its removal cannot begin.
 func (r *removal) refusals(now *observed) (reasons []string) {
 	node := now.of(r.node)
 	if node == nil {
@@ -273,7 +273,7 @@ func isEmpty(v *httpapi.BalanceView, id int32) bool {
 	return !slices.ContainsFunc(v.Moving, leaves) && !slices.ContainsFunc(v.Brokers, has)
 }
 
-// stopped returns once the node is stopped. It asks for that only while the cluster can do without the node.
+// stopped returns once the node is stopped. It asks the operator to stop the node only while the cluster can do without the node.
 func (r *removal) stopped(cmd *cobra.Command) error {
 	said := ""
 	for {

@@ -51,7 +51,7 @@ func (c *clientFlags) readCommandConfig(flags *pflag.FlagSet) error {
 // protocols are the values of security.protocol.
 var protocols = []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
 
-// apply sets what no flag has set. As in Kafka, security.protocol decides whether the other settings matter.
+// apply applies the settings that no flag has set. As in Kafka, security.protocol decides whether the other settings matter.
 func (s *clientSecurity) apply(settings map[string]string) error {
 	protocol := strings.ToUpper(cmp.Or(settings["security.protocol"], protocols[0]))
 	if !slices.Contains(protocols, protocol) {

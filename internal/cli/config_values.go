@@ -55,7 +55,7 @@ func configFile(name string) (string, error) {
 	})
 }
 
-// readText returns a text in UTF-8, and a descriptor set as it is: that begins with the tag of its first field.
+// readText returns a text in UTF-8, and a descriptor set unchanged: a descriptor set begins with the tag of its first field.
 func readText(name string) ([]byte, error) {
 	content, err := os.ReadFile(name)
 	if err == nil && !bytes.HasPrefix(content, []byte{'\n'}) {

@@ -179,7 +179,7 @@ func runConsume(cmd *cobra.Command, c *clientFlags, p *consumeFlags, topics []st
 		return err
 	}
 	defer client.Close()
-	// The first interrupt is a clean end: offsets are committed and the member leaves the group. So is a closed output.
+	// The first interrupt is a clean end: offsets are committed and the member leaves the group. A closed output is a clean end, too.
 	ctx, stopSignals := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stopSignals()
 	signal.Ignore(syscall.SIGPIPE)

@@ -28,8 +28,8 @@ func (p *consumeFlags) last() int64 {
 type tail struct {
 	cursor
 	start   int64   // of the log
-	from    int64   // of the range that the cursor reads; the result when it is done
-	wanted  int64   // records before the end of that range
+	from    int64   // start of the range that the cursor reads; the result once done
+	wanted  int64   // records still wanted before the end of that range
 	offsets []int64 // of the last records of the range, at least as many as wanted
 }
 
@@ -39,7 +39,7 @@ const tailBytes = 1 << 20
 func (t *tail) extend(size int64) {
 	t.end, t.from = t.from, max(t.start, t.from-size)
 	t.next, t.offsets = t.from, t.offsets[:0]
-	t.done = t.end-t.start <= t.wanted // all that the log has are wanted
+	t.done = t.end-t.start <= t.wanted // all remaining records of the log are wanted
 }
 
 func (t *tail) add(got *kmsg.FetchResponseTopicPartition, passed int64) error {
@@ -76,7 +76,7 @@ func (u unread) keepLast(ctx context.Context, client *kgo.Client, n int64, uncom
 	}
 	runCursors(ctx, client, cursors, patience)
 	for _, t := range tails {
-		// If older records were deleted meanwhile, all that are left are wanted.
+		// If older records were deleted meanwhile, all remaining records are wanted.
 		if !t.done && !errors.Is(t.err, kerr.OffsetOutOfRange) {
 			return fmt.Errorf("find the last %d records of %s/%d: %w", n, t.topic, t.partition, cmp.Or(t.err, ctx.Err(), context.DeadlineExceeded))
 		}
@@ -85,8 +85,7 @@ func (u unread) keepLast(ctx context.Context, client *kgo.Client, n int64, uncom
 	return nil
 }
 
-// startsAt returns a function that replaces the start of a group's member by those of partitions.
-// Committed offsets stay.
+// startsAt returns a function that replaces a group member's general start offset with the start of each partition. Committed offsets stay.
 func startsAt(start kgo.Offset, parts map[string]map[int32]kgo.Offset) func(context.Context, map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 	return func(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 		for topic, assigned := range offsets {

@@ -43,7 +43,8 @@ func (p *consumeFlags) unread(ctx context.Context, admin *kadm.Client, parts map
 		return nil, err
 	}
 	visible := ends
-	if p.isolation != "uncommitted" { // listed later, so that only a transaction keeps it below the end
+	// listed later, so that only a transaction keeps the stable offset below the end
+	if p.isolation != "uncommitted" {
 		if visible, err = listed(ctx, admin.ListCommittedOffsets, chosen.Topics()...); err != nil {
 			return nil, err
 		}
@@ -206,7 +207,7 @@ func (r *reading) take(fetches kgo.Fetches) (done bool, err error) {
 	return done, nil
 }
 
-// takePartition prints the records of a partition up to its end or --count. It returns the last one printed.
+// takePartition prints the records of a partition up to its end or --count. It returns the last record printed.
 func (r *reading) takePartition(f kgo.FetchTopicPartition) (last *kgo.Record, err error) {
 	at := topicPartition{f.Topic, f.Partition}
 	left := r.rest[at]
@@ -265,7 +266,8 @@ func (r *reading) failure(fetches kgo.Fetches) error {
 		var refused *kerr.Error
 		switch {
 		case errors.Is(e.Err, context.DeadlineExceeded):
-		case errors.As(e.Err, &session) && (!errors.As(e.Err, &refused) || refused.Retriable || errors.Is(refused, kerr.UnknownMemberID) || errors.Is(refused, kerr.IllegalGeneration)):
+		case errors.As(e.Err, &session) && (!errors.As(e.Err, &refused) || refused.Retriable ||
+			errors.Is(refused, kerr.UnknownMemberID) || errors.Is(refused, kerr.IllegalGeneration)):
 			r.wait(e.Err) // the client joins again
 		case e.Topic == "":
 			return e.Err
@@ -398,7 +400,7 @@ func (r *reading) skip(ctx context.Context, leader int32, p topicPartition, left
 	return next, nil
 }
 
-// skipDeleted returns left.end if all that is left of a partition was deleted, and otherwise the refusal of the fetch. That has no log start offset.
+// skipDeleted returns left.end if all remaining records of a partition were deleted, and otherwise the refusal of the fetch. It asks for the log start offset, which the refusal lacks.
 func (r *reading) skipDeleted(ctx context.Context, p topicPartition, left stretch, refusal error) (int64, error) {
 	starts, err := kadm.NewClient(r.client).ListStartOffsets(ctx, p.topic)
 	if start, ok := starts.Lookup(p.topic, p.partition); err != nil || !ok || start.Err != nil || start.Offset < left.end {

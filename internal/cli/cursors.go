@@ -16,15 +16,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// cursor reads a range of a partition with Fetch requests of its own. Unlike a consumer of kgo, it
-// knows its position among offsets without records, and a partition may have several.
+// cursor reads a range of a partition with Fetch requests of its own. Unlike a consumer of kgo, it knows its position among offsets without records, and a partition may have several cursors.
 type cursor struct {
 	topicPartition
 	stretch
 	uncommitted bool
 	size        int32 // of the next read, in bytes
-	// take receives what was read from next on, and moves the cursor. Without batches, there are
-	// none before passed.
+	// take receives the response for the offsets from next on, and moves the cursor. If the response has no batches, no batch exists before passed.
 	take func(got *kmsg.FetchResponseTopicPartition, passed int64) error
 	done bool
 	err  error // why it is not done
@@ -35,7 +33,7 @@ const (
 	cursorRetry = 50 * time.Millisecond
 )
 
-// over reports whether the cursor is done or has an error that stays.
+// over reports whether the cursor is done or has a permanent error.
 func (c *cursor) over() bool {
 	var refused *kerr.Error
 	return c.done || errors.As(c.err, &refused) && !refused.Retriable
@@ -80,7 +78,7 @@ func runCursors(ctx context.Context, client *kgo.Client, all []*cursor, patience
 	}
 }
 
-// cursorsByLeader returns the cursors of each leader. Those without one get an error.
+// cursorsByLeader returns the cursors of each leader. Cursors without a leader get an error.
 func cursorsByLeader(ctx context.Context, client *kgo.Client, all []*cursor, patience time.Duration) map[int32][]*cursor {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -115,7 +113,7 @@ func cursorsByLeader(ctx context.Context, client *kgo.Client, all []*cursor, pat
 func cursorRequest(cursors []*cursor) (*kmsg.FetchRequest, map[topicPartition]*cursor) {
 	req, asked, topics := kmsg.NewPtrFetchRequest(), map[topicPartition]*cursor{}, map[string]int{}
 	req.MaxBytes = cursorBytes
-	// A request has one isolation. A cursor with an error does not hold up those of the other one.
+	// A request has one isolation level. A cursor with an error does not hold up the cursors of the other level.
 	first := slices.IndexFunc(cursors, func(c *cursor) bool { return !c.done && c.err == nil })
 	if first < 0 {
 		first = slices.IndexFunc(cursors, func(c *cursor) bool { return !c.over() })
@@ -176,8 +174,7 @@ func fetchCursors(ctx context.Context, client *kgo.Client, leader int32, cursors
 	return moved
 }
 
-// receive takes the response for the cursor, and reports whether that has changed it. With nothing,
-// no limit on the size has kept batches out. local lists the first offsets on the leaders' disks.
+// receive takes the response for the cursor, and reports whether the cursor has changed. nothing means that the response has no batches although no size limit kept them out. local lists the first offsets on the leaders' disks.
 func (c *cursor) receive(got *kmsg.FetchResponseTopicPartition, nothing bool, local func() (kadm.ListedOffsets, error)) bool {
 	if c.err = kerr.ErrorForCode(got.ErrorCode); c.err != nil {
 		return c.over()

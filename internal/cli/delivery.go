@@ -29,7 +29,7 @@ type delivery struct {
 	ctx    context.Context // of all produce calls; canceled with a cause on timeout
 	stop   context.CancelCauseFunc
 	broken chan struct{} // closed when sending has to stop
-	once   sync.Once     // closes it
+	once   sync.Once     // closes broken
 	mu     struct {
 		sync.Mutex
 		sent, acked, failed int64
@@ -38,7 +38,7 @@ type delivery struct {
 	}
 }
 
-// batchBytesMax is the maximum batch size, even if the topic allows larger ones. It is Kafka's default for topics.
+// batchBytesMax is the maximum batch size, even if the topic allows larger batches. It is Kafka's default for topics.
 const batchBytesMax = 1_000_012
 
 // openDelivery connects and reads the maximum batch size of the topic.
@@ -49,7 +49,7 @@ func openDelivery(cmd *cobra.Command, c *clientFlags, p *produceFlags, topic str
 		if err != nil {
 			return nil // a producer may lack the permission for this
 		}
-		resource, _ := configs.On(topic, nil) // a missing topic has none
+		resource, _ := configs.On(topic, nil) // a missing topic has no configuration
 		for _, config := range resource.Configs {
 			if n, err := strconv.Atoi(config.MaybeValue()); config.Key == "max.message.bytes" && err == nil {
 				d.batchBytes = min(n, batchBytesMax)
@@ -109,7 +109,7 @@ func (d *delivery) send(r *kgo.Record, from place) error {
 	}
 	client, size := d.client, recordBytes(r)
 	if size > d.batchBytes {
-		// It may fit after compression, or the topic may allow it.
+		// The record may fit after compression, or the topic may allow its size.
 		if err := d.makeRoom(size); err != nil {
 			return err
 		}

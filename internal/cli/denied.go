@@ -22,11 +22,11 @@ import (
 type needs struct {
 	topic, group, txn, cluster string // describe by default
 
-	args  acl.Resource // what the arguments name
-	first bool         // only the first argument does
+	args  acl.Resource // the type of resource that the arguments name
+	first bool         // only the first argument names a resource
 }
 
-// commandNeeds has the needs by command, and by group of commands for those without their own.
+// commandNeeds has the needs by command, and by group of commands for commands without their own entry.
 var commandNeeds = map[string]needs{
 	"produce":             {topic: "write", args: acl.Topic, first: true},
 	"consume":             {topic: "read", group: "read", args: acl.Topic},
@@ -74,7 +74,7 @@ func needsOf(cmd *cobra.Command) needs {
 // lackedRight finds the right in the message of a node, which some responses have.
 var lackedRight = regexp.MustCompile(`lacks the right ([A-Z_]+) on `)
 
-// explainDenial adds to a refusal by access control what the command needs, and the next step.
+// explainDenial adds to a refusal by access control the rights that the command needs, and the next step.
 func explainDenial(cmd *cobra.Command, err error) error {
 	n := needsOf(cmd)
 	var resource acl.Resource

@@ -119,7 +119,8 @@ func printExplanation(w io.Writer, e *httpapi.Explanation) error {
 		if c.Leader >= 0 {
 			leader = strconv.Itoa(int(c.Leader))
 		}
-		rows = append(rows, []string{strconv.FormatInt(int64(c.Offset), 10), c.Time.Local().Format(time.DateTime), leader, strconv.Itoa(int(c.LeaderEpoch)), orNone(idsOf(c.ISR)), c.Cause})
+		rows = append(rows, []string{strconv.FormatInt(int64(c.Offset), 10), c.Time.Local().Format(time.DateTime),
+			leader, strconv.Itoa(int(c.LeaderEpoch)), orNone(idsOf(c.ISR)), c.Cause})
 	}
 	if p.err != nil {
 		return p.err

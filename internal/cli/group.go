@@ -91,7 +91,7 @@ func oneOf(flag string, values, known []string) error {
 	return nil
 }
 
-// listGroups returns the groups of all brokers that respond, sorted by name, and the errors of the others.
+// listGroups returns the groups of all brokers that respond, sorted by name, and the errors of the other brokers.
 func listGroups(ctx context.Context, client *kgo.Client, states, types []string) ([]groupRow, error) {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types

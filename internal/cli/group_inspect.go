@@ -166,7 +166,8 @@ func describeModern(ctx context.Context, adm *kadm.Client, names []string, all *
 			failed = append(failed, fmt.Errorf("describe group %s: %w", g.Group, g.Err))
 			continue
 		}
-		d := groupDescription{Group: g.Group, Type: "consumer", State: g.State, Protocol: g.AssignorName, Epoch: &g.Epoch, Coordinator: g.Coordinator.NodeID, Members: []memberRow{}}
+		d := groupDescription{Group: g.Group, Type: "consumer", State: g.State, Protocol: g.AssignorName,
+			Epoch: &g.Epoch, Coordinator: g.Coordinator.NodeID, Members: []memberRow{}}
 		assigned := partitionOwners{}
 		for _, m := range g.Members {
 			row := memberRow{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
@@ -190,7 +191,7 @@ func (o partitionOwners) add(topic string, partitions []int32, member string) {
 	}
 }
 
-// addOffsets adds the committed and the assigned partitions of each group, with their lag. What is unknown is missing, and named by the error.
+// addOffsets adds the committed and the assigned partitions of each group, with their lag. Unknown values are left out, and the error names them.
 func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, owners map[string]partitionOwners) error {
 	topics := map[string]struct{}{}
 	names := make([]string, len(all))
@@ -240,7 +241,7 @@ func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, o
 	return errors.Join(append(failed, err, unknown.err())...)
 }
 
-// addLag adds the lag of each partition. With an error, nothing is known about the logs.
+// addLag adds the lag of each partition. If err is not nil, nothing is known about the logs.
 func (g *groupDescription) addLag(starts, ends kadm.ListedOffsets, err error, unknown *unknownOffsets) {
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
@@ -250,7 +251,7 @@ func (g *groupDescription) addLag(starts, ends kadm.ListedOffsets, err error, un
 		}
 		start, end, err := rangeAt(starts, ends, p.Topic, p.Partition)
 		switch {
-		case errors.Is(err, kerr.UnknownTopicOrPartition): // it was deleted
+		case errors.Is(err, kerr.UnknownTopicOrPartition): // the topic was deleted
 			p.Lag = 0
 		case err != nil:
 			unknown.add(p.Topic, p.Partition, err)

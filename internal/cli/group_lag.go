@@ -16,10 +16,10 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// lagReadMax is the time limit for reading what groups have not committed.
+// lagReadMax is the time limit for reading the records that groups have not committed.
 const lagReadMax = 5 * time.Second
 
-// backlog is what a group has not committed of a partition.
+// backlog is the range of a partition that a group has not committed.
 type backlog struct {
 	cursor
 	tally bounds.Tally
@@ -69,8 +69,7 @@ func wholeBatches(all []byte) []byte {
 	return all[:len(all)-len(rest)]
 }
 
-// readBacklogs takes markers and aborted records out of the lag, and notes the time of the first
-// record. What the user may not read, or what is not read in time, remains lag.
+// readBacklogs takes markers and aborted records out of the lag, and notes the time of the first record. Offsets that the user may not read, or that are not read in time, still count as lag.
 func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescription) {
 	type place struct {
 		topicPartition

@@ -93,7 +93,8 @@ func choose(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, before 
 	}
 	chosen := kadm.TopicsSet{}
 	for _, t := range topics {
-		name, part, one := strings.Cut(strings.Replace(t, ":", "/", 1), "/") // as in Kafka's tools, or as elsewhere; a name has neither
+		// TOPIC:PARTITION as in Kafka's tools, or TOPIC/PARTITION; a name has neither separator
+		name, part, one := strings.Cut(strings.Replace(t, ":", "/", 1), "/")
 		p, err := strconv.ParseInt(part, 10, 32)
 		if one && (err != nil || p < 0) {
 			return nil, usage(fmt.Errorf("--topic %s: want TOPIC or TOPIC/PARTITION", t))

@@ -50,11 +50,11 @@ const nodePatience = 10 * time.Second
 // envHTTPToken has the token for nodes that require one (http.reads.authorize).
 const envHTTPToken = "CHRONIK_HTTP_TOKEN"
 
-// loggedIn adds the client's password or token to the nodes to which they can be sent without others reading them. Nodes with access control require them
-// from other hosts, and for records.
+// loggedIn adds the client's password or token to the nodes to which they can be sent without others reading them. Nodes with access control require credentials from other hosts, and for records.
 func (s *clientSecurity) loggedIn(nodes []httpNode) []httpNode {
 	mechanism, err := s.login()
-	if err != nil || mechanism == nil { // the node says what is missing, if it needs anything
+	// the node says which credentials are missing, if it needs any
+	if err != nil || mechanism == nil {
 		return nodes
 	}
 	for i := range nodes {

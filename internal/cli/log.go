@@ -30,7 +30,7 @@ func newLog() *cobra.Command {
 	return cmd
 }
 
-// stopped calls f unless a node uses the data directory. It releases the lock first, because the store acquires it itself.
+// stopped calls f unless a node uses the data directory. It releases the lock first, because the store acquires the lock itself.
 func stopped(dir string, f func(vfs.FS) error) error {
 	fsys := vfs.OS{}
 	info, err := fsys.Stat(dir)

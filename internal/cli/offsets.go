@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// leaderPatience is the part of --timeout for which a description waits for partitions without a leader, before it shows what else is known.
+// leaderPatience is the part of --timeout for which a description waits for partitions without a leader, before it shows the rest.
 var leaderPatience = 1.0 / 3
 
 // withPatience returns a context that ends after leaderPatience.
@@ -109,7 +109,7 @@ func rangeAt(starts, ends kadm.ListedOffsets, topic string, partition int32) (st
 // unknownOffsets are partitions whose offsets are not known.
 type unknownOffsets struct {
 	partitions []string
-	why        error // of the last one
+	why        error // the error of the last partition
 }
 
 // add adds a partition with the error of rangeAt.

@@ -17,7 +17,7 @@ func printJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// printTable writes a header and rows in aligned columns. An empty cell before others is "-", so that programs can split the lines.
+// printTable writes a header and rows in aligned columns. An empty cell before other cells is "-", so that programs can split the lines.
 func printTable(w io.Writer, header []string, rows [][]string) error {
 	var widths []int
 	lines := make([][]string, 0, len(rows)+1)

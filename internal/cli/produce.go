@@ -83,7 +83,7 @@ func (p *produceFlags) check(cmd *cobra.Command) ([]kgo.RecordHeader, error) {
 	switch {
 	case p.format != "line" && p.format != "json":
 		return nil, usage(fmt.Errorf("--format %q: want line or json", p.format))
-	case p.keySeparator != "" && (p.whole || p.format == "json"): // no error: scripts may have it
+	case p.keySeparator != "" && (p.whole || p.format == "json"): // not an error, because scripts may pass this flag
 		note(cmd, "--key-separator has no effect: it is only for lines")
 	case p.whole && p.format == "json":
 		note(cmd, "--format json has no effect: --whole sends files as they are")

@@ -34,7 +34,7 @@ type sender func(*kgo.Record, place) error
 // stdinName stands for standard input among files.
 const stdinName = "-"
 
-// checkFiles returns an error if a file cannot be read, before the records of others are sent.
+// checkFiles returns an error if a file cannot be read, before the records of other files are sent.
 func checkFiles(files []string) error {
 	for _, name := range files {
 		if name == stdinName {

@@ -94,7 +94,7 @@ func (b *jsonBytes) UnmarshalJSON(raw []byte) error {
 	return err
 }
 
-// or returns the bytes of b, or else those of the field with base64.
+// or returns the bytes of b, or else the decoded bytes of the base64 field.
 func (b jsonBytes) or(field, encoded string) ([]byte, error) {
 	if encoded == "" {
 		return b.bytes, nil
@@ -316,7 +316,7 @@ func (j *jsonRecords) advance() (line int, err error) {
 	}
 }
 
-// peek returns the first character of the next object or array, if it is buffered, and how many come before it: a comma and white space.
+// peek returns the first character of the next object or array, if it is buffered, and how many characters come before it: a comma and white space.
 func (j *jsonRecords) peek() (next byte, skipped int64) {
 	in, ok := j.decoder.Buffered().(io.ByteReader)
 	for ok {

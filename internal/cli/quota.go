@@ -42,7 +42,7 @@ CHRONIK_USER or use --command-config.`,
 	return cmd
 }
 
-// quotaEntity are the flags that name whom a quota limits.
+// quotaEntity holds the flags that name the user, client or address that a quota limits.
 type quotaEntity struct{ user, client, ip string }
 
 func (e *quotaEntity) add(cmd *cobra.Command) {

@@ -64,7 +64,8 @@ no writes until it is promoted. Only its super users (chronik acl super) keep th
 		if err != nil {
 			return err
 		}
-		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "cluster %s, saved at %s: %s with %s in the bucket, and the offsets of %s\n", chosen.Cluster, plan.Saved.Local().Format(time.DateTime),
+		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "cluster %s, saved at %s: %s with %s in the bucket, and the offsets of %s\n",
+			chosen.Cluster, plan.Saved.Local().Format(time.DateTime),
 			counted(plan.Topics, "topic"), counted(int(plan.Records), "record"), counted(plan.Groups, "group")); err != nil || dryRun {
 			return err
 		}

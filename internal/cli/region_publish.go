@@ -34,7 +34,8 @@ the records of the last interval. The command sets ` + publishKey + ` for all br
 			text := "this cluster does not publish its new records any more"
 			if every > 0 {
 				text = fmt.Sprintf("this cluster publishes the new records of topics with remote.storage.enable every %v", every)
-				if err := c.get(cmd.Context(), "/v1/region", &httpapi.RegionView{}); err != nil { // without a bucket, for one
+				// for example, without a bucket
+				if err := c.get(cmd.Context(), "/v1/region", &httpapi.RegionView{}); err != nil {
 					note(cmd, "cannot check that the nodes have a bucket: %v", err)
 				}
 			}

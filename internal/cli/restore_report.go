@@ -19,8 +19,7 @@ func addNoWait(cmd *cobra.Command, noWait *bool) {
 	cmd.Flags().BoolVar(noWait, "no-wait", false, "return before this cluster has saved what it took over in the bucket")
 }
 
-// reportTakeover prints the result of a restore or promotion. With wait, it returns once the cluster
-// has saved what it took over.
+// reportTakeover prints the result of a restore or promotion. With wait, it returns once the cluster has saved the records that it took over.
 func (c *clusterFlags) reportTakeover(cmd *cobra.Command, r *httpapi.RestoreView, what string, wait bool) (err error) {
 	w := cmd.OutOrStdout()
 	if !c.json {
@@ -51,7 +50,7 @@ func outdated(all *httpapi.BackupsView) error {
 	return nil
 }
 
-// awaitSaved returns once the backups and tiers of the cluster have what it took over.
+// awaitSaved returns once the backups and tiers of the cluster have the records that it took over.
 func (c *clusterFlags) awaitSaved(cmd *cobra.Command, directory string) error {
 	defer interruptible(cmd)()
 	ctx, late, owner := cmd.Context(), time.After(restorePatience), ""
@@ -88,7 +87,8 @@ func (c *clusterFlags) printRestore(w io.Writer, r *httpapi.RestoreView, what st
 	if c.json {
 		return printJSON(w, r)
 	}
-	lines := []string{fmt.Sprintf("%s with %s and the offsets of %s %s, as saved at %s", counted(r.Topics, "topic"), counted(int(r.Records), "record"), counted(r.Groups, "group"), what,
+	lines := []string{fmt.Sprintf("%s with %s and the offsets of %s %s, as saved at %s",
+		counted(r.Topics, "topic"), counted(int(r.Records), "record"), counted(r.Groups, "group"), what,
 		r.Saved.Local().Format(time.DateTime))}
 	for _, f := range r.Failed {
 		lines = append(lines, "failed: "+f)
@@ -133,7 +133,8 @@ func printLost(w io.Writer, r *httpapi.RestoreView) error {
 	}
 	var rows [][]string
 	for _, l := range r.Lost {
-		rows = append(rows, []string{l.Topic, strconv.Itoa(int(l.Partition)), fmt.Sprint(l.To - l.From), fmt.Sprintf("%d to %d", l.From, l.To-1), l.Reported.Local().Format(time.DateTime)})
+		rows = append(rows, []string{l.Topic, strconv.Itoa(int(l.Partition)), fmt.Sprint(l.To - l.From),
+			fmt.Sprintf("%d to %d", l.From, l.To-1), l.Reported.Local().Format(time.DateTime)})
 	}
 	return printTable(w, []string{"TOPIC", "PARTITION", "RECORDS", "OFFSETS", "KNOWN AT"}, rows)
 }

@@ -124,7 +124,8 @@ func (s *searchFlags) add(cmd *cobra.Command, limit int) {
 
 // run sends the search to the nodes, one after another until one responds, and prints the result.
 func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) error {
-	if err := searchquery.CheckLength(query.Get("query")); err != nil { // a request may not hold it
+	// an HTTP request may not hold such a long query
+	if err := searchquery.CheckLength(query.Get("query")); err != nil {
 		return usage(err)
 	}
 	print := printLine
@@ -134,7 +135,8 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 			return err
 		}
 	}
-	for name, value := range map[string]string{"since": nodeTime(s.since), "until": nodeTime(s.until), "limit": strconv.Itoa(s.limit), "timeout": (s.timeout - s.timeout/10).String()} {
+	for name, value := range map[string]string{"since": nodeTime(s.since), "until": nodeTime(s.until),
+		"limit": strconv.Itoa(s.limit), "timeout": (s.timeout - s.timeout/10).String()} {
 		if value != "" {
 			query.Set(name, value)
 		}
@@ -204,7 +206,7 @@ func (s *searchFlags) ask(ctx context.Context, nodes []httpNode, path string) (*
 	return nil, errors.Join(errs...)
 }
 
-// private reports whether nobody else can read what is sent to the node.
+// private reports whether nobody else can read the requests to the node.
 func (n httpNode) private() bool { return strings.HasPrefix(n.Addr, httpsPrefix) || n.local() }
 
 // local reports whether only programs on the node's machine can reach the address.
@@ -215,7 +217,8 @@ func (n httpNode) local() bool {
 }
 
 func foundRecord(f *httpapi.FoundRecord) *kgo.Record {
-	r := &kgo.Record{Topic: f.Topic, Partition: f.Partition, Offset: int64(f.Offset), Timestamp: time.UnixMilli(f.Timestamp), Key: bytesOf(f.Key, f.KeyBase64), Value: bytesOf(f.Value, f.ValueBase64)}
+	r := &kgo.Record{Topic: f.Topic, Partition: f.Partition, Offset: int64(f.Offset),
+		Timestamp: time.UnixMilli(f.Timestamp), Key: bytesOf(f.Key, f.KeyBase64), Value: bytesOf(f.Value, f.ValueBase64)}
 	for _, h := range f.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(bytesOf(h.Name, h.NameBase64)), Value: bytesOf(h.Value, h.ValueBase64)})
 	}
@@ -276,7 +279,8 @@ func summarize(cmd *cobra.Command, v *httpapi.SearchView) error {
 	}
 	for _, r := range v.Records {
 		if r.ValueSize > 0 {
-			note(cmd, "the value at %s/%d@%d is cut: 'chronik consume %s --partition %d --from %d -n 1' prints all of its %s", r.Topic, r.Partition, r.Offset, r.Topic, r.Partition, r.Offset,
+			note(cmd, "the value at %s/%d@%d is cut: 'chronik consume %s --partition %d --from %d -n 1' prints all of its %s",
+				r.Topic, r.Partition, r.Offset, r.Topic, r.Partition, r.Offset,
 				sizeOf(int64(r.ValueSize)))
 		}
 	}

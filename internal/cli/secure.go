@@ -35,8 +35,8 @@ type secureNode struct {
 	dir      string // absolute
 	first    bool   // the files were just created
 	password string // of the first user
-	changed  bool   // since the last start
-	implied  bool   // by the directory, without the flag
+	changed  bool   // the password has changed since the last start
+	implied  bool   // --secure is implied by the directory, without the flag
 }
 
 // clientSettings is the file with the settings of the first user's clients.
@@ -49,7 +49,7 @@ func startConfig(cmd *cobra.Command) (*config.Config, *secureNode, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	// The data directory is part of the configuration, which may need the certificate in it.
+	// The data directory is part of the configuration, which may need the certificate from that directory.
 	src.Base = map[string]string{"tls.cert": "unknown", "tls.key": "unknown"}
 	draft, err := config.Load(src)
 	if err != nil {
@@ -68,7 +68,7 @@ func startConfig(cmd *cobra.Command) (*config.Config, *secureNode, error) {
 		}
 	}
 	cfg, err := config.Load(src)
-	// A complete configuration of the user's own replaces the flag. A cluster needs one.
+	// A complete configuration of the user's own replaces the flag. A cluster needs such a configuration.
 	complete := err == nil && !cfg.OmitsACL() && len(cfg.OpenByOmission()) == 0
 	if secured && !given && !complete && !inCluster(draft) {
 		cfg, n, err := secure(src, draft)
@@ -83,7 +83,7 @@ func startConfig(cmd *cobra.Command) (*config.Config, *secureNode, error) {
 	return cfg, nil, nil
 }
 
-// wasSecured reports whether --secure has set up a directory. If that cannot be told, it has.
+// wasSecured reports whether --secure has set up a directory. A secure directory that cannot be read counts as set up.
 func wasSecured(dir string) bool {
 	files, err := os.ReadDir(filepath.Join(dir, secureDir))
 	if errors.Is(err, fs.ErrPermission) {
@@ -95,8 +95,7 @@ func wasSecured(dir string) bool {
 
 func inCluster(cfg *config.Config) bool { return len(cfg.ClusterVoters) > 0 || cfg.ClusterJoin != "" }
 
-// secure adds authentication, encryption and access control to the sources, which result in cfg without them. It creates the certificates and the
-// first super user if they do not exist. What the user has configured takes precedence.
+// secure adds authentication, encryption and access control to the sources; cfg is the configuration without these additions. It creates the certificates and the first super user if they do not exist. The user's own settings take precedence.
 func secure(src config.Sources, cfg *config.Config) (*config.Config, *secureNode, error) {
 	if inCluster(cfg) {
 		return nil, nil, usage(errors.New("--secure sets up a single node: the nodes of a cluster need certificates of one authority, see chronik cert --help"))
@@ -130,7 +129,7 @@ func (n *secureNode) keys(id int32) map[string]string {
 	}
 }
 
-// secureCluster adds the same to the plan of a cluster on this machine. The nodes also authenticate each other.
+// secureCluster adds authentication, encryption and access control to the plan of a cluster on this machine. The nodes also authenticate each other.
 func secureCluster(p *devcluster.Plan) (*secureNode, error) {
 	dir, err := filepath.Abs(filepath.Join(p.Dir, secureDir))
 	if err != nil {
@@ -159,7 +158,7 @@ func secureCluster(p *devcluster.Plan) (*secureNode, error) {
 	return n, nil
 }
 
-// openCluster makes the plan of a cluster that --secure has set up say that it is open.
+// openCluster turns security off in the plan of a cluster that --secure has set up.
 func openCluster(p *devcluster.Plan) {
 	p.Scheme = "tcp://"
 	p.Own = func(int) map[string]string { return map[string]string{"acl": "false", "cluster.tls": config.TLSOff} }
@@ -172,7 +171,7 @@ func formedWithoutFirstUser(dir string) bool {
 	return err == nil && strings.Contains(string(text), "sasl.jaas.config")
 }
 
-// withScheme returns the listeners, with the scheme for those that name no protocol.
+// withScheme returns the listeners, with the scheme added to listeners that name no protocol.
 func withScheme(cfg *config.Config, scheme string) (value string, changed bool) {
 	var list []string
 	for _, l := range cfg.Kafka {
@@ -246,7 +245,8 @@ func localHosts() []string {
 // interfaceAddresses returns the machine's addresses that other hosts can use.
 func interfaceAddresses() []string {
 	var hosts []string
-	all, _ := net.InterfaceAddrs() // without them, clients need a name that the certificate has
+	// without the addresses, clients need a name that the certificate has
+	all, _ := net.InterfaceAddrs()
 	for _, a := range all {
 		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
 			hosts = append(hosts, n.IP.String())
@@ -284,7 +284,7 @@ func passwordOption(password string) string {
 	return property(`password="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(password) + `";`)
 }
 
-// property returns a value as properties files have it, which Java reads as ISO 8859-1.
+// property returns a value escaped for a properties file, which Java reads as ISO 8859-1.
 func property(value string) string {
 	var b strings.Builder
 	for _, r := range value {
@@ -300,8 +300,7 @@ func property(value string) string {
 	return b.String()
 }
 
-// writeSettings writes the settings of the first user's clients. They also tell the next start which password the user was given: it may have another
-// one since then.
+// writeSettings writes the settings of the first user's clients. They also tell the next start which password the user was given: the password may have changed since then.
 func (n *secureNode) writeSettings() error {
 	return errors.Join(vfs.ReplaceFile(vfs.OS{}, n.kcatSettings(), []byte(n.kcatText())),
 		vfs.ReplaceFile(vfs.OS{}, n.clientSettings(), []byte(n.settings())))

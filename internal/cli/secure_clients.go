@@ -27,7 +27,8 @@ func (n *secureNode) announce(stdout io.Writer, addrs []string) {
 		_, _ = fmt.Fprintf(stdout, "No listener is sasl+tls://, which the settings of %s in %s need.\n", firstUser, n.clientSettings())
 		return
 	}
-	_, _ = fmt.Fprintf(stdout, "Clients authenticate as %s with the settings in %s. Try:\n\n  export CHRONIK_COMMAND_CONFIG=%s\n  chronik topic list -b %s\n  chronik user add alice -b %s\n\n",
+	_, _ = fmt.Fprintf(stdout,
+		"Clients authenticate as %s with the settings in %s. Try:\n\n  export CHRONIK_COMMAND_CONFIG=%s\n  chronik topic list -b %s\n  chronik user add alice -b %s\n\n",
 		firstUser, n.clientSettings(), shellWord(n.clientSettings()), at, at)
 	if !n.first {
 		return

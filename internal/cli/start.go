@@ -24,7 +24,7 @@ import (
 	"chronik/internal/node/broker"
 )
 
-// signalEcho is how long after the first signal another one is ignored.
+// signalEcho is how long after the first signal another signal is ignored.
 const signalEcho = 100 * time.Millisecond
 
 func newStart() *cobra.Command {
@@ -119,7 +119,7 @@ func runNode(cfg *config.Config, files *secureNode, first *controller.FirstUser,
 					logger.Error("the settings for clients were not written", "error", err)
 				}
 			}
-			announce(stdout, cfg, node) // scripts wait for it
+			announce(stdout, cfg, node) // scripts wait for this line
 			if files != nil {
 				addrs, _ := node.Serves()
 				files.announce(stdout, addrs)

@@ -22,11 +22,11 @@ func isTerminal(w any) bool {
 	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeCharDevice == 0 {
 		return false
 	}
-	_, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ) // /dev/null has none
+	_, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ) // /dev/null has no window size
 	return err == nil
 }
 
-// askPassword reads a line from a terminal that does not show it. An interrupt ends that, so that the terminal shows later input again.
+// askPassword reads a line from a terminal without echoing it. An interrupt ends the prompt, so that the terminal shows later input again.
 func askPassword(terminal *os.File, out io.Writer) (string, error) {
 	fd := int(terminal.Fd())
 	before, err := unix.IoctlGetTermios(fd, getTermios)

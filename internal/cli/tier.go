@@ -115,7 +115,7 @@ day.`,
 	return cmd
 }
 
-// verifyTier requests one part after another. If a node fails, the next one continues.
+// verifyTier requests one part after another. If a node fails, the next node continues.
 func verifyTier(ctx context.Context, nodes []httpNode, query url.Values) (httpapi.TierVerification, error) {
 	all := httpapi.TierVerification{Findings: []httpapi.TierFinding{}}
 	var errs []error

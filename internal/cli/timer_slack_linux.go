@@ -17,7 +17,7 @@ const (
 	kernelSlack = 50 * time.Microsecond
 )
 
-// relaxTimers raises the timer slack of all threads, and so of those that they start. Without it the node is only slower.
+// relaxTimers raises the timer slack of all threads, and so of the threads that they start. Without the higher slack the node is only slower.
 func relaxTimers() {
 	slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err == nil && time.Duration(slack) == kernelSlack && runtime.GOMAXPROCS(0) == 2 {

@@ -58,7 +58,8 @@ func newTopicCreate(c *clientFlags) *cobra.Command {
 					case r.Err == nil && c.json:
 						created = append(created, createdJSON{r.Topic, r.ID.String(), r.NumPartitions, r.ReplicationFactor})
 					case r.Err == nil:
-						_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s: %s, %s\n", r.Topic, counted(int(r.NumPartitions), "partition"), counted(int(r.ReplicationFactor), "replica"))
+						_, err = fmt.Fprintf(cmd.OutOrStdout(), "created %s: %s, %s\n", r.Topic,
+							counted(int(r.NumPartitions), "partition"), counted(int(r.ReplicationFactor), "replica"))
 						failed = append(failed, err)
 					case ifMissing && errors.Is(r.Err, kerr.TopicAlreadyExists):
 					default:

@@ -101,13 +101,14 @@ func findHanging(ctx context.Context, admin *kadm.Client, topics []string, befor
 	found := []hangingTxn{}
 	for _, p := range producers.SortedProducers() {
 		if p.CurrentTxnStartOffset >= 0 && p.LastTimestamp < before.UnixMilli() && !open[p.ProducerID].Lookup(p.Topic, p.Partition) {
-			found = append(found, hangingTxn{p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.CoordinatorEpoch, time.UnixMilli(p.LastTimestamp).UTC()})
+			found = append(found, hangingTxn{p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID,
+				p.ProducerEpoch, p.CoordinatorEpoch, time.UnixMilli(p.LastTimestamp).UTC()})
 		}
 	}
 	return found, missing
 }
 
-// openPartitions returns the partitions of all transactions known to coordinators, by producer ID. Without one of them, its transactions would seem to hang.
+// openPartitions returns the partitions of all transactions known to coordinators, by producer ID. If one coordinator were missing, its transactions would seem to hang.
 func openPartitions(ctx context.Context, admin *kadm.Client) (map[int64]kadm.TopicsSet, error) {
 	open := map[int64]kadm.TopicsSet{}
 	listed, err := admin.ListTransactions(ctx, nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})
@@ -205,7 +206,8 @@ func abortHanging(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, t
 		if start < 0 || p.CurrentTxnStartOffset != start {
 			continue
 		}
-		written, err := admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: set})
+		written, err := admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID,
+			ProducerEpoch: p.ProducerEpoch, CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: set})
 		if err != nil {
 			return err
 		}

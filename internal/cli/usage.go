@@ -30,7 +30,7 @@ func argumentErrors(cmd *cobra.Command) {
 	}
 }
 
-// argumentError adds to an error of cobra what was probably meant.
+// argumentError adds to an error of cobra a hint at the probably intended command.
 func argumentError(cmd *cobra.Command, args []string, err error) error {
 	switch {
 	case cmd.HasSubCommands() && len(args) > 0:
@@ -44,13 +44,13 @@ func argumentError(cmd *cobra.Command, args []string, err error) error {
 	return fmt.Errorf("%w; usage: %s", err, cmd.UseLine())
 }
 
-// otherVerbs are commands of other tools, with those of the same meaning here.
+// otherVerbs maps commands of other tools to chronik's commands with the same meaning.
 var otherVerbs = map[string][]string{
 	"delete": {"remove"}, "remove": {"delete"}, "create": {"add", "allow"}, "add": {"create"}, "show": {"describe"}, "config": {"alter"}, "seek": {"reset-offsets"},
 	"info": {"status"}, "health": {"status"},
 }
 
-// commandsLike returns the subcommands with a similar name or the same meaning, or else those of the program: "topic consume" is "consume".
+// commandsLike returns the subcommands with a similar name or the same meaning, or else such top-level commands: "topic consume" is "consume".
 func commandsLike(cmd *cobra.Command, name string) string {
 	for _, parent := range []*cobra.Command{cmd, cmd.Root()} {
 		parent.SuggestionsMinimumDistance = 2 // letters that differ
@@ -71,7 +71,7 @@ func commandsLike(cmd *cobra.Command, name string) string {
 	return ""
 }
 
-// kafkaFlags are flags of Kafka's tools, rpk and kcat with those of the same meaning here.
+// kafkaFlags maps flags of Kafka's tools, rpk and kcat to chronik's flags with the same meaning.
 var kafkaFlags = map[string]string{
 	"broker-list": "--bootstrap", "brokers": "--bootstrap", "from-beginning": "--from start", "offset": "--from", "o": "--from", "max-messages": "--count",
 	"num": "--count", "replication-factor": "--replicas", "if-not-exists": "--if-missing", "add-config": "--config", "to-earliest": "--to start",

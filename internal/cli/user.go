@@ -71,7 +71,8 @@ standard input, or the value of ` + envNewPassword + `.`,
 	}
 	if !add {
 		cmd.Use, cmd.Short, cmd.Example = "password NAME", "Change a user's password", "  chronik user password alice --new-password-file alice.txt"
-		cmd.Long = strings.Replace(cmd.Long, "Add a user. ", "Change a user's password. Open connections stay, unless --end-connections is\nset: use it if the old password has leaked.\n\n", 1)
+		cmd.Long = strings.Replace(cmd.Long, "Add a user. ",
+			"Change a user's password. Open connections stay, unless --end-connections is\nset: use it if the old password has leaked.\n\n", 1)
 		cmd.Flags().BoolVar(&end, "end-connections", false, "close the user's open connections on all nodes")
 	}
 	cmd.Flags().StringVar(&file, "new-password-file", "", "read the user's password from the first line of this `FILE`")
@@ -273,11 +274,11 @@ func (c *clientFlags) removeUser(ctx context.Context, admin *kadm.Client, name s
 	if len(known) == 0 {
 		return fmt.Errorf("unknown user %s: `chronik user list` shows all users", name)
 	}
-	// The node refuses only the last credential. Without the right to see the super users, it decides.
+	// The node refuses only the last credential. Without the right to see the super users, the node decides.
 	if super, err := clusterSuperUsers(ctx, admin); err == nil && slices.Contains(super, principalOf(name)) {
 		return fmt.Errorf("%s is a super user: run `chronik acl super remove %s` first", name, name)
 	}
-	// Users that remove themselves lose the connection with the credential that it uses.
+	// Users that remove themselves lose the connection with the credential that the connection uses.
 	if slices.Sort(known); !strings.EqualFold(c.mechanism, config.ScramSHA512) {
 		slices.Reverse(known)
 	}

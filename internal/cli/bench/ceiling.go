@@ -112,7 +112,7 @@ func startCeilingNode(binary string, args []string) (*ceilingNode, error) {
 
 func (n *ceilingNode) kill() {
 	_ = n.cmd.Process.Kill() // it may have exited
-	_ = n.cmd.Wait()         // the status is that of the kill
+	_ = n.cmd.Wait()         // the status only reports the kill
 }
 
 func ceilingLoad(ctx context.Context, o *CeilingOptions, leader *ceilingNode) (*Report, error) {

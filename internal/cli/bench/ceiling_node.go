@@ -146,8 +146,7 @@ func serveFile(l net.Listener, f *os.File) error {
 	}
 }
 
-// ceilingLeader collects payloads of all connections in groups. Each group takes one write and one sync, while the followers receive it.
-// The responses are sent when all nodes have it.
+// ceilingLeader collects payloads of all connections in groups. Each group takes one write and one sync, while the followers receive the group. The responses are sent when all nodes have it.
 type ceilingLeader struct {
 	mu struct {
 		sync.Mutex
@@ -233,7 +232,7 @@ func (s *ceilingLeader) serve(conn net.Conn) {
 		if _, err := io.ReadFull(in, buf); err != nil {
 			return
 		}
-		_ = crc32.Checksum(buf, table) // a log has to compute it for each payload
+		_ = crc32.Checksum(buf, table) // a log has to compute a checksum for each payload
 		s.mu.Lock()
 		for len(s.mu.group) > 0 && len(s.mu.group)+n > ceilingGroupMax {
 			s.mu.Unlock()

@@ -153,9 +153,9 @@ func (w *committer) take(group string) {
 func commitFrame(group, topic string, n int) (frame []byte, at, step int) {
 	f := header(nil, int16(kmsg.OffsetCommit), commitVersion)
 	f = appendString(f, group)
-	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // no generation,
+	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // no generation
 	f = appendString(f, "")                          // no member
-	f = append(f, 0xff, 0xff)                        // and no instance
+	f = append(f, 0xff, 0xff)                        // no instance
 	f = binary.BigEndian.AppendUint32(f, 1)
 	f = appendString(f, topic)
 	f = binary.BigEndian.AppendUint32(f, uint32(n))

@@ -259,7 +259,7 @@ func (r *FailoverReport) WriteTable(w io.Writer) error {
 	return err
 }
 
-// pick selects a node. For a leader it prefers a node that is not the controller, for a follower one that leads no partition.
+// pick selects a node. For a leader it prefers a node that is not the controller, for a follower a node that leads no partition.
 func (s *clusterState) pick(target string) (node int32, was string) {
 	leads := map[int32]int{}
 	for _, p := range s.partitions {

@@ -20,7 +20,7 @@ import (
 	"chronik/internal/cli/devcluster"
 )
 
-// failoverCluster is the cluster under test: nodes started by this package, or others that commands interrupt.
+// failoverCluster is the cluster under test: nodes started by this package, or other nodes that commands interrupt.
 type failoverCluster interface {
 	bootstrap() []string
 	interrupt(ctx context.Context, node int32, kind string) error // kill, pause or stop

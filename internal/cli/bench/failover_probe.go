@@ -39,7 +39,7 @@ type probe struct {
 	produce func(ctx context.Context, number uint64) (offset int64, err error)
 	// answer decodes a response to the raw driver.
 	answer func(response []byte) (offset int64, err error)
-	group  string // that commits, if the probe commits offsets
+	group  string // the group that commits, if the probe commits offsets
 	tried  uint64 // the last number that was sent; read only after ended is closed
 	conn   net.Conn
 	addr   string

@@ -190,8 +190,7 @@ func (w *leaderWatch) now() clusterState {
 	return newest
 }
 
-// lacks returns why the cluster has not recovered, or "": every node has to have responded since a time, list all others, and report all replicas in
-// sync.
+// lacks returns why the cluster has not recovered, or "": every node has to have responded since a time, list all other nodes, and report all replicas in sync.
 func (w *leaderWatch) lacks(since time.Time) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

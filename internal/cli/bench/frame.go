@@ -86,7 +86,7 @@ func fetchFrame(topic string, partition, maxBytes int32) (frame []byte, setOffse
 	f = binary.BigEndian.AppendUint32(f, uint32(maxBytes))
 	f = append(f, 0)                                 // read uncommitted
 	f = binary.BigEndian.AppendUint32(f, 0)          // no session
-	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // and none requested
+	f = binary.BigEndian.AppendUint32(f, 0xffffffff) // no new session requested
 	f = binary.BigEndian.AppendUint32(f, 1)
 	f = appendString(f, topic)
 	f = binary.BigEndian.AppendUint32(f, 1)

@@ -24,7 +24,7 @@ const (
 	customerLast  = 99_999
 )
 
-// newOrders returns a batch of orders, the first of which has a number.
+// newOrders returns a batch of orders, numbered from first.
 func newOrders(count int, first uint64, codecs *record.Codecs) (*orders, error) {
 	o := &orders{next: first, rng: rand.New(rand.NewPCG(first, 2))}
 	levels := []string{"info", "info", "info", "warn", "error"}
@@ -33,7 +33,8 @@ func newOrders(count int, first uint64, codecs *record.Codecs) (*orders, error) 
 	var values [][]byte
 	b := record.NewBuilder()
 	for range count {
-		v := fmt.Appendf(nil, `{"order":"o-%0*d","customer":%d,"level":"%s","amount":%d.%02d,"region":"eu-%d","host":"node-%d.example","message":"%s %s %s %s %s after %d ms"}`, orderDigits, 0, customerFirst,
+		v := fmt.Appendf(nil, `{"order":"o-%0*d","customer":%d,"level":"%s","amount":%d.%02d,"region":"eu-%d","host":"node-%d.example","message":"%s %s %s %s %s after %d ms"}`,
+			orderDigits, 0, customerFirst,
 			levels[o.rng.IntN(len(levels))], o.rng.IntN(500), o.rng.IntN(100), o.rng.IntN(4), o.rng.IntN(30), word(), word(), word(), word(), word(), o.rng.IntN(2000))
 		values = append(values, v)
 		b.Add(time.Now().UnixMilli(), nil, v)
@@ -44,7 +45,7 @@ func newOrders(count int, first uint64, codecs *record.Codecs) (*orders, error) 
 	}
 	o.batch = batch
 	at := 0
-	for _, v := range values { // they are in the batch as they are, in this order
+	for _, v := range values { // the values are in the batch unchanged, in this order
 		for string(batch[at:at+len(v)]) != string(v) {
 			at++
 		}
@@ -64,7 +65,7 @@ func (o *orders) renew(batch []byte) {
 	}
 	now := uint64(time.Now().UnixMilli())
 	binary.BigEndian.PutUint64(batch[27:], now) // the first timestamp
-	binary.BigEndian.PutUint64(batch[35:], now) // the largest
+	binary.BigEndian.PutUint64(batch[35:], now) // the largest timestamp
 	binary.BigEndian.PutUint32(batch[17:], record.Batch(batch).ComputeCRC())
 }
 

@@ -94,9 +94,12 @@ func (r *Report) WriteCSV(w io.Writer) error {
 	c := csv.NewWriter(w)
 	us := func(d time.Duration) string { return strconv.FormatInt(d.Microseconds(), 10) }
 	rows := [][]string{
-		{"workload", "driver", "acks", "connections", "partitions", "record_bytes", "batch_records", "compression", "requests_per_second", "records_per_second", "mb_per_second", "p50_us", "p95_us", "p99_us", "p999_us", "max_us", "errors"},
-		{r.Workload, r.Driver, strconv.Itoa(int(r.Acks)), strconv.Itoa(r.Connections), strconv.Itoa(int(r.Partitions)), strconv.Itoa(r.RecordBytes), strconv.Itoa(r.BatchSize), r.Compression,
-			fmt.Sprintf("%.1f", r.RequestsPerSecond), fmt.Sprintf("%.1f", r.RecordsPerSecond), fmt.Sprintf("%.2f", r.MBPerSecond), us(r.P50), us(r.P95), us(r.P99), us(r.P999), us(r.Max), strconv.FormatInt(r.Errors, 10)},
+		{"workload", "driver", "acks", "connections", "partitions", "record_bytes", "batch_records", "compression",
+			"requests_per_second", "records_per_second", "mb_per_second", "p50_us", "p95_us", "p99_us", "p999_us", "max_us", "errors"},
+		{r.Workload, r.Driver, strconv.Itoa(int(r.Acks)), strconv.Itoa(r.Connections),
+			strconv.Itoa(int(r.Partitions)), strconv.Itoa(r.RecordBytes), strconv.Itoa(r.BatchSize), r.Compression,
+			fmt.Sprintf("%.1f", r.RequestsPerSecond), fmt.Sprintf("%.1f", r.RecordsPerSecond), fmt.Sprintf("%.2f", r.MBPerSecond),
+			us(r.P50), us(r.P95), us(r.P99), us(r.P999), us(r.Max), strconv.FormatInt(r.Errors, 10)},
 	}
 	return c.WriteAll(rows)
 }

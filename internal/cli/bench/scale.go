@@ -15,7 +15,7 @@ import (
 type ScaleOptions struct {
 	Binary string // this program, which runs the nodes
 	Dir    string // for temporary data
-	Only   string // only the parts whose name contains it
+	Only   string // only the parts whose name contains this text
 
 	Partitions  int   // of three replicas, on three nodes
 	Dirty       int   // partitions of a node that is killed and has to replay them
@@ -137,7 +137,7 @@ func (t *trio) idle(ctx context.Context, settle time.Duration) ([]idle, error) {
 	return found, nil
 }
 
-// total returns the memory of all nodes, and the largest CPU use of one.
+// total returns the memory of all nodes, and the largest CPU use of a single node.
 func total(all []idle) (mb, cores float64) {
 	for _, i := range all {
 		mb, cores = mb+i.mb, max(cores, i.cores)

@@ -115,7 +115,7 @@ func (c *crowd) close() {
 	}
 }
 
-// waitingFetch returns a request that waits that long for records from the end of a partition.
+// waitingFetch returns a request that waits up to the given time for records from the end of a partition.
 func waitingFetch(topic string, partition int32, wait time.Duration) []byte {
 	frame, setOffset := fetchFrame(topic, partition, 1<<20)
 	setOffset(0)
@@ -123,7 +123,7 @@ func waitingFetch(topic string, partition int32, wait time.Duration) []byte {
 	return frame
 }
 
-// work sends a request on each connection every so often, spread over the interval, and the next one after the answer.
+// work sends a request on each connection every so often, spread over the interval, and sends the next request only after the answer.
 func (c *crowd) work(ctx context.Context, frame func(partition int32) []byte, every, d time.Duration) (*histogram.Histogram, time.Duration, error) {
 	began := time.Now()
 	end := began.Add(d)

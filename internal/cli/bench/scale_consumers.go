@@ -42,7 +42,8 @@ func scaleFanOut(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 		cpu, elapsed := processCPU(t.running[0].Pid())-before, time.Since(began)
 		rows = append(rows, [3]string{fmt.Sprintf("%d records of 1 KiB per second to %d consumers of one partition", fanOutRate, consumers),
 			fmt.Sprintf("%.0f records/s in all; from sending to receiving p50 %s, p99 %s; %.0f%% of a core, %.0f µs per record received",
-				float64(got)/load.Duration.Seconds(), short(h.Quantile(.5)), short(h.Quantile(.99)), 100*cpu.Seconds()/elapsed.Seconds(), float64(cpu.Microseconds())/float64(max(got, 1))), ""})
+				float64(got)/load.Duration.Seconds(), short(h.Quantile(.5)), short(h.Quantile(.99)),
+				100*cpu.Seconds()/elapsed.Seconds(), float64(cpu.Microseconds())/float64(max(got, 1))), ""})
 	}
 	return rows, nil
 }
@@ -103,7 +104,7 @@ func receiveAll(ctx context.Context, t *target, from int64, visit func(offset in
 	}
 }
 
-// sendAll sends one record after the other and notes when, by offset. It does not wait for the answers, so that slow ones do not lower the rate.
+// sendAll sends one record after the other and notes when, by offset. It does not wait for the answers, so that slow answers do not lower the rate.
 func sendAll(ctx context.Context, o *Options, t *target, start int64, sent []atomic.Int64) error {
 	batch, err := makeBatch(o, &record.Codecs{}, 1)
 	if err != nil {
@@ -168,7 +169,8 @@ func scaleBacklog(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 	if err := fill(ctx, &fillOptions, topic); err != nil {
 		return nil, err
 	}
-	paced := Options{Bootstrap: t.bootstrap(), Driver: DriverRaw, Acks: -1, Topic: "live", KeepTopic: true, Connections: 16, Rate: 2000, Warmup: time.Second, Duration: 4 * time.Second}
+	paced := Options{Bootstrap: t.bootstrap(), Driver: DriverRaw, Acks: -1, Topic: "live",
+		KeepTopic: true, Connections: 16, Rate: 2000, Warmup: time.Second, Duration: 4 * time.Second}
 	var quiet, busy, ratios, rates []float64
 	for round := range 5 {
 		o.note("backlog: round %d of 5", round+1)

@@ -112,7 +112,7 @@ func createMany(ctx context.Context, o *ScaleOptions, client *kgo.Client) error 
 	return nil
 }
 
-// await waits until each partition has a leader other than lost, and at least that many replicas in sync. It returns the time that took.
+// await waits until each partition has a leader other than lost, and at least inSync replicas in sync. It returns how long it waited.
 func (o *ScaleOptions) await(ctx context.Context, client *kgo.Client, inSync int, lost int32) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()

@@ -33,7 +33,8 @@ func scaleRecovery(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 	if err := writeToAll(ctx, o, t); err != nil {
 		return nil, err
 	}
-	return [][3]string{{fmt.Sprintf("start after `kill -9` with new records in %d partitions, three times", o.Dirty), fmt.Sprintf("%.0f ms", starts), "10,000 partitions < 2 s"}}, nil
+	return [][3]string{{fmt.Sprintf("start after `kill -9` with new records in %d partitions, three times", o.Dirty),
+		fmt.Sprintf("%.0f ms", starts), "10,000 partitions < 2 s"}}, nil
 }
 
 // writeToAll writes about three records to each partition. Each connection writes to its share of them in turn.

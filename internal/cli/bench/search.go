@@ -111,7 +111,7 @@ func (s *subject) searches(ctx context.Context, o *SearchOptions, load Options) 
 	return rows, nil
 }
 
-// questions returns what to ask. each is the number of orders that every connection has sent at least.
+// questions returns the searches to run. each is the number of orders that every connection has sent at least.
 func questions(each int64) []question {
 	anything, nothing := func(int) bool { return true }, func(found int) bool { return found == 0 }
 	customer := func(others int) int { return customerFirst + rand.IntN(customerLast-customerFirst-others) }
@@ -140,7 +140,7 @@ func questions(each int64) []question {
 	}
 }
 
-// awaitIndex waits until the index has nearly all records: the last ones of a partition are read instead.
+// awaitIndex waits until the index has nearly all records: the last records of a partition are read instead.
 func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int64) error {
 	for began := time.Now(); ; {
 		indexed, err := s.metric(ctx, "chronik_search_indexed_records_total")

@@ -21,7 +21,7 @@ type SuiteOptions struct {
 	Plot     string // file for an SVG image of the comparison with Peer
 	Rounds   int    // at least 5 for published results
 	Duration time.Duration
-	Only     string // only rows whose name contains it, or OnlyAbsolutes
+	Only     string // only rows whose name contains this text, or OnlyAbsolutes
 	Out      io.Writer
 	Progress io.Writer
 }
@@ -68,7 +68,7 @@ func (s *second) line(as, bs []*Report) string {
 	}
 	var a, b, ratios []float64
 	for i := range as {
-		if s.of(bs[i]) == 0 { // this workload does not measure it
+		if s.of(bs[i]) == 0 { // this workload does not measure this figure
 			return ""
 		}
 		a, b = append(a, s.of(as[i])), append(b, s.of(bs[i]))

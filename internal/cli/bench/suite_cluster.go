@@ -84,7 +84,8 @@ func (t *trio) absolutes(ctx context.Context, o *SuiteOptions, idle []float64) e
 		return err
 	}
 	rows := [][3]string{
-		{"3 nodes, cold start to the first acknowledged record", fmt.Sprintf("%s (%s-%s)", short(median(starts)), short(slices.Min(starts)), short(slices.Max(starts))), "<= 1.1 s"},
+		{"3 nodes, cold start to the first acknowledged record",
+			fmt.Sprintf("%s (%s-%s)", short(median(starts)), short(slices.Min(starts)), short(slices.Max(starts))), "<= 1.1 s"},
 		{"memory of a node, idle", fmt.Sprintf("%.0f MB RSS", slices.Max(idle)), "<= 40 MB"},
 		{"memory of a node, after all rows above", fmt.Sprintf("%.0f MB RSS", slices.Max(loaded)), "<= 300 MB"},
 		{"create a topic, one at a time, fsynced on a quorum", fmt.Sprintf("p50 %s, p99 %s", short(topics[0].P50), short(topics[0].P99)), "p50 <= 5 ms"},

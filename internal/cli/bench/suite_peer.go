@@ -14,8 +14,7 @@ func replicas(o *SuiteOptions) int16 {
 	return -1
 }
 
-// peerRows compares with another broker or cluster in its default configuration. chronik calls fsync before it acknowledges; with one node, further rows
-// compare without that, as the peer's default is.
+// peerRows compares with another broker or cluster in its default configuration. chronik calls fsync before it acknowledges; with one node, further rows compare without fsync, which is the peer's default.
 func peerRows(o *SuiteOptions, s *subject) []row {
 	if o.Peer == "" {
 		return nil

@@ -109,7 +109,7 @@ func (s *subject) besideReader(o *SuiteOptions) func(context.Context) (*Report, 
 		}()
 		r, err := Produce(ctx, s.paced(o))
 		cancel()
-		<-done // its error is that of cancel
+		<-done // its error only reports the cancellation
 		return r, err
 	}
 }
@@ -131,7 +131,8 @@ func clientRows(o *SuiteOptions, s *subject) []row {
 func ceilingRow(o *SuiteOptions, connections, bytes, inFlight int) func(context.Context) (*Report, error) {
 	return func(ctx context.Context) (*Report, error) {
 		return Ceiling(ctx, CeilingOptions{
-			Binary: o.Binary, Dir: o.Dir, Replicas: max(1, o.Nodes), Sync: true, Connections: connections, Bytes: bytes, InFlight: inFlight, Warmup: time.Second, Duration: o.Duration,
+			Binary: o.Binary, Dir: o.Dir, Replicas: max(1, o.Nodes), Sync: true,
+			Connections: connections, Bytes: bytes, InFlight: inFlight, Warmup: time.Second, Duration: o.Duration,
 		})
 	}
 }

@@ -152,7 +152,7 @@ func (t *target) close(ctx context.Context) error {
 	if !t.drop {
 		return nil
 	}
-	// The client repeats a request that has timed out, and the first one may have deleted the topic.
+	// The client repeats a request that has timed out, and the first request may have deleted the topic.
 	if _, err := t.admin.DeleteTopic(ctx, t.name); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf("bench: delete topic %s: %w", t.name, err)
 	}

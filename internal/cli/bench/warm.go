@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// A Java virtual machine compiles what it runs often, and three of them on two cores need more
-// than a minute for that. So another product runs each workload until its rate has stopped rising.
+// A Java virtual machine compiles the code that it runs often, and three such machines on two cores need more than a minute for that. So another product runs each workload until its rate has stopped rising.
 const (
 	warmFirst = 90 * time.Second // the least time for the first workload, which meets a cold process
-	warmLeast = 30 * time.Second // and for each further one
+	warmLeast = 30 * time.Second // the least time for each further workload
 	warmMost  = 10 * time.Minute
 	warmRise  = 1.03 // a smaller gain is noise
 )
@@ -22,7 +21,7 @@ type warmer struct {
 	warmed map[string]bool
 }
 
-// warm repeats a workload until its rate has stopped rising. One that was warmed before runs once.
+// warm repeats a workload until its rate has stopped rising. A workload that was warmed before runs once.
 func (w *warmer) warm(ctx context.Context, workload string, rate func(context.Context) (float64, error)) error {
 	least := warmLeast
 	if len(w.warmed) == 0 {
@@ -45,7 +44,7 @@ func (w *warmer) warm(ctx context.Context, workload string, rate func(context.Co
 	}
 }
 
-// rising reports whether the last third of the rates is above the middle one, or too short to tell.
+// rising reports whether the last third of the rates is above the middle third, or there are too few rates to tell.
 func rising(rates []float64) bool {
 	third := len(rates) / 3
 	if third < 2 {

@@ -131,7 +131,8 @@ func (p *Plan) write(n *Node, all []Node) error {
 			set = append(set, key+"="+own[key])
 		}
 	}
-	if err := os.Remove(n.ConfigFile()); err != nil && !errors.Is(err, os.ErrNotExist) { // others may read the previous one
+	// the previous file may be readable by other users
+	if err := os.Remove(n.ConfigFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, set), 0o600)
@@ -216,7 +217,8 @@ func CheckPorts(all []Node) error {
 	for i := range all {
 		n := &all[i]
 		if pid := n.Running(); pid != 0 {
-			errs = append(errs, fmt.Errorf("node %d is already running as process %d on %s: stop it first (kill %d), or choose another directory with --data", n.ID, pid, n.Dir, pid))
+			errs = append(errs,
+				fmt.Errorf("node %d is already running as process %d on %s: stop it first (kill %d), or choose another directory with --data", n.ID, pid, n.Dir, pid))
 			continue
 		}
 		for _, a := range []struct{ addr, what, flag string }{

@@ -18,8 +18,7 @@ const (
 	freeTry  = 1000 // attempts
 )
 
-// FreeAddresses returns n unused addresses of 127.0.0.1. Until this process ends, no call returns them again, in other processes neither: their
-// nodes may not listen yet, or restart.
+// FreeAddresses returns n unused addresses of 127.0.0.1. Until this process ends, no call in any process returns them again: their nodes may not listen yet, or restart.
 func FreeAddresses(n int) ([]string, error) {
 	addrs := make([]string, n)
 	for i := range addrs {

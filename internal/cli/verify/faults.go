@@ -48,7 +48,7 @@ func (f *Faults) Run(ctx context.Context) (ran, failed int) {
 	}
 }
 
-// await runs the command. One that hangs is not killed: it may have started nodes.
+// await runs the command. A command that hangs is not killed: it may have started nodes.
 func (f *Faults) await(ctx context.Context, round int) error {
 	ended := make(chan error, 1)
 	go func() { ended <- f.run(round) }()

@@ -83,7 +83,7 @@ func letters(bits uint32) uint64 {
 	return x + 'a'*0x0101010101010101
 }
 
-// number returns the number of a record of the run, and false if its contents are not those that were sent.
+// number returns the number of a record of the run, and false if its contents differ from the contents that were sent.
 func (h *History) number(partition int32, key, value []byte) (int64, bool) {
 	text, _, _ := bytes.Cut(value, []byte(" "))
 	n, err := strconv.ParseInt(string(text), 10, 64)

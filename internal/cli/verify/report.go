@@ -17,7 +17,7 @@ type Report struct {
 	Sent           int64 `json:"sent,omitempty"` // 0 if the history comes from a journal
 	Acknowledged   int64 `json:"acknowledged"`
 	Unknown        int64 `json:"unknown"`               // no acknowledgement: may be stored or not
-	Unacknowledged int64 `json:"stored_unacknowledged"` // those of them that are stored
+	Unacknowledged int64 `json:"stored_unacknowledged"` // unknown records that are stored
 
 	Lost       int64 `json:"lost"`
 	Duplicated int64 `json:"duplicated"`
@@ -33,7 +33,7 @@ type Report struct {
 	Faults       int `json:"faults"`
 	FaultsFailed int `json:"faults_failed"` // commands with an error
 
-	Problems []string `json:"problems"` // the first ones
+	Problems []string `json:"problems"` // the first problems
 }
 
 // Err returns an error if an acknowledged record is not as it was sent, a record has no known result, or a fault command failed.

@@ -155,8 +155,7 @@ func (w *Writer) createTopic(ctx context.Context, admin *kadm.Client) error {
 	return nil
 }
 
-// Write sends records until ctx ends, and then waits for missing acknowledgements. It returns errors of the journal; the report contains
-// those of records.
+// Write sends records until ctx ends, and then waits for missing acknowledgements. It returns errors of the journal; the report contains the errors of records.
 func (w *Writer) Write(ctx context.Context) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -193,7 +192,7 @@ func (w *Writer) Write(ctx context.Context) error {
 	return w.flushJournal()
 }
 
-// send sends the next record of a partition, unless too many of them have no acknowledgement yet.
+// send sends the next record of a partition, unless too many of its records have no acknowledgement yet.
 func (w *Writer) send(partition int32) {
 	w.mu.Lock()
 	p := &w.mu.partitions[partition]
@@ -301,7 +300,7 @@ func (i *Interval) Merge(next *Interval) {
 	}
 }
 
-// Interval returns what was acknowledged since the last call or, at the first one, since the start.
+// Interval returns the figures of the records acknowledged since the last call or, at the first call, since the start.
 func (w *Writer) Interval() Interval {
 	now := time.Now()
 	w.mu.Lock()

@@ -29,7 +29,7 @@ const (
 type Entry struct {
 	Version int    `json:"version"`
 	Number  int64  `json:"number"`
-	Cluster string `json:"cluster"` // that wrote it
+	Cluster string `json:"cluster"` // the cluster that wrote the backup
 	// Owners are the clusters that have used the directory, the current one last.
 	Owners     []string        `json:"owners"`
 	Written    int64           `json:"written"` // milliseconds since 1970
@@ -38,7 +38,7 @@ type Entry struct {
 	Partitions int             `json:"partitions"`
 	// Transactions is the ID of the topic with the states of transactions, hexadecimal: packs have its records, too. Empty if there is none.
 	Transactions string `json:"transactions,omitempty"`
-	// Retention is that of topics without keys of their own; nil if it is unknown.
+	// Retention is the default for topics that do not configure retention; nil if it is unknown.
 	Retention *Retention `json:"retention,omitempty"`
 	// Claim is the ID of the claim whose record is the last one of the image; empty if there is none.
 	Claim string `json:"claim,omitempty"`
@@ -63,8 +63,7 @@ func (c *chain) prefix() string { return c.directory + backupsElement }
 
 func (c *chain) key(number int64) string { return fmt.Sprintf("%s%020d", c.prefix(), number) }
 
-// newest returns the last backup, nil if there is none. known is one that was found before, or nil: then the store lists only later ones, and it is returned itself
-// if there are none.
+// newest returns the last backup, nil if there is none. known is a backup that was found before, or nil. If known is set, the store lists only later backups, and newest returns known if there are none.
 func (c *chain) newest(ctx context.Context, known *Entry) (*Entry, error) {
 	number, after := int64(0), ""
 	if known != nil {
@@ -151,7 +150,7 @@ func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
 	return e, rest, nil
 }
 
-// add writes the next backup. It returns the entry that has the number: another one if that was written first.
+// add writes the next backup. It returns the entry that has the number: another writer's entry if that writer was first.
 func (c *chain) add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, error) {
 	snapshot := img.EncodeSnapshot()
 	e.Version, e.Offset, e.Topics, e.Partitions = version, img.Offset(), img.TopicCount(), img.PartitionCount()
@@ -176,7 +175,7 @@ func (c *chain) add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, 
 // pruneEvery is the number of backups after which old ones are looked for.
 const pruneEvery = 10
 
-// prune deletes old backups, but none from keep on.
+// prune deletes old backups, but none with a number of keep or higher.
 func (c *chain) prune(ctx context.Context, newest, keep int64) error {
 	var old []string
 	for o, err := range c.bucket.List(ctx, c.prefix(), "") {

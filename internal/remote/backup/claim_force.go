@@ -10,8 +10,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Claim makes this history of the cluster the owner of the directory, although another history or
-// a restored cluster has written there, or objects are missing. It does nothing for the owner.
+// Claim makes this history of the cluster the owner of the directory, although another history or a restored cluster has written there, or objects are missing. It does nothing if this history is the owner already.
 func (s *Service) Claim(ctx context.Context) error {
 	if !s.takeTurn(ctx) {
 		return fmt.Errorf("wait for the bucket: %w", ctx.Err())
@@ -64,8 +63,7 @@ func (s *Service) Claim(ctx context.Context) error {
 	return s.Fenced()
 }
 
-// takeBack makes this cluster the owner again after another one has replaced it, whose newest
-// backup is last. It returns the newest backup afterwards.
+// takeBack makes this cluster the owner again after another cluster has replaced it. last is the other cluster's newest backup. takeBack returns the backup that is newest afterwards.
 func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, error) {
 	img := s.o.Store.Image()
 	if img.Level() < metadata.ClaimLevel {
@@ -94,8 +92,7 @@ func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, 
 	return s.look(ctx, c, 0)
 }
 
-// abandoned returns an error if the owner of the directory seems to run. Its nodes write a report
-// in each interval, once its restore has ended.
+// abandoned returns an error if the owner of the directory seems to run. The owner's nodes write a report in each interval, once the restore has ended.
 func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	all, err := reports(ctx, c.bucket, c.directory)
 	if err != nil {
@@ -115,8 +112,7 @@ func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	return nil
 }
 
-// overtake raises the leader epochs until one more rise puts them well above those in a backup of
-// another history, which may have had such rises itself. last may be nil.
+// overtake raises the leader epochs until one more rise puts them well above the epochs in last, a backup of another history that may have raised its epochs too. last may be nil.
 func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil {
 		return nil

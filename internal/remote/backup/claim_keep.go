@@ -16,9 +16,7 @@ const (
 	probationMargin = 2 * time.Second
 )
 
-// keepClaim renews the claim between backups, on the controller's node: soon after an upload or a
-// start, so that copies from before are recognized, and against a copy that has started beside
-// this cluster.
+// keepClaim renews the claim between backups, on the controller's node: soon after an upload or a start, so that earlier copies of the disks are recognized, and against a copy that has started beside this cluster.
 func (s *Service) keepClaim(ctx context.Context) {
 	for ctx.Err() == nil {
 		pause, wake := s.o.Config.Load().BackupInterval, s.renew
@@ -40,7 +38,7 @@ func (s *Service) keepClaim(ctx context.Context) {
 	}
 }
 
-// watchUploads notes the changes of the metadata that the next claim must not wait for.
+// watchUploads notes changes of the metadata after which the claim must be renewed soon.
 func (s *Service) watchUploads(ctx context.Context, cursor *metadata.Cursor) {
 	for {
 		batch, err := cursor.Next(ctx)
@@ -67,7 +65,7 @@ func (s *Service) claimDue() bool {
 		return false
 	case errors.Is(h.err, errContested):
 		return true
-	case h.claim == nil || s.Fenced() != nil: // the first claim is that of a backup
+	case h.claim == nil || s.Fenced() != nil: // the first claim is written with a backup
 		return false
 	}
 	age := s.o.Clock.Now().Sub(time.UnixMilli(h.claim.Written)).Abs()
@@ -97,9 +95,8 @@ func (s *Service) object(ctx context.Context, c *chain) error {
 		return s.Fenced()
 	}
 	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
-	defer signal(s.changed) // the newest backup may be that of the copy
-	// The start of the copy has raised its leader epochs. Unless those here rise above them, its
-	// uploads, packs and commits of tables count as the later ones.
+	defer signal(s.changed) // the copy may have written the newest backup
+	// The start of the copy has raised its leader epochs. Unless this cluster's epochs rise above them, the copy's uploads, packs and table commits count as the later ones.
 	err := s.claim(ctx, c, true, s.contested != h.claim.Number)
 	if !errors.Is(err, errNoQuorum) {
 		s.contested = h.claim.Number
@@ -107,9 +104,7 @@ func (s *Service) object(ctx context.Context, c *chain) error {
 	return err
 }
 
-// settles reports whether this node's next claim is final. A snapshot of a running node looks like
-// the disk of a killed one, so after such a start the original gets time to object. An orderly
-// restart does not end that time.
+// settles reports whether this node's next claim is final. A snapshot of a running node looks like the disk of a killed node, so after such a start the original cluster gets time to object. An orderly restart does not end that time.
 func (s *Service) settles() bool {
 	h := s.history()
 	probation := s.o.Config.Load().BackupInterval*3/2 + probationMargin

@@ -17,18 +17,17 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// copier brings the metadata of this cluster to those of a backup. All steps can be repeated. In a restore they only add what is missing. In a cluster that
-// follows another one they also change what differs, and remove what the other one no longer has.
+// copier makes the metadata of this cluster match a backup. All steps can be repeated. In a restore, the steps only add missing items. In a cluster that follows another cluster, they also change items that differ, and remove items that the followed cluster no longer has.
 type copier struct {
 	store  metadata.Store
 	from   *source
 	result *Result
 	static *config.Config // of this node; nil for the defaults
-	// held are the tiers that partitions get instead of those of the backup, whose objects have not all arrived; nil to keep their own.
+	// held are the tiers that partitions get while the objects of the backup's tier have not all arrived. A nil tier means that the partition keeps its current tier.
 	held map[kafka.TopicPartition]*metadata.Tier
-	// follows: see above.
+	// follows is true if this cluster follows the source, and false in a restore.
 	follows bool
-	// keeps reports whether a user's credentials are those of this cluster.
+	// keeps reports whether a user keeps the credentials that were set in this cluster.
 	keeps func(user string) bool
 }
 
@@ -39,8 +38,9 @@ func (c *copier) reason() string {
 	return "restored"
 }
 
-// ownKeys are not part of what a cluster is restored from.
-var ownKeys = map[string]bool{metadata.BucketDirectoryKey: true, metadata.FollowsKey: true, metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true, metadata.SuperUsersKey: true}
+// ownKeys are the configuration keys that are never copied from a backup.
+var ownKeys = map[string]bool{metadata.BucketDirectoryKey: true, metadata.FollowsKey: true,
+	metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true, metadata.SuperUsersKey: true}
 
 // changes returns how to change the configuration of a resource.
 func (c *copier) changes(have, want map[string]string) map[string]*string {
@@ -58,7 +58,7 @@ func (c *copier) changes(have, want map[string]string) map[string]*string {
 	return values
 }
 
-// config copies the configuration of all brokers and of groups. That of single brokers belongs to other nodes.
+// config copies the configuration of all brokers and of groups. The configuration of single brokers is skipped: it belongs to the other cluster's nodes.
 func (c *copier) config(ctx context.Context) error {
 	brokers := metadata.Resource{Type: metadata.BrokerResource}
 	resources := map[metadata.Resource]bool{brokers: true}
@@ -93,7 +93,7 @@ func (c *copier) setConfig(ctx context.Context, resource metadata.Resource, name
 	return c.result.fail("configuration of "+name, c.store.SetConfig(ctx, metadata.SetConfig{Resource: resource, Values: values, Reason: c.reason()}, false))
 }
 
-// access copies rules, users and quotas. Super users of a followed cluster are those of this one only after its promotion.
+// access copies rules, users and quotas. Super users of a followed cluster become super users of this cluster only at its promotion.
 func (c *copier) access(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{c.rules, c.users, c.superUsers, c.quotas} {
 		if err := step(ctx); err != nil {
@@ -277,7 +277,7 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 	return c.result.fail("topic "+topic.Name, results[0].Err)
 }
 
-// producerIDs skips the producer IDs of the other cluster: its records contain them. A cluster that follows leaves the other one room for later ones.
+// producerIDs skips the producer IDs of the other cluster: its records contain them. A cluster that follows also leaves room for IDs that the followed cluster allocates later.
 func (c *copier) producerIDs(ctx context.Context) error {
 	next := c.from.img.NextProducerID()
 	if c.store.Image().Level() >= metadata.RegionLevel {

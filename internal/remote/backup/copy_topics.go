@@ -7,9 +7,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// What a cluster that follows another one does with topics that it has already.
+// This file updates the topics that a following cluster has already.
 
-// deleteTopics deletes topics that the followed cluster no longer has. Those without records in the bucket are only empty places for later records, and have other IDs.
+// deleteTopics deletes topics that the followed cluster no longer has. Topics without records in the bucket are only placeholders for later records, and have different IDs in the two clusters.
 func (c *copier) deleteTopics(ctx context.Context) error {
 	for topic := range c.store.Image().Topics() {
 		if topic.Internal {
@@ -26,10 +26,10 @@ func (c *copier) deleteTopics(ctx context.Context) error {
 	return nil
 }
 
-// changeTopic brings a topic to the state of the followed cluster's.
+// changeTopic makes a topic match the same topic in the followed cluster.
 func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) error {
 	if here.ID != there.ID && tiers(there) {
-		return nil // it could not be deleted
+		return nil // the old topic could not be deleted
 	}
 	if n := there.Partitions.Len(); n > here.Partitions.Len() {
 		err := c.store.CreatePartitions(ctx, metadata.CreatePartitions{Topic: there.Name, Count: int32(n), Reason: c.reason()}, false)
@@ -73,12 +73,12 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 	return c.result.fail("partitions of "+there.Name, c.store.MirrorPartitions(ctx, change))
 }
 
-// droppedTiers takes over the deletions in the bucket that the other cluster has not finished. Only the deletion of a topic begins one, so it creates a topic
-// with the same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet, or is being restored.
+// droppedTiers takes over the deletions in the bucket that the other cluster has not finished. Only deleting a topic starts such a deletion, so droppedTiers creates and deletes a topic with the same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet, or is being restored.
 func (c *copier) droppedTiers(ctx context.Context) error {
 	for d := range c.from.img.DroppedTiers() {
 		missing := func(fork *metadata.Topic) bool { return c.store.Image().TopicByID(fork.ID) == nil }
-		if c.store.Image().HasDroppedTier(d.Topic) || slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) { // then nothing would protect its records
+		// nothing would protect the records of a missing fork
+		if c.store.Image().HasDroppedTier(d.Topic) || slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) {
 			continue
 		}
 		var err error

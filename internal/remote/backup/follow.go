@@ -15,9 +15,9 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Follower reads the backups of a cluster that this one follows, and brings this cluster to their state. One goroutine uses it.
+// Follower reads the backups of a cluster that this cluster follows, and brings this cluster to their state. One goroutine uses it.
 type Follower struct {
-	// Keeps reports whether a user's credentials stay those of this cluster.
+	// Keeps reports whether a user keeps the credentials that were set in this cluster.
 	Keeps func(user string) bool
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
@@ -31,17 +31,18 @@ type Follower struct {
 	store     metadata.Store
 	chain     *chain
 	from      *source            // nil before the first Read
-	found     *Found             // beyond the backup; nil before a promotion has looked
+	found     *Found             // objects beyond the backup; nil before a promotion has searched
 	reports   map[string]*Report // by key
-	damaged   []string           // what cannot be read of them
+	damaged   []string           // errors of damaged reports
 	copied    int64              // the number of the last backup whose metadata were copied completely
-	committed map[Text]string    // what Groups last returned
+	committed map[Text]string    // the offsets that Groups last returned
 	awaited   map[kafka.TopicPartition]awaited
 }
 
 // NewFollower returns a Follower of the cluster with a directory in the bucket.
 func NewFollower(store metadata.Store, b bucket.Bucket, directory string) *Follower {
-	return &Follower{Clock: clock.System{}, store: store, chain: &chain{b, directory}, reports: map[string]*Report{}, committed: map[Text]string{}, Keeps: func(string) bool { return false }}
+	return &Follower{Clock: clock.System{}, store: store, chain: &chain{b, directory},
+		reports: map[string]*Report{}, committed: map[Text]string{}, Keeps: func(string) bool { return false }}
 }
 
 // Directory returns the directory that is followed.
@@ -115,10 +116,11 @@ func (f *Follower) readReports(ctx context.Context) ([]*Report, error) {
 		r := f.reports[key]
 		if r == nil {
 			r, err = readReport(ctx, f.chain.bucket, key)
-			if errors.Is(err, bucket.ErrNotFound) { // replaced meanwhile: the next Read finds the newer one
+			// replaced meanwhile: the next Read finds the newer report
+			if errors.Is(err, bucket.ErrNotFound) {
 				continue
 			}
-			if errors.Is(err, errDamaged) { // the others still count, also for a promotion
+			if errors.Is(err, errDamaged) { // the other reports still count, also for a promotion
 				damaged = append(damaged, err.Error())
 				continue
 			}
@@ -133,7 +135,7 @@ func (f *Follower) readReports(ctx context.Context) ([]*Report, error) {
 	return sortedReports(slices.Collect(maps.Values(known))), nil
 }
 
-// Copy brings this cluster's metadata to those of the last backup that was read. It returns what could not be copied. It does nothing if they were copied before.
+// Copy makes this cluster's metadata match the last backup that was read, and returns the items that could not be copied. It does nothing if that backup was copied before.
 func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	if f.from == nil || f.copied == f.from.entry.Number || f.from.entry.Cluster == f.store.Image().ClusterID() && f.from.entry.Restoring == 0 {
 		return nil, nil
@@ -153,7 +155,7 @@ func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	return c.result.Failed, nil
 }
 
-// Log returns what the followed cluster last reported of a partition, and when, in milliseconds since 1970. ok is false if it did not.
+// Log returns the followed cluster's last report of a partition, and its time in milliseconds since 1970. ok is false if there is no such report.
 func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) {
 	if f.from == nil {
 		return l, 0, false
@@ -163,8 +165,7 @@ func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) 
 	return l, f.from.times[at], ok && l.End > l.Start
 }
 
-// Groups returns the groups whose offsets have changed since the last call, as far as they are of topics that this cluster has from the other one. end returns the end of the records
-// here: offsets above it are lowered to it, and their time by a millisecond, so that they count as older than the same offset later. Forget repeats a group.
+// Groups returns the groups whose offsets have changed since the last call, limited to topics that were copied from the followed cluster. end returns the end of the records in this cluster: offsets above it are lowered to it, and their time by a millisecond, so that they count as older than the same offset later. Forget makes Groups return a group again.
 func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) []Group {
 	if f.from == nil {
 		return nil
@@ -214,8 +215,7 @@ func sortOffsets(offsets []Offset) {
 	})
 }
 
-// TakeOver makes this cluster the owner of the directory. Until Finish, another cluster would be restored from the last backup of the other one. It fails if a newer backup exists
-// than the last one that was read.
+// TakeOver makes this cluster the owner of the directory. Until Finish, another cluster would be restored from the last backup of the followed cluster. It fails if a newer backup exists than the last one that was read.
 func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 	last, img := f.from.entry, f.store.Image()
 	next := Entry{Number: last.Number + 1, Cluster: img.ClusterID(), Owners: append(slices.Clone(last.Owners), img.ClusterID()), Written: now,
@@ -223,10 +223,10 @@ func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 	return f.add(ctx, next)
 }
 
-// Outcome is what a promotion has reached.
+// Outcome is the state that a promotion has reached.
 type Outcome struct {
 	Logs     map[kafka.TopicPartition]Log      // of this cluster
-	Packs    map[kafka.TopicPartition][]Packed // of the replaced one
+	Packs    map[kafka.TopicPartition][]Packed // of the replaced cluster
 	Aborted  []string                          // see Result
 	Failed   []string
 	Finished int64 // milliseconds since 1970
@@ -264,7 +264,7 @@ func (f *Follower) add(ctx context.Context, e Entry) error {
 // Ownership says which cluster uses a directory in the bucket.
 type Ownership struct {
 	Owner string // the ID of the cluster that owns it
-	// Source is the cluster that has written the records: the owner, or the one that it is about to replace.
+	// Source is the cluster that has written the records: the owner, or the cluster that the owner is about to replace.
 	Source string
 	// Transactions is the ID of the source's topic with the states of transactions; zero if packs do not have them.
 	Transactions kafka.TopicID

@@ -17,13 +17,12 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Found is how the objects in the bucket differ from what a backup names. Uploads are committed
-// in the metadata, so the last backup of a lost cluster lacks its last uploads.
+// Found describes how the objects in the bucket differ from the objects that a backup names. Uploads are committed in the metadata, so the last backup of a lost cluster lacks its last uploads.
 type Found struct {
 	Version int         `json:"version"`
-	Tiers   []FoundTier `json:"tiers"`   // that continue those of the backup; newer topics first
+	Tiers   []FoundTier `json:"tiers"`   // tiers that continue the backup's tiers; newer topics first
 	Skipped []Objects   `json:"skipped"` // beyond the backup, but not in Tiers
-	Missing []Objects   `json:"missing"` // that the backup names and the bucket does not have
+	Missing []Objects   `json:"missing"` // named by the backup, but not in the bucket
 }
 
 // FoundTier is the tier of a partition with the objects that follow those of a backup.
@@ -40,7 +39,7 @@ type FoundTier struct {
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"` // of the last object
 }
 
-// Objects are those of a partition with the offsets From up to To.
+// Objects describes the objects of a partition with the offsets From up to To.
 type Objects struct {
 	Topic     string       `json:"topic"` // its ID, hexadecimal
 	Name      string       `json:"name"`  // empty if it is not known
@@ -52,19 +51,19 @@ type Objects struct {
 	Stale bool `json:"stale,omitempty"`
 }
 
-// Search asks what a directory has beyond a backup.
+// Search asks which objects a directory has beyond a backup.
 type Search struct {
 	Directory string
 	Image     *metadata.Image // of the backup
-	Saved     int64           // when it was written, in milliseconds since 1970
-	// Write lets the manifests of the found tiers be written. Without it, they do not exist.
+	Saved     int64           // when the backup was written, in milliseconds since 1970
+	// Write permits writing the manifests of the found tiers. Without Write, these manifests do not exist.
 	Write bool
 }
 
 // Finder answers a Search.
 type Finder func(context.Context, Search) (*Found, error)
 
-// search returns what the bucket has beyond the source. Without take, all of it is skipped.
+// search returns the objects that the bucket has beyond the source. If take is false, all are reported as skipped.
 func (s *source) search(ctx context.Context, find Finder, directory string, take, write bool) (*Found, error) {
 	if find == nil {
 		return &Found{Version: version}, nil
@@ -97,9 +96,7 @@ func FinalPacksKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".packs.json"
 }
 
-// find sets what a promotion takes beyond the backup. That is decided once, after this cluster has
-// become the owner and before logs are completed: the other cluster may upload more until it
-// notices, and a tier must not grow over the markers that end its transactions here.
+// find sets the objects that a promotion takes beyond the backup. They are chosen once, after this cluster has become the owner and before logs are completed: the other cluster may upload more until it notices the takeover, and a tier must not grow over the markers that end its transactions here.
 func (f *Follower) find(ctx context.Context, from *source) error {
 	img, b := f.store.Image(), f.chain.bucket
 	if f.found != nil || img.Promotes() == "" {
@@ -130,7 +127,8 @@ func (f *Follower) find(ctx context.Context, from *source) error {
 // decide searches, and writes the object that find reads.
 func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte, error) {
 	img, b := f.store.Image(), f.chain.bucket
-	_, err := b.Stat(ctx, FinalPacksKey(f.chain.directory, img.ClusterID())) // an older release may have begun
+	// an older release may have begun the promotion
+	_, err := b.Stat(ctx, FinalPacksKey(f.chain.directory, img.ClusterID()))
 	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
 		return nil, err
 	}
@@ -145,7 +143,7 @@ func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte
 	return content, b.Create(ctx, key, bytes.NewReader(content), int64(len(content)))
 }
 
-// extend adds what was found to the image, as if the backup had been written later.
+// extend adds the found objects to the image, as if the backup had been written later.
 func (s *source) extend(found *Found) {
 	if found == nil || s.found != nil {
 		return
@@ -177,7 +175,7 @@ func (s *source) extend(found *Found) {
 	}
 }
 
-// continued returns the partitions with found objects, if none is missing before these.
+// continued returns the partitions with found objects, if no earlier object is missing.
 func (s *source) continued() map[kafka.TopicPartition]bool {
 	all := map[kafka.TopicPartition]bool{}
 	if s.found == nil {
@@ -196,7 +194,7 @@ func (s *source) apply(r *pb.Record) {
 	s.img, _ = s.img.Apply(s.img.Offset(), &pb.Entry{Records: []*pb.Record{r}})
 }
 
-// keepAll is the configuration of a topic whose own is not known.
+// keepAll is the configuration for a topic whose real configuration is not known.
 func keepAll() []*pb.ConfigEntry {
 	return []*pb.ConfigEntry{{Key: "cleanup.policy", Value: "delete"}, {Key: metadata.RemoteStorageKey, Value: "true"},
 		{Key: "retention.bytes", Value: "-1"}, {Key: "retention.ms", Value: "-1"}}
@@ -205,7 +203,7 @@ func keepAll() []*pb.ConfigEntry {
 // topicNameMax is the length of the longest name of a topic.
 const topicNameMax = 249
 
-// addTopic adds a topic that is newer than the backup. It gets another name if its own is taken.
+// addTopic adds a topic that is newer than the backup. The topic is renamed if its name is taken.
 func (s *source) addTopic(id kafka.TopicID, t FoundTier) {
 	name, as := t.Name, ""
 	if name == "" || s.img.Topic(name) != nil || s.img.Collision(name) != "" {
@@ -245,7 +243,7 @@ func (s *source) addPartitions(topic *metadata.Topic, count int32) {
 	}
 }
 
-// ParseTopicID decodes an ID as the objects of this package have it; zero if it is none.
+// ParseTopicID decodes a hexadecimal topic ID from an object of this package; zero if it is invalid.
 func ParseTopicID(digits string) (id kafka.TopicID) {
 	if b, err := hex.DecodeString(digits); err == nil && len(b) == len(id) {
 		id = kafka.TopicID(b)

@@ -31,7 +31,7 @@ func (g guarded) permit(ctx context.Context, maxAge time.Duration) error {
 }
 
 func (g guarded) permitWrite(ctx context.Context) error {
-	// A node that publishes looks after each pack.
+	// A node that publishes looks at the bucket after each pack anyway.
 	err := g.permit(ctx, max(freshFor, min(2*g.s.o.Config.Load().RegionPublishInterval, time.Minute)))
 	if err == nil {
 		g.s.unclaimed.Store(true)
@@ -74,8 +74,7 @@ func (g guarded) Download(ctx context.Context, key string, offset, length int64)
 	return bucket.Download(ctx, g.Bucket, key, offset, length)
 }
 
-// Deletable returns an offset of the metadata: what they no longer name may be deleted. It is that
-// of Saved, once no other history can take the directory back.
+// Deletable returns a metadata offset: objects that the metadata no longer name at this offset may be deleted. It equals Saved once no other history can take the directory back.
 func (s *Service) Deletable() metadata.Offset {
 	h := s.history()
 	if !h.settled && s.o.Store.Image().Level() >= metadata.ClaimLevel {
@@ -84,9 +83,7 @@ func (s *Service) Deletable() metadata.Offset {
 	return h.saved()
 }
 
-// Proven reports whether the bucket, when it last answered, was this cluster's. Only then may
-// replicas delete their copies of uploaded records. A cluster that follows another one needs only
-// the backups of that.
+// Proven reports whether the bucket, when it last answered, was this cluster's. Only then may replicas delete their copies of uploaded records. A cluster that follows another cluster needs only that cluster's backups.
 func (s *Service) Proven() bool {
 	img := s.o.Store.Image()
 	s.mu.Lock()
@@ -100,8 +97,7 @@ func (s *Service) Proven() bool {
 	return s.ownedLocked() == nil && !s.mu.restoring
 }
 
-// Problem returns why this cluster cannot use the bucket until an operator acts; nil if there is no
-// such reason. A failure of the store is none.
+// Problem returns why this cluster cannot use the bucket until an operator acts; nil if there is no such reason. A failure of the store is not such a reason.
 func (s *Service) Problem() error {
 	img := s.o.Store.Image()
 	s.mu.Lock()

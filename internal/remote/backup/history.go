@@ -12,10 +12,9 @@ import (
 )
 
 var (
-	// ErrSuperseded means that a copy of this cluster's disks, or their original, has written to the
-	// directory in the bucket since the copy was made.
+	// ErrSuperseded means that a copy of this cluster's disks, or the original cluster, has written to the directory in the bucket since the copy was made.
 	ErrSuperseded = errors.New("the bucket has a newer history of this cluster: these nodes run on a copy or on data that were rolled back, or a copy of them has used the bucket")
-	// ErrIncomplete means that the bucket lacks what this cluster has written.
+	// ErrIncomplete means that the bucket lacks objects that this cluster has written.
 	ErrIncomplete = errors.New("the bucket is not the one that this cluster has used, or an incomplete copy of it")
 
 	errContested    = errors.New("a copy of this cluster has started with the same bucket; the controller takes the directory back")
@@ -39,22 +38,21 @@ type history struct {
 	directory string
 	err       error // why this cluster must not use the directory
 
-	claim    *claim          // the newest; nil if there is none
-	claimed  metadata.Offset // of its record; 0 if it is not of this history
-	backup   *Entry          // the newest; nil if there is none
-	foreign  string          // why it is not of this history; empty if it is
-	certain  bool            // it is of this history, whatever was found before
+	claim    *claim          // the newest claim; nil if there is none
+	claimed  metadata.Offset // offset of the claim's record; 0 if from another history
+	backup   *Entry          // the newest backup; nil if there is none
+	foreign  string          // why backup is from another history; empty if it is not
+	certain  bool            // backup is from this history, whatever was found before
 	complete bool            // the bucket was seen to have the last uploads
-	emptied  bool            // it had backups, and has none any more
+	emptied  bool            // the bucket had backups, and has none any more
 
-	// Whether this process has seen a claim that was made after its start, since when, and whether a
-	// settled one.
+	// owned says that this process has seen a claim that was made after its start, ownedAt since when, and settled that such a claim was settled.
 	owned   bool
 	ownedAt time.Time
 	settled bool
 }
 
-// saved returns the offset of the metadata in the newest backup; 0 unless it is of this history.
+// saved returns the offset of the metadata in the newest backup; 0 unless that backup is of this history.
 func (h *history) saved() metadata.Offset {
 	if h.backup == nil || h.foreign != "" || h.err != nil {
 		return 0
@@ -68,8 +66,7 @@ func (s *Service) history() history {
 	return s.mu.history
 }
 
-// look reads the newest backup and the newest claim, unless a look has begun less than maxAge before
-// the call, and returns the backup. Fenced has the conclusion.
+// look reads the newest backup and the newest claim, unless a look has begun less than maxAge before the call, and returns the backup. Fenced then reports the conclusion.
 func (s *Service) look(ctx context.Context, c *chain, maxAge time.Duration) (*Entry, error) {
 	since := s.o.Clock.Now().Add(-maxAge)
 	if !s.takeLook(ctx) {
@@ -114,8 +111,7 @@ func (s *Service) takeLook(ctx context.Context) bool {
 	}
 }
 
-// added notes the backup that has the number which this node has tried to write; own says that it
-// has this node's image. It returns ErrFenced if another cluster owns the directory.
+// added notes the backup under the number that this node has tried to write; own says that the backup has this node's image. It returns ErrFenced if another cluster owns the directory.
 func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool) error {
 	if !s.takeLook(ctx) {
 		return ctx.Err()
@@ -136,7 +132,7 @@ func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool)
 	return err
 }
 
-// announce tells those who depend on a new conclusion.
+// announce notifies the code that depends on the conclusion of a look.
 func (s *Service) announce(before error, h *history) {
 	if errors.Is(h.err, errContested) || h.owned && !h.settled {
 		signal(s.renew)
@@ -214,7 +210,7 @@ func (s *Service) judgeClaim(ctx context.Context, h *history, newest *claim) err
 	return nil
 }
 
-// awaitRecord returns once this node has the record of a claim, or all that is committed.
+// awaitRecord returns once this node has the record of a claim, or all committed metadata.
 func (s *Service) awaitRecord(ctx context.Context, id string) error {
 	if _, ok := recordOf(s.o.Store.Image(), id); ok {
 		return nil
@@ -250,16 +246,17 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	if why == "" && s.differed && !h.certain {
 		why = "it differed at an earlier start"
 	}
-	// A claim replaces the backups before it, and those of histories whose claims it has replaced.
+	// A claim replaces the backups before it, and the backups of histories whose claims it has superseded.
 	replaced := h.claim != nil && (last.Number <= h.claim.Backup || last.Claim != "")
 	differs := why != "" && !replaced
 	if differs {
-		h.err = fmt.Errorf("%w: backup %d in %s/%s, of %s, is not of this one: %s. %s", ErrSuperseded, last.Number, s.o.Bucket.Name(), h.directory, timeOf(last.Written), why, supersededAdvice)
+		h.err = fmt.Errorf("%w: backup %d in %s/%s, of %s, is not of this one: %s. %s",
+			ErrSuperseded, last.Number, s.o.Bucket.Name(), h.directory, timeOf(last.Written), why, supersededAdvice)
 	}
 	if differs == s.differed || s.o.SetDiffered == nil {
 		return nil
 	}
-	if err := s.o.SetDiffered(differs); err != nil { // the next look repeats it
+	if err := s.o.SetDiffered(differs); err != nil { // the next look tries again
 		s.o.Logger.Warn("cannot note on the disk whether the bucket has another history", "error", err)
 		return nil
 	}
@@ -267,8 +264,7 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	return nil
 }
 
-// foreign returns why a backup is not of this history; empty if nothing shows that. certain means
-// that it has a claim of this history, or the registration of this process.
+// foreign returns why a backup is not of this history; empty if nothing shows that. certain means that the backup has a claim of this history, or the registration of this process.
 func (s *Service) foreign(ctx context.Context, c *chain, e *Entry) (why string, certain bool, err error) {
 	if e.Claim != "" {
 		if err := s.awaitRecord(ctx, e.Claim); err != nil {
@@ -296,8 +292,7 @@ func (s *Service) foreign(ctx context.Context, c *chain, e *Entry) (why string, 
 	return "", was != nil && is != nil && was.Incarnation == is.Incarnation, nil
 }
 
-// image returns the metadata of a backup; nil if they are damaged. That must not prevent the next
-// backup.
+// image returns the metadata of a backup; nil if the backup is damaged. Damage must not prevent the next backup.
 func (c *chain) image(ctx context.Context, e *Entry) (*metadata.Image, error) {
 	_, img, err := c.read(ctx, e.Number)
 	if unread := (*bucket.Error)(nil); errors.As(err, &unread) {

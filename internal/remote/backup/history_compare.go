@@ -9,9 +9,7 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// divergence returns why the metadata img cannot have followed from those of a backup; empty if
-// they can. saved is nil if they are damaged. It recognizes other histories where there are no
-// claims: those of older releases and levels.
+// divergence returns why the metadata img cannot have followed from the metadata of a backup; empty if they can. saved is nil if the backup is damaged. divergence recognizes other histories at older releases and levels, which have no claims.
 func divergence(e *Entry, saved, img *metadata.Image) string {
 	if e.Offset > img.Offset() {
 		return fmt.Sprintf("it has the metadata up to offset %d, and this cluster fewer", e.Offset)
@@ -37,8 +35,7 @@ func divergence(e *Entry, saved, img *metadata.Image) string {
 	return ""
 }
 
-// changedOtherwise reports whether the last change of a partition up to a metadata offset is not
-// that which it had there. Each start of its leader is such a change.
+// changedOtherwise reports whether the last change of p up to the metadata offset at differs from the last change of was. Each start of the partition's leader is such a change.
 func changedOtherwise(was, p *metadata.Partition, at metadata.Offset) bool {
 	for _, change := range slices.Backward(p.History) {
 		if change.Offset <= at && len(was.History) > 0 {
@@ -49,7 +46,7 @@ func changedOtherwise(was, p *metadata.Partition, at metadata.Offset) bool {
 	return false
 }
 
-// later reports whether tier b cannot have followed from a.
+// later reports whether tier a is ahead of b, so that b cannot have followed from a.
 func later(a, b *metadata.Tier) bool {
 	if a == nil || b == nil {
 		return a != nil
@@ -60,8 +57,7 @@ func later(a, b *metadata.Tier) bool {
 // uploadsChecked limits the partitions whose last upload is looked for in the bucket.
 const uploadsChecked = 32
 
-// missing says what the bucket lacks of this cluster's objects; empty if nothing. What was uploaded
-// before the newest backup counts as present: package tier deals with single lost objects.
+// missing describes which of this cluster's objects the bucket lacks; empty if none. Objects uploaded before the newest backup count as present: package tier deals with single lost objects.
 func (s *Service) missing(ctx context.Context, c *chain, h *history) (string, error) {
 	img := s.o.Store.Image()
 	claims := img.Claims()

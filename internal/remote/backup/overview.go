@@ -17,7 +17,7 @@ const resultBytesMax = 256 << 20
 type Overview struct {
 	Bucket    string
 	Directory string   // of this cluster
-	Fenced    error    // why this cluster must not use it; nil if it may
+	Fenced    error    // why this cluster must not use the directory; nil if it may
 	Clusters  []*Saved // by directory
 }
 
@@ -25,11 +25,12 @@ type Overview struct {
 type Saved struct {
 	Directory string
 	Entry     *Entry // the newest backup
-	Source    *Entry // the one that a restore uses: an earlier one while a restore is in progress
-	Objects   bool   // of topics exist, which may be newer than the backup
+	// the backup that a restore uses: an earlier backup while a restore is in progress
+	Source  *Entry
+	Objects bool // objects of topics exist; they may be newer than the backup
 	// Restored is the result of this cluster's restore from the directory; nil if it has not finished, or there was none.
 	Restored *Result
-	Unsaved  bool // this cluster has not saved what it took over yet
+	Unsaved  bool // this cluster has not yet saved the records that it took over
 }
 
 // Overview reads which clusters have backups in the bucket.
@@ -77,7 +78,7 @@ func (s *Service) Plan(ctx context.Context, directory string) (*Result, error) {
 	return r, nil
 }
 
-// describe returns what a directory has; nil if it has no backup.
+// describe returns the state of a directory; nil if it has no backup.
 func (s *Service) describe(ctx context.Context, directory, cluster string) (*Saved, error) {
 	c := &chain{s.o.Bucket, directory}
 	entry, err := c.newest(ctx, nil)

@@ -23,7 +23,7 @@ const (
 	reportBytesMax = 1 << 30
 )
 
-// Report is what only one node knows.
+// Report holds the state that only one node knows: its logs and its groups.
 type Report struct {
 	Version int            `json:"version"`
 	Node    kafka.BrokerID `json:"node"`
@@ -58,7 +58,7 @@ type Offset struct {
 	Committed int64        `json:"committed"` // milliseconds since 1970
 }
 
-// Text is a string from a client, which may not be valid UTF-8. Then it is an object with the field base64 in JSON.
+// Text is a string from a client, which may not be valid UTF-8. Invalid text is encoded in JSON as an object with the field base64.
 type Text string
 
 type encodedText struct {
@@ -88,7 +88,7 @@ func nodePrefix(directory string, node kafka.BrokerID) string {
 	return fmt.Sprintf("%s%s%010d/", directory, reportsElement, node)
 }
 
-// writeReport writes a report, deletes the earlier ones of the node, and returns the key. last is that of the only earlier one; empty if it is not known.
+// writeReport writes a report, deletes the node's earlier reports, and returns the key. last is the key of the only earlier report; empty if it is not known.
 func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
 	r.Version = version
 	var content bytes.Buffer
@@ -101,7 +101,7 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 	key = fmt.Sprintf("%s%020d.json.gz", prefix, r.Written)
 	old := []string{last}
 	if !strings.HasPrefix(last, prefix) || last >= key {
-		old = nil // also later ones, if the clock was set back
+		old = nil // delete later reports too, in case the clock was set back
 		for o, err := range b.List(ctx, prefix, "") {
 			if err != nil {
 				return "", err
@@ -120,7 +120,7 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 	return key, b.Delete(ctx, old...)
 }
 
-// isReport tells the key of a report from that of an object that somebody has put beside it.
+// isReport distinguishes the key of a report from the key of a foreign object in the same directory.
 func isReport(key string) bool {
 	written, ok := strings.CutSuffix(key[strings.LastIndexByte(key, '/')+1:], ".json.gz")
 	return ok && len(written) == 20 && strings.Trim(written, "0123456789") == ""
@@ -151,7 +151,8 @@ func newestReports(ctx context.Context, b bucket.Bucket, directory string) (map[
 			return nil, err
 		}
 		if isReport(o.Key) {
-			newest[o.Key[:strings.LastIndexByte(o.Key, '/')]] = o.Key // in the order of their times
+			// keys are listed in order of time
+			newest[o.Key[:strings.LastIndexByte(o.Key, '/')]] = o.Key
 		}
 	}
 	return newest, nil
@@ -192,7 +193,7 @@ type place struct {
 	partition int32
 }
 
-// merged is what all nodes together know.
+// merged combines the reports of all nodes.
 type merged struct {
 	logs    map[place]Log             // by topic ID
 	names   map[string]string         // of topics, by ID

@@ -13,10 +13,10 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Local is what only one node knows.
+// Local is the state that only one node knows.
 type Local struct {
-	Logs   []Log   // of the partitions that it leads
-	Groups []Group // that it coordinates
+	Logs   []Log   // of the partitions that the node leads
+	Groups []Group // that the node coordinates
 	// Loaded reports whether Groups would have a group if it existed.
 	Loaded func(group string) bool
 	// Elsewhere reports whether another node coordinates a group.
@@ -33,8 +33,8 @@ type reported struct {
 	logs      []Log
 	former    map[place]time.Time // since when other nodes lead some of logs
 	left      map[Text]time.Time  // since when other nodes coordinate some of groups
-	key       string              // empty if others of this node may exist
-	postponed bool                // the node could not say what it has
+	key       string              // of the last report; empty if this node may have other reports
+	postponed bool                // the node could not report its logs and groups
 }
 
 // handOverMin is the least time for which a node still reports a group that another one coordinates.
@@ -98,7 +98,7 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 		case errors.Is(err, errDamaged), errors.Is(err, bucket.ErrNotFound):
 		case err != nil:
 			return err
-		case r.Cluster == s.o.Store.Image().ClusterID(): // not one that this cluster has replaced
+		case r.Cluster == s.o.Store.Image().ClusterID(): // not a report of a cluster that this cluster has replaced
 			own = *r
 		}
 	}
@@ -106,8 +106,7 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 	return nil
 }
 
-// unreported returns the groups of the last report that no newer one may have: this node still loads them, they have no coordinator, or their new
-// coordinator may not have written its report yet.
+// unreported returns the groups of the last report that may be in no newer report: this node still loads them, they have no coordinator, or their new coordinator may not have written its report yet.
 func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
 	handOver := max(handOverMin, 3*s.o.Config.Load().BackupInterval)
 	left := map[Text]time.Time{}
@@ -130,8 +129,7 @@ func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
 	return kept
 }
 
-// withFormer adds to the logs that this node leads those of its last report that no newer one may
-// have: they have no leader, or the new one may not have written its report yet.
+// withFormer returns logs plus the logs of this node's last report that may be in no newer report: they have no leader, or the new leader may not have written its report yet.
 func (s *Service) withFormer(logs []Log, now time.Time) []Log {
 	img, handOver := s.o.Store.Image(), max(handOverMin, 3*s.o.Config.Load().BackupInterval)
 	led, former := make(map[place]bool, len(logs)), map[place]time.Time{}

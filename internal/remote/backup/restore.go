@@ -17,10 +17,10 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// source is what a cluster is restored from.
+// source is the backup, with reports and packs, that a cluster is restored from.
 type source struct {
 	entry     *Entry // the newest backup
-	saved     *Entry // the one with img; another one while a cluster is being restored
+	saved     *Entry // the backup that holds img; differs from entry while a cluster is being restored
 	img       *metadata.Image
 	retention *Retention // that belongs to img
 	taken     *Report    // the logs that the cluster took over, until it has saved them; or nil
@@ -28,14 +28,14 @@ type source struct {
 	times     map[place]int64                   // of the reports of logs
 	reporters map[kafka.BrokerID]int64          // the times of the reports of the cluster's nodes
 	packs     map[kafka.TopicPartition][]Packed // nil if they are not used
-	found     *Found                            // that img was extended by; nil before that
+	found     *Found                            // the objects that img was extended by; nil until then
 	notes     []string                          // about found
 }
 
-// Packed says what packs have of a partition, according to the newest one of a node.
+// Packed describes a partition's records in packs, according to the newest pack of one node.
 type Packed struct {
 	Start, End kafka.Offset // of the records in packs
-	Log        Log          // of the partition there
+	Log        Log          // of the partition in the publishing cluster
 	Written    int64        // the time, in milliseconds since 1970
 }
 
@@ -45,7 +45,7 @@ func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Off
 	end, l, written = tier.End, s.known.logs[at], s.times[at]
 	packs := s.packs[id]
 	slices.SortFunc(packs, func(a, b Packed) int { return cmp.Compare(a.Start, b.Start) })
-	var last Packed // of the last leader; earlier ones only guess what it has
+	var last Packed // of the last leader; earlier leaders only guess at its log
 	for _, p := range packs {
 		if p.Start <= max(end, p.Log.Start) {
 			end = max(end, p.End)
@@ -63,7 +63,7 @@ func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Off
 	return end, l, written
 }
 
-// backup reads a backup, without what the nodes know.
+// backup reads a backup, without the reports of the nodes.
 func (c *chain) backup(ctx context.Context, number int64) (*source, error) {
 	entry, img, err := c.read(ctx, number)
 	if err != nil {
@@ -93,8 +93,7 @@ func (c *chain) source(ctx context.Context, number int64) (*source, error) {
 	return s, nil
 }
 
-// report sets what the nodes know. Reports of removed nodes do not count, except those of a replaced
-// cluster whose groups this one may not have saved yet.
+// report merges the reports of the nodes into s. Reports of removed nodes do not count, except those of a replaced cluster whose groups this cluster may not have saved yet.
 func (s *source) report(all []*Report) {
 	replaced := func(r *Report) bool { return r.Cluster != "" && r.Cluster != s.saved.Cluster }
 	all = slices.DeleteFunc(all, func(r *Report) bool {
@@ -119,7 +118,7 @@ func (s *source) report(all []*Report) {
 	}
 }
 
-// inspect returns a backup with all that the bucket has beyond it, as far as this cluster takes that.
+// inspect returns a backup, extended by the newer data in the bucket as far as this cluster can use it.
 func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source, error) {
 	from, err := c.source(ctx, number)
 	if err != nil {
@@ -137,7 +136,7 @@ func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source,
 	if from.packs, err = s.o.Published(ctx, c.directory, from.saved.Owner()); err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
 		return from, err
 	}
-	for _, packs := range from.packs { // they only say what is lost
+	for _, packs := range from.packs { // the packs only tell which records are lost
 		for i := range packs {
 			packs[i].Start, packs[i].End = 0, 0
 		}
@@ -158,10 +157,10 @@ func (s *source) topics() func(yield func(*metadata.Topic) bool) {
 	}
 }
 
-// beginRestore lets package standby restore the cluster, which owns the directory: it follows the lost one and is promoted, so that it also gets the records
-// in packs.
+// beginRestore lets package standby restore the cluster, which owns the directory: the cluster follows the lost cluster and is promoted, so that it also gets the records in packs.
 func (s *Service) beginRestore(ctx context.Context, c *chain) error {
-	img := s.o.Store.Image() // first: a restore that has ended since has changed the configuration
+	// read first: a restore that has ended since has changed the configuration
+	img := s.o.Store.Image()
 	last, err := c.newest(ctx, nil)
 	if err == nil {
 		err = s.learn(c.directory, last)
@@ -188,7 +187,8 @@ func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
 	r := from.result(c.directory, target{img: s.o.Store.Image(), static: s.o.Static})
 	s.o.Logger.Warn("restoring the cluster from the bucket", "directory", c.directory, "backup", number, "topics", r.Topics, "groups", r.Groups)
 	to := &copier{store: s.o.Store, from: from, result: r, static: s.o.Static}
-	for _, step := range []func(context.Context) error{to.config, to.access, to.topics, to.droppedTiers, to.producerIDs, func(ctx context.Context) error { return s.restoreGroups(ctx, from, r) }} {
+	for _, step := range []func(context.Context) error{to.config, to.access, to.topics, to.droppedTiers,
+		to.producerIDs, func(ctx context.Context) error { return s.restoreGroups(ctx, from, r) }} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -197,11 +197,12 @@ func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
 	if err := writeResult(ctx, c, s.o.Store.Image().ClusterID(), r); err != nil {
 		return err
 	}
-	s.o.Logger.Warn("the cluster is restored from the bucket", "directory", c.directory, "topics", r.Topics, "records", r.Records, "partitions with lost records", len(r.Lost), "failed", len(r.Failed))
+	s.o.Logger.Warn("the cluster is restored from the bucket", "directory", c.directory, "topics", r.Topics,
+		"records", r.Records, "partitions with lost records", len(r.Lost), "failed", len(r.Failed))
 	return nil
 }
 
-// writeResult keeps the result of an earlier attempt.
+// writeResult writes the result, unless an earlier attempt has written one.
 func writeResult(ctx context.Context, c *chain, cluster string, r *Result) error {
 	content, err := json.Marshal(r)
 	if err != nil {
@@ -216,7 +217,7 @@ func writeResult(ctx context.Context, c *chain, cluster string, r *Result) error
 
 func resultKey(directory, cluster string) string { return directory + "/restores/" + cluster + ".json" }
 
-// fail notes what could not be restored. Errors that may pass end the restore, which is repeated.
+// fail notes an item that could not be restored. A temporary error instead ends the restore, which is then repeated.
 func (r *Result) fail(what string, err error) error {
 	if err == nil {
 		return nil
@@ -228,7 +229,7 @@ func (r *Result) fail(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// restoreGroups commits the offsets of groups in topics whose records were restored, at most the end of those.
+// restoreGroups commits the offsets of groups in topics whose records were restored. Offsets beyond the restored records are lowered to their end.
 func (s *Service) restoreGroups(ctx context.Context, from *source, r *Result) error {
 	img := s.o.Store.Image()
 	for _, id := range slices.Sorted(maps.Keys(from.known.offsets)) {

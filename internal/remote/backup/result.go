@@ -22,11 +22,10 @@ type Result struct {
 	Groups    int    `json:"groups"`  // with restored offsets
 	Records   int64  `json:"records"` // offsets in the bucket
 	Lost      []Lost `json:"lost"`
-	// Failed are things that could not be restored.
+	// Failed are the items that could not be restored.
 	Failed   []string `json:"failed"`
 	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while it runs
-	// Reported is the time up to which Lost is complete, in milliseconds since 1970; 0 if a node
-	// has not said what it had.
+	// Reported is the time up to which Lost is complete, in milliseconds since 1970; 0 if a node has left no report.
 	Reported int64     `json:"reported,omitempty"`
 	Empty    []string  `json:"empty,omitempty"`   // topics whose records were not in the bucket
 	Dropped  []Dropped `json:"dropped,omitempty"` // by group
@@ -34,12 +33,11 @@ type Result struct {
 	Notes    []string  `json:"notes,omitempty"`   // what an operator should check
 	// Aborted are the topics with committed transactions that were not published completely.
 	Aborted []string `json:"aborted,omitempty"`
-	// Ends are those of the tiered logs that the cluster has taken over; nil in a plan, and in the
-	// results of releases without level 8.
+	// Ends are the ends of the tiered logs that the cluster has taken over; nil in a plan, and in the results of releases without level 8.
 	Ends []Log `json:"ends,omitzero"`
 }
 
-// Lost are records that the cluster had and the bucket has not: the offsets From up to To.
+// Lost describes records that the cluster had but the bucket lacks: the offsets From up to To.
 type Lost struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -48,8 +46,7 @@ type Lost struct {
 	Reported  int64        `json:"reported"` // when the original leader reported To, in milliseconds since 1970
 }
 
-// Dropped names the topics in which the offsets of a group are not restored, because their records
-// are not.
+// Dropped names the topics in which the offsets of a group are not restored, because the records of these topics are not.
 type Dropped struct {
 	Group  Text     `json:"group"`
 	Topics []string `json:"topics"`
@@ -59,7 +56,7 @@ type Dropped struct {
 type target struct {
 	img    *metadata.Image
 	static *config.Config // nil for the defaults
-	// logs are those that it has once they are complete; nil for a plan.
+	// logs are the cluster's logs once they are complete; nil for a plan.
 	logs map[kafka.TopicPartition]Log
 }
 
@@ -72,7 +69,7 @@ func (s *source) result(directory string, to target) *Result {
 	ends := map[place]kafka.Offset{} // of the partitions whose records are restored
 	for topic := range s.topics() {
 		if to.logs != nil && tiers(topic) && to.img.TopicByID(topic.ID) == nil {
-			continue // it has failed, and its objects stay
+			continue // the topic was not restored, and its objects stay
 		}
 		r.Topics++
 		before := r.Records
@@ -118,7 +115,8 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	}
 	r.Records += int64(max(0, end-start))
 	if !topic.Uploads() && end > tier.End {
-		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster", topic.Name, p.Index, max(start, tier.End)))
+		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
+			topic.Name, p.Index, max(start, tier.End)))
 	}
 	if from := max(end, l.Start); l.End > from {
 		r.Lost = append(r.Lost, Lost{topic.Name, p.Index, from, l.End, written})
@@ -179,8 +177,7 @@ func (s *source) nameOf(id, name string) string {
 	return nameOr(cmp.Or(name, s.known.names[id]), id)
 }
 
-// accountNewer adds the records of partitions that the backup does not have yet, as far as reports
-// and packs name them. Those that were named before the backup was written have been deleted.
+// accountNewer adds the records of partitions that the backup does not have yet, as far as reports and packs name them. Partitions that were named before the backup was written have been deleted.
 func (s *source) accountNewer(r *Result) {
 	all := slices.Collect(maps.Keys(s.packs))
 	for at := range s.known.logs {
@@ -221,13 +218,13 @@ func (s *source) accountGroups(r *Result, ends map[place]kafka.Offset) {
 	}
 }
 
-// accountNodes sets the time up to which the nodes have said what they had.
+// accountNodes sets the time up to which the nodes have reported their logs and groups.
 func (s *source) accountNodes(r *Result) {
 	var live []int64
 	complete := true
 	for b := range s.img.Brokers() {
 		switch written, ok := s.reporters[b.ID]; {
-		case b.Fenced: // others lead its partitions
+		case b.Fenced: // other nodes lead its partitions
 			r.Reported = max(r.Reported, written)
 		case ok:
 			live = append(live, written)
@@ -253,8 +250,7 @@ func (to target) usualReplicas() int {
 	return min(int(n), to.img.BrokerCount())
 }
 
-// replicas returns how many a topic gets: as many as it had, or the usual number if its cluster
-// was too small for that, or if the number is not known.
+// replicas returns how many replicas a topic gets: as many as it had, or the usual number if its cluster was too small for that, or if the number is not known.
 func (s *source) replicas(topic *metadata.Topic, to target) int {
 	n := topic.Partitions.At(0).ReplicationFactor()
 	if usual := to.usualReplicas(); n == 0 || s.img.BrokerCount() < usual {

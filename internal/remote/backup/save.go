@@ -12,14 +12,13 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// SaveLevel is the level from which on nodes save their reports on request, and a restore takes
-// what the last backup does not name.
+// SaveLevel is the level from which nodes save their reports on request, and a restore takes objects that the last backup does not name.
 const SaveLevel compat.Level = 8
 
 const (
-	// saveAttempts is how often a node tries to write an object whose key others take first.
+	// saveAttempts is how often a node tries to write an object whose key other writers take first.
 	saveAttempts = 10
-	// savePause lets the time advance that names a report.
+	// savePause lets the clock advance, because a report is named after its time.
 	savePause = 5 * time.Millisecond
 )
 
@@ -52,8 +51,7 @@ func (s *Service) SaveReport(ctx context.Context) error {
 	})
 }
 
-// atOnce calls write between two steps of Run, if this cluster may write to its directory. It
-// repeats write after the error again.
+// atOnce calls write between two steps of Run, if this cluster may write to its directory. It repeats write if the error matches the parameter again.
 func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) error) (err error) {
 	img := s.o.Store.Image()
 	switch {
@@ -68,7 +66,8 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 	defer s.endTurn()
 	c := &chain{s.o.Bucket, img.BucketDirectory()}
 	for range saveAttempts {
-		if err = s.Confirm(ctx); errors.Is(err, errContested) { // after a stop, it would be too late
+		// after a stop, it would be too late to object
+		if err = s.Confirm(ctx); errors.Is(err, errContested) {
 			err = s.object(ctx, c)
 		}
 		if err = cmp.Or(err, s.Fenced()); err != nil {
@@ -82,7 +81,7 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 	return err
 }
 
-// takeTurn returns false if ctx ends first. A mutex could not be waited for with a deadline.
+// takeTurn returns false if ctx ends first. It uses a channel, because a mutex cannot be awaited with a deadline.
 func (s *Service) takeTurn(ctx context.Context) bool {
 	select {
 	case s.turn <- struct{}{}:

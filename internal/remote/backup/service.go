@@ -30,18 +30,17 @@ type Options struct {
 	Report func(ctx context.Context) (Local, bool)
 	// Commit stores the offsets of a group without members, on any node.
 	Commit func(ctx context.Context, g Group) error
-	// Published returns what the packs of a cluster have; nil without packs.
+	// Published returns the ranges in a cluster's packs, by partition; nil without packs.
 	Published func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]Packed, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
-	// HasUpload reports whether the bucket has the last upload of a tier; nil: it has all.
+	// HasUpload reports whether the bucket has the last upload of a tier; if nil, all uploads count as present.
 	HasUpload func(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error)
-	// Shared returns an error unless most voters have the same bucket; nil: they do.
+	// Shared returns an error unless most voters have the same bucket; if nil, the bucket counts as shared.
 	Shared func() error
 	// Unclean means that the last process of this data directory did not stop in order.
 	Unclean bool
-	// Differed means that the newest backup was of another history when a process of this data
-	// directory last looked; SetDiffered stores it. Later changes of the metadata may hide that.
+	// Differed means that the newest backup was of another history when a process of this data directory last looked; SetDiffered stores it. Later changes of the metadata may hide the difference.
 	Differed    bool
 	SetDiffered func(bool) error
 	// Changed is called when Proven or Problem may have another result; it may be nil.
@@ -55,13 +54,13 @@ type Service struct {
 	o  Options
 	mu struct {
 		sync.Mutex
-		directory string // that the following is known of; empty for none
-		learned   int64  // when it became known, in milliseconds since 1970
+		directory string // that the following fields describe; empty for none
+		learned   int64  // when they were read, in milliseconds since 1970
 		owner     string // the cluster that owns the directory; empty if there is no backup
-		restoring bool   // its topics are being restored
+		restoring bool   // the owner's topics are being restored
 		failed    error  // of the last attempt
 		last      *Entry // the newest backup; nil if there is none
-		confirmed int64  // when Confirm read it, in milliseconds since 1970
+		confirmed int64  // when Confirm read last, in milliseconds since 1970
 		history   history
 		looked    time.Time // when the last complete look began
 	}
@@ -70,7 +69,7 @@ type Service struct {
 	changed, renew chan struct{} // wake Run and keepClaim
 	urgent         atomic.Int64  // offset of the metadata that the next claim has to include soon
 	unclaimed      atomic.Bool   // objects were written since the last claim
-	turn           chan struct{} // has one slot, which guards the following
+	turn           chan struct{} // has one slot, which guards the following fields
 	reported       reported
 	contested      int64    // the number of the last claim of a copy for which the leader epochs rose
 	wrote          struct { // the last backup that this node has written
@@ -89,13 +88,13 @@ var (
 )
 
 const (
-	// knownFor is how long the owner of the directory is known at least. A cluster that could not reach the bucket for longer may have lost it.
+	// knownFor is the least time for which the last known owner of the directory is trusted. A cluster that could not reach the bucket for longer may have lost the directory.
 	knownFor = 5 * time.Minute
 	// retryPause is the longest pause after a failure.
 	retryPause = 5 * time.Second
 	// slowBackup is the time beyond which backups are written less often, so that they take at most a tenth of the time.
 	slowBackup = 100 * time.Millisecond
-	// takeOverPause is the time after which a cluster whose restore has not finished may lose the directory to the next one.
+	// takeOverPause is the time after which a cluster whose restore has not finished may lose the directory to another cluster.
 	takeOverPause = 5 * time.Minute
 )
 
@@ -134,7 +133,7 @@ func (s *Service) ownedLocked() error {
 	return nil
 }
 
-// lostLocked is ownedLocked for those who refuse records once the directory is lost: a cluster that has not taken it over yet has lost nothing.
+// lostLocked is ownedLocked for callers that refuse records once the directory is lost: a cluster that has not taken the directory over yet has lost nothing.
 func (s *Service) lostLocked() error {
 	err := s.ownedLocked()
 	if err != nil && s.mu.last != nil && !slices.Contains(s.mu.last.Owners, s.o.Store.Image().ClusterID()) {
@@ -207,7 +206,7 @@ func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed chan<-
 	}
 }
 
-// note logs an error once, and its end.
+// note logs an error once, and logs when it has ended.
 func (s *Service) note(ctx context.Context, err error) {
 	s.mu.Lock()
 	before := s.mu.failed
@@ -239,7 +238,8 @@ func (s *Service) step(ctx context.Context) error {
 		return fmt.Errorf("%w. %s", owned, replacedAdvice)
 	}
 	if owned == nil && (last == nil || last.Restoring == 0) && img.Follows() == "" {
-		if err := s.Fenced(); errors.Is(err, errNotCompared) { // Wake follows
+		// Wake is called after the comparison
+		if err := s.Fenced(); errors.Is(err, errNotCompared) {
 			return nil
 		} else if err != nil {
 			return err
@@ -256,7 +256,7 @@ func (s *Service) step(ctx context.Context) error {
 	return s.report(ctx, c.directory)
 }
 
-// learn notes the newest backup in a directory. It returns ErrFenced if another cluster owns that.
+// learn notes the newest backup in a directory. It returns ErrFenced if another cluster owns the directory.
 func (s *Service) learn(directory string, last *Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -316,9 +316,7 @@ func (s *Service) lead(ctx context.Context, c *chain, last *Entry) error {
 	return err
 }
 
-// restored reports whether this cluster has replaced the one that owned its directory: then it has tiers, and the bucket has the result. If the newest backup does not
-// say so, it is one of the replaced cluster, which arrived late in a replicated bucket. To restore it would undo what has happened since. A restore that is not complete
-// has no result, but perhaps tiers.
+// restored reports whether this cluster has replaced the cluster that owned its directory: then it has tiers, and the bucket has the result. If the newest backup does not say so, it is a backup of the replaced cluster that arrived late in a replicated bucket. Restoring that backup would undo all later changes. A restore that is not complete has no result, but perhaps tiers.
 func restored(ctx context.Context, c *chain, img *metadata.Image) (bool, error) {
 	if !hasTiers(img) {
 		return false, nil
@@ -341,8 +339,7 @@ func hasTiers(img *metadata.Image) bool {
 	return false
 }
 
-// takeOver makes this cluster the owner of the directory by writing next. If another new cluster was faster, this one returns to its own directory, so that
-// its next attempt does not take the directory away from the other one.
+// takeOver makes this cluster the owner of the directory by writing next. If another new cluster was faster, this cluster returns to its own directory, so that its next attempt does not take the directory away from the other cluster.
 func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entry) error {
 	var err error
 	if last.Restoring != 0 && next.Written-last.Written < takeOverPause.Milliseconds() {

@@ -34,15 +34,13 @@ type SharingOptions struct {
 	Logger  *slog.Logger
 }
 
-// Sharing finds out which brokers have the bucket of this node. Names cannot tell: one directory may
-// have two, and two directories one. So the node writes a probe, an object with a random key, and
-// asks each new process of the others to look for it.
+// Sharing finds out which brokers have the bucket of this node. Names cannot tell: one directory may have two names, and two directories the same name. So the node writes a probe, an object with a random key, and asks each new process of the other nodes to look for it.
 type Sharing struct {
 	o    SharingOptions
 	wake chan struct{}
 	mu   struct {
 		sync.Mutex
-		// sights has the last answer of each broker. It counts until its next process has answered.
+		// sights has the last answer of each broker. An answer counts until the broker's next process has answered.
 		sights map[kafka.BrokerID]sight
 	}
 }
@@ -51,9 +49,9 @@ type Sharing struct {
 type sight struct {
 	incarnation [16]byte
 	shares      bool
-	problem     string // why it does not
-	uses        bool   // it has proof that its own bucket is the cluster's
-	final       bool   // its process will not answer otherwise
+	problem     string // why the broker does not share the bucket
+	uses        bool   // the broker has proof that its own bucket is the cluster's
+	final       bool   // the broker's current process will not answer differently
 }
 
 // probeRequest and probeAnswer are part of the format between nodes.
@@ -67,7 +65,7 @@ type (
 		Bucket string `json:"bucket"` // empty if the node has none
 		Found  bool   `json:"found"`
 		Error  string `json:"error,omitempty"` // of the bucket
-		// Passing means that the error may end by itself.
+		// Passing means that the error may be temporary.
 		Passing bool `json:"passing,omitempty"`
 		Uses    bool `json:"uses"`
 	}
@@ -80,7 +78,7 @@ var (
 )
 
 const (
-	// probePrefix names no directory: NFS remembers for a minute that one did not exist.
+	// probePrefix names no directory: NFS remembers for a minute that a directory did not exist.
 	probePrefix   = "check-"
 	probeMax      = 10 * time.Second // for a round of questions
 	probePauseMin = 100 * time.Millisecond
@@ -95,8 +93,7 @@ func NewSharing(o SharingOptions) *Sharing {
 	return s
 }
 
-// Admit returns an error if this node must not start: topics use the bucket, and the node has none,
-// or another one than a node that is known to have the right one. It tells the others why.
+// Admit returns an error if this node must not start: topics use the bucket, and the node has none, or a different bucket than a node that is known to have the right one. It tells the other nodes why.
 func (s *Sharing) Admit(ctx context.Context) error {
 	img := s.o.Store.Image()
 	topic := UsesBucket(img)
@@ -120,7 +117,8 @@ func (s *Sharing) Admit(ctx context.Context) error {
 	}
 	for b := range img.Brokers() {
 		if b.ID != s.o.NodeID && s.o.Call != nil {
-			_, _ = s.call(ctx, b.ID, probeRequest{Refused: refusal}) // only for their status
+			// only so that their status shows the refusal
+			_, _ = s.call(ctx, b.ID, probeRequest{Refused: refusal})
 		}
 	}
 	return errors.New(refusal)
@@ -185,8 +183,7 @@ func (s *Sharing) sights() map[kafka.BrokerID]sight {
 	return maps.Clone(s.mu.sights)
 }
 
-// unsure returns the brokers to ask: those whose process has not found a probe. One that has
-// missed it is asked again, because a directory may be mounted later.
+// unsure returns the brokers to ask: those whose process has not found a probe. A broker that has missed a probe is asked again, because a directory may be mounted later.
 func (s *Sharing) unsure(img *metadata.Image, fenced bool) (ask []*metadata.Broker) {
 	if s.o.Call == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a follower may be unable to write
 		return nil
@@ -234,13 +231,13 @@ func (s *Sharing) ask(ctx context.Context, b *metadata.Broker, key string) error
 	v := sight{incarnation: b.Incarnation, shares: a.Found, uses: a.Uses, final: a.Error == ""}
 	switch before := s.sights()[b.ID]; {
 	case a.Found:
-	case a.Passing && before.shares && before.incarnation == b.Incarnation: // it has asked meanwhile
+	case a.Passing && before.shares && before.incarnation == b.Incarnation: // the broker has probed this node meanwhile
 		return errors.New(a.Error)
 	case a.Error != "":
 		v.problem = fmt.Sprintf("broker %d cannot read its bucket: %s", b.ID, a.Error)
 	case a.Bucket != "":
 		names := map[kafka.BrokerID]string{b.ID: a.Bucket, s.o.NodeID: s.o.Bucket.Name()}
-		low, high := min(b.ID, s.o.NodeID), max(b.ID, s.o.NodeID) // both say the same
+		low, high := min(b.ID, s.o.NodeID), max(b.ID, s.o.NodeID) // both nodes report the same text
 		v.problem = fmt.Sprintf("brokers %d and %d do not share a bucket: they have %s and %s. Set the key bucket to the same store on all nodes; a directory must be shared",
 			low, high, names[low], names[high])
 	}
@@ -303,7 +300,8 @@ func (s *Sharing) Answer(ctx context.Context, from kafka.BrokerID, incarnation [
 		_, err := s.o.Bucket.Stat(ctx, r.Key)
 		a = probeAnswer{Bucket: s.o.Bucket.Name(), Found: err == nil, Uses: s.o.Uses() && s.Majority() == nil}
 		if err != nil && !errors.Is(err, bucket.ErrNotFound) {
-			a.Error = strings.ReplaceAll(err.Error(), r.Key, probePrefix+"*") // the same for all who ask
+			// the same text for all senders
+			a.Error = strings.ReplaceAll(err.Error(), r.Key, probePrefix+"*")
 			a.Passing = errors.Is(err, bucket.ErrUnavailable) || ctx.Err() != nil
 		}
 		if a.Found {
@@ -339,8 +337,7 @@ func (s *Sharing) Majority() error {
 	return fmt.Errorf("broker %d writes nothing, because %w: %s", s.o.NodeID, errMinority, problem)
 }
 
-// Unanimous reports whether most voters and all live brokers have the bucket of this node, so that
-// each of them can read what a replica deletes.
+// Unanimous reports whether most voters and all live brokers have the bucket of this node, so that each of them can read the records that a replica deletes.
 func (s *Sharing) Unanimous() bool {
 	sights := s.sights()
 	for b := range s.o.Store.Image().Brokers() {
@@ -351,8 +348,7 @@ func (s *Sharing) Unanimous() bool {
 	return s.Majority() == nil
 }
 
-// Problems returns which brokers have another bucket. A missing or failing one is a problem only if
-// a topic needs it: nodes get their first bucket one after another.
+// Problems returns which brokers have another bucket. A missing or failing bucket is a problem only if a topic needs it: nodes get their first bucket one after another.
 func (s *Sharing) Problems() (problems []string) {
 	img, sights := s.o.Store.Image(), s.sights()
 	topic := sync.OnceValue(func() string { return UsesBucket(img) })

@@ -9,16 +9,13 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// A cluster that has replaced another one has the newest records on its disks, and in the packs of
-// the other cluster. It then uploads them to its tiers, saves a backup, and says so with an object.
-// Until then those packs stay, and a restore of this cluster uses them.
+// A cluster that has replaced another cluster has the newest records on its disks, and in the packs of the other cluster. It then uploads them to its tiers, saves a backup, and writes an object that marks them as saved. Until then those packs stay, and a restore of this cluster uses them.
 
 func savedKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".saved.json"
 }
 
-// Takeover returns the result of a cluster's restore or promotion in a directory, nil if there is
-// none, and whether the cluster has not saved what it took over yet.
+// Takeover returns the result of a cluster's restore or promotion in a directory, nil if there is none, and whether the cluster has yet to save the records that it took over.
 func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (r *Result, unsaved bool, err error) {
 	if r, err = readResult(ctx, b, resultKey(directory, cluster)); r == nil {
 		return nil, false, err
@@ -30,7 +27,7 @@ func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (
 	return r, false, err
 }
 
-// MarkSaved says that the tiers and the backups of a cluster have all that it took over.
+// MarkSaved says that the tiers and the backups of a cluster have all records that it took over.
 func MarkSaved(ctx context.Context, b bucket.Bucket, directory, cluster string, now int64) error {
 	content := fmt.Appendf(nil, `{"version":%d,"saved":%d}`, version, now)
 	err := b.Create(ctx, savedKey(directory, cluster), bytes.NewReader(content), int64(len(content)))
@@ -40,7 +37,7 @@ func MarkSaved(ctx context.Context, b bucket.Bucket, directory, cluster string, 
 	return err
 }
 
-// TransactionsOf returns [Entry.Transactions] of a backup; empty if that was deleted.
+// TransactionsOf returns [Entry.Transactions] of a backup; empty if the backup was deleted.
 func TransactionsOf(ctx context.Context, b bucket.Bucket, directory string, number int64) (string, error) {
 	e, err := (&chain{b, directory}).entry(ctx, number)
 	switch {

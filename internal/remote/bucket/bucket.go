@@ -18,13 +18,10 @@ type Bucket interface {
 	// Name returns the bucket's URL, such as s3://history/chronik.
 	Name() string
 
-	// Create creates an object of size bytes from content, which it reads once, in order. If content is an io.Seeker, it may also begin
-	// again. It is ErrExists if another Create has made the object. After any other error the object may exist, but only whole: delete
-	// it, or use a new key for the next attempt.
+	// Create creates an object of size bytes from content, which it reads once, in order. If content is an io.Seeker, it may also begin again. It returns ErrExists if another Create has made the object. After any other error the object may exist, but only whole: delete it, or use a new key for the next attempt.
 	Create(ctx context.Context, key string, content io.Reader, size int64) error
 
-	// Replace creates or overwrites a small object; the last writer wins. It is only for hints of other programs that may be stale: data
-	// is never overwritten.
+	// Replace creates or overwrites a small object; the last writer wins. It is only for hints to other programs, which may be stale: data is never overwritten.
 	Replace(ctx context.Context, key string, content []byte) error
 
 	// ReadAt fills p from offset on. Like io.ReaderAt, it returns io.EOF if the object ends before len(p) bytes are read.
@@ -32,10 +29,7 @@ type Bucket interface {
 
 	Stat(ctx context.Context, key string) (Object, error)
 
-	// List yields the objects whose keys begin with prefix and are greater than after, in the byte
-	// order of their keys; SeaweedFS compares them directory by directory. It ends after the first
-	// error. Objects that are created or deleted meanwhile may be missing. It omits objects with
-	// invalid keys, such as the "folders" of S3's console, and what file managers leave behind.
+	// List yields the objects whose keys begin with prefix and are greater than after, in the byte order of their keys; SeaweedFS compares them directory by directory. It ends after the first error. Objects that are created or deleted meanwhile may be missing. It omits objects with invalid keys, such as the "folders" of S3's console, and files that file managers leave behind.
 	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
 
 	// Delete deletes objects. Missing ones are not an error.

@@ -46,5 +46,5 @@ func (k *keys) RetrieveWithCredContext(cc *credentials.CredContext) (credentials
 
 func (k *keys) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
 
-// IsExpired is false for keys without a time: they are read again after the store has refused them.
+// IsExpired is false for keys without an expiry time: they are read again after the store has refused them.
 func (k *keys) IsExpired() bool { return k.from == nil || k.expires && k.from.IsExpired() }

@@ -15,7 +15,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// uploads is the directory of unfinished files below that of the bucket. Keys cannot name it.
+// uploads is the directory of unfinished files below the bucket's directory. Keys cannot name it.
 const uploads = ".uploads"
 
 // dir keeps each object in a file below a directory, which can be on a network file system that several nodes use. A file is written
@@ -84,7 +84,7 @@ func (d *dir) writeAs(ctx context.Context, name string, content io.Reader, size 
 		err = d.publish(temp, name, rename)
 	}
 	if err != nil {
-		_ = d.fs.Remove(temp) // Sweep removes it later
+		_ = d.fs.Remove(temp) // on failure, Sweep removes it later
 	}
 	return err
 }

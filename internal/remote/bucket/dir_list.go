@@ -65,7 +65,7 @@ type entry struct {
 	info vfs.Info
 }
 
-// entries returns what matters below a directory, in the order of the keys.
+// entries returns the entries of a directory that the listing needs, in the order of the keys.
 func (l *listing) entries(below string) ([]entry, error) {
 	names, err := l.dir.fs.ReadDir(path.Join(l.dir.root, below))
 	if err != nil {
@@ -75,9 +75,9 @@ func (l *listing) entries(below string) ([]entry, error) {
 	for _, name := range names {
 		key := path.Join(below, name)
 		asFile := strings.HasPrefix(key, l.prefix) && key > l.after
-		// The keys below a directory are greater than after, or after is one of them.
+		// A directory matters if the keys below it are greater than after, or if after is one of them.
 		asDir := (strings.HasPrefix(key+"/", l.prefix) || strings.HasPrefix(l.prefix, key+"/")) && (key+"/" > l.after || strings.HasPrefix(l.after, key+"/"))
-		if foreign(key) || !asFile && !asDir { // uploads, and what NFS keeps of deleted files, begin with a dot
+		if foreign(key) || !asFile && !asDir { // uploads, and NFS's remains of deleted files, begin with a dot
 			continue
 		}
 		info, err := l.dir.fs.Stat(path.Join(l.dir.root, key))

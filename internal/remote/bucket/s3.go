@@ -29,7 +29,7 @@ const (
 	// An operation is retried for retryLong without progress. It is tried retryAtLeast times, even if each try takes longer.
 	retryLong    = 30 * time.Second
 	retryAtLeast = 3
-	retryFirst   = 100 * time.Millisecond // the pause after the first try, doubled with each one
+	retryFirst   = 100 * time.Millisecond // the pause after the first try, doubled with each try
 	retryMax     = 5 * time.Second
 )
 
@@ -47,7 +47,7 @@ type s3Bucket struct {
 
 	retryFor   time.Duration // retryLong
 	retryPause time.Duration // retryFirst
-	page       int           // objects that one request lists; 0 for the most
+	page       int           // objects that one request lists; 0 for the maximum
 	memory     chan struct{} // a token for each part in memory
 	parts      sync.Pool     // *[]byte of onceMax
 
@@ -56,7 +56,8 @@ type s3Bucket struct {
 }
 
 func openS3(c Config, name, prefix string) (*s3Bucket, error) {
-	s := &s3Bucket{name: name, prefix: prefix, region: c.Region, overwriting: c.Overwriting, clock: c.Clock, retryFor: retryLong, retryPause: retryFirst, memory: make(chan struct{}, partsInMemory), checking: make(chan struct{}, 1)}
+	s := &s3Bucket{name: name, prefix: prefix, region: c.Region, overwriting: c.Overwriting, clock: c.Clock, retryFor: retryLong,
+		retryPause: retryFirst, memory: make(chan struct{}, partsInMemory), checking: make(chan struct{}, 1)}
 	s.parts.New = func() any { b := make([]byte, onceMax); return &b }
 	if prefix != "" {
 		s.prefix += "/"
@@ -79,7 +80,7 @@ func openS3(c Config, name, prefix string) (*s3Bucket, error) {
 	if err != nil {
 		return nil, &Error{Op: "open", Bucket: s.Name(), Kind: ErrMisconfigured, Err: err}
 	}
-	// The library's default are dual-stack hosts, which rules for private endpoints do not name.
+	// The library defaults to dual-stack hosts, which rules for private endpoints do not name.
 	s.client.SetS3EnableDualstack(strings.Contains(host, "dualstack."))
 	s.client.SetAppInfo("chronik", "1")
 	return s, nil

@@ -35,7 +35,7 @@ type download struct {
 	s        *s3Bucket
 	ctx      context.Context
 	key      string
-	at, left int64         // the rest
+	at, left int64         // position and length of the unread range
 	body     io.ReadCloser // from at on; nil before a request
 	size     int64         // of the object, once there was a response
 	etag     string        // of the first response
@@ -78,7 +78,7 @@ func (d *download) read(p []byte) (int, error) {
 		_ = d.Close()
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errLost // unless nothing is left
+		err = errLost // not an error if the whole range was read
 	}
 	return n, err
 }

@@ -38,7 +38,7 @@ func status(err error) int {
 	return r.StatusCode
 }
 
-// permissions are what the operations need.
+// permissions are the S3 permissions that each operation needs.
 var permissions = map[string]string{
 	"create":  "s3:PutObject",
 	"replace": "s3:PutObject",
@@ -98,9 +98,10 @@ func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 		e.Kind, e.Advice = ErrMisconfigured, fmt.Sprintf("create the bucket %s, or correct the setting bucket", s.name)
 		return
 	case "NoSuchUpload":
-		return // it was aborted, or completed by a request whose response was lost
+		return // the upload was aborted, or completed by a request whose response was lost
 	case "RequestTimeTooSkewed":
-		e.Kind, e.Advice = ErrMisconfigured, fmt.Sprintf("set the clock of this machine: it differs from the store's by %v", time.Duration(s.transport.skew.Load()).Round(time.Second))
+		e.Kind, e.Advice = ErrMisconfigured, fmt.Sprintf("set the clock of this machine: it differs from the store's by %v",
+			time.Duration(s.transport.skew.Load()).Round(time.Second))
 		return
 	case "AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect", "IllegalLocationConstraintException":
 		e.Kind, e.Advice = ErrMisconfigured, "set bucket.region to the bucket's region"

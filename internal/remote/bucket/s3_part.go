@@ -22,7 +22,7 @@ type part struct {
 const (
 	// smallMax is the size up to which an object does not wait for the memory of large parts.
 	smallMax = 256 << 10
-	// onceMax is the size up to which an object is created with one request. It has room for what follows the batches of a segment that has the size of a part.
+	// onceMax is the size up to which an object is created with one request. It has room for the sections that follow the batches of a segment that has the size of a part.
 	onceMax = PartSize + 256<<10
 	// readStep is how much is read at a time. It is hashed while it is in the processor's caches, and a request that needs the processor waits for one step at most.
 	readStep = 64 << 10
@@ -98,8 +98,7 @@ func (s *s3Bucket) fill(p *part, content io.Reader) error {
 	return nil
 }
 
-// body returns the content of a part for a request. It is sent as slowly as it was read. So a limit for the content also spreads the work of the network
-// and of the store, which would delay others if it came at once.
+// body returns the content of a part for a request. It is sent as slowly as it was read. So a limit for the content also spreads the work of the network and of the store, which would delay other requests if it came in one burst.
 func (s *s3Bucket) body(ctx context.Context, p *part) io.Reader {
 	content := bytes.NewReader(p.content)
 	if int64(len(p.content)) <= smallMax {

@@ -97,8 +97,7 @@ func (w *write) exists() error {
 	return &Error{Op: "create", Bucket: w.s.Name(), Key: w.key, Kind: ErrExists}
 }
 
-// done looks at an object that exists: it is true if this write has made it, in a request whose response was lost, and ErrExists if
-// another has. It is false if the object has gone.
+// done inspects an object that exists. It returns true if this write created the object, in a request whose response was lost, and ErrExists if another write did. It returns false if the object is gone.
 func (w *write) done(ctx context.Context) (bool, error) {
 	info, err := w.s.stat(ctx, "create", w.key)
 	switch {
@@ -152,7 +151,7 @@ func (s *s3Bucket) Delete(ctx context.Context, keys ...string) error {
 func (s *s3Bucket) delete(ctx context.Context, batch []minio.ObjectInfo) error {
 	for r := (retries{}); ; {
 		var left []minio.ObjectInfo
-		failed := ctx.Err() // the iterator does not return it
+		failed := ctx.Err() // the iterator does not return this error
 		if failed == nil && len(batch) > 1 {
 			left, failed = s.deleteMany(ctx, batch)
 		}
@@ -176,7 +175,7 @@ func (s *s3Bucket) delete(ctx context.Context, batch []minio.ObjectInfo) error {
 // Google Cloud Storage.
 var withoutDeleteMany = []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}
 
-// absent reports whether an object was not there to be deleted. S3 does not say so, others do.
+// absent reports whether an object was not there to be deleted. S3 does not report this, but other stores do.
 func absent(err error) bool { return minio.ToErrorResponse(err).Code == minio.NoSuchKey }
 
 // deleteEach is deleteMany with a request for each object.
@@ -200,7 +199,7 @@ func (s *s3Bucket) deleteMany(ctx context.Context, batch []minio.ObjectInfo) (le
 			continue
 		}
 		var one minio.ErrorResponse
-		if errors.As(r.Err, &one) && one.StatusCode == 0 { // of one object
+		if errors.As(r.Err, &one) && one.StatusCode == 0 { // an error of a single object
 			one.StatusCode = http.StatusServiceUnavailable
 			if one.Code == "AccessDenied" {
 				one.StatusCode = http.StatusForbidden

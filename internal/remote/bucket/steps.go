@@ -120,7 +120,7 @@ func checkListing(ctx context.Context, b Bucket) (err error) {
 	return nil
 }
 
-// checkReplace checks what the version hint of a table needs.
+// checkReplace checks that an object can be overwritten, as the version hint of a table must be.
 func checkReplace(ctx context.Context, b Bucket, key string) error {
 	if err := b.Replace(ctx, key, []byte("other")); err != nil {
 		return err

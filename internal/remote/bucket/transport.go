@@ -32,8 +32,7 @@ var (
 	errLost    = errors.New("the connection was closed before the response")
 )
 
-// transport ends requests that make no progress, and keeps what the store's responses say about time.
-// It corrects requests and responses where the library and a store disagree.
+// transport ends requests that make no progress, and records the clock skew and the retry time from the store's responses. It corrects requests and responses where the library and a store disagree.
 type transport struct {
 	under                  *http.Transport
 	credentials            *credentials.Credentials
@@ -49,7 +48,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	adapted, err := t.adapt(r)
 	if err != nil {
 		if r.Body != nil {
-			_ = r.Body.Close() // a RoundTripper has to
+			_ = r.Body.Close() // required of a RoundTripper
 		}
 		return nil, err
 	}
@@ -115,7 +114,7 @@ func revealError(response *http.Response) {
 		XMLName xml.Name `xml:"Error"`
 		Code    string
 	}
-	// Decode ends at the first element if that has another name.
+	// Decode ends at the first element if its name is not Error.
 	if xml.NewDecoder(io.TeeReader(io.LimitReader(body, 1<<20), &head)).Decode(&result) == nil {
 		response.StatusCode = cmp.Or(lateStatus[result.Code], http.StatusInternalServerError)
 	}
@@ -125,7 +124,7 @@ func revealError(response *http.Response) {
 	}{io.MultiReader(&head, body), body}
 }
 
-// send sends a request under a watch.
+// send sends a request, and cancels it if it stalls.
 func (t *transport) send(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	limit := t.stall
@@ -172,7 +171,7 @@ func (t *transport) note(h http.Header) {
 	}
 }
 
-// retryAfter returns how long the store wants not to be asked.
+// retryAfter returns how long the store has asked clients to wait.
 func (t *transport) retryAfter() time.Duration {
 	return max(0, time.Duration(t.retryAt.Load()-t.clock.Now().UnixNano()))
 }

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// ID identifies an object. That of a manifest is derived from its content, others are random.
+// ID identifies an object. A manifest's ID is derived from its content; other IDs are random.
 type ID [16]byte
 
 // String returns 32 hexadecimal digits, as in keys.
@@ -91,7 +91,8 @@ func ParseKey(key string) (n Name, ok bool) {
 		return Name{}, false
 	}
 	n.Start, n.End, n.Epoch = kafka.Offset(start), kafka.Offset(end), kafka.LeaderEpoch(epoch)
-	return n, SegmentKey(cluster, n.Partition, n.Start, n.End, n.Epoch, n.ID) == key // the only spelling
+	// only the canonical spelling is valid
+	return n, SegmentKey(cluster, n.Partition, n.Start, n.End, n.Epoch, n.ID) == key
 }
 
 func parseHex(dst []byte, s string) bool {

@@ -36,7 +36,7 @@ type Manifest struct {
 // Object describes a segment object.
 type Object struct {
 	Key string `json:"key"`
-	// Start and End are the offsets that count. Those of the object itself may go further if it is shared with another topic.
+	// Start and End are the offsets that belong to the partition. The object itself may have more if it is shared with another topic.
 	Start        kafka.Offset `json:"start"`
 	End          kafka.Offset `json:"end"`
 	Bytes        int64        `json:"bytes"`                  // of record batches
@@ -62,7 +62,7 @@ type Older struct {
 	Start        kafka.Offset `json:"start"`
 	End          kafka.Offset `json:"end"`
 	Objects      int          `json:"objects"`
-	Bytes        int64        `json:"bytes"` // the sum of those of the objects, as is Size
+	Bytes        int64        `json:"bytes"` // the sum over the objects, as is Size
 	Size         int64        `json:"size"`
 	MaxTimestamp int64        `json:"maxTimestamp"`
 }
@@ -130,8 +130,7 @@ func (m *Manifest) Totals() (objects int, bytes int64) {
 	return objects + len(m.Objects), bytes
 }
 
-// Extend returns a manifest that continues m: without what ends at or below start, and with the object o. If the list would become too
-// long, its objects move to a manifest of their own: then older is not nil, and has to be written before the new one.
+// Extend returns a manifest that continues m: without the objects that end at or below start, and with the object o. If the list would become too long, its objects move to a manifest of their own: then older is not nil, and has to be written before next.
 func (m *Manifest) Extend(start kafka.Offset, o Object) (next, older *Manifest) {
 	next = &Manifest{}
 	*next = *m
@@ -194,7 +193,7 @@ func contentID(b []byte) ID {
 	return ID(sum[:16])
 }
 
-// DecodeManifest decodes the manifest with an ID. It returns an error if the content is not the one that the ID was derived from.
+// DecodeManifest decodes the manifest with an ID. It returns an error if the content does not match the ID.
 func DecodeManifest(id ID, b []byte) (*Manifest, error) {
 	if contentID(b) != id {
 		return nil, fmt.Errorf("manifest %s is damaged: its content does not match its name", id)

@@ -33,9 +33,9 @@ var packFormat = vfs.Format{Magic: "chronPCK", Version: 1, HeaderSize: packFoote
 // PackObject is a pack in the bucket.
 type PackObject struct {
 	Key     string
-	Cluster string // that wrote it
+	Cluster string // the cluster that wrote the pack
 	Node    kafka.BrokerID
-	Time    int64 // milliseconds since 1970; each pack of a node has a later one than those before
+	Time    int64 // milliseconds since 1970; strictly increasing for the packs of a node
 	Size    int64 // bytes
 }
 
@@ -62,7 +62,8 @@ func ParsePackKey(key string) (o PackObject, ok bool) {
 	node, err1 := strconv.ParseInt(elements[1], 10, 32)
 	millis, err2 := strconv.ParseInt(elements[2], 10, 64)
 	o = PackObject{Key: key, Cluster: elements[0], Node: kafka.BrokerID(node), Time: millis}
-	return o, err1 == nil && err2 == nil && PackKey(directory, o.Cluster, o.Node, millis) == key // the only spelling
+	// only the canonical spelling is valid
+	return o, err1 == nil && err2 == nil && PackKey(directory, o.Cluster, o.Node, millis) == key
 }
 
 // ListPacks returns the packs of a cluster in the order of their times.
@@ -81,9 +82,9 @@ func ListPacks(ctx context.Context, b bucket.Bucket, directory, cluster string) 
 	return packs, nil
 }
 
-// Pack is what is known of a pack without its batches.
+// Pack is the index of a pack: everything but its batches.
 type Pack struct {
-	Cluster string // that wrote it
+	Cluster string // the cluster that wrote the pack
 	Node    kafka.BrokerID
 	Written int64       // milliseconds since 1970: records that were committed later are not in it
 	Bytes   int64       // of record batches, with which the object begins
@@ -111,14 +112,14 @@ type PackMarker struct {
 	Commit        bool
 }
 
-// PackEnd says which records of a partition are in packs. Only those in the newest pack of a node count.
+// PackEnd says which records of a partition are in packs. Only the ends in the newest pack of a node count.
 type PackEnd struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch // in which the node leads the partition, or led it last
-	LogStart    kafka.Offset      // of the whole log, with what is in the bucket
+	LogStart    kafka.Offset      // of the whole log, including the records in the bucket
 	// The packs in the bucket, also those of earlier leaders, have all records from Start to before End, except those in the tier of the newest backup.
 	Start, End kafka.Offset
-	// HighWatermark is at least End. What is between them was not published yet.
+	// HighWatermark is at least End. The records between End and HighWatermark are not published yet.
 	HighWatermark kafka.Offset
 }
 

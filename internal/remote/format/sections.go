@@ -54,8 +54,7 @@ func (s *Segment) decodeAborted(b []byte) error {
 	return nil
 }
 
-// The index has an entry for each IndexStep bytes of batches: it describes the batches that begin in this step. So its size follows from
-// that of the batches, which the size of the object requires before the batches are read.
+// The index has an entry for each IndexStep bytes of batches: it describes the batches that begin in this step. So the size of the index follows from the size of the batches. This is needed because the object's size must be known before the batches are read.
 func indexEntries(bytes int64) int64 { return (bytes + IndexStep - 1) / IndexStep }
 
 func appendIndex(b []byte, steps []Interval) []byte {
@@ -77,7 +76,7 @@ func (s *Segment) decodeIndex(b []byte) error {
 	for ; len(b) > 0; b = b[indexSize:] {
 		x := Interval{Offset: kafka.Offset(binary.BigEndian.Uint64(b)), MaxTimestamp: int64(binary.BigEndian.Uint64(b[8:])), Position: position,
 			Length: int64(binary.BigEndian.Uint64(b[16:])), CRC: binary.BigEndian.Uint32(b[24:])}
-		if x.Length == 0 { // a batch of an earlier step is so large that none begins in this one
+		if x.Length == 0 { // a batch of an earlier step is so large that none begins in this step
 			continue
 		}
 		if n := len(s.Intervals); x.Length < 0 || x.Length > s.Bytes-position || x.Offset >= s.End || n > 0 && x.Offset <= s.Intervals[n-1].Offset {

@@ -23,7 +23,7 @@ const (
 	indexSize   = 32 // of an entry
 	abortedSize = 32
 	epochSize   = 12
-	// tailBytes is how much Open reads first: nearly always all that it needs.
+	// tailBytes is how much Open reads first: nearly always enough for the footer and the sections that Open needs.
 	tailBytes = 192 << 10
 	// sectionBytesMax limits what one section takes in memory.
 	sectionBytesMax = 128 << 20
@@ -43,7 +43,7 @@ var (
 
 // Footer is the last part of a segment object.
 type Footer struct {
-	Partition    kafka.TopicPartition // that wrote the object
+	Partition    kafka.TopicPartition // the partition that wrote the object
 	Start, End   kafka.Offset
 	Bytes        int64 // of record batches, with which the object begins
 	MaxTimestamp int64 // milliseconds since 1970; -1 if there is none
@@ -120,7 +120,7 @@ type Interval struct {
 // End returns the position after the interval.
 func (i Interval) End() int64 { return i.Position + i.Length }
 
-// Segment is what is known of a segment object without its batches and producers.
+// Segment describes a segment object, without its batches and producers.
 type Segment struct {
 	Footer
 	Intervals []Interval // all batches, ascending
@@ -168,10 +168,10 @@ func Open(r io.ReaderAt, size int64) (*Segment, error) {
 	return s, nil
 }
 
-// Object describes the object under a key, for a manifest. Whether it has records of transactions, or batches without a timestamp, is not
-// known, so that it says yes.
+// Object describes the object under a key, for a manifest. Whether it has records of transactions, or batches without a timestamp, is not known, so Transactions and Untimed are both set.
 func (s *Segment) Object(key string, size int64) Object {
-	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp, Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true, Untimed: true}
+	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp,
+		Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true, Untimed: true}
 }
 
 // ReadProducers returns the state of the producers at the object's end (docs/internals/format/producer-snapshot.md), without open transactions;
@@ -205,7 +205,7 @@ func (s section) check(b []byte, i int) ([]byte, error) {
 	return b, nil
 }
 
-// Find returns the interval from which on to read for an offset of the object.
+// Find returns the interval at which to begin reading for an offset of the object.
 func (s *Segment) Find(offset kafka.Offset) int {
 	return max(0, sort.Search(len(s.Intervals), func(i int) bool { return s.Intervals[i].Offset > offset })-1)
 }
@@ -220,11 +220,10 @@ func (s *Segment) FindTime(millis int64) (i int, ok bool) {
 	return 0, false
 }
 
-// Check returns why b is not the content of an interval; nil if it is. The checksum of the interval covers those of the batches, which the writer has
-// verified.
+// Check returns why b is not the content of an interval; nil if it is. The checksum of the interval covers the checksums of the batches, which the writer has verified.
 func (s *Segment) Check(i int, b []byte) error { return s.CheckSummed(i, b, Sum(0, b)) }
 
-// Sum adds bytes to the checksum of an interval, which is 0 at first. It costs much less while they are in the processor's caches.
+// Sum adds bytes to the checksum of an interval, which is 0 at first. It costs much less while the bytes are in the processor's caches.
 func Sum(sum uint32, b []byte) uint32 { return crc32.Update(sum, castagnoli, b) }
 
 // CheckSummed is Check for b with a known checksum.

@@ -63,7 +63,8 @@ func NewWriter(source Source, r Range) (*Writer, error) {
 	w.footer.sections[sectionIndex].length = uint32(indexSize * indexEntries(r.Bytes))
 	for _, s := range w.footer.sections {
 		if s.length > sectionBytesMax {
-			return nil, fmt.Errorf("the offsets %d to %d have too many producers or aborted transactions for an object: %d bytes, limit %d", r.Start, r.End, s.length, sectionBytesMax)
+			return nil, fmt.Errorf("the offsets %d to %d have too many producers or aborted transactions for an object: %d bytes, limit %d",
+				r.Start, r.End, s.length, sectionBytesMax)
 		}
 	}
 	return w, nil

@@ -17,7 +17,7 @@ const (
 	groupPeriod = 5 * time.Minute
 	// settledMin is the time for which packs stay after the tier has their records, because a follower may still need them.
 	settledMin = 10 * time.Minute
-	// uploadAge is the age from which on the tier has to upload the records of packs. So their number is limited.
+	// uploadAge is the age at which the tier has to upload the records of packs. This limits the number of packs.
 	uploadAge = time.Hour
 	// uploadsAtOnce limits the segments that one round closes.
 	uploadsAtOnce = 20
@@ -29,11 +29,12 @@ const (
 
 // group is a number of successive packs of this node.
 type group struct {
-	first, last int64                                 // their times
-	needs       map[kafka.TopicPartition]kafka.Offset // where the tier has to end before they are deleted
-	since       metadata.Offset                       // of metadata with such a tier; 0 if it ends before
-	settled     time.Time                             // when a backup had these metadata; zero if none has
-	uploading   time.Time                             // when the tier was told to upload the rest
+	first, last int64 // the times of the first and the last pack
+	// where the tier has to end before the packs are deleted
+	needs     map[kafka.TopicPartition]kafka.Offset
+	since     metadata.Offset // offset of metadata whose tiers meet needs; 0 until they do
+	settled   time.Time       // when a backup had these metadata; zero if none has
+	uploading time.Time       // when the tier was told to upload the rest
 }
 
 func newGroup(first int64) *group {
@@ -42,7 +43,7 @@ func newGroup(first int64) *group {
 
 func (g *group) need(id kafka.TopicPartition, end kafka.Offset) { g.needs[id] = max(g.needs[id], end) }
 
-// group returns that of the next pack.
+// group returns the group of the next pack.
 func (r *Publisher) group() *group {
 	now := r.now().UnixMilli()
 	if n := len(r.groups); n > 0 {
@@ -55,7 +56,7 @@ func (r *Publisher) group() *group {
 	return g
 }
 
-// clean deletes packs that are not needed. The newest one of this node stays while it publishes.
+// clean deletes packs that are not needed. The node's newest pack stays while the node publishes.
 func (r *Publisher) clean(ctx context.Context, publish bool) error {
 	r.mu.Lock()
 	leads := publish && len(r.sortedLocked(func(x *progress) bool { return x.p != nil })) > 0
@@ -131,7 +132,7 @@ func (r *Publisher) upload(g *group) {
 		r.mu.Unlock()
 		switch {
 		case covered(img, id, end):
-		case x == nil || x.p == nil: // the leader does it
+		case x == nil || x.p == nil: // the leader uploads the records
 		case x.logStart >= end: // the records were deleted before they were uploaded
 			delete(g.needs, id)
 		case n == uploadsAtOnce:
@@ -171,14 +172,13 @@ func (r *Publisher) deleteUpTo(ctx context.Context, prefix string, last int64) e
 	return nil
 }
 
-// sighting is when a pack was first not needed.
+// sighting records when a pack was first found to be unneeded.
 type sighting struct {
 	at       time.Time
 	metadata metadata.Offset
 }
 
-// sweep deletes the packs of nodes that do not publish any more, once the tier has their records, and those of clusters that owned the
-// directory before this one, once this one has saved what it took over.
+// sweep deletes the packs of nodes that do not publish any more, once the tier has their records. It also deletes the packs of earlier owners of the directory, once this cluster has saved the records that it took over.
 func (r *Publisher) sweep(ctx context.Context) error {
 	now, img := r.now(), r.o.Metadata.Image()
 	newest := map[string]format.PackObject{} // by prefix of the node

@@ -17,14 +17,15 @@ type progress struct {
 	p     Partition // nil if this node does not lead the partition any more
 	epoch kafka.LeaderEpoch
 	ended time.Time // of the leadership, if p is nil
-	// decides: the partition has the states of transactions; see decides.
+	// decides is true if the partition holds the states of transactions; see func decides.
 	decides bool
 
-	known      bool         // whether the following two are
-	start, end kafka.Offset // the packs, also those of earlier leaders, have the records between them unless the tier has them
-	next       kafka.Offset // end, once the next pack is written
-	target     kafka.Offset // of the round
-	// inherited is the end of what earlier leaders may have committed. The high watermark of a new leader is lower at first.
+	known bool // start and end are known
+	// the packs, including those of earlier leaders, have the records from start to end that the tier lacks
+	start, end kafka.Offset
+	next       kafka.Offset // the value of end once the next pack is written
+	target     kafka.Offset // the end that the current round has to reach
+	// inherited is the end of the records that earlier leaders may have committed. The high watermark of a new leader is lower at first.
 	inherited kafka.Offset
 
 	tier metadata.Tier
@@ -32,15 +33,15 @@ type progress struct {
 		end kafka.Offset
 		at  metadata.Offset
 	}
-	saved     kafka.Offset    // the end of the tier in a backup
-	since     metadata.Offset // of the tier from which on packs have the records: they do not count as published before a backup has it
+	saved kafka.Offset // the end of the tier in a backup
+	// since is the metadata offset of the tier that the packs continue. Their records do not count as published before a backup has that tier.
+	since     metadata.Offset
 	logStart  kafka.Offset
 	uploading time.Time    // when the tier was last told to upload the records
 	high      kafka.Offset // the high watermark
 }
 
-// staleMax is the time for which a node lists the end of a partition that it does not lead any more, though the tier has the records. The
-// new leader continues there.
+// staleMax is the time for which a node keeps listing the end of a partition that it no longer leads, although the tier has the records. The new leader continues from that end.
 const staleMax = 10 * time.Minute
 
 // Publishes reports whether the records of a topic are published.
@@ -48,8 +49,7 @@ func Publishes(c *config.Topic) bool {
 	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact
 }
 
-// decides reports whether a topic has the states of transactions. They are published with the records, because they say which transactions are committed, and in
-// which partitions. Only what was written lately counts, and it never goes to the tier.
+// decides reports whether a topic has the states of transactions. They are published with the records, because they say which transactions are committed, and in which partitions. Only recent states count, and they never go to the tier.
 func decides(topic string) bool { return topic == kafka.TransactionStateTopic }
 
 // follow finds out which partitions this node leads, and their offsets.
@@ -65,7 +65,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		}
 		bounds, err := p.Bounds(epoch)
 		if err != nil {
-			continue // another one leads
+			continue // another node leads
 		}
 		id := p.ID()
 		x := r.mu.partitions[id]
@@ -75,7 +75,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		}
 		x.decides = decides(p.Topic())
 		tier := tierOf(img, id)
-		// The next epoch of the same leader continues its log. A tier that ends earlier than before was deleted, and with it what packs had.
+		// The next epoch of the same leader continues its log. A tier that ends earlier than before was deleted, and with it the records in packs.
 		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End {
 			x.known = false
 		}

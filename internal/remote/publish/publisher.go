@@ -20,7 +20,7 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// Metadata is what a Publisher uses of a metadata.Store.
+// Metadata is the part of metadata.Store that a Publisher uses.
 type Metadata interface {
 	Image() *metadata.Image
 	Controller() kafka.BrokerID
@@ -37,9 +37,9 @@ type Partition interface {
 	Log() (store.Reader, error)
 }
 
-// Backups is what a Publisher uses of a backup.Service.
+// Backups is the part of backup.Service that a Publisher uses.
 type Backups interface {
-	// Fenced returns an error if this cluster must not write to its directory; it is backup.ErrFenced if another one owns that.
+	// Fenced returns an error if this cluster must not write to its directory: backup.ErrFenced if another cluster owns the directory.
 	Fenced() error
 	// Confirm reads from the bucket whether this cluster owns its directory.
 	Confirm(ctx context.Context) error
@@ -52,14 +52,14 @@ type Options struct {
 	Bucket     bucket.Bucket
 	Metadata   Metadata
 	Backups    Backups
-	Partitions iter.Seq[Partition] // at least those that this node leads
+	Partitions iter.Seq[Partition] // at least the partitions that this node leads
 	Broker     kafka.BrokerID
 	Config     *config.Live
 	// Upload lets the tier upload the records of a partition soon.
 	Upload func(id kafka.TopicPartition) error
 	// Pace waits until n more bytes may be written to the bucket.
 	Pace func(ctx context.Context, n int64) error
-	// Refuse makes the node refuse records for tiered topics with an error; nil ends that.
+	// Refuse makes the node refuse records for tiered topics with an error; nil makes it accept them again.
 	Refuse func(error)
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -80,15 +80,15 @@ type Publisher struct {
 	began time.Time
 
 	// Used only by the goroutine of Run.
-	place   place            // that the following belongs to
+	place   place            // that the following fields belong to
 	last    int64            // time of this node's newest pack; 0 if there is none
-	empty   bool             // the newest pack has no records, and can go when there is another one that says as much
+	empty   bool             // the newest pack has no records, and can be deleted once a newer pack says as much
 	ends    []format.PackEnd // of the newest pack, by partition
-	over    []string         // keys of packs without records that newer ones replace
+	over    []string         // keys of packs without records that newer packs replace
 	groups  []*group
 	writer  *format.PackWriter
 	sweepAt time.Time
-	found   map[string]sighting // packs of others that are not needed
+	found   map[string]sighting // unneeded packs of other nodes and clusters
 	refused bool
 
 	mu struct {
@@ -152,7 +152,7 @@ func (r *Publisher) interval() time.Duration {
 
 func (r *Publisher) now() time.Time { return r.o.Clock.Now() }
 
-// round does what is due. While publish is false, it only deletes packs that are not needed.
+// round does the work that is due. While publish is false, it only deletes packs that are not needed.
 func (r *Publisher) round(ctx context.Context, publish bool) error {
 	img := r.o.Metadata.Image()
 	if img.Level() < metadata.RegionLevel || img.Follows() != "" {
@@ -192,7 +192,7 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 // Check makes the node refuse records from the start if another cluster owns the directory. Run it before clients connect.
 func (r *Publisher) Check(ctx context.Context) {
 	if r.interval() > 0 {
-		_ = r.owns(ctx, true) // Run repeats it
+		_ = r.owns(ctx, true) // Run checks again
 	} else if l := r.o.Metadata.Image().Level(); l < metadata.RegionLevel && r.o.Config.Load().RegionPublishInterval > 0 {
 		r.log.Warn("region.publish.interval.ms has no effect yet: upgrade all nodes, then run chronik cluster upgrade", "level", l, "needed", metadata.RegionLevel)
 	}
@@ -210,8 +210,7 @@ func (r *Publisher) owns(ctx context.Context, publish bool) error {
 	return err
 }
 
-// fence refuses records while another cluster owns the directory and this one is configured to publish. If the owner is not known, the last known
-// one counts.
+// fence refuses records while another cluster owns the directory and this cluster is configured to publish. If the owner is not known, the last known owner counts.
 func (r *Publisher) fence(publish bool, err error) {
 	fenced := publish && errors.Is(err, backup.ErrFenced)
 	if fenced == r.refused || !fenced && publish && err != nil {

@@ -14,11 +14,10 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// skipBytes is the size of the records from which on a new leader does not publish again what the tier has. A following cluster then continues at the
-// end of the tier, which costs it the records before.
+// skipBytes limits how much of the tier a new leader publishes again. At this size or more it skips these records. A following cluster then continues at the end of the tier, which costs it the records before that end.
 const skipBytes = 64 << 20
 
-// begin reads what this node has published earlier, once for each place.
+// begin reads the packs that this node has published earlier, once for each place.
 func (r *Publisher) begin(ctx context.Context, at place) error {
 	if r.place == at {
 		return nil
@@ -65,7 +64,7 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 	return nil
 }
 
-// open reads the index of a pack; nil if the pack is damaged, because then other packs and the tier have to do.
+// open reads the index of a pack; nil if the pack is damaged, in which case other packs and the tier must suffice.
 func (r *Publisher) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
 	pack, err := format.OpenPack(bucket.NewReader(ctx, r.o.Bucket, o.Key), o.Size)
 	if e := (*bucket.Error)(nil); err == nil || errors.As(err, &e) {
@@ -100,14 +99,15 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		x.start, x.end, x.next, x.known = start, end, end, true
 		x.since, x.inherited = img.Offset(), inherited
 		r.mu.Unlock()
-		if end > x.tier.End { // other nodes wrote the packs, but now this one sees to it that the tier gets the records
+		// other nodes wrote the packs, but now this node makes sure that the tier gets the records
+		if end > x.tier.End {
 			r.group().need(x.id, end)
 		}
 	}
 	return nil
 }
 
-// readEnds adds what the newest pack of each node says about the partitions in published.
+// readEnds adds the ends in each node's newest pack to the partitions in published.
 func (r *Publisher) readEnds(ctx context.Context, published map[kafka.TopicPartition][]format.PackEnd) error {
 	for attempt := 0; ; attempt++ {
 		packs, err := format.ListPacks(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
@@ -138,8 +138,7 @@ func (r *Publisher) readEnds(ctx context.Context, published map[kafka.TopicParti
 	}
 }
 
-// continuation returns what is published of a partition, according to the packs of all nodes and the tier. Records are published again if that
-// cannot be said for certain.
+// continuation returns the published range of a partition, according to the packs of all nodes and the tier. Records are published again if it is not certain that they were published.
 func (x *progress) continuation(published []format.PackEnd) (start, end, inherited kafka.Offset, err error) {
 	l, err := x.p.Log()
 	if err != nil {
@@ -183,10 +182,10 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	return start, end, endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart), nil
 }
 
-// continueDecisions is continuation for states of transactions. Without packs, only new ones are published.
+// continueDecisions is continuation for states of transactions. Without packs, only new states are published.
 func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader, bounds replica.Snapshot) (start, end kafka.Offset) {
 	start = bounds.HighWatermark
-	for _, e := range published { // a leader that did not know it says 0
+	for _, e := range published { // a leader that did not know the end reports 0
 		if e.LeaderEpoch < x.epoch {
 			e.End = min(e.End, endOfEpoch(l.EndOffsetForEpoch(e.LeaderEpoch), bounds.LocalStart))
 		}
@@ -197,7 +196,7 @@ func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader,
 	return start, max(start, end)
 }
 
-// endOfEpoch returns where the records of an epoch and those before end in a log; its first offset if it has none of them.
+// endOfEpoch returns where the records of an epoch and earlier epochs end in a log; the log's first offset if it has no such records.
 func endOfEpoch(e kafka.EpochOffset, first kafka.Offset) kafka.Offset {
 	if e.Offset == kafka.NoOffset {
 		return first

@@ -23,7 +23,7 @@ func (r *Publisher) Refusal() error {
 	return r.mu.refusal
 }
 
-// Failure returns why nothing was published at the last attempt; nil if it was, or if this node does not publish.
+// Failure returns the error of the last attempt to publish; nil if the attempt succeeded, or if this node does not publish.
 func (r *Publisher) Failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,12 +14,10 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// packBytes is the size from which on the next pack begins. With its last batch and its index, a pack is small enough for one request: a store writes an object of
-// several parts twice.
+// packBytes is the size at which the next pack begins. With its last batch and its index, a pack is small enough for one request: a store writes an object of several parts twice.
 const packBytes = bucket.PartSize * 3 / 4
 
-// publish writes packs until they have what was committed when the round began. There is at least one, so that the lag of a follower is known,
-// unless this node leads nothing. complete is false if a partition's log could not be read.
+// publish writes packs until they have the records that were committed when the round began. It writes at least one pack, so that the lag of a follower is known, unless this node leads nothing. complete is false if a partition's log could not be read.
 func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time.Time) (complete bool, err error) {
 	r.mu.Lock()
 	led := r.sortedLocked(func(x *progress) bool { return x.p != nil })
@@ -72,7 +70,7 @@ func behind(led []*progress) []*progress {
 	return waiting
 }
 
-// add adds about n bytes of a partition to the next pack. After an error, the pack may have a part of them.
+// add adds about n bytes of a partition to the next pack. After an error, the pack may have some of these bytes.
 func (r *Publisher) add(x *progress, n int) error {
 	l, err := x.p.Log()
 	if err != nil {
@@ -102,7 +100,7 @@ func (r *Publisher) warn(x *progress, err error) {
 	}
 }
 
-// write creates the pack with what was added.
+// write creates the pack with the batches that were added.
 func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64) error {
 	r.mu.Lock()
 	all := r.sortedLocked(func(x *progress) bool { return x.known })
@@ -112,7 +110,7 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	for i, x := range all {
 		ends[i] = x.packEnd()
 	}
-	for _, x := range unknown { // it says that records may be missing
+	for _, x := range unknown { // such an end says that records may be missing
 		ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})
 	}
 	before := r.last
@@ -125,7 +123,7 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	g := r.group()
 	g.last = r.last
 	if err := r.o.Bucket.Create(ctx, key, newPaced(ctx, content, r.o.Pace), int64(len(content))); err != nil {
-		r.empty = false // what is left is deleted with the group
+		r.empty = false // leftover packs are deleted with the group
 		return fmt.Errorf("write a pack: %w", err)
 	}
 	r.mu.Lock()
@@ -168,7 +166,7 @@ func (p *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// deleteOver deletes packs without records that newer ones replace. It is called after this cluster still owned the directory: one that takes it over later lists the newer ones.
+// deleteOver deletes packs without records that newer packs replace. It is called after confirming that this cluster still owns the directory, so a cluster that takes over later lists the newer packs.
 func (r *Publisher) deleteOver(ctx context.Context) {
 	if len(r.over) == 0 {
 		return
@@ -179,8 +177,7 @@ func (r *Publisher) deleteOver(ctx context.Context) {
 	r.over = nil
 }
 
-// saysLess reports whether a pack no longer says of a partition that everything is published, which the one before did. Followers still need that: transactions are
-// complete up to then.
+// saysLess reports whether the previous pack said that a partition is completely published, and the new pack does not. Followers then still need the previous pack: it shows that transactions are complete up to its time.
 func saysLess(now, before []format.PackEnd) bool {
 	for _, old := range before {
 		i, found := slices.BinarySearchFunc(now, old.Partition, func(e format.PackEnd, id kafka.TopicPartition) int { return e.Partition.Compare(id) })

@@ -36,7 +36,7 @@ func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batche
 	return err == nil
 }
 
-// failed notes why a partition does not continue. After other errors than a difference, the next look tries again.
+// failed notes why a partition does not continue. Unless the log differs from the followed cluster's, the next look tries again.
 func (r *reader) failed(p *led, err error) {
 	if errors.Is(err, kafka.ErrFencedLeaderEpoch) {
 		r.broken[p.ID()] = &brokenLog{p.epoch, err}

@@ -11,8 +11,7 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// compare returns FENCED_LEADER_EPOCH if the followed cluster has another last record than this log: it lost its own in an unclean election, or was restored. before is the leader epoch
-// of that record there, if the entry has it. It is only needed if the leader there has changed since: an epoch belongs to one log.
+// compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at the last offset of this log, because it lost records in an unclean election or was restored. before is the leader epoch of that record in the followed cluster, if the entry has it. The comparison is only needed if the followed cluster's leader has changed since: an epoch belongs to one log.
 func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, before kafka.LeaderEpoch) error {
 	end, here := p.LogEnd(), p.LastEpoch()
 	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here {
@@ -27,20 +26,21 @@ func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, befor
 	return difference(end-1, before, here)
 }
 
-// compareEnds finds the logs in which the followed cluster has written anew less than it had lost. Then there is nothing to append, so compare is not called.
+// compareEnds finds the logs in which the followed cluster has lost records and has written fewer new ones. Then there is nothing to append, so compare is not called.
 func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*led) error {
 	compared := map[kafka.TopicPartition]kafka.EpochOffset{}
 	defer func() { r.compared = compared }()
 	for id, p := range all {
 		c := &p.claim
-		idle := c.Start >= c.End && c.End == p.LogEnd() // thousands of them would each need the tier
+		// skipped: thousands of idle logs would each need the tier
+		idle := c.Start >= c.End && c.End == p.LogEnd()
 		if idle || c.End <= p.LocalStart() || c.End > p.LogEnd() || c.LeaderEpoch <= p.LastEpoch() || !r.usable(p) {
 			continue
 		}
 		end := kafka.EpochOffset{Epoch: c.LeaderEpoch, Offset: c.End}
 		if r.compared[id] != end {
 			l, err := p.Log()
-			if err != nil { // it has another leader by now
+			if err != nil { // the partition has another leader by now
 				continue
 			}
 			there, err := r.epochThere(ctx, p, c.End-1)

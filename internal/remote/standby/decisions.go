@@ -19,19 +19,17 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// The leaders of the partitions of a transaction publish at different times. So that a promotion leaves each transaction in all of its partitions or in none, a marker that
-// commits one is appended only when everything that the transaction wrote is published. Packs have the states of transactions for that: when each was committed, and
-// its partitions.
+// The leaders of the partitions of a transaction publish at different times. So that a promotion leaves each transaction in all of its partitions or in none, a marker that commits a transaction is appended only when everything that the transaction wrote is published. For this purpose, packs have the states of transactions: when each was committed, and its partitions.
 
 // decisions are the committed transactions of the followed cluster.
 type decisions struct {
-	states bool                           // the packs have them
+	states bool                           // the packs have the states of transactions
 	log    kafka.TopicID                  // the topic with the states of transactions; zero if the other cluster does not publish it
 	read   map[string]bool                // packs, by key
 	claims claims                         // of packs
-	until  map[kafka.TopicPartition]int64 // what was committed before this time is published, in milliseconds since 1970
+	until  map[kafka.TopicPartition]int64 // records committed before this time are published, in milliseconds since 1970
 	newest int64                          // the time of the newest pack
-	least  int64                          // of the times in until, but at least overdue
+	least  int64                          // the minimum of until, but at least overdue()
 	all    map[kafka.Producer][]*decision // by the producer of their markers, in the order of their times
 	codecs record.Codecs
 }
@@ -40,7 +38,7 @@ type decisions struct {
 type decision struct {
 	at      int64   // when it was committed, in milliseconds since 1970
 	done    int64   // when all markers were written; 0 if that is not known
-	places  []place // that it wrote to
+	places  []place // the partitions that it wrote to
 	settled bool    // everything that it wrote is published
 }
 
@@ -52,11 +50,9 @@ type place struct {
 const (
 	// clocksMax is how far the clocks of the followed cluster's nodes may be apart.
 	clocksMax = time.Second
-	// decisionsBefore is the time before the newest pack from which on a node that begins reads packs for transactions. Earlier ones are complete by now, unless a partition is
-	// not published.
+	// decisionsBefore is how far back from the newest pack a starting node reads packs for transactions. Earlier transactions are complete by now, unless a partition is not published.
 	decisionsBefore = 2 * time.Minute
-	// overdueAfter is how long a partition may not be published, because it has no leader, until transactions no longer wait for it. Packs with their states exist for at
-	// least that long.
+	// overdueAfter is how long transactions wait for a partition that is not published because it has no leader. Packs with their states exist for at least that long.
 	overdueAfter = 10 * time.Minute
 	// The states of a transaction in its records (docs/internals/format/transaction-state.md).
 	prepareCommit, completeCommit = 2, 4
@@ -193,7 +189,7 @@ func (d *decisions) add(key, value []byte) {
 	d.all[producer] = slices.Insert(list, i, one)
 }
 
-// settle finds transactions of which everything is published, and forgets those that no marker can need any more.
+// settle finds transactions of which everything is published, and forgets the transactions that no marker can need any more.
 func (d *decisions) settle(img *metadata.Image) {
 	for producer, list := range d.all {
 		for _, x := range list {
@@ -219,7 +215,7 @@ func (d *decisions) commits(producer kafka.Producer, millis int64) bool {
 	return !d.states || millis <= d.least
 }
 
-// of returns the transaction that a marker of some time has committed; nil if no pack has its state.
+// of returns the transaction that a marker with the given time has committed; nil if no pack has its state.
 func (d *decisions) of(producer kafka.Producer, millis int64) (x *decision) {
 	for _, next := range d.all[producer] {
 		if x == nil || next.at <= millis {
@@ -229,8 +225,7 @@ func (d *decisions) of(producer kafka.Producer, millis int64) (x *decision) {
 	return x
 }
 
-// ended returns how the transaction that is open in a partition has ended; known is false if the packs do not say it. Clients without KIP-890 use one epoch for all their transactions: then
-// it is the first one whose marker is missing here.
+// ended returns how the transaction that is open in a partition has ended; known is false if the packs do not tell. Clients without KIP-890 use one epoch for all their transactions: then the open transaction is the first one whose marker is missing here.
 func (d *decisions) ended(producer kafka.Producer, at place, written int64) (commit, known bool) {
 	next := kafka.Producer{ID: producer.ID, Epoch: producer.Epoch + 1}
 	for _, x := range d.all[next] {

@@ -15,12 +15,11 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// finalPacks lists the packs that a promotion uses. The nodes of the replaced cluster may write more until they notice that it was replaced, and all nodes here have to
-// decide alike which transactions are committed.
+// finalPacks lists the packs that a promotion uses. The nodes of the replaced cluster may write more until they notice the takeover, and all nodes here have to decide alike which transactions are committed.
 type finalPacks struct {
 	Version int         `json:"version"`
 	Packs   []finalPack `json:"packs"` // in the order of their times
-	// Inherited is set if the packs are those that the replaced cluster had taken over itself.
+	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier owner.
 	Inherited *inherited `json:"inherited,omitempty"`
 }
 
@@ -31,9 +30,9 @@ type finalPack struct {
 
 // inherited describes the packs of an earlier owner of the directory.
 type inherited struct {
-	// Transactions is the ID of their topic with the states of transactions, hexadecimal.
+	// Transactions is the ID of that owner's topic with the states of transactions, hexadecimal.
 	Transactions string `json:"transactions"`
-	// Ends are where the replaced cluster continued with records of its own; nil if it took all.
+	// Ends are where the replaced cluster continued with records of its own; nil if it took all records.
 	Ends []backup.Log `json:"ends"`
 	ends map[place]kafka.Offset
 }
@@ -70,8 +69,7 @@ func (s *Service) choosePacks(ctx context.Context, directory, cluster string) er
 	return nil
 }
 
-// packsOf returns the packs with a cluster's newest records. With inherit, these are the packs that
-// it has taken over, if it has neither saved their records nor published any.
+// packsOf returns the packs with a cluster's newest records. With inherit, these are the packs that the cluster has taken over, if it has neither saved their records nor published packs of its own.
 func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, inherit bool) (*finalPacks, error) {
 	packs, err := format.ListPacks(ctx, b, directory, cluster)
 	if err != nil {
@@ -92,7 +90,8 @@ func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, in
 // inheritedBy returns the packs that a cluster has taken over and still needs.
 func inheritedBy(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, *inherited, error) {
 	result, unsaved, err := backup.Takeover(ctx, b, directory, cluster)
-	if err != nil || !unsaved || result.Ends == nil && len(result.Lost) > 0 { // then it is not known what it took
+	// it is not known which records it took
+	if err != nil || !unsaved || result.Ends == nil && len(result.Lost) > 0 {
 		return nil, nil, err
 	}
 	final, err := readFinal(ctx, b, directory, cluster)
@@ -120,8 +119,7 @@ func inheritedBy(ctx context.Context, b bucket.Bucket, directory, cluster string
 	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), from, nil
 }
 
-// limit removes from a pack what the replaced cluster did not take: it may have other records at
-// these offsets. in may be nil.
+// limit removes from a pack the records that the replaced cluster did not take: that cluster may have other records at these offsets. in may be nil.
 func (in *inherited) limit(p *format.Pack) {
 	if in == nil || in.Ends == nil {
 		return
@@ -141,7 +139,7 @@ func (in *inherited) limit(p *format.Pack) {
 	}
 }
 
-// readFinal returns what choosePacks has listed.
+// readFinal returns the packs that choosePacks has listed.
 func readFinal(ctx context.Context, b bucket.Bucket, directory, cluster string) (*finalPacks, error) {
 	key := backup.FinalPacksKey(directory, cluster)
 	content, err := bucket.ReadAll(ctx, b, key, finalBytesMax)

@@ -17,14 +17,13 @@ import (
 )
 
 const (
-	// listedMax is the number of a partition's objects after which the listing continues with
-	// about as many of its newest ones.
+	// listedMax is the number of a partition's objects after which the listing skips ahead to about the same number of newest objects.
 	listedMax = 1000
 	// findsAtOnce is the number of partitions whose objects are read at a time.
 	findsAtOnce = 32
 )
 
-// listing is what the bucket has of a partition.
+// listing holds the objects of a partition that were found in the bucket.
 type listing struct {
 	id    kafka.TopicPartition
 	topic *metadata.Topic // in the backup; nil if it is newer
@@ -35,7 +34,8 @@ type listing struct {
 	beyond    []segment              // that end after tier
 	manifests []bucket.Object
 	jumped    bool // the listing has left out objects
-	open      bool // the last of present stands for those, and ends where the next object begins
+	// the last range in present stands for the omitted objects, and ends where the next object begins
+	open bool
 
 	name    string // of the topic
 	written int64  // the time of the newest manifest, in milliseconds since 1970
@@ -82,7 +82,7 @@ func Find(ctx context.Context, b bucket.Bucket, q backup.Search) (*backup.Found,
 	return collect(all), nil
 }
 
-// collect joins what was found. Of two new topics with one name, the later one comes first.
+// collect joins the findings of all partitions. Of two new topics with one name, the later one comes first.
 func collect(all []*listing) *backup.Found {
 	names, written := map[kafka.TopicID]string{}, map[kafka.TopicID]int64{}
 	for _, l := range all {

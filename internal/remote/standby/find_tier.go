@@ -30,9 +30,7 @@ const (
 
 // continueTier finds the objects that follow the saved tier.
 //
-// An object has only records below the last stable offset, so it is valid whether or not its upload
-// was committed. But one of an earlier leader epoch than the backup has was never committed and
-// never will be, and may be of a cluster that was replaced.
+// An object has only records below the last stable offset, so it is valid whether or not its upload was committed. But an object from an earlier leader epoch than the backup's was never committed and never will be, and may come from a cluster that was replaced.
 func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
 	later, err := l.laterManifests(ctx, b, q.Directory)
 	if err != nil {
@@ -68,8 +66,7 @@ func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Se
 	return l.extend(ctx, b, q, base, objects)
 }
 
-// laterManifests returns the newest manifests that reach beyond the saved tier, and notes what
-// they say of the topic.
+// laterManifests returns the newest manifests that reach beyond the saved tier, and notes the topic's name and the time from them.
 func (l *listing) laterManifests(ctx context.Context, b bucket.Bucket, directory string) (later []*format.Manifest, err error) {
 	saved := format.ManifestKey(directory, l.id, l.tier.Manifest)
 	slices.SortFunc(l.manifests, func(a, b bucket.Object) int { return b.Modified.Compare(a.Modified) })
@@ -105,8 +102,7 @@ func readManifest(ctx context.Context, b bucket.Bucket, key string) (*format.Man
 	return nil, nil
 }
 
-// chain returns the intact objects that follow the saved tier and one another, and the leader epoch
-// of the last one. Of two that begin at one offset, that of the later leader counts.
+// chain returns the intact objects that follow the saved tier and one another, and the leader epoch of the last one. If two objects begin at the same offset, the later leader's object counts.
 func (l *listing) chain(ctx context.Context, b bucket.Bucket, later []*format.Manifest) (objects []format.Object, epoch kafka.LeaderEpoch, err error) {
 	slices.SortFunc(l.beyond, func(a, b segment) int {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(b.End, a.End))
@@ -171,8 +167,7 @@ func (l *listing) skip(from kafka.Offset, later []*format.Manifest, reason strin
 	}
 }
 
-// extend makes the manifest of the saved tier with more objects. Its content, and so its name,
-// follows from the objects alone, so that another attempt writes the same one.
+// extend makes the manifest of the saved tier with more objects. Its content, and so its name, follows from the objects alone, so that another attempt writes the same manifest.
 func (l *listing) extend(ctx context.Context, b bucket.Bucket, q backup.Search, base *format.Manifest, objects []format.Object) error {
 	t := backup.FoundTier{Topic: l.id.Topic.Hex(), Partition: l.id.Partition, From: objects[0].Start, Start: l.tier.Start, LeaderEpoch: l.epoch}
 	if l.tier.Empty() {

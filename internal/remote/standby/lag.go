@@ -11,13 +11,13 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// gap is a partition that only the packs have, or only the metadata. A promotion would lose its records.
+// gap is a partition that appears only in the packs, or only in the metadata. A promotion would lose its records.
 type gap struct {
 	text  string // empty if there is none
 	since time.Time
 }
 
-// gapAfter is the least age of a gap that is reported. Each new topic is one for an interval.
+// gapAfter is the least age of a gap that is reported. Each new topic is a gap for an interval.
 const gapAfter = time.Minute
 
 // noteApplied updates the times up to which this node has everything that the followed cluster has acknowledged.
@@ -37,7 +37,7 @@ func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*for
 	r.applied = map[kafka.BrokerID]int64{}
 	for node, pack := range newest {
 		if pack.Written < r.own.Saved && !slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool { return r.published(img, e.Partition) }) {
-			continue // its topics were deleted, or stay in the other cluster
+			continue // the node's topics were deleted, or stay in the other cluster
 		}
 		lacks := slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool {
 			p := all[e.Partition]
@@ -86,7 +86,8 @@ func (r *reader) findGap(img *metadata.Image, newest map[kafka.BrokerID]*format.
 		}
 		for p := range topic.Partitions.All() {
 			if _, ok := r.decided.until[topic.TopicPartition(p.Index)]; !ok {
-				return fmt.Sprintf("the other cluster does not publish %s/%d; check there that it has a leader which can write to the bucket, and region.publish.interval.ms", topic.Name, p.Index)
+				return fmt.Sprintf("the other cluster does not publish %s/%d; check there that it has a leader which can write to the bucket, and region.publish.interval.ms",
+					topic.Name, p.Index)
 			}
 		}
 	}

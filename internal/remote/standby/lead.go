@@ -13,16 +13,17 @@ import (
 	"chronik/internal/remote/backup"
 )
 
-// leader is the controller's part: it copies the metadata and the offsets of groups, and promotes the cluster. Its state can be lost at any time.
+// leader runs on the controller's node: it copies the metadata and the offsets of groups, and promotes the cluster. Its state can be lost at any time.
 type leader struct {
 	s       *Service
 	from    *backup.Follower // nil while this node does not control a cluster that follows another
 	refused string           // why the last promotion was refused
-	failed  []string         // what could not be copied
+	failed  []string         // items that could not be copied
 	listed  bool             // the final packs are chosen
-	same    time.Time        // since when no log differs from the followed cluster's, while records are discarded; zero if one does
-	asked   time.Time        // since when the cluster is to be promoted; zero if it is not
-	renewed time.Time        // when the offsets of all groups were last committed
+	// since when no log differs from the followed cluster's, while records are discarded; zero if a log differs
+	same    time.Time
+	asked   time.Time // since when the cluster is to be promoted; zero if it is not
+	renewed time.Time // when the offsets of all groups were last committed
 }
 
 func (l *leader) look(ctx context.Context, img *metadata.Image) error {
@@ -123,7 +124,7 @@ func (l *leader) groups(ctx context.Context, nodes []*NodeStatus) error {
 	return nil
 }
 
-// leaders returns what the current leaders of partitions say of them. A former leader may still report its last look.
+// leaders returns the state of each partition as its current leader reports it. A former leader may still report its last look.
 func leaders(nodes []*NodeStatus) map[kafka.TopicPartition]Partition {
 	led := map[kafka.TopicPartition]Partition{}
 	for _, n := range nodes {
@@ -139,7 +140,8 @@ func leaders(nodes []*NodeStatus) map[kafka.TopicPartition]Partition {
 // status compares all partitions with those of the followed cluster.
 func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 	entry := l.from.Entry()
-	status := &Status{Follows: img.Follows(), Cluster: entry.Owner(), Saved: l.from.Saved().Written, Updated: l.s.o.Clock.Now().UnixMilli(), Promotes: img.Promotes(), Problems: []string{},
+	status := &Status{Follows: img.Follows(), Cluster: entry.Owner(), Saved: l.from.Saved().Written,
+		Updated: l.s.o.Clock.Now().UnixMilli(), Promotes: img.Promotes(), Problems: []string{},
 		Behinds: []Behind{}}
 	status.Applied, status.Published = appliedBy(nodes)
 	for _, n := range nodes {

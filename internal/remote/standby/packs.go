@@ -11,10 +11,10 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// wrongMax is how often something has to have the wrong content before it counts as damaged: what is between the store and this node may have changed it.
+// wrongMax is how often an object must be read with wrong content before it counts as damaged: the content may have been corrupted between the store and this node.
 const wrongMax = 3
 
-// isDamaged is called with the name of an object, or of a part of one, that had the wrong content. It reports whether that is damaged; otherwise, read it again.
+// isDamaged is called with the name of an object, or of a part of one, that had the wrong content. It reports whether the object counts as damaged; otherwise, the caller reads it again.
 func (r *reader) isDamaged(name string) bool {
 	if r.wrong == nil {
 		r.wrong = map[string]int{}
@@ -23,7 +23,7 @@ func (r *reader) isDamaged(name string) bool {
 	return r.wrong[name] >= wrongMax
 }
 
-// open returns the index of a pack. If that is damaged, the next look does without the pack: older ones and the tier have to do.
+// open returns the index of a pack. If the index is damaged, the next look skips the pack: older packs and the tier must suffice.
 func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
 	if p := r.packs[o.Key]; p != nil {
 		return p, nil
@@ -45,8 +45,7 @@ func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, e
 	return p, nil
 }
 
-// apply appends what the packs have, and returns the number of bytes that are left. It reads only packs that a partition needs: from the newest one back to the one that
-// has what follows its log.
+// apply appends the records in the packs, and returns the number of bytes that are left. It reads only packs that a partition needs: from the newest pack back to the pack that continues the partition's log.
 func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
 	first := len(objects)
 	missing := map[kafka.TopicPartition]bool{}
@@ -73,7 +72,8 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 	}
 	use := objects[first:]
 	kept := map[string]*format.Pack{}
-	for _, o := range objects[max(0, min(first, len(objects)-64)):] { // the others are read again if a partition gets its leader here
+	// the other packs are read again if a partition gets its leader here
+	for _, o := range objects[max(0, min(first, len(objects)-64)):] {
 		if p := r.packs[o.Key]; p != nil {
 			kept[o.Key] = p
 		}
@@ -85,8 +85,7 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 	return r.applyPacks(ctx, use, all)
 }
 
-// applyPacks appends the entries of open packs, and returns the number of bytes that are left. It keeps that number in the node's status up to date: after
-// an outage it runs for long.
+// applyPacks appends the entries of open packs, and returns the number of bytes that are left. It keeps that number in the node's status up to date: after an outage applyPacks runs for a long time.
 func (r *reader) applyPacks(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
 	lacking := make([]int64, len(objects))
 	for i, o := range objects {
@@ -165,7 +164,7 @@ func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offse
 	}
 }
 
-// follows reports whether an entry has the next records of a partition. What the followed cluster has deleted in between is no gap.
+// follows reports whether an entry has the next records of a partition. Records that the followed cluster has deleted in between are not a gap.
 func follows(p *led, e *format.PackEntry) bool {
 	end := p.LogEnd()
 	return e.End > end && (e.Start <= end || e.Start <= p.claim.LogStart)
@@ -186,7 +185,7 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 	if err != nil {
 		return false, 0, err
 	}
-	var run []*format.PackEntry // that follow one another in the object
+	var run []*format.PackEntry // entries that are adjacent in the object
 	ends := map[*led]kafka.Offset{}
 	flush := func() error {
 		if len(run) == 0 {
@@ -241,7 +240,7 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 	if err := flush(); err != nil {
 		return appended, left, err
 	}
-	for p, end := range ends { // so that reading does not run ahead of the disks; an error only means that it has to
+	for p, end := range ends { // keep reading from running ahead of the disks; after an error it runs ahead anyway
 		_ = p.AwaitMirrored(ctx, p.epoch, end, r.s.o.Clock.Now().Add(appendWait))
 	}
 	return appended, left, ctx.Err()

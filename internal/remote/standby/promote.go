@@ -15,21 +15,20 @@ import (
 // promotePoll is the longest pause between two looks while the cluster is being promoted.
 const promotePoll = 200 * time.Millisecond
 
-// promote replaces the followed cluster by this one. Each step is derived from what the bucket and the metadata contain:
+// promote replaces the followed cluster by this cluster. Each step is derived from the bucket and the metadata:
 //
-//  1. This cluster becomes the owner of the directory, which fences the other one. Its
-//     tiers get the objects that follow those of the last backup (find.go).
+//  1. This cluster becomes the owner of the directory, which fences the other cluster. Its tiers get the objects that follow the tiers of the last backup (find.go).
 //  2. The leaders list the packs once more, append all records, and end open transactions (records.go, transactions.go).
 //  3. Records that the other cluster has deleted after its last backup are deleted here, too.
 //  4. The result and a complete backup are written.
-//  5. The metadata end following: all partitions begin new leader epochs, and accept writes.
+//  5. The cluster stops following: all partitions begin new leader epochs, and accept writes.
 //
-// Afterwards the cluster uploads what it took from packs (save.go).
+// Afterwards the cluster uploads the records that it took from packs (save.go).
 func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
 	s, replaces := l.s, img.Promotes()
 	switch owner := l.from.Entry().Owner(); {
 	case owner == img.ClusterID():
-	case img.Restores() && owner != replaces: // that one is lost: a backup of it has arrived late, in a replicated bucket
+	case img.Restores() && owner != replaces: // the owner is a lost cluster: one of its backups has arrived late, in a replicated bucket
 		refused := fmt.Sprintf("this cluster was not restored: the directory %s belongs to cluster %s by now; begin with empty nodes", img.Follows(), owner)
 		if refused != l.refused {
 			s.o.Logger.Error("the restore has failed", "directory", img.Follows(), "owner", owner)
@@ -74,8 +73,7 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	return nil
 }
 
-// keepDeletions raises the starts of the tiers to those that the packs name: the tiers are copied from a backup, which may be older. A leader deletes what
-// follows a tier once that is empty; done is false until then.
+// keepDeletions raises the starts of the tiers to the log starts that the packs name: the tiers are copied from a backup, which may be older. A leader deletes the records after a tier once the tier is empty; done is false until then.
 func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) (done bool, err error) {
 	led := leaders(nodes)
 	done = true
@@ -99,7 +97,7 @@ func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes [
 	return done, nil
 }
 
-// damagedPacks says which packs could not be read. The newest one of a node may be the only object that says how many records there were.
+// damagedPacks says which packs could not be read. A node's newest pack may be the only object that says how many records there were.
 func damagedPacks(nodes []*NodeStatus) (failed []string) {
 	for _, n := range nodes {
 		for _, key := range n.Damaged {

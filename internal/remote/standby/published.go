@@ -12,8 +12,7 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// Published returns what the newest packs of a cluster's nodes say of its partitions, for the plan
-// and the result of a restore in a cluster at a level.
+// Published returns the ranges of a cluster's partitions according to the newest pack of each node, for the plan and the result of a restore by a cluster at the given level.
 func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]backup.Packed, error) {
 	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
 	if err != nil {
@@ -27,7 +26,7 @@ func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, 
 		}
 		pack, err := format.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
 		switch unread := (*bucket.Error)(nil); {
-		case errors.Is(err, bucket.ErrNotFound), err != nil && !errors.As(err, &unread): // deleted or damaged: the one before has to do
+		case errors.Is(err, bucket.ErrNotFound), err != nil && !errors.As(err, &unread): // deleted or damaged: use the previous pack
 			continue
 		case err != nil:
 			return nil, err

@@ -31,30 +31,30 @@ const (
 type reader struct {
 	s        *Service
 	source   string                                       // the cluster whose packs are read
-	objects  []format.PackObject                          // that count, as of the last listing
-	packs    map[string]*format.Pack                      // by key: those that may be needed again
+	objects  []format.PackObject                          // the packs that count, as of the last listing
+	packs    map[string]*format.Pack                      // by key: packs that may be needed again
 	damaged  map[string]bool                              // keys of packs that cannot be read
-	lost     []string                                     // keys of damaged ones
+	lost     []string                                     // keys of damaged packs
 	wrong    map[string]int                               // see isDamaged
 	applied  map[kafka.BrokerID]int64                     // see NodeStatus
 	own      backup.Ownership                             // as last read
 	gap      gap                                          // that holds back applied
 	waiting  map[kafka.TopicPartition]time.Time           // since when the next records are missing
-	late     map[kafka.TopicPartition]time.Time           // since when a promotion waits for them
-	broken   map[kafka.TopicPartition]*brokenLog          // that cannot continue
+	late     map[kafka.TopicPartition]time.Time           // since when a promotion waits for the missing records
+	broken   map[kafka.TopicPartition]*brokenLog          // logs that cannot continue
 	compared map[kafka.TopicPartition]kafka.EpochOffset   // ends in the followed cluster that compareEnds has found here, too
 	decided  *decisions                                   // transactions
 	held     map[kafka.TopicPartition]held                // logs that wait for the other partitions of a transaction
 	starts   map[kafka.TopicPartition][]kafka.EpochOffset // of the entries that may be appended, with the epochs of their writers
-	final    bool                                         // the followed cluster publishes no more, because this one owns the directory
+	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
 	aborted  map[string]bool                              // topics in which this node has replaced a marker that commits
 	chosen   *finalPacks                                  // nil before they are read
-	tiered   bool                                         // learnTiered was called since
+	tiered   bool                                         // learnTiered has run for the final packs
 }
 
-// brokenLog is a log that differs from that of the followed cluster.
+// brokenLog is a log that differs from the followed cluster's log.
 type brokenLog struct {
-	epoch kafka.LeaderEpoch // in which that was found
+	epoch kafka.LeaderEpoch // in which the difference was found
 	err   error
 }
 
@@ -63,8 +63,8 @@ type led struct {
 	*replica.Partition
 	epoch kafka.LeaderEpoch
 	claim format.PackEnd // of the newest packs; the zero value if there is none
-	found bool           // the packs have what follows the log
-	ahead bool           // the tier has what follows the log
+	found bool           // the packs have the next records of the log
+	ahead bool           // the tier has the next records of the log
 	done  bool           // nothing is left to do for the promotion
 	waits string
 }
@@ -146,7 +146,7 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []forma
 	if err != nil || r.final {
 		return objects, err
 	}
-	// Packs count if their writer still owned the directory afterwards.
+	// Packs count if their writer still owned the directory after the listing.
 	own, err := r.owner(ctx, img)
 	if err == nil && own.Owner != r.source {
 		r.source = ""
@@ -175,7 +175,7 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 	return r.chosen.objects(), nil
 }
 
-// owner also notes whether the packs have the states of transactions. Below metadata.RestoreLevel they do not count: older nodes of this cluster would decide otherwise.
+// owner reads the ownership of the directory, and notes whether the packs have the states of transactions. Below metadata.RestoreLevel these states do not count: older nodes of this cluster would decide otherwise.
 func (r *reader) owner(ctx context.Context, img *metadata.Image) (backup.Ownership, error) {
 	own, err := backup.ReadOwnership(ctx, r.s.o.Bucket, img.Follows())
 	if err != nil {
@@ -197,7 +197,7 @@ func (r *reader) led() map[kafka.TopicPartition]*led {
 	return all
 }
 
-// claims reads the newest pack of each node, and sets what they say of the partitions. It returns those of nodes that lead a partition.
+// claims reads the newest pack of each node, and sets the claims of the partitions from them. It returns the packs of nodes that lead a partition.
 func (r *reader) claims(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (map[kafka.BrokerID]*format.Pack, error) {
 	newest := map[kafka.BrokerID]format.PackObject{}
 	for _, o := range objects {
@@ -211,7 +211,8 @@ func (r *reader) claims(ctx context.Context, objects []format.PackObject, all ma
 	packs := map[kafka.BrokerID]*format.Pack{}
 	for node, o := range newest {
 		pack, err := r.open(ctx, o)
-		if errors.Is(err, bucket.ErrNotFound) { // it was deleted meanwhile, because there is a newer one
+		// the pack was deleted meanwhile, because there is a newer one
+		if errors.Is(err, bucket.ErrNotFound) {
 			r.damaged[o.Key] = r.final // the list of the final packs stays as it is
 			return nil, errAgain
 		}

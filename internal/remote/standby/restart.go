@@ -9,12 +9,12 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// restart lets partitions continue at the end of the tier if no pack has what follows their logs. For that they begin a new leader epoch.
+// restart lets partitions continue at the end of the tier if no pack has their next records. To do so, a partition begins a new leader epoch.
 func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
 	now := r.s.o.Clock.Now()
 	for id, p := range all {
 		if !p.behind() {
-			p.found = false // what was found has been appended
+			p.found = false // the found records have been appended
 		}
 		meta := img.Partition(id)
 		p.ahead = meta != nil && meta.Tier != nil && meta.Tier.End > p.LogEnd() && r.usable(p)
@@ -40,9 +40,10 @@ func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka
 			return err
 		}
 	}
-	for id, p := range all { // DeleteRecords and retention of what is not in the tier
+	for id, p := range all { // DeleteRecords and retention, for records that are not in the tier
 		start := p.claim.LogStart
-		if t := p.Tier(); !t.Empty() { // otherwise there would be a gap after it, and no upload could continue it
+		// otherwise there would be a gap after the tier, and no upload could continue it
+		if t := p.Tier(); !t.Empty() {
 			start = min(start, t.End)
 		}
 		if start > p.LocalStart() && r.usable(p) {

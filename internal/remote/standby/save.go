@@ -18,12 +18,11 @@ const (
 	takenOver = "records that were taken over"
 	// savesAtOnce is the number of partitions that are flushed at a time.
 	savesAtOnce = 32
-	// saveLimit ends an attempt to save what was taken over. The next one continues it.
+	// saveLimit ends an attempt to save the records that were taken over. The next attempt continues the work.
 	saveLimit = 10 * time.Minute
 )
 
-// saver lets a cluster that has replaced another one upload the records that it took from packs,
-// and save its groups. Clients do not wait for that. It works on the controller's node.
+// saver lets a cluster that has replaced another cluster upload the records that it took from packs, and save its groups. Clients do not wait for the saver, which runs on the controller's node.
 type saver struct {
 	s    *Service
 	done string // the directory in which nothing is left to save

@@ -25,13 +25,13 @@ type Options struct {
 	Store  metadata.Store
 	Bucket bucket.Bucket
 	Static *config.Config // without dynamic keys
-	// Partitions returns those of which this node has a replica.
+	// Partitions returns the partitions of which this node has a replica.
 	Partitions func() []*replica.Partition
 	// Call sends a request to the Handle of another node.
 	Call func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
-	// Commit stores offsets of a group on its coordinator if they are newer than those there and the group has no members.
+	// Commit stores offsets of a group on its coordinator if they are newer than the coordinator's offsets and the group has no members.
 	Commit func(ctx context.Context, g backup.Group) error
-	// Keeps reports whether a user's credentials stay those of this cluster.
+	// Keeps reports whether a user keeps the credentials that were set in this cluster.
 	Keeps func(user string) bool
 	// Fenced returns backup.ErrFenced if another cluster has replaced this one.
 	Fenced func() error
@@ -58,8 +58,7 @@ type Service struct {
 }
 
 const (
-	// defaultPoll is the longest time between two looks at the bucket. They are as frequent as the packs of the followed cluster, but at
-	// least pollMin apart.
+	// defaultPoll is the longest time between two looks at the bucket. Looks are as frequent as the packs of the followed cluster, but at least pollMin apart.
 	defaultPoll = 5 * time.Second
 	pollMin     = time.Second
 	// retryPause is the pause after a failure.
@@ -128,8 +127,7 @@ func (s *Service) repeat(ctx context.Context, what string, look func(context.Con
 	}
 }
 
-// publishInterval returns that of the followed cluster; 0 unless its metadata have it. The times of
-// packs overstate it, because each pack replaces the one before if that has no records.
+// publishInterval returns the followed cluster's publish interval; 0 unless its metadata have it. The times of packs overstate it, because each pack replaces its predecessor if the predecessor has no records.
 func publishInterval(img *metadata.Image) time.Duration {
 	all := img.Config(metadata.Resource{Type: metadata.BrokerResource})
 	millis, err := strconv.ParseInt(all["region.publish.interval.ms"], 10, 32)
@@ -139,7 +137,7 @@ func publishInterval(img *metadata.Image) time.Duration {
 	return time.Duration(millis) * time.Millisecond
 }
 
-// note logs an error once, and its end.
+// note logs an error once, and logs when it has ended.
 func (s *Service) note(ctx context.Context, what string, err error) {
 	if ctx.Err() != nil {
 		return

@@ -27,7 +27,7 @@ type NodeStatus struct {
 	Damaged []string `json:"damaged,omitempty"`
 	// Aborted are the topics in which a promotion aborts transactions that were committed.
 	Aborted []string `json:"aborted,omitempty"`
-	// Gap names a partition because of which Applied has not advanced for long.
+	// Gap names a partition that has kept Applied from advancing for a long time.
 	Gap string `json:"gap,omitempty"`
 }
 
@@ -43,10 +43,10 @@ type Partition struct {
 	Known kafka.Offset `json:"known"`
 	// Complete: the promotion has nothing more to do here.
 	Complete bool   `json:"complete,omitempty"`
-	Waits    string `json:"waits,omitempty"` // why it does not continue
+	Waits    string `json:"waits,omitempty"` // why the partition does not continue
 	// Differs: this log has records that the followed cluster has lost.
 	Differs bool `json:"differs,omitempty"`
-	// Start is the offset below which the followed cluster has deleted the records, as far as they are here. LocalStart is the first one in the files.
+	// Start is the offset below which the followed cluster has deleted the records, limited to the records that this node has. LocalStart is the first offset in the local files.
 	Start      kafka.Offset `json:"start,omitempty"`
 	LocalStart kafka.Offset `json:"localStart,omitempty"`
 }
@@ -54,9 +54,10 @@ type Partition struct {
 // Status describes how this cluster follows another one.
 type Status struct {
 	Follows string `json:"follows"` // the directory
-	Cluster string `json:"cluster"` // the ID of the cluster that owns it
-	Saved   int64  `json:"saved"`   // when its metadata were last saved, in milliseconds since 1970
-	Updated int64  `json:"updated"` // the time of this status
+	Cluster string `json:"cluster"` // the ID of the cluster that owns the directory
+	// when that cluster's metadata were last saved, in milliseconds since 1970
+	Saved   int64 `json:"saved"`
+	Updated int64 `json:"updated"` // the time of this status
 	// Applied is the time up to which all published records are here; 0 if the other cluster publishes none.
 	Applied   int64    `json:"applied"`
 	Behind    int64    `json:"behind"` // bytes that are published and not here
@@ -66,19 +67,19 @@ type Status struct {
 	Published bool     `json:"published"`  // the other cluster publishes packs
 }
 
-// Behind compares a partition with that of the followed cluster.
+// Behind compares a partition with the same partition in the followed cluster.
 type Behind struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
 	End       kafka.Offset `json:"end"`
-	// Known is the highest end that the followed cluster has reported, Reported the time of that in milliseconds since 1970.
+	// Known is the highest end that the followed cluster has reported, Reported the time of that report, in milliseconds since 1970.
 	Known    kafka.Offset `json:"known"`
 	Reported int64        `json:"reported"`
 	Waits    string       `json:"waits,omitempty"`
 	Differs  bool         `json:"differs,omitempty"` // see Partition
 }
 
-// Missing returns the number of offsets that the followed cluster is known to have and this one has not.
+// Missing returns the number of offsets that the followed cluster is known to have and this cluster lacks.
 func (b *Behind) Missing() int64 { return int64(max(0, b.Known-b.End)) }
 
 // Requests to Handle.
@@ -99,7 +100,8 @@ func (s *Service) Handle(_ context.Context, request []byte) ([]byte, error) {
 		failing = append(failing, fmt.Sprintf("node %d cannot copy the %s: %s", s.o.NodeID, what, s.mu.failed[what]))
 	}
 	if s.mu.status == nil {
-		return nil, kafka.ErrNotController.With("%s", strings.Join(append([]string{fmt.Sprintf("node %d does not control the cluster, or has not read the backups yet", s.o.NodeID)}, failing...), "; "))
+		return nil, kafka.ErrNotController.With("%s",
+			strings.Join(append([]string{fmt.Sprintf("node %d does not control the cluster, or has not read the backups yet", s.o.NodeID)}, failing...), "; "))
 	}
 	status := *s.mu.status
 	status.Problems = slices.Concat(status.Problems, failing)
@@ -141,7 +143,7 @@ func (s *Service) Local() NodeStatus {
 	return s.mu.node
 }
 
-// nodes asks all live nodes for their status. The errors name those that did not answer.
+// nodes asks all live nodes for their status. The errors name the nodes that did not answer.
 func (s *Service) nodes(ctx context.Context, img *metadata.Image) (all []*NodeStatus, problems []string) {
 	var mu sync.Mutex
 	var asked sync.WaitGroup
@@ -176,7 +178,7 @@ func (s *Service) nodes(ctx context.Context, img *metadata.Image) (all []*NodeSt
 	return all, problems
 }
 
-// appliedBy returns the time up to which all nodes have everything that was published, and whether anything is.
+// appliedBy returns the time up to which all nodes have everything that was published, and whether anything is published.
 func appliedBy(all []*NodeStatus) (millis int64, published bool) {
 	oldest := map[kafka.BrokerID]int64{}
 	for _, n := range all {
@@ -192,7 +194,7 @@ func appliedBy(all []*NodeStatus) (millis int64, published bool) {
 	return slices.Min(slices.Collect(maps.Values(oldest))), true
 }
 
-// AppliedUntil returns the time up to which this node has everything that was published, in milliseconds since 1970, and whether anything is.
+// AppliedUntil returns the time up to which this node has everything that was published, in milliseconds since 1970, and whether anything is published.
 func (n *NodeStatus) AppliedUntil() (millis int64, published bool) {
 	return appliedBy([]*NodeStatus{n})
 }

@@ -89,13 +89,13 @@ func (r *reader) read(ctx context.Context, o format.PackObject, e *format.PackEn
 	return b, nil
 }
 
-// settledAll reports whether everything is known to be published that the transactions of a producer wrote.
+// settledAll reports whether all records of a producer's transactions are known to be published.
 func (d *decisions) settledAll(producer kafka.Producer) bool {
 	list := d.all[producer]
 	return len(list) > 0 && !slices.ContainsFunc(list, func(x *decision) bool { return !x.settled })
 }
 
-// settleAt settles the transaction that a marker of some time has committed; see commits.
+// settleAt settles the transaction that a marker with the given time has committed; see commits.
 func (d *decisions) settleAt(producer kafka.Producer, millis int64) {
 	if x := d.of(producer, millis); x != nil {
 		x.settled = true

@@ -18,9 +18,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// cache keeps parts of objects: the newest in memory, the others in files. It forgets the least recently used ones. What a consumer has read to the end
-// while it was in memory is not written to a file, so that a fast consumer does not cost the disk anything. It is empty at each start, because
-// nothing is synced.
+// cache keeps parts of objects: the newest in memory, the others in files. It forgets the least recently used ones. A part that a consumer has read to the end while it was in memory is not written to a file, so that a fast consumer does not cost the disk anything. The cache is empty at each start, because nothing is synced.
 type cache struct {
 	fs     vfs.FS
 	dir    string
@@ -41,7 +39,7 @@ type cache struct {
 		sync.Mutex
 		parts []*cachedPart // oldest first
 		bytes int64         // that their blocks take
-		late  []*cachedPart // those in unread, oldest first, and some that were used since
+		late  []*cachedPart // parts counted in unread, oldest first, and some that were used since
 	}
 }
 
@@ -57,10 +55,10 @@ type cachedPart struct {
 	end    kafka.Offset // where the next part begins
 	places []place
 	ahead  int       // see Reader.readAhead
-	since  time.Time // it was downloaded
+	since  time.Time // when the part was downloaded
 	used   atomic.Bool
-	missed atomic.Bool // it is no longer in cache.unread
-	read   atomic.Bool // to the end
+	missed atomic.Bool // the part no longer counts in cache.unread
+	read   atomic.Bool // a consumer has read the part to the end
 	filing atomic.Bool // toFile was called
 
 	modified atomic.Int64 // the file's modification time when it was last compared with sum
@@ -79,7 +77,7 @@ const (
 	cacheLeast = 64 << 20
 	// freeShare times disk.free.min.bytes stay free. Below that, the store shortens the retention.
 	freeShare = 5
-	// memoryBytes limits what is in memory.
+	// memoryBytes limits the size of the parts in memory.
 	memoryBytes = 64 << 20
 	// sentMax is the number of files in responses beyond which records are copied.
 	sentMax = 64
@@ -107,7 +105,7 @@ func (c *cache) get(k partKey) *cachedPart {
 	return p
 }
 
-// put adds a part whose batches were verified. end is where the next one begins.
+// put adds a part whose batches were verified. end is where the next part begins.
 func (c *cache) put(k partKey, b *block, end kafka.Offset, ahead int) error {
 	p := &cachedPart{key: k, size: int64(len(b.batches)), taken: b.size(), end: end, ahead: ahead, since: c.clock.Now()}
 	for rest := b.batches; len(rest) > 0; {
@@ -132,18 +130,18 @@ func (c *cache) put(k partKey, b *block, end kafka.Offset, ahead int) error {
 	return nil
 }
 
-// forget releases what a part that left the cache has.
+// forget releases the memory and the file of a part that has left the cache.
 func (c *cache) forget(p *cachedPart) {
 	c.use(p)
 	if b := p.block.Swap(nil); b != nil {
 		_ = b.Close()
 	}
 	if name := p.path.Swap(nil); name != nil {
-		_ = c.fs.Remove(*name) // readers have it open; the next start removes the rest
+		_ = c.fs.Remove(*name) // readers keep their open file; the next start removes leftovers
 	}
 }
 
-// spill adds a part to those in memory, and makes room for it: it drops the oldest ones that a consumer has read to the end, then moves others to files.
+// spill adds a part to the parts in memory, and makes room for it: it drops the oldest parts that a consumer has read to the end, then moves others to files.
 func (c *cache) spill(p *cachedPart) {
 	c.memory.Lock()
 	c.memory.parts = append(c.memory.parts, p)
@@ -239,7 +237,7 @@ func (c *cache) expect(p *cachedPart) {
 	c.missLocked()
 }
 
-// missLocked ends the count of parts whose consumers have gone away. Otherwise they would end the reading ahead for all others.
+// missLocked stops counting parts whose consumers have gone away. Otherwise these parts would stop read-ahead for all other consumers.
 func (c *cache) missLocked() {
 	n, now := 0, c.clock.Now()
 	for ; n < len(c.memory.late) && (c.memory.late[n].missed.Load() || now.Sub(c.memory.late[n].since) > wantedFor); n++ {

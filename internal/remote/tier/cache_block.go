@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// block is memory with a part. It can be used again when neither the cache nor a response uses it.
+// block is the memory that holds a part. It can be reused when neither the cache nor a response uses it.
 type block struct {
 	batches []byte
-	buffer  []byte // of pool, that batches is in; nil if batches is on the heap
+	buffer  []byte // the pool's buffer that contains batches; nil if batches is on the heap
 	pool    *pool
 	refs    atomic.Int32
 }
@@ -53,7 +53,7 @@ const (
 type pool struct {
 	used chan struct{} // has a token for each buffer in use
 	mu   sync.Mutex
-	free [][]byte // the last one was used last: it may still be in the processor's caches
+	free [][]byte // most recently used last: that buffer may still be in the processor's caches
 	keep int      // beyond this number, free buffers are unmapped
 }
 

@@ -31,7 +31,7 @@ func (c *lru[K, V]) get(k K) (value V, ok bool) {
 	return e.Value.(*lruEntry[K, V]).value, true
 }
 
-// put adds or replaces a value and returns the forgotten ones. It keeps the new one even if that alone exceeds the limit.
+// put adds or replaces a value and returns the forgotten values. It keeps the new value even if this alone exceeds the limit.
 func (c *lru[K, V]) put(k K, v V, size int64) (forgotten []V) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

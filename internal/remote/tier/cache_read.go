@@ -32,7 +32,7 @@ type cut struct {
 type found struct {
 	start, end int64        // positions
 	next       kafka.Offset // continue from here
-	full       bool         // maxBytes ended it
+	full       bool         // the range was cut at maxBytes
 }
 
 // read returns the batches of a part that a read asks for. The caller releases the records.
@@ -188,7 +188,7 @@ func (p *cachedPart) find(f io.ReaderAt, q cut) (found, error) {
 	return end, nil
 }
 
-// locate returns the position of the batch with an offset, or of the next one if there is none with it.
+// locate returns the position of the batch with an offset, or of the next batch if no batch contains the offset.
 func (p *cachedPart) locate(h *headers, offset kafka.Offset) (int64, error) {
 	i := sort.Search(len(p.places), func(i int) bool { return p.places[i].offset > offset })
 	for at := p.places[max(i-1, 0)].position; at < p.size; {

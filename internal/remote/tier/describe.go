@@ -18,7 +18,7 @@ type Description struct {
 	LocalBytes  int64        `json:"local_bytes"`
 	BucketBytes int64        `json:"bucket_bytes"`
 	Objects     int32        `json:"bucket_objects"`
-	// WaitingBytes are the bytes on this node that are not in the bucket. Waits is the reason, only of the leader.
+	// WaitingBytes are the bytes on this node that are not in the bucket. Waits is the reason, and is set only on the leader.
 	WaitingBytes int64  `json:"waiting_bytes"`
 	Waits        string `json:"waits,omitempty"`
 	Failing      bool   `json:"failing"` // the last upload failed

@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// dropRetry is the time between two looks for objects of a deleted topic. After a failure, the next one follows soon.
+	// dropRetry is the time between two looks for objects of a deleted topic. After a failure, the next look follows soon.
 	dropRetry = 10 * time.Minute
 	// dropSettle is the time after which no upload of a deleted topic can be in progress any more.
 	dropSettle = time.Hour
 )
 
-// dropping is what the controller's node knows of a deleted topic.
+// dropping is the controller's state for a deleted topic.
 type dropping struct {
-	next  time.Time       // of the next look for objects
-	img   *metadata.Image // what no fork uses according to it is deleted once a backup has it; nil before the next look
-	forks int             // that had records in the topic's objects at the last look
+	next time.Time // of the next look for objects
+	// objects that no fork uses in img are deleted once a backup has img; nil before the next look
+	img   *metadata.Image
+	forks int // that had records in the topic's objects at the last look
 }
 
 // dropTopics removes the objects of deleted topics while this node is the controller. The metadata list these topics until nothing is left. Once a
@@ -43,7 +44,7 @@ func (m *Manager) dropTopics() {
 			continue
 		}
 		img := m.o.Metadata.Image()
-		if img.Follows() != "" { // the followed cluster removes them
+		if img.Follows() != "" { // the followed cluster removes the objects
 			continue
 		}
 		if now := m.now(); !now.Before(sweepAt) && m.fenced() == nil {
@@ -82,7 +83,7 @@ func (m *Manager) dropNext(img *metadata.Image, d metadata.DroppedTier, s *dropp
 	}
 }
 
-// drop deletes the objects of a topic that no fork uses, and ends that if none is left.
+// drop deletes the objects of a topic that no fork uses, and removes the topic from the metadata's list if no object is left.
 func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.DroppedTier) error {
 	if err := m.fenced(); err != nil {
 		return err

@@ -13,8 +13,7 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// expire applies the retention of the whole log to the objects: first the tier's start moves, then they are deleted. Only what is committed
-// counts, and what follows it in the local log.
+// expire applies the retention of the whole log to the objects: first the tier's start moves, then the objects are deleted. Only committed objects count, and the local records that follow them.
 func (r *turn) expire(ctx context.Context) error {
 	tier, c := r.tier(), r.config
 	if tier.Empty() {
@@ -146,7 +145,7 @@ func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 // deleteMax is the number of objects that one request deletes.
 const deleteMax = 1000
 
-// remove lets objects be deleted that the tier does not contain any more. Those of other topics, and those that forks use, stay.
+// remove schedules the deletion of objects that the tier no longer contains. Objects of other topics, and objects that forks use, stay.
 func (r *turn) remove(objects []format.Object) {
 	img := r.m.o.Metadata.Image()
 	prefix, shares := format.PartitionPrefix(img.BucketDirectory(), r.id), img.SharesOf(r.id)

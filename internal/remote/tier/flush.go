@@ -7,8 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Flush closes the active segment and returns once all records before it are in the bucket. The caller limits the time by ctx. The error is
-// NOT_LEADER_OR_FOLLOWER if another node leads the partition.
+// Flush closes the active segment and returns once all records before the new segment are in the bucket. The caller limits the time by ctx. The error is NOT_LEADER_OR_FOLLOWER if another node leads the partition.
 func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Offset, error) {
 	p, epoch := m.led(id)
 	switch {
@@ -54,7 +53,7 @@ func (m *Manager) Upload(id kafka.TopicPartition) error {
 	return nil
 }
 
-// Pace waits until another part of the node may write n bytes to the bucket. They share the rate of uploads.
+// Pace waits until another part of the node may write n bytes to the bucket. Such writes share the rate limit of uploads.
 func (m *Manager) Pace(ctx context.Context, n int64) error {
 	return m.pace.wait(ctx, m, n, m.rate(true))
 }
@@ -74,7 +73,7 @@ func (m *Manager) led(id kafka.TopicPartition) (Partition, kafka.LeaderEpoch) {
 	return nil, 0
 }
 
-// hurry gives a partition its turn at once, unless its last one failed.
+// hurry gives a partition its turn at once, unless its last turn failed.
 func (m *Manager) hurry(id kafka.TopicPartition) Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()

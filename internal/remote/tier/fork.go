@@ -16,7 +16,7 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// Fork describes a topic that begins with the records of another one and shares its objects.
+// Fork describes a topic that begins with the records of another topic and shares that topic's objects.
 type Fork struct {
 	Source *metadata.Topic
 	Name   string
@@ -31,12 +31,12 @@ type Fork struct {
 // forksMax is the number of partitions that a fork prepares at the same time.
 const forksMax = 16
 
-// Fork writes the manifests of a fork, and returns the tiers that its partitions start with. If the topic is not created, Unfork deletes them.
+// Fork writes the manifests of a fork, and returns the tiers that its partitions start with. If the topic is not created, Unfork deletes the manifests.
 func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var mu sync.Mutex
-	var failed error // the first error, or one that says more than that the time is over
+	var failed error // the first error; a specific error replaces a timeout or cancellation
 	tiers := make([]metadata.Tier, f.Source.Partitions.Len())
 	slots := make(chan struct{}, forksMax)
 	var group sync.WaitGroup
@@ -93,7 +93,7 @@ type forkedPartition struct {
 
 func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
 	end, found, err := p.find(ctx)
-	if err == nil && !found { // the time is after what the bucket has
+	if err == nil && !found { // the time is later than the records in the bucket
 		if err = p.f.Upload(ctx, p.from); err == nil {
 			if err = p.m.o.Metadata.Barrier(ctx); err == nil {
 				end, _, err = p.find(ctx)
@@ -150,7 +150,7 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 	return p.tier.End, false, nil
 }
 
-// objects yields the source's objects, except those in older manifests without a record that has at least the timestamp.
+// objects yields the source's objects, except those in older manifests without a record whose timestamp is at least millis.
 func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[format.Object, error] {
 	return func(yield func(format.Object, error) bool) {
 		m := *p.manifest
@@ -163,8 +163,7 @@ func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[f
 	}
 }
 
-// batches yields the batches of an object from the first interval on that has a record with at least a timestamp. A batch is valid until the next.
-// Each request reads more than the one before, because most callers need only the first batches.
+// batches yields the batches of an object from the first interval with a timestamp of at least millis. A batch is valid until the next. Each request reads more than the one before, because most callers need only the first batches.
 func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis int64) iter.Seq2[record.Batch, error] {
 	return func(yield func(record.Batch, error) bool) {
 		r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
@@ -237,10 +236,11 @@ func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, 
 // intervalsMax is the largest number of intervals that are read with one request.
 const intervalsMax = bucket.PartSize / format.IndexStep
 
-// write writes the fork's manifests. It shares only objects with the source, not manifests, which are deleted when others replace them.
+// write writes the fork's manifests. It shares only objects with the source, not manifests, which are deleted when newer manifests replace them.
 func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecided []format.Undecided) (metadata.Tier, error) {
 	directory := p.m.o.Metadata.Image().BucketDirectory()
-	next := &format.Manifest{Cluster: directory, Topic: p.f.Name, TopicID: p.to.Topic.Hex(), Partition: p.to.Partition, LeaderEpoch: tier.LeaderEpoch, Written: p.m.now().UnixMilli()}
+	next := &format.Manifest{Cluster: directory, Topic: p.f.Name, TopicID: p.to.Topic.Hex(),
+		Partition: p.to.Partition, LeaderEpoch: tier.LeaderEpoch, Written: p.m.now().UnixMilli()}
 	for o, err := range p.m.manifests.all(ctx, p.manifest) {
 		if err != nil {
 			return tier, err

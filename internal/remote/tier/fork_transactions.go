@@ -14,8 +14,7 @@ import (
 // transactionMargin is the time by which the clocks of nodes may differ, and a transaction may outlast its limit.
 const transactionMargin = time.Minute
 
-// undecided returns the transactions that are open at an offset. None is older than transaction.max.timeout.ms, so that only the last objects matter. Markers tell which
-// these are: producers can give their records any timestamp.
+// undecided returns the transactions that are open at an offset. None is older than transaction.max.timeout.ms, so that only the last objects matter. Markers tell which objects these are: producers can give their records any timestamp.
 func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]format.Undecided, error) {
 	var objects []format.Object
 	for o, err := range p.objects(ctx, math.MinInt64) {
@@ -44,7 +43,7 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 		for _, at := range ended {
 			from, before = max(from, at-longest), min(before, at)
 		}
-		if len(begun)+len(ended) == 0 { // a repaired manifest says of all objects that they have transactions
+		if len(begun)+len(ended) == 0 { // a repaired manifest marks all objects as having transactions
 			info, err := p.m.o.Bucket.Stat(ctx, o.Key)
 			if err != nil {
 				return nil, err
@@ -66,7 +65,8 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 }
 
 // transactions reads an object up to an offset. It returns where the transactions without a marker begin in it, and the time of each producer's last marker.
-func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]int64, err error) {
+func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset,
+	ended map[kafka.ProducerID]int64, err error) {
 	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for batch, err := range p.batches(ctx, o, math.MinInt64) {
 		if err != nil {

@@ -20,7 +20,7 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// Metadata is what the manager uses of a metadata.Store.
+// Metadata is the part of metadata.Store that the manager uses.
 type Metadata interface {
 	Image() *metadata.Image
 	Controller() kafka.BrokerID
@@ -44,7 +44,7 @@ type Partition interface {
 	Log() (store.Reader, error)
 	// Seal closes the active segment, and returns the offset at which the next one begins.
 	Seal() (kafka.Offset, error)
-	// ScrubIfCorrupt searches the log for damage if err is that of a read that has found some.
+	// ScrubIfCorrupt searches the log for damage if err comes from a read that has found damage.
 	ScrubIfCorrupt(err error)
 }
 
@@ -52,18 +52,15 @@ type Partition interface {
 type ManagerOptions struct {
 	Bucket     bucket.Bucket
 	Metadata   Metadata
-	Partitions iter.Seq[Partition] // at least those that this node leads
+	Partitions iter.Seq[Partition] // at least the partitions that this node leads
 	Broker     kafka.BrokerID
 	Config     *config.Live
 	Written    func() int64 // bytes that producers and leaders have written to this node so far; nil if it does not matter
-	// Fenced returns an error unless the node has proof that its cluster owns the directory in the
-	// bucket: nothing may be written or deleted there. Barred returns it if it lasts. nil: never.
+	// Fenced returns an error unless the node has proof that its cluster owns the directory in the bucket; after an error, nothing may be written or deleted there. Barred returns the same error only if waiting does not help. A nil function never fails.
 	Fenced, Barred func() error
-	// Confirm asks the bucket: nil means that it was the cluster's when what was written before
-	// arrived. The field may be nil.
+	// Confirm asks the bucket who owns the directory. It returns nil if the cluster was still the owner after all earlier writes had arrived. The field may be nil.
 	Confirm func(context.Context) error
-	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted that these metadata may name, because the
-	// cluster could be restored from them. nil: there are no backups.
+	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted that these metadata may name, because the cluster could be restored from them. Saved is nil if there are no backups.
 	Saved  func() metadata.Offset
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -74,9 +71,9 @@ const (
 	checkInterval = time.Second
 	// turnRetryMin is the first pause after a failure. It doubles up to remote.log.manager.task.interval.ms.
 	turnRetryMin = time.Second
-	// uploadAgeMax is the age from which on an uploaded object is not committed any more, so that a listing can tell abandoned objects.
+	// uploadAgeMax is the age at which an uploaded object is not committed any more, so that a listing can recognize abandoned objects.
 	uploadAgeMax = 12 * time.Hour
-	// abandonedAge is the age from which on an object that no manifest lists is deleted.
+	// abandonedAge is the age at which an object that no manifest lists is deleted.
 	abandonedAge = 24 * time.Hour
 	// sweepInterval is the time between two listings of a partition's objects.
 	sweepInterval = 24 * time.Hour
@@ -86,11 +83,9 @@ const (
 	supersededAge = 5 * time.Minute
 )
 
-// Manager uploads closed segments of the partitions that this node leads, and removes from the bucket what has expired. On the controller's
-// node it also removes the objects of deleted topics.
+// Manager uploads closed segments of the partitions that this node leads, and removes expired objects from the bucket. On the controller's node it also removes the objects of deleted topics.
 //
-// One goroutine looks for work. A limited number of others do it: one partition at a time each, one segment at most before the next partition
-// has its turn.
+// One goroutine looks for work. A limited number of workers do the work. Each handles one partition at a time, and at most one segment before the next partition has its turn.
 type Manager struct {
 	o         ManagerOptions
 	log       *slog.Logger
@@ -127,7 +122,7 @@ type task struct {
 	queued   bool // in the queue or running
 	seen     bool // led, as of the last look
 	flush    bool // somebody waits for an upload
-	flushing bool // the running turn began for that reason
+	flushing bool // the running turn began because of a flush
 	status   Status
 
 	retryAt  time.Time
@@ -135,16 +130,18 @@ type task struct {
 	progress     // belongs to the goroutine that runs the task, and to Manager.mu while it is not queued
 }
 
-// progress is what the last turn of a task has left.
+// progress is the state that a task keeps between turns.
 type progress struct {
-	idleEnd kafka.Offset  // the log end at which nothing was to upload; NoOffset if something was
-	checkAt time.Time     // the next look at retention
-	sweepAt time.Time     // the next listing
-	head    format.Object // the first that has not expired, with the time that counts for retention
-	written *written      // an object that is not committed
-	stamp   int64         // the time in the last manifest, so that no two are equal
-	retired []superseded  // ascending by time
-	// lostSince is when the bucket was first seen to lack a manifest; zero if it has all.
+	// the log end at which there was nothing to upload; NoOffset if there was something
+	idleEnd kafka.Offset
+	checkAt time.Time // the next look at retention
+	sweepAt time.Time // the next listing
+	// the first object that has not expired, with the time that counts for retention
+	head    format.Object
+	written *written     // an object that is not committed
+	stamp   int64        // the time in the last manifest, so that no two are equal
+	retired []superseded // ascending by time
+	// lostSince is when the bucket was first seen to lack a manifest; zero if no manifest is missing.
 	lostSince time.Time
 }
 
@@ -173,7 +170,7 @@ func (m *Manager) Start() {
 	m.done.Go(m.dropTopics)
 }
 
-// Close interrupts uploads and returns when nothing runs any more. What was not committed is uploaded again by the next leader.
+// Close interrupts uploads and returns when nothing runs any more. Uncommitted objects are uploaded again by the next leader.
 func (m *Manager) Close() {
 	m.stop()
 	m.done.Wait()
@@ -301,7 +298,8 @@ func (m *Manager) finishLocked(t *task, err error) {
 	if t.failures == 0 {
 		t.status.Since = now
 	}
-	if !errors.Is(before, kafka.ErrCorruptMessage) { // once: if that finds nothing, the next one would not, either
+	// only once: if the first scrub finds nothing, a second would not either
+	if !errors.Is(before, kafka.ErrCorruptMessage) {
 		t.p.ScrubIfCorrupt(err)
 	}
 	pause := m.o.Config.Load().RemoteTaskInterval

@@ -68,7 +68,8 @@ func (c *manifests) read(ctx context.Context, key string) (*format.Manifest, err
 func (c *manifests) create(ctx context.Context, cluster string, p kafka.TopicPartition, m *format.Manifest) (format.ID, error) {
 	b, id := m.Encode()
 	key := format.ManifestKey(cluster, p, id)
-	if err := c.bucket.Create(ctx, key, bytes.NewReader(b), int64(len(b))); err != nil && !errors.Is(err, bucket.ErrExists) { // the name follows from the content
+	// ErrExists is harmless: the name follows from the content
+	if err := c.bucket.Create(ctx, key, bytes.NewReader(b), int64(len(b))); err != nil && !errors.Is(err, bucket.ErrExists) {
 		return id, err
 	}
 	c.keep(key, m)
@@ -81,7 +82,8 @@ func (c *manifests) keep(key string, m *format.Manifest) {
 	if _, there := c.byKey[key]; there {
 		return
 	}
-	for other, old := range c.byKey { // any, because most are replaced by their successors anyway
+	// evict any manifest: most are replaced by their successors anyway
+	for other, old := range c.byKey {
 		if c.objects+len(m.Objects) <= manifestObjectsMax {
 			break
 		}

@@ -33,9 +33,7 @@ type ReaderOptions struct {
 
 // Reader reads tiered records for the partitions of this node. It implements replica.Remote.
 //
-// It finds a record in three steps: the manifest of the tier lists the objects, the end of an object says where its batches are, and a
-// range of them is downloaded to the cache, from which it is sent. Nothing is downloaded twice at a time, and a download continues
-// when nobody waits for it any more: the client asks again.
+// It finds a record in three steps: the manifest of the tier lists the objects, the end of an object says where its batches are, and a range of batches is downloaded to the cache, from which it is sent. Nothing is downloaded twice at a time, and a download continues when nobody waits for it any more: the client asks again.
 type Reader struct {
 	o         ReaderOptions
 	cache     *cache
@@ -49,7 +47,7 @@ type Reader struct {
 }
 
 const (
-	// manifestBytes and segmentBytes limit the memory for what is known of objects.
+	// manifestBytes and segmentBytes limit the memory for cached manifests and object indexes.
 	manifestBytes = 32 << 20
 	segmentBytes  = 32 << 20
 	// searchesMax is the number of concurrent downloads for searches by time.
@@ -76,7 +74,7 @@ func (r *Reader) Close() {
 	r.downloads.buffers.close()
 }
 
-// errPending means that what is needed is being downloaded.
+// errPending means that the needed data are being downloaded.
 var errPending = errors.New("the download has not finished")
 
 // Read implements replica.Remote.
@@ -112,7 +110,7 @@ func (r *Reader) read(q *replica.RemoteRead) (res replica.RemoteResult, err erro
 	c := r.cache.get(p.key())
 	if c == nil {
 		err := r.download(p, q.Wake)
-		if c = r.cache.get(p.key()); c == nil { // otherwise it has just arrived
+		if c = r.cache.get(p.key()); c == nil { // otherwise the part has just arrived
 			return res, err
 		}
 	}

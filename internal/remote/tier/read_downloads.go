@@ -14,8 +14,7 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// downloads runs jobs: one at a time for each key, remote.log.reader.threads in total, and those that clients wait for first. A failed
-// one can be repeated after a pause.
+// downloads runs jobs: one at a time for each key, remote.log.reader.threads in total, and jobs that clients wait for first. A failed job can be repeated after a pause.
 type downloads struct {
 	o    *ReaderOptions
 	ctx  context.Context
@@ -60,11 +59,11 @@ const (
 const (
 	downloadRetryMin = 500 * time.Millisecond
 	downloadRetryMax = 10 * time.Second
-	// jobsMax limits the jobs that wait or have failed. Further ones are not started: the client asks again.
+	// jobsMax limits the jobs that wait or have failed. Further jobs are not started: the client asks again.
 	jobsMax = 10_000
-	// reportedFailures is the number of attempts after which clients get an error, if it will not disappear by itself.
+	// reportedFailures is the number of attempts after which clients get an error, if the failure will not disappear by itself.
 	reportedFailures = 2
-	// damagedFailures is the same for damaged objects. Consumers may end after CORRUPT_MESSAGE, so it takes longer than a passing fault of the store.
+	// damagedFailures is the same for damaged objects. Consumers may end after CORRUPT_MESSAGE, so the attempts must outlast a temporary fault of the store.
 	damagedFailures = 6
 )
 
@@ -103,7 +102,7 @@ func (d *downloads) start(key string, wake chan<- struct{}, do func(context.Cont
 	return errPending
 }
 
-// startAhead starts a job that nobody waits for yet. It returns false if there is one with the key.
+// startAhead starts a job that nobody waits for yet. It returns false if a job with the key exists.
 func (d *downloads) startAhead(key string, do func(context.Context) error) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -175,7 +174,7 @@ func (d *downloads) hasFailed(key string) bool {
 	return j != nil && j.err != nil
 }
 
-// noteLoss counts an error if it is that of a lost object, and returns it.
+// noteLoss counts an error that reports a lost object, and returns the error.
 func (d *downloads) noteLoss(err error) error {
 	if lost(err) {
 		d.losses.Add(1)
@@ -206,7 +205,7 @@ func (d *downloads) finish(j *job, err error) {
 	signal(wake)
 }
 
-// progress signals those that wait for a running job, because it has a part of what they may want. They ask again.
+// progress wakes the waiters of a running job, because a part that they may want has arrived. They then ask again.
 func (d *downloads) progress(key string) {
 	d.mu.Lock()
 	var wake []chan<- struct{}
@@ -217,7 +216,7 @@ func (d *downloads) progress(key string) {
 	signal(wake)
 }
 
-// aheadFor returns how many spans to download ahead of a reader, after n were: more if it has come to wait for a running job.
+// aheadFor returns how many spans to download ahead of a reader, given n so far: more if the reader has had to wait for a running job.
 func (d *downloads) aheadFor(key string, n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -247,7 +246,7 @@ func (d *downloads) warn(j *job, err error) {
 	}
 }
 
-// clientError returns what clients get after a failure. While the bucket is away they wait. Consumers retry after KAFKA_STORAGE_ERROR.
+// clientError returns the error that clients get after a failure. While the bucket is away they wait. Consumers retry after KAFKA_STORAGE_ERROR.
 func (d *downloads) clientError(j *job) error {
 	var damaged *damagedError
 	isDamaged := errors.As(j.err, &damaged)

@@ -16,16 +16,15 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// head is the newest manifest of a partition that was needed. It remains valid for the offsets that it lists until they expire or the
-// tier is emptied, so an upload does not make readers of old records load another one. Only an object that turns out to be lost does.
+// head is the newest manifest of a partition that was needed. It remains valid for the offsets that it lists until they expire or the tier is emptied, so an upload does not make readers of old records load another manifest. Only a lost object causes a reload.
 type head struct {
 	id         format.ID
 	generation int32
 	manifest   *format.Manifest
-	losses     int64 // of downloads, before it was loaded
+	losses     int64 // downloads.losses before the manifest was loaded
 }
 
-// covers reports whether the manifest says where an offset of the tier is.
+// covers reports whether the cached manifest is current and contains offset.
 func (h *head) covers(t *metadata.Tier, offset kafka.Offset) bool {
 	return h.generation == t.Generation && h.manifest.Start() <= offset && offset < h.manifest.End()
 }
@@ -42,7 +41,7 @@ func (r *Reader) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- st
 		return nil, r.loadHead(l, id, wake)
 	}
 	if id := format.ID(l.Tier.Manifest); h.id != id && h.losses != r.downloads.losses.Load() {
-		// A repair may have replaced what is lost. If the current manifest cannot be read, this one still serves.
+		// A repair may have replaced the lost object. If the current manifest cannot be read, the cached manifest still serves.
 		if err := r.loadHead(l, id, wake); !r.downloads.hasFailed(format.ManifestKey(r.o.Directory(), l.Partition, id)) {
 			return nil, err
 		}
@@ -90,7 +89,7 @@ func (r *Reader) olderManifest(key string, wake chan<- struct{}) (*format.Manife
 	})
 }
 
-// loadManifest also returns about how much memory it takes.
+// loadManifest also returns the approximate size of the manifest in memory.
 func (r *Reader) loadManifest(ctx context.Context, key string, id format.ID) (*format.Manifest, int64, error) {
 	began := r.o.Clock.Now()
 	b, err := bucket.ReadAll(ctx, r.o.Bucket, key, format.ManifestBytesMax)
@@ -124,7 +123,7 @@ func lost(err error) bool {
 	return errors.As(err, &damaged) || errors.Is(err, bucket.ErrNotFound)
 }
 
-// segment returns what the end of an object says about its batches.
+// segment returns the index from the end of an object.
 func (r *Reader) segment(o *format.Object, wake chan<- struct{}) (*format.Segment, error) {
 	if s, ok := r.segments.get(o.Key); ok {
 		return s, nil
@@ -148,7 +147,7 @@ func (r *Reader) openAhead(o *format.Object, next request) {
 	})
 }
 
-// open reads the end of an object. It downloads a small one whole, which saves the second request. It does not use the part in q.
+// open reads the end of an object. It downloads a small object whole, which saves the second request. It does not use the part in q.
 func (r *Reader) open(ctx context.Context, o *format.Object, q request) (*format.Segment, error) {
 	if s, ok := r.segments.get(o.Key); ok {
 		return s, nil

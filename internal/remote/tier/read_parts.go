@@ -24,7 +24,7 @@ type part struct {
 // partBytes is the size of a part, unless one interval is larger.
 const partBytes = 1 << 20
 
-// partOf returns the part with an interval. A span is what begins in one of the ranges in which the object was uploaded.
+// partOf returns the part with an interval. A span consists of the intervals that begin in the same upload part (bucket.PartSize) of the object.
 func partOf(o *format.Object, s *format.Segment, interval int) part {
 	first, end := interval, interval
 	n := s.Intervals[interval].Position / bucket.PartSize
@@ -85,7 +85,7 @@ func (p part) span() string {
 	return p.object.Key + "@" + strconv.FormatInt(p.position()/bucket.PartSize, 10)
 }
 
-// request is the download of a part and of those that follow it in its span.
+// request is the download of a part and of the parts that follow it in its span.
 type request struct {
 	part
 	ahead int  // how many spans to download ahead of the reader
@@ -113,8 +113,7 @@ func (r *Reader) downloadAhead(q request) {
 	}
 }
 
-// fetch downloads a part and those that follow it in the span, up to one that is in the cache. Each can be read as soon as it is there. The caller has
-// counted them as coming. If a client comes to wait for what is downloaded early, the spans ahead of it are too few.
+// fetch downloads a part and the following parts of its span, up to the first cached one. Each part can be read as soon as it has arrived. The caller has added the parts to cache.coming. If a client has to wait for a span that is downloaded ahead, fetch increases the read-ahead.
 func (r *Reader) fetch(ctx context.Context, q request) error {
 	p, left := q.part, q.rest()
 	defer func() { r.cache.coming.Add(-left) }()
@@ -155,7 +154,7 @@ func (r *Reader) fetch(ctx context.Context, q request) error {
 	}
 }
 
-// spansAhead returns how many spans to download ahead of a reader, after n were. Those of a near store would only take memory.
+// spansAhead returns how many spans to download ahead of a reader, given n so far. With a near store, more spans would only take memory.
 func (r *Reader) spansAhead(name string, n int) int {
 	if r.streams.near() {
 		return 1
@@ -206,7 +205,7 @@ func (r *Reader) readAt(ctx context.Context, key string, b []byte, position int6
 	return r.readFull(content, key, b, position)
 }
 
-// readFull reads what an object has from a position on.
+// readFull reads the content of an object from a position on.
 func (r *Reader) readFull(content io.Reader, key string, b []byte, position int64) error {
 	n, err := io.ReadFull(content, b)
 	r.downloads.bytes.Add(int64(n))
@@ -237,12 +236,10 @@ func (r *Reader) store(p part, b *block, ahead int) error {
 	return r.cache.put(p.key(), b, next, ahead)
 }
 
-// aheadMax is the most spans that are downloaded ahead of a sequential reader. It begins with one. The number doubles when the reader has to wait for a
-// distant store.
+// aheadMax is the most spans that are downloaded ahead of a sequential reader. The number begins at one, and doubles when the reader has to wait for a distant store.
 const aheadMax = 4
 
-// readAhead starts the download of the spans after that of p, of which a reader has reached a part, up to the records that are in files. Small objects count
-// by their size.
+// readAhead is called when a reader has reached part p. It starts the download of the spans after p's span, up to the records that are in local files. Small objects count by their size.
 func (r *Reader) readAhead(q *replica.RemoteRead, p part, reached *cachedPart) {
 	next := request{ahead: reached.ahead, whole: r.o.Clock.Now().Sub(reached.since) < streamIdle}
 	left, o := int64(next.ahead)*bucket.PartSize, p.object

@@ -38,7 +38,7 @@ func (r *Reader) OffsetForTimestamp(ctx context.Context, l replica.RemoteLog, mi
 func (r *Reader) maxTimestamp(ctx context.Context, l replica.RemoteLog, from kafka.Offset) (int64, error) {
 	latest := int64(record.NoTimestamp)
 	err := r.await(ctx, func(wake chan<- struct{}) error {
-		_, err := r.object(l, l.Tier.End-1, wake) // the manifest that lists it lists all
+		_, err := r.object(l, l.Tier.End-1, wake) // loads the manifest that lists all objects
 		return err
 	})
 	h, ok := r.heads.get(l.Partition)
@@ -58,7 +58,7 @@ func (r *Reader) maxTimestamp(ctx context.Context, l replica.RemoteLog, from kaf
 	return latest, nil
 }
 
-// objects yields the objects of a tier from an offset on that may have records with at least a timestamp.
+// objects yields the objects of a tier from an offset on that may have records with a timestamp of at least millis.
 func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Offset, millis int64) iter.Seq2[*format.Object, error] {
 	return func(yield func(*format.Object, error) bool) {
 		for at := from; at < l.Tier.End; {
@@ -82,7 +82,7 @@ func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Of
 	}
 }
 
-// skipOlder returns the end of the older manifests with an offset that have no record with at least a timestamp.
+// skipOlder advances at past the older manifests that have no record with a timestamp of at least millis.
 func skipOlder(m *format.Manifest, at kafka.Offset, millis int64) kafka.Offset {
 	for i := range m.Older {
 		if o := &m.Older[i]; o.Start <= at && at < o.End && o.MaxTimestamp < millis && o.End < m.End() {
@@ -92,7 +92,7 @@ func skipOlder(m *format.Manifest, at kafka.Offset, millis int64) kafka.Offset {
 	return at
 }
 
-// searchObject returns the first record of an object with at least an offset and a timestamp.
+// searchObject returns the first record of an object with an offset of at least from and a timestamp of at least millis.
 func (r *Reader) searchObject(ctx context.Context, o *format.Object, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
 	var s *format.Segment
 	err = r.await(ctx, func(wake chan<- struct{}) (err error) {
@@ -102,7 +102,7 @@ func (r *Reader) searchObject(ctx context.Context, o *format.Object, millis int6
 	if err != nil {
 		return found, false, err
 	}
-	if ctx.Err() != nil { // the caller wants only what is known
+	if ctx.Err() != nil { // the caller wants only cached answers
 		return found, false, r.timeout()
 	}
 	select {

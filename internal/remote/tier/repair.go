@@ -23,8 +23,7 @@ func (e *lostManifest) Unwrap() error { return e.error }
 // repairAfter is the time for which a manifest has to be lost before it is replaced. A store that fails may deny for a while that it has an object.
 const repairAfter = time.Minute
 
-// repair replaces a lost manifest by a new one, which it derives from the names and the ends of the objects. Without it, nothing more could be uploaded
-// or deleted, and no consumer could read from the bucket.
+// repair replaces a lost manifest by a new one, which it derives from the names and the ends of the objects. Without a manifest, nothing more could be uploaded or deleted, and no consumer could read from the bucket.
 func (r *turn) repair(ctx context.Context, lost *lostManifest) error {
 	now := r.m.now()
 	if r.lostSince.IsZero() {
@@ -56,11 +55,12 @@ func (r *turn) repair(ctx context.Context, lost *lostManifest) error {
 		return err
 	}
 	r.retire(tier)
-	r.m.log.Warn("the bucket has lost the list of a partition's objects; wrote a new one", "topic", r.p.Topic(), "partition", r.id.Partition, "objects", next.Objects, "error", lost)
+	r.m.log.Warn("the bucket has lost the list of a partition's objects; wrote a new one",
+		"topic", r.p.Topic(), "partition", r.id.Partition, "objects", next.Objects, "error", lost)
 	return nil
 }
 
-// sharedEnd returns where the records of a fork end that are in objects of other topics.
+// sharedEnd returns the end of the fork's records that are in objects of other topics.
 func sharedEnd(topic *metadata.Topic, partition int32) (end kafka.Offset) {
 	for _, s := range topic.Shares {
 		if int(partition) < len(s.Ends) {
@@ -87,7 +87,8 @@ func (r *turn) rediscover(ctx context.Context, tier metadata.Tier, lost error) (
 	for {
 		chosen, from := chain(all, tier)
 		if from > tier.Start {
-			return nil, fmt.Errorf("%w; the bucket does not list all objects with records before offset %d, either: if they are lost, delete these records to continue (DeleteRecords)", lost, from)
+			return nil, fmt.Errorf("%w; the bucket does not list all objects with records before offset %d, either: if they are lost, delete these records to continue (DeleteRecords)",
+				lost, from)
 		}
 		objects := make([]format.Object, len(chosen))
 		var damaged *segment
@@ -123,7 +124,7 @@ func (r *turn) segments(ctx context.Context, tier metadata.Tier) ([]*segment, er
 	return all, nil
 }
 
-// open reads the end of an object. A damaged one is left without its description.
+// open reads the end of an object. If the object is damaged, s.object stays nil.
 func (r *turn) open(ctx context.Context, s *segment) error {
 	if s.object != nil {
 		return nil
@@ -143,10 +144,10 @@ func (r *turn) open(ctx context.Context, s *segment) error {
 	return nil
 }
 
-// chain returns the objects that follow one another up to the end of the tier, and where their records begin. Failed uploads may have left others: of two objects
-// that begin at the same offset, that of the later leader counts.
+// chain returns the objects that follow one another up to the end of the tier, and where their records begin. Failed uploads may have left others: of two objects that begin at the same offset, the later leader's object counts.
 func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Offset) {
-	best := map[kafka.Offset]*segment{} // by start: those from which on nothing is missing
+	// by start: objects from which the chain to the tier's end is complete
+	best := map[kafka.Offset]*segment{}
 	for _, s := range slices.Backward(all) {
 		if other := best[s.Start]; (s.End == tier.End || best[s.End] != nil) && (other == nil || s.Epoch > other.Epoch) {
 			best[s.Start] = s

@@ -21,7 +21,7 @@ func (s Status) reason() string {
 	return "uploads are in progress, or a transaction is open"
 }
 
-// Status returns that of a partition; ok is false if this node does not lead it or it has no remote storage.
+// Status returns the status of a partition; ok is false if this node does not lead it or it has no remote storage.
 func (m *Manager) Status(id kafka.TopicPartition) (s Status, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -41,7 +41,7 @@ type Stats struct {
 
 	Pending int64 // bytes that are not in the bucket, with the active segments
 	Failing int   // partitions whose last attempt failed
-	// Behind is the time since which the partition that has failed for the longest time has failed; 0 if none fails.
+	// Behind is how long the longest-failing partition has been failing; 0 if none fails.
 	Behind time.Duration
 }
 

@@ -12,11 +12,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// sweep lists the partition's objects and lets those be deleted that are left over from failed uploads and deletions.
+// sweep lists the partition's objects and schedules the deletion of leftovers from failed uploads and deletions.
 //
-// Committed objects follow one another. So an object that begins before the end of the tier and is not in its manifest will never be in one:
-// it can go at once. One that begins there or later may be the next to be committed, unless it is older than any upload can be. Objects
-// of a later leader epoch are left alone, because this node may be the last to notice that it does not lead.
+// Committed objects follow one another. So an object that begins before the end of the tier and is not in its manifest will never be in a manifest: it can be deleted at once. An object that begins at the tier's end or later may be the next to be committed, unless it is older than any upload can be. Objects of a later leader epoch are left alone, because this node may be the last to notice that it does not lead.
 func (r *turn) sweep(ctx context.Context) error {
 	if err := r.m.o.Metadata.Barrier(ctx); err != nil {
 		return err
@@ -56,8 +54,7 @@ func (r *turn) sweep(ctx context.Context) error {
 	return nil
 }
 
-// announce logs the deletion of records that a replaced cluster has uploaded and this one has not
-// taken. A cluster that still ran may have uploaded them after the restore has named the others.
+// announce logs the deletion of records that a replaced cluster has uploaded and this cluster has not taken. A cluster that still ran may have uploaded them after the restore has chosen its objects.
 func (r *turn) announce(key string) {
 	name, _ := format.ParseKey(key)
 	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
@@ -70,9 +67,9 @@ type sweeper struct {
 	r         *turn
 	tier      metadata.Tier
 	manifest  *format.Manifest
-	used      map[string]bool // manifests, and what is deleted later
+	used      map[string]bool // manifests in use, and objects whose deletion is scheduled
 	shares    []metadata.OffsetRange
-	abandoned time.Time // objects from before are not part of an upload
+	abandoned time.Time // objects older than this are not part of a running upload
 
 	part *format.Manifest // the manifest that lists the objects from partStart to partEnd
 	from kafka.Offset
@@ -83,7 +80,7 @@ func (s *sweeper) leftOver(ctx context.Context, o bucket.Object) (bool, error) {
 	name, ok := format.ParseKey(o.Key)
 	old := o.Modified.Before(s.abandoned)
 	switch {
-	case !ok, s.used[o.Key]: // or not written by chronik
+	case !ok, s.used[o.Key]: // not written by chronik, or in use
 		return false, nil
 	case name.Manifest:
 		if !old {
@@ -111,7 +108,8 @@ func (s *sweeper) abandonedManifest(ctx context.Context, key string) (bool, erro
 	if errors.As(err, &failed) && !errors.Is(err, bucket.ErrNotFound) {
 		return false, err
 	}
-	return err == nil && m.LeaderEpoch <= s.r.epoch, nil // one that cannot be decoded may be that of a later release
+	// a manifest that cannot be decoded may come from a later release
+	return err == nil && m.LeaderEpoch <= s.r.epoch, nil
 }
 
 // listed reports whether the tier contains an object that begins at start. The calls come in the order of the starts.

@@ -28,7 +28,7 @@ type turn struct {
 // errNotLeader ends a turn.
 var errNotLeader = errors.New("this node does not lead the partition any more")
 
-// turn does what is due for a partition, but uploads one object at most. more says that there is another one.
+// turn does the work that is due for a partition, but uploads one object at most. more says that there is another object to upload.
 func (m *Manager) turn(t *task) (more bool, err error) {
 	r := &turn{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
 	end := t.p.LogEnd()
@@ -45,8 +45,7 @@ func (m *Manager) turn(t *task) (more bool, err error) {
 	return more, r.ended(r.repaired(m.ctx, err))
 }
 
-// run does the work of a turn. end is the log end before it. What fails before the upload does not prevent it: a full disk, on which no segment can be
-// closed, has space again once the others are in the bucket.
+// run does the work of a turn. end is the log end before the turn. A failure before the upload does not prevent the upload: a full disk, on which no segment can be closed, has space again once the closed segments are in the bucket.
 func (r *turn) run(t *task, end kafka.Offset) (more bool, err error) {
 	m := r.m
 	var failed error
@@ -102,10 +101,10 @@ func (r *turn) tier() metadata.Tier {
 	return metadata.Tier{}
 }
 
-// directory returns that of the cluster in the bucket.
+// directory returns the cluster's directory in the bucket.
 func (r *turn) directory() string { return r.m.o.Metadata.Image().BucketDirectory() }
 
-// manifest returns that of a tier; an empty one if the tier has no records.
+// manifest returns the manifest of a tier; an empty manifest if the tier has no records.
 func (r *turn) manifest(ctx context.Context, tier metadata.Tier) (*format.Manifest, error) {
 	if tier.Empty() {
 		return &format.Manifest{}, nil
@@ -120,7 +119,7 @@ var (
 	errUnknown = errors.New("it is unknown whether the change of the tier was committed")
 )
 
-// change commits a tier. If an outcome is unknown it repeats the command until it is known or the leader epoch ends.
+// change commits a tier. If an outcome is unknown it repeats the command until the outcome is known or the leader epoch ends.
 func (r *turn) change(ctx context.Context, cmd metadata.ChangeTier) error {
 	cmd.Partition, cmd.LeaderEpoch = r.id, r.epoch
 	doubt := false

@@ -25,16 +25,15 @@ type written struct {
 // superseded is an object that the current metadata do not name.
 type superseded struct {
 	key   string
-	until time.Time       // it stays that long,
-	since metadata.Offset // and until a backup has the metadata of this offset
+	until time.Time       // the object stays at least until this time
+	since metadata.Offset // it also stays until a backup has the metadata of this offset
 }
 
 func (s *superseded) due(m *Manager, now time.Time) bool {
 	return !now.Before(s.until) && m.saved(s.since)
 }
 
-// upload uploads and commits the next closed segment below the last stable offset. It continues exactly where the tier ends, also if an
-// earlier leader's segment ended within one of this node's. more is true if it did, waits if a closed segment has to stay here for now.
+// upload uploads and commits the next closed segment below the last stable offset. It continues exactly where the tier ends, also if an earlier leader's segment ended within one of this node's. more is true if a segment was committed; waits is true if a closed segment has to stay here for now.
 func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 	if !r.uploads() {
 		r.report(0)
@@ -63,8 +62,7 @@ func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 // publishMargin is added to the time in which all nodes publish what was committed: for the bucket, and for their clocks.
 const publishMargin = 2 * time.Second
 
-// ahead reports whether a closed segment may have the end of a transaction that other nodes have not published for a second region yet. If this
-// cluster were lost now, the other one would find the transaction committed in the tier, and nowhere else.
+// ahead reports whether a closed segment may have the end of a transaction that other nodes have not published for a second region yet. If this cluster were lost now, the following cluster would find the transaction committed in the tier, and nowhere else.
 func (r *turn) ahead(s log.Sealed) bool {
 	every := r.m.o.Config.Load().RegionPublishInterval
 	if every == 0 || r.since(r.log.LastWritten(s.Segment)) >= 2*every+publishMargin {
@@ -73,11 +71,10 @@ func (r *turn) ahead(s log.Sealed) bool {
 	return slices.ContainsFunc(r.log.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
 }
 
-// since returns the time since a segment was written. One from the future was written before the clock was set back: it does not wait for that time.
+// since returns the time since a segment was written. A time in the future means that the clock was set back; the segment does not wait for that time.
 func (r *turn) since(written time.Time) time.Duration { return r.m.now().Sub(written).Abs() }
 
-// sealIdle closes the active segment if nothing was written to it for segment.ms. Otherwise the last records before a pause would stay out of the
-// bucket until the next one arrives.
+// sealIdle closes the active segment if nothing was written to it for segment.ms. Otherwise the last records before a pause would stay out of the bucket until the next record arrives.
 func (r *turn) sealIdle() error {
 	if !r.uploads() {
 		return nil
@@ -136,7 +133,7 @@ func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
 	err = r.m.o.Bucket.Create(ctx, key, content, w.Size())
 	r.m.uploading.Add(-1)
 	if err != nil {
-		r.discard(key) // it may exist
+		r.discard(key) // the object may exist
 		if errors.Is(err, errNotLeader) {
 			return nil, errNotLeader
 		}
@@ -145,14 +142,13 @@ func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
 	return &written{w.Object(key), began}, nil
 }
 
-// commit adds the written object to the partition's manifest and commits that. done is false if the tier was changed meanwhile, so that the object does
-// not continue it.
+// commit adds the written object to the partition's manifest and commits the manifest. done is false if the tier was changed meanwhile, so that the object does not continue the tier.
 func (r *turn) commit(ctx context.Context) (done bool, err error) {
 	o := r.written
 	for {
 		tier := r.tier()
 		follows := o.Start == tier.End || tier.Empty() && o.Start >= tier.End
-		if tier.Empty() && r.p.LocalStart() >= o.End { // all of it was deleted meanwhile
+		if tier.Empty() && r.p.LocalStart() >= o.End { // all its records were deleted meanwhile
 			follows = false
 		}
 		if !follows || !r.leads() || r.m.now().Sub(o.began) > uploadAgeMax {
@@ -184,14 +180,14 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 				r.abandon(o.Key)
 				return false, err
 			}
-		default: // a listing finds what is left over
+		default: // a listing finds the leftovers
 			r.written = nil
 			return false, err
 		}
 	}
 }
 
-// extend writes the manifest with one more object. It returns the old one, and the tier that names the new one.
+// extend writes the manifest with one more object. It returns the old manifest, and the tier that names the new manifest.
 func (r *turn) extend(ctx context.Context, tier metadata.Tier, o format.Object) (old *format.Manifest, next metadata.Tier, err error) {
 	if old, err = r.manifest(ctx, tier); err != nil {
 		return nil, next, err
@@ -230,7 +226,7 @@ func (r *turn) removeBelow(start kafka.Offset, old *format.Manifest) {
 	}
 }
 
-// retire lets a tier's manifest be deleted, because it was replaced.
+// retire schedules the deletion of a tier's manifest that was replaced.
 func (r *turn) retire(old metadata.Tier) {
 	if old.Manifest == [16]byte{} {
 		return
@@ -240,7 +236,7 @@ func (r *turn) retire(old metadata.Tier) {
 	r.deleteAfter(supersededAge, key)
 }
 
-// deleteAfter lets objects be deleted that the current metadata do not name, once they have an age and no backup needs them.
+// deleteAfter schedules the deletion of objects that the current metadata do not name. They are deleted after age has passed, once no backup needs them.
 func (r *turn) deleteAfter(age time.Duration, keys ...string) {
 	until, since := r.m.now().Add(age), r.m.o.Metadata.Image().Offset()
 	i := sort.Search(len(r.retired), func(i int) bool { return r.retired[i].until.After(until) })
@@ -266,7 +262,7 @@ func (r *turn) dropRetired(ctx context.Context) error {
 	return nil
 }
 
-// abandon deletes the written object, which was not committed for certain.
+// abandon deletes the written object, which is certain not to be committed.
 func (r *turn) abandon(key string) {
 	r.written = nil
 	r.m.stats.lost.Add(1)

@@ -120,7 +120,7 @@ func parsePosition(s string) (id kafka.TopicPartition, offset kafka.Offset, err 
 	return id, 0, kafka.ErrInvalidRequest.With("%q is not the field next of an earlier response", s)
 }
 
-// partitions returns those with a tier, sorted.
+// partitions returns the partitions with a tier, sorted.
 func (c *verifier) partitions() []kafka.TopicPartition {
 	var all []kafka.TopicPartition
 	for t := range c.img.Topics() {
@@ -199,7 +199,7 @@ func (c *verifier) partition(ctx context.Context, id kafka.TopicPartition, from 
 	return 0, nil
 }
 
-// tier returns the current one, because it changes while partitions are verified.
+// tier returns the current tier, because tiers change while partitions are verified.
 func (c *verifier) tier(id kafka.TopicPartition) metadata.Tier {
 	if p := c.m.o.Metadata.Image().Partition(id); p != nil && p.Tier != nil {
 		return *p.Tier
@@ -258,7 +258,7 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 	return nil
 }
 
-// missingOrDamaged reports whether an error is about the object itself: that it is missing, or else damaged. Others are temporary.
+// missingOrDamaged reports whether an error is about the object itself: that it is missing, or else damaged. Other errors are temporary.
 func missingOrDamaged(err error) (missing, temporary bool) {
 	e := (*bucket.Error)(nil)
 	if !errors.As(err, &e) {

@@ -71,7 +71,7 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	return a, ctx.Err()
 }
 
-// searchAll runs scans until the queue is empty. One that comes to the bucket queues again, so that it waits only after the others have read the disk.
+// searchAll runs scans until the queue is empty. A scan that needs the bucket is queued again, so that it waits only after the other scans have read the disk.
 func searchAll(ctx context.Context, queue chan *scan, readers chan *reader) {
 	for {
 		select {
@@ -87,7 +87,7 @@ func searchAll(ctx context.Context, queue chan *scan, readers chan *reader) {
 	}
 }
 
-// search searches the partition, or continues to.
+// search searches the partition, or continues the search.
 func (c *scan) search(ctx context.Context) {
 	if !c.take() {
 		return

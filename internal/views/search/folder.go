@@ -23,7 +23,7 @@ type indexFile struct {
 	older      bool // of an older release; see renew.go
 }
 
-// indexSuffix has the version of the rules, so that no release opens the files of another.
+// indexSuffix has the version of the rules, so that no release opens the files of another version.
 var indexSuffix = fmt.Sprintf("-v%d.index", index.Rules)
 
 const olderSuffix = ".index"
@@ -51,7 +51,7 @@ type folder struct {
 		sync.Mutex
 		read  bool
 		files []indexFile // sorted, without overlaps; replaced, never changed
-		older []indexFile // those of an older release, which are not in files; sorted, replaced
+		older []indexFile // files of an older release, which are not in files; sorted, replaced
 	}
 }
 
@@ -108,7 +108,7 @@ func (f *folder) older() []indexFile {
 	return f.mu.older
 }
 
-// replace adds a file to the list, in place of those that it overlaps, which it returns unless they have its name.
+// replace adds a file to the list in place of the files that it overlaps. It returns the replaced files, except a file with the same name.
 func (f *folder) replace(file indexFile) (replaced []indexFile) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -23,7 +23,7 @@ const (
 	indexInterval = time.Second // between looks for new records
 	sweepInterval = time.Minute // between looks for files to delete
 	buildRetry    = time.Minute // after an error, such as a damaged range of the log
-	// rangeFirst is the number of records that are assumed to fit into one index file, until one of the partition is full.
+	// rangeFirst is the number of records that are assumed to fit into one index file, until the partition has filled a file.
 	rangeFirst = 500_000
 )
 
@@ -39,7 +39,7 @@ type indexer struct {
 	later   map[kafka.TopicPartition]time.Time    // when to try again after an error
 
 	renewLater map[kafka.TopicPartition]time.Time // likewise, for files of older releases
-	renewPause time.Time                          // of all partitions: the bucket may be away
+	renewPause time.Time                          // a pause for all partitions: the bucket may be away
 }
 
 func newIndexer(s *Service) *indexer {
@@ -144,7 +144,7 @@ func (x *indexer) extend(ctx context.Context, id kafka.TopicPartition, l Log, o 
 	return x.join(ctx, f, file)
 }
 
-// current deletes files below the log's start, and those of records that the log lost.
+// current deletes files below the log's start, and files for records that the log lost.
 func (x *indexer) current(ctx context.Context, f *folder, files []indexFile, l Log, o replica.Snapshot) ([]indexFile, error) {
 	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // if the log has lost a file's epoch, it asks the bucket
 	defer cancel()
@@ -152,7 +152,7 @@ func (x *indexer) current(ctx context.Context, f *folder, files []indexFile, l L
 	var old []indexFile
 	for _, file := range files {
 		end, known := ends[file.epoch]
-		if file.end <= o.LocalStart { // only the bucket can tell; searches ask it
+		if file.end <= o.LocalStart { // only the bucket can validate this file; searches ask it
 			end, known = file.end, true
 		}
 		if !known {
@@ -186,7 +186,7 @@ func unindexed(files []indexFile, from, to kafka.Offset) int64 {
 	return max(0, left)
 }
 
-// gap returns the newest range on this node's disk without an index that is worth one.
+// gap returns the newest range on this node's disk without an index that is large enough to index.
 func (x *indexer) gap(id kafka.TopicPartition, files []indexFile, l Log, o replica.Snapshot) (from, to kafka.Offset, ok bool) {
 	for to = o.LastStable; to > o.LocalStart; to = from {
 		file, found, start, _ := around(files, to-1, o.LocalStart, to)
@@ -280,7 +280,7 @@ func (x *indexer) read(ctx context.Context, l Log, from, to kafka.Offset, visit 
 	}
 }
 
-// epochAt returns the leader epoch of the record before an offset. leader is the current one.
+// epochAt returns the leader epoch of the record before an offset. leader is the current leader epoch.
 func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Offset) (kafka.LeaderEpoch, error) {
 	disk, err := l.Log()
 	if err != nil {
@@ -293,7 +293,7 @@ func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Off
 	ctx, cancel := context.WithTimeout(ctx, bucketPatience) // the record has left the disk
 	defer cancel()
 	for epoch := leader; ; {
-		// The largest epoch below this one ends where the next one begins.
+		// The largest epoch below this epoch ends where the next epoch begins.
 		before, err := l.EndOffsetForEpoch(ctx, epoch-1, leader)
 		if err != nil {
 			return kafka.NoLeaderEpoch, err
@@ -329,7 +329,7 @@ func (x *indexer) write(id kafka.TopicPartition, file indexFile) (indexFile, err
 	return file, nil
 }
 
-// join joins a new file with those next to it that are hardly larger, so that there are few files and each block is rewritten a few times at most.
+// join joins a new file with adjacent files that are hardly larger, so that there are few files and each block is rewritten a few times at most.
 func (x *indexer) join(ctx context.Context, f *folder, file indexFile) error {
 	for ctx.Err() == nil {
 		files, err := f.files()

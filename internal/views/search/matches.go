@@ -13,7 +13,7 @@ type matches struct {
 	room    int // records that the answer may still have
 	records []Record
 	size    int  // of records, in bytes
-	more    bool // others were left out
+	more    bool // further matching records were left out
 }
 
 func (m *matches) add(v *record.View) {
@@ -33,7 +33,7 @@ func (m *matches) add(v *record.View) {
 
 // keepLast drops the records before the last ones that fill the answer.
 func (m *matches) keepLast() {
-	n, size := 0, 0 // that stay
+	n, size := 0, 0 // of the records that stay
 	for n < min(len(m.records), m.room) && size < m.ask.Bytes {
 		n++
 		size += m.records[len(m.records)-n].size()

@@ -48,8 +48,8 @@ type PartAnswer struct {
 	Records []Record     `json:"records"` // in the order of the search
 	From    kafka.Offset `json:"from"`    // the range to search at the beginning of the call
 	To      kafka.Offset `json:"to"`
-	Done    bool         `json:"done"` // all of it was searched
-	// What is left of it.
+	Done    bool         `json:"done"` // the whole range was searched
+	// LeftFrom and LeftTo are the range that is left to search.
 	LeftFrom kafka.Offset `json:"left_from"`
 	LeftTo   kafka.Offset `json:"left_to"`
 	Read     int64        `json:"read"` // offsets whose records were compared; the index excluded the others

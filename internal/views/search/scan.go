@@ -26,27 +26,27 @@ type scan struct {
 	log    Log
 	q      *query.Query
 	ask    *Request
-	part   Part // From and To are what is left
+	part   Part // From and To are the range that is left to search
 	answer *PartAnswer
 	size   *atomic.Int64   // of the answers for all partitions, in bytes
 	soon   context.Context // ends when the time of the request has passed
 	late   context.Context // ends lookUpExtra later
-	files  []indexFile     // that can be used
+	files  []indexFile     // index files that can be used
 	epochs map[kafka.LeaderEpoch]kafka.Offset
 	window kafka.Offset // offsets of a part
 	bytes  float64      // size of an offset's records in the last part
 	begun  bool
-	err    error // with which it has stopped
+	err    error // the error with which the scan has stopped
 
 	readers chan *reader
 	r       *reader // nil while the scan waits
 
-	local     kafka.Offset // the records before it are only in the bucket
+	local     kafka.Offset // the records before this offset are only in the bucket
 	wide      bool         // the bucket has yet to say where the records since Request.Since begin
-	first     kafka.Offset // while wide: where they begin on the disk
-	patient   bool         // it may wait for the bucket
-	waited    bool         // until the time of the request had passed
-	delivered bool         // the bucket has let it advance
+	first     kafka.Offset // while wide: where these records begin on the disk
+	patient   bool         // the scan may wait for the bucket
+	waited    bool         // the scan waited for the bucket until the request's time had passed
+	delivered bool         // the bucket has let the scan advance
 }
 
 const (
@@ -69,7 +69,7 @@ func (c *scan) run(ctx context.Context) error {
 	return nil
 }
 
-// step searches at the edge of what is left.
+// step searches at the edge of the remaining range.
 func (c *scan) step(ctx context.Context) error {
 	low, edge := c.part.From, c.part.To-1
 	switch {
@@ -98,12 +98,12 @@ func (c *scan) enough() bool {
 	return len(c.answer.Records) >= c.ask.Limit || c.size.Load() >= int64(c.ask.Bytes) || c.soon.Err() != nil
 }
 
-// ignore searches the range of an index file without it.
+// ignore makes the scan search the range of an index file without using the file.
 func (c *scan) ignore(file indexFile) {
 	c.files = slices.DeleteFunc(slices.Clone(c.files), func(f indexFile) bool { return f == file })
 }
 
-// valid reports whether the log has the records of an index file. It may have others after an unclean election.
+// valid reports whether the log has the records of an index file. The log may have other records after an unclean election.
 func (c *scan) valid(ctx context.Context, f indexFile) (bool, error) {
 	if _, known := c.epochs[f.epoch]; !known {
 		c.epochs[f.epoch] = kafka.NoOffset // after an error, the records are read without the index
@@ -128,7 +128,7 @@ func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
 		to = min(to, from+c.window)
 	} else {
 		from = max(from, to-c.window)
-		if from < c.local && c.local < to { // what is on the disk does not wait for the bucket
+		if from < c.local && c.local < to { // records on the disk do not wait for the bucket
 			from = c.local
 		}
 	}
@@ -145,7 +145,7 @@ func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
 	return err
 }
 
-// indexed searches a range that has an index: it reads only what may have matching records.
+// indexed searches a range that has an index: it reads only the blocks that may have matching records.
 func (c *scan) indexed(ctx context.Context, file indexFile, from, to kafka.Offset) error {
 	ranges, err := c.matching(file, from, to)
 	if err != nil {
@@ -207,14 +207,14 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 	return ranges, nil
 }
 
-// read compares the records in [from, to), which is next to what was searched before, apart from what the index excludes. Afterwards it is not
-// part of what is left, except for records that the answer has no room for.
+// read compares the records in [from, to) with the query. The range adjoins the part that was searched before, apart from blocks that the index excludes. read then removes the range from the remaining range, except for records that the answer has no room for.
 func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err error) {
 	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records)}
 	large := false
 	var invalid error
 	err = c.batches(ctx, from, to, func(b record.Batch, data []byte) bool {
-		if bytes += len(b); bytes > 2*partMax && b.BaseOffset() > from { // the records are larger than those before: again, with fewer
+		// the records are larger than earlier ones: try again with fewer
+		if bytes += len(b); bytes > 2*partMax && b.BaseOffset() > from {
 			c.window, large = max((b.BaseOffset()-from)/4, 1), true
 			return false
 		}
@@ -271,7 +271,7 @@ func (c *scan) batches(ctx context.Context, from, to kafka.Offset, visit func(re
 	}
 }
 
-// advance removes a range from what is left. With more, the answer has only some of its records.
+// advance removes [from, to) from the remaining range. If more is true, the answer has only some of the range's matching records.
 func (c *scan) advance(from, to kafka.Offset, more bool) {
 	if n := len(c.answer.Records); more && n > 0 {
 		if last := c.answer.Records[n-1].Offset; c.ask.Oldest {
@@ -287,7 +287,7 @@ func (c *scan) advance(from, to kafka.Offset, more bool) {
 	}
 }
 
-// unreadable decides how a search continues after an error. With noted, it passes over the range. Otherwise it tries again, unless there is an error.
+// unreadable decides how a search continues after an error. If noted is true, the search skips the range. Otherwise the search tries again, unless an error is returned.
 func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error) {
 	if c.soon.Err() != nil {
 		return false, c.soon.Err()
@@ -299,7 +299,7 @@ func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error
 	case from < s.LogStart: // expired meanwhile
 		c.part.From = min(max(c.part.From, s.LogStart), c.part.To)
 		return false, nil
-	case errors.Is(err, kafka.ErrOffsetNotAvailable): // until this node knows that it is in the bucket
+	case errors.Is(err, kafka.ErrOffsetNotAvailable): // until this node knows that the range is in the bucket
 		return false, err
 	case to-from > windowMin && c.window > windowMin:
 		c.window = max((to-from)/4, windowMin)

@@ -39,7 +39,7 @@ type Search struct {
 	Until  int64
 	Limit  int           // number of records, 1 to LimitMax
 	Oldest bool          // return the oldest matching records, the oldest first, instead of the newest
-	Time   time.Duration // after which the result has what was found
+	Time   time.Duration // after this time, the search returns the records found so far
 }
 
 // Result is the result of a search. Records are in the order of their offsets within a partition, and of their timestamps otherwise.
@@ -73,14 +73,14 @@ type running struct {
 type partition struct {
 	topic    string
 	left     Part
-	from, to kafka.Offset // all that was to be searched; -1 if unknown
+	from, to kafka.Offset // the whole range to search; -1 if unknown
 	records  []Record
 	read     int64
 	missing  []Missing
 	done     bool
 	held     bool      // an open transaction begins at to
 	heard    time.Time // of the last answer without an error
-	stalls   int       // calls in which it was the first, and in which nothing advanced
+	stalls   int       // calls in which this partition came first and nothing advanced
 }
 
 // ErrBusy is returned if too many searches are in progress.
@@ -209,7 +209,8 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 		}
 		stalled = stalled && !p.done && p.left == q.Parts[i]
 	}
-	if stalled { // the first one may wait for an object in the bucket that the others do not need
+	// the first partition may wait for an object in the bucket that the others do not need
+	if stalled {
 		parts[0].stalls++
 	}
 	return progress
@@ -234,7 +235,7 @@ func (s *Service) call(ctx context.Context, to kafka.BrokerID, q *Request) (*Ans
 
 // take adds an answer.
 func (p *partition) take(a *PartAnswer) {
-	if p.to < 0 { // -1 again if the leader had no time for it
+	if p.to < 0 { // -1 again if the leader had no time for the partition
 		p.to, p.held = a.To, a.Held
 	}
 	if p.left.From < 0 && a.From >= 0 { // the log's start, until the leader knows where the time range begins
@@ -336,7 +337,7 @@ func (p *partition) stop(keep int) {
 	p.records, p.done = slices.Clip(p.records[:keep]), true
 }
 
-// result returns the records in order, and what was searched.
+// result returns the records in order, and the ranges that were searched.
 func (r *running) result(took time.Duration) *Result {
 	out := &Result{More: r.more, Time: took, Records: []Record{}}
 	all, _ := r.places()
@@ -359,7 +360,8 @@ func (r *running) result(took time.Duration) *Result {
 			}
 		}
 		if c.From < c.To {
-			c.Read = min(c.Read, int64(c.To-c.From)) // some are read again after an interruption
+			// some records are read again after an interruption
+			c.Read = min(c.Read, int64(c.To-c.From))
 			out.Covered = append(out.Covered, c)
 		}
 		for _, m := range p.missing {

@@ -43,8 +43,7 @@ type Options struct {
 	Codecs *record.Codecs
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Written returns the number of records in all logs of this node, where large ones count as several. While it grows quickly, indexes are built slowly,
-	// and searches use only half of the processors.
+	// Written returns the number of records in all logs of this node, where large records count as several. While the number grows quickly, indexes are built slowly, and searches use only half of the processors.
 	Written func() int64
 	// DiskFull reports whether the disk is nearly full. Then no index is built.
 	DiskFull func() bool
@@ -53,7 +52,7 @@ type Options struct {
 // Service searches partitions and builds their indexes.
 type Service struct {
 	o        Options
-	readers  chan *reader  // free ones: as many scans run at the same time
+	readers  chan *reader  // free readers; the capacity limits concurrent scans
 	spares   chan *reader  // likewise, for the other processors while the node is idle
 	searches chan struct{} // slots of searches that this node has received
 	folders  struct {
@@ -62,7 +61,7 @@ type Service struct {
 	}
 	outages outages
 	stats   counters
-	// unindexedMin is the size of the records at the end of a log from which on they get an index, in bytes. Less is read quickly.
+	// unindexedMin is the size in bytes at which the records at the end of a log get an index. A smaller tail is quick to read without one.
 	unindexedMin int
 	callBytes    int // size of the records in an answer: connections between nodes also carry heartbeats
 	callTime     time.Duration

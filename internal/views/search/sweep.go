@@ -12,7 +12,7 @@ import (
 	"chronik/internal/views/search/index"
 )
 
-// sweep deletes the indexes of partitions that this node no longer has, or whose topics no longer want one, and adds up the size of the others.
+// sweep deletes the indexes of partitions that this node no longer has, or whose topics no longer want an index, and adds up the size of the other indexes.
 func (x *indexer) sweep() {
 	o := &x.s.o
 	names, err := o.FS.ReadDir(o.Dir)
@@ -38,8 +38,7 @@ func (x *indexer) sweep() {
 	x.s.stats.own.Store(size)
 }
 
-// tidy deletes what processes that ended have left: files that they were writing, and those that they had joined. It returns the size of the others. Only
-// the indexer calls it, which writes the files.
+// tidy deletes the leftovers of earlier processes: files that they were writing, and files that they had already joined. It returns the size of the remaining files. Only the indexer, which writes the files, calls tidy.
 func (f *folder) tidy() (size int64) {
 	files, err := f.files()
 	if err != nil {
@@ -48,7 +47,7 @@ func (f *folder) tidy() (size int64) {
 	names, _ := f.fs.ReadDir(f.dir)
 	for _, name := range names {
 		if file, ok := parseIndexName(name); !ok || !file.older && !slices.Contains(files, file) {
-			_ = f.fs.Remove(path.Join(f.dir, name)) // or the next time
+			_ = f.fs.Remove(path.Join(f.dir, name)) // on failure, the next sweep tries again
 		} else if info, err := f.fs.Stat(path.Join(f.dir, name)); err == nil {
 			size += info.Size
 		}
@@ -56,7 +55,7 @@ func (f *folder) tidy() (size int64) {
 	return size
 }
 
-// forget drops what is known of partitions that are not wanted.
+// forget drops the state of partitions that are not wanted.
 func (x *indexer) forget(wanted map[string]kafka.TopicPartition) {
 	unwanted := func(id kafka.TopicPartition) bool { return wanted[id.String()] != id }
 	maps.DeleteFunc(x.perFile, func(id kafka.TopicPartition, _ kafka.Offset) bool { return unwanted(id) })
@@ -68,7 +67,7 @@ func (x *indexer) forget(wanted map[string]kafka.TopicPartition) {
 	maps.DeleteFunc(x.s.folders.byID, func(id kafka.TopicPartition, _ *folder) bool { return unwanted(id) })
 }
 
-// indexFailed handles a file that cannot be used. A damaged one is deleted, and built again from the log.
+// indexFailed handles a file that cannot be used. A damaged file is deleted, and built again from the log.
 func (s *Service) indexFailed(id kafka.TopicPartition, file indexFile, err error) {
 	if !errors.Is(err, index.ErrDamaged) && !errors.Is(err, fs.ErrNotExist) {
 		s.o.Logger.Warn("cannot read the search index; records are read without it", "partition", id, "file", file.name(), "error", err)

@@ -12,7 +12,7 @@ const BlocksMax = 1024
 // blockMax is the size of keys and values at which a block ends although its filter is not full, in bytes. A search reads whole blocks.
 const blockMax = 1 << 20
 
-// Block is a range of offsets whose records have a filter of their own. It begins where the previous one ends.
+// Block is a range of offsets whose records have a filter of their own. It begins where the previous block ends.
 type Block struct {
 	End          kafka.Offset
 	MinTimestamp int64 // of its records, milliseconds
@@ -34,7 +34,7 @@ type Builder struct {
 	fields values
 	block  Block
 	filled bool // block has records
-	size   int  // of their keys and values
+	size   int  // of the keys and values of these records
 	batch  int32
 }
 

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// The last pages have what the blocks say about the values of their fields, field by field.
+// The last pages hold the summaries of the blocks' field values, field by field.
 const (
 	columnsVersion = 1
 	columnsHead    = 8
@@ -16,7 +16,7 @@ const (
 	entryHead      = 4
 )
 
-// entry is what a block says about a field.
+// entry is a block's summary of one field.
 type entry struct {
 	name    text.FieldName
 	block   int
@@ -71,7 +71,7 @@ type columns struct {
 	start    int
 }
 
-// filterPages returns the number of pages before those of the columns.
+// filterPages returns the number of pages before the pages of the columns.
 func filterPages(blocks int) int {
 	perPage := pageContent / ((blocks + 7) / 8)
 	return headPages(blocks) + (filterBits+perPage-1)/perPage
@@ -79,7 +79,7 @@ func filterPages(blocks int) int {
 
 func headPages(blocks int) int { return (headSize + blocks*blockSize + pageContent - 1) / pageContent }
 
-// openColumns reads what columns there are.
+// openColumns reads the list of columns.
 func (r *Range) openColumns() error {
 	if r.columns != nil {
 		return nil
@@ -120,7 +120,7 @@ func (r *Range) read(from, size int) ([]byte, error) {
 	return b, nil
 }
 
-// column calls visit for each block that says something about a field.
+// column calls visit for each block that has an entry for a field.
 func (r *Range) column(name text.FieldName, visit func(block int, content []byte)) error {
 	if err := r.openColumns(); err != nil {
 		return err

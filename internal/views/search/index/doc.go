@@ -10,8 +10,7 @@
 // passes over the blocks that a negation excludes. Numbers are a set with gaps: a block is read if a range of the query is not in a gap. For a query
 // with several ranges, places say whether the numbers may be in the same record.
 //
-// The file has the leader epoch of its last record. Two logs that have the same record of an epoch are equal up to it, so that one comparison
-// shows whether the file belongs to a log.
+// The file has the leader epoch of its last record. Two logs that have the same record of an epoch are equal up to that record, so that one comparison shows whether the file belongs to a log.
 //
 // Every page of a file has a checksum. A damaged file is rebuilt from the log. The format is in docs/internals/format/search.md. Start reading at filter.go,
 // then values.go, gaps.go, places.go, builder.go, range.go and match.go.

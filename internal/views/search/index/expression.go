@@ -6,8 +6,7 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Expression says which blocks may have a record that matches a query, and also which blocks have only such records: these are what a negation
-// excludes.
+// Expression says which blocks may have a record that matches a query, and also which blocks have only such records: a negation excludes the latter.
 type Expression struct {
 	kind  kind
 	term  Term
@@ -34,12 +33,12 @@ const (
 	or
 	not
 	some // nothing is known about blocks that have only matching records
-	// Conditions on a field. A block that has all texts of the field is tested with them; the kinds differ in what others tell.
+	// Conditions on a field. A block that has all texts of the field is tested with these texts; the kinds differ in how they judge other blocks.
 	fieldWords
 	fieldExists
 	fieldBlank
 	fieldSpan
-	fieldEither // one of several conditions on the field, which are there, too
+	fieldEither // one of several conditions on the field, which also appear on their own
 )
 
 // Every matches all records, None matches none.
@@ -74,7 +73,7 @@ func Prefix(prefix string) Expression {
 	return And(short, long)
 }
 
-// Pairs matches records in which each of some folded words is followed by the next one somewhere.
+// Pairs matches records in which each of the folded words is directly followed by the next word somewhere.
 func Pairs(words []string) Expression {
 	var all []Expression
 	for i := 1; i < len(words); i++ {
@@ -124,9 +123,7 @@ func Blank(field text.FieldName, test Test) Expression {
 	return Expression{kind: fieldBlank, field: field, test: test, of: inFilter(field)}
 }
 
-// Between matches records with a field that is a number within bounds, as the test does. low and
-// high are the first and the last place whose text.Number.Text passes it. With low above high, a
-// rounded number may still pass.
+// Between matches records with a field that is a number within bounds, as the test does. low and high are the first and the last place whose text.Number.Text passes the test. With low above high, a rounded number may still pass.
 func Between(field text.FieldName, low, high text.Number, test Test) Expression {
 	return Expression{kind: fieldSpan, field: field, test: test, span: span{low, high}, of: inFilter(field)}
 }

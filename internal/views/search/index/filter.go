@@ -6,10 +6,9 @@ import (
 
 const (
 	filterBits = 1 << 16
-	// filterFull is the number of set bits at which a block ends. With 30% of the bits, one in 123 words that are not in the block seems to
-	// be. Such a block is read in vain.
+	// filterFull is the number of set bits at which a block ends. With 30% of the bits, one in 123 words that are not in the block seems to be in it. Such a block is read in vain.
 	filterFull = filterBits * 3 / 10
-	// prefixShort and prefixLong are the lengths of the prefixes that the index has, in bytes. A word of prefixLong bytes has only the short one.
+	// prefixShort and prefixLong are the lengths of the prefixes that the index has, in bytes. A word of prefixLong bytes has only the short prefix.
 	prefixShort = 3
 	prefixLong  = 5
 	// pairsMax is the number of bits that pairs of words may set. Logs have few different pairs. Prose has so many that they would double the
@@ -40,8 +39,7 @@ func hasDigit(head uint64) bool {
 	return (head+(0x80-'0')*ones)&^(head+(0x7f-'9')*ones)&(0x80*ones) != 0
 }
 
-// rare reports whether a word with this beginning is probably as rare as its combination with a field, such as an identifier. The index has no such
-// combinations, which would take half of it.
+// rare reports whether a word with this beginning is probably as rare as its combination with a field, such as an identifier. The index has no such combinations, which would take half of its size.
 func rare(head uint64) bool { return head>>32 != 0 && hasDigit(head) }
 
 const recentHashes = 1 << 10

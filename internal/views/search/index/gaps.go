@@ -7,8 +7,7 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Gaps say where a set of numbers has none, in one byte for most numbers: the distance to the next number, rounded to 5 bits. So the set seems
-// to have about 2% of the numbers between its own, whatever their distribution is. The first byte is the unit of the distances, as a power of two.
+// Gaps encode the ranges in which a set has no numbers, in one byte for most numbers: the distance to the next number, rounded to 5 bits. So the set seems to have about 2% of the numbers between its members, whatever their distribution is. The first byte is the unit of the distances, as a power of two.
 
 // jump precedes a unit (1 byte) and a number (8): where numbers become sparse or dense.
 const jump = 0xff
@@ -18,7 +17,7 @@ const (
 	unitMax = 57 // the distances of all numbers fit
 )
 
-// distances has the smallest distance that a byte stands for, and how many there are, in units.
+// distances has the smallest distance that a byte stands for, and how many distances it covers, in units.
 var distances = func() (table [jump]struct{ from, count uint64 }) {
 	for c := range uint64(jump) {
 		table[c].from, table[c].count = c, 1
@@ -38,7 +37,7 @@ func distanceByte(distance uint64) byte {
 	return byte(min(jump, uint64(e)<<5|distance>>(e-1)&31))
 }
 
-// covered returns the numbers for which a byte stands, without the end. next is the end of those before.
+// covered returns the numbers for which a byte stands, with an exclusive end. next is the end of the previous range.
 func covered(next text.Number, c, unit byte) (first, end text.Number) {
 	d := &distances[c]
 	first = next + text.Number(d.from<<unit)
@@ -52,7 +51,7 @@ func covered(next text.Number, c, unit byte) (first, end text.Number) {
 func appendGaps(dst []byte, sorted []text.Number) []byte {
 	start := len(dst)
 	for coarser := 0; ; coarser++ {
-		hidden := 4 << (2 * coarser) // at most so many numbers are in what a byte covers
+		hidden := 4 << (2 * coarser) // a byte covers at most this many numbers of the set
 		unit, next := unitOf(sorted, coarser), sorted[0]+1
 		dst = append(dst[:start], unit)
 		check := near
@@ -97,7 +96,7 @@ func unitOf(sorted []text.Number, coarser int) byte {
 	return byte(min(unitMax, max(0, length-6)+2*coarser))
 }
 
-// covers reads gaps: it goes through the ranges of numbers that they cover, from first on and without end. The first one is the smallest number.
+// covers iterates over the ranges of numbers that gaps cover, each from first up to, but not including, end. The first range is the smallest number.
 type covers struct {
 	rest       []byte
 	unit       byte
@@ -123,7 +122,7 @@ func (c *covers) next() bool {
 	return true
 }
 
-// mayHave reports whether the numbers may include one from low to high. These are between the smallest and the largest of them, without the two.
+// mayHave reports whether the numbers may include one from low to high. low and high lie strictly between the smallest and the largest number.
 func mayHave(gaps []byte, smallest, low, high text.Number) bool {
 	for c := coversOf(gaps, smallest); c.next() && c.first <= high; {
 		if c.end > low {

@@ -50,7 +50,7 @@ func appendPlaces(dst []byte, numbers []placed, gaps []byte, records int) []byte
 	return dst
 }
 
-// closeList removes what is not needed from a list, and returns its length.
+// closeList removes unneeded entries from a list, and returns its length.
 func closeList(list []byte) int {
 	slices.Sort(list)
 	list = slices.Compact(list)
@@ -89,7 +89,7 @@ func placesIn(lists, gaps []byte, smallest text.Number, s span) (found places) {
 	return found
 }
 
-// spans returns the conditions on numbers of which a record has to meet one; nil if the expression may match others.
+// spans returns the conditions on numbers of which a record has to meet one; nil if the expression may match other records.
 func (e *Expression) spans() (spans []Expression) {
 	if e.kind == fieldSpan {
 		return []Expression{*e}
@@ -101,7 +101,7 @@ func (e *Expression) spans() (spans []Expression) {
 		switch other.kind {
 		case fieldSpan:
 			spans = append(spans, other)
-		case fieldEither: // only combines them
+		case fieldEither: // only combines the other conditions
 		default:
 			return nil
 		}
@@ -141,7 +141,7 @@ func (r *Range) together(all []Expression, blocks []byte) error {
 	return nil
 }
 
-// addPlaces adds to the places of each block those with numbers in a span.
+// addPlaces adds to the places of each block the parts with numbers in a span.
 func (r *Range) addPlaces(to []places, e *Expression) error {
 	blocks, err := r.find(*e, false)
 	if err != nil {

@@ -14,8 +14,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A file consists of pages with a checksum each. The first ones have the head and the blocks, the next ones the rows of the filters, and the last
-// ones the values of fields.
+// A file consists of pages with a checksum each. The first pages have the head and the blocks, the next pages the rows of the filters, and the last pages the values of fields.
 const (
 	pageSize    = 4096
 	pageContent = pageSize - 4
@@ -64,7 +63,7 @@ type Range struct {
 	columns *columns // nil until they are needed
 }
 
-// Open opens a file and reads what it covers. The error is ErrDamaged if it has to be rebuilt.
+// Open opens a file and reads its head. The error is ErrDamaged if it has to be rebuilt.
 func Open(fs vfs.FS, name string) (*Range, error) {
 	file, err := fs.Open(name)
 	if err != nil {
@@ -203,8 +202,8 @@ func (b *Builder) Write(file vfs.File, id kafka.TopicPartition, epoch kafka.Lead
 // pageWriter writes pages.
 type pageWriter struct {
 	file   vfs.File
-	buf    []byte // full pages, then the content of the last one
-	filled int    // bytes of the last one
+	buf    []byte // full pages, then the content of the last page
+	filled int    // bytes of the last page
 	number int
 	err    error
 }

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Limits of what a block says about the values of its fields.
+// Limits of a block's summary of its field values.
 const (
 	fieldsMax  = 64
 	textsMax   = 8  // different texts of a field; with more, only its numbers are of interest
@@ -17,7 +17,7 @@ const (
 	valuesMax  = 6 << 10 // bytes of texts, and different numbers with gaps, of all fields
 )
 
-// values collects what a block says about the values of its fields and about the words that all records have.
+// values collects a block's summary: the values of its fields, and the words that all its records have.
 type values struct {
 	records int
 	common  common
@@ -31,21 +31,21 @@ type values struct {
 // field is a field in the records of a block.
 type field struct {
 	name       text.FieldName
-	records    int    // that have the field
-	numeric    int    // that have a number in it
-	last       int    // number of the last one
-	lastNumber int    // number of the last one with a number
+	records    int    // number of records that have the field
+	numeric    int    // number of records with a number in the field
+	last       int    // number of the last record with the field
+	lastNumber int    // number of the last record with a number
 	texts      []byte // each after its length
 	count      int    // of the texts
 	many       bool   // there are other texts
-	blank      bool   // one of these has no words
-	twice      bool   // a record has several
+	blank      bool   // one of the other texts has no words
+	twice      bool   // a record has the field more than once
 	rounded    bool   // see text.Rounded
 	coarse     bool   // numbers has only the smallest and the largest
 	merged     bool   // numbers lacks some of the records
 	numbers    []placed
 	places     []byte // of the numbers
-	before     span   // of the block before
+	before     span   // of the previous block
 }
 
 // span is from the smallest to the largest number.
@@ -62,7 +62,7 @@ func (v *values) add(s *text.Splitter) {
 	}
 }
 
-// field returns the field with a name, nil if there are too many. In most records, it has the position at which it was found first.
+// field returns the field with a name, nil if there are too many. In most records, a field has the position at which it was first found.
 func (v *values) field(name text.FieldName, position int) *field {
 	if position < len(v.fields) && v.fields[position].name == name {
 		return &v.fields[position]
@@ -81,7 +81,7 @@ func (v *values) field(name text.FieldName, position int) *field {
 	if n == cap(v.fields) {
 		v.fields = append(v.fields, field{})
 	}
-	v.fields = v.fields[:n+1] // with the memory of an earlier one
+	v.fields = v.fields[:n+1] // reuse the memory of an earlier field
 	v.places[place] = uint8(n + 1)
 	f := &v.fields[n]
 	*f = field{name: name, texts: f.texts[:0], numbers: f.numbers[:0], places: f.places[:0], before: span{1, 0}}
@@ -148,7 +148,7 @@ func (f *field) has(value []byte) bool {
 	return false
 }
 
-// leaveTexts keeps only what is known of fields with many texts.
+// leaveTexts drops the texts, and keeps only the summary that fields with many texts have.
 func (f *field) leaveTexts() {
 	f.many, f.numeric = true, f.records-1
 	for rest := f.texts; len(rest) > 0; rest = rest[1+rest[0]:] {
@@ -182,17 +182,17 @@ func (f *field) sort() {
 	slices.SortFunc(f.numbers, func(a, b placed) int { return cmp.Compare(a.number, b.number) })
 }
 
-// What a block says about a field begins with a byte of these bits.
+// A block's entry for a field begins with a byte of these flags.
 const (
 	everyRecord  = 1 << iota // all records have the field
 	everyNumeric             // all records have a number in it
 	allTexts                 // all its texts follow, each after its length. Otherwise its smallest and largest number follow, if it has any, and their gaps.
 	hasBlank                 // a text has no words
 	single                   // no record has the field more than once
-	hasRounded               // a number may be another one than that which stands for its place
+	hasRounded               // a number may differ from the number that stands for its place
 )
 
-// appendTo appends what the block says.
+// appendTo appends the block's summary.
 func (v *values) appendTo(dst []byte) []byte {
 	dst = append(dst, bit(1, !v.partial))
 	v.room = valuesMax
@@ -256,7 +256,7 @@ func (f *field) appendTo(dst []byte, v *values) []byte {
 	n := len(v.sorted)
 	now := span{v.sorted[0], v.sorted[n-1]}
 	dst = le.AppendUint64(le.AppendUint64(dst, uint64(now.low)), uint64(now.high))
-	// Numbers that grow from block to block, such as times, are found by these two.
+	// Numbers that grow from block to block, such as times, are found by their smallest and largest value alone.
 	if grows := now.apart(f.before); !grows && !f.coarse && n > 2 && n <= v.room {
 		v.room -= n
 		start := len(dst)
@@ -268,9 +268,9 @@ func (f *field) appendTo(dst []byte, v *values) []byte {
 	return dst
 }
 
-// apart reports whether less than half of a span is also in another one.
+// apart reports whether less than half of a span is also in another span.
 func (s span) apart(other span) bool {
-	if other.low > other.high { // there is none
+	if other.low > other.high { // the other span is empty
 		return false
 	}
 	low, high := max(s.low, other.low), min(s.high, other.high)

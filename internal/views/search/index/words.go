@@ -6,10 +6,10 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// commonWords is the name under which a block has the hashes of words that all its records have. It is the name of no field.
+// commonWords is the name under which a block has the hashes of words that all its records have. No field has this name.
 const commonWords text.FieldName = 4
 
-// commonMax is the number of words of the first record that may be in all others.
+// commonMax limits the words of the first record that are candidates for being in all records.
 const commonMax = 128
 
 // common finds the words that all records of a block have.

@@ -22,7 +22,7 @@ type bound struct {
 	place     text.Number
 	number    []byte
 	exclusive bool
-	// unrounded is the result of comparing the number that stands for the place with this one.
+	// unrounded is the result of comparing the number that stands for the place with the bound's number.
 	unrounded int
 }
 
@@ -48,7 +48,7 @@ func (b *bound) compare(place text.Number, number []byte) int {
 	return b.unrounded
 }
 
-// admits reports whether a number is within the bound. side is positive if it is on the inner side.
+// admits reports whether a number is within the bound. side is positive if the number is on the inner side.
 func (b *bound) admits(side int) bool { return side > 0 || side == 0 && !b.exclusive }
 
 func (b *between) matches(s *text.Splitter, _ int32) bool {

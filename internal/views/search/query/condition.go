@@ -14,7 +14,7 @@ import (
 type condition interface {
 	matches(s *text.Splitter, partition int32) bool
 	expression(partition int32) index.Expression
-	// needles returns what is in the text of all matching records.
+	// needles returns the clauses that the bytes of every matching record satisfy.
 	needles() []clause
 	// fieldsOnly reports whether matches needs no words.
 	fieldsOnly() bool
@@ -59,7 +59,7 @@ func (all or) expression(partition int32) index.Expression {
 	return index.Or(expressions(all, partition)...)
 }
 
-// needles returns a clause with those of the rarest clause of each condition.
+// needles returns a clause with the needles of the rarest clause of each condition.
 func (all or) needles() []clause {
 	var either clause
 	for _, c := range all {
@@ -114,7 +114,7 @@ func (p inPartition) needles() []clause { return nil }
 
 func (p inPartition) fieldsOnly() bool { return true }
 
-// anywhere is the field of conditions without one.
+// anywhere is the field of conditions that name no field.
 const anywhere text.FieldName = 0
 
 // phrase matches consecutive words.
@@ -122,7 +122,7 @@ type phrase struct {
 	field  text.FieldName
 	words  []string // folded, at least one
 	hashes []uint64
-	prefix bool // the last word only begins so
+	prefix bool // the last word is a prefix
 }
 
 func newPhrase(field text.FieldName, words []string, prefix bool) *phrase {
@@ -215,7 +215,7 @@ func isASCII(word string) bool {
 type equal struct {
 	field text.FieldName
 	text  []byte
-	words *phrase // nil if the text has none
+	words *phrase // nil if the text has no words
 }
 
 func (e *equal) matches(s *text.Splitter, _ int32) bool {

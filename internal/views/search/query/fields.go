@@ -34,11 +34,10 @@ func (f *fieldOf) on(in func(text.FieldName) condition) condition {
 // inForms is a condition with several forms, such as those of a field's path.
 type inForms struct{ or }
 
-// needles are those of the first form, whose names and words are part of the others.
+// needles returns the needles of the first form, whose names and words are part of the other forms.
 func (f inForms) needles() []clause { return f.or[0].needles() }
 
-// The numbers of names in a path up to which all forms are sought, and up to which the last names
-// may be one with dots.
+// formsMax is the number of names in a path up to which all forms are sought. dottedMax is the number up to which the last names may form one name with dots.
 const (
 	formsMax  = 4
 	dottedMax = 16

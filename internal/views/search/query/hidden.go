@@ -30,7 +30,7 @@ func hidingLeads(query string) (leads []byte) {
 
 // beforeHidden returns the number of bytes before the first character that may hide a needle.
 func beforeHidden(data, leads []byte) int {
-	const step = 4 << 10 // no search runs far beyond what another one finds
+	const step = 4 << 10 // so that no search runs far beyond a position that another search finds
 	for at := 0; at < len(data); at += step {
 		limit := min(step, len(data)-at)
 		n := beforeEscape(data[at:], limit)

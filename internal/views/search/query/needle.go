@@ -17,7 +17,7 @@ type needle struct {
 	next func([]byte) bool
 	more int  // length of the word that follows, if next seeks one
 	name bool // of a field, which most records have
-	rare pair // of its bytes, which is sought first
+	rare pair // two of its bytes, which are sought first
 }
 
 // clause has needles of which all matching records have at least one.
@@ -35,7 +35,7 @@ const (
 // frequent are the most frequent characters of logs and JSON, the most frequent ones first.
 const frequent = "\"e0ta1oinrs2,:-ldcm3u5p4g.h6789fybwvk_"
 
-// chosen returns the clauses to seek. The first one is probably the rarest: a long word.
+// chosen returns the clauses to seek. The first clause is probably the rarest: a long word.
 func chosen(all []clause) []clause {
 	all = slices.DeleteFunc(all, func(c clause) bool {
 		return len(c) > needlesMax || slices.ContainsFunc(c, func(n needle) bool { return len(n.text) < needleMin })
@@ -73,7 +73,8 @@ func (c clause) rank() (names, length int) {
 
 // rarest returns the two bytes of a text that are probably the rarest ones.
 func rarest(text []byte) pair {
-	rarity := func(at int) int { return strings.IndexByte(frequent, text[at]) & math.MaxInt } // the greatest for those that it lacks
+	// greatest for bytes that are not in frequent
+	rarity := func(at int) int { return strings.IndexByte(frequent, text[at]) & math.MaxInt }
 	places := make([]int, len(text))
 	for i := range places {
 		places[i] = i
@@ -112,7 +113,7 @@ func allIn(data []byte, clauses []clause) bool {
 	return true
 }
 
-// before returns a test whether the text that follows a word may continue with another one.
+// before returns a test whether the text that follows a word may continue with the given word.
 func before(word []byte) func([]byte) bool {
 	return func(rest []byte) bool {
 		for i, c := range rest {
@@ -147,8 +148,7 @@ func lower(c byte) byte {
 	return c
 }
 
-// endOfName returns the name of a field in JSON, in lower case, with the quote after it, nil if it has several forms. The quote before it is left out, because
-// the name may be a part of one with dots.
+// endOfName returns the name of a field in JSON, in lower case, with the quote after it, nil if it has several forms. The quote before it is left out, because the name may be part of a name with dots.
 func endOfName(name string) []byte {
 	if strings.IndexFunc(name, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '/' }) >= 0 {
 		return nil

@@ -10,7 +10,7 @@ const caseBit = 0x20
 
 // pair is two bytes of a needle. Few places of a text have both, and many places can be tested for them at once.
 type pair struct {
-	at            int // position of the first one in the needle
+	at            int // position of the first byte in the needle
 	distance      int
 	first, second byte
 }

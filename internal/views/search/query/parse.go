@@ -24,7 +24,7 @@ type Error struct {
 
 func (e *Error) Error() string { return fmt.Sprintf("query, character %d: %s", e.Position, e.Message) }
 
-// Parse parses a query. An empty one matches all records. The error is an *Error.
+// Parse parses a query. An empty query matches all records. The error is an *Error.
 func Parse(query string) (*Query, error) {
 	p := parser{text: query}
 	if err := CheckLength(query); err != nil {
@@ -256,7 +256,7 @@ func (p *parser) words(start int, given string, prefix bool) (condition, error) 
 	return p.name.on(func(field text.FieldName) condition { return phraseOrTime(field, given, words, prefix) }), nil
 }
 
-// value reads a word or what else can follow a field's colon.
+// value reads a word or anything else that can follow a field's colon.
 func (p *parser) value() (condition, error) {
 	start := p.at
 	if start < len(p.text) && p.text[start] == '"' {

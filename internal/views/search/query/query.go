@@ -60,7 +60,7 @@ func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit
 			return err
 		}
 	}
-	at := first // no record that ends before it matches
+	at := first // no record that ends before this position matches
 	if len(needles) > 0 {
 		s.next, s.hidden = s.next[:0], -1
 		for range needles[0] {

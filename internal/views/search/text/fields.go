@@ -15,12 +15,12 @@ const (
 // Header returns the name of a header.
 func Header(name []byte) FieldName { return header.Of(name) }
 
-// Of returns the name of a field in a JSON object. Letters match in any case. The fields of a value are those of the name 0.
+// Of returns the name of a field in a JSON object. Letters match in any case. The fields of a value have the parent name 0.
 func (f FieldName) Of(name []byte) FieldName {
 	return FieldName(mix(uint64(f), nameHash(name)) | 1<<63)
 }
 
-// rootOf returns the name to which those in a JSON document are relative.
+// rootOf returns the name to which the names in a JSON document are relative.
 func rootOf(part FieldName) FieldName {
 	if part == Value {
 		return 0

@@ -18,7 +18,7 @@ type document struct {
 	text []byte
 	p    int   // position of the next byte, or -1 if the text is not JSON
 	at   int32 // position of text in the record
-	// escapes is set if a string has escapes. Then the words are read string by string. Otherwise they are there, and word is the next one.
+	// escapes is set if a string has escapes. Then the words are read string by string. Otherwise the words are already in s.Words, and word is the index of the next one.
 	escapes bool
 	word    int
 	depth   int // of the containers in s.open
@@ -28,7 +28,7 @@ type document struct {
 // namesKept is the number of names that are remembered of the last document.
 const namesKept = 32
 
-// knownName is a name of the last document. Most records of a topic have the same ones in the same order, so that a comparison identifies them.
+// knownName is a name of the last document. Most records of a topic have the same names in the same order, so that a comparison identifies them.
 type knownName struct {
 	text   []byte // with quotes and colon
 	object FieldName
@@ -71,7 +71,8 @@ func (d *document) value(name FieldName) (entered bool) {
 			d.scalar(name, start, end, decoded)
 		}
 	case c == '{' || c == '[':
-		if d.depth > 0 && !d.s.open[d.depth-1].array { // others have the name of their array or part
+		// other containers have the name of their array or part
+		if d.depth > 0 && !d.s.open[d.depth-1].array {
 			d.s.Containers = append(d.s.Containers, name)
 		}
 		d.s.open = append(d.s.open[:d.depth], container{name, c == '['})
@@ -143,7 +144,7 @@ func (d *document) name(object FieldName) FieldName {
 	return known.name
 }
 
-// scalar adds a field with the text between two positions, or the decoded one.
+// scalar adds a field with the text between two positions, or with the decoded text.
 func (d *document) scalar(name FieldName, from, to int, decoded []byte) {
 	s := d.s
 	f := Field{Name: name, start: d.at + int32(from), end: d.at + int32(to)}

@@ -6,8 +6,7 @@ import (
 	"strconv"
 )
 
-// Number is the place of a number in the order of all values of a float64, after rounding. The next
-// value has the next place, with one exception: 0 and -0 share that of 0.
+// Number is the place of a number in the order of all values of a float64, after rounding. The next value has the next place, with one exception: 0 and -0 share one place.
 type Number uint64
 
 // NumberMax is the length of the longest text that is compared as a number. Integers of 256 bits
@@ -49,8 +48,7 @@ const exactDigits = 15
 
 var powersOfTen = [exactDigits + 1]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
 
-// decimal reads numbers such as -12.50. It is there for speed: nearly all numbers are so, and most other texts are excluded by their first bytes.
-// Without exact, possible says whether the text may be another number.
+// decimal reads numbers such as -12.50. It is there for speed: nearly all numbers have this form, and most other texts are excluded by their first bytes. If exact is false, possible says whether the text may be a number in another form.
 func decimal(text []byte) (n float64, exact, possible bool) {
 	i := 0
 	if text[0] == '-' {

@@ -21,7 +21,7 @@ func (n Number) appendText(dst []byte) []byte {
 	return strconv.AppendFloat(dst, math.Float64frombits(b), 'e', -1, 64)
 }
 
-// Rounded reports whether a number may be another one than that which stands for its place.
+// Rounded reports whether a number may differ from the number that stands for its place.
 func Rounded(number []byte) bool {
 	if len(number) <= exactDigits && bytes.IndexByte(number, 'e') < 0 && bytes.IndexByte(number, 'E') < 0 {
 		return false
@@ -59,7 +59,7 @@ func digitsOf(buf []byte, place Number, number []byte) scientific {
 func decimalDigits(buf, number []byte) scientific {
 	s, fraction := scientific{sign: 1}, false
 	if i := bytes.IndexAny(number, "eE"); i >= 0 {
-		// The only error is that of a range, with the nearest exponent.
+		// The only possible error is out of range; ParseInt then returns the nearest exponent.
 		s.exponent, _ = strconv.ParseInt(string(number[i+1:]), 10, 32)
 		number = number[:i]
 	}

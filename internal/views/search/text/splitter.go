@@ -47,7 +47,7 @@ type span struct {
 	text  []byte
 }
 
-// Split replaces the words and fields by those of another record.
+// Split replaces the words and fields with the words and fields of another record.
 func (s *Splitter) Split(r *record.View) {
 	s.reset()
 	if r.Key != nil {

@@ -105,7 +105,7 @@ func (s *Splitter) foreignWords(text []byte, from, to int, at int32) {
 	s.folded = word[:0]
 }
 
-// Fold returns a text, which has no separators, as its words are compared.
+// Fold returns the folded form, in which words are compared, of a text without separators.
 func Fold(word []byte) []byte {
 	table, folded, composed := runes(), []byte(nil), true
 	for _, r := range string(word) {

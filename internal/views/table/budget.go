@@ -10,12 +10,12 @@ import (
 const (
 	// readMax is the time after which a file ends although it is not full: records may compress well, or come slowly from the bucket.
 	readMax = 30 * time.Second
-	// readMin is the least share of that which a file gets.
+	// readMin is the smallest share of readMax that a file gets.
 	readMin = time.Second
 	// firstReadsMax is the time that the first reads of all partitions may take beyond their shares. Together with readMax, schemaRounds
 	// files fit into collectMax.
 	firstReadsMax = 30 * time.Second
-	// stalledRead is the time after which a first read is reported. With many partitions, their turns end sooner although the bucket is well.
+	// stalledRead is the time after which a first read is reported. With many partitions, their turns end sooner although the bucket is healthy.
 	stalledRead = 5 * time.Second
 )
 
@@ -23,7 +23,7 @@ const (
 type budget struct {
 	clock clock.Clock
 	left  time.Duration // shared equally by the partitions that have yet to be read
-	spare time.Duration // for first reads, whichever need it
+	spare time.Duration // for the first reads that need it
 }
 
 // begin takes the slot for building a file, and returns the file's budget. It shares the time with the files that wait: otherwise their time would end while
@@ -47,7 +47,7 @@ type turn struct {
 	share time.Duration
 }
 
-// turn begins that of the next of n partitions.
+// turn begins the turn of the next of n partitions.
 func (b *budget) turn(n int) turn {
 	return turn{budget: b, began: b.clock.Now(), share: b.left / time.Duration(n)}
 }

@@ -26,12 +26,12 @@ const (
 	// stateMax is the age at which the table is loaded again before a commit. A coordinator that was suspended for longer must not continue
 	// from an old version: its successors may already have been deleted.
 	stateMax = time.Hour
-	// cycleMax bounds one commit, and collectMax the time for its files. Partitions whose leader needs longer wait for the next one.
+	// cycleMax bounds one commit, and collectMax the time for its files. Partitions whose leader needs longer wait for the next commit.
 	cycleMax   = 10 * time.Minute
 	collectMax = cycleMax / 2
 	// retryMax is the longest pause after a failure.
 	retryMax = 30 * time.Second
-	// schemaRounds is how often leaders are asked for a file with more columns before what does not fit is kept whole.
+	// schemaRounds is how often leaders are asked for a file with more columns before values that do not fit are kept whole.
 	schemaRounds = 4
 )
 
@@ -58,12 +58,14 @@ type coordinator struct {
 	// The following belong to run.
 	table    *iceberg.Table // nil if it has to be loaded
 	loadedAt time.Time
-	hinted   int                    // the version that this coordinator has told engines without a catalog; 0 after the table was loaded
-	next     map[int32]kafka.Offset // of the table, or after records that do not belong into it
-	epochs   epochs
-	swept    time.Time
-	awaited  time.Time // since when files of a copied table are missing; zero if none are
-	strayed  bool      // a sweep has found a path outside of the table's location
+	// the version that this coordinator has hinted to engines without a catalog; 0 after the table was loaded
+	hinted int
+	// the table's next offsets, or later ones after records that do not belong in the table
+	next    map[int32]kafka.Offset
+	epochs  epochs
+	swept   time.Time
+	awaited time.Time // since when files of a copied table are missing; zero if none are
+	strayed bool      // a sweep has found a path outside of the table's location
 
 	mu struct {
 		sync.Mutex
@@ -74,7 +76,7 @@ type coordinator struct {
 // Status is the state of a table as its coordinator knows it.
 type Status struct {
 	Topic string `json:"topic"`
-	// LagRecords is the number of offsets that are committed in the log but not in the table, at the last check; -1 before the first one.
+	// LagRecords is the number of offsets that are committed in the log but not in the table, at the last check; -1 before the first check.
 	LagRecords int64 `json:"lag_records"`
 	// Complete is when the table last had all committed records; zero if it never had.
 	Complete  time.Time `json:"complete"`
@@ -99,7 +101,8 @@ func newCoordinator(s *Service, t *metadata.Topic, dir string) *coordinator {
 	c := &coordinator{s: s, topic: t.ID, name: t.Name, dir: dir, log: s.o.Logger.With("topic", t.Name)}
 	c.ctx, c.stop = context.WithCancel(s.ctx)
 	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
-	c.swept = c.mu.status.Complete.Add(time.Hour - sweepInterval) // not at every change of the leader
+	// so that a change of the leader does not cause a sweep
+	c.swept = c.mu.status.Complete.Add(time.Hour - sweepInterval)
 	return c
 }
 
@@ -152,7 +155,7 @@ func (c *coordinator) await(began time.Time) {
 // failuresMin is the number of failures in a row that count as a problem: elections and the creation of a topic cause fewer.
 const failuresMin = 4
 
-// report logs a problem once, and its end.
+// report logs a problem once, and logs when it has ended.
 func (c *coordinator) report(err error, failures int) {
 	c.mu.Lock()
 	before := c.mu.status.Error
@@ -180,7 +183,7 @@ func (c *coordinator) interval() time.Duration {
 	return clock.Millis(resolved.TableIntervalMillis)
 }
 
-// cycle writes and commits what is new. It reports whether there is more than the files hold.
+// cycle writes and commits the new records. It reports whether there are more records than the files hold.
 func (c *coordinator) cycle() (more bool, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
 	defer cancel()
@@ -235,7 +238,7 @@ func (c *coordinator) cycle() (more bool, err error) {
 			return false, err
 		}
 	}
-	moved := advance(c.next, next) // also after records that are in no file: aborted ones
+	moved := advance(c.next, next) // also past aborted records, which are in no file
 	if len(lost) > 0 {
 		if err := c.remove(ctx, lost); err != nil {
 			c.table = nil
@@ -248,8 +251,7 @@ func (c *coordinator) cycle() (more bool, err error) {
 	return lag > 0 && (moved || len(files)+len(lost) > 0), errors.Join(problems...)
 }
 
-// fenced also forgets the table: another cluster may change it, or its last commit may have gone to
-// the directory below a vanished mount.
+// fenced is Service.fenced, and forgets the table after an error: another cluster may change it, or its last commit may have gone to the directory below a vanished mount.
 func (c *coordinator) fenced() error {
 	err := c.s.fenced()
 	if err != nil {
@@ -402,7 +404,7 @@ func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, colu
 	return c.use(ctx, t)
 }
 
-// use continues from a version that this coordinator has committed, unless it was suspended meanwhile: then this may not be the last version, but one that others had deleted.
+// use continues from a version that this coordinator has committed, unless it was suspended meanwhile: then the version may not be the last one, but an old number that other coordinators had deleted.
 func (c *coordinator) use(ctx context.Context, t *iceberg.Table) error {
 	now := c.s.o.Clock.Now()
 	if !c.fresh(now) {
@@ -413,7 +415,7 @@ func (c *coordinator) use(ctx context.Context, t *iceberg.Table) error {
 	return nil
 }
 
-// hint tells engines without a catalog the last version, also if the coordinator before was killed between a commit and its hint. What fails is repeated in the next cycle.
+// hint tells engines without a catalog the last version, also if the previous coordinator was killed between a commit and its hint. A failed hint is repeated in the next cycle.
 func (c *coordinator) hint(ctx context.Context) {
 	if c.table == nil || c.table.Version == c.hinted {
 		return

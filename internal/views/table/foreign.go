@@ -26,11 +26,10 @@ func progress(t *iceberg.Table) (map[int32]kafka.Offset, epochs, error) {
 	return next, decodeEpochs(t.Meta.Properties[epochsProperty], next), nil
 }
 
-// superseded reports whether another writer is known to have committed. An idle table must notice
-// that before an election gives this cluster the epochs of a copy.
+// superseded reports whether another writer is known to have committed. An idle table must notice such a commit before an election gives this cluster the epochs of a copy.
 func (c *coordinator) superseded(ctx context.Context) bool {
 	newer, err := c.table.Superseded(ctx)
-	if err != nil { // a commit would find it, too
+	if err != nil { // a commit would find the newer version, too
 		c.log.Debug("cannot look for a newer version of the table", "error", err)
 	}
 	return newer

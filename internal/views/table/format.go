@@ -60,7 +60,7 @@ func (v values) format(decoders *registry.Decoders) (f datafile.Format, err erro
 	return f, nil
 }
 
-// format returns the format that a coordinator asks for. Below level 5 there are only two.
+// format returns the format that a coordinator asks for. Below level 5 there are only two formats.
 func (q *request) format(decoders *registry.Decoders) (datafile.Format, error) {
 	if q.Values == nil {
 		return datafile.Format{Objects: q.Objects}, nil
@@ -73,7 +73,7 @@ func Check(c *config.Config, overrides map[string]string) error {
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), func(k string) bool { return strings.HasPrefix(k, config.TableKey) }) {
 		return nil
 	}
-	t, _ := c.ResolveTopic(overrides) // its errors were reported
+	t, _ := c.ResolveTopic(overrides) // its errors were reported earlier
 	v := valuesOf(&t)
 	switch {
 	case v.Schema != "" && (v.Kind == config.TableBytes || v.Kind == config.TableRegistry):

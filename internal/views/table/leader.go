@@ -26,11 +26,11 @@ const (
 	fileMaxBytes = 16 * fileBytes
 	// readBytes is the size of one read from a log. The writer pauses after each, so that it never keeps a processor for long.
 	readBytes = 256 << 10
-	// readWorkMax is the time of a read that counts as work at most. The rest is a wait for the bucket.
+	// readWorkMax is the longest time of a read that counts as work. The rest is a wait for the bucket.
 	readWorkMax = time.Second
 )
 
-// build answers a coordinator: with a file of the committed records from the given offsets on, of as much as fits.
+// build answers a coordinator with a file of as many committed records as fit, from the given offsets on.
 func (s *Service) build(ctx context.Context, q *request) (a *answer, err error) {
 	defer s.contain(q, &err)
 	id, err := parseTopic(q.Topic)
@@ -72,7 +72,7 @@ func (s *Service) contain(q *request, err *error) {
 // loadMax bounds the time for loading a schema. Meanwhile other tables continue.
 const loadMax = 30 * time.Second
 
-// load loads the schemas of the records at which partitions had to stop. It reports false if one is not available.
+// load loads the schemas of the records at which partitions had to stop. It reports false if a schema is not available.
 func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry.MissingError) bool {
 	ctx, cancel := context.WithTimeout(ctx, loadMax)
 	defer cancel()
@@ -133,13 +133,13 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	return a, missing, err
 }
 
-// offsets returns where the partition's records begin and end, beside those that the table has.
+// offsets returns where the partition's records that are not in the table begin and end.
 func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	at := kafka.TopicPartition{Topic: id, Partition: p.Partition}
 	start, end, epoch, err := s.o.Log.Bounds(at)
 	switch {
 	case err != nil, p.Epoch == nil, *p.Epoch == epoch, p.From == kafka.NoOffset:
-	case *p.Epoch > epoch: // what this node lacks is not lost
+	case *p.Epoch > epoch: // records that this node lacks are not lost
 		err = fmt.Errorf("the table has records of the leader epoch %d, and broker %d leads in %d: its metadata are old", *p.Epoch, s.o.NodeID, epoch)
 	default:
 		var kept kafka.Offset
@@ -163,8 +163,7 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	return p
 }
 
-// fill writes records of a partition until the file has grown by about share bytes, or its turn is over. If the log cannot be read further, the file has the
-// records before; also if the next one needs a schema or columns, which the error says. After other errors the file is unusable.
+// fill writes records of a partition until the file has grown by about share bytes, or its turn is over. If the log cannot be read further, the file keeps the records read so far. The same holds if the next record needs a schema or columns, which the error says. After other errors the file is unusable.
 func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int, t turn) (span, error) {
 	p = s.offsets(ctx, id, p)
 	if p.Error != "" || p.Lost {
@@ -200,7 +199,7 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 		var failed error
 		soon, cancel := t.limit(ctx, first)
 		next, err := s.o.Log.Read(soon, kafka.TopicPartition{Topic: id, Partition: p.Partition}, p.From, min(readBytes, share), func(r *record.Record) error {
-			if r.Offset < p.From || r.Offset >= p.End { // the first batch may begin below
+			if r.Offset < p.From || r.Offset >= p.End { // the first batch may begin below p.From
 				return nil
 			}
 			if failed = w.Add(p.Partition, r); failed == nil {

@@ -15,10 +15,10 @@ import (
 // sweepInterval is the time between two searches for files that no snapshot names.
 const sweepInterval = 24 * time.Hour
 
-// sweepRetry is the time until the next one after a failure: it reads all manifests.
+// sweepRetry is the time until the next sweep after a failure: a sweep reads all manifests.
 const sweepRetry = time.Hour
 
-// maintain merges small files and deletes old ones. What fails is repeated after the next commit.
+// maintain merges small files and deletes old files. A failed step is repeated after the next commit.
 func (c *coordinator) maintain(ctx context.Context) {
 	if err := c.merge(ctx); err != nil {
 		if !errors.Is(err, iceberg.ErrLost) {
@@ -31,7 +31,8 @@ func (c *coordinator) maintain(ctx context.Context) {
 	if c.table.Version == 0 || now.Sub(c.swept) < sweepInterval {
 		return
 	}
-	if !c.fresh(now) { // the node was suspended: what an old version does not name may belong to a new one
+	// the node was suspended: files that an old version does not name may belong to a new version
+	if !c.fresh(now) {
 		c.table = nil
 		return
 	}
@@ -74,7 +75,7 @@ func (c *coordinator) merge(ctx context.Context) error {
 	return c.use(ctx, t)
 }
 
-// combine writes the rows of files into larger ones, except for those that drop chooses; nil: none.
+// combine writes the rows of files into larger files, except the rows that drop chooses. A nil drop keeps all rows.
 func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, drop func(partition int32, offset int64) bool) ([]iceberg.DataFile, error) {
 	var files []iceberg.DataFile
 	var w *datafile.Writer
@@ -112,7 +113,7 @@ type lostFile struct{ error }
 
 func (e *lostFile) Unwrap() error { return e.error }
 
-// copyFile adds the rows of a data file to w, except for those that drop chooses.
+// copyFile adds the rows of a data file to w, except for the rows that drop chooses.
 func (c *coordinator) copyFile(ctx context.Context, w *datafile.Writer, path string, drop func(partition int32, offset int64) bool) error {
 	key := c.table.Key(path)
 	if key == "" {

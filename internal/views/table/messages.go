@@ -34,7 +34,7 @@ type span struct {
 	End     kafka.Offset `json:"end,omitempty"` // the last stable offset
 	// Epoch is the partition's leader epoch when the records below From were read; nil if unknown.
 	Epoch *kafka.LeaderEpoch `json:"epoch,omitempty"`
-	// Lost reports that the topic has lost records of the table: those from the offset From on. There are no new ones in the file.
+	// Lost reports that the topic has lost records of the table: those from the offset From on. There are no new records in the file.
 	Lost  bool   `json:"lost,omitempty"`
 	Error string `json:"error,omitempty"`
 }

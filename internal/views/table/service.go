@@ -48,11 +48,11 @@ type Options struct {
 	Log     Log
 	// Call calls the method Table of another node.
 	Call func(ctx context.Context, to kafka.BrokerID, body []byte) ([]byte, error)
-	// ClientConfig is what query engines need to read the bucket, apart from credentials, with the names of Iceberg's properties.
+	// ClientConfig holds the settings that query engines need to read the bucket, apart from credentials, with the names of Iceberg's properties.
 	ClientConfig map[string]string
 	// Schemas is the registry for topics with chronik.table.value=registry; nil for none.
 	Schemas registry.Schemas
-	// Fenced returns an error if another cluster has taken over this one's directory in the bucket; nil: never.
+	// Fenced returns an error if another cluster has taken over this cluster's directory in the bucket. A nil function never fails.
 	Fenced func() error
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -62,8 +62,8 @@ type Options struct {
 type Service struct {
 	o        Options
 	decoders *registry.Decoders // nil without a registry
-	building chan struct{}      // a slot of one
-	waiting  atomic.Int64       // files that wait for it
+	building chan struct{}      // has one slot, taken while a file is built
+	waiting  atomic.Int64       // files that wait for the slot
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc

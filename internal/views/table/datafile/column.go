@@ -19,8 +19,8 @@ type column struct {
 	defined  int   // the definition level at which it is not null
 
 	value *jsonlite.Value // of the object that is being written
-	typed *typed.Value    // the same of a value with a schema,
-	plan  *plan           // and how it is written
+	typed *typed.Value    // like value, for a value with a schema
+	plan  *plan           // how typed is written
 
 	nanos      int64 // of the time in an earlier column of the object that is being written
 	lacksNanos bool  // a column for the nanoseconds of this time was requested
@@ -143,7 +143,7 @@ func (l *layout) column(f *schema.Field, parent *column, path []string) *column 
 	return c
 }
 
-// miss returns the shape of what does not fit below the column.
+// miss returns the shape of the values that do not fit below the column.
 func (c *column) miss(top *schema.Shape) *schema.Shape {
 	switch {
 	case c == nil:

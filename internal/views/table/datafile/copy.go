@@ -11,8 +11,7 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// Copy adds the rows of another file of the same table, except for those that drop chooses; nil: none. Columns that it does not have are null.
-// Copy and Add exclude each other.
+// Copy adds the rows of another file of the same table, except the rows that drop chooses; a nil drop keeps all rows. Columns that the file does not have are null. Copy and Add exclude each other.
 func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) bool) error {
 	f, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
 	if err != nil {
@@ -126,7 +125,7 @@ func (w *Writer) copyColumn(leaf int, c *column, group parquet.RowGroup, there m
 	return nil
 }
 
-// eachPage calls f for the values of each page, which has whole rows, without those of dropped rows.
+// eachPage calls f for the values of each page, which has whole rows, without the values of dropped rows.
 func eachPage(chunk parquet.ColumnChunk, rows chosen, f func([]parquet.Value) error) error {
 	pages := chunk.Pages()
 	defer pages.Close()
@@ -156,7 +155,7 @@ func eachPage(chunk parquet.ColumnChunk, rows chosen, f func([]parquet.Value) er
 	}
 }
 
-// filter removes the values of dropped rows. row is the last row before.
+// filter removes the values of dropped rows. row is the last row of the previous page.
 func (c chosen) filter(values []parquet.Value, row *int) []parquet.Value {
 	if c.dropped == nil {
 		return values

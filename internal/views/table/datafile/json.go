@@ -49,7 +49,7 @@ func loneSurrogate(value []byte) bool {
 	}
 }
 
-// object writes the columns of an object. It reports whether they hold all of it.
+// object writes the columns of an object. It reports whether the columns hold the whole object.
 func (w *Writer) object(parent *column, children []*column, sources map[string][]*column, v *jsonlite.Value, rep, def int) bool {
 	complete := true
 	for name, value := range v.Object {
@@ -136,7 +136,7 @@ func fits(c *column, v *jsonlite.Value) bool {
 	return ok
 }
 
-// put writes a value that fits the column, or null. It reports whether the column holds all of it.
+// put writes a value that fits the column, or null. It reports whether the column holds the whole value.
 func (w *Writer) put(c *column, v *jsonlite.Value, rep, def int) bool {
 	if v == nil || v.Kind() == jsonlite.Null {
 		w.nulls(c, rep, def)

@@ -9,7 +9,7 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// prefer puts the columns with stated types before others of the same field.
+// prefer puts the columns with stated types before other columns of the same field.
 func (l *layout) prefer(stated []*schema.Field) { prefer(l.fields, stated) }
 
 func prefer(sources map[string][]*column, stated []*schema.Field) {
@@ -27,7 +27,7 @@ func prefer(sources map[string][]*column, stated []*schema.Field) {
 	}
 }
 
-// prefer does the same inside of a column.
+// prefer applies the same order to the fields inside a column.
 func (c *column) prefer(stated *schema.Field) {
 	if c.Kind == schema.Struct {
 		prefer(c.sources, stated.Fields)

@@ -152,7 +152,8 @@ func (w *Writer) keepNanos(c *column, nanos int64) bool {
 		if beside.Kind != schema.Long {
 			continue
 		}
-		if beside.ID < c.ID { // it has been written: it belongs to a field with that name
+		// that column has been written already: it belongs to a field with that name
+		if beside.ID < c.ID {
 			return false
 		}
 		beside.nanos = nanos

@@ -38,7 +38,7 @@ func (l *layout) stats(m *format.FileMetaData) []ColumnStats {
 			}
 			kind := l.byLeaf[i].physical()
 			if nan(kind, low) {
-				continue // Iceberg's bounds ignore them
+				continue // Iceberg's bounds ignore NaN
 			}
 			if s.Lower == nil || compare(kind, low, s.Lower) < 0 {
 				s.Lower = low

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// plan says which column a field with a stated type has, and which its own fields have.
+// plan maps a field with a stated type, and its inner fields, to columns.
 type plan struct {
 	column *column // nil if there is none
 	fields []*plan
@@ -48,7 +48,7 @@ func (p *plan) missing() bool {
 	return false
 }
 
-// ErrColumns is returned by Add for a record whose schema needs more columns. Misses has them.
+// ErrColumns is returned by Add for a record whose schema needs more columns. Writer.Misses names these columns.
 var ErrColumns = errors.New("the table has no columns for the schema")
 
 // plansOf returns the plans of a decoder's columns.
@@ -73,7 +73,7 @@ func (w *Writer) plansOf(d typed.Decoder) ([]*plan, error) {
 	return plans, nil
 }
 
-// typed writes the columns of a value whose schema is known. It returns what kafka.value has to keep of it.
+// typed writes the columns of a value whose schema is known. It returns the bytes that kafka.value has to keep.
 func (w *Writer) typed(r *record.Record) ([]byte, error) {
 	d, encoded, err := w.format.Source.Find(r)
 	if err != nil && !errors.Is(err, typed.ErrNoSchema) {
@@ -172,8 +172,8 @@ func (w *Writer) store(p *plan, v *typed.Value, rep, def int) bool {
 
 // Format says which columns values have.
 type Format struct {
-	Objects bool            // fields of JSON objects become columns,
-	Stated  []*schema.Field // some of them with these types
+	Objects bool            // fields of JSON objects become columns
+	Stated  []*schema.Field // the JSON fields that have stated types
 	Source  typed.Source    // values have schemas; nil if not
 	Final   bool            // values whose schema needs more columns are kept whole
 }

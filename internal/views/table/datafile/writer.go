@@ -18,8 +18,8 @@ const (
 	pageBytes      = 256 << 10
 	pagesBytes     = 16 << 20 // of all columns together
 	dictionaryMax  = 1 << 20
-	timestampFirst = -62135596800000 // 0001-01-01T00:00:00Z, in milliseconds: engines have no earlier time,
-	timestampLast  = 253402300799999 // and none after 9999-12-31
+	timestampFirst = -62135596800000 // 0001-01-01T00:00:00Z, in milliseconds: engines have no earlier time
+	timestampLast  = 253402300799999 // engines have no time after 9999-12-31
 )
 
 // Writer writes one file. It is not safe for concurrent use.
@@ -61,8 +61,7 @@ func NewWriter(s *schema.Schema, f Format) *Writer {
 	return w
 }
 
-// Add writes a record. It keeps r's slices until the next call of Flush or Close. After ErrColumns and errors of the format's source, the file
-// has the records before.
+// Add writes a record. It keeps r's slices until the next call of Flush or Close. After ErrColumns and errors of the format's source, the file keeps the earlier records.
 func (w *Writer) Add(partition int32, r *record.Record) error {
 	for i := range w.values {
 		w.marks[i] = len(w.values[i])
@@ -95,7 +94,7 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 	return nil
 }
 
-// json writes the columns of a JSON object. It returns what kafka.value has to keep: value, or nothing.
+// json writes the columns of a JSON object. It returns the bytes that kafka.value has to keep: value, or nil.
 func (w *Writer) json(value, encoded []byte) []byte {
 	v := parseObject(encoded)
 	if v == nil {
@@ -117,7 +116,7 @@ func (w *Writer) empty() {
 	}
 }
 
-// filled reports whether the current row has a value in a column. If it has none, it would look like a record without a value.
+// filled reports whether the current row has a value in a column. A row without any would look like a record without a value.
 func (w *Writer) filled(columns []*column) bool {
 	for _, c := range columns {
 		for _, leaf := range c.leaves {
@@ -175,7 +174,7 @@ func (w *Writer) nulls(c *column, rep, def int) {
 	w.pending += len(c.leaves)
 }
 
-// Flush copies what Add has kept of the caller's records.
+// Flush copies the data that Add still references in the caller's records.
 func (w *Writer) Flush() error {
 	for i, values := range w.values {
 		if len(values) == 0 { // parquet-go derives an invalid pointer from a nil slice
@@ -191,7 +190,7 @@ func (w *Writer) Flush() error {
 	return nil
 }
 
-// Misses returns what no column holds so far.
+// Misses returns the shape of the values that no column has held so far.
 func (w *Writer) Misses() *schema.Shape { return &w.misses }
 
 // Rows returns the number of records.

@@ -9,7 +9,7 @@ import (
 const (
 	// mergeWidth is the number of manifests of similar size that are merged into one.
 	mergeWidth = 10
-	// mergedMax is the number of files from which on a manifest stays as it is.
+	// mergedMax is the number of files at which a manifest stays as it is.
 	mergedMax = 5000
 	// SmallBytes is the size below which data files are merged.
 	SmallBytes = 16 << 20
@@ -69,7 +69,7 @@ func (t *Table) merge(ctx context.Context, list, chosen []manifest) (*Merge, err
 	return m, nil
 }
 
-// Containing returns what has to be replaced if the chosen data files are; nil if there are none.
+// Containing returns the manifests and data files to replace in order to replace the chosen data files; nil if no file is chosen.
 func (t *Table) Containing(ctx context.Context, chosen func(*DataFile) bool) (*Merge, error) {
 	list, err := t.list(ctx)
 	if err != nil {

@@ -32,13 +32,13 @@ type Metadata struct {
 	MetadataLog        []MetadataLogged  `json:"metadata-log"`
 }
 
-// PartitionSpec is always the one without fields.
+// PartitionSpec is always the spec without fields.
 type PartitionSpec struct {
 	SpecID int        `json:"spec-id"`
 	Fields []struct{} `json:"fields"`
 }
 
-// SortOrder is always the one without fields.
+// SortOrder is always the order without fields.
 type SortOrder struct {
 	OrderID int        `json:"order-id"`
 	Fields  []struct{} `json:"fields"`

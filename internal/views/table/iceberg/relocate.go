@@ -19,13 +19,10 @@ var (
 	ErrIncomplete = errors.New("the copy of the table is incomplete")
 )
 
-// keptProperty is the time, in milliseconds since 1970, of the newest data file that Sweep must
-// keep although no snapshot names it. Versions that Relocate has abandoned may be the only ones
-// with records that the topic no longer has, and their manifests may be lost.
+// keptProperty is the time, in milliseconds since 1970, of the newest data file that Sweep must keep although no snapshot names it. Versions that Relocate has abandoned may be the only versions with records that the topic no longer has, and their manifests may be lost.
 const keptProperty = "chronik.data-kept-until"
 
-// Moved reports whether the table was written at another location: in the bucket of which this one
-// is a copy, or under another name of this bucket.
+// Moved reports whether the table was written at another location: in the bucket of which this bucket is a copy, or under another name of this bucket.
 func (t *Table) Moved() bool { return t.Meta.Location != Location(t.bucket, t.dir) }
 
 // Holds reports whether a path is below the table's directory in this bucket.
@@ -40,8 +37,9 @@ func (t *Table) outside(location string) error {
 
 // Relocation says what Relocate has done.
 type Relocation struct {
-	Table   *Table
-	Version int    // whose contents the table has: an earlier one if files of the last are missing
+	Table *Table
+	// the version whose contents the table has: an earlier version if files of the last are missing
+	Version int
 	Dropped int    // earlier snapshots whose manifests are missing
 	Missing string // the key of a data file that the table needs and lacks; empty if there is none
 }
@@ -93,7 +91,7 @@ type relocator struct {
 type moved struct {
 	missing string // the key of one of its data files that the bucket lacks
 	stale   bool   // it has paths to rewrite
-	path    string // at the new location; empty until it is there
+	path    string // at the new location; empty until the manifest is written there
 	length  int64
 }
 
@@ -183,7 +181,7 @@ func (r *relocator) path(e *entry) string {
 	return e.File.Path
 }
 
-// rewrite returns metadata for the new location, after it has written their manifests.
+// rewrite returns metadata for the new location, after it has written the new manifests.
 func (r *relocator) rewrite(ctx context.Context, from *Metadata) (*Metadata, error) {
 	named := map[int64]bool{}
 	for _, ref := range from.Refs {
@@ -200,7 +198,8 @@ func (r *relocator) rewrite(ctx context.Context, from *Metadata) (*Metadata, err
 		case !errors.Is(err, bucket.ErrNotFound) || s.SnapshotID == from.CurrentSnapshotID:
 			return nil, err
 		case !named[s.SnapshotID]:
-			continue // it would expire within days; a tag keeps its path, which prevents sweeps
+			// the snapshot would expire within days; a tag keeps its path, which prevents sweeps
+			continue
 		}
 		next.Snapshots = append(next.Snapshots, s)
 	}
@@ -236,7 +235,7 @@ func (r *relocator) rewriteList(ctx context.Context, s *Snapshot) (string, error
 	return r.t.writeList(ctx, s, list)
 }
 
-// rewriteManifest reads a manifest once more, because the entries of all may not fit into memory.
+// rewriteManifest reads a manifest once more, because the entries of all manifests may not fit into memory.
 func (r *relocator) rewriteManifest(ctx context.Context, m *manifest, to *moved) error {
 	if !to.stale {
 		to.path, to.length = Location(r.t.bucket, r.t.Key(m.Path)), m.Length

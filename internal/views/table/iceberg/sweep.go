@@ -13,8 +13,7 @@ import (
 // a snapshot that has expired.
 const sweepAge = 3 * 24 * time.Hour
 
-// Sweep deletes old files that no snapshot of the table names: those of failed commits, merged ones, and old metadata. It returns their number.
-// It deletes nothing, and returns ErrOutside, while the table names a file at another location.
+// Sweep deletes old files that no snapshot of the table names: files of failed commits, merged files, and old metadata. It returns their number. It deletes nothing, and returns ErrOutside, while the table names a file at another location.
 func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 	needed, err := t.needed(ctx)
 	if err != nil {

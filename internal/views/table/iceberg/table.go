@@ -69,8 +69,7 @@ func Load(ctx context.Context, b bucket.Bucket, dir string) (*Table, error) {
 	return load(ctx, b, dir, last)
 }
 
-// missing returns the error for a table of which the store lists no version. It is bucket.ErrNotFound only if there has never been one: otherwise, the next commit
-// would begin the table anew, with all records once more.
+// missing returns the error for a table of which the store lists no version. It is bucket.ErrNotFound only if there has never been a version: otherwise, the next commit would begin the table anew, with all records once more.
 func missing(ctx context.Context, b bucket.Bucket, dir string) error {
 	hint, err := bucket.ReadAll(ctx, b, dir+hintKey, 32)
 	switch {
@@ -99,7 +98,7 @@ func LoadHinted(ctx context.Context, b bucket.Bucket, dir string) (*Table, error
 			if t, err := load(ctx, b, dir, version); !errors.Is(err, bucket.ErrNotFound) {
 				return t, err
 			}
-			break // it was deleted long ago
+			break // the hinted version was deleted long ago
 		}
 		if err != nil {
 			return nil, err
@@ -225,11 +224,11 @@ func (t *Table) entries(ctx context.Context, m *manifest) ([]entry, error) {
 	return decode[entry](content, m.Path)
 }
 
-// Change is what a commit changes, beside the files.
+// Change describes a commit, apart from its files.
 type Change struct {
 	Schema     *schema.Schema    // nil: as before
 	Properties map[string]string // added to those of the table
-	Tag        string            // the name under which the snapshot before is kept for ever; empty for none
+	Tag        string            // the name under which the previous snapshot is kept for ever; empty for none
 	Now        time.Time
 }
 
@@ -382,7 +381,7 @@ func (t *Table) Hint(ctx context.Context) error {
 	return t.bucket.Replace(ctx, t.dir+hintKey, []byte(strconv.Itoa(t.Version)))
 }
 
-// summary returns the numbers of a snapshot, from those of the one before and the changed files.
+// summary returns the numbers of a snapshot, from the numbers of the previous snapshot and the changed files.
 func summary(operation string, before *Metadata, entries []entry) map[string]string {
 	var files, rows, size, gone, goneRows, goneSize int64
 	for i := range entries {

@@ -37,10 +37,10 @@ var ErrNotFound = errors.New("the schema registry has no such schema")
 type Schema struct {
 	Type       string // AVRO, PROTOBUF or JSON
 	Text       string
-	References []Reference // also those of references, which come first
+	References []Reference // including indirect references, which come first
 }
 
-// Reference is a schema that another one uses by name.
+// Reference is a schema that another schema uses by name.
 type Reference struct{ Name, Text string }
 
 // Client is a client of a schema registry with Confluent's HTTP API.
@@ -95,7 +95,7 @@ func (c *Client) Schema(ctx context.Context, id ID) (*Schema, error) {
 	return s, c.references(ctx, a, s, map[string]bool{})
 }
 
-// references adds what a schema refers to, each after those that it needs itself.
+// references adds the references of a schema, each after the references that it needs itself.
 func (c *Client) references(ctx context.Context, a *answer, s *Schema, seen map[string]bool) error {
 	for _, r := range a.References {
 		path := "/subjects/" + url.PathEscape(r.Subject) + "/versions/" + strconv.Itoa(r.Version)
@@ -162,7 +162,7 @@ func (c *Client) ask(ctx context.Context, address string) (a *answer, next bool,
 	return a, false, nil
 }
 
-// refusal returns the error of a response. Only a registry's own error codes say that a schema does not exist: a wrong address is not found either.
+// refusal returns the error of a response. Only a registry's own error codes say that a schema does not exist: a wrong address also gets the status 404.
 func refusal(address string, response *http.Response, body []byte) error {
 	var e struct {
 		Code    int    `json:"error_code"`

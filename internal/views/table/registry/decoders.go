@@ -157,7 +157,7 @@ func (s *loaded) message(encoded []byte) (typed.Decoder, error) {
 	return d, nil
 }
 
-// Load loads a schema. One that does not exist, or that cannot be read, counts as loaded: its values remain bytes.
+// Load loads a schema. A schema that does not exist, or that cannot be read, counts as loaded: its values remain bytes.
 func (d *Decoders) Load(ctx context.Context, id ID) error {
 	schema, err := d.schemas.Schema(ctx, id)
 	s := &loaded{}

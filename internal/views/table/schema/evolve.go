@@ -7,7 +7,7 @@ import (
 	"unicode"
 )
 
-// Limits of the columns. What is beyond them stays in kafka.value.
+// Limits of the columns. Values beyond these limits stay in kafka.value.
 const (
 	LeavesMax    = 1000 // columns in a file
 	depthMax     = 5    // levels of structs and lists; deeper ones are JSON text
@@ -40,7 +40,7 @@ func (e *evolution) index(prefix string, fields []*Field) {
 	}
 }
 
-// add returns fields with those that the shape's fields need.
+// add returns fields, extended by the columns that the shape's fields need.
 func (e *evolution) add(prefix string, fields []*Field, s *Shape, depth int) []*Field {
 	fields = slices.Clone(fields)
 	for _, named := range s.Fields {
@@ -121,7 +121,7 @@ func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, d
 var reserved = []string{"_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number", "_change_type",
 	"_change_ordinal", "_commit_snapshot_id"}
 
-// name returns the name of a new column: that of the JSON field, with a number if it is taken.
+// name returns the name of a new column: the name of the JSON field, with a number if that name is taken.
 func (e *evolution) name(prefix, wanted string) string {
 	wanted = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -139,8 +139,7 @@ func (e *evolution) name(prefix, wanted string) string {
 	return name
 }
 
-// kind returns the type of a new column: that of most values, because the others get columns of their own. It is "" if the values do not say
-// it: null, {} and [].
+// kind returns the type of a new column: the type of most values, because the other values get columns of their own. It is "" if the values do not reveal a type: null, {} and [].
 func (s *Shape) kind(depth int) Kind {
 	numbers := s.Seen[LongType] + s.Seen[WideType] + s.Seen[DoubleType]
 	most, kind := 0, Kind("")

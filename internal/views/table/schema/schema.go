@@ -71,10 +71,12 @@ func First() *Schema {
 		{ID: PartitionID, Name: "partition", Required: true, Kind: Int},
 		{ID: OffsetID, Name: "offset", Required: true, Kind: Long},
 		{ID: TimestampID, Name: "timestamp", Kind: Timestamp},
-		{ID: MillisID, Name: "timestamp_millis", Kind: Long}, // only if timestamp cannot hold it
+		// only if timestamp cannot hold the time
+		{ID: MillisID, Name: "timestamp_millis", Kind: Long},
 		{ID: KeyID, Name: "key", Kind: Binary},
 		{ID: HeadersID, Name: "headers", Kind: List, Fields: []*Field{header}},
-		{ID: ValueID, Name: "value", Kind: Binary}, // only if the other columns do not hold all of it
+		// only if the other columns do not hold the whole value
+		{ID: ValueID, Name: "value", Kind: Binary},
 	}}}}
 }
 

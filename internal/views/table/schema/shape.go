@@ -19,7 +19,7 @@ const (
 	types
 )
 
-// Shape says of which types the values of a JSON field were, with those of its own fields and elements. The zero value stands for none.
+// Shape counts the types of the values of a JSON field, including its inner fields and elements. The zero value means that no value was seen.
 type Shape struct {
 	Seen    [types]int    `json:"seen,omitzero"`    // the number of values by type
 	Fields  []*NamedShape `json:"fields,omitempty"` // in the order in which they were seen
@@ -65,10 +65,10 @@ func (s *Shape) Elements() *Shape {
 	return s.Element
 }
 
-// shapeFieldsMax limits the fields of a shape. Nothing is lost if it ends there: the values are kept whole.
+// shapeFieldsMax limits the fields of a shape. Nothing is lost at the limit: the values are kept whole.
 const shapeFieldsMax = 2 * LeavesMax
 
-// Observe adds a value, with what it contains down to depth levels.
+// Observe adds a value, with its contents down to depth levels.
 func (s *Shape) Observe(v *jsonlite.Value, depth int) {
 	switch v.Kind() {
 	case jsonlite.True, jsonlite.False:
@@ -96,7 +96,7 @@ func (s *Shape) Observe(v *jsonlite.Value, depth int) {
 	}
 }
 
-// Merge adds what another shape contains.
+// Merge adds the counts and fields of another shape.
 func (s *Shape) Merge(o *Shape) {
 	for t, n := range o.Seen {
 		s.Seen[t] += n

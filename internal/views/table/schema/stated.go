@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Holds reports whether a column can have all values of a field with a stated type. A struct can: its fields are looked at one by one.
+// Holds reports whether a column can have all values of a field with a stated type. A struct always can: its fields are checked one by one.
 func (f *Field) Holds(stated *Field) bool {
 	switch {
 	case f.Kind != stated.Kind:
@@ -25,7 +25,7 @@ func Find(columns []*Field, stated *Field) int {
 	return slices.IndexFunc(columns, func(f *Field) bool { return f.Source == stated.Source && f.Holds(stated) })
 }
 
-// state returns fields with those that the stated ones need.
+// state returns fields, extended by the columns that the stated fields need.
 func (e *evolution) state(prefix string, fields, stated []*Field) []*Field {
 	fields = slices.Clone(fields)
 	for _, want := range stated {
@@ -49,7 +49,7 @@ func (e *evolution) state(prefix string, fields, stated []*Field) []*Field {
 	return fields
 }
 
-// extend returns f with the fields that the stated one has in addition, at any depth.
+// extend returns f with the fields that the stated field has in addition, at any depth.
 func (e *evolution) extend(prefix string, f, stated *Field) *Field {
 	if f.Fields == nil {
 		return f

@@ -124,10 +124,11 @@ func (p *typeParser) typ(depth int) (*Field, error) {
 			return f, nil
 		}
 	}
-	return nil, fmt.Errorf("%q is not a type; they are boolean, long, double, decimal(PRECISION,SCALE), date, time, timestamp, timestamptz, uuid, string, list<TYPE>, map<string, TYPE> and struct<NAME: TYPE, …>", name)
+	return nil, fmt.Errorf("%q is not a type; they are boolean, long, double, decimal(PRECISION,SCALE), date, time, timestamp, timestamptz, uuid, string, list<TYPE>, map<string, TYPE> and struct<NAME: TYPE, …>",
+		name)
 }
 
-// inner reads the types inside of another one.
+// inner reads the types inside another type.
 func (p *typeParser) inner(f *Field, depth int) (err error) {
 	if f.Kind == Struct {
 		f.Fields, err = p.fields(depth)

@@ -11,11 +11,11 @@ import (
 // Part is how one type becomes columns; V is the decoder's form of a value. Most types have one column.
 type Part[V any] struct {
 	Columns []*schema.Field
-	// Put sets what the columns hold of a value. It reports whether that is all of it.
+	// Put stores a value in the columns. It reports whether they hold the whole value.
 	Put func(a *Arena, v V, columns []Value) bool
 }
 
-// Limits of stated types. What is beyond them becomes JSON text.
+// Limits of stated types. Types beyond these limits become JSON text.
 const (
 	depthMax   = 12
 	columnsMax = 4 * schema.LeavesMax // schema.Evolve takes the first schema.LeavesMax
@@ -43,8 +43,7 @@ func Scalar[V any](b *Budget, name string, column schema.Field, put func(v V) (p
 	}}
 }
 
-// Struct returns the part of a type with fields. field returns the value of one, or false if it is null. A struct without fields is a boolean,
-// which is true, because tables have no empty structs.
+// Struct returns the part of a type with fields. field returns the value of one field, or false if it is null. A struct without fields is a boolean, which is true, because tables have no empty structs.
 func Struct[V any](b *Budget, name string, fields []Part[V], field func(v V, i int) (V, bool)) Part[V] {
 	s := &schema.Field{Name: name, Source: name, Kind: schema.Struct}
 	for _, f := range fields {
@@ -72,7 +71,7 @@ func PutFields[V any](a *Arena, v V, fields []Part[V], columns []Value, field fu
 	return complete
 }
 
-// List returns the part of a list. elements returns its elements, and false for one that is null.
+// List returns the part of a list. elements returns its elements, and false for an element that is null.
 func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq2[V, bool])) Part[V] {
 	element = inner(element, "element")
 	list := &schema.Field{Name: name, Source: name, Kind: schema.List, Fields: element.Columns}

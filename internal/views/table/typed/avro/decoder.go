@@ -37,7 +37,7 @@ func plain() []avro.SchemaOpt {
 	return options
 }
 
-// New returns the decoder of a schema. References are schemas whose types it uses; those that they use come before them.
+// New returns the decoder of a schema. References are schemas whose types it uses; each reference follows the schemas that it uses itself.
 func New(text string, references ...string) (*Decoder, error) {
 	var cache avro.SchemaCache
 	for i, r := range references {

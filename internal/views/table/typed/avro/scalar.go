@@ -47,7 +47,7 @@ func (c *compiler) scalar(name string, n *avro.SchemaNode) typed.Part[any] {
 	switch n.Type {
 	case "boolean":
 		return one(schema.Boolean, func(v any) (parquet.Value, bool) { return parquet.BooleanValue(v.(bool)), true })
-	case "int": // a field of type int often becomes a long one later
+	case "int": // a field of type int often becomes a long later
 		return one(schema.Long, func(v any) (parquet.Value, bool) { return parquet.Int64Value(int64(v.(int32))), true })
 	case "long":
 		return one(schema.Long, func(v any) (parquet.Value, bool) { return parquet.Int64Value(v.(int64)), true })
@@ -66,7 +66,7 @@ func text(v any) (parquet.Value, bool) {
 	return parquet.ValueOf(s), utf8.ValidString(s)
 }
 
-// timestamp returns the part of a time since 1970. Nanoseconds have a second column for what microseconds do not hold.
+// timestamp returns the part of a time since 1970. Nanoseconds have a second column for the digits beyond microseconds.
 func timestamp(b *typed.Budget, name string, kind schema.Kind, unit string) typed.Part[any] {
 	column := schema.Field{Kind: kind}
 	switch unit {
@@ -92,7 +92,7 @@ func (c *compiler) decimal(name string, n *avro.SchemaNode) typed.Part[any] {
 	if n.Precision > schema.PrecisionMax {
 		return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.String}, func(v any) (parquet.Value, bool) {
 			unscaled := v.([]byte)
-			if len(unscaled) > decimalTextMax { // it would take long
+			if len(unscaled) > decimalTextMax { // the conversion would take too long
 				return parquet.Value{}, false
 			}
 			return parquet.ValueOf(avro.RatFromBytes(unscaled, n.Scale).FloatString(n.Scale)), true

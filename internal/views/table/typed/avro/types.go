@@ -42,7 +42,7 @@ func (c *compiler) part(name string, n *avro.SchemaNode) typed.Part[any] {
 	return c.part(name, s.Root())
 }
 
-// nested returns the part of a type with inner types. One that contains itself, and one that is too deep, is JSON text.
+// nested returns the part of a type with inner types. A type that contains itself, or is too deep, becomes JSON text.
 func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 	full := fullName(n)
 	defer c.budget.Leave()
@@ -62,7 +62,7 @@ func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 	return typed.Struct(&c.budget, name, fields, fieldOf(names))
 }
 
-// element returns the part of what an array or a map contains. It has a column even if all values are null.
+// element returns the part of the elements of an array or a map. It has a column even if all values are null.
 func (c *compiler) element(n *avro.SchemaNode) typed.Part[any] {
 	p := c.part("value", n)
 	if len(p.Columns) == 0 {
@@ -129,7 +129,8 @@ func (c *compiler) text(name string, n *avro.SchemaNode) typed.Part[any] {
 		c.err = fmt.Errorf("type %s of field %s: %w", n.Type, name, err)
 		return typed.Part[any]{}
 	}
-	c.tagged = true // without it, a map whose only key is the name of a type would look like a value of that type
+	// without tags, a map whose only key is the name of a type would look like a value of that type
+	c.tagged = true
 	return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.String}, func(v any) (parquet.Value, bool) {
 		b, err := s.EncodeJSON(v)
 		return parquet.ByteArrayValue(b), err == nil && json.Valid(b) && !bytes.Contains(b, replacement)

@@ -17,8 +17,7 @@ type branch struct {
 	columns []int // of the union's columns
 }
 
-// union returns the part of a union. Each type has its own column, except that types with equal columns share one. Of several records, the
-// first has the name of the field; the columns of others, and of those without fields, end with the record's name.
+// union returns the part of a union. Each type has its own column, except that types with equal columns share one. Of several records, the first has the name of the field; the columns of the other records, and of records without fields, end with the record's name.
 func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 	types := make([]*avro.SchemaNode, 0, len(n.Branches))
 	for i := range n.Branches {
@@ -49,7 +48,7 @@ func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 			if t.Type == "record" && (f.Kind == schema.Boolean || f.Kind == schema.Struct && another) {
 				record := t.Name
 				if slices.ContainsFunc(columns, func(o *schema.Field) bool { return o.Source == f.Source+"."+record }) {
-					record = tag // the other one is of another namespace
+					record = tag // the other record is of another namespace
 				}
 				f.Source, f.Name = f.Source+"."+record, f.Name+"_"+record[strings.LastIndexByte(record, '.')+1:]
 			}

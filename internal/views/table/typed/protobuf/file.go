@@ -33,8 +33,7 @@ const mainFile = "//schema.proto"
 // compileMax bounds the time for one schema.
 const compileMax = 10 * time.Second
 
-// Compile reads a schema: the source of a .proto file, or a FileDescriptorSet or FileDescriptorProto in base64. References are the files that it
-// imports, by name. Those of google/protobuf, google/type and confluent need not be there.
+// Compile reads a schema: the source of a .proto file, or a FileDescriptorSet or FileDescriptorProto in base64. References are the files that it imports, by name. The files of google/protobuf, google/type and confluent need not be there.
 func Compile(text string, references map[string]string) (*File, error) {
 	files := map[string]protocompile.SearchResult{}
 	name, implicit := mainFile, map[protoreflect.FullName]bool{}
@@ -82,7 +81,8 @@ func descriptors(text string) []*descriptorpb.FileDescriptorProto {
 	}
 	var set descriptorpb.FileDescriptorSet
 	files := []*descriptorpb.FileDescriptorProto{new(descriptorpb.FileDescriptorProto)}
-	if proto.Unmarshal(b, &set) == nil && len(set.GetFile()) > 0 && !slices.ContainsFunc(set.GetFile(), func(f *descriptorpb.FileDescriptorProto) bool { return f.GetName() == "" }) {
+	if proto.Unmarshal(b, &set) == nil && len(set.GetFile()) > 0 &&
+		!slices.ContainsFunc(set.GetFile(), func(f *descriptorpb.FileDescriptorProto) bool { return f.GetName() == "" }) {
 		files = set.GetFile()
 	} else if proto.Unmarshal(b, files[0]) != nil || files[0].GetName() == "" {
 		return nil
@@ -129,7 +129,7 @@ func (f *File) Decoder(name string) (*Decoder, error) {
 	return nil, fmt.Errorf("the Protobuf schema has no message %s; it has %s", name, strings.Join(names, ", "))
 }
 
-// messages appends messages and those in them, except for the entries of maps.
+// messages appends messages and their nested messages, except for the entries of maps.
 func messages(in protoreflect.MessageDescriptors, dst []protoreflect.MessageDescriptor) []protoreflect.MessageDescriptor {
 	for i := range in.Len() {
 		if m := in.Get(i); !m.IsMapEntry() {

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// special returns the part of a message that stands for something else than a struct.
+// special returns the part of a message that stands for something other than a struct.
 func (c *compiler) special(name string, m protoreflect.MessageDescriptor) (typed.Part[value], bool) {
 	switch m.FullName() {
 	case "google.protobuf.Timestamp":

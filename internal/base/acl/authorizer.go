@@ -4,7 +4,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // Authorizer is a node's configuration of access control. It is immutable.
 type Authorizer struct {
-	// SuperUsers are principals that may do everything, whatever the rules (super.users), beside those of the cluster (Set.SuperUsers).
+	// SuperUsers are principals that may do everything, whatever the rules (super.users), in addition to the cluster's super users (Set.SuperUsers).
 	SuperUsers map[string]bool
 	// AllowUncovered allows everything on resources that no rule covers (allow.everyone.if.no.acl.found).
 	AllowUncovered bool

@@ -17,13 +17,13 @@ const (
 	Uncovered Result = iota
 	// Unmatched means that rules cover the resource, but none matches the request.
 	Unmatched
-	// Denied means that a rule denies the request, whatever others allow.
+	// Denied means that a rule denies the request, even if other rules allow it.
 	Denied
 	// Allowed means that a rule allows the request and none denies it.
 	Allowed
 )
 
-// Decide evaluates the rules. If the result is Allowed or Denied, it also returns a rule that decides.
+// Decide evaluates the rules. If the result is Allowed or Denied, it also returns a deciding rule.
 func (s *Set) Decide(q Request) (Result, Rule) {
 	groups := s.matching(&q)
 	result, by := decide(&q, &groups)
@@ -46,8 +46,7 @@ func (s *Set) Decide(q Request) (Result, Rule) {
 	return result, groups[by].deciding(r, q)
 }
 
-// matching returns the groups with rules that can match the request: those of the principal and of AnyPrincipal for all hosts, then those of both
-// for the request's host.
+// matching returns the groups with rules that can match the request: the groups of the principal and of AnyPrincipal for all hosts, then their groups for the request's host.
 func (s *Set) matching(q *Request) (all [4]*group) {
 	if s == nil {
 		return all
@@ -110,7 +109,7 @@ var allowing = func() (by [16]operations) {
 // denying returns the operations whose DENY applies to an operation. Unlike ALLOW, DENY implies nothing.
 func denying(o Operation) operations { return bit(o) | bit(All) }
 
-// grants returns what all rules that match the name allow and deny.
+// grants returns the operations that the rules matching the name allow and deny.
 func (g *group) grants(name string) (allow, deny operations) {
 	own := g.literal[name]
 	allow, deny = g.every.allow|own.allow, g.every.deny|own.deny
@@ -123,8 +122,7 @@ func (g *group) grants(name string) (allow, deny operations) {
 	return allow, deny
 }
 
-// deciding completes a rule of the group that matches the request and has r's permission: the one with the longest name, and the request's own operation
-// before one that implies it.
+// deciding fills in r from the group's rule that matches the request and has r's permission. It prefers the rule with the longest name, and the request's own operation to an operation that implies it.
 func (g *group) deciding(r Rule, q Request) Rule {
 	by := denying(q.Operation)
 	if r.Permission == Allow {

@@ -44,7 +44,7 @@ const (
 	AlterConfigs    = kmsg.ACLOperationAlterConfigs
 	IdempotentWrite = kmsg.ACLOperationIdempotentWrite
 
-	// TwoPhaseCommit exists from Apache Kafka 4.1 on, for transactional IDs (KIP-939). Filters may have it, but no rule: nothing asks for it.
+	// TwoPhaseCommit exists from Apache Kafka 4.1 on, for transactional IDs (KIP-939). Filters may name it, but rules may not, because no request needs it.
 	TwoPhaseCommit Operation = 15
 )
 
@@ -132,7 +132,7 @@ func canonicalHost(host string) string {
 	return host
 }
 
-// HostOf returns an address as rules contain it.
+// HostOf returns an address in the form that rules use.
 func HostOf(addr netip.Addr) string { return addr.Unmap().WithZone("").String() }
 
 // Canonical returns the rule with its host in the form of HostOf.
@@ -159,7 +159,7 @@ func Compare(a, b Rule) int {
 		cmp.Compare(a.Permission, b.Permission))
 }
 
-// Filter selects rules. Nil texts, and the value Any of an enumeration, select all.
+// Filter selects rules. Nil strings, and the value Any of an enumeration, select all.
 type Filter struct {
 	Resource   Resource
 	Pattern    Pattern // kmsg.ACLResourcePatternTypeMatch selects all rules that apply to the resource of that name

@@ -22,10 +22,10 @@ type Set struct {
 // principal has the rules of one principal. It never changes once its Set is published, like the groups.
 type principal struct {
 	any   groups             // for all hosts
-	hosts map[string]*groups // for single ones
+	hosts map[string]*groups // for single hosts
 }
 
-// groups has a group for each type of resource; nil for one without rules.
+// groups has a group for each type of resource; nil for a type without rules.
 type groups [8]*group
 
 // group holds rules by the name of their resource. It never changes once its Set is published.
@@ -33,10 +33,10 @@ type group struct {
 	literal  map[string]grant
 	every    grant // of the literal Any, which is also in literal
 	prefixes []prefix
-	any      grant // what the rules for all names together allow and deny
+	any      grant // the union of the grants of all names
 }
 
-// grant is what the rules for one name allow and deny, as sets of operations.
+// grant holds the sets of operations that the rules for one name allow and deny.
 type grant struct {
 	allow, deny operations
 	rules       int32
@@ -51,8 +51,8 @@ func bit(o Operation) operations { return 1 << o }
 type prefix struct {
 	name   string
 	own    grant
-	all    grant // own, with those of all shorter prefixes that name begins with
-	parent int32 // index of the longest of these, -1 if there is none
+	all    grant // own, plus the grants of all shorter prefixes that name begins with
+	parent int32 // index of the longest such prefix, -1 if there is none
 }
 
 // Len returns the number of rules.
@@ -63,7 +63,7 @@ func (s *Set) Len() int {
 	return s.count
 }
 
-// WithSuperUsers returns the set with other principals that may do everything, whatever the rules.
+// WithSuperUsers returns a copy of the set with new super users, who may do everything, whatever the rules.
 func (s *Set) WithSuperUsers(principals []string) *Set {
 	next := &Set{}
 	if s != nil {
@@ -95,14 +95,13 @@ type pattern struct {
 	name     string
 }
 
-// subject names a group. The one without principal and host is in Set.covered.
+// subject names a group. The subject without principal and host is in Set.covered.
 type subject struct {
 	resource        Resource
 	principal, host string
 }
 
-// With returns the set after removing and adding rules, which are valid (Rule.Check). It ignores rules to remove that do not exist, and rules to
-// add that do.
+// With returns the set after removing and adding rules, which must be valid (Rule.Check). Removing a missing rule or adding an existing rule has no effect.
 func (s *Set) With(added, removed []Rule) *Set {
 	next := &Set{}
 	if s != nil {
@@ -290,7 +289,7 @@ func (g *group) with(grants map[pattern]grant) *group {
 	return next
 }
 
-// merged returns the old prefixes, sorted by name, with changed ones in any order.
+// merged merges the changed prefixes, in any order, into the old prefixes, which are sorted by name.
 func merged(old, changed []prefix) []prefix {
 	slices.SortFunc(changed, func(a, b prefix) int { return cmp.Compare(a.name, b.name) })
 	next := make([]prefix, 0, len(old)+len(changed))
@@ -324,8 +323,7 @@ func merged(old, changed []prefix) []prefix {
 	return next
 }
 
-// longest returns the index of the longest prefix that the name begins with, -1 if there is none. The prefixes in question are the one that sorts
-// before the name, and those that it begins with.
+// longest returns the index of the longest prefix that the name begins with, -1 if there is none. The candidates are the prefix that sorts just before the name, and that prefix's parents.
 func (g *group) longest(name string) int32 {
 	low, high := 0, len(g.prefixes)
 	for low < high {

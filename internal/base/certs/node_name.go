@@ -20,7 +20,7 @@ const DefaultNodeName NodeName = "node-{id}.chronik.internal"
 
 const idMark = "{id}"
 
-// Check returns an error if n is not such a name.
+// Check returns an error if n is not a DNS name or a URI with exactly one {id}.
 func (n NodeName) Check() error {
 	_, after, ok := strings.Cut(string(n), idMark)
 	switch {
@@ -76,8 +76,7 @@ func (n NodeName) Named(c *x509.Certificate, id int32) error {
 	return fmt.Errorf("%s does not have the name of node %d, %s", Describe(c), id, n.Of(id))
 }
 
-// CheckNode returns a check for [Options] of the certificate that a node presents to the other nodes: it names the node, and nodes
-// with the same authorities accept it for both directions.
+// CheckNode returns a check for [Options] of the certificate that a node presents to the other nodes. The certificate must name the node, and nodes with the same authorities must accept it from a server and from a client.
 func (n NodeName) CheckNode(id int32) func(*Loaded, time.Time) error {
 	return func(l *Loaded, now time.Time) error {
 		if l.Authorities == nil {

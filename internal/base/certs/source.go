@@ -20,7 +20,7 @@ import (
 
 // Files are PEM files.
 type Files struct {
-	Cert string // the certificate, then intermediate ones
+	Cert string // the certificate, then intermediate certificates
 	Key  string // its private key
 	CA   string // authorities whose certificates are accepted from the remote side; may be empty
 }
@@ -29,10 +29,10 @@ type Files struct {
 type Loaded struct {
 	Certificate tls.Certificate // Leaf is set
 	Authorities *x509.CertPool  // nil without Files.CA
-	Expires     time.Time       // when the certificate, or one that it depends on, expires
+	Expires     time.Time       // when the certificate, or an authority above it, expires
 
 	chain    []*x509.Certificate // of Certificate
-	expiring *x509.Certificate   // at Expires
+	expiring *x509.Certificate   // the certificate that expires at Expires
 }
 
 // Options of a [Source].
@@ -54,7 +54,7 @@ type Source struct {
 		sync.Mutex
 		used    [sha256.Size]byte // digest of the files in current
 		invalid [sha256.Size]byte // digest of changed files that could not be used
-		checks  int               // since the files have been invalid
+		checks  int               // refreshes since the files became invalid
 		warned  time.Time         // when the expiry was logged last
 	}
 }
@@ -87,9 +87,7 @@ func (s *Source) Use() string { return s.opts.Use }
 // RefreshInterval is a good interval between two calls of Refresh.
 const RefreshInterval = 2 * time.Second
 
-// Refresh reads the files and reports whether it has replaced the content. If changed files cannot be used, the previous content stays,
-// and an error is logged at the second call: at the first one, only some of the files may have been replaced. Refresh also warns before
-// the certificate expires.
+// Refresh reads the files and reports whether it has replaced the content. If changed files cannot be used, the previous content stays, and an error is logged at the second call: at the first call, only some of the files may have been replaced. Refresh also warns before the certificate expires.
 func (s *Source) Refresh() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,7 +112,7 @@ func (s *Source) Refresh() bool {
 	return true
 }
 
-// load reads the files. The digest is that of their content, and of the error if a file could not be read.
+// load reads the files. The digest covers their content, and the error if a file could not be read.
 func (s *Source) load() (*Loaded, [sha256.Size]byte, error) {
 	var text [3][]byte
 	var errs [3]error
@@ -173,8 +171,7 @@ const (
 	expiryRepeat = 24 * time.Hour      // between two log lines
 )
 
-// warnLocked logs that the certificate has expired or will soon. The notice for certificates with a short lifetime is a quarter of that:
-// they are renewed automatically.
+// warnLocked logs that the certificate has expired or will soon. For short-lived certificates, which are renewed automatically, the notice is a quarter of the lifetime.
 func (s *Source) warnLocked(l *Loaded) {
 	now := s.opts.Clock.Now()
 	notice := min(expiryNotice, l.Expires.Sub(l.expiring.NotBefore)/4)

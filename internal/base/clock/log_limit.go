@@ -9,14 +9,13 @@ import (
 const (
 	// LogPause is the interval in which a LogLimit allows one message per key.
 	LogPause = time.Minute
-	// maxLogKeys bounds the keys that a LogLimit tracks unless it says otherwise.
+	// maxLogKeys bounds the keys that a LogLimit tracks unless its Keys field is set.
 	maxLogKeys = 100
-	// sweepPause is the time between two searches for outdated keys, which visit all.
+	// sweepPause is the time between two searches for outdated keys, each of which visits all keys.
 	sweepPause = time.Second
 )
 
-// LogLimit prevents repeated messages from filling a log: it allows one per key and [LogPause]. The zero value is ready to use.
-// The zero value of K stands for the keys beyond the limit.
+// LogLimit prevents repeated messages from filling a log: it allows one message per key and [LogPause]. The zero value is ready to use. The zero value of K stands for the keys beyond the limit.
 type LogLimit[K comparable] struct {
 	// Keys is the number of keys to track; 0 means 100. All further keys share one entry.
 	Keys int
@@ -31,7 +30,7 @@ type quiet struct {
 	suppressed int
 }
 
-// Allow reports whether to log a message, and how many with the same key were suppressed since the last one.
+// Allow reports whether to log a message, and how many messages with the same key were suppressed since the last one was logged.
 func (l *LogLimit[K]) Allow(key K, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,9 +5,7 @@ import (
 	"sync"
 )
 
-// Slot is a mutex that may be held while its owner waits, for example for the disk. In a simulation, a goroutine that waits for a
-// sync.Mutex stops the time; one that waits for a Slot does not. A node has several for each partition, so a free Slot takes only 24
-// bytes. The zero value is free. Those who wait get it in their order.
+// Slot is a mutex that may be held while its owner waits, for example for the disk. In a simulation, a goroutine that waits for a sync.Mutex stops the time; a goroutine that waits for a Slot does not. A node has several Slots for each partition, so a free Slot takes only 24 bytes. The zero value is free. Waiters get the slot in order of arrival.
 type Slot struct {
 	mu    sync.Mutex // held only for assignments
 	taken bool
@@ -16,14 +14,14 @@ type Slot struct {
 
 // turn is a goroutine that waits for a Slot.
 type turn struct {
-	given chan struct{} // closed when it has the slot
+	given chan struct{} // closed when the goroutine has the slot
 	next  *turn
 }
 
 // Take takes the slot, and waits while another goroutine has it.
 func (s *Slot) Take() { _ = s.TakeOrEnd(context.Background()) }
 
-// TakeOrEnd is Take. If ctx ends before, it returns the context's error without the slot.
+// TakeOrEnd is like Take, but if ctx ends first, it returns the context's error without the slot.
 func (s *Slot) TakeOrEnd(ctx context.Context) error {
 	s.mu.Lock()
 	if !s.taken {
@@ -44,7 +42,7 @@ func (s *Slot) TakeOrEnd(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	if !s.withdraw(t) {
-		s.Free() // it was given meanwhile
+		s.Free() // the slot was granted meanwhile
 	}
 	return ctx.Err()
 }
@@ -62,7 +60,7 @@ func (s *Slot) withdraw(t *turn) bool {
 	return false
 }
 
-// Free ends Take. It passes the slot to the goroutine that has waited longest.
+// Free releases the slot, and passes it to the goroutine that has waited longest.
 func (s *Slot) Free() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,7 +15,7 @@ type Access struct {
 	AllowUncovered bool     // everyone may use resources that no rule covers
 	AuditLog       string   // file; empty for none
 	FirstUser      string   // a super user that a new cluster is formed with; empty for none
-	FirstPassword  string   // the file with its password; empty for other sources
+	FirstPassword  string   // the file with that user's password; empty for other sources
 }
 
 // OmitsACL reports whether access control is off because no setting mentions it.

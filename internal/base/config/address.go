@@ -105,8 +105,7 @@ func splitAdvertised(e string) (host string, port int32, err error) {
 	return SplitHostPort(e)
 }
 
-// Advertised returns the address that clients of listener i connect to. The host is "" for the address that the client connected to,
-// the port 0 for the listener's own.
+// Advertised returns the address that clients of listener i connect to. The host is "" for the address that the client connected to, and the port is 0 for the listener's own port.
 func (c *Config) Advertised(i int) (host string, port int32) {
 	if len(c.Advertise) == 0 {
 		return c.listenerName(i), 0

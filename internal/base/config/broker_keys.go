@@ -11,8 +11,9 @@ const (
 	minute = 60 * 1000
 )
 
-// brokerKeys are all broker keys, in the order in which values are applied: of two keys for one field, the stronger one comes later.
-var brokerKeys = slices.Concat(nodeKeys, securityKeys, accessKeys, clusterKeys, rebalanceKeys, topicDefaultKeys, serverKeys, consumerGroupKeys, transactionKeys, storageKeys, cleanerKeys, tierKeys, bucketKeys, backupKeys,
+// brokerKeys are all broker keys, in the order in which values are applied: of two keys for one field, the stronger key comes later.
+var brokerKeys = slices.Concat(nodeKeys, securityKeys, accessKeys, clusterKeys, rebalanceKeys, topicDefaultKeys,
+	serverKeys, consumerGroupKeys, transactionKeys, storageKeys, cleanerKeys, tierKeys, bucketKeys, backupKeys,
 	searchKeys, registryKeys, kafkaKeys, withoutEffect)
 
 // nodeKeys configure the node's identity, addresses and logging.

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Store says how an object store is reached.
+// Store configures the connection to an object store.
 type Store struct {
 	Endpoint string // of an S3-compatible store: http:// or https://; "" for AWS
 	Region   string // "" if the store is asked for it
@@ -39,8 +39,7 @@ var bucketName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]
 // bucketPrefixMaxBytes leaves room for chronik's keys: S3 allows 1,024 bytes with the prefix.
 const bucketPrefixMaxBytes = 120
 
-// ParseBucket splits the URL of a bucket. For s3://NAME/PREFIX it returns the name and the prefix, without slashes at its ends; for
-// file:///DIRECTORY no name and the directory.
+// ParseBucket splits the URL of a bucket. For s3://NAME/PREFIX it returns the name and the prefix, without slashes at its ends. For file:///DIRECTORY it returns an empty name and the directory.
 func ParseBucket(value string) (name, location string, err error) {
 	if directory, ok := strings.CutPrefix(value, "file://"); ok {
 		if !path.IsAbs(directory) || path.Clean(directory) == "/" {

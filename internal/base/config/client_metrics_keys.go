@@ -76,5 +76,5 @@ func checkSelector(e string) error {
 	return nil
 }
 
-// javaOnly are errors in Go's regular expressions for what may be valid in Java's.
+// javaOnly are the errors of Go's regular expressions for syntax that may be valid in Java.
 var javaOnly = []syntax.ErrorCode{syntax.ErrInvalidPerlOp, syntax.ErrInvalidEscape, syntax.ErrInvalidRepeatOp, syntax.ErrInvalidCharRange, syntax.ErrInvalidRepeatSize}

@@ -214,8 +214,7 @@ func (c *Config) OmitsClusterTLS() bool {
 	return !given && c.ClusterTLS.Mode == TLSOff && c.ClusterAddr() != ""
 }
 
-// ClusterAdvertised returns the configured address of this node for other nodes. The host is "" if none is configured, the port 0 for
-// the listener's own.
+// ClusterAdvertised returns the configured address of this node for other nodes. The host is "" if none is configured, and the port is 0 for the listener's own port.
 func (c *Config) ClusterAdvertised() (host string, port int32) {
 	for _, addr := range []string{c.ClusterAdvertise, c.ownVoter(), c.ClusterListen} {
 		if addr == "" || addr == "none" {

@@ -16,8 +16,7 @@ type Config struct {
 	HTTPS        bool       // HTTP uses TLS with TLSCert and TLSKey
 	HTTPTokens   string     // file with tokens that allow changes
 	HTTPClientCA string     // PEM file; its client certificates allow changes
-	// HTTPAuthorizeReads: clients on other hosts need rights to read. It follows Access.Control unless AuthorizeReadsKey is given;
-	// then it holds for all clients.
+	// HTTPAuthorizeReads means that clients on other hosts need rights to read. It follows Access.Control unless AuthorizeReadsKey is given; if the key is given, the requirement holds for all clients.
 	HTTPAuthorizeReads bool
 	Advertise          []string // host[:port] for clients, one per listener or one for all; empty for the address that they connected to
 	NodeID             int32
@@ -92,7 +91,7 @@ type Config struct {
 	RequestsInFlightMaxBytes  int64         // of all connections
 	DecodedInFlightMaxBytes   int64         // allocated by decoding those requests
 	ResponsesInFlightMaxBytes int64         // copied responses, beyond a small buffer per connection
-	WriteStallMax             time.Duration // a client that does not read its response
+	WriteStallMax             time.Duration // limit for a client that does not read its response
 	RepliesQueuedMax          int           // per connection
 	FetchMaxBytes             int32         // of one Fetch response
 	FetchSessionsMax          int
@@ -112,10 +111,11 @@ type Config struct {
 	ConsumerGroups            ConsumerGroups
 
 	// Storage.
-	SyncInterval            time.Duration // of topics with SyncInterval
-	WALFileBytes            int64         // of each file
-	WALMaxBytes             int64         // of all files; a full WAL makes producers wait
-	WALReferenceMinBytes    int64         // a partition's share of a group commit from which it is logged by reference
+	SyncInterval time.Duration // of topics with SyncInterval
+	WALFileBytes int64         // of each file
+	WALMaxBytes  int64         // of all files; a full WAL makes producers wait
+	// A partition's share of a group commit from which its batches are logged by reference.
+	WALReferenceMinBytes    int64
 	MetadataWALFileBytes    int64
 	CheckpointBytes         int64         // logged between two checkpoints, including bulk data
 	SegmentSyncRateBytes    int64         // background segment sync, bytes per second; 0 for no limit
@@ -146,8 +146,7 @@ type Setting struct {
 	Place string // such as "--set", "CHRONIK_NUM_PARTITIONS", "chronik.toml:3"
 }
 
-// Live is the current configuration: settings given at start, overridden by those that clients set at run time. Code that uses a
-// dynamic key loads it from here each time.
+// Live is the current configuration: settings given at start, overridden by the values that clients set at run time. Code that uses a dynamic key loads the configuration from Live each time.
 type Live struct {
 	now atomic.Pointer[Config]
 
@@ -167,7 +166,7 @@ func NewLive(c *Config) *Live {
 // Load returns the current configuration, which the caller must not change.
 func (l *Live) Load() *Config { return l.now.Load() }
 
-// Advance replaces the configuration by c, computed for the metadata offset at, unless a newer one is already set.
+// Advance replaces the configuration with c, computed for the metadata offset at, unless a newer configuration is already set.
 func (l *Live) Advance(at int64, c *Config) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

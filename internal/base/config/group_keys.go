@@ -200,7 +200,7 @@ func (c *Config) ResolveGroup(values map[string]string) ConsumerGroups {
 
 func (c *Config) resolveGroup(values map[string]string) ConsumerGroups {
 	scratch := Config{ConsumerGroups: c.ConsumerGroups}
-	for name, value := range values { // they set different fields
+	for name, value := range values { // the order is irrelevant: the keys set different fields
 		if k := groupIndex[name]; k != nil {
 			_ = k.set(&scratch, strings.TrimSpace(value)) // an invalid value is ignored
 		}

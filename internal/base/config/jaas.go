@@ -133,8 +133,7 @@ func jaasWords(value string) ([]jaasWord, error) {
 	return words, nil
 }
 
-// unescape returns the character for what follows a backslash, as Java reads it, and the number of runes that it takes: n stands for a new line, up to
-// three octal digits for a character by its number, and most others for themselves.
+// unescape returns the character for the escape sequence after a backslash, as Java reads it, and the number of runes that it takes: n stands for a new line, up to three octal digits for a character by its number, and most others for themselves.
 func unescape(after []rune) (r rune, n int) {
 	if i := strings.IndexRune("abfnrtv", after[0]); i >= 0 {
 		return rune("\a\b\f\n\r\t\v"[i]), 1

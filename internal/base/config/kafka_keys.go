@@ -15,7 +15,8 @@ var kafkaKeys = []Key{
 	endpoints("listeners", "The listeners for Kafka clients. Sets kafka; a listener in controller.listener.names sets cluster.listen."),
 	inert("listener.security.protocol.map", String, "", "").doc("The protocol of each listener: NAME:PROTOCOL, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
 	inert("controller.listener.names", List, "", "").doc("The listeners for other nodes. See listeners. If they have TLS or SASL, cluster.tls must be set."),
-	inert("inter.broker.listener.name", String, "", "").doc("The listener whose protocol is used between brokers. With TLS or SASL, cluster.tls must be set: only that key protects connections between nodes."),
+	inert("inter.broker.listener.name", String, "", "").
+		doc("The listener whose protocol is used between brokers. With TLS or SASL, cluster.tls must be set: only that key protects connections between nodes."),
 	inert("security.inter.broker.protocol", String, "PLAINTEXT", "PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL").
 		doc("The protocol between brokers. With TLS or SASL, cluster.tls must be set: only that key protects connections between nodes."),
 	reported(inert("broker.id", Int, "-1", "-1..")).doc("The node's ID in its cluster. Sets node.id."),

@@ -39,7 +39,7 @@ type Key struct {
 	Name    string
 	Type    Type
 	Default string // "" if the key is unset by default
-	Valid   string // accepted values beyond the type, for people
+	Valid   string // accepted values beyond the type, as text for people
 	Doc     string
 	Dynamic bool     // clients can change it at run time
 	Own     bool     // not a key of Kafka
@@ -51,13 +51,11 @@ type Key struct {
 	NoEffect string
 	// Hidden keys are listed only if they are set: in Kafka they are internal or removed.
 	Hidden bool
-	// Member keys concern a broker as a member of the cluster, not its process. Clients set them at run time, for a single broker, through
-	// any broker: it may be down.
+	// Member keys concern a broker as a member of the cluster, not its process. Clients set them at run time, for a single broker, through any broker, because the broker concerned may be down.
 	Member bool
 	// Reported keys report the node's state, not the value that was set: see [Reported].
 	Reported bool
-	// Level is the cluster level from which clients can set the key: below it, the cluster may have nodes that do not know the key. Known
-	// are the values that these nodes accept, from KnownFrom on.
+	// Level is the cluster level from which clients can set the key: below that level, the cluster may have nodes that do not know the key. Known lists the values that such nodes accept from level KnownFrom on.
 	Level     compat.Level
 	Known     []string
 	KnownFrom compat.Level
@@ -228,8 +226,7 @@ func (k *Key) CheckLevel(l compat.Level, value string) error {
 		"After upgrading all nodes, run `chronik cluster upgrade`", k.Name, value, needed, l)
 }
 
-// ForLevel returns the overrides for a topic that is created in a cluster of that level. It leaves out keys that the level does not
-// allow if the topic is the same without them, so that tools that always set them can create topics during an upgrade.
+// ForLevel returns the overrides for a topic that is created in a cluster of that level. It omits keys that the level does not allow if they make no difference to the topic, so that tools that always set these keys can create topics during an upgrade.
 func (c *Config) ForLevel(l compat.Level, overrides map[string]string) map[string]string {
 	kept := maps.Clone(overrides)
 	maps.DeleteFunc(kept, func(name, value string) bool {

@@ -11,10 +11,11 @@ import (
 // Listener is a configured address of the Kafka server.
 type Listener struct {
 	Given string // as configured, including name and scheme
-	Name  string // from the configuration, such as EXTERNAL, or the scheme, numbered from the second of a kind; brokers of a cluster match their listeners by it
-	Addr  string // host:port to listen on
-	TLS   bool
-	SASL  bool
+	// The configured name, such as EXTERNAL, or else the scheme, numbered from the second listener of a scheme. Brokers of a cluster match their listeners by this name.
+	Name string
+	Addr string // host:port to listen on
+	TLS  bool
+	SASL bool
 }
 
 // Scheme returns the prefix of the listener's address, such as tls://; it is empty for plain TCP.
@@ -135,8 +136,7 @@ func (c *Config) AuthenticatingListeners() (n int) {
 	return n
 }
 
-// OpenByOmission returns the listeners without authentication of which no setting says so: those
-// without a protocol, and those with TLS and without ssl.client.auth.
+// OpenByOmission returns the listeners that lack authentication although no setting says so: listeners without a protocol, and listeners with TLS but without ssl.client.auth.
 func (c *Config) OpenByOmission() []string {
 	_, named := c.set["listeners"] // Kafka's key, which names the protocols
 	named = named && strings.HasSuffix(c.set["kafka"].Place, "(listeners)")

@@ -17,7 +17,7 @@ const EnvConfig = EnvPrefix + "CONFIG"
 // Sources are the inputs of a configuration, all optional.
 type Sources struct {
 	Flags    map[string]string // values of given flags and arguments, by key
-	Set      []string          // KEY=VALUE; the last one of a key wins
+	Set      []string          // KEY=VALUE; the last value of a key wins
 	Environ  []string          // NAME=VALUE, as returned by os.Environ
 	FileName string            // for messages; the extension .properties selects Kafka's format
 	File     []byte            // TOML, or Kafka's server.properties
@@ -86,7 +86,7 @@ func Load(src Sources) (*Config, error) {
 	return c, nil
 }
 
-// hasUsers reports whether the value of a key, which may be that of a single listener, has passwords that take effect.
+// hasUsers reports whether the value of a key, which may belong to a single listener, has passwords that take effect.
 func hasUsers(name string) bool {
 	return strings.HasSuffix(name, "sasl.jaas.config")
 }

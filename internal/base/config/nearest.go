@@ -97,7 +97,7 @@ func slips(length int) int {
 	return 2
 }
 
-// incomplete returns up to three keys that contain all words of the name, those with the fewest other words.
+// incomplete returns up to three keys that contain all words of the name and have the fewest other words.
 func incomplete(name string, known map[string]*Key) string {
 	var found []string
 	fewest := 1 << 30

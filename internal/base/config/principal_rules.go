@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// PrincipalRules derive the name of a principal from the distinguished name of its certificate. Without rules it is the whole name.
+// PrincipalRules derive the name of a principal from the distinguished name of its certificate. Without rules, the principal is the whole name.
 type PrincipalRules []principalRule
 
 type principalRule struct {
@@ -29,7 +29,7 @@ func (rules PrincipalRules) Name(distinguished string) (name string, ok bool) {
 	return distinguished, len(rules) == 0
 }
 
-// principalRule matches one rule and what separates it from the next.
+// principalRuleSyntax matches one rule and the separator after it.
 var principalRuleSyntax = regexp.MustCompile(`^\s*(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
 
 func principalRules(name, doc string) Key {

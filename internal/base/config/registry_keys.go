@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// Registry says where the schemas of values are.
+// Registry configures the schema registry that holds the schemas of values.
 type Registry struct {
-	URLs []string // without a slash at the end; if one fails, the next is asked
+	URLs []string // without a trailing slash; if one URL fails, the next is tried
 	User string   // user:password, or empty
 	CA   string   // a PEM file
 }

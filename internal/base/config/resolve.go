@@ -189,9 +189,7 @@ func CheckBroker(name, value string) error {
 	return nil
 }
 
-// WithDynamic returns c overridden by the values that clients have set on all brokers and on this one. Keys that cannot change at run
-// time are ignored. If values are invalid, it returns an error together with a configuration that has the settings of c, the valid
-// defaults of topics, and Topic.KeepsAll. KeepsAll is also set if a key is unknown.
+// WithDynamic returns c overridden by the values that clients have set on all brokers and on this broker. Keys that cannot change at run time are ignored. If values are invalid, it returns an error together with a configuration that has the settings of c, the valid defaults of topics, and Topic.KeepsAll. KeepsAll is also set if a key is unknown.
 func (c *Config) WithDynamic(allBrokers, thisBroker map[string]string) (*Config, error) {
 	if len(allBrokers)+len(thisBroker) == 0 {
 		return c, nil
@@ -235,9 +233,7 @@ func UnknownBrokerKeys(values ...map[string]string) []string {
 	return slices.Compact(unknown)
 }
 
-// ResolveTopic returns the configuration of a topic with these overrides. They were checked when they were set (see CheckTopic), but
-// possibly by a newer release. If one is unknown or invalid here, ResolveTopic returns an error together with a configuration that has
-// the other overrides and KeepsAll.
+// ResolveTopic returns the configuration of a topic with these overrides. The overrides were checked when they were set (see CheckTopic), but possibly by a newer release. If an override is unknown or invalid here, ResolveTopic returns an error together with a configuration that has the other overrides and KeepsAll.
 func (c *Config) ResolveTopic(overrides map[string]string) (Topic, error) {
 	if len(overrides) == 0 {
 		return c.flushed(c.Topic), nil

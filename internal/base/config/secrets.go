@@ -9,8 +9,7 @@ import (
 // userInfo matches the credentials in a URL, also in one that does not parse.
 var userInfo = regexp.MustCompile(`://[^/?#]*@`)
 
-// WithoutCredentials returns the value of a key for others to see: if the key is a URL, without
-// the user and password in it.
+// WithoutCredentials returns the value of a key for display. If the value is a URL, its user and password are hidden.
 func WithoutCredentials(name, value string) string {
 	if !strings.HasSuffix(name, ".url") {
 		return value

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Security is how the clients of a listener connect and authenticate.
+// Security configures how the clients of a listener connect and authenticate.
 type Security struct {
 	TLSCert        string // PEM file
 	TLSKey         string // PEM file
@@ -35,12 +35,12 @@ func (p Passwords) String() string { return fmt.Sprintf("%d users", len(p)) }
 // GoString implements fmt.GoStringer.
 func (p Passwords) GoString() string { return p.String() }
 
-// OAuth is how tokens are verified.
+// OAuth configures the verification of tokens.
 type OAuth struct {
 	KeysURL      string   // of the issuer's keys
 	CA           string   // PEM file with the authorities of KeysURL; empty for those of the system
 	Issuer       string   // AnyValue accepts all
-	Audience     []string // one of which a token must have; AnyValue accepts all
+	Audience     []string // a token must have one of these; AnyValue accepts all
 	SubjectClaim string
 	Skew         time.Duration // accepted difference of the clocks
 	Refresh      time.Duration // of the keys
@@ -92,7 +92,7 @@ var mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer}
 // IssuerCAKey names the authorities of the server that has the keys of tokens.
 const IssuerCAKey = "sasl.oauthbearer.jwks.endpoint.ca"
 
-// securityKeys can be set for all listeners, and for one as listener.name.NAME.KEY.
+// securityKeys can be set for all listeners, and for a single listener as listener.name.NAME.KEY.
 var securityKeys = []Key{
 	text("tls.cert", "", func(c *Config) *string { return &c.TLSCert }, notEmpty,
 		"The PEM file with the certificate chain of the TLS listeners. It is reloaded when it changes.").flag("tls-cert"),
@@ -159,7 +159,7 @@ func (c *Config) setListeners(settings map[string]Setting) error {
 	return errors.Join(errs...)
 }
 
-// SecurityOf returns the security settings of listener i: its own, or else those of all listeners.
+// SecurityOf returns the security settings of listener i: its own settings, or else the settings for all listeners.
 func (c *Config) SecurityOf(i int) Security {
 	l, own := c.Kafka[i], *c
 	if l.SASL {
@@ -242,7 +242,7 @@ func keysAddress(value string) error {
 	return fmt.Errorf("%q is not an https:// address or a file:/PATH", value)
 }
 
-// pluginOf is a key of Kafka for a plug-in class, of which only one has an equivalent here.
+// pluginOf is a key of Kafka for a plug-in class, of which only one class has an equivalent here.
 func pluginOf(name, class string) Key {
 	return Key{Name: name, Type: Class, Doc: "Only " + class + ", which OAUTHBEARER always uses: there are no plug-ins.", Valid: class, set: func(_ *Config, value string) error {
 		if value != "" && value != class && !strings.HasSuffix(value, "."+class) {

@@ -12,7 +12,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// toml reads a TOML file. Keys contain dots: quoted, dotted and in tables they are the same.
+// toml reads a TOML file. Keys contain dots, and mean the same whether they are quoted, dotted or nested in tables.
 func (l *loading) toml(fileName string, file []byte) error {
 	var table map[string]any
 	if err := toml.Unmarshal(file, &table); err != nil {

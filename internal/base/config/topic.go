@@ -11,23 +11,23 @@ type Topic struct {
 	CompressionLevels        CompressionLevels
 	TimestampType            TimestampType
 	TimestampBeforeMaxMillis int64 // how far a record's timestamp may be in the past
-	TimestampAfterMaxMillis  int64 // and in the future
+	TimestampAfterMaxMillis  int64 // how far a record's timestamp may be in the future
 	CleanupPolicy            CleanupPolicy
 	DeleteRetentionMillis    int64   // how long a compacted log keeps tombstones and markers that are no longer needed
 	MinCompactionLagMillis   int64   // a record stays uncompacted at least this long
-	MaxCompactionLagMillis   int64   // and at most this long
+	MaxCompactionLagMillis   int64   // a record stays uncompacted at most this long
 	MinCleanableDirtyRatio   float64 // of a compacted log's bytes
 	MinInsyncReplicas        int32   // limited by the replication factor, see package replica
 	RemoteStorage            bool    // sealed segments go to the bucket
-	RemoteCopyDisabled       bool    // nothing more is uploaded; what is in the bucket stays readable
-	RemoteDeleteOnDisable    bool    // what is in the bucket is deleted when RemoteStorage ends
+	RemoteCopyDisabled       bool    // nothing more is uploaded; records in the bucket stay readable
+	RemoteDeleteOnDisable    bool    // records in the bucket are deleted when RemoteStorage ends
 	LocalRetentionMillis     int64   // see LocalRetention
 	LocalRetentionBytes      int64
 	Sync                     SyncMode
 	Search                   bool // the topic has a search index
 	IndexIntervalBytes       int32
-	FlushMessages            int64 // maximum number of unsynced records, and
-	FlushMillis              int64 // maximum time that they are unsynced; see ResolveTopic
+	FlushMessages            int64 // maximum number of unsynced records; see ResolveTopic
+	FlushMillis              int64 // maximum time that records stay unsynced; see ResolveTopic
 
 	Table               bool  // the records are also written as a table
 	TableIntervalMillis int64 // between two commits of the table
@@ -35,7 +35,7 @@ type Topic struct {
 	TableSchema         string // of the values; see the keys
 	TableMessage        string
 
-	// KeepsAll disables retention and compaction: the configuration is not known yet, or part of it is from a newer release. It may protect records.
+	// KeepsAll disables retention and compaction: the configuration is not known yet, or part of it is from a newer release. The missing part may be a setting that protects records.
 	KeepsAll bool
 }
 
@@ -58,8 +58,7 @@ func (l CompressionLevels) Of(t CompressionType) int32 {
 // CompressionType is a topic's compression.type, the codec of stored batches.
 type CompressionType int8
 
-// The compression types. Producer keeps what the producer sent; the numbers of the others are those of a batch's
-// attributes.
+// The compression types. CompressionProducer keeps the producer's codec; the other types have the numbers used in a batch's attributes.
 const (
 	CompressionProducer     CompressionType = -1
 	CompressionUncompressed CompressionType = 0
@@ -88,9 +87,9 @@ type CleanupPolicy struct {
 type SyncMode int8
 
 const (
-	// SyncCommit: after an fsync.
+	// SyncCommit makes an append durable after an fsync.
 	SyncCommit SyncMode = iota
-	// SyncInterval: when it is in the page cache, as in Kafka. It is synced within log.sync.interval.ms.
+	// SyncInterval counts an append as durable once it is in the page cache, as in Kafka. The append is synced within log.sync.interval.ms.
 	SyncInterval
 )
 

@@ -19,7 +19,7 @@ func (s *TopicSet) Of(t Topic) *Topic {
 	if known := s.all[t]; known != nil {
 		return known
 	}
-	if s.all == nil || len(s.all) >= topicSetMax { // those in use remain valid
+	if s.all == nil || len(s.all) >= topicSetMax { // configurations in use remain valid
 		s.all = map[Topic]*Topic{}
 	}
 	c := new(Topic) // not t, which would be allocated for each call

@@ -28,12 +28,11 @@ type translator struct {
 	errs    []error
 
 	protocols map[string]string // by listener name
-	clients   []endpoint        // their listeners
+	clients   []endpoint        // the listeners for clients
 	others    *endpoint         // the listener for other nodes
 }
 
-// translate adds chronik's own keys that follow from Kafka's keys, unless they are given. Settings that depend on others that are
-// missing are removed and returned as ignored.
+// translate adds chronik's own keys that follow from Kafka's keys, unless they are given. Settings that depend on missing settings are removed and returned as ignored.
 func translate(given map[string]Setting) (map[string]Setting, []Ignored, error) {
 	t := &translator{given: maps.Clone(given), own: maps.Clone(given)}
 	delete(t.own, zookeeper)
@@ -106,7 +105,7 @@ func (t *translator) directory() {
 	}
 }
 
-// listeners separates the listeners for clients from the one for controllers.
+// listeners separates the listeners for clients from the listener for controllers.
 func (t *translator) listeners() {
 	t.protocols = map[string]string{}
 	for _, s := range schemes {

@@ -47,8 +47,7 @@ func (t *translator) security() {
 	t.stores(list, prefixes[1:])
 }
 
-// issuerAuthorities maps the trust store in the options of an OAUTHBEARER login module, with which
-// Kafka verifies the server that has the issuer's keys. It reports whether there is one.
+// issuerAuthorities maps the trust store in the options of an OAUTHBEARER login module, with which Kafka verifies the server that has the issuer's keys. It reports whether the module has a trust store.
 func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool {
 	options, err := JAASOptions(module.Value)
 	file := options["ssl.truststore.location"]
@@ -142,9 +141,7 @@ var (
 		"export the certificates of the authorities with keytool -list -rfc, and set tls.client.ca to the file"}
 )
 
-// stores maps the key and trust stores. As in Kafka, each key of a listener falls back to that of
-// all listeners. Brokers of Kafka also have a trust store for connections to each other, so that it
-// does not matter unless clients need a certificate.
+// stores maps the key and trust stores. As in Kafka, each key of a listener falls back to the key for all listeners. Brokers of Kafka also have a trust store for connections to each other, so a trust store does not matter unless clients need a certificate.
 func (t *translator) stores(list []Listener, prefixes []string) {
 	const clientAuth = "ssl.client.auth"
 	asks := func(auth string) bool { return auth != "" && !strings.EqualFold(strings.TrimSpace(auth), "none") }
@@ -163,7 +160,7 @@ func (t *translator) stores(list []Listener, prefixes []string) {
 		}
 	}
 	if slices.ContainsFunc(list, func(l Listener) bool { return l.TLS }) {
-		// The listeners have reported the stores that they cannot use; the others do not matter.
+		// The listeners have reported the stores that they cannot use; other stores do not matter.
 		refused[keyStore.name+".location"], refused[trustStore.name+".location"] = true, true
 	}
 	t.store(keyStore, "", refused)
@@ -172,8 +169,7 @@ func (t *translator) stores(list []Listener, prefixes []string) {
 	}
 }
 
-// store maps the store that applies under a prefix, unless chronik's own key is given. It reports
-// one that is not PEM if the setting is not yet in refused.
+// store maps the store that applies under a prefix, unless chronik's own key is given. It reports a store that is not PEM if the setting is not yet in refused.
 func (t *translator) store(s pemStore, prefix string, refused map[string]bool) {
 	for _, p := range []string{prefix, ""} {
 		if t.own[p+s.keys[0]].Value != "" {

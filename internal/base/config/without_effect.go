@@ -78,7 +78,7 @@ func inert(name string, t Type, def, valid string) Key {
 
 func discard[T any](*Config) *T { return new(T) }
 
-// NoEffectHere is the prefix of the documentation of keys without effect. Clients recognize them by it.
+// NoEffectHere is the prefix of the documentation of keys without effect. Clients recognize such keys by this prefix.
 const NoEffectHere = "No effect here: "
 
 // because sets the reason why the key has no effect.

@@ -12,7 +12,7 @@ import (
 // Offset is the position of a record in a partition. An end offset is exclusive.
 type Offset int64
 
-// LeaderEpoch counts the leaders of a partition. Each belongs to one process of one broker.
+// LeaderEpoch counts the leaders of a partition. Each epoch belongs to one process of one broker.
 type LeaderEpoch int32
 
 // PartitionEpoch counts the changes of a partition's metadata (in-sync set, leader, assignment).
@@ -47,7 +47,7 @@ const (
 	NoOffset      Offset      = -1
 )
 
-// TopicID is a topic's UUID. A deleted topic that is created again gets another one.
+// TopicID is a topic's UUID. A deleted topic that is created again gets a new ID.
 type TopicID [16]byte
 
 // NewTopicID returns a random (version 4) topic ID. Like Kafka's, its text form never starts with '-'.
@@ -69,7 +69,7 @@ func (id TopicID) IsZero() bool { return id == TopicID{} }
 // String returns Kafka's text form: URL-safe base64 without padding, 22 characters.
 func (id TopicID) String() string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// Hex returns the form for file names, which also differs on case-insensitive file systems.
+// Hex returns the form for file names, which stays unique on case-insensitive file systems.
 func (id TopicID) Hex() string { return hex.EncodeToString(id[:]) }
 
 // TopicPartition identifies a partition by its topic's ID, because a topic's name may be used again.
@@ -86,8 +86,7 @@ func (tp TopicPartition) Compare(other TopicPartition) int {
 	return cmp.Or(bytes.Compare(tp.Topic[:], other.Topic[:]), cmp.Compare(tp.Partition, other.Partition))
 }
 
-// EpochOffset is a leader epoch with an offset: its start in an epoch history, its end in an answer to OffsetForLeaderEpoch. If
-// there is none, they are NoLeaderEpoch and NoOffset.
+// EpochOffset is a leader epoch with an offset: its start in an epoch history, its end in an answer to OffsetForLeaderEpoch. If there is none, the fields are NoLeaderEpoch and NoOffset.
 type EpochOffset struct {
 	Epoch  LeaderEpoch
 	Offset Offset

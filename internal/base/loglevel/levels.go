@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// Root is the name of the level of all components that have none of their own.
+// Root is the name of the level of all components that have no level of their own.
 const Root = "root"
 
 // Levels are the log levels of a node.
@@ -19,13 +19,13 @@ type Levels struct {
 	parts map[string]*part
 }
 
-// part is a component. Its level is that of root unless it has its own.
+// part is a component. It follows the root level unless it has a level of its own.
 type part struct {
 	level slog.LevelVar
 	own   bool
 }
 
-// New returns levels with this one for all components.
+// New returns levels in which all components have the given root level.
 func New(root slog.Level) *Levels {
 	l := &Levels{parts: map[string]*part{}}
 	l.root.Set(root)
@@ -88,7 +88,7 @@ func (l *Levels) partLocked(name string) *part {
 	return p
 }
 
-// Handler returns a handler that passes on to next what the levels allow. next must accept all levels.
+// Handler returns a handler that passes to next the records that the levels allow. next must accept all levels.
 func (l *Levels) Handler(next slog.Handler) slog.Handler { return handler{next, l, &l.root} }
 
 type handler struct {

@@ -119,13 +119,13 @@ func (b Batch) Transactional() bool { return b[offAttributes+1]&attrTransactiona
 func (b Batch) Control() bool       { return b[offAttributes+1]&attrControl != 0 }
 func (b Batch) HasProducerID() bool { return b.ProducerID() != kafka.NoProducerID }
 
-// Records returns what follows the header: the records, compressed or not.
+// Records returns the bytes after the header: the records, compressed or not.
 func (b Batch) Records() []byte { return b[HeaderSize:b.Size()] }
 
 // ComputeCRC returns the CRC-32C of everything from the attributes on.
 func (b Batch) ComputeCRC() uint32 { return crc32.Checksum(b[offAttributes:b.Size()], castagnoli) }
 
-// VerifyCRC reports whether the stored CRC matches. It does not cover base offset and leader epoch.
+// VerifyCRC reports whether the stored CRC matches. The CRC does not cover base offset and leader epoch.
 func (b Batch) VerifyCRC() bool { return b.CRC() == b.ComputeCRC() }
 
 // SetBaseOffset and SetLeaderEpoch patch fields outside the CRC.

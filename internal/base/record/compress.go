@@ -78,7 +78,7 @@ func (c *Codecs) compress(dst []byte, codec Codec, level Level, src []byte) ([]b
 	return dst, kafka.ErrUnsupportedCompressionType.With("unknown compression codec %d", codec)
 }
 
-// Encoders have a fixed level. One from the pool is reused if its level matches.
+// Encoders have a fixed level. An encoder from the pool is reused if its level matches.
 type (
 	gzipWriter struct {
 		*gzip.Writer
@@ -97,7 +97,7 @@ func gzipLevel(l Level) int {
 	return int(l)
 }
 
-// lz4Level returns the level of the lz4 package. Kafka's default, 9, is the fast compressor; all other numbers are slower ones.
+// lz4Level returns the level of the lz4 package. Kafka's default, 9, is the fast compressor; all other numbers select slower compressors.
 func lz4Level(l Level) lz4.CompressionLevel {
 	if l == 0 || l == 9 {
 		return lz4.Fast

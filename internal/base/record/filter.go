@@ -6,15 +6,14 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Entry is what compaction needs of a record. Key is valid during the call only.
+// Entry holds the parts of a record that compaction needs. Key is valid during the call only.
 type Entry struct {
 	Offset kafka.Offset
 	Key    []byte // nil if null
 	Null   bool   // the value is null: a tombstone
 }
 
-// DeleteHorizon returns the time from which the batch's tombstones, or the marker that it is, may be removed (KIP-534), in
-// milliseconds; false if it is not set. It is stored in place of the base timestamp.
+// DeleteHorizon returns the time from which the batch's tombstones, or its transaction marker, may be removed (KIP-534), in milliseconds; false if it is not set. The horizon is stored in place of the base timestamp.
 func (b Batch) DeleteHorizon() (int64, bool) {
 	if b[offAttributes+1]&attrDeleteHorizon == 0 {
 		return NoTimestamp, false
@@ -22,22 +21,20 @@ func (b Batch) DeleteHorizon() (int64, bool) {
 	return b.BaseTimestamp(), true
 }
 
-// Filter removes records from batches, for compaction. It preserves what identifies a batch: base and last offset, leader
-// epoch, producer, sequence numbers and codec. The zero value is ready to use. It reuses memory and is not safe for concurrent
-// use.
+// Filter removes records from batches, for compaction. It preserves the fields that identify a batch: base and last offset, leader epoch, producer, sequence numbers and codec. The zero value is ready to use. It reuses memory and is not safe for concurrent use.
 type Filter struct {
 	Codecs *Codecs
 
 	plain, kept, moved []byte
 }
 
-// Keep says what Apply keeps of one batch.
+// Keep selects the parts of one batch that Apply keeps.
 type Keep struct {
 	// Record reports whether to keep a record; nil keeps all.
 	Record func(*Entry) bool
 	// Empty keeps the batch header if no record is kept.
 	Empty bool
-	// Horizon becomes the delete horizon of a batch without one that keeps a tombstone or has Marker set; NoTimestamp for none.
+	// Horizon becomes the batch's delete horizon if the batch has none yet, and keeps a tombstone or has Marker set. NoTimestamp sets no horizon.
 	Horizon int64
 	Marker  bool
 }
@@ -49,8 +46,7 @@ type Applied struct {
 	Verbatim bool // the batch is unchanged
 }
 
-// Each calls visit for the records of a batch until it returns false. It decompresses the whole batch. Errors are those of
-// Codecs.Records.
+// Each calls visit for the records of a batch until visit returns false. It decompresses the whole batch. Errors are those of Codecs.Records.
 func (f *Filter) Each(b Batch, visit func(*Entry) bool) error {
 	data, err := f.records(b)
 	if err != nil {
@@ -143,7 +139,7 @@ func (f *Filter) records(b Batch) ([]byte, error) {
 	return f.plain, err
 }
 
-// parse decodes the record at the start of data. It also returns what follows it, and its timestamp delta.
+// parse decodes the record at the start of data. It also returns the bytes after the record, and the record's timestamp delta.
 func (e *Entry) parse(b Batch, data []byte, i int32) (rest []byte, delta int64, err error) {
 	size, p := varint32(data, 0)
 	if p < 0 {

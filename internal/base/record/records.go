@@ -6,8 +6,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Record is one record of a batch. Its slices refer to the batch, or to memory allocated for a compressed batch; nothing else
-// writes to them. A null key or value is nil, an empty one is not.
+// Record is one record of a batch. Its slices refer to the batch, or to memory allocated for a compressed batch; nothing else writes to them. A null key or value is nil, but an empty one is not.
 type Record struct {
 	Offset     kafka.Offset
 	Timestamp  int64 // milliseconds since 1970
@@ -99,7 +98,7 @@ func parseRecord(b Batch, data []byte, i int32) (Record, []byte, error) {
 	return r, data[p+int(size):], nil
 }
 
-// fields decodes the fields of a record in order; p is -1 after one that does not fit.
+// fields decodes the fields of a record in order; p is -1 after a field that does not fit.
 type fields struct {
 	b []byte
 	p int

@@ -70,7 +70,8 @@ func (s *snappyReader) next() error {
 			return s.block(s.src.Len())
 		}
 	}
-	if s.src.Len() < 4 || !s.framed { // like the xerial library, ignore a rest that is too short for a length
+	// Like the xerial library, ignore trailing bytes that are too few for a length.
+	if s.src.Len() < 4 || !s.framed {
 		return io.EOF
 	}
 	var size [4]byte
@@ -97,7 +98,7 @@ func (s *snappyReader) block(n int) error {
 		return err
 	}
 	if size > n*snappyMaxRatio+64 {
-		return errSnappy // impossible: do not allocate it
+		return errSnappy // an impossible size: do not allocate it
 	}
 	if cap(s.buf) < size {
 		s.buf = make([]byte, size)

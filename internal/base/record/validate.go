@@ -23,14 +23,14 @@ const (
 	FromClient Origin = iota
 	// FromCoordinator is a coordinator on this node. Its batches have no sequence numbers.
 	FromCoordinator
-	// FromLeader is replication or replay. What the leader accepted is accepted.
+	// FromLeader is replication or replay. Every batch that the leader accepted is accepted.
 	FromLeader
 	// FromTransactionCoordinator is the marker of a version 2 transaction (KIP-890). Its epoch is higher than that of the
 	// transaction's batches.
 	FromTransactionCoordinator
 )
 
-// Limits is what a partition accepts. Times are in milliseconds.
+// Limits describes the batches that a partition accepts. Times are in milliseconds.
 type Limits struct {
 	Origin          Origin
 	MaxBatchBytes   int   // max.message.bytes: of the batch as stored
@@ -145,7 +145,8 @@ func only(buf []byte, l *Limits) (Batch, error) {
 		return nil, err
 	}
 	if l.ProduceVersion > 0 && l.ProduceVersion < 7 && b.Codec() == Zstd {
-		return nil, kafka.ErrUnsupportedCompressionType.With("zstd needs Produce version 7, but the request has version %d; use a newer client or another compression type", l.ProduceVersion)
+		return nil, kafka.ErrUnsupportedCompressionType.With("zstd needs Produce version 7, but the request has version %d; use a newer client or another compression type",
+			l.ProduceVersion)
 	}
 	second, _, err := Next(rest)
 	if err != nil && err != ErrPartial {

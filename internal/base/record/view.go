@@ -30,8 +30,7 @@ func (v *View) Headers() iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// Views calls visit for each record of a batch until it returns false. data are the decompressed records; see [Codecs.Plain]. It does not
-// check the CRC. The error is INVALID_RECORD.
+// Views calls visit for each record of a batch until visit returns false. data are the decompressed records; see [Codecs.Plain]. It does not check the CRC. The error is INVALID_RECORD.
 func (b Batch) Views(data []byte, visit func(*View) bool) error {
 	var v View
 	c := b.Cursor(data)
@@ -40,10 +39,10 @@ func (b Batch) Views(data []byte, visit func(*View) bool) error {
 	return c.Err
 }
 
-// Cursor moves over the records of a batch. It reads only the lengths of those that are not viewed.
+// Cursor moves over the records of a batch. For records that are not viewed, it reads only the length.
 type Cursor struct {
 	Begin, End int   // positions of the current record in the batch's decompressed records
-	Err        error // INVALID_RECORD, if Next or View returned false because of it
+	Err        error // INVALID_RECORD, if Next or View returned false for an invalid record
 
 	b           Batch
 	data        []byte
@@ -91,7 +90,7 @@ func (c *Cursor) View(v *View) bool {
 	return true
 }
 
-// Plain returns the decompressed records of a batch: a part of the batch, or dst, which it overwrites and grows.
+// Plain returns the decompressed records of a batch. The result is a part of the batch or, for a compressed batch, dst, which Plain overwrites and grows.
 func (c *Codecs) Plain(dst []byte, b Batch) (data, memory []byte, err error) {
 	if b.Codec() == None {
 		return b.Records(), dst, nil

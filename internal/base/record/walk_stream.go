@@ -19,8 +19,7 @@ type stream struct {
 	err    error // sticky; io.EOF at the end
 }
 
-// walkCompressed makes the checks of walk for compressed records without decompressing them into memory as a whole. It returns
-// how many bytes of data contain them: Kafka's clients and brokers ignore what follows a gzip, lz4 or snappy stream.
+// walkCompressed applies the checks of walk to compressed records without decompressing them into memory as a whole. It returns how many bytes of data contain the records: Kafka's clients and brokers ignore the bytes after a gzip, lz4 or snappy stream.
 func (c *Codecs) walkCompressed(w *walker, codec Codec, data []byte, limit int64) (used int, err error) {
 	given := len(data)
 	if codec == LZ4 {

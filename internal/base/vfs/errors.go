@@ -19,8 +19,7 @@ func TooManyOpen(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// Unreadable reports whether a call other than a sync failed because of what is on the disk: the device cannot read it, the file system has found
-// damage, or a file is in the place of a directory or the reverse.
+// Unreadable reports whether a call other than a sync failed because of the state of the disk: the device cannot read the data, the file system has found damage, or a file is in the place of a directory or the reverse.
 func Unreadable(err error) bool {
 	for _, damage := range []error{syscall.EIO, syscall.EBADMSG, errFileSystemCorrupt, syscall.ENOTDIR, syscall.EISDIR} {
 		if errors.Is(err, damage) {

@@ -17,9 +17,7 @@ import (
 // ErrKilled is returned by every call after the simulated process of a [Mem] was killed.
 var ErrKilled = errors.New("simulated process was killed")
 
-// Mem is one process's view of an in-memory file system that can crash. [Mem.Kill] and [Mem.PowerLoss] end the process and
-// return the view of the next one. The old view and its open files return ErrKilled, so goroutines that outlive the crash
-// cannot change what the next process reads.
+// Mem is one process's view of an in-memory file system that can crash. [Mem.Kill] and [Mem.PowerLoss] end the process and return the view of the next process. The old view and its open files return ErrKilled, so goroutines that outlive the crash cannot change what the next process reads.
 //
 // Writes go to the page cache, in pages of 4 KiB. Sync and Datasync write a file's dirty pages and size to the disk, SyncDir
 // the entries of a directory. The model is as hostile as POSIX allows: syncing a file does not make its name durable, each

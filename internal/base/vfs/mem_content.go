@@ -19,8 +19,7 @@ const (
 // history and clones share them. A missing page is a hole and reads as zeros.
 type content struct {
 	size int64
-	// cache has the pages that differ from the disk: dirty ones, and those that a failed sync marked clean without writing
-	// them. A nil page is a hole.
+	// cache has the pages that differ from the disk: dirty pages, and pages that a failed sync marked clean without writing them. A nil page is a hole.
 	cache map[int64][]byte
 	// dirty has the earlier versions of each dirty page since the last sync, oldest first: the kernel may have written any of
 	// them.
@@ -189,8 +188,7 @@ func (c *content) forget(i int64) int64 {
 	return grown
 }
 
-// lose simulates a power loss: each dirty page has its last synced version, the newest, one in between, or a mix of them by
-// sectors.
+// lose simulates a power loss: each dirty page has its last synced version, its newest version, a version in between, or a mix of these by sectors.
 func (c *content) lose(rng *rand.Rand, keep float64) {
 	dirty := make([]int64, 0, len(c.dirty))
 	for i := range c.dirty {
@@ -233,7 +231,7 @@ func survivor(rng *rand.Rand, keep float64, versions [][]byte) []byte {
 	return p
 }
 
-// cutDisk removes what is on the disk beyond the end of the file.
+// cutDisk removes the data on the disk beyond the end of the file.
 func (c *content) cutDisk() {
 	for i, p := range c.diskPages {
 		end := c.diskSize - i*pageSize

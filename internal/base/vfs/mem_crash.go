@@ -16,9 +16,7 @@ func (m *Mem) Kill() *Mem {
 	return m.disk.newProcess()
 }
 
-// PowerLoss ends the process and drops the page cache: a subset of the unsynced pages, sizes and names, chosen by rng, is lost;
-// all of them if rng is nil. This includes what a process wrote that was killed earlier. It returns the view of the first
-// process after the reboot.
+// PowerLoss ends the process and drops the page cache: a subset of the unsynced pages, sizes and names, chosen by rng, is lost; all of them if rng is nil. This includes the writes of processes that were killed earlier. It returns the view of the first process after the reboot.
 func (m *Mem) PowerLoss(rng *rand.Rand) *Mem {
 	d := m.disk
 	d.mu.Lock()
@@ -26,7 +24,7 @@ func (m *Mem) PowerLoss(rng *rand.Rand) *Mem {
 	d.process.dieLocked()
 	d.boots++
 
-	// The odds differ from crash to crash, so that everything and nothing are lost, too.
+	// The odds differ from crash to crash, so that some crashes lose everything and some lose nothing.
 	keepNames, keepPages := odds(rng), odds(rng)
 	dropped := map[slot]bool{}
 	for _, c := range d.pending {

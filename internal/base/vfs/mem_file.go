@@ -15,9 +15,7 @@ type memFile struct {
 	writable bool
 	// Guarded by disk.mu.
 	closed bool
-	// reported is the number of failed writebacks of the file that this descriptor has reported, or that happened before it was
-	// opened. A later one is returned by its next sync, once, as on Linux (errseq_t). Linux may also report an earlier failure
-	// that no descriptor has reported yet.
+	// reported is the number of failed writebacks of the file that this descriptor has reported, or that happened before it was opened. A later failure is returned by the descriptor's next sync, once, as on Linux (errseq_t). Linux may also report an earlier failure that no descriptor has reported yet.
 	reported int
 }
 

@@ -184,8 +184,7 @@ func (f osFile) Modified() (time.Time, error) {
 	return time.Unix(st.Mtim.Unix()), err
 }
 
-// ReadOnce reads from a file without adding pages to the page cache; those that are there stay. It returns how many bytes it has read, none if the file
-// cannot be read so. Read the rest with ReadAt, which also reports errors.
+// ReadOnce reads from a file without adding pages to the page cache; cached pages stay. It returns how many bytes it has read, 0 if the file does not support such reads. Read the rest with ReadAt, which also reports errors.
 func ReadOnce(f File, b []byte, offset int64) int {
 	if f, ok := f.(osFile); ok {
 		return readOnce(f.File, b, offset)
@@ -219,7 +218,7 @@ func control(f *os.File, op string, call func(fd int) error) error {
 	return nil
 }
 
-// HasName reports whether an open file that was removed under one name has another one (a hard link).
+// HasName reports whether an open file that was removed under one name has another name (a hard link).
 func HasName(f File) bool {
 	in := f.OSFile()
 	if in == nil {

@@ -28,8 +28,7 @@ func writeBack(f *os.File, offset, length int64) error {
 	return err
 }
 
-// keepsPages reports whether the pages are still dirty after an error of sync_file_range: it is not available, as in some sandboxes, or the
-// kernel has no memory for the requests. A sync tries again in that case, this call does not.
+// keepsPages reports whether the pages are still dirty after an error of sync_file_range: the call is not available, as in some sandboxes, or the kernel has no memory for the requests. A sync would retry in that case, but this call does not.
 func keepsPages(err error) bool {
 	for _, harmless := range []error{unix.ENOSYS, unix.EINVAL, unix.ESPIPE, unix.EPERM, unix.ENOTSUP, unix.ENOMEM, unix.EAGAIN} {
 		if errors.Is(err, harmless) {

@@ -2,5 +2,5 @@
 
 package vfs
 
-// neverSync disables syncs in the build with which test/powercut verifies that it detects missing ones.
+// neverSync disables syncs in the build that test/powercut uses to verify that it detects missing syncs.
 const neverSync = true

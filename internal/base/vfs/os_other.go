@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errFileSystemCorrupt has no number of its own here.
+// errFileSystemCorrupt has no error number of its own on this operating system.
 const errFileSystemCorrupt = unix.EIO
 
 // boot returns the kernel's random ID of this boot.

@@ -12,14 +12,13 @@ import (
 // TempSuffix ends the name under which ReplaceFile writes the new content. A crash may leave such a file behind.
 const TempSuffix = ".tmp"
 
-// smallFileMax bounds what ReadFile reads, in bytes.
+// smallFileMax bounds the size of a file for ReadFile, in bytes.
 const smallFileMax = 1 << 30
 
-// ErrTooLarge is returned by ReadFile for a file that cannot be a small one.
+// ErrTooLarge is returned by ReadFile for a file larger than smallFileMax.
 var ErrTooLarge = errors.New("file too large")
 
-// ReplaceFile replaces the content of a small file, or creates it, atomically and durably: it writes a temporary file, syncs it,
-// renames it and syncs the directory. After an error the file has either content, and a later power loss may bring back the other.
+// ReplaceFile replaces the content of a small file, or creates it, atomically and durably: it writes a temporary file, syncs it, renames it and syncs the directory. After an error the file has the old or the new content, and a later power loss may switch it to the other.
 func ReplaceFile(fsys FS, name string, content []byte) error {
 	temp := name + TempSuffix
 	if err := fsys.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -66,8 +65,7 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	return b, nil
 }
 
-// Format is what the small files of a node have in common: they begin with a magic of 8 bytes and a version of 2, and end with the
-// CRC-32C of all bytes before it.
+// Format describes the framing that the small files of a node share: they begin with an 8-byte magic and a 2-byte version, and end with the CRC-32C of all preceding bytes.
 type Format struct {
 	Magic      string
 	Version    uint16
@@ -85,7 +83,7 @@ func (f *Format) Seal(content []byte) []byte {
 	return f.Order.AppendUint32(content, crc32.Checksum(content, castagnoli))
 }
 
-// Check returns why a file is not a sound one of this format; nil if it is.
+// Check returns an error if a file is not a valid file of this format.
 func (f *Format) Check(file []byte) error {
 	sumAt := len(file) - 4
 	switch {

@@ -31,14 +31,13 @@ type FS interface {
 	Stat(name string) (Info, error)
 	// SyncDir makes the directory's entries durable.
 	SyncDir(name string) error
-	// Lock takes an exclusive lock on a file, which it creates if necessary, until it is closed or the process ends. The error
-	// is ErrLocked if the lock is taken.
+	// Lock takes an exclusive lock on a file, which it creates if necessary, until the returned Closer is closed or the process ends. The error is ErrLocked if the lock is taken.
 	Lock(name string) (io.Closer, error)
 	// Free returns the space available to an unprivileged writer on the file system of name, in bytes.
 	Free(name string) (int64, error)
-	// Capacity returns how much an unprivileged writer can have on the file system of name, in bytes.
+	// Capacity returns the total space for an unprivileged writer on the file system of name, in bytes.
 	Capacity(name string) (int64, error)
-	// Boot identifies the page cache: it changes when the machine restarts, and unsynced writes may be lost. It is empty if that is unknown.
+	// Boot identifies the page cache: it changes when the machine restarts, and unsynced writes may be lost. The result is empty if the boot is unknown.
 	Boot() string
 	// Now returns the time of the clock that modification times are taken from.
 	Now() time.Time
@@ -64,10 +63,9 @@ type File interface {
 	Truncate(size int64) error
 	// Sync is fsync: it writes the content and the whole inode.
 	Sync() error
-	// Datasync is fdatasync: it writes the content and what is needed to read it back, such as the size.
+	// Datasync is fdatasync: it writes the content and the metadata needed to read it back, such as the size.
 	Datasync() error
-	// WriteBack starts to write the dirty pages of a range to the disk (sync_file_range). It does not wait for them and makes
-	// nothing durable, but leaves less for the next sync. After an error pages may be lost, as after a failed sync.
+	// WriteBack starts to write the dirty pages of a range to the disk (sync_file_range). It does not wait for them and makes nothing durable, but leaves less work for the next sync. After an error pages may be lost, as after a failed sync.
 	WriteBack(offset, length int64) error
 	// DropCache drops the clean cached pages of a range (POSIX_FADV_DONTNEED), so that the next read comes from the disk.
 	// length 0 means to the end.

@@ -77,7 +77,7 @@ func (b *Budget) Acquire(n int64, done <-chan struct{}) error {
 		if other == w {
 			b.mu.queue = append(b.mu.queue[:i], b.mu.queue[i+1:]...)
 			b.waiting.Add(-1)
-			b.grantLocked() // the next in the queue may need less
+			b.grantLocked() // the next waiter may need less
 			return ErrCanceled
 		}
 	}

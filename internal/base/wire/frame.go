@@ -4,10 +4,7 @@ import "fmt"
 
 // Frames is the memory for request frames: a limit for all of them, and a pool of buffers.
 //
-// The limit is divided, so that large frames do not block smaller ones: small and medium frames have reserved parts, which they use when the
-// common part is full. A frame that is only partially received reserves memory for its beginning from another part; before it needs more, it
-// reserves memory for its whole size. While it waits for that, it uses nothing of the same part, so that partially received frames cannot
-// deadlock.
+// The limit is divided, so that large frames do not block smaller ones: small and medium frames have reserved parts, which they use when the common part is full. A frame that is only partially received reserves memory for its beginning from another part; before it needs more, it reserves memory for its whole size. While it waits, the frame holds no memory of the part that it waits for, so that partially received frames cannot deadlock.
 type Frames struct {
 	Buffers
 	large     *Budget // for all frames
@@ -60,7 +57,7 @@ func (f *Frame) Release() {
 	*f = Frame{}
 }
 
-// reserveWhole reserves memory for a whole frame, and releases that for its beginning.
+// reserveWhole reserves memory for a whole frame, and releases the reservation for its beginning.
 func (f *Frame) reserveWhole(frames *Frames, size int64, done <-chan struct{}) error {
 	from := frames.large
 	if !from.TryAcquire(size) {

@@ -19,7 +19,7 @@ const (
 // Next must be called from one goroutine at a time; BytesRead and Partial may be called concurrently.
 type FrameReader struct {
 	conn   net.Conn
-	raw    syscall.RawConn // nil if conn is not a plain socket; it has no chunks then
+	raw    syscall.RawConn // nil if conn is not a plain socket; the reader then uses no chunks
 	frames *Frames
 	limit  int32
 
@@ -63,7 +63,7 @@ func (r *FrameReader) SetLimit(limit int32) { r.limit = limit }
 // BytesRead returns the number of bytes received.
 func (r *FrameReader) BytesRead() int64 { return r.bytes.Load() }
 
-// Partial returns the size of the frame that the client has sent partially, and the bytes of it that have arrived; 0 if there is none.
+// Partial returns the size of the frame that the client has sent partially, and the number of its bytes that have arrived; 0 if there is none.
 func (r *FrameReader) Partial() (size, arrived int64) {
 	return r.progress.size.Load(), r.progress.arrived.Load()
 }
@@ -183,8 +183,7 @@ func (r *FrameReader) readRest(f *Frame, n, room, size int, done <-chan struct{}
 	return nil
 }
 
-// grow replaces the buffer of a frame, of which n bytes have arrived, by one of 4n bytes. Before the first time, it reserves memory for the
-// whole frame.
+// grow replaces the buffer of a frame, of which n bytes have arrived, with a buffer of 4n bytes. Before the first growth, it reserves memory for the whole frame.
 func (r *FrameReader) grow(f *Frame, n, size int, done <-chan struct{}) (room int, err error) {
 	room = min(size, 4*n)
 	if f.reserved < int64(size) {

@@ -13,7 +13,7 @@ import (
 type schema struct {
 	key      int16
 	name     string
-	min, max int16 // versions
+	min, max int16 // range of versions
 	flexible int16 // first version with compact lengths and tagged fields (KIP-482); none if greater than max
 	fields   []field
 	programs []program // by version - min
@@ -35,8 +35,9 @@ const (
 )
 
 type field struct {
-	kind       fieldKind
-	size       int64 // bytes: of fixedField on the wire, of a decoded element for arrays and optionalField, of a pointer for strings
+	kind fieldKind
+	// In bytes: the size of a fixedField on the wire, of a decoded element for arrays and optionalField, or of a pointer for strings.
+	size       int64
 	since, til int16
 	tag        uint32
 	fields     []field

@@ -11,9 +11,7 @@ import (
 // Append appends validated batches as the leader in epoch. It assigns their offsets in place, checks the sequence numbers of
 // their producers, rolls the segment if necessary, and writes once, to the page cache. The caller may reuse batches.
 //
-// Errors: OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED,
-// RECORD_LIST_TOO_LARGE (larger than a segment), CORRUPT_MESSAGE; ErrNotAtEnd if a newer epoch has begun. An error of the file
-// system, such as ENOSPC, is returned wrapped, and nothing of the append remains; ErrFailed if something may remain.
+// Errors: OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED, RECORD_LIST_TOO_LARGE (larger than a segment), CORRUPT_MESSAGE; ErrNotAtEnd if a newer epoch has begun. An error of the file system, such as ENOSPC, is returned wrapped, and nothing of the append remains; the error is ErrFailed if part of the append may remain.
 func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Placement, error) {
 	if err := l.split(batches); err != nil {
 		return Placement{}, err
@@ -25,7 +23,8 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 	if err != nil {
 		return Placement{}, err
 	}
-	if size := int64(len(batches)); size > segmentBytes { // only for leaders: a follower accepts what its leader has
+	// Only for leaders: a follower accepts its leader's batches.
+	if size := int64(len(batches)); size > segmentBytes {
 		return Placement{}, kafka.ErrRecordListTooLarge.With("%d bytes of batches for %s exceed the segment size (segment.bytes is %d)", size, l.o.Name, segmentBytes)
 	}
 	if epoch < last {
@@ -149,7 +148,7 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	return p, nil
 }
 
-// writeBytes makes the only write of an append. If it fails, what it wrote is truncated.
+// writeBytes makes the only write of an append. If the write fails, the partial data is truncated.
 func (l *Log) writeBytes(s *segment, buf []byte, at int64) error {
 	file, err := s.data.acquire()
 	if err != nil {

@@ -25,7 +25,7 @@ type CleanOptions struct {
 // CleanResult is the result of a compaction.
 type CleanResult struct {
 	From, To       kafka.Offset // the part that is now compacted
-	Partial        bool         // the memory for keys was too small for all that could be compacted
+	Partial        bool         // the key map was too small for the whole cleanable range
 	BytesRead      int64        // the dirty part counts twice
 	BytesWritten   int64
 	BytesBefore    int64 // of all segments examined
@@ -90,7 +90,7 @@ func (l *Log) Clean(o *CleanOptions) (CleanResult, error) {
 	}
 	err = c.run()
 	c.r.BytesRead = c.reader.n
-	if errors.Is(err, ErrClosed) { // a segment was deleted, or the log closed
+	if errors.Is(err, ErrClosed) { // a segment was deleted, or the log was closed
 		return c.r, fmt.Errorf("%w (%w)", ErrOvertaken, err)
 	}
 	var broken *Corruption
@@ -184,8 +184,7 @@ func (c *cleaner) mapControl(b record.Batch) error {
 	return err
 }
 
-// lastOfProducers returns what must remain in the log of each producer with state: its last batch has the sequence number, its
-// last marker the epoch.
+// lastOfProducers returns the batch that compaction must keep for each producer with state: the last batch carries the sequence number, and the last marker the epoch.
 func (l *Log) lastOfProducers() map[kafka.ProducerID]lastOfProducer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -200,7 +199,7 @@ func (l *Log) lastOfProducers() map[kafka.ProducerID]lastOfProducer {
 	return last
 }
 
-// finish records up to where the log is compacted.
+// finish records the offset up to which the log is compacted.
 func (c *cleaner) finish() error {
 	l := c.l
 	l.maintenance <- struct{}{}

@@ -19,9 +19,7 @@ func hashKey(key []byte) keyHash {
 // offsetMapEntryBytes is the memory per key, independent of its length.
 const offsetMapEntryBytes = 24
 
-// offsetMap has the last offset of each key in a part of the log. Its memory is bounded, including the old table while it
-// grows; when it is full, the part ends. It starts small because a small table fits in the processor's caches, and most logs
-// have far fewer keys than records.
+// offsetMap holds the last offset of each key in a part of the log. Its memory is bounded, including the old table while it grows; when the map is full, the part ends. The map starts small because a small table fits in the processor's caches, and most logs have far fewer keys than records.
 type offsetMap struct {
 	slots []offsetSlot
 	n     int
@@ -55,7 +53,7 @@ func (m *offsetMap) make(slots int) {
 	m.limit = max(int(float64(slots)*m.load), 1)
 }
 
-// grow enlarges the table; false if it has its maximum size.
+// grow enlarges the table. It returns false if the table already has its maximum size.
 func (m *offsetMap) grow() bool {
 	old := m.slots
 	n := 2 * len(old)

@@ -8,8 +8,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// cleanSyncBytes is the number of bytes between syncs of a new segment: few enough that a sync does not delay those of the WAL
-// much.
+// cleanSyncBytes is the number of bytes between syncs of a new segment: few enough that a sync does not delay the WAL's syncs much.
 const cleanSyncBytes = 8 << 20
 
 // cleanOutput is the segment written by a compaction, under temporary names.
@@ -24,7 +23,7 @@ type cleanOutput struct {
 	failed  bool // the files may belong to the log: do not remove them
 	changed bool // the output differs from the input
 
-	buf      []byte // in the segment's state, but not in the file, except for its last part
+	buf      []byte // batches in the segment's state that are not written yet
 	at       int64  // bytes in the file
 	unsynced int64
 	last     record.Batch // header of the last batch read
@@ -99,8 +98,7 @@ func (o *cleanOutput) flush() error {
 	return o.data.Datasync()
 }
 
-// finish writes the rest, the index and the aborted transactions, and syncs files and names. A segment is never empty: if no
-// batch is kept, the header of the last one is.
+// finish writes the buffered batches, the index and the aborted transactions, and syncs the files and their directory. A segment is never empty: if no batch is kept, finish writes the header of the last batch.
 func (o *cleanOutput) finish() (data, index vfs.File, err error) {
 	l, s := o.c.l, o.seg
 	if s.size == 0 {
@@ -160,7 +158,7 @@ func (o *cleanOutput) write(final string, b []byte) (vfs.File, error) {
 	return file, nil
 }
 
-// discard removes the files. Those that cannot be removed are removed when the log is opened.
+// discard removes the output's files. Files that cannot be removed now are removed when the log is opened.
 func (o *cleanOutput) discard() {
 	if o.failed {
 		return

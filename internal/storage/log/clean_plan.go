@@ -8,7 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// CleanLimits says what may be compacted.
+// CleanLimits bounds the part of a log that may be compacted.
 type CleanLimits struct {
 	// Committed is the high watermark. Nothing at or above it, or above the last stable offset, is compacted.
 	Committed kafka.Offset
@@ -25,7 +25,7 @@ type Cleanable struct {
 	To         kafka.Offset // end of the segments that may be compacted now
 	DirtyBytes int64        // of the segments from From to To
 	TotalBytes int64        // including the earlier segments
-	// Overdue is by how much the oldest record that was never compacted exceeds MaxLag, in milliseconds; 0 if it does not.
+	// Overdue is the time by which the oldest uncompacted record exceeds MaxLag, in milliseconds, or 0.
 	Overdue int64
 	// Waiting is the size of the dirty segments that could be compacted with a later Durable.
 	Waiting int64
@@ -50,8 +50,7 @@ func ratio(dirty, total int64) float64 {
 	return float64(dirty) / float64(total)
 }
 
-// Cleanable returns what may be compacted: sealed segments completely below the last stable offset and the recovery state.
-// Segments with a record younger than min.compaction.lag.ms, and later ones, are excluded.
+// Cleanable returns the range that may be compacted: sealed segments completely below the last stable offset and the recovery state. Segments with a record younger than min.compaction.lag.ms, and later ones, are excluded.
 func (l *Log) Cleanable(limits *CleanLimits) (Cleanable, error) {
 	l.mu.Lock()
 	if err := l.usableLocked(false); err != nil {
@@ -86,7 +85,7 @@ func (l *Log) Cleanable(limits *CleanLimits) (Cleanable, error) {
 				return c, err
 			}
 		}
-		// Equal is excluded, because a state can be the end of one segment or the start of the next.
+		// A segment that ends exactly at the durable state is excluded, because that state can be the end of one segment or the start of the next.
 		if c.generation != limits.Durable.Generation || end >= limits.Durable.EndOffset {
 			if dirty && end < logEnd {
 				c.Waiting += size

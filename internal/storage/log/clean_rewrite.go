@@ -8,8 +8,7 @@ import (
 	"chronik/internal/base/record"
 )
 
-// rewrite replaces the segments, from the log's first to the end of what the key map covers, by what is kept. Several are
-// merged into one if it does not exceed segment.bytes.
+// rewrite replaces the segments, from the log's first up to the end of the key map's range, by their compacted form. Consecutive segments are merged as long as the result does not exceed segment.bytes.
 func (c *cleaner) rewrite() error {
 	l := c.l
 	for i, s := range c.plan.segments {
@@ -62,7 +61,7 @@ func (c *cleaner) fits(s *segment, size int64, end kafka.Offset) (bool, error) {
 	return out.rollTimestamp < 0 || timed && s.maxTimestamp-out.rollTimestamp <= limits.RollMillis, nil
 }
 
-// batch writes what is kept of a batch.
+// batch writes the part of a batch that compaction keeps.
 func (c *cleaner) batch(b record.Batch) error {
 	if err := c.judge(b); err != nil {
 		return err

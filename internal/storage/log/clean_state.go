@@ -9,8 +9,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The cleaner's state (docs/internals/format/cleaner.md) is how far a log was compacted. If it is lost, the log counts as never
-// compacted, which only costs a pass over all of it.
+// The cleaner's state (docs/internals/format/cleaner.md) records how far a log was compacted. If the state is lost, the log counts as never compacted, which only costs a pass over the whole log.
 const (
 	cleanerName = "cleaner"
 	cleanerSize = 40
@@ -54,8 +53,7 @@ func decodeCleaner(b []byte) (c cleanerState, generation uint64, err error) {
 
 func (l *Log) cleanerPath() string { return path.Join(l.o.Dir, cleanerName) }
 
-// openCleaner reads the state. If it is of another generation, the log may have been truncated since, so that only deletesBelow
-// is valid: those deletions were below the high watermark.
+// openCleaner reads the state. If the state is from another generation, the log may have been truncated since, so that only deletesBelow is valid: those deletions were below the high watermark.
 func (l *Log) openCleaner() error {
 	if !l.mu.dirMade {
 		return nil
@@ -87,7 +85,7 @@ func (l *Log) writeCleaner() error {
 	return l.replaceIfDirty(l.cleanerPath(), &l.mu.cleaner.dirty, func() []byte { return l.mu.cleaner.encode(l.mu.generation) })
 }
 
-// FirstDirty returns the offset from which on the log was never compacted.
+// FirstDirty returns the first offset that was never compacted.
 func (l *Log) FirstDirty() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()

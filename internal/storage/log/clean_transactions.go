@@ -52,8 +52,7 @@ func (t *cleanedTransactions) batch(b record.Batch) (aborted bool) {
 	return false
 }
 
-// marker handles a control batch. done reports that no record of its transaction is left; otherwise kept is the aborted
-// transaction to list for it.
+// marker handles a control batch. done reports that no record of its transaction is left; otherwise kept is the marker's entry for the transaction index, if the transaction was aborted.
 func (t *cleanedTransactions) marker(b record.Batch, m *marker) (done bool, kept *AbortedTransaction) {
 	t.upTo(b.LastOffset())
 	if b.Count() == 0 {

@@ -7,10 +7,7 @@ import (
 	"chronik/internal/base/record"
 )
 
-// The CRC-32C of two concatenated byte strings follows from the CRC of each and the length of the second one: a CRC is a
-// remainder of polynomials over GF(2), and appending n bytes multiplies by x^(8n). So an interval's checksum is combined from
-// those of its batches, and that of a large batch from the CRC of its header and the one that it contains, which has just been
-// verified.
+// The CRC-32C of two concatenated byte strings follows from the CRC of each and the length of the second one: a CRC is a remainder of polynomials over GF(2), and appending n bytes multiplies by x^(8n). So an interval's checksum is combined from the checksums of its batches. A large batch's checksum is combined from the CRC of its first bytes and the CRC stored in the batch, which has just been verified.
 
 const crcPolynomial = 0x82f63b78 // Castagnoli, reflected: bit 31 is x^0
 

@@ -20,7 +20,7 @@ type Damage struct {
 	End      kafka.Offset // exclusive
 	// Differs means that the checksums are valid, but most other replicas have other records.
 	Differs bool
-	// Mendable means that only the bytes are lost: their checksum and what the log has derived from them are intact. See [Log.Mend].
+	// Mendable means that only the bytes are lost: their checksum and the state that the log derived from them are intact. See [Log.Mend].
 	Mendable bool
 	Reason   string
 }
@@ -49,7 +49,7 @@ func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 			return false
 		}
 	}
-	// Replace ranges that are part of the new one.
+	// Drop the known ranges that the new range contains.
 	s.damaged = slices.DeleteFunc(slices.Clone(s.damaged), func(known Damage) bool {
 		return known.Position >= d.Position && known.Position < d.Position+d.Length || known.Length <= 0 && known.First >= d.First && known.End <= d.End
 	})
@@ -70,8 +70,7 @@ func (l *Log) closeDamaged(s *segment, generation uint64, d Damage) {
 	}
 }
 
-// refuse returns the error of a read from an offset in a damaged range. It is CORRUPT_MESSAGE, because consumers react to
-// KAFKA_STORAGE_ERROR by looking for another leader, and retry forever without reporting it to the application.
+// refuse returns the error of a read from an offset in a damaged range. The code is CORRUPT_MESSAGE, because consumers react to KAFKA_STORAGE_ERROR by looking for another leader, and retry forever without reporting it to the application.
 func (l *Log) refuse(from kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -104,7 +103,7 @@ func (l *Log) refuseGap(from, to kafka.Offset) error {
 	return nil
 }
 
-// unindexedLocked reports whether all of the segment is damaged, and no index describes it.
+// unindexedLocked reports whether the whole segment is damaged and has no index entries.
 func (s *segment) unindexedLocked() bool {
 	return s.loaded && len(s.damaged) > 0 && s.index.written+len(s.index.tail) == 0 && s.index.open.length == 0
 }
@@ -150,11 +149,9 @@ func (s *segment) cutDamageLocked(position int64, end kafka.Offset) {
 	s.damaged = kept
 }
 
-// A log also opens if bytes below the checkpoint are damaged. They become a damaged range, which is not served, while
-// everything before and after it is. What the batches in the range said about producers, transactions and epochs is lost,
-// unless a snapshot includes it.
+// A log also opens if bytes below the checkpoint are damaged. The bytes become a damaged range, which is not served; the records before and after the range are. The state of producers, transactions and epochs that came from the damaged batches is lost, unless a snapshot includes it.
 
-// openDamaged opens the active segment although its last interval is damaged, as err says.
+// openDamaged opens the active segment although its last interval is damaged. err describes the damage.
 func (l *Log) openDamaged(s *segment, e *entry, position int64, err error) error {
 	var broken *Corruption
 	if l.o.Checkpoint == nil || !errors.As(err, &broken) {
@@ -195,7 +192,7 @@ func (l *Log) damagedRest(s *segment, position int64, err error) error {
 	return nil
 }
 
-// skipDamage moves a place in a damaged range to its end, and returns the end of the valid part from there.
+// skipDamage moves a place that is in a damaged range to the end of that range. It also returns the end of the undamaged bytes that follow.
 func (l *Log) skipDamage(at place, size int64) (from place, end int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -252,7 +249,7 @@ func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, en
 	return d, nil
 }
 
-// reach extends the file of a segment to a size, so that later writes follow it.
+// reach extends the file of a segment to a size, so that later writes land at their original positions.
 func (l *Log) reach(s *segment, size int64) error {
 	file, err := s.data.acquire()
 	if err != nil {

@@ -77,7 +77,7 @@ func decodeDamage(b []byte) (all []damageIn, generation uint64, err error) {
 
 func (l *Log) damagePath() string { return path.Join(l.o.Dir, damageName) }
 
-// openDamage restores the known damage that is still there.
+// openDamage loads the saved damaged ranges and keeps those that are still damaged.
 func (l *Log) openDamage(names []string) error {
 	if l.o.Checkpoint == nil || l.o.ReadOnly || !slices.Contains(names, damageName) {
 		return nil
@@ -155,7 +155,7 @@ func (l *Log) writeDamage() error {
 	return nil
 }
 
-// saveDamage is writeDamage for damage that was found without a change of the log. If it fails, the next sync repeats it.
+// saveDamage is writeDamage for damage that was found without a change of the log. If the write fails, the next sync repeats it.
 func (l *Log) saveDamage() {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()

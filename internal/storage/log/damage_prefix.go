@@ -9,13 +9,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The checksum of an interval does not say which of its batches has changed. Those before the
-// damage prove themselves: each has its CRC, the next offset and the leader epoch of the history,
-// which together cover all of its bytes.
+// The checksum of an interval does not say which of its batches has changed. The batches before the damage can be proven intact one by one: a valid CRC, the expected offset and the leader epoch from the history together cover all bytes of a batch.
 
-// prove returns the size of the proven batches at the start of b, and the offset after them. bad
-// reports that the next one has changed. It may be intact after a gap, and then proves nothing: the
-// offset of an earlier batch may have changed so that it closes another gap.
+// prove returns the size of the proven batches at the start of b, and the offset after them. bad reports that the next batch has changed. If the next batch is intact but follows a gap, nothing is proven: the offset of an earlier batch may have changed so that it closes another gap.
 func (l *Log) prove(b []byte, expect kafka.Offset) (size int64, next kafka.Offset, bad bool) {
 	for len(b) > 0 {
 		batch, rest, err := record.Next(b)
@@ -35,7 +31,8 @@ func (l *Log) prove(b []byte, expect kafka.Offset) (size int64, next kafka.Offse
 // damageStart returns where the damage begins in an interval that does not match its checksum.
 func (l *Log) damageStart(s *segment, file vfs.File, e *entry) place {
 	start := place{s, int64(e.position), s.base + kafka.Offset(e.base)}
-	if e.length > scrubChunk || e.crc == 0 { // recovery has given up all of an interval without a checksum
+	// Recovery marked the whole interval as damaged if it has no checksum.
+	if e.length > scrubChunk || e.crc == 0 {
 		return start
 	}
 	b := make([]byte, e.length)
@@ -61,8 +58,7 @@ func (l *Log) intactBelow(s *segment, file vfs.File, start, end int64) (bool, er
 	return err == nil, err
 }
 
-// endsBeforeDamage reports whether the wanted bytes end in an interval before its known damage, and
-// the batches up to there prove themselves.
+// endsBeforeDamage reports whether the wanted bytes end in an interval before its known damage, and the batches up to there are proven intact.
 func (v *verification) endsBeforeDamage(e *entry) bool {
 	v.l.mu.Lock()
 	i := slices.IndexFunc(v.s.damaged, func(d Damage) bool { return v.wanted.to <= d.Position && d.Position < e.end() })

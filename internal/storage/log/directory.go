@@ -104,8 +104,7 @@ func (l *Log) replaceIfDirty(name string, dirty *bool, encode func() []byte) err
 	return err
 }
 
-// readFile returns the content of a small file; nil without an error if it does not exist, and nothing, which no format accepts, if it
-// cannot be read.
+// readFile returns the content of a small file, or nil without an error if the file does not exist. If the file cannot be read, the result is an empty slice, which no format accepts.
 func (l *Log) readFile(name string) ([]byte, error) {
 	b, err := vfs.ReadFile(l.o.FS, name)
 	if errors.Is(err, syscall.EIO) {
@@ -138,15 +137,14 @@ func (l *Log) makeDir() error {
 	return nil
 }
 
-// changesOf returns the count that syncNames needs.
+// changesOf returns the segment's change count, for syncNames.
 func (l *Log) changesOf(s *segment) uint32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return s.changes
 }
 
-// syncNames makes the names of a segment's files durable, and that of the partition's directory. changes is the segment's count from
-// before the sync of its data.
+// syncNames makes the names of a segment's files and of the partition's directory durable. changes is the segment's change count from before the sync of its data.
 func (l *Log) syncNames(s *segment, changes uint32) error {
 	l.mu.Lock()
 	synced := s.changesSynced >= changes

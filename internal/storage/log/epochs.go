@@ -43,8 +43,7 @@ func (h *epochHistory) truncateEnd(end kafka.Offset) bool {
 	return changed
 }
 
-// truncateStart removes the epochs that end at or below start. The one that contains start keeps its original offset, so that
-// it differs from an epoch that begins at the log's end. Lookups take the log's start into account.
+// truncateStart removes the epochs that end at or below start. The epoch that contains start keeps its original offset, so that it differs from an epoch that begins at the log's end. Lookups take the log's start into account.
 func (h *epochHistory) truncateStart(start kafka.Offset) bool {
 	n := sort.Search(len(*h), func(i int) bool { return (*h)[i].Offset > start })
 	if n <= 1 {
@@ -54,8 +53,7 @@ func (h *epochHistory) truncateStart(start kafka.Offset) bool {
 	return true
 }
 
-// endOf returns the largest epoch that is not above the requested one, and the start of the next one, like Kafka's
-// OffsetForLeaderEpoch (KIP-279).
+// endOf returns the largest epoch that is not above the requested one, and the start of the next epoch, like Kafka's OffsetForLeaderEpoch (KIP-279).
 func (h epochHistory) endOf(epoch kafka.LeaderEpoch, logStart, logEnd kafka.Offset) kafka.EpochOffset {
 	none := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: kafka.NoOffset}
 	if epoch == kafka.NoLeaderEpoch || len(h) == 0 {
@@ -91,7 +89,7 @@ const (
 
 var epochsFormat = vfs.Format{Magic: "chronEPO", Version: 1, HeaderSize: epochsHeaderSize, Order: binary.BigEndian}
 
-// encode returns the content of the file. The generation shows whether it includes the last truncation.
+// encode returns the content of the file. The generation shows whether the file includes the last truncation.
 func (h epochHistory) encode(generation uint64) []byte {
 	b := append(make([]byte, 0, epochsHeaderSize+len(h)*epochsEntrySize+4), epochsFormat.Magic...)
 	b = binary.BigEndian.AppendUint16(b, epochsFormat.Version)
@@ -134,8 +132,7 @@ func (l *Log) syncEpochs() error {
 	return l.replaceIfDirty(l.epochsPath(), &l.mu.epochsDirty, func() []byte { return l.mu.epochs.encode(l.mu.generation) })
 }
 
-// LastRecordEpoch returns the leader epoch of the last record of a log that is not open. ok is false if only opening the log shows it: the file
-// with the epochs is missing, damaged, or not as of the checkpoint.
+// LastRecordEpoch returns the leader epoch of the last record of a log that is not open. ok is false if the log must be opened to find the epoch: the epoch file is missing, damaged, or not as of the checkpoint.
 func LastRecordEpoch(fsys vfs.FS, dir string, c *Checkpoint) (epoch kafka.LeaderEpoch, ok bool) {
 	b, err := vfs.ReadFile(fsys, path.Join(dir, epochsName))
 	if err != nil {

@@ -20,11 +20,11 @@ type Files struct {
 	mu struct {
 		sync.Mutex
 		open int
-		// Open files that are not in use, least recently used first: those with unsynced writes, and the others.
+		// Open files that are not in use, least recently used first: dirty holds the files with unsynced writes, and clean the others.
 		clean, dirty ring
-		flushing     chan struct{} // closed when the dirty files that are to be closed are synced; nil if none are
+		flushing     chan struct{} // closed when the running flush of dirty files ends; nil if none is running
 		closed       bool
-		freeing      []vfs.File // without a name; see discard
+		freeing      []vfs.File // unlinked files whose blocks are being freed; see discard
 		freeingBytes int64      // their size
 		hurry        bool       // see Hurry
 	}
@@ -39,7 +39,7 @@ func NewFiles(fs vfs.FS, limit int, failed func(error)) *Files {
 	return f
 }
 
-// Close closes the files, those in use when they are released. It does not sync.
+// Close closes the idle files; a file in use is closed when it is released. Close does not sync.
 func (f *Files) Close() error {
 	f.mu.Lock()
 	f.mu.closed = true
@@ -53,14 +53,14 @@ func (f *Files) Close() error {
 type handle struct {
 	files *Files
 	path  string
-	// segment is set if the handle is that of a segment's data; see watchedFile.
+	// segment is set if the handle refers to a segment's data file; see watchedFile.
 	segment *SegmentFile
 
 	// Guarded by Files.mu.
 	file     vfs.File      // nil if not open
 	opening  chan struct{} // closed when the file has been opened; nil unless it is being opened
 	refs     int
-	in       *ring // the ring of idle files that it is in; nil if in use or not open
+	in       *ring // the ring of idle files that holds the handle; nil if in use or not open
 	next     *handle
 	prev     *handle
 	dirty    bool // written since the last sync began
@@ -76,8 +76,7 @@ func (f *Files) handle(path string) handle {
 	return handle{files: f, path: path, syncing: make(chan struct{}, 1)}
 }
 
-// sync makes what was written durable. After a failed sync, the kernel marks the pages clean and reports the error once.
-// Therefore syncs are serialized, and none succeeds after a failed one. opened is false if the file could not be opened.
+// sync makes earlier writes durable. After a failed sync, the kernel marks the pages clean and reports the error once. Therefore syncs are serialized, and none succeeds after a failed one. opened is false if the file could not be opened.
 func (h *handle) sync() (opened bool, err error) {
 	h.syncing <- struct{}{}
 	defer func() { <-h.syncing }()
@@ -192,7 +191,7 @@ func (h *handle) adopt(file vfs.File) {
 	f.makeRoom()
 }
 
-// retire is remove, and then waits until no goroutine is opening the path for this handle, so that another file may take it.
+// retire calls remove and waits until no goroutine is opening the path for this handle, so that another file may take the path.
 func (h *handle) retire() {
 	f := h.files
 	f.mu.Lock()
@@ -264,7 +263,7 @@ func (h *handle) remove() {
 	closeAll(victims)
 }
 
-// forget closes the file without a sync unless it is in use. Nothing that was written to it may be needed.
+// forget closes the file without a sync unless it is in use. The caller must not need any unsynced write.
 func (h *handle) forget() {
 	h.files.mu.Lock()
 	victims := h.dropLocked()

@@ -48,8 +48,7 @@ func (h *handle) unlinkLocked() {
 	h.in, h.next, h.prev = nil, nil, nil
 }
 
-// makeRoom closes idle files until at most limit are open. If only dirty ones are left, the first caller syncs some of them,
-// and others wait for that.
+// makeRoom closes idle files until at most limit are open. If only dirty files are left, the first caller syncs some of them, and other callers wait for these syncs.
 func (f *Files) makeRoom() {
 	for {
 		f.mu.Lock()
@@ -105,7 +104,7 @@ func (f *Files) flush(held []*handle) {
 	f.mu.Unlock()
 }
 
-// crowded reports whether so many files are in use that none should be kept for long.
+// crowded reports whether so many files are in use that no caller should hold one for long.
 func (f *Files) crowded() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

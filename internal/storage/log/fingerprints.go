@@ -5,7 +5,7 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Fingerprint identifies a batch: equal batches have equal ones. The CRC covers everything after the fields that are listed here.
+// Fingerprint identifies a batch: equal batches have equal fingerprints. The CRC covers everything after the fields that are listed here.
 type Fingerprint struct {
 	Base  kafka.Offset
 	Next  kafka.Offset // after the last record
@@ -17,8 +17,7 @@ type Fingerprint struct {
 // deleteHorizon is the attribute that compaction sets when it rewrites a batch (KIP-534).
 const deleteHorizon = 1 << 6
 
-// Fingerprints returns the fingerprints of up to n batches that begin in [from, to). gaps reports whether records are missing there, as after a
-// compaction. It reads only the headers; whether the records match them is for Scrub and VerifyRange.
+// Fingerprints returns the fingerprints of up to n batches that begin in [from, to). gaps reports whether records are missing there, as after a compaction. It reads only the headers; Scrub and VerifyRange check that the records match the headers.
 func (l *Log) Fingerprints(from, to kafka.Offset, n int) (all []Fingerprint, gaps bool, err error) {
 	for {
 		swaps, generation := l.state()
@@ -85,7 +84,7 @@ func (f *fingerprints) segment() error {
 
 func (f *fingerprints) add(b record.Batch) {
 	switch {
-	case b.BaseOffset() < f.expect: // the range starts within it
+	case b.BaseOffset() < f.expect: // the range starts within this batch
 		f.expect = b.NextOffset()
 		return
 	case b.BaseOffset() >= f.to:
@@ -121,7 +120,8 @@ func (l *Log) MarkDamaged(first, end kafka.Offset, reason string) (Damage, bool,
 	if l.Swaps() != swaps {
 		return Damage{}, false, nil
 	}
-	d := Damage{File: at.s.data.path, Position: at.position, Length: stop.position - at.position, First: first, End: min(end, max(stop.offset, first+1)), Differs: true, Reason: reason}
+	d := Damage{File: at.s.data.path, Position: at.position, Length: stop.position - at.position,
+		First: first, End: min(end, max(stop.offset, first+1)), Differs: true, Reason: reason}
 	if !l.addDamage(at.s, generation, d) {
 		return Damage{}, false, nil
 	}

@@ -8,9 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Compaction leaves gaps between batches, before the first one of a segment and after the last one, so the log's end may be
-// above the end of its last batch. A sender of batches with gaps states where they begin, so that missing data is not mistaken
-// for a gap.
+// Compaction leaves gaps between batches, before the first one of a segment and after the last one, so the log's end may be above the end of its last batch. A sender of batches with gaps states where its range begins, so that missing data is not mistaken for a gap.
 
 // CompactedRange is a part of another replica's log, offsets From to Next, which may have gaps.
 type CompactedRange struct {
@@ -20,14 +18,12 @@ type CompactedRange struct {
 	// records of an epoch were removed. A follower that assumed a later start would, as a leader, let others keep records that
 	// are not in the log.
 	Epochs []kafka.EpochOffset
-	// Deletes is the offset below which the other log may lack removed tombstones and control records
-	// (Log.DeletesRemovedBelow). After the append, this log lacks them, too, up to its end.
+	// Deletes is the offset below which the other log may lack removed tombstones and control records (Log.DeletesRemovedBelow). After the append, this log lacks these records, too, up to its end.
 	Deletes kafka.Offset
-	Batches []byte // empty if compaction removed all
+	Batches []byte // empty if compaction removed all batches
 }
 
-// AppendCompacted appends a part of another replica's log. The error is ErrNotAtEnd unless it begins exactly at this log's end
-// with an epoch not below the last one, and CORRUPT_MESSAGE if it is inconsistent.
+// AppendCompacted appends a part of another replica's log. The error is ErrNotAtEnd unless the range begins exactly at this log's end with an epoch not below the last one, and CORRUPT_MESSAGE if the range is inconsistent.
 func (l *Log) AppendCompacted(s *CompactedRange) (Placement, error) {
 	if err := l.usable(false); err != nil {
 		return Placement{}, err
@@ -75,8 +71,7 @@ func (l *Log) ReplayCompactedReference(s *CompactedRange, base kafka.Offset, pos
 	return l.replayReference(s, base, position, length, crc)
 }
 
-// checkNumbered checks batches with offsets from another replica: they are complete, and continue the log and each other,
-// except for the gaps of a compacted range, in ascending leader epochs.
+// checkNumbered checks batches with offsets from another replica: the batches must be complete, and continue the log and each other, except for the gaps of a compacted range, in ascending leader epochs.
 func (l *Log) checkNumbered(s *CompactedRange) error {
 	l.mu.Lock()
 	next, epoch := l.mu.end, l.mu.epochs.last().Epoch
@@ -192,7 +187,7 @@ func (l *Log) skipLocked(next kafka.Offset) {
 	l.noteMissingDeletesLocked()
 }
 
-// noteMissingDeletesLocked records that deletions are missing in what was appended.
+// noteMissingDeletesLocked records that the appended range may lack tombstones and markers that compaction removed.
 func (l *Log) noteMissingDeletesLocked() {
 	if to := min(l.w.deletes, l.mu.end); to > l.mu.cleaner.deletesBelow {
 		l.mu.cleaner.deletesBelow, l.mu.cleaner.dirty = to, true
@@ -253,9 +248,7 @@ func (l *Log) DeletesRemovedBelow() kafka.Offset {
 	return l.mu.cleaner.deletesBelow
 }
 
-// VerifyRange compares the bytes with the offsets in [from, to), and the gaps there, with the checksums of the index. This is
-// necessary because a batch's own CRC does not cover its base offset, and a changed offset would look like a gap. The error
-// matches CORRUPT_MESSAGE.
+// VerifyRange compares the bytes that hold the offsets in [from, to), and the gaps there, with the checksums of the index. This is necessary because a batch's own CRC does not cover its base offset, and a changed offset would look like a gap. The error matches CORRUPT_MESSAGE.
 func (l *Log) VerifyRange(from, to kafka.Offset) error {
 	for {
 		swaps := l.Swaps()
@@ -281,7 +274,7 @@ func (l *Log) checkRange(from, to kafka.Offset) error {
 	return nil
 }
 
-// checkIn checks the intervals of one segment, from the one that contains offset from or precedes the gap there.
+// checkIn checks the intervals of one segment, from the interval that contains offset from or precedes the gap there.
 func (l *Log) checkIn(s *segment, from, to kafka.Offset) error {
 	if err := l.load(s); err != nil {
 		return err
@@ -318,7 +311,8 @@ func (l *Log) checkIn(s *segment, from, to kafka.Offset) error {
 			return nil
 		}
 		if position >= 0 && int64(e.position) != position {
-			return &Corruption{File: s.indexFile.path, Position: indexHeaderSize + int64(i)*indexEntrySize, Offset: s.base, Reason: fmt.Sprintf("entry %d begins at byte %d, but the previous one ends at %d", i, e.position, position)}
+			return &Corruption{File: s.indexFile.path, Position: indexHeaderSize + int64(i)*indexEntrySize, Offset: s.base,
+				Reason: fmt.Sprintf("entry %d begins at byte %d, but the previous one ends at %d", i, e.position, position)}
 		}
 		if _, err := l.verifyInterval(s, file, &e, buf); err != nil {
 			return err

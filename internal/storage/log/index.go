@@ -18,7 +18,7 @@ const (
 	indexTailMax    = 128 // entries buffered in memory
 )
 
-// indexFormat is that of the header alone: the entries follow, each with its own checksum.
+// indexFormat covers only the header: the entries follow, each with its own checksum.
 var indexFormat = vfs.Format{Magic: "chronIDX", Version: 1, HeaderSize: indexHeaderSize - 4, Order: binary.BigEndian}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -30,7 +30,7 @@ type entry struct {
 	length       uint32 // bytes
 	crc          uint32 // CRC32C of the interval's bytes
 	maxTimestamp int64  // largest in the segment up to the interval's end
-	maxOffset    uint32 // base offset of the first batch with it, relative to the segment's base
+	maxOffset    uint32 // base offset of the first batch with maxTimestamp, relative to the segment's base
 }
 
 func (e *entry) end() int64 { return int64(e.position) + int64(e.length) }
@@ -100,8 +100,8 @@ func (i *interval) end() int64 { return i.start + i.length }
 // indexState is the state of a segment's index. Guarded by Log.mu.
 type indexState struct {
 	written int      // entries in the file
-	tail    []entry  // the following ones, not written yet
-	open    interval // after those, not an entry yet
+	tail    []entry  // the following entries, not written yet
+	open    interval // the interval after tail, not an entry yet
 }
 
 // closeIntervalLocked turns the open interval into an entry.
@@ -200,8 +200,7 @@ func readEntry(s *segment, file vfs.File, ordinal int, buf []byte) (entry, error
 	return entryIn(s, b, ordinal)
 }
 
-// searchEntries returns the last of the first n entries for which before holds, and its position; -1 if there is none. before
-// must hold for a prefix of them. The last steps search one block in memory.
+// searchEntries returns the last of the first n entries for which before holds, and its position; -1 if there is none. before must hold for a prefix of the entries. The last steps search one block in memory.
 func searchEntries(s *segment, file vfs.File, n int, before func(entry) bool) (found entry, at int, err error) {
 	back := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(back)

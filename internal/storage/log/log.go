@@ -21,17 +21,15 @@ type Log struct {
 	ownsFiles  bool
 	codecs     *record.Codecs
 	w          writer
-	notRenamed map[string]bool // files that are not renamed yet; for tools, which change nothing
+	notRenamed map[string]bool // compacted files that are not renamed yet; only for read-only logs
 
-	// maintenance is a slot of one, held during the I/O of operations that exclude each other: syncs, snapshots, deleting
-	// segments and truncation. Appends do not take it.
+	// maintenance is a one-slot semaphore, held during the I/O of operations that exclude each other: syncs, snapshots, deleting segments and truncation. Appends do not take it.
 	maintenance chan struct{}
 
-	// cleaning is a slot of one, held by Clean for its whole duration. Close and Delete wait for Clean to give up. It is taken
-	// before maintenance.
+	// cleaning is a one-slot semaphore, held by Clean for its whole duration. Close and Delete wait for Clean to give up. The slot is taken before maintenance.
 	cleaning chan struct{}
 
-	// indexing is a slot of one, held while an index file is written.
+	// indexing is a one-slot semaphore, held while an index file is written.
 	indexing chan struct{}
 
 	mu struct {
@@ -53,7 +51,7 @@ type Log struct {
 		recent      recentBatches
 		hints       readHints
 		cleaner     cleanerState
-		cutting     bool   // a truncation was announced by StateAt and not done: no segment may be replaced
+		cutting     bool   // StateAt announced a truncation that is not done yet: no segment may be replaced
 		swaps       uint64 // see Swaps
 		recovering  bool   // until FinishRecovery
 		damageFile  []byte // content of the file "damage"; nil if there is none
@@ -187,8 +185,7 @@ func (l *Log) Epochs() []kafka.EpochOffset {
 	return slices.Clone(l.mu.epochs)
 }
 
-// EndOffsetForEpoch returns the largest epoch that is not above the requested one, and its end (KIP-101, KIP-279);
-// NoLeaderEpoch and NoOffset if it is unknown.
+// EndOffsetForEpoch returns the largest epoch that is not above the requested one, and its end (KIP-101, KIP-279); NoLeaderEpoch and NoOffset if the epoch is unknown.
 func (l *Log) EndOffsetForEpoch(epoch kafka.LeaderEpoch) kafka.EpochOffset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -223,8 +220,7 @@ func (l *Log) OnHighWatermark(hw kafka.Offset) {
 	l.mu.Unlock()
 }
 
-// FirstUnstable returns the first offset of a transaction that is open or ended above the high watermark; NoOffset if there is
-// none. The last stable offset is the minimum of it and the high watermark (KIP-98).
+// FirstUnstable returns the first offset of a transaction that is open or ended above the high watermark; NoOffset if there is none. The last stable offset is the minimum of this offset and the high watermark (KIP-98).
 func (l *Log) FirstUnstable() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()

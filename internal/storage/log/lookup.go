@@ -19,8 +19,7 @@ type place struct {
 // the last segment if there is none. target must be between the log's start and its end.
 func (l *Log) locate(target kafka.Offset) (place, error) { return l.lookUp(target, false) }
 
-// lookUp is locate. For a read it verifies the headers that it uses, or a changed offset could make
-// the reader skip records.
+// lookUp implements locate. For a read it verifies the headers that it uses, because a corrupted offset could make the reader skip records.
 func (l *Log) lookUp(target kafka.Offset, read bool) (place, error) {
 	l.mu.Lock()
 	segments, generation := l.mu.segments, l.mu.generation
@@ -64,7 +63,8 @@ func (l *Log) lookUp(target kafka.Offset, read bool) (place, error) {
 
 // knownLocked returns a place in a segment if it can be determined without reading files.
 func (l *Log) knownLocked(s *segment, target kafka.Offset) (place, bool) {
-	if target >= s.end || s.size == 0 && s.loaded { // the index of an empty file may show that it was cut
+	// An empty file needs its index loaded, which may show that the file was cut.
+	if target >= s.end || s.size == 0 && s.loaded {
 		return place{s, s.size, s.end}, true
 	}
 	for _, d := range s.damaged { // the content is damaged, including its offsets
@@ -79,8 +79,7 @@ func (l *Log) knownLocked(s *segment, target kafka.Offset) (place, bool) {
 	return place{s, b.position, b.offset}, ok && b.base == s.base
 }
 
-// locateIn returns the first batch of a segment that ends above target, or the end of the segment if there is none.
-// from is the position at which its scan began.
+// locateIn returns the first batch of a segment that ends above target, or the end of the segment if there is none. from is the position at which the scan began.
 func (l *Log) locateIn(s *segment, target kafka.Offset, size int64) (p place, from int64, err error) {
 	e, err := l.searchIndex(s, func(e entry) bool { return s.base+kafka.Offset(e.base) <= target })
 	if err != nil {
@@ -258,8 +257,7 @@ func (l *Log) rebuildIndex(s *segment, why *Corruption) error {
 	l.indexing <- struct{}{}
 	defer func() { <-l.indexing }()
 	l.mu.Lock()
-	// The entries in memory are kept, and those in the file rebuilt. An index that was never loaded ends where the segment
-	// does.
+	// Only the entries in the file are rebuilt; the entries in memory are kept. An index that was never loaded ends where the segment does.
 	to := s.size
 	if s.loaded {
 		to = s.index.open.start
@@ -299,8 +297,7 @@ func (l *Log) rebuildIndex(s *segment, why *Corruption) error {
 	return nil
 }
 
-// overwriteIndex replaces the content of the index file in place, so that open descriptors see it. If the process dies during
-// that, the index is damaged and will be rebuilt.
+// overwriteIndex replaces the content of the index file in place, so that open descriptors see the new content. If the process dies during the write, the index is damaged and will be rebuilt.
 func (s *segment) overwriteIndex(b []byte) error {
 	file, err := s.indexFile.create(true)
 	if err != nil {
@@ -342,8 +339,7 @@ func (l *Log) buildIndex(s *segment, to, intervalBytes int64) (*segment, error) 
 	}
 }
 
-// recentBatches has the positions of the last batches, so that reads near the end of the log, the most common ones, need no
-// lookup. Its memory grows with the batches: most logs of a node are idle.
+// recentBatches holds the positions of the last batches, so that reads near the end of the log, which are the most common, need no lookup. Its memory grows with the batches: most logs of a node are idle.
 type recentBatches struct {
 	ring []batchPlace // up to recentMax
 	n    int          // number of batches ever added; ring[(n-1)%recentMax] is the newest
@@ -369,7 +365,7 @@ func (r *recentBatches) add(p batchPlace) {
 
 func (r *recentBatches) clear() { r.n = 0 }
 
-// find returns the batch that contains offset, or the next one if offset is in a gap, if it is in the ring.
+// find returns the batch that contains offset, or the next batch if offset is in a gap. It returns false if that batch is not in the ring.
 func (r *recentBatches) find(offset kafka.Offset) (batchPlace, bool) {
 	low, high := max(0, r.n-recentMax), r.n
 	if low == high || r.ring[low%recentMax].offset > offset {
@@ -392,7 +388,7 @@ func (r *recentBatches) find(offset kafka.Offset) (batchPlace, bool) {
 	return r.ring[(low+1)%recentMax], true
 }
 
-// readHints has the ends of the last reads, where the next ones usually begin.
+// readHints holds the ends of the last reads, where the next reads usually begin.
 type readHints struct {
 	slots []batchPlace // up to hintsMax
 	next  int

@@ -11,11 +11,10 @@ import (
 	"chronik/internal/base/record"
 )
 
-// ErrNotMended means that the bytes of another replica do not replace a damaged range.
+// ErrNotMended means that the bytes of another replica cannot replace a damaged range.
 var ErrNotMended = errors.New("not mended")
 
-// Mend overwrites a damaged range with the same batches from another replica, and syncs them. The checksum in the index proves that they are the bytes
-// that were written, so they may be from any replica. Nothing else changes. A crash leaves the range damaged or mended.
+// Mend overwrites a damaged range with the same batches from another replica, and syncs them. The checksum in the index proves that the batches are the original bytes, so any replica may supply them. Nothing else changes. A crash leaves the range damaged or mended.
 func (l *Log) Mend(d Damage, batches []byte) error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -47,9 +46,9 @@ func (l *Log) Mend(d Damage, batches []byte) error {
 	left := slices.ContainsFunc(l.mu.segments, func(s *segment) bool { return len(s.damaged) > 0 })
 	l.mu.Unlock()
 	switch {
-	case i < 0: // it was passed over meanwhile
+	case i < 0: // state was derived without the range meanwhile; see passedOverLocked
 		return l.notMended(d.First, d.End)
-	case left: // the list may stay as it is, because opening the log checks it
+	case left: // the file "damage" may stay as it is, because opening the log checks its ranges
 		return nil
 	}
 	return l.writeDamage()
@@ -99,7 +98,7 @@ func (l *Log) overwrite(s *segment, d Damage, batches []byte) error {
 	return err
 }
 
-// sameHeaders reports whether the damaged copy of some batches has their headers, and their control records.
+// sameHeaders reports whether a damaged copy has the same batch headers and control records as the intact batches.
 func sameHeaders(damaged, batches []byte) bool {
 	for len(batches) > 0 {
 		b, rest, err := record.Next(batches)
@@ -121,7 +120,7 @@ func sameHeaders(damaged, batches []byte) bool {
 // span is a range of positions in a segment.
 type span struct{ from, to int64 }
 
-// add extends it to contain another range.
+// add extends the span to include another range.
 func (s *span) add(from, to int64) {
 	if s.to == 0 || from < s.from {
 		s.from = from
@@ -129,7 +128,7 @@ func (s *span) add(from, to int64) {
 	s.to = max(s.to, to)
 }
 
-// entryFrom returns the first interval of a segment that begins at or after a position, or else the open one.
+// entryFrom returns the first interval of a segment that begins at or after a position, or else the open interval.
 func (l *Log) entryFrom(s *segment, position int64) (found entry, err error) {
 	l.mu.Lock()
 	n, open := s.index.written+len(s.index.tail), s.index.open
@@ -146,7 +145,7 @@ func (l *Log) entryFrom(s *segment, position int64) (found entry, err error) {
 	return found, err
 }
 
-// passedOverLocked records that state was derived from the segment without its damaged ranges, which their bytes alone would not restore.
+// passedOverLocked records that state was derived from the segment without its damaged ranges. Restoring only their bytes would not repair that state, so the ranges are no longer mendable.
 func (s *segment) passedOverLocked() {
 	s.damaged = slices.Clone(s.damaged)
 	for i := range s.damaged {

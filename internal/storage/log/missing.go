@@ -11,12 +11,11 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A log also opens if files with synced records are missing or too short. The records are a damaged range then.
+// A log also opens if files with synced records are missing or too short. The missing records become a damaged range.
 //
-// A sealed segment without a file keeps its index, by which later starts recognize the loss. Where everything is missing, an index without
-// entries is written for that purpose.
+// A sealed segment without a file keeps its index, by which later starts recognize the loss. If all files are missing, an index without entries is written for that purpose.
 
-// restore returns the bases of the segments, including those whose file is missing, and these alone.
+// restore returns the base offsets of all segments, including those whose file is missing, and separately the base offsets of the missing segments.
 func (l *Log) restore(c *Checkpoint, names []string, bases []kafka.Offset) (all, lost []kafka.Offset, err error) {
 	if c.EndOffset <= c.LogStart {
 		return bases, nil, nil
@@ -57,7 +56,7 @@ func (l *Log) missing(base kafka.Offset, reason string) error {
 	return &Corruption{File: path.Join(l.o.Dir, fileName(base, dataSuffix)), Offset: base, Reason: reason}
 }
 
-// restoreActive creates the checkpoint's segment, because later appends have their position in it.
+// restoreActive creates the missing file of the checkpoint's segment, because later appends refer to positions in that file.
 func (l *Log) restoreActive(c *Checkpoint) error {
 	broken := l.missing(c.Segment, fmt.Sprintf("file missing, but %d bytes were synced", c.Position))
 	if l.o.ReadOnly {
@@ -74,7 +73,7 @@ func (l *Log) restoreActive(c *Checkpoint) error {
 	return file.Close()
 }
 
-// extend makes the file of the active segment as long as what was synced, for the same reason. It returns the size of the part that was there.
+// extend grows the file of the active segment to its synced size, because later appends refer to positions in that file. It returns the number of synced bytes that were present.
 func (l *Log) extend(s *segment, file vfs.File, size, synced int64) (int64, error) {
 	if size >= synced {
 		return synced, nil
@@ -128,7 +127,7 @@ func (l *Log) pass(s *segment, err error) (place, bool) {
 	return place{s, d.Position, s.base}, l.addDamage(s, generation, d)
 }
 
-// intervalAt returns the interval that contains a position; all of the segment if the index does not show it.
+// intervalAt returns the interval that contains a position; the whole segment if the index has no such interval.
 func (l *Log) intervalAt(s *segment, position int64) Damage {
 	l.mu.Lock()
 	open, size, end, n := s.index.open, s.size, s.end, s.index.written+len(s.index.tail)
@@ -161,8 +160,7 @@ func (l *Log) intervalAt(s *segment, position int64) Damage {
 	return Damage{Position: int64(e.position), Length: int64(e.length), First: s.base + kafka.Offset(e.base), End: next}
 }
 
-// checkSize returns an error if a sealed segment was cut at the end of a batch, which would otherwise look like a gap: its index has more entries than the
-// given number that fit into it, and its batches end early.
+// checkSize returns an error if a sealed segment was cut at the end of a batch, which would otherwise look like a gap: the index has more entries than fit the file, and the batches end early. entries is the number that fit.
 func (l *Log) checkSize(s *segment, size int64, entries int) error {
 	file, err := s.indexFile.acquire()
 	if notExist(err) {

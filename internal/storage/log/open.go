@@ -67,7 +67,7 @@ func (l *Log) open() error {
 	return l.loadProducers(true)
 }
 
-// openSegments opens the segments up to the checkpoint's. Later ones wait for replay.
+// openSegments opens the segments up to the checkpoint's segment. Later segments are left to replay.
 func (l *Log) openSegments(names []string, bases []kafka.Offset) error {
 	c := l.o.Checkpoint
 	position := int64(-1) // end of the valid part
@@ -134,8 +134,7 @@ func (l *Log) checkEnd() error {
 	return nil
 }
 
-// syncAndDrop syncs the files that an unclean process left and drops them from the page cache, so that reads return what is on the
-// disk.
+// syncAndDrop syncs the files that an unclean process left and drops them from the page cache, so that reads return the bytes on the disk.
 func (l *Log) syncAndDrop(bases []kafka.Offset) error {
 	for _, base := range bases {
 		file, err := l.o.FS.OpenReadWrite(path.Join(l.o.Dir, fileName(base, dataSuffix)))
@@ -202,7 +201,8 @@ func (l *Log) openActive(s *segment, position int64) error {
 		if l.o.Unclean {
 			level = slog.LevelInfo // a truncation may have shortened an interval
 		}
-		l.o.Logger.Log(context.Background(), level, "index ends before the synced end of its segment; rebuilding the rest", "partition", l.o.Name, "index", s.indexFile.path, "position", s.size)
+		l.o.Logger.Log(context.Background(), level, "index ends before the synced end of its segment; rebuilding the rest",
+			"partition", l.o.Name, "index", s.indexFile.path, "position", s.size)
 	}
 	r := batchReader{scanner: newScanner(s.data.path, file, s.size, position, s.end)}
 	defer r.close()
@@ -212,7 +212,8 @@ func (l *Log) openActive(s *segment, position int64) error {
 			err = &Corruption{File: s.data.path, Position: at, Offset: b.BaseOffset(), Reason: "CRC mismatch in a batch"}
 		}
 		if discover && errors.As(err, &broken) {
-			l.o.Logger.Warn("ignoring the bytes after the end of the log", "partition", l.o.Name, "file", broken.File, "position", broken.Position, "offset", broken.Offset, "reason", broken.Reason)
+			l.o.Logger.Warn("ignoring the bytes after the end of the log", "partition", l.o.Name,
+				"file", broken.File, "position", broken.Position, "offset", broken.Offset, "reason", broken.Reason)
 			s.tornBytes = size - at
 			return nil
 		}
@@ -249,7 +250,7 @@ func (l *Log) readIndexEnd(s *segment, size int64) (written int, last entry, err
 	if err := checkIndexHeader(head[:min(bytes, indexHeaderSize)], s.base); err != nil {
 		return 0, entry{}, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: err.Error()}
 	}
-	// After the synced part there may be garbage; below it the entries are complete.
+	// After the synced part there may be garbage; within that part the entries are complete.
 	back := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(back)
 	n := lastBefore(int((bytes-indexHeaderSize)/indexEntrySize), func(i int) bool {
@@ -296,7 +297,7 @@ func (l *Log) verifyInterval(s *segment, file vfs.File, e *entry, buf []byte) (k
 	return expect, nil
 }
 
-// beginsWithBatch checks the header at the start of a large interval, which may be damage of any size, before all of it is read into memory.
+// beginsWithBatch checks the header at the start of a large interval before the whole interval is read into memory, because a damaged range can be an interval of any size.
 func beginsWithBatch(s *segment, file vfs.File, e *entry) error {
 	if e.length <= scrubChunk {
 		return nil
@@ -307,8 +308,7 @@ func beginsWithBatch(s *segment, file vfs.File, e *entry) error {
 	return err
 }
 
-// openEpochs reads the history of leader epochs. If the file is missing or damaged, it is rebuilt from the batches as far as
-// possible.
+// openEpochs reads the history of leader epochs. If the file is missing or damaged, the history is rebuilt from the batches as far as possible.
 func (l *Log) openEpochs() error {
 	b, err := l.readFile(l.epochsPath())
 	if err != nil {

@@ -14,11 +14,13 @@ func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin
 		return nil // does not end a transaction
 	}
 	if b.ProducerEpoch() < p.epoch {
-		return kafka.ErrInvalidProducerEpoch.With("producer %d with epoch %d is fenced in %s: a newer instance with epoch %d has taken over", b.ProducerID(), b.ProducerEpoch(), l.o.Name, p.epoch)
+		return kafka.ErrInvalidProducerEpoch.With("producer %d with epoch %d is fenced in %s: a newer instance with epoch %d has taken over",
+			b.ProducerID(), b.ProducerEpoch(), l.o.Name, p.epoch)
 	}
 	if m != nil {
 		if p.coordinatorEpoch > m.CoordinatorEpoch {
-			return kafka.ErrTransactionCoordinatorFenced.With("marker for producer %d in %s has coordinator epoch %d, but the current one is %d", b.ProducerID(), l.o.Name, m.CoordinatorEpoch, p.coordinatorEpoch)
+			return kafka.ErrTransactionCoordinatorFenced.With("marker for producer %d in %s has coordinator epoch %d, but the current one is %d",
+				b.ProducerID(), l.o.Name, m.CoordinatorEpoch, p.coordinatorEpoch)
 		}
 		return p.checkMarker(l, b, origin)
 	}
@@ -43,7 +45,8 @@ func (p *producer) checkSequence(l *Log, b record.Batch) error {
 	}
 	if b.ProducerEpoch() != p.epoch { // a new epoch begins at 0
 		if first != 0 {
-			return kafka.ErrOutOfOrderSequenceNumber.With("producer %d starts epoch %d in %s with sequence number %d, want 0 (last epoch: %d)", b.ProducerID(), b.ProducerEpoch(), l.o.Name, first, p.epoch)
+			return kafka.ErrOutOfOrderSequenceNumber.With("producer %d starts epoch %d in %s with sequence number %d, want 0 (last epoch: %d)",
+				b.ProducerID(), b.ProducerEpoch(), l.o.Name, first, p.epoch)
 		}
 		return nil
 	}
@@ -60,8 +63,7 @@ type staged struct {
 	p  producer
 }
 
-// stage checks a leader's batches against the producers' states, and leaves the new states in l.w.staged. It returns the
-// original of a batch that repeats one of the last five.
+// stage checks a leader's batches against the producers' states, and leaves the new states in l.w.staged. If a batch repeats one of its producer's last five, stage returns the original.
 func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Origin) (duplicate *producedBatch, err error) {
 	l.w.staged = l.w.staged[:0]
 	for i, b := range batches {
@@ -89,7 +91,7 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 				return &copied, nil
 			}
 		}
-		if p.repeats(b, markers[i], origin) { // committed once everything now in the log is
+		if p.repeats(b, markers[i], origin) { // the marker is committed once the log's current end is
 			l.mu.Lock()
 			end := l.mu.end
 			l.mu.Unlock()
@@ -98,7 +100,7 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 		if err := p.check(l, b, markers[i], origin); err != nil {
 			return nil, err
 		}
-		// Update what the checks of the next batch need. The transactions are updated when the append is written.
+		// Update the state that the checks of the next batch need. The transactions are updated when the append is written.
 		p.setEpoch(b.ProducerEpoch())
 		switch m := markers[i]; {
 		case m != nil:

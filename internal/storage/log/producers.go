@@ -180,8 +180,7 @@ func (s *producers) expire(nowMillis, ageMillis int64) int {
 	return n
 }
 
-// apply applies a batch that is in the log, for followers, replay and rebuilding. It accepts everything that the leader
-// accepted, including batches of an older epoch.
+// apply applies a batch that is in the log, for followers, replay and rebuilding. It accepts every batch that the leader accepted, including batches of an older epoch.
 func (s *producers) apply(b record.Batch, m *marker, nowMillis int64) (aborted *AbortedTransaction) {
 	defer func() { s.end = b.NextOffset() }()
 	id := b.ProducerID()

@@ -15,12 +15,12 @@ type Slice struct {
 	Position int64
 	Length   int64        // bytes; 0 if there is nothing to read and nothing to release
 	First    kafka.Offset // base offset of the first batch, or the requested offset if that is higher
-	Next     kafka.Offset // where to continue: there are no other batches below
-	Full     bool         // maxBytes ended it: another batch below limit follows in the same file
+	Next     kafka.Offset // offset of the next read: no other batches remain below it
+	Full     bool         // maxBytes ended the slice: another batch below limit follows in the same file
 	Swaps    uint64       // value of Log.Swaps at the time of the read
 
 	handle *handle
-	stop   kafka.Offset // at the end of the part
+	stop   kafka.Offset // offset at the end of the slice
 }
 
 // Release releases the file. It must be called at most once.
@@ -31,15 +31,12 @@ func (s *Slice) Release() {
 	}
 }
 
-// Crowded reports whether so many files are in use that this one should be released at once, after copying what is needed.
+// Crowded reports whether so many files are in use that the caller should copy the bytes it needs and release the slice at once.
 func (s *Slice) Crowded() bool { return s.handle != nil && s.handle.files.crowded() }
 
-// Read returns complete batches for sendfile, from the one that contains offset from, or the next one if from is in a gap. It
-// returns up to maxBytes, below limit (the high watermark or the last stable offset), from one segment. With atLeastOne, the
-// first batch may be larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above its end.
+// Read returns complete batches for sendfile, starting with the batch that contains offset from, or with the next batch if from is in a gap. It returns up to maxBytes, below limit (the high watermark or the last stable offset), from one segment. With atLeastOne, the first batch may be larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above its end.
 //
-// The batches are verified, unless they are trusted (trust.go). They end before damage; a read that
-// begins in it gets CORRUPT_MESSAGE.
+// The batches are verified, unless they are trusted (trust.go). The result ends before a damaged range; a read that begins in such a range gets CORRUPT_MESSAGE.
 func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (Slice, error) {
 	for suspect := 0; ; {
 		generation := l.Generation()
@@ -113,12 +110,10 @@ func (l *Log) state() (swaps, generation uint64) {
 	return l.mu.swaps, l.mu.generation
 }
 
-// readOnceMin is the size from which on ReadCopy adds nothing to the page cache, in bytes. A log that is copied to another node or to the bucket would
-// displace what consumers read. Less is usually the log's end.
+// readOnceMin is the read size, in bytes, from which ReadCopy adds nothing to the page cache. Copying a log to another node or to the bucket would otherwise evict the pages that consumers read. Smaller reads are usually at the log's end.
 const readOnceMin = 64 << 10
 
-// ReadCopy appends the batches that Read would find to dst, because a truncation may still remove them. next is the offset to
-// continue from: no batch between the returned ones and next remains in the log. It is above from unless from has reached limit.
+// ReadCopy appends the batches that Read would find to dst, as a copy, because a truncation may still remove them. next is the offset to continue from: no batch between the returned batches and next remains in the log. next is above from unless from has reached limit.
 func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error) {
 	for suspect := 0; ; {
 		generation := l.Generation()

@@ -101,8 +101,7 @@ func (l *Log) moveTo(base kafka.Offset, position int64, first kafka.Offset) erro
 	return l.rollAt(base)
 }
 
-// FinishRecovery ends replay: it truncates what follows the log's end in the files, and allows appends. Nothing it does must be
-// durable, because the next recovery would repeat it.
+// FinishRecovery ends replay: it truncates the files to the log's end, and allows appends. These changes need not be durable, because the next recovery would repeat them.
 func (l *Log) FinishRecovery() error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -125,7 +124,7 @@ func (l *Log) FinishRecovery() error {
 		if err := l.removeSnapshots(gone); err != nil {
 			return err
 		}
-		if len(gone) > 0 { // they must not reappear when another history reaches their offsets
+		if len(gone) > 0 { // the snapshots must not reappear when another history reaches their offsets
 			if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 				return err
 			}
@@ -158,7 +157,8 @@ func (l *Log) removeStrays(keep map[string]bool) error {
 		return err
 	}
 	for _, name := range names {
-		stray := path.Ext(name) == vfs.TempSuffix || path.Ext(name) == cleanedSuffix || name == swapName // a swap that counts is done
+		// Open has already completed a valid swap.
+		stray := path.Ext(name) == vfs.TempSuffix || path.Ext(name) == cleanedSuffix || name == swapName
 		for _, suffix := range []string{dataSuffix, indexSuffix, abortedSuffix} {
 			if _, ok := parseName(name, suffix); ok {
 				stray = true
@@ -174,8 +174,7 @@ func (l *Log) removeStrays(keep map[string]bool) error {
 	return nil
 }
 
-// cut truncates a segment's files to the log's state. A truncated file must be synced, because the size of a sealed segment is
-// that of its file.
+// cut truncates a segment's files to the log's state. A truncated file must be synced, because the size of a sealed segment is the size of its file.
 func (l *Log) cut(s *segment) error {
 	l.mu.Lock()
 	size, entries := s.size, int64(s.index.written)
@@ -221,8 +220,7 @@ type referenceWindow struct {
 
 const referenceWindowBytes = 1 << 20
 
-// readReference returns up to length bytes, fewer at the end of the file. They are valid until the next call. Replay does not
-// write to them.
+// readReference returns up to length bytes, fewer at the end of the file. The bytes are valid until the next call. Replay does not modify them.
 func (l *Log) readReference(name string, position, length int64) ([]byte, error) {
 	w := &l.w.window
 	if w.name == name && position >= w.at && position+length <= w.at+int64(len(w.buf)) {

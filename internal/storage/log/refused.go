@@ -8,21 +8,20 @@ import (
 	"chronik/internal/base/record"
 )
 
-// refusedBatch is a client's batch that was refused although nothing is wrong with it, as for lack of replicas. The client sends it again.
+// refusedBatch is a valid client batch that was refused, for example for lack of replicas. The client sends it again.
 type refusedBatch struct {
 	epoch    kafka.ProducerEpoch
 	sequence int32
 	at       int64 // wall clock, milliseconds
 }
 
-// refusedKept is how long producers send a batch again: the default of delivery.timeout.ms.
+// refusedKept is how long producers retry a batch: the default of delivery.timeout.ms.
 const refusedKept = 2 * time.Minute
 
-// refusedMax is the number of refused batches from which on old ones are looked for.
+// refusedMax is the number of refused batches at which expired entries are removed.
 const refusedMax = 1000
 
-// NoteRefused notes that a client's batch was refused for now. A producer without state here may begin with any sequence number, because
-// its state may have expired. If a later batch did so, the refused one would be out of order forever.
+// NoteRefused records that a client's batch was refused temporarily. A producer without state in this log may begin with any sequence number, because its state may have expired. If a later batch were accepted first, the refused batch would be out of order forever.
 func (l *Log) NoteRefused(b record.Batch) {
 	if !b.HasProducerID() || b.BaseSequence() < 0 {
 		return
@@ -30,7 +29,7 @@ func (l *Log) NoteRefused(b record.Batch) {
 	now := l.o.Clock.Now().UnixMilli()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.producers.byID[b.ProducerID()] != nil { // its state shows the order
+	if l.mu.producers.byID[b.ProducerID()] != nil { // the producer's state already enforces the order
 		return
 	}
 	if have, ok := l.mu.refused[b.ProducerID()]; ok && have.epoch == b.ProducerEpoch() && have.sequence < b.BaseSequence() {
@@ -47,7 +46,7 @@ func (l *Log) NoteRefused(b record.Batch) {
 
 func (r *refusedBatch) old(now int64) bool { return now-r.at > refusedKept.Milliseconds() }
 
-// checkFirst rejects the first batch of a producer if an earlier one was refused and is still to come.
+// checkFirst rejects the first batch of a producer if an earlier batch was refused and its retry is still expected.
 func (l *Log) checkFirst(b record.Batch) error {
 	l.mu.Lock()
 	r, ok := l.mu.refused[b.ProducerID()]
@@ -55,5 +54,6 @@ func (l *Log) checkFirst(b record.Batch) error {
 	if !ok || r.epoch != b.ProducerEpoch() || b.BaseSequence() <= r.sequence || r.old(l.o.Clock.Now().UnixMilli()) {
 		return nil
 	}
-	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but %d was refused and comes first", b.ProducerID(), b.BaseSequence(), l.o.Name, r.sequence)
+	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but %d was refused and comes first",
+		b.ProducerID(), b.BaseSequence(), l.o.Name, r.sequence)
 }

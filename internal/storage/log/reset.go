@@ -17,8 +17,7 @@ type ResetState struct {
 	Producers []byte
 }
 
-// ResetState returns the initial state for a replica that will receive this log's batches from its start. It excludes what
-// those batches contain: for a producer, it has only the state left by batches below the log's start.
+// ResetState returns the initial state for a replica that will receive this log's batches from its start. The state excludes the effect of these batches: for a producer, it holds only the state left by batches below the log's start.
 func (l *Log) ResetState() (ResetState, error) {
 	l.mu.Lock()
 	start, end := l.mu.logStart, l.mu.end
@@ -42,8 +41,7 @@ func (l *Log) ResetState() (ResetState, error) {
 	return b, nil
 }
 
-// before returns the producer state at an earlier offset, as far as it can be derived. It excludes what later batches contain.
-// aborted lists the transactions aborted since then; those that were open at the offset are open in the result.
+// before returns the producer state at an earlier offset, as far as it can be derived. The result excludes the effect of later batches. aborted lists the transactions aborted since then; those that were open at the offset are open in the result.
 func (s *producers) before(offset kafka.Offset, aborted []AbortedTransaction) producers {
 	state := producers{end: offset, byID: map[kafka.ProducerID]*producer{}}
 	for id, p := range s.byID {

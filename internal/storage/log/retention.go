@@ -58,14 +58,11 @@ func (l *Log) DropBelowLogStart() (int64, error) {
 			return 0, fmt.Errorf("delete segment of %s at offset %d: %w", l.o.Name, s.base, err)
 		}
 	}
-	_ = l.pruneSnapshots() // the next one tries again
+	_ = l.pruneSnapshots() // the next call tries again
 	return freed, nil
 }
 
-// RetentionStart returns the log start according to retention: after the oldest segments that end at or below limit (the high
-// watermark) and exceed the retention time (milliseconds) or the size of the log (bytes); negative values mean no limit. It
-// returns the current start if nothing is to be deleted. If the result is the log's end, the active segment is included: call
-// Roll before DropBelowLogStart. now is wall-clock time.
+// RetentionStart returns the log start according to retention: the offset after the oldest segments that end at or below limit (the high watermark) and exceed the retention time (milliseconds) or the size of the log (bytes); negative values mean no limit. It returns the current start if nothing is to be deleted. If the result is the log's end, the active segment is included: call Roll before DropBelowLogStart. now is wall-clock time.
 func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.Offset) (kafka.Offset, error) {
 	l.mu.Lock()
 	start := l.mu.logStart
@@ -86,7 +83,8 @@ func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.
 		if end > limit {
 			break
 		}
-		if size == 0 { // the newest segment, or one whose records are missing: it is deleted with the next one
+		// The newest segment, or one whose records are missing: it is deleted with the next segment.
+		if size == 0 {
 			continue
 		}
 		old := retention >= 0 && now.UnixMilli()-l.lastTime(s) > retention

@@ -12,10 +12,7 @@ import (
 // maxSegmentOffsets bounds the offsets of a segment, because the index stores them relative to its base.
 const maxSegmentOffsets = math.MaxInt32
 
-// rollIfNeeded starts a new segment if the active one cannot take size bytes with the offsets first to last. Like in Kafka the
-// limits are size, time between records (segment.ms) and offsets that the index can store, and also Config.RollBytes and
-// RollMillis. A gap before first belongs to the old segment. Records without a timestamp need a segment that begins with one of
-// them; see lastTime. timed is whether the first batch has a timestamp.
+// rollIfNeeded starts a new segment if the active one cannot take size bytes with the offsets first to last. As in Kafka the limits are size, time between records (segment.ms) and offsets that the index can store, and also Config.RollBytes and RollMillis. A gap before first belongs to the old segment. Records without a timestamp need a segment that begins with such a record; see lastTime. timed is whether the first batch has a timestamp.
 func (l *Log) rollIfNeeded(size, timestamp int64, timed bool, first, last kafka.Offset) (rolled bool, err error) {
 	l.mu.Lock()
 	c := l.mu.config
@@ -44,8 +41,7 @@ func (l *Log) rollIfNeeded(size, timestamp int64, timed bool, first, last kafka.
 	return true, l.rollAt(first)
 }
 
-// CutUntimed splits batches that begin with a timestamp before the first one without any. An append goes into one segment, so the rest needs
-// an append of its own.
+// CutUntimed splits batches before the first batch without a timestamp, if they begin with a batch that has one. An append goes into one segment, so the rest needs an append of its own.
 func CutUntimed(batches []byte) (head, rest []byte) {
 	for rest = batches; ; {
 		b, more, err := record.Next(rest)
@@ -77,14 +73,14 @@ func (l *Log) loadRollTimestamp(s *segment) error {
 	return nil
 }
 
-// Roll starts a new segment at the log's end, unless the active one begins there. The caller serializes it with appends.
+// Roll starts a new segment at the log's end, unless the active segment begins there. The caller serializes Roll with appends.
 func (l *Log) Roll() error {
 	if err := l.usable(false); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	s := l.activeLocked()
-	there := s == nil || s.base == l.mu.end // a gap may have left one without batches
+	there := s == nil || s.base == l.mu.end // a gap may have left an active segment without batches
 	l.mu.Unlock()
 	if there {
 		return nil
@@ -115,7 +111,7 @@ func (l *Log) roll() error {
 		}
 	}
 	s := l.newSegment(end)
-	if recovering { // remove what the last process derived, possibly from another history
+	if recovering { // remove the transaction index that the last process wrote, possibly for another history
 		if err := removeFile(l.o.FS, s.abortedPath()); err != nil {
 			return err
 		}
@@ -141,7 +137,7 @@ func (l *Log) roll() error {
 	return nil
 }
 
-// seal completes a segment: it writes the index, and during recovery truncates what follows its end.
+// seal completes a segment: it writes the index, and during recovery truncates the files to the segment's end.
 func (l *Log) seal(s *segment, recovering bool) error {
 	var err error
 	if l.w.indexBuf, err = l.flushIndex(s, l.w.indexBuf); err != nil && (!recovering || !vfs.Temporary(err)) {

@@ -74,7 +74,7 @@ func (s *scanner) next() (record.Batch, int64, error) {
 	return b[:record.HeaderSize], p, nil
 }
 
-// sane checks what the header shows.
+// sane checks the magic, the length and the offsets in a batch header.
 func (s *scanner) sane(b record.Batch) error {
 	switch {
 	case b.Magic() != 2:
@@ -103,7 +103,7 @@ func (s *scanner) fill() error {
 	return err
 }
 
-// readMaybeOnce is readFull. With once it adds nothing to the page cache, if the file can be read so.
+// readMaybeOnce is readFull. With once it adds nothing to the page cache, if the file supports that.
 func readMaybeOnce(file vfs.File, path string, b []byte, at int64, once bool) error {
 	if w, ok := file.(*watchedFile); ok {
 		w.beforeRead(at, int64(len(b)))

@@ -30,12 +30,9 @@ type ScrubOptions struct {
 	Buf   []byte // reusable buffer; may be nil
 }
 
-// Scrub compares every interval of the segments with its checksum. It may run concurrently with everything else: it holds no
-// lock during reads, and ignores what was truncated or deleted meanwhile.
+// Scrub compares every interval of the segments with its checksum. It may run concurrently with everything else: it holds no lock during reads, and ignores data that was truncated or deleted meanwhile.
 //
-// It drops sealed segments from the page cache piece by piece just before it reads them, so that it checks the disk and not the
-// memory. This brings used pages back into the cache; the unused ones were read once and are evicted first. The active segment
-// is read through the cache, and from the disk once it is sealed.
+// Scrub drops sealed segments from the page cache piece by piece just before it reads them, so that it checks the disk and not the memory. This brings used pages back into the cache; unused pages were read once and are evicted first. The active segment is read through the cache, and from the disk once it is sealed.
 func (l *Log) Scrub(o *ScrubOptions) error {
 	l.mu.Lock()
 	segments := slices.Clone(l.mu.segments)
@@ -87,7 +84,7 @@ func (c *scrub) run() error {
 	for repaired := false; ; {
 		err := c.gather()
 		if err != nil && !repaired && c.valid() {
-			// Rebuild it, like a read that needs the index.
+			// Rebuild the index, as a read that needs it would.
 			repaired, c.next = true, 0
 			if err := l.rebuildIndex(s, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: err.Error()}); err != nil {
 				return c.whole(err)
@@ -108,16 +105,14 @@ func (c *scrub) run() error {
 	}
 }
 
-// valid reports whether the segment still is as it was at the start of the pass.
+// valid reports whether the segment is unchanged since the start of the pass.
 func (c *scrub) valid() bool {
 	c.l.mu.Lock()
 	defer c.l.mu.Unlock()
 	return !c.l.mu.closed && c.l.mu.generation == c.generation && slices.Contains(c.l.mu.segments, c.s)
 }
 
-// whole handles the error of a segment that cannot be examined. If the file is missing, or neither it nor an index can be read,
-// all of the segment is damaged. Any other error, such as too many open files or a full disk, does not concern the content and
-// ends the pass.
+// whole handles the error of a segment that cannot be examined. If the file is missing, or neither the file nor an index can be read, the whole segment is damaged. Any other error, such as too many open files or a full disk, does not concern the content and ends the pass.
 func (c *scrub) whole(err error) error {
 	c.l.mu.Lock()
 	size, end := c.s.size, c.s.end
@@ -178,7 +173,7 @@ func (c *scrub) gather() error {
 	return c.read(first, min(written-first, cmp.Or(c.most, scrubEntries)), written, end)
 }
 
-// read reads n entries from the file. The one after them, if there is one, shows where the last one ends.
+// read reads n entries from the index file. The following entry, if any, gives the end offset of the last one.
 func (c *scrub) read(first, n, written int, end kafka.Offset) error {
 	file, err := c.s.indexFile.acquire()
 	if err != nil {

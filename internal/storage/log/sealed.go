@@ -36,7 +36,7 @@ func (l *Log) SealedFrom(from kafka.Offset) (s Sealed, ok bool, err error) {
 		return Sealed{}, false, err
 	case at.s == segment:
 		s.Position = at.position
-	default: // compaction left no batch from there on
+	default: // compaction left no batch in the rest of the segment
 		s.Position = size
 	}
 	s.Bytes -= s.Position
@@ -57,7 +57,7 @@ func (l *Log) SizeFrom(offset kafka.Offset) int64 {
 	return n
 }
 
-// LastWritten returns when a segment was last written to; the current time if it left the log.
+// LastWritten returns when a segment was last written to; the current time if the segment has left the log.
 func (l *Log) LastWritten(segment kafka.Offset) time.Time {
 	info, err := l.o.FS.Stat(l.segmentPath(segment, dataSuffix))
 	if err != nil {
@@ -95,9 +95,7 @@ func (l *Log) DropCached(segment kafka.Offset, from, to int64) {
 	}
 }
 
-// ProducersAt returns a snapshot of the producer state at an offset (docs/internals/format/producer-snapshot.md) for a log that continues there without
-// later records; nil if there are no producers. All transactions must be decided that began before, and count as ended. Where a segment
-// begins, the state is exact; otherwise it lacks the producers that have written many batches since.
+// ProducersAt returns a snapshot of the producer state at an offset (docs/internals/format/producer-snapshot.md) for a log that continues there without later records; nil if there are no producers. All transactions that began before the offset must be decided, and count as ended. At the start of a segment the state is exact; elsewhere it lacks the producers that have written many batches since.
 func (l *Log) ProducersAt(offset kafka.Offset) ([]byte, error) {
 	state, err := l.snapshotAt(offset)
 	if err != nil {

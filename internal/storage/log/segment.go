@@ -56,7 +56,7 @@ type segment struct {
 	rebuilt       int          // number of index rebuilds
 	loaded        bool         // index, maxTimestamp and maxOffset are known; else only base, size and end are
 	maxTimestamp  int64        // record.NoTimestamp if there is none
-	maxOffset     kafka.Offset // base offset of the first batch with it
+	maxOffset     kafka.Offset // base offset of the first batch with maxTimestamp
 	rollTimestamp int64        // largest timestamp of the first batch, from which segment.ms counts; valid if rollKnown
 	rollKnown     bool
 	createdMillis int64    // when this process created or opened it
@@ -109,8 +109,7 @@ func (l *Log) activeLocked() *segment {
 	return nil
 }
 
-// sealedLocked reports whether the synced state ends after the segment. If so, syncs skip it, and nothing may be appended to
-// it. It can be the last segment if a power loss came before the name of the next one was synced.
+// sealedLocked reports whether the synced state ends after the segment. If so, syncs skip the segment, and nothing may be appended to it. The last segment can be sealed if a power loss came before the name of the next segment was synced.
 func (l *Log) sealedLocked(s *segment) bool { return s.base < l.mu.synced.Segment }
 
 // addLocked adds an appended batch to the segment's state.

@@ -15,9 +15,9 @@ import (
 // A producer snapshot (docs/internals/format/producer-snapshot.md) is the producer state at an offset.
 const (
 	snapshotHeaderSize = 32
-	// snapshotsKept is the number of the last snapshots that are kept wherever they were taken; see unneededSnapshotsLocked.
+	// snapshotsKept is the number of newest snapshots that are kept regardless of their offsets; see unneededSnapshotsLocked.
 	snapshotsKept = 2
-	// pendingMax limits the snapshots that wait for the next sync, in bytes. The last one always does.
+	// pendingMax limits the total size of the snapshots that wait for the next sync, in bytes. The newest snapshot is always kept.
 	pendingMax = 1 << 20
 )
 
@@ -106,14 +106,13 @@ func (l *Log) snapshotPath(offset kafka.Offset) string {
 	return path.Join(l.o.Dir, fileName(offset, snapshotSuffix))
 }
 
-// pendingSnapshot was taken where a segment begins or after a truncation, and the next sync writes it.
+// pendingSnapshot is a snapshot taken at the start of a segment or after a truncation. The next sync writes it.
 type pendingSnapshot struct {
 	offset kafka.Offset
 	bytes  []byte
 }
 
-// Snapshot writes and syncs the producer state at the log's end. It does nothing if there is one for that offset, or if the log has no
-// files.
+// Snapshot writes and syncs the producer state at the log's end. It does nothing if a snapshot exists for that offset, or if the log has no files.
 func (l *Log) Snapshot() error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -171,8 +170,7 @@ func (l *Log) writeSnapshots() error {
 	}
 }
 
-// pruneSnapshots removes the snapshots that nobody needs. The caller holds the maintenance slot. After an error they stay known, because a truncation
-// has to remove those after it.
+// pruneSnapshots removes the unneeded snapshots. The caller holds the maintenance slot. After an error the snapshots stay listed, because a truncation must remove all snapshots above the new end.
 func (l *Log) pruneSnapshots() error {
 	l.mu.Lock()
 	gone := l.unneededSnapshotsLocked()
@@ -189,8 +187,7 @@ func (l *Log) pruneSnapshots() error {
 	return nil
 }
 
-// unneededSnapshotsLocked returns the offsets of all but the last snapshots, those for the start of each segment, and the last one up to the log's
-// start. As in Kafka, the producers are restored from there after a truncation. The segments do not have those whose records were all deleted.
+// unneededSnapshotsLocked returns the offsets of the snapshots that can be removed. The log keeps the newest snapshots, the snapshot at the start of each segment, and the last snapshot at or below the log's start. As in Kafka, the producer state is restored from these after a truncation. Producers whose records were all deleted survive only in snapshots.
 func (l *Log) unneededSnapshotsLocked() (gone []kafka.Offset) {
 	all, start := l.mu.snapshots, l.mu.logStart
 	for i, o := range all[:max(len(all)-snapshotsKept, 0)] {
@@ -246,9 +243,7 @@ func (l *Log) loadProducers(opening bool) error {
 	return nil
 }
 
-// newestSnapshot returns the state of the newest valid snapshot up to the log's end; the zero value if there is none. When the log is opened, it
-// drops those that may belong to another history, their removal undone by a power loss: what is after the end, and, unless something was synced
-// since, what is from before the last reset. A sync of later records has made the removal durable.
+// newestSnapshot returns the state of the newest valid snapshot up to the log's end; the zero value if there is none. When the log is opened, newestSnapshot drops the snapshots that may belong to another history because a power loss undid their removal: snapshots above the end and, unless records were synced since, snapshots from before the last reset. A sync of later records has made the removal durable.
 func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 	l.mu.Lock()
 	offsets := slices.Clone(l.mu.snapshots)
@@ -274,9 +269,10 @@ func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 		switch {
 		case err != nil:
 			return producers{}, err
-		case empty && at < generation: // one of the next generation is from after the truncation that follows
+		case empty && at < generation: // a snapshot of a later generation is from the next truncation
 			l.dropSnapshot(o)
-		case o < first: // what followed is deleted, perhaps with the end of a transaction that is open here
+		// The following batches are deleted, perhaps with the marker of a transaction that is open in this snapshot.
+		case o < first:
 		case s.byID != nil && newest.byID == nil:
 			newest = s
 		}

@@ -11,10 +11,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Compaction replaces several segments by one (docs/internals/format/cleaner.md). The new files and their temporary names are synced
-// first. Then the swap file, which describes the replacement, is made durable: before that, nothing has changed, and after it
-// the replacement will be completed. Then the files are renamed, the replaced ones removed, and finally the swap file, each
-// step durable before the next. Opening a log completes the remaining steps.
+// Compaction replaces several segments with one (docs/internals/format/cleaner.md). The new files and their temporary names are synced first. Then the swap file, which describes the replacement, is made durable: before this step nothing has changed, and after it the replacement will be completed. Then the files are renamed, the replaced files are removed, and finally the swap file is removed. Each step is durable before the next. Opening a log completes the remaining steps.
 const (
 	swapName  = "swap"
 	swapFixed = 48
@@ -24,12 +21,12 @@ var swapFormat = vfs.Format{Magic: "chronSWP", Version: 1, HeaderSize: swapFixed
 
 // swapPlan is the content of the swap file.
 type swapPlan struct {
-	base       kafka.Offset   // of the new segment and the first one that it replaces
+	base       kafka.Offset   // of the new segment and of the first replaced segment
 	end        kafka.Offset   // exclusive
-	size       int64          // of its data, bytes
+	size       int64          // of the new data file, in bytes
 	generation uint64         // of the log
-	aborted    bool           // it has a transaction index
-	others     []kafka.Offset // base offsets of the other segments that it replaces
+	aborted    bool           // the new segment has a transaction index
+	others     []kafka.Offset // base offsets of the other replaced segments
 }
 
 func (p *swapPlan) encode() []byte {
@@ -92,7 +89,8 @@ func (l *Log) moveFiles(p *swapPlan) error {
 		} else if !notExist(err) {
 			return err
 		}
-		if suffix == abortedSuffix && !p.aborted { // it belongs to the replaced segment
+		// An existing transaction index belongs to the replaced segment.
+		if suffix == abortedSuffix && !p.aborted {
 			if err := removeFile(fs, final); err != nil {
 				return err
 			}
@@ -130,8 +128,7 @@ func (l *Log) finishSwap(names []string) ([]string, error) {
 		return nil, &Corruption{File: l.swapPath(), Offset: kafka.NoOffset, Reason: err.Error()}
 	}
 	if c := l.o.Checkpoint; c != nil && c.Generation != p.generation {
-		// It is from before a reset, or from an earlier log of the same partition whose directory reappeared after a power
-		// loss. The segments in it are leftovers.
+		// The swap file is from before a reset, or from an earlier log of the same partition whose directory reappeared after a power loss. The segments in that directory are leftovers.
 		return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == swapName }), nil
 	}
 	data := l.finalPath(p.base, dataSuffix)

@@ -20,8 +20,7 @@ func (l *Log) syncedLocked() Checkpoint {
 	if len(l.mu.segments) == 0 {
 		c.Segment, c.Position, c.EndOffset = l.mu.end, 0, l.mu.end
 	}
-	// A sealed segment that is synced to its end may be deleted before the next one has a synced byte. So the state is reported
-	// as the start of the next one, unless the file may be longer on the disk, from before a truncation.
+	// A sealed segment that is synced to its end may be deleted before the next segment has a synced byte. So the state is reported as the start of the next segment, unless the file may be longer on the disk, from before a truncation.
 	for i, s := range l.mu.segments[:max(len(l.mu.segments)-1, 0)] {
 		if next := l.mu.segments[i+1].base; s.base == c.Segment && s.size == c.Position && next == c.EndOffset && s.changes == s.changesSynced {
 			c.Segment, c.Position = next, 0
@@ -127,7 +126,7 @@ func (l *Log) SyncOldest() (c Checkpoint, more bool, err error) {
 		l.mu.synced.Segment, l.mu.synced.Position, l.mu.synced.EndOffset = at.base, size, end
 	}
 	a := l.activeLocked()
-	gap := a != nil && !l.sealedLocked(a) && a.end > l.mu.synced.EndOffset // there may be no bytes after it
+	gap := a != nil && !l.sealedLocked(a) && a.end > l.mu.synced.EndOffset // no bytes may follow the gap yet
 	return l.syncedLocked(), l.unsyncedLocked() > 0 || gap, nil
 }
 
@@ -170,8 +169,7 @@ func (l *Log) syncSegment(s *segment) error {
 	return l.syncAborted(s)
 }
 
-// dropSegments is the number of segments that DropBehind examines, from the last one. The pages of older ones were dropped
-// before, or were not written by this process.
+// dropSegments is the number of segments that DropBehind examines, counted from the end. The pages of older segments were dropped before, or were not written by this process.
 const dropSegments = 4
 
 // dropOverlap is how far before the last position DropBehind begins, in bytes: file systems cache pages in folios of up to

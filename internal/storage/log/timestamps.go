@@ -30,7 +30,7 @@ func (l *Log) offsetForTimestamp(millis int64, limit kafka.Offset) (kafka.Timest
 	logStart := l.mu.logStart
 	segments := slices.Clone(l.mu.segments)
 	l.mu.Unlock()
-	missing := Damage{End: kafka.NoOffset} // the last records whose times are unknown
+	missing := Damage{End: kafka.NoOffset} // the last range of records with unknown timestamps
 	for _, s := range segments {
 		if err := l.load(s); err != nil {
 			return kafka.TimestampOffset{}, false, err
@@ -45,7 +45,8 @@ func (l *Log) offsetForTimestamp(millis int64, limit kafka.Offset) (kafka.Timest
 			continue
 		}
 		t, ok, err := l.searchTimestamp(s, millis, logStart)
-		if ok && t.Offset == missing.End { // one of them may be the first, and a consumer must not skip it unnoticed
+		// A damaged record may be the first match, and a consumer must not skip it unnoticed.
+		if ok && t.Offset == missing.End {
 			t.Offset = missing.First
 		}
 		if err != nil || ok {

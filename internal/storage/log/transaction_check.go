@@ -7,8 +7,7 @@ import (
 	"chronik/internal/base/record"
 )
 
-// TransactionCheck is the request for a coordinator's consent to begin a producer's transaction in this partition (KIP-890).
-// Without it, a batch that arrives after the marker of its transaction would begin one that nothing ends.
+// TransactionCheck is the request for a coordinator's consent to begin a producer's transaction in this partition (KIP-890). Without the check, a batch that arrives after the marker of its transaction would begin a transaction that never ends.
 type TransactionCheck struct {
 	producer kafka.Producer
 	v2       bool        // the producer gets a new epoch for each transaction
@@ -18,8 +17,7 @@ type TransactionCheck struct {
 // Agreed reports whether the coordinator has agreed.
 func (c *TransactionCheck) Agreed() bool { return c.done.Load() }
 
-// BeginTransactionCheck begins a check, or joins that of another request of the producer. It returns nil if the producer has an
-// open transaction here. Query the coordinator only after this call.
+// BeginTransactionCheck begins a check, or joins the check of another request of the producer. It returns nil if the producer has an open transaction here. Query the coordinator only after this call.
 func (l *Log) BeginTransactionCheck(p kafka.Producer, v2 bool) *TransactionCheck {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,8 +69,7 @@ func (l *Log) checkBegins(p *producer, b record.Batch) error {
 	return nil
 }
 
-// endCheckLocked removes a check that a batch in the log has decided: the transaction is open, or its marker has arrived. The
-// marker of the previous transaction of a version 2 producer has the epoch of the next one, and voids nothing.
+// endCheckLocked removes a check that a batch in the log has decided: the transaction is open, or its marker has arrived. The marker of the previous transaction of a version 2 producer has the epoch of the next transaction, and does not void the check.
 func (l *Log) endCheckLocked(b record.Batch, m *marker) {
 	v := l.mu.checks[b.ProducerID()]
 	if v == nil || m != nil && v.v2 && b.ProducerEpoch() == v.producer.Epoch || m == nil && !b.Transactional() {
@@ -90,7 +87,8 @@ func (p *producer) repeats(b record.Batch, m *marker, origin record.Origin) bool
 // checkMarker rejects a version 2 marker that is older than the open transaction.
 func (p *producer) checkMarker(l *Log, b record.Batch, origin record.Origin) error {
 	if origin == record.FromTransactionCoordinator && b.ProducerEpoch() == p.epoch && p.txnFirst != kafka.NoOffset {
-		return kafka.ErrInvalidProducerEpoch.With("marker with epoch %d for producer %d in %s does not belong to the open transaction, which has the same epoch", p.epoch, b.ProducerID(), l.o.Name)
+		return kafka.ErrInvalidProducerEpoch.With("marker with epoch %d for producer %d in %s does not belong to the open transaction, which has the same epoch",
+			p.epoch, b.ProducerID(), l.o.Name)
 	}
 	return nil
 }

@@ -10,8 +10,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A transaction index (docs/internals/format/index.md) lists the transactions whose abort markers are in the segment. It exists only if
-// there are any, and can be rebuilt from the log.
+// A transaction index (docs/internals/format/index.md) lists the transactions whose abort markers are in the segment. The file exists only if there are such transactions, and can be rebuilt from the log.
 const (
 	abortedHeaderSize = 24
 	abortedEntrySize  = 32
@@ -156,7 +155,7 @@ func (l *Log) applyFrom(state *producers, from, end kafka.Offset) ([]AbortedTran
 				at = start
 			}
 			if at.s != s {
-				continue // no batch of it is left from there on
+				continue // the segment has no batch at or after from
 			}
 		}
 		for {

@@ -28,10 +28,7 @@ func (l *Log) StartEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
 	return nil
 }
 
-// StateAt returns the state after TruncateTo(offset), except for the generation, which the truncation increments. For a durable
-// truncation, call Sync, log this state, and truncate. Recovery opens the log in this state, whether or not the files were
-// truncated, and truncates again. The state refers to a position in a segment, so compaction replaces no segment until the
-// truncation. The caller serializes it with appends.
+// StateAt returns the state after TruncateTo(offset), except for the generation, which the truncation increments. For a durable truncation, call Sync, log this state, and truncate. Recovery opens the log in this state, whether or not the files were truncated, and truncates again. The state refers to a position in a segment, so compaction replaces no segment until the truncation. The caller serializes StateAt with appends.
 func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -68,8 +65,7 @@ func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
 	return c, nil
 }
 
-// TruncateTo removes all batches that end above offset, so the new end, which it returns, may be lower. It always increments
-// the generation. Below the log's start it is a Reset.
+// TruncateTo removes all batches that end above offset, so the new end, which it returns, may be lower. It always increments the generation. An offset below the log's start resets the log.
 func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -94,9 +90,9 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 			keep = end
 		}
 		l.truncateEpochsLocked(keep)
-		l.mu.epochsDirty = true // the file has the generation
+		l.mu.epochsDirty = true // the epoch file records the generation
 		if len(l.mu.segments) > 0 {
-			l.takeSnapshotLocked() // the files of earlier ones have another generation, too
+			l.takeSnapshotLocked() // earlier snapshot files have the old generation, too
 		}
 		return end, nil
 	}
@@ -109,7 +105,7 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 		if index, err = l.indexBelow(at); err != nil {
 			return err
 		}
-		return l.loadAborted(at.s) // later, the file would belong to another history
+		return l.loadAborted(at.s) // read after the truncation, the file would belong to another history
 	})
 	if err != nil {
 		return 0, err
@@ -132,9 +128,7 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	return at.offset, nil
 }
 
-// cutAt returns the place where the log must end to be truncated to an offset: the start of the batch that contains it. If the
-// offset is in a gap, it is the end of the last batch below, and the log ends exactly at the offset, because the removed
-// offsets must not be reused. The place has no segment if no batch is left.
+// cutAt returns the place where the log must end to be truncated to an offset: the start of the batch that contains the offset. If the offset is in a gap, the place is the end of the last batch below it, and the log ends exactly at the offset, because the removed offsets must not be reused. The place has no segment if no batch is left.
 func (l *Log) cutAt(offset kafka.Offset) (place, error) {
 	l.mu.Lock()
 	i := l.segmentIndexLocked(offset)
@@ -164,7 +158,7 @@ func (l *Log) cutAt(offset kafka.Offset) (place, error) {
 	return at, nil
 }
 
-// empty removes all batches of a log without batches below offset, which becomes its end.
+// empty truncates a log that has no batches below offset: it removes all batches and makes offset the log's end.
 func (l *Log) empty(offset kafka.Offset) error {
 	l.mu.Lock()
 	start, epochs := l.mu.logStart, l.mu.epochs
@@ -204,13 +198,13 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 		cut.maxTimestamp, cut.maxOffset = e.maxTimestamp, s.base+kafka.Offset(e.maxOffset)
 	}
 	if len(cut.index.tail) == 0 {
-		// The last remaining entry is in the file; later ones there are removed.
+		// The last remaining entry is in the index file; the file's later entries are removed.
 		if cut.index.written, _, err = l.readIndexEnd(s, e.end()); err != nil {
 			return nil, err
 		}
 	}
 	if cut.size == at.position {
-		return cut, nil // without the file, which may be missing
+		return cut, nil // do not open the data file, which may be missing
 	}
 	file, err := s.data.acquire()
 	if err != nil {
@@ -237,7 +231,7 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 	}
 }
 
-// truncate ends the log at a batch boundary. The caller holds the maintenance slot, and serializes it with appends.
+// truncate ends the log at a batch boundary. The caller holds the maintenance slot, and serializes the call with appends.
 func (l *Log) truncate(at place, cut *segment) error {
 	l.mu.Lock()
 	i := slices.Index(l.mu.segments, at.s)
@@ -259,7 +253,7 @@ func (l *Log) truncate(at place, cut *segment) error {
 		c.Segment, c.Position, c.EndOffset = s.base, at.position, at.offset
 	}
 	l.truncateEpochsLocked(at.offset)
-	l.mu.epochsDirty = true // the file has the generation
+	l.mu.epochsDirty = true // the epoch file records the generation
 	l.mu.cleaner.cut(at.offset)
 	l.mu.recent.clear()
 	l.mu.hints.clear()
@@ -295,8 +289,7 @@ func (l *Log) truncate(at place, cut *segment) error {
 	})
 }
 
-// truncateEpochsLocked removes the epochs that begin at or after end, or all if nothing is left of the log, because the first
-// epoch begins no earlier than the log.
+// truncateEpochsLocked removes the epochs that begin at or after end, or all epochs if the log becomes empty, because the first epoch begins no earlier than the log.
 func (l *Log) truncateEpochsLocked(end kafka.Offset) {
 	if end <= l.mu.logStart {
 		l.mu.epochs = nil

@@ -9,11 +9,9 @@ import (
 )
 
 const (
-	// trustFor is the longest time for which bytes are served without verification. It bounds what
-	// the log cannot notice: another program reads evicted pages back into the page cache.
+	// trustFor is the longest time for which bytes are served without verification. It limits a risk that the log cannot detect: another program reads evicted pages back into the page cache.
 	trustFor = 5 * time.Minute
-	// quietAfter is the time after an append from which on the modification time of the file is
-	// checked. Asking for it between frequent appends makes each of them update the inode.
+	// quietAfter is how long after an append the log begins to check the file's modification time. Reading that time between frequent appends would make each append update the inode.
 	quietAfter = 50 * time.Millisecond
 	// ownWithin is the longest time from the start of an append to the modification time that it sets.
 	ownWithin = quietAfter / 2
@@ -21,20 +19,17 @@ const (
 	verifiedMax = 16
 )
 
-// trust says which bytes of a segment need no verification: those that this process has written or
-// verified lately, while they stay in the page cache and no other program writes to the file
-// (docs/internals/decisions/verified-reads.md). Times are the file system's, in nanoseconds since 1970.
-// Guarded by Log.mu.
+// trust tracks the bytes of a segment that need no verification: bytes that this process has recently written or verified, as long as they stay in the page cache and no other program writes to the file (docs/internals/decisions/verified-reads.md). Times are the file system's, in nanoseconds since 1970. Guarded by Log.mu.
 type trust struct {
 	// Everything from these positions on was written by this process.
 	older, newer mark
 	wrote        int64 // start of the last append
 	appending    bool
 
-	verified      []span // ascending, and apart
+	verified      []span // ascending and disjoint
 	verifiedSince int64
 
-	modified int64  // of the file, when it was last checked; 0 if there was an append since
+	modified int64  // the file's modification time at the last check; 0 if there was an append since
 	changes  uint64 // appends, truncations and foreign writes
 }
 
@@ -63,11 +58,10 @@ func (t *trust) quiet(now int64) bool {
 	return !t.appending && !recent(t.wrote, now, quietAfter)
 }
 
-// revoke ends the trust in all bytes. One missing page is enough for that, because read-ahead
-// brings in the following ones unnoticed.
+// revoke ends the trust in all bytes. One missing page is reason enough, because read-ahead brings in the following pages unnoticed.
 func (t *trust) revoke() { t.older, t.newer, t.verified = mark{}, mark{}, nil }
 
-// changed revokes the trust, also that of verifications in progress.
+// changed revokes the trust and invalidates the verifications in progress.
 func (t *trust) changed() {
 	t.revoke()
 	t.changes++
@@ -128,7 +122,7 @@ func (l *Log) checkModified(s *segment, file vfs.File) {
 	switch {
 	case err != nil:
 		t.changed()
-	case t.changes != changes || t.appending: // the time may be that of an append
+	case t.changes != changes || t.appending: // an append may have set the modification time
 	case t.modified == 0 && modified <= t.wrote+int64(ownWithin):
 		t.modified = modified
 	case t.modified != modified:
@@ -137,8 +131,7 @@ func (l *Log) checkModified(s *segment, file vfs.File) {
 	}
 }
 
-// beginAppend is called before a write at the end of a segment. The write hides that the file was
-// modified, and reads the last page from the disk if it was evicted.
+// beginAppend is called before a write at the end of a segment. It checks the trust first, because the write overwrites the modification time, and reads the last page from the disk if it was evicted.
 func (l *Log) beginAppend(s *segment, file vfs.File, position int64) {
 	now, t := l.nowNanos(), &s.trust
 	l.mu.Lock()
@@ -153,7 +146,7 @@ func (l *Log) beginAppend(s *segment, file vfs.File, position int64) {
 	l.mu.Unlock()
 }
 
-// endAppend is called after the write. Recovery writes between bytes that come from the disk.
+// endAppend is called after the write. Writes during recovery gain no trust, because they lie between bytes that come from the disk.
 func (l *Log) endAppend(s *segment, position int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,7 +183,7 @@ func (f *watchedFile) beforeRead(offset, length int64) {
 	}
 }
 
-// watch returns the handle's file as its users get it.
+// watch wraps a segment's data file in a watchedFile. It returns other files unchanged.
 func (h *handle) watch(file vfs.File) vfs.File {
 	if h.segment == nil {
 		return file

@@ -35,27 +35,23 @@ type Options struct {
 	Config    Config
 	Clock     clock.Clock
 	Logger    *slog.Logger
-	Files     *Files         // open files, shared by the logs of a node; nil for an own set
-	Codecs    *record.Codecs // shared likewise; nil for an own one
+	Files     *Files         // open files, shared by the logs of a node; nil for a private set
+	Codecs    *record.Codecs // shared by the logs of a node; nil for private codecs
 	// Found is called, without a lock, for damage that a read has found. It may be nil.
 	Found func(Damage)
 
-	// Checkpoint is the last state that is known to be synced. The log opens exactly there. What follows in the files is
-	// ignored until replay accepts it or FinishRecovery truncates it. If nil, the end is found in the files, trusting every
-	// valid batch: this is for tools, and for a partition that was never checkpointed and is not replayed. Leader epochs that
-	// begin at or after EndOffset are ignored, too; the owner of the checkpoint must store them.
+	// Checkpoint is the last state that is known to be synced. The log opens exactly there. Later bytes in the files are ignored until replay accepts them or FinishRecovery truncates them. If nil, the end is found in the files, trusting every valid batch: this is for tools, and for a partition that was never checkpointed and is not replayed. Leader epochs that begin at or after EndOffset are ignored, too; the owner of the checkpoint must store them.
 	Checkpoint *Checkpoint
 	// Unclean says that the last process did not shut down cleanly. Then the files after the checkpoint are synced and dropped
 	// from the page cache before they are read.
 	Unclean bool
-	// Rewrites says that replay will write everything after the checkpoint again, so that nothing of it is read: Unclean files are not synced
-	// first.
+	// Rewrites says that replay will write everything after the checkpoint again, so these bytes are never read and need no sync first, even if Unclean is set.
 	Rewrites bool
 	// ReadOnly is for tools: Open changes nothing, and does not complete an interrupted swap of compacted segments.
 	ReadOnly bool
 }
 
-// Checkpoint is a state of a log in which every byte is synced. The zero value is that of an empty log.
+// Checkpoint is a state of a log in which every byte is synced. The zero value describes an empty log.
 type Checkpoint struct {
 	Segment    kafka.Offset // base offset of the active segment
 	Position   int64        // its synced size, in bytes
@@ -78,12 +74,11 @@ type Placement struct {
 	EndOffset     kafka.Offset // exclusive
 	MaxTimestamp  int64        // milliseconds
 	LogAppendTime int64        // milliseconds, if the topic uses append time; else -1
-	// Duplicate: nothing was written, because an idempotent producer repeated one of its last five batches. Offsets and
-	// LogAppendTime are those of the original.
+	// Duplicate means that nothing was written, because an idempotent producer repeated one of its last five batches. Offsets and LogAppendTime are those of the original batch.
 	Duplicate bool
 }
 
-// AbortedTransaction is what a read_committed consumer needs to skip the records of a transaction.
+// AbortedTransaction describes a transaction whose records a read_committed consumer must skip.
 type AbortedTransaction struct {
 	ProducerID  kafka.ProducerID
 	FirstOffset kafka.Offset

@@ -10,9 +10,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Verify compares every byte up to the log's end with the checksums of the indexes and batches, and checks the small files. It
-// calls found for each fault. It serves `log verify` for a stopped node; for a running one there is [Log.Scrub]. The error is
-// an I/O error, not damage.
+// Verify compares every byte up to the log's end with the checksums of the indexes and batches, and checks the small files. It calls found for each fault. It serves `log verify` for a stopped node; a running node uses [Log.Scrub]. The error is an I/O error, not damage.
 func (l *Log) Verify(ctx context.Context, found func(*Corruption)) error {
 	l.mu.Lock()
 	segments := slices.Clone(l.mu.segments)
@@ -132,7 +130,8 @@ func (l *Log) verifyIntervals(ctx context.Context, s *segment, file vfs.File, fo
 			return position, offset, nil
 		}
 		if int64(e.position) != position {
-			found(&Corruption{File: s.indexFile.path, Position: indexHeaderSize + int64(i)*indexEntrySize, Offset: offset, Reason: fmt.Sprintf("entry %d begins at byte %d, but the previous one ends at %d", i, e.position, position)})
+			found(&Corruption{File: s.indexFile.path, Position: indexHeaderSize + int64(i)*indexEntrySize, Offset: offset,
+				Reason: fmt.Sprintf("entry %d begins at byte %d, but the previous one ends at %d", i, e.position, position)})
 			return position, offset, nil
 		}
 		next, err := l.verifyInterval(s, file, &e, buf)

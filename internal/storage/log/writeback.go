@@ -2,11 +2,10 @@ package log
 
 import "fmt"
 
-// writeBackUnit is the size of which WriteBack writes multiples, in bytes, so that it seldom writes a page twice.
+// writeBackUnit is the granularity of WriteBack, in bytes, so that a page is seldom written twice.
 const writeBackUnit = 16 << 10
 
-// WriteBack starts to write what was appended since the last call to the disk, and returns how many bytes. It does not wait for them and makes
-// nothing durable, but leaves less for the next sync. An error is fatal to the process.
+// WriteBack starts writing to the disk the bytes appended since the last call, and returns their number. It does not wait and makes nothing durable, but leaves less work for the next sync. An error is fatal to the process.
 func (s *SegmentFile) WriteBack() (bytes int64, err error) {
 	l, seg := s.log, s.seg
 	l.mu.Lock()
@@ -14,7 +13,7 @@ func (s *SegmentFile) WriteBack() (bytes int64, err error) {
 	if seg.base == l.mu.synced.Segment {
 		from = max(from, l.mu.synced.Position)
 	}
-	from = min(from, seg.size) // less after a truncation
+	from = min(from, seg.size) // a truncation may have shortened the segment
 	seg.writtenBack = max(from, to)
 	l.mu.Unlock()
 	if from >= to {
@@ -31,7 +30,7 @@ func (h *handle) writeBack(offset, length int64) error {
 	}
 	file, err := h.acquire()
 	if err != nil {
-		return nil // deleted, or the next sync reports it
+		return nil // the file was deleted, or the next sync reports the error
 	}
 	defer h.release()
 	if err := file.WriteBack(offset, length); err != nil {

@@ -10,8 +10,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Batches visits all batches in the data directory of a stopped node, in offset order within each partition. The batch is valid
-// until visit returns. An error of visit ends it.
+// Batches visits all batches in the data directory of a stopped node, in offset order within each partition. The batch is valid until visit returns. An error from visit ends the iteration.
 func Batches(ctx context.Context, fsys vfs.FS, dir string, visit func(id kafka.TopicPartition, b record.Batch) error) error {
 	var damage error
 	in, err := inspect(fsys, dir, func(p Problem) { damage = fmt.Errorf("%v", p) })

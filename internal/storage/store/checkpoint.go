@@ -92,7 +92,7 @@ func readCheckpoint(fsys vfs.FS, dir string) (*checkpoint, error) {
 	return c, nil
 }
 
-// writeCheckpoint lets replay start at from, or earlier if a change is logged but not applied yet. Everything below from is synced.
+// writeCheckpoint writes a checkpoint whose replay starts at from, or earlier if a change is logged but not applied yet. Everything below from is synced.
 func (s *Store) writeCheckpoint(from wal.LSN) error {
 	logged := s.sinceCheckpoint.Load()
 	// After a clean start the WAL has no file until something is logged.
@@ -124,7 +124,7 @@ func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 	from, st := p.mu.changeFrom, p.mu.state
 	p.mu.Unlock()
 	if p.deleting.Load() || st.created >= start {
-		return // the WAL has all of it from start on
+		return // the WAL has the partition's creation or deletion from start on
 	}
 	if from != 0 {
 		c.from = min(c.from, from)

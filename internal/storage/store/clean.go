@@ -21,12 +21,9 @@ const (
 	cleanRetry = 10 * time.Minute
 )
 
-// cleaners compact the logs of partitions with cleanup.policy=compact, of leaders and followers alike. Replicas compact
-// independently, because their records below the high watermark are equal. log.cleaner.threads goroutines each compact the dirtiest
-// log, and rest for log.cleaner.backoff.ms if there is none.
+// cleaners compact the logs of partitions with cleanup.policy=compact, of leaders and followers alike. Replicas compact independently, because their records below the high watermark are equal. log.cleaner.threads goroutines each compact the dirtiest log, and sleep for log.cleaner.backoff.ms if no log needs compaction.
 //
-// Only segments below a durable checkpoint are compacted, because replay must not need them. If only that prevents a compaction, a
-// checkpoint is written.
+// Only segments below a durable checkpoint are compacted, because replay must not need them. If only this rule prevents a compaction, a checkpoint is written.
 type cleaners struct {
 	runs     atomic.Int64
 	failures atomic.Int64
@@ -51,7 +48,7 @@ type cleaners struct {
 
 var errCleanStopped = errors.New("compaction stopped")
 
-// keepCleaners runs log.cleaner.threads goroutines, also after that number changes.
+// keepCleaners runs log.cleaner.threads goroutines, and starts more when that number rises.
 func (s *Store) keepCleaners() {
 	defer s.background.Done()
 	for ; !s.stopping(); s.pause(cleanLook) {
@@ -86,7 +83,7 @@ func (s *Store) cleanLoop() {
 	}
 }
 
-// cleanRest waits for log.cleaner.backoff.ms, and follows its changes.
+// cleanRest waits for log.cleaner.backoff.ms, and follows changes of that key.
 func (s *Store) cleanRest() {
 	begun := s.o.Clock.Now()
 	for !s.stopping() {
@@ -156,7 +153,7 @@ func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool)
 	defer s.clean.mu.Unlock()
 	m := &s.clean.mu
 	m.ratioMax, m.uncleanable, m.overdue = ratioMax, uncleanable, overdue
-	if p != nil && m.busy[p] { // another goroutine took it
+	if p != nil && m.busy[p] { // another cleaner took the partition
 		return nil, c, false
 	}
 	if p != nil {
@@ -179,7 +176,7 @@ var errUncleanable = errors.New("log cannot be compacted")
 // cleanable returns what could be compacted, or errUncleanable if the log is damaged or its last compaction failed recently.
 func (p *Partition) cleanable() (log.Cleanable, error) {
 	if until := p.uncleanable.Load(); until != 0 {
-		// If it is further ahead than cleanRetry, the clock was set back.
+		// If the deadline is further ahead than cleanRetry, the clock was set back.
 		if ahead := time.Duration(until - p.s.o.Clock.Now().UnixNano()); ahead > 0 && ahead <= cleanRetry {
 			return log.Cleanable{}, errUncleanable
 		}
@@ -262,7 +259,7 @@ func (p *Partition) cleanFailed(err error) {
 	s.o.Logger.Error("compaction failed; the log grows until a retry succeeds", "partition", p.name(), "retryAfter", cleanRetry, "error", err)
 }
 
-// roomToClean checks for the space of one segment, which a compaction writes before it removes others.
+// roomToClean reports whether there is free space for one segment, which a compaction writes before it removes the old segments.
 func (s *Store) roomToClean(p *Partition, c *log.Cleanable) bool {
 	free, err := s.o.FS.Free(s.o.Dir)
 	if err != nil {
@@ -298,7 +295,7 @@ func (p *Partition) cleanPace(n int64) error {
 		wait := s.clean.mu.next.Sub(now)
 		if wait <= 0 {
 			if -wait > time.Second || s.clean.mu.next.IsZero() {
-				s.clean.mu.next = now // unused time is not made up for
+				s.clean.mu.next = now // idle time earns no burst
 			}
 			s.clean.mu.next = s.clean.mu.next.Add(time.Duration(float64(n) / rate * float64(time.Second)))
 		}
@@ -321,7 +318,7 @@ func (s *Store) noteCheckpoints(c *checkpoint) {
 		if e.synced.EndOffset == e.synced.LogStart { // nothing to compact
 			p.checkpointed.Store(nil)
 		} else if old := p.checkpointed.Load(); old == nil || *old != e.synced {
-			synced := e.synced // not a pointer into c, which would keep all of it in memory
+			synced := e.synced // a copy, because a pointer into c would keep the whole checkpoint in memory
 			p.checkpointed.Store(&synced)
 		}
 	}

@@ -75,7 +75,8 @@ func (o *operation) describe(byReference bool) string {
 		if o.kind == opAppendCompacted {
 			where += fmt.Sprintf(", leader epochs %v", o.epochs)
 		}
-		return fmt.Sprintf("%s offsets %d-%d generation %d, %d bytes %s, segment %d byte %d, crc %08x", s, o.first, o.end-1, o.generation, o.length, where, o.segment, o.position, o.crc)
+		return fmt.Sprintf("%s offsets %d-%d generation %d, %d bytes %s, segment %d byte %d, crc %08x",
+			s, o.first, o.end-1, o.generation, o.length, where, o.segment, o.position, o.crc)
 	case opTruncate, opReset:
 		return fmt.Sprintf("%s to offset %d, generation %d", s, o.offset, o.generation)
 	case opEpoch:

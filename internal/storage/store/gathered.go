@@ -6,12 +6,12 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// gathered has records of the WAL that concern one partition and are not applied yet, one after the other: LSN (8 bytes), length (4), data.
+// gathered holds one partition's WAL records that are not applied yet, each encoded as LSN (8 bytes), length (4), data.
 type gathered []byte
 
 const (
 	gatheredHead      = 8 + 4
-	gatheredReference = 1 << 31 // in the length
+	gatheredReference = 1 << 31 // a flag in the length field
 )
 
 // add copies a record.
@@ -25,7 +25,7 @@ func (g *gathered) add(r wal.Record) {
 	*g = append(b, r.Data...)
 }
 
-// each calls fn for the records in order, and returns its first error.
+// each calls fn for the records in order, and returns the first error of fn.
 func (g gathered) each(fn func(wal.Record) error) error {
 	for len(g) > 0 {
 		n := binary.LittleEndian.Uint32(g[8:])

@@ -14,7 +14,7 @@ import (
 
 // Identity is the content of the file "node" (docs/internals/format/node.md).
 type Identity struct {
-	Directory [16]byte // random, drawn when the directory was created: after a disk was wiped it is another one
+	Directory [16]byte // random, chosen when the directory is created, so a wiped disk gets a new ID
 	NodeID    int32
 	ClusterID string // empty before a cluster is formed or joined
 }
@@ -58,7 +58,7 @@ func openIdentity(fsys vfs.FS, dir string, nodeID int32) (Identity, error) {
 	name := path.Join(dir, IdentityName)
 	b, err := vfs.ReadFile(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) {
-		// It is the first durable file of a directory: if there are others, it is missing.
+		// The identity is the first durable file of a directory, so if other files exist, it was lost.
 		found, err := anyOf(fsys, dir, checkpointName, walDir, metadataDir, partitionsDir)
 		if err == nil && found != "" {
 			err = missing(name, found)

@@ -10,11 +10,9 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// After a kill the WAL may have new records of thousands of partitions. To open all their logs would take seconds, in which the node serves nobody.
-// So it keeps the records in memory, and applies those of a partition when its log is first used, or for the next checkpoint, which follows at once.
-// Until then nothing in the partition's files has changed, and another recovery would find the same.
+// After a kill the WAL may have new records for thousands of partitions. Opening all their logs would take seconds, during which the node serves nobody. So recovery keeps the records in memory, and applies a partition's records when its log is first used, or for the next checkpoint, which follows at once. Until then the partition's files are unchanged, and another recovery would find the same state.
 
-// canWait reports whether the records can be applied after the start: where the log will end, and in which epoch, shows without its files.
+// canWait reports whether the records can be applied after the start, which requires that the log's end offset and epoch are known without reading its files.
 func (pl *plan) canWait() bool {
 	known := pl.epoch.Epoch != kafka.NoLeaderEpoch || pl.synced.EndOffset == 0
 	return pl.appends && pl.log == nil && known && !pl.changed && !pl.referenced && len(pl.records) > 0
@@ -26,7 +24,7 @@ func (s *Store) hasRoom(bytes int64) bool {
 	return err == nil && free-s.o.Config.FreeSpaceReserveBytes >= 2*bytes
 }
 
-// postpone leaves the records to open.
+// postpone computes the log's end and epoch from the records, and leaves their replay to plan.open.
 func (pl *plan) postpone() error {
 	end, epoch := pl.synced.EndOffset, pl.epoch
 	pl.lastRecord = epoch.Epoch
@@ -80,7 +78,7 @@ func (pl *plan) open(epoch kafka.EpochOffset) (*log.Log, error) {
 	return l, err
 }
 
-// syncLate applies and syncs what the recovery has left of the partition, if its log was not used since. The log stays closed.
+// syncLate applies and syncs the records that recovery postponed, if the partition's log was not used since. The log stays closed.
 func (p *Partition) syncLate() error {
 	if p.log.Load() != nil {
 		return nil
@@ -94,7 +92,7 @@ func (p *Partition) syncLate() error {
 	if err != nil {
 		return err
 	}
-	if len(l.Damaged()) > 0 { // it has to be repaired
+	if len(l.Damaged()) > 0 { // the log must stay open to be repaired
 		p.use(l)
 		return nil
 	}

@@ -18,8 +18,7 @@ func missing(name, proof string) error {
 		"a single node needs its whole data directory from a backup", name, proof)
 }
 
-// anyOf returns the first of some files and directories in dir that exists; directories count only if they are not empty. It
-// returns "" if there is none.
+// anyOf returns the first of the named files and directories that exists in dir; directories count only if they are not empty. It returns "" if there is none.
 func anyOf(fsys vfs.FS, dir string, names ...string) (string, error) {
 	for _, name := range names {
 		name = path.Join(dir, name)
@@ -44,7 +43,7 @@ func anyOf(fsys vfs.FS, dir string, names ...string) (string, error) {
 	return "", nil
 }
 
-// openCheckpoint reads the checkpoint. A new directory gets one before its WAL is created, so that it can never be missing later.
+// openCheckpoint reads the checkpoint. A new directory gets a checkpoint before its WAL is created, so that a missing checkpoint always means damage.
 func (s *Store) openCheckpoint() (*checkpoint, error) {
 	// The last process may have been killed between renaming the checkpoint and syncing the directory. The WAL must not reuse files
 	// because of a checkpoint that a power loss can revert.

@@ -14,8 +14,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Open opens or creates a data directory, and recovers from an unclean end of the last process. It returns vfs.ErrLocked if another
-// process uses it, and a *wal.CorruptionError or *log.Corruption for damage that a crash cannot explain.
+// Open opens or creates a data directory, and recovers from an unclean end of the last process. It returns vfs.ErrLocked if another process uses the directory, and a *wal.CorruptionError or *log.Corruption for damage that a crash cannot explain.
 func Open(ctx context.Context, o Options) (*Store, error) {
 	o.setDefaults()
 	s := &Store{
@@ -112,8 +111,7 @@ func makeDirs(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// unsyncable reports whether a parent directory cannot be synced at all, as opposed to a failed sync: it is unreadable, or its file
-// system is read-only or has no fsync, like squashfs and autofs. None of its names can be waiting to be written.
+// unsyncable reports whether a parent directory cannot be synced at all, as opposed to a failed sync: the directory is unreadable, or its file system is read-only or has no fsync, like squashfs and autofs. Such a directory cannot have unwritten entries.
 func unsyncable(err error) bool {
 	for _, known := range []error{fs.ErrPermission, syscall.EINVAL, syscall.EROFS, syscall.ENOTSUP, syscall.ENOSYS} {
 		if errors.Is(err, known) {
@@ -191,7 +189,7 @@ func (s *Store) shutdown() error {
 	s.closing.Store(true)
 	_, err := s.syncLogs()
 	if err != nil && s.wal.Durable() < s.wal.Next() {
-		s.wal.Abort(err) // it may be full, and there will be no checkpoint to make room
+		s.wal.Abort(err) // the WAL may be full, and no checkpoint will make room
 	}
 	c := checkpoint{clean: true}
 	for _, p := range s.Partitions() {

@@ -15,7 +15,7 @@ type opKind uint8
 
 const (
 	opAppend          opKind = 1 // batches, in the record or by reference
-	opTruncate        opKind = 2 // truncate to offset, in a new generation; base is the synced state up to there
+	opTruncate        opKind = 2 // truncate to offset, in a new generation; base is the synced state up to offset
 	opEpoch           opKind = 3
 	opLogStart        opKind = 4 // base is the synced state with the new log start
 	opReset           opKind = 5 // continue empty at offset, in a new generation
@@ -31,18 +31,19 @@ var opNames = map[opKind]string{
 
 // operation is one WAL record of the store.
 type operation struct {
-	kind       opKind
-	id         kafka.TopicPartition
-	generation uint64 // of the log at an append or new epoch; the new one of a truncation or reset
+	kind opKind
+	id   kafka.TopicPartition
+	// The log's generation at an append or new epoch; the new generation of a truncation or reset.
+	generation uint64
 
 	// Append: position and content of the bytes.
 	segment  kafka.Offset
 	position int64
 	length   uint32
 	crc      uint32
-	first    kafka.Offset // of a compacted range, its start: the first batch may be above it
+	first    kafka.Offset // for a compacted range, its start: the first batch may be above it
 	end      kafka.Offset
-	epochs   []kafka.EpochOffset // of a compacted range: those that start in it
+	epochs   []kafka.EpochOffset // the epochs that start in a compacted range
 	deletes  kafka.Offset        // of a compacted range
 
 	epoch  kafka.LeaderEpoch
@@ -141,7 +142,7 @@ func (o *operation) compactedRange(batches []byte) *log.CompactedRange {
 	return &log.CompactedRange{From: o.first, Next: o.end, Epochs: o.epochs, Deletes: o.deletes, Batches: batches}
 }
 
-// decodeOperation decodes a WAL record. batches are those of an append that is not by reference; they point into r.Data.
+// decodeOperation decodes a WAL record. For an append that is not by reference, batches points into r.Data.
 func decodeOperation(r wal.Record) (o operation, batches []byte, err error) {
 	d := decoder{b: r.Data}
 	o.kind = opKind(d.u8())

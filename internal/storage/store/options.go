@@ -21,20 +21,19 @@ type Options struct {
 	Live   *config.Live
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Codecs may be shared with the validation of requests; nil for separate ones.
+	// Codecs may be shared with the validation of requests; nil for private codecs.
 	Codecs *record.Codecs
-	// Fatal is called once, with the error because of which nothing can be made durable: the process must stop.
+	// Fatal is called once, with the error after which nothing can be made durable. The process must stop.
 	Fatal func(error)
-	// Name returns a topic's name for messages; nil: its ID is used.
+	// Name returns a topic's name for messages; if Name is nil, the topic's ID is used.
 	Name func(id [16]byte) string
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int
-	// RecoverySyncs is the number of logs up to which a recovery syncs them and writes a checkpoint, which keeps the next one short; 0 means 256,
-	// a negative number none.
+	// RecoverySyncs is the largest number of logs for which a recovery syncs the logs and writes a checkpoint itself, which keeps the next recovery short; 0 means 256, a negative number none.
 	RecoverySyncs int
-	// ReplayBytes is the memory for records of the WAL that a recovery gathers, in bytes; 0 means 64 MiB.
+	// ReplayBytes limits the memory for the WAL records that a recovery gathers, in bytes; 0 means 64 MiB.
 	ReplayBytes int64
-	// WriteBackBytes are appended before they are written to the disk ahead of their sync; 0 means 64 KiB.
+	// WriteBackBytes is the number of appended bytes that triggers a write to the disk ahead of the sync; 0 means 64 KiB.
 	WriteBackBytes int64
 	// NoBackground disables background retention, syncs and checkpoints. For tests.
 	NoBackground bool
@@ -51,9 +50,9 @@ const (
 	partitionsDir  = "partitions"
 	damagedDir     = "damaged"
 
-	// checkpointStepBytes are logged between checkpoints while few partitions are dirty.
+	// checkpointStepBytes is the WAL growth that triggers a checkpoint while few partitions are dirty.
 	checkpointStepBytes = 128 << 20
-	// checkpointStepPerPartition raises it if many partitions are dirty, because a sync of few bytes costs the same.
+	// checkpointStepPerPartition raises that threshold if many partitions are dirty, because a small sync costs as much as a larger one.
 	checkpointStepPerPartition = 256 << 10
 	// syncParallel is the number of logs that are synced at a time: file systems commit concurrent syncs together.
 	syncParallel = 16
@@ -63,23 +62,20 @@ const (
 	recoverySyncs = 256
 	// replayBytes is the default of Options.ReplayBytes.
 	replayBytes = 64 << 20
-	// snapshotBytes of appends lead to a snapshot of the producers at the next checkpoint. It limits what opening a log has to
-	// read.
+	// snapshotBytes is the number of appended bytes that triggers a producer snapshot at the next checkpoint. It limits how much must be read to open a log.
 	snapshotBytes = 32 << 20
-	// closeSnapshotBytes is snapshotBytes for Close: the next start, perhaps of a node under load, reads less than that of each log.
+	// closeSnapshotBytes is snapshotBytes for Close: the next start, perhaps of a node under load, reads less than this many bytes of each log.
 	closeSnapshotBytes = 1 << 20
-	// spaceStepBytes are granted to appends between two checks of the free space.
+	// spaceStepBytes is the number of bytes granted to appends between two checks of the free space.
 	spaceStepBytes = 16 << 20
 
 	// spaceRetry is the pause after a background sync that found no space.
 	spaceRetry = time.Second
 
-	// retentionParts is the number of segments into which the retained log is divided. Retention removes one at a time, so at most
-	// one of them exceeds the limits. Segments are not rolled below rollBytesMin, nor more often than retention runs, which would
-	// gain nothing.
+	// retentionParts is the number of segments into which the retained log is divided. Retention removes one segment at a time, so at most one segment exceeds the limits. Segments are not rolled below rollBytesMin, nor more often than retention runs, which would gain nothing.
 	retentionParts = 8
 	rollBytesMin   = 1 << 20
-	// retentionPause delays a retention check that was requested by a new segment, because others may follow.
+	// retentionPause delays a retention check that was requested by a new segment, because more requests may follow.
 	retentionPause = time.Second
 
 	// drainStep is the time after which Close checks again whether waiting for the WAL makes sense.

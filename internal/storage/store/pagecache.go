@@ -5,7 +5,7 @@ package store
 // what a replicated node writes, and recently used memory is also the cheapest to write to
 // (docs/internals/decisions/followers-and-the-page-cache.md).
 
-// cacheQueue is the number of partitions that can wait for dropCache. One that does not fit is queued again by a later append.
+// cacheQueue is the number of partitions that can wait for dropCache. A partition that does not fit is queued again by a later append.
 const cacheQueue = 64
 
 // replicated counts replicated bytes and queues the partition after every quarter of the cached size.

@@ -17,8 +17,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Partition is the storage of one partition. Its log is opened when it is first needed; until then its state is that of the
-// checkpoint.
+// Partition is the storage of one partition. Its log is opened when it is first needed; until then its state comes from the checkpoint.
 type Partition struct {
 	s      *Store
 	id     kafka.TopicPartition
@@ -40,7 +39,7 @@ type Partition struct {
 	highWatermark  atomic.Int64 // the high watermark; retention, DeleteRecords and zero-copy reads stay below it
 	dirty          atomic.Bool
 	deleting       atomic.Bool
-	configured     atomic.Bool                     // config is that of the topic
+	configured     atomic.Bool                     // config holds the topic's configuration, not the defaults
 	leads          atomic.Bool                     // led here, as of the last StartEpoch, Follow or replicated append
 	follows        atomic.Bool                     // followed here: retention follows the leader
 	mirrors        atomic.Bool                     // led here with the records of another cluster
@@ -49,9 +48,9 @@ type Partition struct {
 	sinceSnapshot  atomic.Int64                    // bytes appended since the last snapshot of the producers
 	sinceWriteBack atomic.Int64                    // bytes appended since the partition was last queued for writeBackLoop
 	sinceCacheDrop atomic.Int64                    // bytes replicated since the partition was last queued for dropCache
-	retentionDue   atomic.Bool                     // it has a new segment since the last retention
+	retentionDue   atomic.Bool                     // a segment was rolled since the last retention check
 	fetched        atomic.Bool                     // read since the last dropCache
-	tier           atomic.Pointer[tierRange]       // what the bucket has; nil for nothing
+	tier           atomic.Pointer[tierRange]       // the offsets in the bucket; nil if there are none
 	onDurable      atomic.Pointer[func(end kafka.Offset)]
 	onDamaged      atomic.Pointer[func()]
 	onScrubbed     atomic.Pointer[func(pace func(bytes int64) error)]
@@ -62,14 +61,15 @@ type Partition struct {
 	retained       atomic.Pointer[retained]       // see mayExpire
 	uncleanable    atomic.Int64                   // time of the next attempt after a failed compaction, nanoseconds since 1970; 0 if none failed
 
-	late   *plan // guarded by opening: records of the WAL that the recovery has left; nil if there are none
+	late   *plan // guarded by opening: WAL records that recovery postponed; nil if there are none
 	synced bool  // guarded by opening: this process has synced the files since the recovery
 
 	mu struct {
 		sync.Mutex
-		state      partitionState // as of the opening of the log, which has the current state afterwards
-		changeFrom wal.LSN        // at most the LSN of a change that is logged and not applied yet; 0 if there is none
-		err        error          // why the partition accepts nothing more
+		// The state until the log is opened; afterwards the log has the current state.
+		state      partitionState
+		changeFrom wal.LSN // at most the LSN of a change that is logged and not applied yet; 0 if there is none
+		err        error   // why the partition accepts nothing more
 	}
 }
 
@@ -80,8 +80,7 @@ type partitionState struct {
 	epoch   kafka.EpochOffset // the last leader epoch
 }
 
-// newState returns the state of a created partition. Its generation is higher than those of an earlier partition with the same ID,
-// because each of them took a WAL record. So the log does not accept that partition's files if a power loss restores them.
+// newState returns the state of a created partition. Its generation is higher than every generation of an earlier partition with the same ID, because each generation took a WAL record. So the log does not accept that partition's files if a power loss restores them.
 func newState(created wal.LSN) partitionState {
 	return partitionState{
 		created: created, synced: log.Checkpoint{Generation: uint64(created)},
@@ -97,7 +96,7 @@ func (s *Store) newPartition(id kafka.TopicPartition, st partitionState) *Partit
 	}
 	p.mu.state = st
 	unknown := s.o.Config.Topic
-	unknown.KeepsAll = true // the topic may keep what the defaults delete
+	unknown.KeepsAll = true // the topic may retain records that the defaults would delete
 	p.config.Store(s.configs.Of(unknown))
 	p.logEnd.Store(int64(st.synced.EndOffset))
 	p.durable.Store(int64(st.synced.EndOffset))
@@ -134,8 +133,7 @@ func (p *Partition) OnDurable(f func(end kafka.Offset)) { p.onDurable.Store(&f) 
 // OnDamaged sets the function that is called when damage was found. It must not block or call the store.
 func (p *Partition) OnDamaged(f func()) { p.onDamaged.Store(&f) }
 
-// OnScrubbed sets the function that the background scrub calls after it has verified the partition. It has to call pace before each read, and
-// to end on its error.
+// OnScrubbed sets the function that the background scrub calls after it has verified the partition. The function must call pace before each read, and return if pace fails.
 func (p *Partition) OnScrubbed(f func(pace func(bytes int64) error)) { p.onScrubbed.Store(&f) }
 
 // Scrubbed returns when the checksums of all records were last verified; zero if not since the start.
@@ -169,7 +167,7 @@ func (p *Partition) Mend(d log.Damage, batches []byte) error {
 	return err
 }
 
-// Damaged returns the known damaged ranges, if the log is open. Those below its start matter only to compaction, which reads whole segments.
+// Damaged returns the known damaged ranges, if the log is open. Ranges below the log's start matter only to compaction, which reads whole segments.
 func (p *Partition) Damaged() []log.Damage {
 	l := p.log.Load()
 	if l == nil {
@@ -280,7 +278,7 @@ func (p *Partition) use(l *log.Log) {
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
 	p.log.Store(l)
 	p.late = nil
-	// Until now, others could not change the log, nor see its damage.
+	// Until now, other goroutines could neither update the log nor see its damage.
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
 	l.Reconfigure(p.s.logConfig(p.topic()))
 	if f := p.onDamaged.Load(); f != nil && len(l.Damaged()) > 0 {
@@ -303,7 +301,7 @@ func (p *Partition) openCurrent() (*log.Log, error) {
 	if err == nil {
 		err = l.FinishRecovery()
 	}
-	if err == nil { // a deletion that a crash reverted
+	if err == nil { // repeat a deletion that a crash reverted
 		_, err = l.DropBelowLogStart()
 	}
 	if err != nil && l != nil {
@@ -321,12 +319,11 @@ func (p *Partition) openLog(st *partitionState, rewrites bool) (*log.Log, error)
 	for _, d := range l.Damaged() {
 		p.damaged(d)
 	}
-	// Only the checkpoint may know an epoch without records. Earlier epochs are in the log's history unless they were truncated,
-	// later ones in the WAL.
+	// Only the checkpoint may know an epoch without records. Earlier epochs are in the log's history unless they were truncated, and later epochs are in the WAL.
 	return l, p.addEpoch(l, st.epoch)
 }
 
-// addEpoch starts an epoch at the log's end, unless the log has it or a later one.
+// addEpoch starts an epoch at the log's end, unless the log already has that epoch or a later one.
 func (p *Partition) addEpoch(l *log.Log, e kafka.EpochOffset) error {
 	if e.Epoch <= l.Epoch().Epoch || e.Offset != l.LogEnd() {
 		return nil
@@ -337,7 +334,7 @@ func (p *Partition) addEpoch(l *log.Log, e kafka.EpochOffset) error {
 	return nil
 }
 
-// openFiles opens the log. If that is impossible because of damage, it sets the files aside, and all records are missing.
+// openFiles opens the log. If damage prevents that, openFiles sets the files aside, and all records count as missing.
 func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, error) {
 	o := log.Options{
 		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.s.logConfig(p.topic()),
@@ -364,7 +361,7 @@ func (p *Partition) removeFiles() error {
 	p.opening.Take() // the log may be about to be opened
 	l := p.log.Load()
 	p.opening.Free()
-	aside := p.DropAside() // they may be unreadable
+	aside := p.DropAside() // the files that were set aside may be unreadable
 	if l != nil {
 		return errors.Join(aside, l.Delete())
 	}

@@ -87,8 +87,7 @@ func (p *Partition) LastRecordEpoch() kafka.LeaderEpoch {
 	return l.EpochForOffset(end - 1)
 }
 
-// closedEpoch returns the leader epoch of the last record before end from the file with the epochs. ok is false if the log is open, or if only
-// opening it shows the epoch.
+// closedEpoch returns the leader epoch of the last record before end from the epoch file. ok is false if the log is open, or must be opened to find the epoch.
 func (p *Partition) closedEpoch(end kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
 	p.opening.Take()
 	defer p.opening.Free()
@@ -141,7 +140,7 @@ func (p *Partition) FirstUnstable() kafka.Offset {
 	return l.FirstUnstable()
 }
 
-// NoteRefused notes that a client's batch was refused for now; see log.Log.NoteRefused.
+// NoteRefused records that a client's batch was refused temporarily; see log.Log.NoteRefused.
 func (p *Partition) NoteRefused(b record.Batch) {
 	if l, err := p.opened(); err == nil {
 		l.NoteRefused(b)

@@ -28,7 +28,7 @@ type recovery struct {
 	deferred   bool         // logs are left to the next checkpoint; see finish
 }
 
-// recoverRetrying retries the recovery while the disk is too full for what replay has to write again.
+// recoverRetrying retries the recovery while the disk is too full for the data that replay must write again.
 func (s *Store) recoverRetrying(ctx context.Context, c *checkpoint) error {
 	var last error
 	for warned := false; ; warned = true {
@@ -61,7 +61,7 @@ func (s *Store) recoverRetrying(ctx context.Context, c *checkpoint) error {
 	}
 }
 
-// recover replays the WAL. Nothing that it finds counts as durable before it is synced again.
+// recover replays the WAL. No recovered data counts as durable before it is synced again.
 func (s *Store) recover(ctx context.Context, c *checkpoint) error {
 	started := s.o.Clock.Now()
 	r := recovery{s: s, survey: newSurvey(c)}
@@ -137,9 +137,7 @@ func (s *Store) removeUnknown(c *checkpoint) error {
 	return nil
 }
 
-// finish completes the replay: it truncates the logs to their ends and syncs everything again. If there are many logs, which would take seconds,
-// those are left to a checkpoint in the background, and most of them are not even opened (late.go). Their new records are in the WAL: until then,
-// another recovery would replay them again.
+// finish completes the replay: it truncates the logs to their ends and syncs everything again. Syncing many logs would take seconds, so in that case they are left to a checkpoint in the background, and most of them are not even opened (late.go). Their new records stay in the WAL until that checkpoint, so another recovery would replay them again.
 func (r *recovery) finish(ctx context.Context) error {
 	var now, late []*plan
 	for _, pl := range r.plans {
@@ -161,7 +159,7 @@ func (r *recovery) finish(ctx context.Context) error {
 	if err := each(ctx, now, r.applyUnlogged); err != nil {
 		return err
 	}
-	if r.diverged.Load() { // it needs a checkpoint
+	if r.diverged.Load() { // a diverged log needs a checkpoint now
 		if err := each(ctx, late, r.apply); err != nil {
 			return err
 		}
@@ -177,8 +175,7 @@ func (r *recovery) finish(ctx context.Context) error {
 	return each(ctx, now, func(pl *plan) error { return pl.settle(r.deferred && !pl.referenced) })
 }
 
-// checkpoint lets the next replay start here. If the disk is full it is deferred, because the recovered records are durable without
-// it.
+// checkpoint writes a checkpoint at the end of the replay. If the disk is full, the checkpoint is deferred, because the recovered records are durable without it.
 func (r *recovery) checkpoint() error {
 	s := r.s
 	if r.deferred {
@@ -187,8 +184,7 @@ func (r *recovery) checkpoint() error {
 	}
 	if s.dirtyCount.Load() == 0 {
 		err := s.writeCheckpoint(s.wal.Durable())
-		// A reference that did not reach the disk must not be replayed again: the WAL's next group says that everything before it
-		// is synced, which would turn it into damage. And only a checkpoint knows the records that the WAL lacks.
+		// A reference that did not reach the disk must not be replayed again: the WAL's next group says that everything before it is synced, which would turn the reference into damage. And only a checkpoint knows the records that the WAL lacks.
 		if err == nil || !vfs.Temporary(err) || r.diverged.Load() {
 			return err
 		}
@@ -227,7 +223,7 @@ func (pl *plan) settle(deferred bool) error {
 	return nil
 }
 
-// ends sets the partition's offsets to those of the recovered log.
+// ends sets the partition's offsets from the recovered log.
 func (pl *plan) ends() {
 	pl.p.logEnd.Store(int64(pl.log.LogEnd()))
 	pl.p.durable.Store(int64(pl.log.LogEnd()))

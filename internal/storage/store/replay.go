@@ -13,8 +13,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// gather is the second pass over the WAL. It keeps the records until those of a partition can be applied together: in the order of the WAL, ten thousand
-// logs would be opened, synced and closed again and again.
+// gather is the second pass over the WAL. It collects the records so that each partition's records can be applied together. Applying them in WAL order would open, sync and close ten thousand logs again and again.
 func (r *recovery) gather(ctx context.Context, rec wal.Record) error {
 	op, _, err := decodeOperation(rec)
 	if err != nil {
@@ -50,7 +49,7 @@ func (pl *plan) needs(op *operation) bool {
 	return false
 }
 
-// applyLargest applies the records of the partitions that have most of them, until half of the memory is free.
+// applyLargest applies the records of the partitions that hold the most memory, until half of the memory is free.
 func (r *recovery) applyLargest(ctx context.Context) error {
 	var list []*plan
 	for _, pl := range r.plans {
@@ -168,7 +167,7 @@ func (r *recovery) applyAppend(pl *plan, rec wal.Record, op *operation, batches 
 			r.s.o.Logger.Info("log ends before records that did not reach the disk", "partition", op.id, "offset", op.first)
 			return nil
 		}
-		if damage != nil { // synced and damaged since: another replica may have it
+		if damage != nil { // the bytes were synced and damaged later: another replica may have them
 			var d log.Damage
 			if d, err = l.ReplayDamaged(op.segment, op.position, int64(op.length), op.first, op.end, damage.Error()); err == nil {
 				pl.p.damaged(d)
@@ -204,7 +203,7 @@ func (r *recovery) applyEpoch(pl *plan, op *operation) error {
 	if err := l.StartEpoch(op.epoch, op.offset); !errors.Is(err, log.ErrNotAtEnd) {
 		return err
 	}
-	return nil // it started after an offset to which the log was truncated later
+	return nil // the epoch began after an offset to which the log was later truncated
 }
 
 func (r *recovery) applyTruncate(pl *plan, op *operation) error {
@@ -216,8 +215,7 @@ func (r *recovery) applyTruncate(pl *plan, op *operation) error {
 	return err
 }
 
-// applyReset restores the state of a reset. The plan already has its offset. If the log is not empty, its state is newer and was
-// synced completely.
+// applyReset restores the state of a reset. The plan already has the reset's offset. If the log is not empty, its state is newer and was synced completely.
 func (r *recovery) applyReset(pl *plan, op *operation) error {
 	l, err := r.open(pl)
 	if err != nil {

@@ -36,8 +36,7 @@ func (s *Store) retentionLoop() {
 	}
 }
 
-// rolled requests retention for a partition with retention.bytes that has a new segment. Until the next regular check it could grow
-// far above the limit.
+// rolled requests retention for a partition with retention.bytes that has a new segment. Otherwise the partition could grow far above the limit before the next regular check.
 func (p *Partition) rolled() {
 	if c := p.topic(); c.CleanupPolicy.Delete && c.RetentionBytes >= 0 {
 		p.retainSoon()
@@ -84,9 +83,10 @@ func (s *Store) ApplyRetention() {
 	}
 }
 
-// expireProducers returns how many idempotent producers were removed.
+// expireProducers removes the expired idempotent producers and returns their number.
 func (p *Partition) expireProducers() int {
-	if l := p.log.Load(); l != nil && p.configured.Load() { // before that, the node lacks its dynamic keys, too
+	// Until the partition is configured, the node also lacks its dynamic keys.
+	if l := p.log.Load(); l != nil && p.configured.Load() {
 		return l.ExpireProducers(p.s.o.Clock.Now(), p.s.o.Live.Load().ProducerIDExpiration)
 	}
 	return 0
@@ -129,8 +129,7 @@ func (p *Partition) applyRetention() error {
 	return p.SetLogStart(context.Background(), start)
 }
 
-// retentionLimits returns the retention of what is on the disk, and the offset from which on nothing is deleted. While the bucket has records of the
-// partition, nothing is deleted that would leave a gap after them: what is not uploaded stays here until all of them have expired.
+// retentionLimits returns the retention limits for the records on the disk, and the offset from which nothing is deleted. While the bucket has records of the partition, no deletion may leave a gap after them: records that are not uploaded stay on the disk until all records in the bucket have expired.
 func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, bytes int64, limit kafka.Offset) {
 	highWatermark := kafka.Offset(p.highWatermark.Load())
 	if tier.Empty() {
@@ -143,8 +142,7 @@ func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, b
 	return millis, bytes, min(highWatermark, p.s.releasable(tier))
 }
 
-// HoldTiered says whether the disk must keep records that are in the bucket: there is no proof that
-// all nodes can read them there.
+// HoldTiered sets whether the disk must keep records that are in the bucket, because it is not proven that all nodes can read them there.
 func (s *Store) HoldTiered(hold bool) {
 	if s.holdsTiered.Swap(hold) && !hold {
 		for _, p := range s.Partitions() {
@@ -164,15 +162,14 @@ func (s *Store) releasable(tier *tierRange) kafka.Offset {
 	return tier.End
 }
 
-// retained says until when retention deletes nothing from a closed log, with its configuration and what the bucket had.
+// retained caches the time until which retention deletes nothing from a closed log. It is valid for the given configuration and tier range.
 type retained struct {
 	config *config.Topic
 	tier   *tierRange
 	until  int64 // milliseconds since 1970
 }
 
-// mayExpire reports whether there may be something to delete from a log that is not open. Most partitions of a node are idle, and open logs need
-// memory. A closed log does not change, so it is looked at once, and then when its oldest segment has expired.
+// mayExpire reports whether there may be something to delete from a log that is not open. Most partitions of a node are idle, and open logs need memory. A closed log does not change, so it is examined once, and again when its oldest segment has expired.
 func (p *Partition) mayExpire(c *config.Topic) bool {
 	now, tier := p.s.o.Clock.Now().UnixMilli(), p.tier.Load()
 	if r := p.retained.Load(); r != nil && r.config == c && r.tier == tier && now < r.until {
@@ -181,7 +178,7 @@ func (p *Partition) mayExpire(c *config.Topic) bool {
 	p.opening.Take()
 	defer p.opening.Free()
 	if p.log.Load() != nil || p.late != nil {
-		return p.late == nil // after the next checkpoint
+		return p.late == nil // a postponed log waits for the next checkpoint
 	}
 	p.mu.Lock()
 	synced := p.mu.state.synced
@@ -217,7 +214,7 @@ type tierRange struct{ Start, End kafka.Offset }
 // Empty reports whether the range, which may be nil, has no records.
 func (t *tierRange) Empty() bool { return t == nil || t.Start == t.End }
 
-// SetTier says that the bucket has the offsets from start up to end. It never blocks.
+// SetTier records that the bucket has the offsets in [start, end). It never blocks.
 func (p *Partition) SetTier(start, end kafka.Offset) {
 	var t *tierRange
 	if start < end {
@@ -227,11 +224,11 @@ func (p *Partition) SetTier(start, end kafka.Offset) {
 		return // retention compares the pointers
 	}
 	if old := p.tier.Swap(t); !t.Empty() && (old.Empty() || old.End < t.End) {
-		p.retainSoon() // the disk no longer needs what was uploaded
+		p.retainSoon() // the disk no longer needs the uploaded records
 	}
 }
 
-// Seal closes the active segment, and returns the offset at which the next one begins.
+// Seal closes the active segment, and returns the offset at which the next segment begins.
 func (p *Partition) Seal() (kafka.Offset, error) {
 	l, err := p.opened()
 	if err != nil {

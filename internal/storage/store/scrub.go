@@ -13,7 +13,7 @@ import (
 const (
 	// scrubDelay is the pause before the first scrub, so that it does not compete with the start of the node.
 	scrubDelay = 10 * time.Minute
-	// scrubRateMin is the rate for little data, in bytes per second: spread over a whole interval, damage would be found late.
+	// scrubRateMin is the minimum rate, in bytes per second. If a small amount of data were spread over a whole interval, damage would be found late.
 	scrubRateMin = 1 << 20
 	// scrubNowRate is the rate of requested passes if the background scrub is disabled.
 	scrubNowRate = 32 << 20
@@ -23,20 +23,17 @@ const (
 
 var errScrubStopped = errors.New("scrub stopped")
 
-// scrubber is the scrub: one goroutine that reads all segments and verifies their checksums. In the background, a pass is spread over
-// log.scrub.interval.ms, within log.scrub.bytes.per.second and scrubRateMin. A requested pass has the full rate, and ends the one that is in
-// progress. Damage is logged and counted, and the log does not serve it. That is not persistent: after a restart the next pass finds it again.
-// Each pass starts at a different partition, so that it reaches all of them on a node that restarts often.
+// scrubber is the scrub: one goroutine that reads all segments and verifies their checksums. In the background, a pass is spread over log.scrub.interval.ms, within log.scrub.bytes.per.second and scrubRateMin. A requested pass runs at the full rate, and ends the pass in progress. Damage is logged and counted, and the log does not serve it. After a restart, damage that the log has not saved is found again by the next pass. Each pass starts at a different partition, so that the scrub reaches all partitions on a node that restarts often.
 type scrubber struct {
 	bytes  atomic.Int64 // read
 	passes atomic.Int64 // completed, over all partitions
 	damage atomic.Int64 // ranges found
 	state  atomic.Pointer[ScrubState]
-	wanted atomic.Pointer[scrubRequest] // the last one
-	wake   chan struct{}                // a slot of one: wanted has changed
+	wanted atomic.Pointer[scrubRequest] // the last request
+	wake   chan struct{}                // one-slot signal: wanted has changed
 
 	// Used only by the goroutine.
-	serving *scrubRequest // the last one that was started
+	serving *scrubRequest // the last request that was started
 	rate    int64         // bytes per second
 	next    time.Time
 	buf     []byte
@@ -48,7 +45,7 @@ type scrubRequest struct {
 	only *kafka.TopicID // nil for all topics
 }
 
-// ScrubNow verifies all partitions, or those of one topic, without delay. ScrubState has the request once they are verified.
+// ScrubNow verifies all partitions, or those of one topic, without delay. ScrubState.Request names the request once the pass is complete.
 func (s *Store) ScrubNow(request string, only *kafka.TopicID) {
 	s.scrub.wanted.Store(&scrubRequest{request, only})
 	select {
@@ -102,10 +99,10 @@ func (s *Store) awaitScrub(due time.Time) *scrubRequest {
 // ScrubState describes the passes of the scrub.
 type ScrubState struct {
 	Running bool
-	Started time.Time // the last pass; zero if none has
-	Ended   time.Time // the last complete pass over all partitions
-	Request string    // the last one that is complete
-	// Bytes is the size of the partitions of the last pass, and Read how much of it was read.
+	Started time.Time // start of the last pass; zero if none has started
+	Ended   time.Time // end of the last complete pass over all partitions
+	Request string    // the last completed request
+	// Bytes is the size of the partitions of the last pass, and Read the number of these bytes read so far.
 	Bytes, Read int64
 
 	from int64 // scrubber.bytes at the start of the pass
@@ -195,7 +192,7 @@ func (s *Store) scrubEnds() error {
 	return nil
 }
 
-// scrub reads one partition. Empty ones cost nothing.
+// scrub reads one partition. An empty partition costs nothing.
 func (p *Partition) scrub() {
 	if p.usable() != nil {
 		return
@@ -244,7 +241,7 @@ func (s *Store) scrubPace(n int64) error {
 	if d := c.next.Sub(now); d > 0 {
 		s.pause(d)
 	} else {
-		c.next = now // unused time is not made up for
+		c.next = now // idle time earns no burst
 	}
 	if err := s.scrubEnds(); err != nil {
 		return err

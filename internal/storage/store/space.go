@@ -45,8 +45,7 @@ func (s *Store) noSpace() error {
 	return kafka.ErrKafkaStorageError.With("no space left in %s: free space, or lower disk.free.min.bytes (%d)", s.o.Dir, s.o.Config.FreeSpaceReserveBytes)
 }
 
-// Volume returns the size of the file system that has the data directory, and the bytes that an unprivileged process can still use. They
-// include deleted files that are still being freed: otherwise more replicas would move off a full disk than necessary.
+// Volume returns the size of the file system that has the data directory, and the bytes that an unprivileged process can still use. The usable bytes include deleted files that are still being freed: otherwise more replicas would move off a full disk than necessary.
 func (s *Store) Volume() (total, usable int64, err error) {
 	if total, err = s.o.FS.Capacity(s.o.Dir); err != nil {
 		return 0, 0, storageError(err)

@@ -65,8 +65,7 @@ type Store struct {
 	holdsTiered     atomic.Bool // see HoldTiered
 }
 
-// Unclean reports whether the last process did not shut down cleanly: with sync=interval, records that a follower acknowledged may be
-// missing, and after a power loss those of a leader, too.
+// Unclean reports whether the last process did not shut down cleanly: with sync=interval, records that a follower acknowledged may be missing, and after a power loss a leader's records, too.
 func (s *Store) Unclean() bool { return s.unclean }
 
 // Identity returns the identity of the data directory.
@@ -186,7 +185,7 @@ func (s *Store) fail(err error) {
 	}
 }
 
-// failed returns the error because of which nothing can be made durable, or nil.
+// failed returns the error after which nothing can be made durable, or nil.
 func (s *Store) failed() error {
 	if err := s.fatal.Load(); err != nil {
 		return kafka.ErrKafkaStorageError.With("storage failed: %v", *err)

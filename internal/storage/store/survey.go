@@ -6,7 +6,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// survey is the first pass over the WAL. It finds out what the second pass has to apply to each partition.
+// survey is the first pass over the WAL. It determines the operations that the second pass must apply to each partition.
 type survey struct {
 	plans map[kafka.TopicPartition]*plan
 	// referencesUntil is the LSN below which referenced bytes had been synced.
@@ -18,10 +18,11 @@ type survey struct {
 type plan struct {
 	id kafka.TopicPartition // set by inspection.partitions
 	partitionState
-	generation uint64 // the last one: appends of earlier ones were truncated, or are in the state
+	// The last generation: appends of earlier generations were truncated, or are in the state.
+	generation uint64
 	deleted    bool
 	appends    bool           // there are appends to replay
-	referenced bool           // some of them are by reference: only the segments have their bytes
+	referenced bool           // some appends are by reference: only the segments have their bytes
 	rebased    bool           // an operation had its own synced state, whose epoch only the log's files have
 	changed    bool           // there are operations other than appends and epochs
 	last       log.Checkpoint // the end of the last append

@@ -12,8 +12,7 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// checkpointStep returns how many logged bytes lead to a checkpoint: few while that is cheap, so that the WAL uses few files and
-// recovery is short.
+// checkpointStep returns the number of logged bytes that triggers a checkpoint. The number is small while checkpoints are cheap, so that the WAL uses few files and recovery is short.
 func (s *Store) checkpointStep() int64 {
 	return min(s.o.Config.CheckpointBytes, max(checkpointStepBytes, s.dirtyCount.Load()*checkpointStepPerPartition))
 }
@@ -83,8 +82,7 @@ func (s *Store) survives(err error) bool {
 	return true
 }
 
-// retrySync requests a checkpoint regardless of the bytes logged. Nothing else may request one, because appends may be waiting for
-// the space that it frees in the WAL.
+// retrySync requests a checkpoint regardless of the bytes logged. No other request may ever come, because appends may be waiting for the WAL space that the checkpoint frees.
 func (s *Store) retrySync() {
 	s.walFull.Store(true)
 	s.wantSync()
@@ -113,8 +111,7 @@ func (s *Store) checkpoint() error {
 	return nil
 }
 
-// syncLogs syncs all dirty logs and returns the LSN below which everything is applied and synced. The order matters: first the LSN,
-// then the running changes, then the list; see the package's invariants.
+// syncLogs syncs all dirty logs and returns the LSN below which everything is applied and synced. The order matters: first the LSN, then the running changes, then the dirty list; see the package's invariants.
 func (s *Store) syncLogs() (wal.LSN, error) {
 	from := s.wal.Durable()
 	for _, p := range s.Partitions() {
@@ -181,7 +178,7 @@ func (p *Partition) syncDirty() error {
 	return nil
 }
 
-// snapshotDue reports whether opening the log would read so much that a snapshot of its producers is worth its sync.
+// snapshotDue reports whether opening the log would read so much that a snapshot of its producers is worth the cost of a sync.
 func (p *Partition) snapshotDue() bool {
 	least := int64(snapshotBytes)
 	if p.s.closing.Load() {

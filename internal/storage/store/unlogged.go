@@ -12,18 +12,16 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// With sync=interval an append is acknowledged while only its segment has it, in the page cache. That survives a kill, but the WAL's pending group does not.
-// So the file "unlogged" (docs/internals/format/node.md) names the logs to which a leader appends in this way, and their recovery continues after the WAL's end.
+// With sync=interval an append is acknowledged while it exists only in its segment, in the page cache. The page cache survives a kill, but the WAL's pending group does not. So the file "unlogged" (docs/internals/format/node.md) names the logs to which a leader appends in this way, and their recovery continues after the WAL's end.
 //
-// It does so only in the same boot of the machine, so the file needs no sync. After a power loss each segment has kept something else, such as the commit
-// marker of a transaction whose records another one has lost. Without an ID of the boot, only the WAL counts.
+// Recovery continues after the WAL's end only within the same boot of the machine, so the file needs no sync. After a power loss the segments may be inconsistent with each other: one may keep the commit marker of a transaction whose records another has lost. Without a boot ID, only the WAL counts.
 
 const (
 	unloggedMagic     = "CHRNUNLG\x01\x00" // with the version
 	unloggedEntrySize = 16 + 4 + 8 + 4
 )
 
-// unloggedEntry says that the batches of a leader epoch in one generation of a log are its records, whether the WAL has them or not.
+// unloggedEntry says that the batches of a leader epoch in one generation of a log belong to the log, whether or not the WAL has them.
 type unloggedEntry struct {
 	id         kafka.TopicPartition
 	generation uint64
@@ -59,7 +57,7 @@ type unloggedSlot struct {
 	written unloggedEntry
 }
 
-// unloggedSlots assigns the places.
+// unloggedSlots allocates the slots in the file.
 type unloggedSlots struct {
 	count int
 	free  []int
@@ -117,7 +115,8 @@ func (s *Store) writeUnlogged(index int, e unloggedEntry) error {
 		return err
 	}
 	header := unloggedHeader(s.boot)
-	if _, err = file.WriteAt(header, 0); err == nil { // whoever created the file may not have come that far
+	// The goroutine that created the file may not have written the header yet.
+	if _, err = file.WriteAt(header, 0); err == nil {
 		_, err = file.WriteAt(e.encode(nil), int64(len(header)+index*unloggedEntrySize))
 	}
 	return errors.Join(err, file.Close())
@@ -132,7 +131,7 @@ func (s *Store) removeUnlogged() error {
 	return s.o.FS.Remove(name)
 }
 
-// findUnlogged marks the plans of logs that have an entry, and bytes after their last record in the WAL.
+// findUnlogged marks the plans of logs that have both an entry in the file and bytes after their last record in the WAL.
 func (r *recovery) findUnlogged() error {
 	fsys := r.s.o.FS
 	b, err := vfs.ReadFile(fsys, path.Join(r.s.o.Dir, unloggedName))

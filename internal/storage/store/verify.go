@@ -118,8 +118,7 @@ func inspect(fsys vfs.FS, dir string, report func(Problem)) (in *inspection, err
 	return in, err
 }
 
-// wal reads one of the two write-ahead logs from an LSN on. It reports damage instead of returning it. After a clean shutdown no
-// record is needed, so all that exist are read.
+// wal reads one of the two write-ahead logs from an LSN on. It reports damage instead of returning it. After a clean shutdown no record is needed, so all existing records are read.
 func (in *inspection) wal(name string, from wal.LSN, fn func(wal.Record) error) error {
 	dir := path.Join(in.dir, name)
 	if _, err := in.fs.Stat(dir); errors.Is(err, fs.ErrNotExist) {

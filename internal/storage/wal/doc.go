@@ -3,14 +3,9 @@
 //
 // # How a record becomes durable
 //
-// [Log.Submit] copies the record into the pending group and returns its [LSN]. One goroutine, the writer, takes the pending
-// group, writes it and syncs it. Meanwhile, new records gather in the next group, so the batch size adapts to the load without
-// a timer, and a single writer commits at once. Group g+1 is written only after the sync of g returned, so a complete group
-// after a broken one proves corruption.
+// [Log.Submit] copies the record into the pending group and returns its [LSN]. One goroutine, the writer, takes the pending group, writes it and syncs it. Meanwhile, new records gather in the next group, so the batch size adapts to the load without a timer, and a single writer commits at once. Group g+1 is written only after the sync of g returned, so a complete group after a broken group proves corruption.
 //
-// Bulk data is not written twice: once the share of one [Stream] in a group reaches Options.ReferenceBytes, its records contain
-// only their head. The body is in a file that the owner of the stream has already written, and that is synced in parallel with
-// the log. Later entries of the stream become durable after the reference; those of other streams do not wait for it.
+// Bulk data is not written twice: once the share of one [Stream] in a group reaches Options.ReferenceBytes, the stream's records contain only their head. The body is in a file that the owner of the stream has already written, and that is synced in parallel with the log. Later entries of the stream become durable after the reference; entries of other streams do not wait for it.
 //
 // # Invariants
 //

@@ -27,8 +27,7 @@ type file struct {
 	growing  bool  // not preallocated
 }
 
-// dropWritten drops synced pages from the page cache after n more bytes were written, a step at a time. Only a start reads them. It stays a step behind,
-// because the kernel has to interrupt all processors for pages that are new.
+// dropWritten drops synced pages from the page cache after n more bytes were written, a step at a time. Only a restart reads these pages. dropWritten stays a step behind, because the kernel has to interrupt all processors for pages that are new.
 func (f *file) dropWritten(n int64) {
 	from, to := (f.position-n)/dropStep-1, f.position/dropStep-1
 	if from = max(from, 0); from < to {
@@ -45,11 +44,11 @@ type files struct {
 		making  bool
 		closed  bool
 		retryAt time.Time
-		peak    int   // the most live files lately
+		peak    int   // the recent maximum number of live files
 		peakAt  int64 // Stats.Files at that time
 	}
 	scanned   []scannedFile // files found by Open, for Replay
-	number    uint64        // the last one assigned; owned by the writer
+	number    uint64        // the last file number assigned; owned by the writer
 	nextName  int           // guarded by mu
 	dirSynced bool          // the name of the directory is synced; owned by the writer
 	wake      chan struct{} // wakes makeSpares
@@ -84,8 +83,7 @@ func (l *Log) fileFor(n int64, first LSN) (*file, error) {
 	}
 }
 
-// awaitRelease waits until files are released. It returns false if the log ends first. It asks for that again and again, because the owner may not be
-// able to release any before a referenced file is synced.
+// awaitRelease waits until files are released. It returns false if the log ends first. It calls OnFull repeatedly, because the owner may not be able to release a file before a referenced file is synced.
 func (l *Log) awaitRelease() bool {
 	for {
 		l.o.OnFull()
@@ -112,7 +110,7 @@ func (fs *files) takeSpareLocked(n int64) *file {
 	return nil
 }
 
-// startFile assigns the next number to a spare file, or to a new and growing one, and makes its header durable.
+// startFile assigns the next number to a spare file, or to a new file that grows with each write, and makes its header durable.
 func (l *Log) startFile(f *file, first LSN) (*file, error) {
 	fs := &l.files
 	if f == nil {
@@ -158,7 +156,7 @@ func (l *Log) startFile(f *file, first LSN) (*file, error) {
 	return f, nil
 }
 
-// syncNames makes the name of a new file durable, and, once, that of the directory.
+// syncNames makes the name of a new file durable, and the first time also the name of the directory.
 func (l *Log) syncNames(newFile bool) error {
 	var dirs []string
 	if newFile {
@@ -203,7 +201,7 @@ func (l *Log) Release(lsn LSN) {
 	fs := &l.files
 	var free []*file
 	fs.mu.Lock()
-	// As many files as lately will be needed again, and a new one costs the disk as much as its records. The calls are irregular while replicas are copied.
+	// Keep as many files as were recently live, because they will be needed again, and preallocating a file costs the disk as much as writing its records. Calls of Release are irregular while replicas are copied.
 	if used := l.stats.files.Load(); len(fs.mu.live) >= fs.mu.peak || used-fs.mu.peakAt > 2*int64(min(l.o.FilesMax, defaultFilesMax)) {
 		fs.mu.peak, fs.mu.peakAt = len(fs.mu.live), used
 	}
@@ -221,7 +219,7 @@ func (l *Log) Release(lsn LSN) {
 	}
 }
 
-// reuse keeps a file without needed records as a spare one, or removes it if there are enough.
+// reuse keeps a file without needed records as a spare, or removes it if there are enough spares.
 func (l *Log) reuse(f *file, enough int, remove func(name string) error) {
 	fs := &l.files
 	if f.size == l.o.FileSize && f.f == nil {
@@ -240,7 +238,7 @@ func (l *Log) reuse(f *file, enough int, remove func(name string) error) {
 	}
 }
 
-// remove deletes a file that is not needed. If that fails or is not synced, it only costs space.
+// remove deletes a file that is not needed. A failed or unsynced removal only costs space.
 func (l *Log) remove(f *file, remove func(name string) error) {
 	if f.f != nil {
 		_ = f.f.Close()

@@ -27,8 +27,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // header is the content of a file's first block.
 type header struct {
 	number uint64 // counts the uses of all files
-	salt   uint64 // new for each use, so that groups of an earlier use are not taken for current ones
-	first  LSN    // first record of the file; all earlier ones were durable when the header was written
+	salt   uint64 // new for each use, so that groups of an earlier use are not mistaken for current groups
+	first  LSN    // first record of the file; all earlier records were durable when the header was written
 }
 
 func (h header) encode(block []byte) {
@@ -47,10 +47,10 @@ type headerState int
 const (
 	headerZero    headerState = iota // never used
 	headerValid                      // in use, or used before
-	headerDamaged                    // neither
+	headerDamaged                    // neither zero nor valid
 )
 
-// decodeHeader decodes the start of a file. The error is that of an unsupported format version.
+// decodeHeader decodes the start of a file. It returns an error only for an unsupported format version.
 func decodeHeader(b []byte) (h header, state headerState, err error) {
 	if len(b) < fileHeader {
 		return h, headerDamaged, nil
@@ -90,7 +90,7 @@ type groupHead struct {
 	count           uint32 // records
 	salt            uint64 // of the file
 	first           LSN
-	referencesUntil LSN // the bodies of records by reference below it were synced when the group was written
+	referencesUntil LSN // referenced bodies below this LSN were synced when the group was written
 }
 
 func decodeGroupHead(b []byte) (g groupHead, ok bool) {
@@ -131,8 +131,7 @@ type Record struct {
 	LSN         LSN
 	Data        []byte
 	ByReference bool // Data is the entry's Head alone
-	// ReferencesUntil is the LSN below which the bodies of records by reference were synced. Below it, a broken body is
-	// corruption. From it on, the body may never have been synced, and nothing after it was acknowledged.
+	// ReferencesUntil is the LSN below which the bodies of records by reference were synced. Below this LSN, a broken body is corruption. At or above it, a broken body may never have been synced, and nothing after that body was acknowledged.
 	ReferencesUntil LSN
 }
 

@@ -14,16 +14,17 @@ type group struct {
 	wanted   bool          // an entry that is not lazy needs a sync
 	urgent   bool          // requested from the writer
 	walDone  chan struct{} // to the completer: the group itself is synced
-	direct   bool          // the completer makes the callbacks of streams without references, too
+	direct   bool          // the completer also runs the callbacks of streams without references
 }
 
 // member is a stream with entries in a group.
 type member struct {
-	stream   *Stream
-	end      int64
-	lastRef  Reference // the last one added to refs for this stream; nil if the group has all its entries
-	behind   bool      // the member of an earlier group has taken its end, to report it after the sync of that one's references
-	extended bool      // it has taken such an end since the last callback
+	stream *Stream
+	end    int64
+	// The last file added to refs for this stream; nil if the group holds all the stream's bodies.
+	lastRef  Reference
+	behind   bool // the stream's member in an earlier group reports this end, once that group's references are synced
+	extended bool // a later group has raised end since the last callback
 }
 
 func (g *group) reset() {
@@ -34,7 +35,7 @@ func (g *group) reset() {
 	g.refs = g.refs[:0]
 }
 
-// joinLocked returns the stream's member of the group, which it adds with the first entry.
+// joinLocked returns the stream's member of the group, and adds the member for the stream's first entry.
 func (g *group) joinLocked(s *Stream) *member {
 	if s.group != g.sequence {
 		s.group, s.slot, s.bytes = g.sequence, len(g.members), 0
@@ -43,8 +44,7 @@ func (g *group) joinLocked(s *Stream) *member {
 	return &g.members[s.slot]
 }
 
-// referLocked makes the group depend on a file. A stream fills one file after another, so comparing with the last one is
-// enough.
+// referLocked makes the group depend on a file. A stream fills one file after another, so comparing with the last file is enough.
 func (g *group) referLocked(m *member, ref Reference) {
 	if m.lastRef == ref {
 		return
@@ -70,7 +70,7 @@ func (g *group) addRecord(head, body []byte, byReference bool) {
 // end returns the LSN after the group.
 func (g *group) end() LSN { return g.first + LSN(g.count) }
 
-// fillingLocked returns the group for the next n bytes. It blocks, unlocked, while there is no space.
+// fillingLocked returns the group for the next n bytes. While there is no space, it waits with the lock released.
 func (l *Log) fillingLocked(n int) (*group, error) {
 	if n > recordBytesMax {
 		return nil, errRecordTooLarge
@@ -122,7 +122,7 @@ func (l *Log) newGroupLocked() *group {
 	return g
 }
 
-// freeBufferLocked returns the buffer of a written group. So a group that waits for the sync of a reference holds up no others.
+// freeBufferLocked releases the buffer of a written group, so that a group that waits for the sync of a reference does not block other groups.
 func (l *Log) freeBufferLocked(g *group) {
 	if g.buf != nil {
 		l.mu.buffers = append(l.mu.buffers, g.buf)

@@ -21,9 +21,7 @@ var (
 	ErrWaits = errors.New("write-ahead log cannot write")
 )
 
-// Stream is a sequence of entries that become durable in order, such as a partition of the store. Set OnDurable before the
-// first Submit. It is called in order, at most once for each group with entries of the stream, with the End of the last one
-// that is durable. It must not block and must not call the log.
+// Stream is a sequence of entries that become durable in order, such as a partition of the store. Set OnDurable before the first Submit. OnDurable is called in order, at most once for each group with entries of the stream, with the End of the last durable entry. It must not block and must not call the log.
 type Stream struct {
 	OnDurable func(end int64)
 
@@ -32,7 +30,7 @@ type Stream struct {
 	slot       int     // index in that group's members
 	bytes      int64   // size of its bodies in that group
 	referenced LSN     // of its last record by reference
-	unsynced   *member // its last one in a written group whose references are not synced yet
+	unsynced   *member // the stream's last member in a written group whose references are not synced yet
 }
 
 // Reference is a file with the bodies of entries that the log stores by reference. Sync makes its content and name durable. It
@@ -41,7 +39,7 @@ type Reference interface {
 	Sync() error
 }
 
-// Entry is a record to submit. Submit copies what it needs.
+// Entry is a record to submit. Submit copies the bytes, so the caller may reuse them.
 type Entry struct {
 	// The record is Head followed by Body, or Head alone if it is stored by reference.
 	Head, Body []byte
@@ -49,7 +47,7 @@ type Entry struct {
 	Reference Reference
 	Stream    *Stream // may be nil
 	End       int64   // for Stream.OnDurable
-	// A Lazy entry does not request a sync. It is written with the next group that does, or after Options.LazyDelay.
+	// A Lazy entry does not request a sync. It is written with the next group that is synced, or after Options.LazyDelay.
 	Lazy bool
 	// AwaitCommit says that the submitter calls Commit or Request soon, so that the entry does not request a sync either.
 	AwaitCommit bool
@@ -59,21 +57,21 @@ type Entry struct {
 type Log struct {
 	o     Options
 	files files
-	clean bool // as Open found it
+	clean bool // Open found the log cleanly shut down
 	stats counters
 
 	mu struct {
 		sync.Mutex
 		filling  *group   // the pending group
 		free     []*group // without buffers
-		buffers  [][]byte // free ones
+		buffers  [][]byte // free buffers
 		buffered int      // buffers allocated so far
 		writing  bool     // a group is being written, by the writer or a caller of Commit
 		turns    int      // how often the writer woke up or yielded; for tests
 		sequence uint64
 		next     LSN // the LSN of the next record
-		durable  LSN // all below are durable
-		written  LSN // all below are durable, apart from what they refer to
+		durable  LSN // all records below are durable
+		written  LSN // all records below are durable, except for referenced bodies
 		err      error
 		closed   bool
 		lazySet  bool          // the timer is running
@@ -82,7 +80,7 @@ type Log struct {
 	work      *sync.Cond // the writer waits for a group to write
 	room      *sync.Cond // submitters wait for space in a group
 	lazyTimer clock.Timer
-	yieldAt   time.Time // the writer does not yield before
+	yieldAt   time.Time // the writer does not yield before this time
 
 	references      chan *group // to the completer, in order
 	inCompleter     atomic.Int64

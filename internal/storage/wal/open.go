@@ -79,7 +79,7 @@ func (l *Log) fail(err error) {
 	}
 }
 
-// sleep returns false if the log ends first.
+// sleep waits for d. It returns false if the log ends first.
 func (l *Log) sleep(d time.Duration) bool {
 	t := l.o.Clock.NewTimer(d)
 	defer t.Stop()
@@ -106,8 +106,7 @@ func (l *Log) openFiles() (LSN, error) {
 	if clean, err := l.openClean(s); clean || err != nil {
 		return l.o.Clean, err
 	}
-	// What a killed process wrote may be in the page cache only, and a failed sync marks it clean. Only what is read back from
-	// the disk counts, including headers.
+	// Data that a killed process wrote may be in the page cache only, and a failed sync marks it clean. Only data read back from the disk counts, including headers.
 	for _, f := range s.all {
 		if err := l.settle(f.path); err != nil {
 			return 0, err
@@ -152,8 +151,7 @@ func (l *Log) adopt(s *scan) {
 	}
 }
 
-// openClean uses the owner's record of a clean shutdown at Options.Clean: no record is needed. It returns false if there is
-// none, or if something was written since.
+// openClean uses the owner's record of a clean shutdown at Options.Clean: no record is needed. It returns false if there is no such record, or if something was written since.
 func (l *Log) openClean(s *scan) (bool, error) {
 	if l.o.Clean == 0 {
 		return false, nil

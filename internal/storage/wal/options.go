@@ -20,24 +20,20 @@ type Options struct {
 	FilesMax int
 	// GroupBytesMax is the size of the pending group at which Submit blocks; default 4 MiB.
 	GroupBytesMax int
-	// ReferenceBytes is a stream's share of a group from which on its records are stored by reference; default 256 KiB,
-	// negative for never.
+	// ReferenceBytes is a stream's share of a group, in bytes, from which the stream's records are stored by reference; default 256 KiB, negative for never.
 	ReferenceBytes int64
 	// LazyDelay bounds how long a group of only lazy entries waits for other entries; default 50 ms.
 	LazyDelay time.Duration
-	// Clean is the end of the log after a clean shutdown, as recorded by the owner. If nothing was written since, no file is
-	// read, Replay returns nothing, and the files are reused. Otherwise it is used as From. 0 means that the end is found by
-	// reading.
+	// Clean is the end of the log after a clean shutdown, as recorded by the owner. If nothing was written since, no file is read, Replay returns nothing, and the files are reused. Otherwise Clean is used as From. 0 means that the end is found by reading.
 	Clean LSN
-	// From is the first LSN that the owner needs. Files that end before it are not read and may be missing. 0 means everything
-	// there is; then the owner must check itself that the beginning is not missing.
+	// From is the first LSN that the owner needs. Files that end before it are not read and may be missing. 0 means all existing records; then the owner must check itself that the beginning is not missing.
 	From LSN
 
 	Clock  clock.Clock
 	Logger *slog.Logger
 	// Fatal is called once, on the goroutine that failed, with the error after which nothing becomes durable.
 	Fatal func(error)
-	// OnFull is called when the log blocks until Release, and repeatedly while it does. It must not block.
+	// OnFull is called when the log blocks until Release, and repeatedly while the log stays blocked. OnFull must not block.
 	OnFull func()
 }
 
@@ -49,14 +45,14 @@ const (
 	defaultLazyDelay      = 50 * time.Millisecond
 
 	pageSize      = 4 << 10
-	growingEnough = 256 << 10 // size from which on a growing file causes a preallocated one to be made
+	growingEnough = 256 << 10 // size of a growing file that triggers the preallocation of a spare
 	spareFilesMin = 2         // files kept for reuse, if that many were used
 	buffersMax    = 8         // buffers of groups between submission and the sync of the log
 	behindMax     = 4096      // groups on the disk that wait for the sync of a reference
 	freeGroupsMax = 64        // groups kept for reuse
 	spaceRetry    = 50 * time.Millisecond
 	fullRetry     = 100 * time.Millisecond
-	yieldMax      = 5 * time.Millisecond // a writer that yields for longer does so rarely
+	yieldMax      = 5 * time.Millisecond // after a yield that takes longer, the writer rarely yields
 )
 
 func (o *Options) setDefaults() {

@@ -103,7 +103,7 @@ func (s *scan) scanHeader(name string) (scannedFile, error) {
 	return scannedFile{header: h, path: name, size: size, state: state}, nil
 }
 
-// cut removes from run what ends before LSN from. A missing file after it is corruption.
+// cut drops the files of run that end before LSN from. A missing file after that LSN is corruption.
 func (s *scan) cut(from LSN) error {
 	start := 0
 	for i := 1; i < len(s.run); i++ {
@@ -191,15 +191,16 @@ func (s *scan) readFile(f *scannedFile, from LSN, fn func(Record) error, last bo
 	return s.checkTail(r, f)
 }
 
-// checkTail looks for a complete group after the end, which proves that the broken one had been synced. It also checks files
-// with a damaged header: a group that continues the log proves that the header was valid.
+// checkTail looks for a complete group after the end, which proves that the broken group had been synced. It also checks files with a damaged header: a group that continues the log proves that the header was valid.
 func (s *scan) checkTail(r groupReader, f *scannedFile) error {
 	at, g, err := r.find(f.end, func(g groupHead) bool { return g.salt == f.salt && g.first >= s.end })
 	if err != nil {
 		return err
 	}
 	if at > 0 {
-		return &CorruptionError{f.path, f.end, fmt.Sprintf("record %d is unreadable, but a later group with record %d at byte %d is complete, so this is damage and not a torn tail", s.end, g.first, at)}
+		return &CorruptionError{f.path, f.end,
+			fmt.Sprintf("record %d is unreadable, but a later group with record %d at byte %d is complete, so this is damage and not a torn tail",
+				s.end, g.first, at)}
 	}
 	return s.checkDamagedHeaders()
 }
@@ -256,7 +257,7 @@ func (r *groupReader) bytes(at, n int64) ([]byte, error) {
 	return r.window[at-r.at : at-r.at+n], nil
 }
 
-// group reads the group at a position. next is the position of the following one; 0 if there is no complete group here.
+// group reads the group at a position. next is the position of the following group; 0 if there is no complete group here.
 func (r *groupReader) group(at int64) (g groupHead, records []byte, next int64, err error) {
 	b, err := r.bytes(at, groupHeader)
 	if b == nil {
@@ -328,9 +329,7 @@ type FileInfo struct {
 	End     int64 // after the last complete group, if Needed
 }
 
-// Inspect reads the log in a directory that no process uses, like Open, without changing it. It calls fn, which may be nil, for
-// the records from LSN from on (0: all). The error is a *CorruptionError for damage, and the Inspection covers what was read
-// before it.
+// Inspect reads the log in a directory that no process uses, like Open, without changing it. It calls fn, which may be nil, for the records from LSN from on (0: all). The error is a *CorruptionError for damage, and the Inspection covers the data read before the damage.
 func Inspect(fsys vfs.FS, dir string, from LSN, fn func(Record) error) (Inspection, error) {
 	s, err := scanHeaders(fsys, dir)
 	if err != nil {

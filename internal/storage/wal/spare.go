@@ -8,8 +8,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A spare file is written with zeros in the background. Group commits wait for the same disk, so it is written only a third faster than the log
-// itself: it is begun after an eighth of the current file, and ready an eighth before its end.
+// A spare file is written with zeros in the background. Group commits wait for the same disk, so the spare is written only a third faster than the log itself: it is begun when the current file is one eighth full, and ready when one eighth is left.
 
 const (
 	spareFrom = 8
@@ -62,7 +61,8 @@ func (l *Log) makeSpares() {
 		fs.mu.Unlock()
 		var sync syncError
 		switch {
-		case errors.As(err, &sync) && !vfs.TooManyOpen(err): // the kernel reports it once: the next sync of the directory would seem to succeed
+		// The kernel reports the error once: the next sync of the directory would seem to succeed.
+		case errors.As(err, &sync) && !vfs.TooManyOpen(err):
 			l.fail(err)
 		case err != nil:
 			l.o.Logger.Warn("cannot preallocate a write-ahead log file; the current one grows", "error", err)
@@ -118,7 +118,7 @@ func (l *Log) zero(f *file) (ok bool, err error) {
 	return true, nil
 }
 
-// awaitWritten pauses, and then until the log has written that many bytes or zeroPauseMax has passed. It returns false if the log ends first.
+// awaitWritten pauses at least once, and then until the log has written that many bytes or zeroPauseMax has passed. It returns false if the log ends first.
 func (l *Log) awaitWritten(bytes int64) bool {
 	for range zeroPauseMax / zeroPause {
 		if !l.sleep(zeroPause) {

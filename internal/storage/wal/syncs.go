@@ -6,7 +6,8 @@ import "time"
 type Syncs struct {
 	Count   int64
 	Seconds float64 // sum of the durations
-	Squares float64 // sum of their squares: what delays records, because a sync that takes twice as long also delays twice as many
+	// Sum of the squared durations, which measures the delay of records: a sync that takes twice as long also delays twice as many records.
+	Squares float64
 }
 
 // Add adds a sync.

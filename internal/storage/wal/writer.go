@@ -25,9 +25,7 @@ func (l *Log) write() {
 	}
 }
 
-// Commit makes the pending group durable, including entries of other submitters. If no group is being written, it does so on
-// the caller's goroutine, which avoids a switch to the writer. If one is, or if the group is already requested or has
-// references, Commit requests it from the writer and returns at once. It does nothing if all entries are lazy.
+// Commit makes the pending group durable, including entries of other submitters. If no group is being written, Commit writes the group on the caller's goroutine, which avoids a switch to the writer. If a group is being written, or if the pending group is already requested or has references, Commit requests it from the writer and returns at once. It does nothing if all entries are lazy.
 func (l *Log) Commit() {
 	l.mu.Lock()
 	g := l.mu.filling
@@ -65,7 +63,7 @@ func (l *Log) endWriting() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.writing = false
-	// Without a reason, the writer would wake up for nothing after each Commit, and another processor with it.
+	// Signal only if there is work. Otherwise every Commit would needlessly wake the writer, and another processor with it.
 	if g := l.mu.filling; g != nil && g.urgent || l.mu.closed || l.mu.err != nil {
 		l.work.Signal()
 	}
@@ -73,7 +71,7 @@ func (l *Log) endWriting() {
 
 // writeAndComplete writes a group and starts its completion. It returns false if the log failed.
 func (l *Log) writeAndComplete(g *group) bool {
-	if len(g.refs) > 0 { // the completer syncs them in parallel
+	if len(g.refs) > 0 { // the completer syncs the references in parallel
 		l.inCompleter.Add(1)
 		l.references <- g
 	}
@@ -91,10 +89,9 @@ func (l *Log) writeAndComplete(g *group) bool {
 		l.mu.Unlock()
 	}
 	for deferred && l.uncalled.Load() > 0 {
-		<-l.called // else the completer would make the group's callbacks, and those of later ones, after the sync of the references
+		<-l.called // otherwise the completer would run the callbacks of this and later groups only after the sync of the references
 	}
-	// Callbacks must not delay the next group. If one waits, the completer makes the callbacks, and also the later ones until
-	// it has caught up, which keeps them in order.
+	// Callbacks must not delay the next group. If a group is waiting, the completer runs the callbacks, and also those of later groups until it has caught up, which keeps the callbacks in order.
 	behind := l.inCompleter.Load() > 0
 	if g.direct = l.uncalled.Load() > 0 || !behind && l.waiting(); g.direct {
 		l.uncalled.Add(1)
@@ -146,8 +143,7 @@ func (l *Log) take() *group {
 	}
 }
 
-// yieldLocked lets goroutines that are about to submit run first, so that their entries share the sync. Without any this takes no time. If others
-// compute so long that it delays the group, it takes at most a hundredth of the time.
+// yieldLocked lets goroutines that are about to submit run first, so that their entries share the sync. Without such goroutines, yielding takes no time. If other goroutines run so long that yielding delays the group, the writer spends at most 1% of its time yielding.
 func (l *Log) yieldLocked() {
 	began := l.o.Clock.Now()
 	if began.Before(l.yieldAt) {
@@ -217,8 +213,7 @@ func (l *Log) whileFull(what, name string, do func() error) error {
 	}
 }
 
-// completeDirect makes the callbacks of the streams that do not depend on references. A stream whose references of an earlier
-// group are not synced yet gets its callback with them, and so does not wait for the references of the groups in between.
+// completeDirect runs the callbacks of the streams that do not depend on references. A stream whose references of an earlier group are not synced yet gets its callback when these references are synced, and so does not wait for the references of the groups in between.
 func (l *Log) completeDirect(g *group) {
 	l.mu.Lock()
 	for i := range g.members {
@@ -241,8 +236,7 @@ func (l *Log) completeDirect(g *group) {
 	l.wakeLocked()
 }
 
-// completeReferenced makes the callbacks of a member whose references are synced. Later groups leave theirs to it until it is
-// done, which keeps them in order.
+// completeReferenced runs the callbacks of a member whose references are synced. Until it returns, later groups hand the stream's callbacks to this member, which keeps them in order.
 func (l *Log) completeReferenced(m *member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -258,8 +252,7 @@ func (l *Log) completeReferenced(m *member) {
 	}
 }
 
-// complete is the completer goroutine. It syncs referenced files and finishes groups in order. Groups that arrive during a sync
-// share the next one, which covers all that was written before they arrived.
+// complete is the completer goroutine. It syncs referenced files and finishes groups in order. Groups that arrive during a sync share the next sync, which covers everything written before they arrived.
 func (l *Log) complete() {
 	defer l.done.Done()
 	var groups []*group

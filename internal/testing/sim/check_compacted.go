@@ -14,7 +14,7 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// notePartitions adds the replicas of all partitions, and which partitions are compacted.
+// notePartitions records the replicas of all partitions, and which partitions are compacted.
 func (c *cluster) notePartitions(image *metadata.Image, cfg *config.Config) {
 	for t := range image.Topics() {
 		resolved, err := cfg.ResolveTopic(t.Config)
@@ -49,7 +49,7 @@ type foldedRecord struct {
 	deleted bool
 }
 
-// of returns the last record of a key, the zero value if it is deleted: its tombstone may have been removed.
+// of returns the last record of a key, or the zero value if the key is deleted, because its tombstone may have been removed.
 func (r *foldedReplica) of(key string) foldedRecord {
 	if last := r.last[key]; !last.deleted {
 		return last
@@ -58,7 +58,7 @@ func (r *foldedReplica) of(key string) foldedRecord {
 }
 
 // checkFolds compares the replicas of compacted partitions on stopped nodes. Each key has the same last record at the
-// same offset (18), and records at the same offset are equal and have the same leader epoch (2, 5).
+// same offset (invariant 18), and records at the same offset are equal and have the same leader epoch (invariants 2 and 5).
 func (c *cluster) checkFolds() {
 	replicas := map[string][]*foldedReplica{}
 	for _, n := range c.nodes {

@@ -29,7 +29,7 @@ type cluster struct {
 	bucket *bucket.Mem // nil if the plan needs none
 	// compacted are the compacted partitions. Replicas compact independently, so only their folded contents are equal.
 	compacted map[string]bool
-	tiered    map[string]bool             // partitions whose old segments may be in the bucket alone
+	tiered    map[string]bool             // partitions whose old segments may exist only in the bucket
 	replicas  map[string][]kafka.BrokerID // by partition, at the end
 
 	background sync.WaitGroup // goroutines started by later
@@ -38,7 +38,7 @@ type cluster struct {
 		failures []string
 		over     bool
 		clients  int
-		slowest  time.Duration // of convergence
+		slowest  time.Duration // the longest time to converge
 	}
 }
 
@@ -57,7 +57,8 @@ func newCluster(p *plan) (*cluster, error) {
 
 // another returns a second cluster with the same network and bucket.
 func (c *cluster) another(p *plan) (*cluster, error) {
-	other := &cluster{plan: p, site: 1, net: c.net, trace: c.trace, bucket: c.bucket, compacted: map[string]bool{}, tiered: map[string]bool{}, replicas: map[string][]kafka.BrokerID{}}
+	other := &cluster{plan: p, site: 1, net: c.net, trace: c.trace, bucket: c.bucket,
+		compacted: map[string]bool{}, tiered: map[string]bool{}, replicas: map[string][]kafka.BrokerID{}}
 	other.mu.clients = clientsMax / 2
 	return other, other.addNodes()
 }

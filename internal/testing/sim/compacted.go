@@ -16,7 +16,7 @@ import (
 // compactedTopic has keyed records, some of them tombstones.
 const compactedTopic = "kv"
 
-// deleteRetention is how long tombstones can be read at least.
+// deleteRetention is the minimum time for which tombstones stay readable.
 const deleteRetention = 4 * time.Second
 
 // compacted is the history of the compacted topic.
@@ -92,7 +92,7 @@ func (w *workload) scanSlowly(_ int, rng *rand.Rand) {
 	}
 }
 
-// scan reads up to the end, step records at a time. It returns nil if ctx ended before.
+// scan reads up to the end, step records at a time. It returns nil if ctx ended first.
 func (w *workload) scan(ctx context.Context, name string, step int, rest time.Duration) *scan {
 	s := &scan{name: name, last: map[string]string{}}
 	p := partition{compactedTopic, 0}
@@ -133,8 +133,7 @@ func (w *workload) scan(ctx context.Context, name string, step int, rest time.Du
 	return nil
 }
 
-// checkCompacted checks all scans and a final one. A scan that takes less than delete.retention.ms must find each key
-// as the last record below its end has it, set or deleted (18).
+// checkCompacted checks all scans and a final scan. A scan that takes less than delete.retention.ms must find each key in the state, set or deleted, of the key's last record below the scan's end (invariant 18).
 func (w *workload) checkCompacted() {
 	last := w.scan(context.Background(), "final scan", 1000, 0)
 	if last == nil {
@@ -163,7 +162,8 @@ func (w *workload) checkScan(s *scan) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(expected)) {
 		if op := expected[key]; !unsure[key] && s.last[key] != op.value {
-			w.fail("invariant 18: %s of %s, up to offset %d within %v, found %s=%q, but the last record, at offset %d, set it to %q", s.name, compactedTopic, s.end, s.took, key, s.last[key], op.offset, op.value)
+			w.fail("invariant 18: %s of %s, up to offset %d within %v, found %s=%q, but the last record, at offset %d, set it to %q",
+				s.name, compactedTopic, s.end, s.took, key, s.last[key], op.offset, op.value)
 		}
 	}
 }

@@ -15,9 +15,7 @@ import (
 	"chronik/internal/testing/sim/grouplog"
 )
 
-// coordinatorLog follows __consumer_offsets from the first record and checks each record against the ones before:
-// generations and epochs grow, a partition has one owner, commits come from current members (15, 16). At the end it
-// compares the last value of each key with the compacted log (18).
+// coordinatorLog follows __consumer_offsets from the first record and checks each record against the earlier records: generations and epochs grow, a partition has one owner, commits come from current members (invariants 15 and 16). At the end it compares the last value of each key with the compacted log (invariant 18).
 type coordinatorLog struct {
 	*groups
 	reader *reader
@@ -125,7 +123,7 @@ func (l *coordinatorLog) record(s *loggedPartition, r *kgo.Record) {
 	}
 }
 
-// history returns the history of a group with members, nil for others.
+// history returns the history of a group with members, or nil for any other group.
 func (l *coordinatorLog) history(id string) *groupHistory {
 	for _, h := range l.all {
 		if h.name == id {
@@ -135,7 +133,7 @@ func (l *coordinatorLog) history(id string) *groupHistory {
 	return nil
 }
 
-// commit checks that a commit comes from a current member and does not go back (15).
+// commit checks that a commit comes from a current member and does not go back (invariant 15).
 func (l *coordinatorLog) commit(s *loggedPartition, h *groupHistory, c *grouplog.Commit) {
 	if c.Offset < 0 {
 		l.fail("invariant 15: the committed offset of group %s for %s-%d was deleted at offset %d of the coordinator's log without a request", c.Group, c.Topic, c.Partition, c.At)
@@ -231,7 +229,7 @@ func (h *groupHistory) refused(a *attempt) int16 {
 	return 0
 }
 
-// checkFold reads the compacted log: the last value of each key exists, and each record is at its original offset (18).
+// checkFold reads the compacted log: the last value of each key exists, and each record is at its original offset (invariant 18).
 func (l *coordinatorLog) checkFold() {
 	left := make([]map[string]string, len(l.states))
 	for i := range left {

@@ -34,7 +34,7 @@ func (e *ends) note(p partition, end int64, by string) {
 	}
 }
 
-// before returns what was known at a time.
+// before returns the last end of a partition that was known at a time.
 func (e *ends) before(p partition, at time.Time) (last knownEnd) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -50,9 +50,7 @@ func (e *ends) before(p partition, at time.Time) (last knownEnd) {
 // staleMax is how long a deposed leader may still respond: its lease (broker.lease.ms).
 const staleMax = 2 * time.Second
 
-// askEnds requests the end offsets of all partitions repeatedly. A leader returns its high watermark only once that has
-// reached the start of its epoch (KIP-207), so no response is lower than what any client knew before (3). What clients
-// learned during the last lease does not count: a deposed leader may not know it.
+// askEnds requests the end offsets of all partitions repeatedly. A leader returns its high watermark only once the watermark has reached the start of its epoch (KIP-207), so no response is lower than an end that any client knew before (invariant 3). Ends that clients learned during the last lease do not count: a deposed leader may not know them.
 func (w *workload) askEnds(_ int, rng *rand.Rand) {
 	client, err := w.client()
 	if err != nil {

@@ -23,7 +23,7 @@ type Outage struct {
 	// Cluster is the longest time from the failure to an acknowledgement with acks=all, over all partitions and all
 	// live nodes as source of metadata.
 	Cluster time.Duration
-	// Misled is the last time, from the failure, at which a live node returned the failed one as a leader.
+	// Misled is the last time, from the failure, at which a live node returned the failed node as a leader.
 	Misled time.Duration
 	// Clients is the longest time for a record of a franz-go producer: Cluster plus the client's timeouts.
 	Clients  time.Duration
@@ -34,8 +34,7 @@ type Outage struct {
 // failovers are the measured faults with the limits of their cost.
 var failovers = []struct {
 	kind faultKind
-	// cluster bounds Outage.Cluster. An ended process is fenced at once. A silent one keeps its lease of 2 s. If it was
-	// also the controller, an election (1 to 2 s) comes first, and up to 1.1 s of the lease may remain.
+	// cluster bounds Outage.Cluster. An ended process is fenced at once. A silent process keeps its lease of 2 s. If the node was also the controller, an election (1 to 2 s) comes first, and up to 1.1 s of the lease may remain.
 	cluster time.Duration
 	// misled bounds Outage.Misled: the time in which a live node notices the failure.
 	misled time.Duration
@@ -52,14 +51,14 @@ var failovers = []struct {
 	{faultIsolateAll, 3200 * time.Millisecond, time.Second, 5 * time.Second},
 }
 
-// producersEach is the number of producers per partition. Each requests metadata from the nodes in its own order, which
-// franz-go derives from the time at which the client is created.
+// producersEach is the number of producers per partition. Each producer requests metadata from the nodes in its own order, which franz-go derives from the time at which the client is created.
 const producersEach = 8
 
 // RunFailover makes a node fail and return while producers send single records to each of six partitions. It must be
 // called in a bubble of testing/synctest.
 func RunFailover(seed uint64, kind faultKind, id int) Outage {
-	p := &plan{seed: seed, nodes: 3, partitions: 6, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3), delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond}
+	p := &plan{seed: seed, nodes: 3, partitions: 6, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3),
+		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond}
 	out := Outage{Fault: kind.String(), Node: id}
 	c, err := newCluster(p)
 	if err != nil {
@@ -125,8 +124,7 @@ func (m *nemesis) measure(f fault, out *Outage) {
 	producers.Wait()
 }
 
-// produceVia requests a partition's leader from one node and sends it a record, until one is acknowledged. It returns
-// when the node last returned the failed one as leader; zero for never.
+// produceVia requests a partition's leader from one node and sends the leader a record, until a record is acknowledged. It returns when the node last returned the failed node as leader; zero for never.
 func (c *caller) produceVia(node, failed int, p int32) (misled time.Time) {
 	defer c.close()
 	for !c.ended() {
@@ -184,7 +182,7 @@ func (c *caller) produceTo(leader int, id [16]byte, p int32) error {
 	return kerr.ErrorForCode(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
-// produceOn sends single records until ctx ends and returns the longest time for one.
+// produceOn sends single records until ctx ends and returns the longest time that a record took.
 func (m *nemesis) produceOn(ctx context.Context, p partition) (worst time.Duration) {
 	process, name := m.clientMachine()
 	client, err := m.clientOn(process, name, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),

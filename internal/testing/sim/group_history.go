@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// groupHistory is what the members of a group did and received.
+// groupHistory records the requests and responses of a group's members.
 type groupHistory struct {
 	cluster *cluster
 	name    string
@@ -30,8 +30,7 @@ func newGroupHistory(c *cluster, name string, kind groupKind) *groupHistory {
 	return h
 }
 
-// attempt is a commit of one partition's offset. Its number is stored as the offset's metadata, which identifies it in
-// the log and in fetches.
+// attempt is a commit of one partition's offset. Its number is stored as the offset's metadata, which identifies the attempt in the log and in fetches.
 type attempt struct {
 	number    int
 	member    string // ID
@@ -100,7 +99,7 @@ func (h *groupHistory) answered(a *attempt, code int16, began time.Time) {
 	}
 }
 
-// fetched checks a committed offset from a fetch: it was sent by a member and not refused (15).
+// fetched checks a committed offset from a fetch: the offset must have been sent by a member and not refused (invariant 15).
 func (h *groupHistory) fetched(who string, partition int32, offset int64, metadata string, began time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -120,8 +119,7 @@ func (h *groupHistory) fetched(who string, partition int32, offset int64, metada
 	h.mu.events = append(h.mu.events, e)
 }
 
-// sync records a response to SyncGroup: a partition has one owner per generation (16). Owners are identified by name,
-// because a member with the group.instance.id of an owner replaces it.
+// sync records a response to SyncGroup: a partition has one owner per generation (invariant 16). Owners are identified by name, because a member with the group.instance.id of an owner replaces that owner.
 func (h *groupHistory) sync(owner, member string, generation int32, partitions []int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -138,8 +136,7 @@ func (h *groupHistory) sync(owner, member string, generation int32, partitions [
 	}
 }
 
-// given records that a KIP-848 member received a partition. If another member has not released it, that one must have
-// left the group; isMember reports a violation if it turns out to be a member (16).
+// given records that a KIP-848 member received a partition. If the previous holder has not released the partition, that holder must have left the group; isMember reports a violation if it is still a member (invariant 16).
 func (h *groupHistory) given(to *membership, what place) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -150,7 +147,7 @@ func (h *groupHistory) given(to *membership, what place) {
 	h.mu.holders[what] = to
 }
 
-// released records that a member releases a partition, before it reports that.
+// released records that a member releases a partition, before the member reports the release.
 func (h *groupHistory) released(by *membership, what place) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -169,7 +166,7 @@ func (h *groupHistory) isMember(p *membership, began time.Time) {
 	}
 }
 
-// left records that a member knows that it left the group.
+// left records that a member has learned that it is no longer in the group.
 func (h *groupHistory) left(p *membership) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -188,7 +185,7 @@ func (h *groupHistory) processed(partition int32, offset int64) {
 	h.mu.done[partition] = done
 }
 
-// missed returns the first offset below end that no member processed, -1 for none (17).
+// missed returns the first offset below end that no member processed, -1 for none (invariant 17).
 func (h *groupHistory) missed(partition int32, end int64) int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -202,7 +199,7 @@ func (h *groupHistory) missed(partition int32, end int64) int64 {
 }
 
 // checkEvents compares fetched offsets with the coordinator's log: after an acknowledged commit or a fetch, later
-// fetches return the same offset or a newer one (15). position returns a commit's offset in the log.
+// fetches return the same offset or a newer one (invariant 15). position returns a commit's offset in the log.
 func (h *groupHistory) checkEvents(position func(*attempt) (int64, bool)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

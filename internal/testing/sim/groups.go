@@ -87,7 +87,7 @@ func (g *groups) createOffsets() bool {
 }
 
 // settleLimit is how long groups may take, after all faults and the last record, until each partition has one owner and
-// everything is consumed and committed (16, 17).
+// everything is consumed and committed (invariants 16 and 17).
 const settleLimit = time.Minute
 
 // settle waits for the groups to settle and ends the members.

@@ -63,7 +63,7 @@ type memberState struct {
 	joined    bool
 	epoch     int32
 	owned     []int32
-	committed []int64 // by this process or earlier ones, as far as it knows
+	committed []int64 // offsets committed by this or earlier processes, as far as the member knows
 	byRegex   bool    // subscribes to topicPattern
 	others    []place
 }
@@ -81,7 +81,7 @@ type membership struct {
 	process *simnet.Process
 	caller  *caller
 	rng     *rand.Rand
-	node    int // the coordinator, as far as it knows
+	node    int // the coordinator, as far as the process knows
 	sure    bool
 
 	protocol  protocol
@@ -101,8 +101,7 @@ type membership struct {
 	conflictAt time.Time
 }
 
-// identity is a member ID with a generation or member epoch. All but the latest are stale: commits under them must
-// fail.
+// identity is a member ID with a generation or member epoch. All identities but the latest are stale: commits under them must fail.
 type identity struct {
 	id    string
 	epoch int32
@@ -338,7 +337,7 @@ func (p *membership) stop() {
 	}
 }
 
-// publish updates the state that others read.
+// publish updates the state that other goroutines read.
 func (p *membership) publish(joined bool) {
 	s := memberState{name: p.name, joined: joined, epoch: p.epoch, byRegex: p.byRegex}
 	if joined {

@@ -26,8 +26,7 @@ func (m *classicMember) instanceID() *string {
 	return &m.instance
 }
 
-// refusesStale: if the group uses KIP-848, commits under an earlier generation are valid for partitions that the member
-// has owned since (KIP-1251).
+// refusesStale implements protocol. If the group uses KIP-848, commits under an earlier generation are valid for partitions that the member has owned since (KIP-1251).
 func (m *classicMember) refusesStale(partition int32) bool {
 	return m.group.kind == classicGroup || !slices.Contains(m.owned, partition)
 }

@@ -25,7 +25,7 @@ func (p *membership) commit() {
 	p.publish(true)
 }
 
-// replay sends a commit under an earlier identity, which must be refused (15).
+// replay sends a commit under an earlier identity, which must be refused (invariant 15).
 func (p *membership) replay() {
 	if len(p.stale) == 0 {
 		return
@@ -85,7 +85,7 @@ func (p *membership) send(id string, epoch int32, offsets map[int32]int64) (acke
 	return acked, code
 }
 
-// callCoordinator sends a request to the coordinator and looks that up if needed.
+// callCoordinator sends a request to the coordinator and looks up the coordinator first if needed.
 func (p *membership) callCoordinator(req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
 	if !p.sure {
 		id, err := p.caller.coordinator(p.node, p.group.name)
@@ -103,7 +103,7 @@ func (p *membership) callCoordinator(req kmsg.Request, limit time.Duration) (kms
 	return resp, err
 }
 
-// checkCoordinator forgets the coordinator if the code means that it is none.
+// checkCoordinator forgets the coordinator if the code means that the node cannot serve as the coordinator.
 func (p *membership) checkCoordinator(code int16) {
 	switch code {
 	case 14, 15, 16: // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR

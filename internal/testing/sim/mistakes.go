@@ -20,10 +20,10 @@ import (
 // mistakes is a run in which an operator starts copies of a cluster, or gives nodes wrong buckets.
 type mistakes struct {
 	rng      *rand.Rand
-	round    uint64 // counts the seeds with this kind of mistake
+	round    uint64 // number of earlier seeds with this kind of mistake
 	original *site
 	sites    []*site
-	owner    atomic.Pointer[site] // whose objects are live
+	owner    atomic.Pointer[site] // the site whose objects are live
 	kills    int
 	acked    int
 }
@@ -32,11 +32,10 @@ type mistakes struct {
 type site struct {
 	*cluster
 	records []string
-	barred  atomic.Bool // it must not change the original's bucket
+	barred  atomic.Bool // the site must not change the original's bucket
 }
 
-// mistakeKinds are selected by the seed. Those that are marked need a cluster of several nodes, or
-// claims in the metadata.
+// mistakeKinds are selected by the seed. The flags mark the kinds that need a cluster of several nodes, or claims in the metadata.
 var mistakeKinds = []struct {
 	name            string
 	run             func(*mistakes)
@@ -50,9 +49,7 @@ var mistakeKinds = []struct {
 	{name: "the mount of the bucket vanishes", run: (*mistakes).vanishedMount},
 }
 
-// RunMistakes runs a seed with an operator's mistake, while nodes are killed and the bucket fails.
-// No live object may be deleted, the owner is never fenced, and whoever is fenced is told so. It
-// must be called in a bubble of testing/synctest.
+// RunMistakes runs a seed with an operator's mistake, while nodes are killed and the bucket fails. No live object may be deleted, the owner is never fenced, and a fenced cluster must report that it is fenced. It must be called in a bubble of testing/synctest.
 func RunMistakes(seed uint64) Report {
 	kind, round := mistakeKinds[seed%uint64(len(mistakeKinds))], seed/uint64(len(mistakeKinds))
 	p := &plan{seed: seed, nodes: 3, partitions: 1, tiered: true, syncTime: slices.Repeat([]time.Duration{time.Millisecond}, 3),
@@ -106,7 +103,7 @@ func (m *mistakes) add(c *cluster, b *bucket.Mem) *site {
 // snapshot returns a stopped cluster with copies of the original's disks at this moment.
 func (m *mistakes) snapshot() *site {
 	from := m.original
-	c, _ := newCluster(from.plan) // it has succeeded before
+	c, _ := newCluster(from.plan) // the same plan has succeeded before
 	c.trace = from.trace
 	c.trace.note("the disks are copied")
 	for i, n := range from.nodes {
@@ -259,8 +256,7 @@ func (s *site) alter(what string, send func(context.Context, *kadm.Client) (kadm
 	return false
 }
 
-// wantProblem checks that each node that serves reports a problem with the bucket that contains a
-// text, or none.
+// wantProblem checks that each serving node reports a bucket problem that contains text, or no problem if text is empty.
 func (s *site) wantProblem(text string) bool {
 	for _, n := range s.nodes {
 		problems := strings.Join(n.bucketProblems(), "; ")

@@ -56,7 +56,7 @@ func (m *mistakes) oneWrongBucket() {
 	}
 }
 
-// allWrongBuckets starts the cluster with an empty bucket, with an old copy, and with a whole one.
+// allWrongBuckets starts the cluster with an empty bucket, with an old copy of its bucket, and with a complete copy.
 func (m *mistakes) allWrongBuckets() {
 	s := m.original
 	if !m.begin() {
@@ -92,8 +92,7 @@ func (m *mistakes) allWrongBuckets() {
 	}
 }
 
-// vanishedMount empties the bucket of the running cluster just before an upload, and later brings
-// its objects back without those that were written meanwhile.
+// vanishedMount empties the bucket of the running cluster just before an upload, and later brings its objects back without the objects that were written meanwhile.
 func (m *mistakes) vanishedMount() {
 	s, ctx := m.original, context.Background()
 	if !m.begin() {
@@ -181,7 +180,7 @@ func (w *watchedBucket) Delete(ctx context.Context, keys ...string) error {
 	return w.Mem.Delete(ctx, keys...)
 }
 
-// live reports whether the owner's topic needs an object. Its records never expire.
+// live reports whether the owner's topic needs an object. The topic's records never expire.
 func (w *watchedBucket) live(ctx context.Context, key string) bool {
 	name, ok := format.ParseKey(key)
 	for _, n := range w.m.owner.Load().nodes {
@@ -202,7 +201,7 @@ func (w *watchedBucket) live(ctx context.Context, key string) bool {
 	return false
 }
 
-// bucketProblems returns what a node that serves reports, except failures of the store.
+// bucketProblems returns the problems that a serving node reports, except failures of the object store.
 func (n *node) bucketProblems() []string {
 	inc := n.running()
 	if n.image() == nil || inc != n.running() {

@@ -67,7 +67,7 @@ func (m *mistakes) rollback() {
 	}
 	older.wantRecords()
 	pause := settleTime
-	if m.rng.IntN(2) == 0 { // minutes after an upload, the original has deleted the manifest before it
+	if m.rng.IntN(2) == 0 { // minutes after an upload, the original would have deleted the previous manifest
 		m.deleteManifest(older)
 		if older.kill(); !older.start() { // without its cache
 			return
@@ -97,8 +97,7 @@ func (m *mistakes) deleteManifest(s *site) {
 // rareBackups is the interval of backups in freshSnapshot.
 const rareBackups = 20 * time.Second
 
-// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill. The
-// original is idle; its last look at the bucket is that of a flush, soon after a regular one.
+// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill. The original is idle; it last checked the bucket for a flush, soon after a regular check.
 func (m *mistakes) freshSnapshot() {
 	if !m.begin() {
 		return

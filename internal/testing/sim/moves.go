@@ -36,7 +36,8 @@ func (w *workload) moveReplicas(_ int, rng *rand.Rand) {
 		case 0:
 			if draining == 0 {
 				draining = 1 + rng.Int32N(int32(w.plan.nodes))
-				_ = w.drain(admin, draining, rng.Int32N(int32(w.plan.nodes)+1)) // also after an error it may be set
+				// The drain may be set even after an error.
+				_ = w.drain(admin, draining, rng.Int32N(int32(w.plan.nodes)+1))
 			} else if w.drain(admin, draining, -1) == nil {
 				draining = 0
 			}
@@ -83,7 +84,7 @@ func (w *workload) anyPartition(rng *rand.Rand) (string, int32) {
 	return topic, rng.Int32N(int32(w.plan.partitions))
 }
 
-// anyBrokers returns two or more brokers: with one, a lost disk would lose records.
+// anyBrokers returns two or more brokers: with a single replica, a lost disk would lose records.
 func (w *workload) anyBrokers(rng *rand.Rand) []int32 {
 	var ids []int32
 	for _, i := range rng.Perm(w.plan.nodes)[:2+rng.IntN(min(w.plan.nodes, 4)-1)] {
@@ -92,7 +93,7 @@ func (w *workload) anyBrokers(rng *rand.Rand) []int32 {
 	return ids
 }
 
-// drain drains a broker to another one, or to any if that is 0 or the broker itself. A negative one ends the drain.
+// drain drains broker id to broker to, or to any broker if to is 0 or id. A negative to ends the drain.
 func (w *workload) drain(admin *kadm.Client, id, to int32) error {
 	alter := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: metadata.DrainKey}, {Op: kadm.DeleteConfig, Name: metadata.DrainToKey}}
 	if to >= 0 {

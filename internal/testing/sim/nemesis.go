@@ -185,7 +185,7 @@ func (m *nemesis) wipe(f fault, rng *rand.Rand) func() {
 	}
 }
 
-// unregister removes a stopped node as `chronik cluster remove --lost` does: not if it has the only copy of a partition.
+// unregister removes a stopped node as `chronik cluster remove --lost` does, unless the node has the only copy of a partition.
 func (m *nemesis) unregister(n *node) {
 	client, err := m.client()
 	if err != nil {
@@ -351,7 +351,7 @@ func (m *nemesis) corrupt(f fault, rng *rand.Rand) func() {
 	return nil
 }
 
-// oneByOne kills most nodes in sequence and restarts them in the same order: the last one in sync returns last.
+// oneByOne kills most nodes in sequence and restarts them in the same order: the last in-sync node returns last.
 func (m *nemesis) oneByOne(f fault, rng *rand.Rand) func() {
 	order := rng.Perm(m.plan.nodes)[:m.plan.nodes/2+1]
 	for _, i := range order {

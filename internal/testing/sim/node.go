@@ -33,11 +33,11 @@ type node struct {
 	id      int
 	ip      string
 	cfg     *config.Config
-	bucket  bucket.Bucket // replaces that of the cluster; nil for none
+	bucket  bucket.Bucket // replaces the cluster's bucket; nil to keep it
 	gate    *gate
 	clock   *nodeClock
-	absent  atomic.Bool // it has not been added yet
-	old     atomic.Bool // its processes are of an older release
+	absent  atomic.Bool // the node has not been added yet
+	old     atomic.Bool // the node runs an older release
 
 	turn   chan struct{} // holds one token, which is needed to start or end processes; a mutex would stop fake time
 	disk   *vfs.Mem      // the disk of the next process; guarded by turn

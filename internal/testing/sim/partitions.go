@@ -19,8 +19,7 @@ const (
 	latestTimeout = 5 * time.Second
 )
 
-// addPartitions adds partitions to a topic that a group reads from "latest", with and without members. Every partition
-// must then have a committed offset; without one the consumer would start at the end and skip earlier records (17).
+// addPartitions adds partitions to a topic that a group reads from "latest", with and without members. Every partition must then have a committed offset; otherwise the consumer would start at the end and skip earlier records (invariant 17).
 func (w *workload) addPartitions(_ int, rng *rand.Rand) {
 	client, err := w.client()
 	if err != nil {

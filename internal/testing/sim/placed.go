@@ -28,9 +28,7 @@ type placer struct {
 	want    map[int32][]kafka.BrokerID // the replicas of the placed partitions
 }
 
-// RunPlaced checks that what an operator has placed survives time, new topics and power losses, that
-// the loss of a node changes only its replicas, and that a release ends it (invariant 32). It must
-// be called in a bubble of testing/synctest.
+// RunPlaced checks that an operator's placement of replicas survives time, new topics and power losses, that the loss of a node changes only that node's replicas, and that a release ends the placement (invariant 32). It must be called in a bubble of testing/synctest.
 func RunPlaced(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 5, partitions: 15, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 5),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond, set: []string{"rebalance.delay.ms=1000", "rebalance.lost.ms=6000"}}
@@ -82,7 +80,7 @@ func (o *placer) run() (err error) {
 	return nil
 }
 
-// image is that of the emptied node, which runs all the time.
+// image returns the metadata image of the emptied node, which runs all the time.
 func (o *placer) image() *metadata.Image { return o.nodes[o.emptied-1].image() }
 
 // empty moves the replicas away in several requests, between which the controller plans.
@@ -139,7 +137,7 @@ func (o *placer) stays(when string, wait time.Duration) error {
 	return nil
 }
 
-// lose stops another node until its replicas are replaced. They do not return with it.
+// lose stops another node until its replicas are replaced. The replicas do not move back when the node returns.
 func (o *placer) lose() error {
 	lost := o.nodes[int(o.emptied)%o.plan.nodes]
 	lost.crash(nil, false)

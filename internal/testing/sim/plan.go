@@ -14,7 +14,7 @@ type plan struct {
 	nodes    int
 	joiners  int             // the last nodes are added with cluster.join during the faults
 	upgrades bool            // the nodes begin with an older release
-	highest  compat.Level    // that the nodes support otherwise; 0 for the newest
+	highest  compat.Level    // the highest level of nodes that do not run the older release; 0 for the newest
 	set      []string        // configuration of every node
 	syncTime []time.Duration // duration of an fsync by node
 
@@ -27,11 +27,11 @@ type plan struct {
 	groups     []groupKind
 	duration   time.Duration // of the safety phase
 	faults     []fault
-	corrupts   bool // one of them flips a bit
+	corrupts   bool // one of the faults flips a bit
 	tiered     bool // old segments of the main topic go to a bucket, which fails now and then
-	publishes  bool // new records, too
+	publishes  bool // new records go to the bucket, too
 	tables     bool // the topics of producers and of transactions are also tables in the bucket
-	followed   bool // by another cluster: transactions write to a tiered topic, too
+	followed   bool // another cluster follows: transactions write to a tiered topic, too
 }
 
 // fault is an injected fault.
@@ -73,7 +73,7 @@ func drawPlan(seed uint64) *plan {
 	if seed%2 == 0 || p.joiners > 0 { // replicas also move automatically
 		p.set = append(p.set, "rebalance.delay.ms=1000", "rebalance.lost.ms=3000")
 	}
-	lost := false // a disk or a part of one; tolerated once per run
+	lost := false // a disk, or a part of one, was lost; tolerated once per run
 	for at := between(rng, 0, 2*time.Second); at < p.duration; at += between(rng, 300*time.Millisecond, 5*time.Second) {
 		f := fault{at: at, kind: drawKind(rng), node: 1 + rng.IntN(p.nodes), lasts: between(rng, 0, 6*time.Second)}
 		f.other = 1 + (f.node+rng.IntN(p.nodes-1))%p.nodes

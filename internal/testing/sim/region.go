@@ -24,15 +24,14 @@ type regions struct {
 	restores  bool // the second cluster begins after the loss of the first one
 	plain     bool // there are no transactions, whose states would hold back the lag that is shown
 	kills     int
-	quiet     bool // producers stop before that, so that everything is in the bucket
+	quiet     bool // producers stop before the loss, so that everything is in the bucket
 }
 
-// RunRegion runs a seed in which a second cluster follows the first one, or is restored from its bucket, while nodes of both are killed and the bucket fails. What the first
-// one acknowledged before the lag that was shown must be in the second one, once and in order, and transactions are complete or absent. It must be called in a bubble of
-// testing/synctest.
+// RunRegion runs a seed in which a second cluster follows the first one, or is restored from its bucket, while nodes of both are killed and the bucket fails. Records that the first cluster acknowledged before the reported lag must be in the second cluster, once and in order, and transactions are complete or absent. It must be called in a bubble of testing/synctest.
 func RunRegion(seed uint64) Report {
 	rng := rand.New(rand.NewPCG(seed, 0x726567))
-	p := &plan{seed: seed, nodes: 3, partitions: 2, tiered: true, followed: true, syncTime: slices.Repeat([]time.Duration{time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond}, 3),
+	p := &plan{seed: seed, nodes: 3, partitions: 2, tiered: true, followed: true,
+		syncTime: slices.Repeat([]time.Duration{time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond,
 		set: []string{"bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=2000", "backup.interval.ms=1000"}}
 	if p.publishes = rng.IntN(4) > 0; p.publishes {
@@ -64,7 +63,8 @@ func RunRegion(seed uint64) Report {
 		c.background.Wait()
 	}
 	r.running.Wait()
-	return Report{Seed: seed, Failures: append(c.failures(), r.second.failures()...), Acked: r.acked, Kills: r.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+	return Report{Seed: seed, Failures: append(c.failures(), r.second.failures()...), Acked: r.acked,
+		Kills: r.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
 }
 
 func (r *regions) startTransactions() bool {
@@ -108,7 +108,7 @@ func (r *regions) run() {
 	r.check(shown)
 }
 
-// startSecond starts the second cluster, and sets keys of all its brokers.
+// set sets keys of all brokers of the second cluster. values alternates between names and values.
 func (r *regions) set(values ...string) bool {
 	client, err := r.second.client()
 	if err != nil {
@@ -153,7 +153,7 @@ func (r *regions) follow() bool {
 	return false
 }
 
-// endure injects faults, and returns the time up to which the second cluster last said that it had everything.
+// endure injects faults, and returns the time up to which the second cluster last reported having all records.
 func (r *regions) endure(first, second *nemesis) (shown time.Time) {
 	for range 4 + r.rng.IntN(6) {
 		r.kills++
@@ -174,7 +174,8 @@ func (r *regions) endure(first, second *nemesis) (shown time.Time) {
 		time.Sleep(between(r.rng, 0, 2*time.Second))
 		shown = r.shown(shown)
 	}
-	if r.rng.IntN(2) == 0 || r.restores || r.quiet || !r.plan.publishes { // otherwise it is lost while it recovers from the last fault
+	// Otherwise the first cluster is lost while it recovers from the last fault.
+	if r.rng.IntN(2) == 0 || r.restores || r.quiet || !r.plan.publishes {
 		r.bucket.SetFaults(bucket.Faults{})
 		first.healAll()
 		second.healAll()
@@ -229,7 +230,7 @@ func (r *regions) replace() bool {
 	return false
 }
 
-// directory returns that of the first cluster, which may be lost.
+// directory returns the bucket directory of the first cluster, which may be lost.
 func (r *regions) directory() string {
 	for o, err := range r.bucket.List(context.Background(), "", "") {
 		if err != nil {
@@ -252,7 +253,7 @@ func (r *regions) own() string {
 	return "none"
 }
 
-// check compares the second cluster with what clients of the first one know.
+// check compares the second cluster with the history of the first cluster's clients.
 func (r *regions) check(shown time.Time) {
 	logs := r.second.readAll(topic, r.plan.partitions, kgo.ReadUncommitted())
 	if logs == nil {
@@ -285,7 +286,8 @@ func (r *regions) check(shown time.Time) {
 		case n > 0 && n < len(t.values):
 			r.fail("invariant 11: %d of %d records of %v exist after the promotion", n, len(t.values), t)
 		case t.outcome == committed && n == 0 && t.ended.Before(shown):
-			r.fail("invariant 1: %v was committed at %v, but is missing; the second cluster had everything up to %v", t, t.ended.Format(time.StampMilli), shown.Format(time.StampMilli))
+			r.fail("invariant 1: %v was committed at %v, but is missing; the second cluster had everything up to %v",
+				t, t.ended.Format(time.StampMilli), shown.Format(time.StampMilli))
 		case t.outcome == aborted && n > 0:
 			r.fail("invariant 12: %v was not committed, but exists after the promotion", t)
 		}

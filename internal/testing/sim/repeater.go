@@ -62,7 +62,7 @@ func (w *repeater) run(_ int, rng *rand.Rand) {
 	}
 }
 
-// send sends a record once to the partition's leader, as one of the nodes knows it.
+// send sends a record once to the partition's leader, according to a random node.
 func (w *repeater) send(c *caller, rng *rand.Rand, p int, s *sent) (offset int64, err error) {
 	leader, id, err := c.leaderOf(1+rng.IntN(len(c.nodes)), int32(p))
 	if err != nil {
@@ -90,7 +90,7 @@ func (w *repeater) send(c *caller, rng *rand.Rand, p int, s *sent) (offset int64
 	return got.BaseOffset, kerr.ErrorForCode(got.ErrorCode)
 }
 
-// check compares the producer's records with the logs of the cluster that has replaced the first one. Then it repeats its last batch there, as after a lost response, and sends the next one.
+// check compares the producer's records with the logs of the cluster that has replaced the first one. Then the producer repeats its last batch there, as after a lost response, and sends the next batch.
 func (w *repeater) check(by *cluster, logs [][]string, shown time.Time) {
 	process, name := by.clientMachine()
 	c := newCaller(by, process, name)
@@ -114,7 +114,7 @@ func (w *repeater) check(by *cluster, logs [][]string, shown time.Time) {
 			w.fail("invariant 1: record %d of producer %d was acknowledged at %v, but partition %d has only %d after the promotion; the second cluster had everything up to %v",
 				i, w.id, all[i].ackedAt.Format(time.StampMilli), p, last+1, shown.Format(time.StampMilli))
 		}
-		if last < 0 || last < len(all)-4 { // a client with five batches in flight repeats none of the earlier ones
+		if last < 0 || last < len(all)-4 { // a client with five batches in flight repeats no earlier batch
 			continue
 		}
 		for _, s := range []*sent{all[last], {value: fmt.Sprintf("r%d-%d-next", w.id, p), number: last + 1}} {
@@ -129,7 +129,7 @@ func (w *repeater) check(by *cluster, logs [][]string, shown time.Time) {
 	}
 }
 
-// insist repeats a record until there is an answer that does not ask to repeat it.
+// insist resends a record until it is acknowledged or rejected as out of order, for up to 30 seconds.
 func (w *repeater) insist(c *caller, rng *rand.Rand, p int, s *sent) (offset int64, err error) {
 	for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(100 * time.Millisecond) {
 		if offset, err = w.send(c, rng, p, s); err == nil || errors.Is(err, kerr.OutOfOrderSequenceNumber) {

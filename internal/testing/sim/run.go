@@ -17,7 +17,7 @@ type Report struct {
 	Seed     uint64
 	Failures []string      // violated invariants
 	Acked    int           // records
-	Kills    int           // of nodes, apart from those of Run
+	Kills    int           // killed nodes; Run does not count them
 	Took     time.Duration // of fake time
 	Slowest  time.Duration // convergence after faults healed
 	Digest   uint64        // covers all deliveries and the trace; may differ between runs of a seed
@@ -52,7 +52,7 @@ func Run(seed uint64) Report {
 	}
 }
 
-// powerLosses is the number of power losses of all nodes at the end of a run. Each interrupts different work.
+// powerLosses is the number of power losses of all nodes at the end of a run. Each loss interrupts different work.
 const powerLosses = 5
 
 // phases runs the safety phase, the end of all faults, the power losses and the final checks.
@@ -76,7 +76,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	close(w.calm)
 	c.converge("after the faults")
 	time.Sleep(time.Second)
-	if c.plan.corrupts { // wait for the scrub to find and repair it
+	if c.plan.corrupts { // wait for the scrub to find and repair the damage
 		time.Sleep(15 * time.Second)
 		c.converge("after the scrub")
 	}

@@ -66,7 +66,7 @@ func (w *imageWatch) sampleStalls() {
 	}
 }
 
-// checkStalls checks that nothing was acknowledged that was sent and answered within a stall (8).
+// checkStalls checks that no record was both sent and acknowledged within a stall (invariant 8).
 func (w *imageWatch) checkStalls(h *history) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

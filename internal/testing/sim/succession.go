@@ -27,24 +27,24 @@ const (
 	packsSwept = 25 * time.Minute
 )
 
-// succession is a run in which each cluster replaces the one before it.
+// succession is a run in which each cluster replaces its predecessor.
 type succession struct {
 	rng       *rand.Rand
 	all       []*cluster
-	now       *cluster // the one that accepts writes
+	now       *cluster // the cluster that accepts writes
 	directory string
-	stalls    bool // now cannot upload
+	stalls    bool // the current cluster cannot upload
 	topics    map[string]*written
-	groups    map[string]*committedAt // by the name of the group, which is that of its topic
+	groups    map[string]*committedAt // by group name, which equals the name of the group's topic
 	acked     int
 	kills     int
 }
 
-// written is a topic with one partition, as its producer knows it.
+// written is a topic with one partition, from its producer's view.
 type written struct {
 	values []string
 	times  []time.Time // of the acknowledgements
-	safe   int         // records that the bucket was said to have
+	safe   int         // number of records reported to be in the bucket
 }
 
 // committedAt is the last commit of a group.
@@ -54,10 +54,7 @@ type committedAt struct {
 	safe   bool
 }
 
-// RunSuccession runs a seed in which clusters are stopped or lost one after another, also while they
-// save what they took over. Each is restored from the bucket, or has followed and is promoted. What
-// was said to be in the bucket must be in the next cluster, and each result must be true. It must be
-// called in a bubble of testing/synctest.
+// RunSuccession runs a seed in which clusters are stopped or lost one after another, even while they save the data that they took over. Each cluster is restored from the bucket, or has followed and is promoted. Records reported to be in the bucket must be in the next cluster, and each result must be true. It must be called in a bubble of testing/synctest.
 func RunSuccession(seed uint64) Report {
 	s := &succession{rng: rand.New(rand.NewPCG(seed, 0x737563)), topics: map[string]*written{}, groups: map[string]*committedAt{}}
 	first, err := newCluster(s.plan(seed, false))
@@ -90,7 +87,7 @@ func (s *succession) fail(format string, args ...any) {
 	s.all[0].fail("cluster %d: %s", s.now.site, fmt.Sprintf(format, args...))
 }
 
-// plan draws a cluster. One that stalls writes no records to the bucket.
+// plan draws a cluster. A cluster that stalls writes no records to the bucket.
 func (s *succession) plan(seed uint64, stalls bool) *plan {
 	p := &plan{seed: seed, nodes: []int{1, 1, 3}[s.rng.IntN(3)], tiered: true, syncTime: slices.Repeat([]time.Duration{time.Millisecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: time.Millisecond,
@@ -111,7 +108,7 @@ func (s *succession) start(c *cluster) bool {
 	return c.converge(fmt.Sprint("cluster ", c.site))
 }
 
-// replace lets the current cluster work and end, and the next one take over.
+// replace lets the current cluster work and end, and the next cluster take over.
 func (s *succession) replace() bool {
 	old, stalls := s.now, len(s.all) < generations-1 && s.rng.IntN(3) == 0
 	next := &cluster{plan: s.plan(old.plan.seed, stalls), site: len(s.all), net: old.net, trace: old.trace, bucket: old.bucket}
@@ -227,7 +224,7 @@ func (s *succession) groupsAreSafe() {
 	}
 }
 
-// write appends a record to a topic, and lets its group commit that.
+// write appends a record to a topic, and lets its group commit the new offset.
 func (s *succession) write(ctx context.Context, client *kgo.Client, name string) error {
 	w := s.topics[name]
 	value := fmt.Sprintf("%s/%d of cluster %d|%01000d", name, len(w.values), s.now.site, 0)
@@ -275,7 +272,7 @@ func (s *succession) await() *backup.Result {
 	return nil
 }
 
-// awaitSaved waits until the cluster says that the bucket has what it took over, unless it cannot upload.
+// awaitSaved waits until the cluster reports that the data it took over is in the bucket, unless the cluster cannot upload.
 func (s *succession) awaitSaved() bool {
 	id := s.now.nodes[0].image().ClusterID()
 	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(100 * time.Millisecond) {

@@ -17,8 +17,7 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// uploaded returns, by topic, up to which offset segment objects have the acknowledged records. It
-// reads them without the metadata and the manifests.
+// uploaded returns, by topic, the offset up to which segment objects hold the acknowledged records. It reads the objects without the metadata and the manifests.
 func (s *succession) uploaded() map[string]int {
 	ctx, b := context.Background(), s.now.bucket
 	have := map[string]bool{}
@@ -50,8 +49,7 @@ func (s *succession) uploaded() map[string]int {
 	return ends
 }
 
-// check compares the new cluster and its result with what clients of the old one know. Then they
-// continue with what is left.
+// check compares the new cluster and its result with the history of the old cluster's clients. The clients then continue with the surviving records.
 func (s *succession) check(result *backup.Result, lost time.Time, uploaded map[string]int) bool {
 	if result.Saved > lost.UnixMilli() || result.Reported > lost.UnixMilli() || len(result.Failed) > 0 {
 		s.fail("the result has times after the loss at %d, or failures: %+v", lost.UnixMilli(), result)
@@ -68,7 +66,8 @@ func (s *succession) check(result *backup.Result, lost time.Time, uploaded map[s
 			got, records, topics = logs[0], records+len(logs[0]), topics+1
 		}
 		s.checkTopic(name, got, uploaded[name], result)
-		w.values, w.times, w.safe = got, w.times[:min(len(got), len(w.times))], len(got) // they came from the bucket, and must stay there
+		// The records came from the bucket, and must stay there.
+		w.values, w.times, w.safe = got, w.times[:min(len(got), len(w.times))], len(got)
 		if image.Topic(name) == nil {
 			delete(s.topics, name)
 		}
@@ -109,7 +108,7 @@ func (s *succession) checkTopic(name string, got []string, uploaded int, result 
 	}
 }
 
-// checkGroups requires that a group whose commit was saved continues there, or is named.
+// checkGroups requires that a group whose commit was saved continues at that commit, or is named in the result.
 func (s *succession) checkGroups(result *backup.Result) {
 	client, err := s.now.client()
 	if err != nil {

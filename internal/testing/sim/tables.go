@@ -22,12 +22,12 @@ import (
 // killsPerSeed is the number of processes that RunTables ends.
 const killsPerSeed = 40
 
-// RunTables runs a seed in which nodes are killed again and again while they write the tables of two topics, one of which has transactions, and the bucket fails. In the end the
-// tables must have what consumers read. It must be called in a bubble of testing/synctest.
+// RunTables runs a seed in which nodes are killed again and again while they write the tables of two topics, one of which has transactions, and the bucket fails. In the end the tables must hold the records that consumers read. It must be called in a bubble of testing/synctest.
 func RunTables(seed uint64) Report {
 	parquet.Zstd = zstd.Codec{Level: zstd.DefaultLevel} // its decoders have channels, which another bubble cannot use
 	rng := rand.New(rand.NewPCG(seed, 0x7461626c6573))
-	p := &plan{seed: seed, nodes: 3, partitions: 2, producers: 2, tables: true, tiered: seed%2 == 0, syncTime: slices.Repeat([]time.Duration{time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond}, 3),
+	p := &plan{seed: seed, nodes: 3, partitions: 2, producers: 2, tables: true, tiered: seed%2 == 0,
+		syncTime: slices.Repeat([]time.Duration{time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: time.Duration(1+rng.IntN(20)) * 100 * time.Microsecond,
 		set: []string{"bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=2000"}}
 	c, err := newCluster(p)
@@ -85,7 +85,7 @@ func (w *workload) killWriters(rng *rand.Rand) (kills int) {
 // tableLimit is how long the tables may take to be complete after all faults.
 const tableLimit = 2 * time.Minute
 
-// checkTables compares the tables of both topics, if they have any, with what consumers read, after all transactions have ended.
+// checkTables compares the tables of both topics, if they have any, with the records that consumers read, after all transactions have ended.
 func (w *workload) checkTables() {
 	if !w.plan.tables {
 		return
@@ -120,7 +120,7 @@ func (w *workload) checkTables() {
 	}
 }
 
-// differenceOf returns the first difference between the values of a table and those of its topic, or "".
+// differenceOf returns the first difference between the values of a table and the values of its topic, or "".
 func differenceOf(got, want [][]string) string {
 	for p := range got {
 		for i := range max(len(got[p]), len(want[p])) {

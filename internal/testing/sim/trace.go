@@ -21,7 +21,7 @@ type trace struct {
 	alarm func(line string) // called with log lines that match alarms
 }
 
-// alarms are log messages that mean a violated invariant, with the file that logs each.
+// alarms are log messages that mean a violated invariant, with the file that logs each message.
 var alarms = map[string]string{
 	"rejected truncation of committed records":  "../../cluster/replica/follower.go", // invariant 6
 	"replicas have different committed records": "../../cluster/replica/compare.go",  // invariant 5

@@ -186,10 +186,10 @@ func (w *workload) committedReader(name string) *reader {
 }
 
 // decideLimit is how long open transactions may take to end after all faults: their timeout, and time for the markers
-// (13).
+// (invariant 13).
 const decideLimit = 15 * time.Second
 
-// checkTransactions compares the records visible with read_committed with the writers' history (11, 12, 13).
+// checkTransactions compares the records visible with read_committed with the writers' history (invariants 11, 12 and 13).
 func (w *workload) checkTransactions() {
 	client, err := w.client()
 	if err != nil {
@@ -265,7 +265,7 @@ func (r *reader) reached(ends map[partition]int64) bool {
 	return true
 }
 
-// compareTransactions checks that each transaction is complete or absent, including its offset (11).
+// compareTransactions checks that each transaction is complete or absent, including its offset (invariant 11).
 func (w *workload) compareTransactions(ctx context.Context, admin *kadm.Client, there map[string]int) {
 	last := map[int]int{} // the last complete transaction by writer
 	counts := map[txnOutcome]int{}

@@ -63,7 +63,7 @@ func (w *workload) spawn(id int, run func(id int, rng *rand.Rand)) {
 	w.running.Go(func() { run(id, rand.New(rand.NewPCG(w.plan.seed, uint64(n)+5000))) })
 }
 
-// stop stops the clients. Those that wait for a response have until the limit.
+// stop stops the clients. Clients that wait for a response have until the limit.
 func (w *workload) stop(limit time.Duration) {
 	w.cancel()
 	stuck := time.AfterFunc(limit, func() { w.fail("clients still run %v after the last fault", limit) })
@@ -135,8 +135,8 @@ func (w *workload) consume(id int, rng *rand.Rand) {
 	}
 }
 
-// reader reads all partitions of a topic. It checks that offsets have no gaps and do not go back (17), and that no
-// record is above the high watermark (3).
+// reader reads all partitions of a topic. It checks that offsets have no gaps and do not go back (invariant 17), and that no
+// record is above the high watermark (invariant 3).
 type reader struct {
 	*workload
 	name   string
@@ -144,7 +144,7 @@ type reader struct {
 	next   map[partition]int64
 	values map[partition][]string // values from offset 0
 	full   bool                   // keep the values
-	// The topic is compacted: offsets may be missing.
+	// compacted means that offsets may be missing, as in a compacted topic.
 	compacted bool
 	seen      func(p partition, r *kgo.Record) // may be nil
 }
@@ -196,13 +196,13 @@ func (r *reader) has(ends []int64) bool {
 	return ends != nil
 }
 
-// take checks fetched records. Errors of the client itself are those of an unreachable node.
+// take checks fetched records. The client's own errors only mean that a node is unreachable.
 func (r *reader) take(fetches kgo.Fetches) {
 	fetches.EachError(func(topic string, p int32, err error) {
 		if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 			return
 		}
-		// franz-go does not note the leader epochs of markers and aborted records. Without the loss of a record that it returned, it is wrong.
+		// franz-go does not track the leader epochs of markers and aborted records, so its report of data loss is wrong unless a record that it returned was lost.
 		var lost *kgo.ErrDataLoss
 		if errors.As(err, &lost) && (r.site == 1 || lost.ResetTo >= r.next[partition{topic, p}]) {
 			return
@@ -214,7 +214,8 @@ func (r *reader) take(fetches kgo.Fetches) {
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		p := partition{f.Topic, f.Partition}
 		if n := len(f.Records); f.Err == nil && n > 0 && (f.HighWatermark <= f.Records[n-1].Offset || f.LastStableOffset > f.HighWatermark) {
-			r.fail("invariant 3: %s received offset %d of %s with high watermark %d and last stable offset %d", r.name, f.Records[n-1].Offset, p, f.HighWatermark, f.LastStableOffset)
+			r.fail("invariant 3: %s received offset %d of %s with high watermark %d and last stable offset %d",
+				r.name, f.Records[n-1].Offset, p, f.HighWatermark, f.LastStableOffset)
 		}
 		for _, record := range f.Records {
 			if record.Offset != r.next[p] && !(r.compacted && record.Offset > r.next[p]) {

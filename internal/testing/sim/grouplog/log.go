@@ -60,8 +60,8 @@ type Member struct {
 type Assignment struct {
 	Epoch      int32
 	Partitions []int32
-	Given      []int32         // those that it does not have to revoke
-	Since      map[int32]int32 // epoch in which it received each
+	Given      []int32         // the partitions that the member need not revoke
+	Since      map[int32]int32 // by partition: the epoch in which the member received it
 	Others     []Other         // of other topics than Log.Topic
 }
 
@@ -98,7 +98,7 @@ type Commit struct {
 	Metadata  string
 }
 
-// Record checks the next record, at the offset at. It returns the commit if the record is one.
+// Record checks the next record, at the offset at. It returns the commit if the record is a commit.
 func (l *Log) Record(at int64, key, value []byte) *Commit {
 	if at != l.next {
 		l.Gaps++
@@ -139,7 +139,8 @@ func (l *Log) Record(at int64, key, value []byte) *Commit {
 func (l *Log) group(id string) *Group {
 	g := l.Groups[id]
 	if g == nil {
-		g = &Group{Sure: l.Gaps == 0, Members: map[string]*Member{}, Owned: map[string]*Assignment{}, Clients: map[string]string{}, Offsets: map[int32]int64{}, Given: map[int32]map[string][]int32{}, Had: map[int32]map[string][][]int32{}, instances: map[string]string{}, owners: map[grant]string{}}
+		g = &Group{Sure: l.Gaps == 0, Members: map[string]*Member{}, Owned: map[string]*Assignment{}, Clients: map[string]string{}, Offsets: map[int32]int64{},
+			Given: map[int32]map[string][]int32{}, Had: map[int32]map[string][][]int32{}, instances: map[string]string{}, owners: map[grant]string{}}
 		l.Groups[id] = g
 	}
 	return g
@@ -231,8 +232,7 @@ func (l *Log) generation(at int64, key, value []byte) {
 	}
 }
 
-// grant checks that a partition has only one owner in a generation or epoch (invariant 16), also across a migration. The successor of a
-// static member counts as the same owner. Partitions that it finds at epoch 0 are not checked.
+// grant checks that a partition has only one owner in a generation or epoch (invariant 16), also across a migration. The successor of a static member counts as the same owner. Partitions that the successor finds at epoch 0 are not checked.
 func (l *Log) grant(at int64, group string, g *Group, what grant, owner string) {
 	if what.since <= 0 {
 		return
@@ -244,7 +244,7 @@ func (l *Log) grant(at int64, group string, g *Group, what grant, owner string) 
 	g.owners[what] = owner
 }
 
-// leaveClassic handles the tombstone of a classic group, which becomes a consumer group. An empty one starts again at generation 0.
+// leaveClassic handles the tombstone of a classic group, which becomes a consumer group. An empty group starts again at generation 0.
 func (l *Log) leaveClassic(g *Group, id string) {
 	if g.Classic && len(g.Members) > 0 {
 		g.Migrations++
@@ -350,7 +350,8 @@ func (l *Log) assignment(at int64, key, value []byte) {
 		}
 		for _, o := range g.Owned[other].Others {
 			if other != member && slices.ContainsFunc(now.Others, func(n Other) bool { return n.Topic == o.Topic && n.Partition == o.Partition }) {
-				l.fail("invariant 16: at offset %d of the coordinator's log member %s of group %s has partition %d of topic %x, and so has %s", at, member, group, o.Partition, o.Topic, other)
+				l.fail("invariant 16: at offset %d of the coordinator's log member %s of group %s has partition %d of topic %x, and so has %s",
+					at, member, group, o.Partition, o.Topic, other)
 			}
 		}
 	}

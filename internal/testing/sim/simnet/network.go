@@ -10,8 +10,7 @@ import (
 // Options configure a [Network].
 type Options struct {
 	Seed uint64
-	// A segment takes between DelayMin and DelayMax, one in SlowOneIn up to SlowMax. Defaults: 50 µs to 500 µs, none
-	// slow.
+	// A segment takes between DelayMin and DelayMax, and one segment in SlowOneIn takes up to SlowMax. Defaults: 50 µs to 500 µs, none slow.
 	DelayMin, DelayMax time.Duration
 	SlowOneIn          uint64
 	SlowMax            time.Duration

@@ -66,7 +66,7 @@ func (n *Network) delay(l link, label, message uint64) time.Duration {
 	return d + n.slow[l]
 }
 
-// due returns the arrival time of data sent now, which is never before that of earlier data.
+// due returns the arrival time of data sent now, which is never before the arrival of earlier data.
 func (p *pipe) due() time.Time {
 	p.messages++
 	at := time.Now().Add(p.net.delay(link{p.from.ip, p.to.ip}, p.label, p.messages))

@@ -91,7 +91,7 @@ type listener struct {
 	arrived sync.Cond
 }
 
-// Listen opens a port of the host. It ignores the host part of the address; port 0 selects a free one.
+// Listen opens a port of the host. It ignores the host part of the address; port 0 selects a free port.
 func (p *Process) Listen(_, address string) (net.Listener, error) {
 	n := p.host.net
 	n.mu.Lock()

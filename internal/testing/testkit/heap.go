@@ -2,8 +2,7 @@ package testkit
 
 import "runtime"
 
-// HeapOf returns how many bytes each of n values from build keeps in memory. It depends neither on time nor on other processes, but no other
-// goroutine should allocate meanwhile.
+// HeapOf returns how many bytes each of n values from build keeps in memory. The result depends neither on time nor on other processes, but no other goroutine should allocate meanwhile.
 func HeapOf(n int, build func(i int) any) int64 {
 	values := make([]any, n)
 	before := liveHeap()
@@ -17,7 +16,7 @@ func HeapOf(n int, build func(i int) any) int64 {
 
 func liveHeap() int64 {
 	runtime.GC()
-	runtime.GC() // pools are emptied by the second one
+	runtime.GC() // the second collection empties the pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

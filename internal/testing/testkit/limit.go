@@ -8,18 +8,17 @@ import (
 	"time"
 )
 
-// A Limit is how long a test waits for something, in the time of an idle machine. On a busy one it lasts longer, because everything does.
-// It is for one goroutine.
+// A Limit is how long a test waits for something, in the time of an idle machine. On a busy machine the limit lasts longer, because everything else does. A Limit is not safe for concurrent use.
 type Limit struct {
 	left time.Duration
 	step time.Duration // the time is counted in steps
-	from time.Time     // not counted since
+	from time.Time     // start of the time that is not counted yet
 }
 
 // NewLimit starts a limit of d.
 func NewLimit(d time.Duration) *Limit { return &Limit{left: d, step: (d + 3) / 4, from: time.Now()} }
 
-// Over reports whether the time is used up. After each quarter it looks how busy the machine is.
+// Over reports whether the time is used up. After each quarter of the limit, it measures how busy the machine is.
 func (l *Limit) Over() bool {
 	if passed := time.Since(l.from); l.left > 0 && passed >= l.step {
 		l.left -= time.Duration(float64(passed) / slowness())
@@ -31,7 +30,7 @@ func (l *Limit) Over() bool {
 // Slowest is the largest factor by which a busy machine prolongs limits.
 const Slowest = 20
 
-// Stretch returns a timeout for the processes under test: d, or more on a very busy machine, which would miss it all the time.
+// Stretch returns a timeout for the processes under test: d, or more on a very busy machine, which would miss d all the time.
 func Stretch(d time.Duration) time.Duration { return time.Duration(float64(d) * max(1, slowness()/4)) }
 
 // last is the latest measurement of slowness, which all tests of the process share.
@@ -83,8 +82,7 @@ func Context(t testing.TB, d time.Duration) context.Context {
 	return ctx
 }
 
-// Paced calls check with a short unit of time, and with longer ones as long as it returns an error: a busy machine misses short deadlines. It is
-// for what a test can see only in real time.
+// Paced calls check with a short unit of time, and with longer units as long as check returns an error: a busy machine misses short deadlines. Paced is for behaviour that a test can observe only in real time.
 func Paced(t testing.TB, unit time.Duration, check func(unit time.Duration) error) {
 	t.Helper()
 	for try := 1; ; try++ {

@@ -7,8 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// FullRequest returns a request of an API in which all fields are set: every name of a topic is topic, every other text is other, every topic ID is id, and
-// every list has one element. With an ID, names of topics are null.
+// FullRequest returns a request of an API in which all fields are set: every topic name is topic, every other string is other, every topic ID is id, and every list has one element. With an ID, topic names are null.
 func FullRequest(key int16, topic, other string, id [16]byte) kmsg.Request {
 	req := kmsg.RequestForKey(key)
 	(&filler{topic, other, id}).fill(reflect.ValueOf(req).Elem(), false)
@@ -47,7 +46,7 @@ type filler struct {
 	id           [16]byte
 }
 
-// fill sets all fields. ofTopic: a text is the name of a topic.
+// fill sets all fields. ofTopic means that a string is the name of a topic.
 func (f *filler) fill(v reflect.Value, ofTopic bool) {
 	name := f.other
 	if ofTopic {

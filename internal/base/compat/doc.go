@@ -20,6 +20,7 @@
 //	         proof that the nodes share one bucket; replicas that an operator placed;
 //	         a new password that ends connections
 //
-// To add a level, raise [Newest], add a line here and in docs/operate/upgrade.md, and check the image's level where the new feature is decided (package
+// To add a level, raise [Newest] and the minor version of cli.Version, and add a line here and in
+// docs/operate/upgrade.md. Check the image's level where the new feature is decided (package
 // controller/decide) or written. New topic keys name their level in the table of package config.
 package compat

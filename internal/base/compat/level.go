@@ -24,7 +24,7 @@ func This(name string) Release { return Release{Name: name, Lowest: Oldest, High
 // RunsAt reports whether the release supports the level.
 func (r Release) RunsAt(l Level) bool { return r.Lowest <= l && l <= r.Highest }
 
-// String returns the release for messages, for example "release 0.2.0 (levels 0 to 1)".
+// String returns the release for messages, for example "release 0.8.0 (levels 0 to 8)".
 func (r Release) String() string {
 	if r == (Release{}) {
 		return "an older release (level 0)"

@@ -1,3 +1,4 @@
-// Package smoke is the one run of real processes in `make test`: three nodes under load, of which
-// each is killed once. It needs nothing but the binary. Package cluster has the longer tests.
+// Package smoke has the runs of real processes in `make test`: three nodes under load, of which
+// each is killed once, and the commands of the README and the tutorial. It needs only the binary
+// and bash. Package cluster has the longer tests.
 package smoke

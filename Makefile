@@ -51,7 +51,7 @@ proto: ## regenerate internal/cluster/metadata/*.pb.go (needs protoc)
 	$(GO) generate ./internal/cluster/metadata
 
 docs: ## regenerate generated pages in docs/, and the OpenAPI document
-	$(GO) test ./internal/node/httpapi -run TestOpenAPI -update
+	$(GO) test ./internal/node/httpapi -run 'TestOpenAPI|TestMetricsPage' -update
 	$(GO) test ./internal/cli -run TestGeneratedDocs -update
 	$(GO) test ./test/oracle -run TestDocs -update
 	$(GO) test ./test/mutate -run TestPage -record

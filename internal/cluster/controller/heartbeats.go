@@ -274,7 +274,7 @@ func (l *loop) leadershipChanged(previous uint64) {
 	l.refuseHeartbeats(kafka.ErrNotController.With("the controller lost its leadership"))
 	l.confirm = confirmations{round: l.confirm.round, confirmed: l.confirm.round, previous: previous}
 	l.liveness.Deposed()
-	l.member = membership{followed: l.member.followed} // proposals may be lost
+	l.member = voterChanges{followed: l.member.followed} // proposals may be lost
 	if l.leading == 0 {
 		return
 	}

@@ -30,16 +30,27 @@ func (b *broker) fills() bool { return b.takes && b.vacated <= 0 }
 
 // reserve returns the emptied broker that takes over the partition's replica from the leaving broker from; nil if there is none. The emptied broker must be the successor of from, or the last place left for a lost replica.
 func (p *planner) reserve(part *partition, from, best *broker) *broker {
-	fits := func(b *broker) bool {
-		return b != nil && b.emptied && b.serves && !b.cordoned && hasRoom(part, b)
-	}
-	if successor := p.byID[from.successor]; fits(successor) {
+	if successor := p.byID[from.successor]; successor != nil && fitsEmptied(part, successor) {
 		return successor
 	}
-	if i := slices.IndexFunc(p.brokers, fits); i >= 0 && from.gone && best == nil {
-		return p.brokers[i]
+	if from.gone && best == nil {
+		return p.emptiedFor(part)
 	}
 	return nil
+}
+
+// emptiedFor returns an emptied broker that can take a replica of the partition, or nil.
+func (p *planner) emptiedFor(part *partition) *broker {
+	for _, b := range p.brokers {
+		if fitsEmptied(part, b) {
+			return b
+		}
+	}
+	return nil
+}
+
+func fitsEmptied(part *partition, b *broker) bool {
+	return b.emptied && b.serves && !b.cordoned && hasRoom(part, b)
 }
 
 // emptiedBesides returns the brokers that stay and are emptied, except for the given ones.

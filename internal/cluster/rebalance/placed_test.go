@@ -95,8 +95,12 @@ func TestResizeOfPlacedReplicas(t *testing.T) {
 	if plan, err := Resize(c, c.Image.Topic("orders"), 1); err != nil || !strings.HasPrefix(describe(plan), "orders/0 [1 2] -> [1],") {
 		t.Errorf("1 replica: %s, %v", describe(plan), err)
 	}
-	if _, err := Resize(c, c.Image.Topic("orders"), 3); err == nil || !strings.Contains(err.Error(), "release --node 3") {
-		t.Errorf("3 replicas: %v", err)
+	// The emptied broker takes only the replicas that no other broker can take.
+	if plan, err := Resize(c, c.Image.Topic("orders"), 3); err != nil || !strings.HasPrefix(describe(plan), "orders/0 [1 2] -> [1 2 3],") {
+		t.Errorf("3 replicas: %s, %v", describe(plan), err)
+	}
+	if plan, err := Resize(c, c.Image.Topic("other"), 2); err != nil || strings.Count(describe(plan), "-> [1 2],") != 2 {
+		t.Errorf("2 replicas: %s, %v", describe(plan), err)
 	}
 }
 

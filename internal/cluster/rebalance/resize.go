@@ -41,6 +41,9 @@ func (p *planner) grow(part *partition) bool {
 			best, bestRacks = b, racks
 		}
 	}
+	if best == nil { // as for a new topic
+		best = p.emptiedFor(part)
+	}
 	if best == nil {
 		return false
 	}

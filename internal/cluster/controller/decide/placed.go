@@ -61,6 +61,7 @@ func (c *partitionChange) forgetVacated(id kafka.BrokerID) {
 }
 
 // checkEmptied refuses a replica that the cluster has assigned to an emptied broker by a plan older than the mark. Such a replica is allowed if it replaces a replica on a broker that is down, or that drains to the emptied broker.
+// A move that only adds replicas is allowed, too: an operator has asked for it.
 func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
 	if r.Placement != metadata.KeepPlacement {
 		return nil
@@ -68,7 +69,7 @@ func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
 	move := metadata.Reassignment{Original: p.Target(), Target: r.Replicas}
 	for _, to := range move.Adding() {
 		replaces := func(from kafka.BrokerID) bool { return !s.live(from) || s.Image.DrainTo(from) == to }
-		if s.Image.Emptied(to) && !slices.ContainsFunc(move.Removing(), replaces) {
+		if s.Image.Emptied(to) && len(move.Removing()) > 0 && !slices.ContainsFunc(move.Removing(), replaces) {
 			return kafka.ErrInvalidReplicaAssignment.With("The move adds a replica to broker %d%s", to, metadata.EmptiedAdvice(to))
 		}
 	}

@@ -1,46 +1,46 @@
 package tidy
 
 import (
+	"os"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// layers lists the packages by layer. A package imports only from lower layers. Subdirectories belong to their parent's
-// layer.
-var layers = [][]string{
-	0:  {"internal/base/kafka", "internal/base/clock", "internal/base/textfile", "internal/base/histogram", "internal/base/loglevel", "internal/base/wire", "internal/base/record", "internal/base/vfs", "internal/base/config", "internal/base/compat", "internal/base/certs", "internal/base/acl", "internal/node/auditlog", "internal/testing/sim/simnet", "internal/testing/sim/grouplog", "internal/testing/testkit"},
-	1:  {"internal/storage/wal", "internal/cluster/metadata", "internal/cluster/peer", "internal/remote/bucket"},
-	2:  {"internal/storage/log", "internal/node/quota", "internal/remote/backup"},
-	3:  {"internal/storage/store", "internal/remote/format"},
-	4:  {"internal/cluster/replica", "internal/cluster/controller", "internal/cluster/rebalance"},
-	5:  {"internal/cluster/bounds", "internal/coord/coordinator", "internal/views/search", "internal/cluster/membership", "internal/remote/standby", "internal/remote/publish", "internal/cluster/replication", "internal/views/table", "internal/remote/tier"},
-	6:  {"internal/coord/group", "internal/coord/txn", "internal/node/auth"},
-	7:  {"internal/node/kafkaapi"},
-	8:  {"internal/node/listener", "internal/node/httpapi"},
-	9:  {"internal/node/broker", "internal/cli/devcluster"},
-	10: {"internal/testing/sim", "internal/cli/bench", "internal/cli/verify"},
-	11: {"internal/cli"},
-	12: {"cmd", "test", "internal/testing/tidy"},
+// wings lists the folders of internal with their packages. A package imports only those before it,
+// in its own wing and in the earlier ones. A subdirectory belongs to its parent.
+var wings = []struct {
+	name     string
+	packages string
+}{
+	{"base", "kafka clock textfile histogram loglevel compat acl wire record vfs certs config"},
+	{"storage", "wal log store"},
+	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
+	{"coord", "coordinator group txn"},
+	{"remote", "bucket format backup tier publish standby"},
+	{"views", "search table"},
+	{"node", "auditlog auth quota kafkaapi listener httpapi broker"},
+	{"cli", "devcluster bench verify ."},
+	{"testing", "testkit sim tidy"},
 }
 
-// within lists allowed imports in the same layer.
-var within = map[string][]string{
-	"internal/base/record":   {"internal/base/kafka", "internal/base/clock"},
-	"internal/base/wire":     {"internal/base/kafka", "internal/base/clock"},
-	"internal/base/vfs":      {"internal/base/clock"},
-	"internal/base/config":   {"internal/base/kafka", "internal/base/compat", "internal/base/certs"},
-	"internal/node/auditlog": {"internal/base/clock"},
-	"internal/base/certs":    {"internal/base/clock", "internal/base/textfile"},
-	"internal/node/httpapi":  {"internal/node/listener"}, // for its metrics
-}
+// order has all packages, each after those that it may import.
+var order = func() (all []string) {
+	for _, w := range wings {
+		for name := range strings.FieldsSeq(w.packages) {
+			all = append(all, path.Join("internal", w.name, name))
+		}
+	}
+	return append(all, "cmd", "test")
+}()
 
+// layerOf returns the entry of order to which a directory belongs, or -1.
 func layerOf(dir string) (layer int, pkg string) {
-	for i, row := range layers {
-		for _, p := range row {
-			if dir == p || strings.HasPrefix(dir, p+"/") {
-				return i, p
-			}
+	for i, p := range order {
+		if dir == p || strings.HasPrefix(dir, p+"/") {
+			return i, p
 		}
 	}
 	return -1, ""
@@ -48,25 +48,34 @@ func layerOf(dir string) (layer int, pkg string) {
 
 func TestLayering(t *testing.T) {
 	for _, s := range sources(t) {
-		layer, pkg := layerOf(s.dir)
-		if layer < 0 {
-			t.Errorf("%s: package %s has no layer; add it to internal/testing/tidy/layers_test.go and docs/internals/architecture.md", s.path, s.dir)
+		layer, _ := layerOf(s.dir)
+		if layer < 0 && (path.Dir(s.dir) != "internal" || path.Base(s.path) != "doc.go") {
+			t.Errorf("%s: package %s is in no wing; add it to layers_test.go and docs/internals/architecture.md", s.path, s.dir)
 			continue
 		}
-		if s.test { // tests may import from any layer
+		if s.test { // tests may import from any wing
 			continue
 		}
-		for _, path := range s.imports() {
-			dir, ours := strings.CutPrefix(path, module+"/")
-			if !ours {
-				continue
+		for _, imported := range s.imports() {
+			if dir, ours := strings.CutPrefix(imported, module+"/"); ours {
+				if l, _ := layerOf(dir); l > layer {
+					t.Errorf("%s imports %s, which comes after it", s.path, imported)
+				}
 			}
-			l, p := layerOf(dir)
-			if p == pkg || slices.Contains(within[pkg], p) {
-				continue
-			}
-			if l >= layer {
-				t.Errorf("%s: layer %d imports %s of layer %d", s.path, layer, path, l)
+		}
+	}
+}
+
+// Each wing has a doc.go that names its packages.
+func TestWingsAreDescribed(t *testing.T) {
+	for _, w := range wings {
+		text, err := os.ReadFile(path.Join(root, "internal", w.name, "doc.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name := range strings.FieldsSeq(w.packages) {
+			if name != "." && !regexp.MustCompile(`\b`+name+`\b`).Match(text) {
+				t.Errorf("internal/%s/doc.go does not name %s", w.name, name)
 			}
 		}
 	}
@@ -74,8 +83,8 @@ func TestLayering(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/devcluster", "internal/testing/sim", "internal/testing/sim/simnet"},
-	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/devcluster", "internal/testing/sim", "internal/testing/sim/simnet", "internal/testing/testkit"},
+	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/devcluster", "internal/testing/sim"},
+	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/cli/bench", "internal/cli/devcluster", "internal/testing/sim", "internal/testing/testkit"},
 	"net/http":              {"internal/node/httpapi", "internal/cli", "internal/cli/bench", "internal/node/broker", "internal/remote/bucket", "internal/views/table"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},

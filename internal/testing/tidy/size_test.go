@@ -6,20 +6,53 @@ import (
 	"go/format"
 	"path"
 	"regexp"
+	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 const (
-	maxFileLines     = 500
-	maxFunctionLines = 70
+	maxFileLines      = 500
+	maxFunctionLines  = 70
+	maxCommentColumns = 100 // a tab takes 4
 )
+
+func isComment(line []byte) bool { return bytes.HasPrefix(bytes.TrimLeft(line, "\t"), []byte("//")) }
+
+// codeLines counts the lines that are not comments, so that no limit rewards a compressed comment.
+func codeLines(text []byte) (n int) {
+	for line := range bytes.Lines(text) {
+		if !isComment(line) {
+			n++
+		}
+	}
+	return n
+}
+
+// Comments on lines of their own wrap, but for their indented blocks and directives.
+func TestCommentsWrap(t *testing.T) {
+	for _, s := range sources(t) {
+		for _, group := range s.file.Comments {
+			for _, c := range group.List {
+				at := s.fset.Position(c.Pos())
+				indent := s.text[at.Offset-at.Column+1 : at.Offset]
+				if len(bytes.Trim(indent, "\t")) > 0 || !strings.HasPrefix(c.Text, "// ") {
+					continue
+				}
+				if n := 4*len(indent) + utf8.RuneCountInString(c.Text); n > maxCommentColumns {
+					t.Errorf("%s:%d: wrap this comment of %d columns at %d", s.path, at.Line, n, maxCommentColumns)
+				}
+			}
+		}
+	}
+}
 
 func TestSizes(t *testing.T) {
 	for _, s := range sources(t) {
 		if s.test || path.Dir(s.dir) == "test" {
 			continue
 		}
-		if n := bytes.Count(s.text, []byte("\n")); n > maxFileLines {
+		if n := codeLines(s.text); n > maxFileLines {
 			t.Errorf("%s has %d lines, limit %d: split it along the request path", s.path, n, maxFileLines)
 		}
 		for _, decl := range s.file.Decls {
@@ -27,7 +60,7 @@ func TestSizes(t *testing.T) {
 			if !ok {
 				continue
 			}
-			if n := s.fset.Position(fn.End()).Line - s.fset.Position(fn.Pos()).Line + 1; n > maxFunctionLines {
+			if n := codeLines(s.text[s.fset.Position(fn.Pos()).Offset:s.fset.Position(fn.End()).Offset]); n > maxFunctionLines {
 				t.Errorf("%s: %s has %d lines, limit %d", s.path, fn.Name.Name, n, maxFunctionLines)
 			}
 		}

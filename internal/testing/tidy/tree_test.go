@@ -13,7 +13,10 @@ import (
 	"testing"
 )
 
-const module = "chronik"
+const (
+	module = "chronik"
+	root   = "../../.."
+)
 
 // source is one hand-written Go file of the module.
 type source struct {
@@ -40,7 +43,6 @@ func sources(t *testing.T) []source {
 
 // parseTree parses the files once for all tests.
 var parseTree = sync.OnceValues(func() (all []source, err error) {
-	const root = "../../.."
 	for _, top := range []string{"internal", "cmd", "test"} {
 		err := filepath.WalkDir(filepath.Join(root, top), func(path string, d fs.DirEntry, err error) error {
 			if err != nil {
@@ -52,7 +54,7 @@ var parseTree = sync.OnceValues(func() (all []source, err error) {
 			if d.IsDir() || !strings.HasSuffix(path, ".go") {
 				return nil
 			}
-			s, err := parse(root, path)
+			s, err := parse(path)
 			if err == nil && !ast.IsGenerated(s.file) {
 				all = append(all, s)
 			}
@@ -65,7 +67,7 @@ var parseTree = sync.OnceValues(func() (all []source, err error) {
 	return all, nil
 })
 
-func parse(root, path string) (source, error) {
+func parse(path string) (source, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return source{}, err

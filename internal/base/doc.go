@@ -1,0 +1,7 @@
+// Package base holds what all other wings use. Nothing in it knows of a cluster.
+//
+//   - kafka, wire, record: Kafka's types and errors, its frames, and record batches
+//   - config, acl, compat: all keys; access rules; the levels at which releases work together
+//   - clock, vfs: time and files, which simulations replace
+//   - certs, textfile, histogram, loglevel: certificates, text encodings, latencies, log levels
+package base

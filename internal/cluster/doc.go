@@ -1,0 +1,8 @@
+// Package cluster holds what makes nodes a cluster. In a failover, the controller fences the silent
+// broker and elects leaders, the metadata carry that to all nodes, and each replica takes its role.
+//
+//   - metadata, controller: the replicated state of the cluster, and the decisions that change it
+//   - peer, membership: connections between nodes; a broker's registration, heartbeats and lease
+//   - replica, replication: partitions as leaders and followers; the streams between them
+//   - rebalance, bounds: plans that move replicas; the offsets of partitions on other nodes
+package cluster

@@ -1,0 +1,6 @@
+// Package coord holds the coordinators: state machines whose log is a partition of a topic.
+//
+//   - coordinator: the runtime, which answers an operation once its records are committed
+//   - group: consumer groups and their offsets
+//   - txn: transactions and producer IDs
+package coord

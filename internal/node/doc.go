@@ -1,0 +1,8 @@
+// Package node holds the running server. A produce request passes listener, then kafkaapi, which
+// appends to a replica of the wing cluster.
+//
+//   - listener, kafkaapi: connections of Kafka clients; a handler for each API
+//   - httpapi: /v1, metrics and health checks
+//   - auth, quota, auditlog: logins, limits of clients, and the log of refusals and changes
+//   - broker: assembles a node from all wings
+package node

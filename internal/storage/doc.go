@@ -1,0 +1,7 @@
+// Package storage holds what keeps records on one node's disk. An append goes from store to the
+// partition's log and to the wal, and is durable when the wal has synced its group.
+//
+//   - wal: a write-ahead log with group commit
+//   - log: the segments, indexes and producer state of one partition
+//   - store: the data directory, with recovery, checkpoints and retention
+package storage

@@ -111,7 +111,7 @@ func (p *Partition) readProducers(ctx context.Context) {
 	p.mu.Unlock()
 	switch {
 	case errors.Is(err, kafka.ErrCorruptMessage) && p.node.clock.Now().Sub(e.since) >= producersLostAfter:
-		p.node.log.Error("the bucket has lost the state of the producers at the end of the tier; a batch that they repeat now may be stored twice",
+		p.node.log.Error("the bucket has lost the state of the producers at the end of the tier; retried batches may be duplicated",
 			"topic", p.topic, "partition", p.id.Partition, "tierEnd", int64(e.tier.End), "error", err)
 		producers, err = nil, nil
 	case err != nil && before == nil:

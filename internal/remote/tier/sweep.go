@@ -71,7 +71,7 @@ type sweeper struct {
 	shares    []metadata.OffsetRange
 	abandoned time.Time // objects older than this are not part of a running upload
 
-	part *format.Manifest // the manifest that lists the objects from partStart to partEnd
+	part *format.Manifest // the manifest that lists the objects in the range below
 	from kafka.Offset
 	to   kafka.Offset
 }

@@ -1,3 +1,4 @@
-// Package tidy contains tests of the source tree: the layers of packages (the table in layers_test.go is also in
-// docs/internals/architecture.md), reserved imports, sizes of files and functions, doc.go files, gofmt and file names.
+// Package tidy contains tests of the source tree: the order of wings and packages, reserved
+// imports, sizes of files and functions, the width of comments, doc.go files, gofmt and file names;
+// and the links and paragraphs of the manual.
 package tidy

@@ -98,7 +98,7 @@ func (n not) needles() []clause { return nil }
 
 func (n not) fieldsOnly() bool { return n.condition.fieldsOnly() }
 
-// inPartitions matches the records of one partition.
+// inPartition matches the records of one partition.
 type inPartition int32
 
 func (p inPartition) matches(_ *text.Splitter, partition int32) bool { return partition == int32(p) }

@@ -3,5 +3,6 @@
 //   - kafka, wire, record: Kafka's types and errors, its frames, and record batches
 //   - config, acl, compat: all keys; access rules; the levels at which releases work together
 //   - clock, vfs: time and files, which simulations replace
-//   - certs, textfile, histogram, loglevel: certificates, text encodings, latencies, log levels
+//   - certs, textfile, crc32c: certificates, text encodings, checksums
+//   - histogram, loglevel: latencies, log levels
 package base

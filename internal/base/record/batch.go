@@ -3,9 +3,9 @@ package record
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 )
 
@@ -48,8 +48,6 @@ const (
 	NoSequence      int32               = -1
 	NoProducerEpoch kafka.ProducerEpoch = -1
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // TimestampType says whether a batch's timestamps were set by the producer or by the leader (message.timestamp.type).
 type TimestampType uint8
@@ -123,7 +121,7 @@ func (b Batch) HasProducerID() bool { return b.ProducerID() != kafka.NoProducerI
 func (b Batch) Records() []byte { return b[HeaderSize:b.Size()] }
 
 // ComputeCRC returns the CRC-32C of everything from the attributes on.
-func (b Batch) ComputeCRC() uint32 { return crc32.Checksum(b[offAttributes:b.Size()], castagnoli) }
+func (b Batch) ComputeCRC() uint32 { return crc32c.Sum(b[offAttributes:b.Size()]) }
 
 // VerifyCRC reports whether the stored CRC matches. The CRC does not cover base offset and leader epoch.
 func (b Batch) VerifyCRC() bool { return b.CRC() == b.ComputeCRC() }

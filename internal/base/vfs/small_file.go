@@ -4,9 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"path"
+
+	"chronik/internal/base/crc32c"
 )
 
 // TempSuffix ends the name under which ReplaceFile writes the new content. A crash may leave such a file behind.
@@ -76,11 +77,9 @@ type Format struct {
 	}
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // Seal appends the checksum to a file's content.
 func (f *Format) Seal(content []byte) []byte {
-	return f.Order.AppendUint32(content, crc32.Checksum(content, castagnoli))
+	return f.Order.AppendUint32(content, crc32c.Sum(content))
 }
 
 // Check returns an error if a file is not a valid file of this format.
@@ -91,7 +90,7 @@ func (f *Format) Check(file []byte) error {
 		return fmt.Errorf("wrong file type: it does not begin with %q", f.Magic)
 	case sumAt < f.HeaderSize:
 		return fmt.Errorf("truncated to %d bytes", len(file))
-	case f.Order.Uint32(file[sumAt:]) != crc32.Checksum(file[:sumAt], castagnoli):
+	case f.Order.Uint32(file[sumAt:]) != crc32c.Sum(file[:sumAt]):
 		return errors.New("checksum mismatch")
 	case f.Order.Uint16(file[8:]) != f.Version:
 		return fmt.Errorf("format version %d is not supported; this release reads version %d", f.Order.Uint16(file[8:]), f.Version)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net"
 	"os"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"chronik/internal/base/crc32c"
 )
 
 const (
@@ -216,7 +217,6 @@ func (s *ceilingLeader) acks(conn net.Conn, position *atomic.Uint64) {
 
 func (s *ceilingLeader) serve(conn net.Conn) {
 	defer func() { _ = conn.Close() }()
-	table := crc32.MakeTable(crc32.Castagnoli)
 	in := bufio.NewReaderSize(conn, 64<<10)
 	var size [4]byte
 	var buf []byte
@@ -232,7 +232,7 @@ func (s *ceilingLeader) serve(conn net.Conn) {
 		if _, err := io.ReadFull(in, buf); err != nil {
 			return
 		}
-		_ = crc32.Checksum(buf, table) // a log has to compute a checksum for each payload
+		_ = crc32c.Sum(buf) // a log has to compute a checksum for each payload
 		s.mu.Lock()
 		for len(s.mu.group) > 0 && len(s.mu.group)+n > ceilingGroupMax {
 			s.mu.Unlock()

@@ -3,13 +3,13 @@ package metadata
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"iter"
 
 	"google.golang.org/protobuf/proto"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
+	"chronik/internal/base/crc32c"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -30,8 +30,6 @@ const (
 	chunkBytes    = 128 << 10 // of items, after which a chunk ends
 	chunkBytesMax = 64 << 20
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Snapshot yields the image in chunks of about 128 KiB. Equal images have equal bytes. Each chunk is valid until the next one.
 func (img *Image) Snapshot() iter.Seq[[]byte] {
@@ -95,7 +93,7 @@ func (w *chunkWriter) flush(flags byte) bool {
 }
 
 func chunkCRC(chunk []byte) uint32 {
-	return crc32.Update(crc32.Checksum(chunk[:16], castagnoli), castagnoli, chunk[chunkHeader:])
+	return crc32c.Update(crc32c.Sum(chunk[:16]), chunk[chunkHeader:])
 }
 
 // items yields the image in the order of the format.

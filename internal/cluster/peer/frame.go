@@ -3,8 +3,9 @@ package peer
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"io"
+
+	"chronik/internal/base/crc32c"
 )
 
 // A frame is the CRC-32C of what follows, the length of the body, the type, and the body.
@@ -20,8 +21,6 @@ const (
 // keptBufferSize bounds the buffer that a connection keeps after a large frame.
 const keptBufferSize = 4 << 20
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // beginFrame appends a header, which endFrame completes.
 func beginFrame(b []byte, typ byte) []byte {
 	return append(b, 0, 0, 0, 0, 0, 0, 0, 0, typ)
@@ -31,7 +30,7 @@ func beginFrame(b []byte, typ byte) []byte {
 func endFrame(b []byte, start int) {
 	frame := b[start:]
 	binary.LittleEndian.PutUint32(frame[4:], uint32(len(frame)-headerSize))
-	binary.LittleEndian.PutUint32(frame, crc32.Checksum(frame[4:], castagnoli))
+	binary.LittleEndian.PutUint32(frame, crc32c.Sum(frame[4:]))
 }
 
 // frameReader reads frames, in its own buffer if they fit. For a large frame, memory grows as the bytes arrive, so a false
@@ -70,7 +69,7 @@ func (r *frameReader) next() (typ byte, body []byte, err error) {
 	if uint64(length) > uint64(r.max) {
 		return 0, nil, fmt.Errorf("frame of %d bytes exceeds the limit of %d", length, r.max)
 	}
-	sum := crc32.Checksum(header[4:], castagnoli)
+	sum := crc32c.Sum(header[4:])
 	if size := headerSize + int(length); size <= len(r.buf) {
 		if err := r.fill(size); err != nil {
 			return 0, nil, unexpected(err)
@@ -83,7 +82,7 @@ func (r *frameReader) next() (typ byte, body []byte, err error) {
 			return 0, nil, err
 		}
 	}
-	if got := crc32.Update(sum, castagnoli, body); got != want {
+	if got := crc32c.Update(sum, body); got != want {
 		return 0, nil, fmt.Errorf("checksum mismatch in a frame of %d bytes: got %08x, want %08x", length, got, want)
 	}
 	return typ, body, nil

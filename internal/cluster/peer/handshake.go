@@ -4,11 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"net"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 )
 
@@ -96,7 +96,7 @@ func (id Identity) appendRelease(b []byte) []byte {
 func sealed(message []byte) []byte {
 	b := append(make([]byte, 0, 12+len(message)), magic...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(message)))
-	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(message, castagnoli))
+	b = binary.LittleEndian.AppendUint32(b, crc32c.Sum(message))
 	return append(b, message...)
 }
 
@@ -125,7 +125,7 @@ func readSealed(r io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(r, message); err != nil {
 		return nil, unexpected(err)
 	}
-	if crc32.Checksum(message, castagnoli) != binary.LittleEndian.Uint32(head[8:]) {
+	if crc32c.Sum(message) != binary.LittleEndian.Uint32(head[8:]) {
 		return nil, errors.New("checksum mismatch in the handshake")
 	}
 	return message, nil

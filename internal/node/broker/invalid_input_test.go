@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"encoding/binary"
-	"hash/crc32"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/testing/testkit"
 )
 
@@ -42,7 +42,7 @@ func invalidInput(r *rand.Rand) map[string][]byte {
 	binary.LittleEndian.PutUint32(hello[4:], 100)
 	broken := bytes.Clone(hello)
 	message := make([]byte, 100)
-	binary.LittleEndian.PutUint32(broken[8:], crc32.Checksum(message, crc32.MakeTable(crc32.Castagnoli)))
+	binary.LittleEndian.PutUint32(broken[8:], crc32c.Sum(message))
 	return map[string][]byte{
 		"nothing": nil, "random": random, "start of a large frame": {6, 0, 0, 0, 1, 2, 3}, "half a request": whole[:len(whole)/2],
 		"pipelined requests":   bytes.Repeat(whole, 300),

@@ -5,12 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -148,7 +148,7 @@ func OpenPack(r io.ReaderAt, size int64) (*Pack, error) {
 		tail = tail[int64(len(tail))-need:]
 	}
 	index, ends := tail[:sections[0].length], tail[sections[0].length:][:sections[1].length]
-	if crc32.Checksum(index, castagnoli) != sections[0].crc || crc32.Checksum(ends, castagnoli) != sections[1].crc {
+	if crc32c.Sum(index) != sections[0].crc || crc32c.Sum(ends) != sections[1].crc {
 		return nil, errors.New("checksum mismatch in the sections of a pack")
 	}
 	if err := errors.Join(p.decodeIndex(index), p.decodeEnds(ends)); err != nil {
@@ -194,7 +194,7 @@ func decodePackFooter(b []byte, size int64) (*Pack, [packSections]section, error
 
 // Check returns why b is not the content of an entry; nil if it is.
 func (e *PackEntry) Check(b []byte) error {
-	if int64(len(b)) != e.Length || crc32.Checksum(b, castagnoli) != e.CRC {
+	if int64(len(b)) != e.Length || crc32c.Sum(b) != e.CRC {
 		return fmt.Errorf("checksum mismatch in the %d bytes from position %d", e.Length, e.Position)
 	}
 	for next := e.Start; len(b) > 0; {

@@ -3,12 +3,12 @@ package format
 import (
 	"bytes"
 	"encoding/binary"
-	"hash/crc32"
 	"math/rand/v2"
 	"reflect"
 	"testing"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/bucket"
@@ -216,7 +216,7 @@ func sealPack(b []byte) []byte {
 		if length > end {
 			return b
 		}
-		binary.BigEndian.PutUint32(footer[32+8*i:], crc32.Checksum(b[end-length:end], castagnoli))
+		binary.BigEndian.PutUint32(footer[32+8*i:], crc32c.Sum(b[end-length:end]))
 		end -= length
 	}
 	copy(footer, packFormat.Seal(bytes.Clone(footer[:packFooterSize-4])))

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 )
@@ -40,7 +40,7 @@ func (w *PackWriter) Add(log PackSource, p kafka.TopicPartition, epoch kafka.Lea
 		return from, err
 	}
 	e := PackEntry{Partition: p, LeaderEpoch: epoch, Start: from, End: next, Position: int64(at), Length: int64(len(b) - at),
-		CRC: crc32.Checksum(b[at:], castagnoli), MaxTimestamp: record.NoTimestamp}
+		CRC: crc32c.Sum(b[at:]), MaxTimestamp: record.NoTimestamp}
 	if err := w.include(&e, b[at:]); err != nil {
 		return from, err
 	}
@@ -98,7 +98,7 @@ func (w *PackWriter) Finish(cluster string, node kafka.BrokerID, millis int64, e
 		if len(b) > packSectionsMax {
 			return nil, fmt.Errorf("a section of the pack has %d bytes, limit %d", len(b), packSectionsMax)
 		}
-		sections[i] = section{uint32(len(b)), crc32.Checksum(b, castagnoli)}
+		sections[i] = section{uint32(len(b)), crc32c.Sum(b)}
 		content = append(content, b...)
 	}
 	return append(content, p.encodeFooter(sections)...), nil

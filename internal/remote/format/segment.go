@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"sort"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -38,7 +38,6 @@ const (
 
 var (
 	footerFormat = vfs.Format{Magic: "chronARC", Version: 1, HeaderSize: footerSize - 4, Order: binary.BigEndian}
-	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
 )
 
 // Footer is the last part of a segment object.
@@ -199,7 +198,7 @@ func readAt(r io.ReaderAt, b []byte, at int64) error {
 }
 
 func (s section) check(b []byte, i int) ([]byte, error) {
-	if crc32.Checksum(b, castagnoli) != s.crc {
+	if crc32c.Sum(b) != s.crc {
 		return nil, fmt.Errorf("checksum mismatch in the section of the %s", [sections]string{"producers", "leader epochs", "aborted transactions", "index"}[i])
 	}
 	return b, nil
@@ -224,7 +223,7 @@ func (s *Segment) FindTime(millis int64) (i int, ok bool) {
 func (s *Segment) Check(i int, b []byte) error { return s.CheckSummed(i, b, Sum(0, b)) }
 
 // Sum adds bytes to the checksum of an interval, which is 0 at first. It costs much less while the bytes are in the processor's caches.
-func Sum(sum uint32, b []byte) uint32 { return crc32.Update(sum, castagnoli, b) }
+func Sum(sum uint32, b []byte) uint32 { return crc32c.Update(sum, b) }
 
 // CheckSummed is Check for b with a known checksum.
 func (s *Segment) CheckSummed(i int, b []byte, sum uint32) error {

@@ -3,9 +3,9 @@ package format
 import (
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
@@ -71,7 +71,7 @@ func NewWriter(source Source, r Range) (*Writer, error) {
 }
 
 func (w *Writer) add(i int, b []byte) {
-	w.footer.sections[i] = section{uint32(len(b)), crc32.Checksum(b, castagnoli)}
+	w.footer.sections[i] = section{uint32(len(b)), crc32c.Sum(b)}
 	w.middle = append(w.middle, b...)
 }
 
@@ -150,7 +150,7 @@ func (w *Writer) include(b record.Batch) error {
 	}
 	s := &w.steps[len(w.steps)-1]
 	s.Length += int64(len(b))
-	s.CRC = crc32.Update(s.CRC, castagnoli, b)
+	s.CRC = crc32c.Update(s.CRC, b)
 	if b.Count() > 0 {
 		s.MaxTimestamp = max(s.MaxTimestamp, b.MaxTimestamp())
 		w.footer.MaxTimestamp = max(w.footer.MaxTimestamp, b.MaxTimestamp())
@@ -172,7 +172,7 @@ func (w *Writer) finish() error {
 		w.steps = append(w.steps, Interval{Offset: w.r.End, MaxTimestamp: record.NoTimestamp})
 	}
 	index := appendIndex(nil, w.steps)
-	w.footer.sections[sectionIndex].crc = crc32.Checksum(index, castagnoli)
+	w.footer.sections[sectionIndex].crc = crc32c.Sum(index)
 	w.rest = append(append(w.middle, index...), w.footer.encode()...)
 	w.ended = true
 	return nil

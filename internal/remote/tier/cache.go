@@ -2,7 +2,6 @@ package tier
 
 import (
 	"fmt"
-	"hash/crc32"
 	"log/slog"
 	"path"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -86,8 +86,6 @@ const (
 	// wantedFor is how long a part that nobody has used counts as downloaded ahead. Its consumer may have gone away.
 	wantedFor = 30 * time.Second
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func openCache(o *ReaderOptions) (*cache, error) {
 	if err := o.FS.RemoveAll(o.Dir); err != nil {
@@ -182,7 +180,7 @@ func (c *cache) toFile(p *cachedPart) bool {
 	}
 	defer func() { _ = b.Close() }()
 	name := path.Join(c.dir, strconv.FormatInt(c.files.Add(1), 10))
-	p.sum = crc32.Checksum(b.batches, castagnoli)
+	p.sum = crc32c.Sum(b.batches)
 	if err := c.write(name, b.batches); err != nil {
 		_ = c.fs.Remove(name)
 		c.warn("cannot write to the cache of tiered records", err)

@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -117,7 +117,7 @@ func (c *cache) verify(f vfs.File, p *cachedPart) error {
 		}
 	}
 	p.intact.Store(0)
-	sum := crc32.New(castagnoli)
+	sum := crc32c.New()
 	n, err := io.Copy(sum, io.NewSectionReader(f, 0, p.size))
 	switch {
 	case err != nil:

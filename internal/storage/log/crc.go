@@ -1,9 +1,9 @@
 package log
 
 import (
-	"hash/crc32"
 	"sync"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/record"
 )
 
@@ -59,7 +59,7 @@ const crcFromHeader = 21
 // crcOfBatch returns the CRC of a whole batch whose own CRC is valid.
 func crcOfBatch(b record.Batch) uint32 {
 	if len(b) < 4096 {
-		return crc32.Checksum(b, castagnoli)
+		return crc32c.Sum(b)
 	}
-	return combineCRC(crc32.Checksum(b[:crcFromHeader], castagnoli), b.CRC(), int64(len(b)-crcFromHeader))
+	return combineCRC(crc32c.Sum(b[:crcFromHeader]), b.CRC(), int64(len(b)-crcFromHeader))
 }

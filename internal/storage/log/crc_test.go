@@ -1,9 +1,10 @@
 package log
 
 import (
-	"hash/crc32"
 	"math/rand/v2"
 	"testing"
+
+	"chronik/internal/base/crc32c"
 )
 
 func TestCombineCRC(t *testing.T) {
@@ -18,8 +19,8 @@ func TestCombineCRC(t *testing.T) {
 	}
 	for _, n := range lengths {
 		at := rng.IntN(len(whole) - n)
-		a, b := crc32.Checksum(whole[:at], castagnoli), crc32.Checksum(whole[at:at+n], castagnoli)
-		if got, want := combineCRC(a, b, int64(n)), crc32.Checksum(whole[:at+n], castagnoli); got != want {
+		a, b := crc32c.Sum(whole[:at]), crc32c.Sum(whole[at:at+n])
+		if got, want := combineCRC(a, b, int64(n)), crc32c.Sum(whole[:at+n]); got != want {
 			t.Errorf("%d bytes after %d: %08x, want %08x", n, at, got, want)
 		}
 	}

@@ -3,9 +3,9 @@ package log
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math/bits"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 )
@@ -20,8 +20,6 @@ const (
 
 // indexFormat covers only the header: the entries follow, each with its own checksum.
 var indexFormat = vfs.Format{Magic: "chronIDX", Version: 1, HeaderSize: indexHeaderSize - 4, Order: binary.BigEndian}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // entry describes an interval: consecutive complete batches. The intervals of a segment are contiguous.
 type entry struct {
@@ -50,7 +48,7 @@ func (e *entry) append(dst []byte, base kafka.Offset, ordinal int) []byte {
 // entryCheck returns the CRC-32C of an entry's fields, starting from a value derived from the segment and the position.
 func entryCheck(b []byte, base kafka.Offset, ordinal int) uint32 {
 	seed := uint32(base) ^ uint32(base>>32) ^ bits.RotateLeft32(uint32(ordinal), 16)
-	return crc32.Update(seed, castagnoli, b[:indexEntrySize-4])
+	return crc32c.Update(seed, b[:indexEntrySize-4])
 }
 
 // parseEntry decodes an entry; ok is false if its checksum does not match.

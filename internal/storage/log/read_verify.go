@@ -2,9 +2,9 @@ package log
 
 import (
 	"errors"
-	"hash/crc32"
 	"sync"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 )
@@ -179,7 +179,7 @@ func (v *verification) matches(e *entry, end int64) bool {
 			return false
 		}
 		b = b[:min(int64(len(b)), e.end()-at)]
-		crc = crc32.Update(crc, castagnoli, b)
+		crc = crc32c.Update(crc, b)
 		at += int64(len(b))
 	}
 	return crc == e.crc

@@ -2,15 +2,15 @@ package log
 
 import (
 	"fmt"
-	"hash/crc32"
 	"path"
 	"slices"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 )
 
-func checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
+func checksum(b []byte) uint32 { return crc32c.Sum(b) }
 
 // Replay repeats an append from the WAL during recovery: batches with offsets, at their original position (Base and Position of
 // the placement). ErrNotAtEnd means that the log ends elsewhere or the epoch is below the last one: the operation is older than

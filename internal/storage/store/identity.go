@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"path"
 
@@ -23,8 +22,6 @@ const (
 	clusterIDMax  = 255
 	nodeFixedSize = 8 + 4 + 16 + 4 + 2
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var nodeFormat = vfs.Format{Magic: "CHRNNODE", Version: 1, HeaderSize: nodeFixedSize, Order: binary.LittleEndian}
 

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"path"
 	"slices"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/wal"
@@ -161,7 +161,7 @@ func (in *inspection) checkReference(rec wal.Record) error {
 	}
 	defer f.Close()
 	b := make([]byte, op.length)
-	if n, _ := f.ReadAt(b, op.position); n < len(b) || crc32.Checksum(b, castagnoli) != op.crc {
+	if n, _ := f.ReadAt(b, op.position); n < len(b) || crc32c.Sum(b) != op.crc {
 		in.report(Problem{name, op.position, fmt.Sprintf("wrong CRC of %d bytes of WAL record %d (offset %d)", op.length, rec.LSN, op.first)})
 	}
 	return nil

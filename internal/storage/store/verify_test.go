@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"strings"
 	"testing"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/wal"
 )
@@ -87,7 +87,7 @@ func FuzzCheckpointDecode(f *testing.F) {
 	f.Add(c.encode()[:50], false)
 	f.Fuzz(func(t *testing.T, b []byte, seal bool) {
 		if seal && len(b) > 4 {
-			b = binary.LittleEndian.AppendUint32(b[:len(b)-4:len(b)-4], crc32.Checksum(b[:len(b)-4], castagnoli))
+			b = binary.LittleEndian.AppendUint32(b[:len(b)-4:len(b)-4], crc32c.Sum(b[:len(b)-4]))
 		}
 		c, err := decodeCheckpoint(b)
 		if err == nil && len(c.partitions)*checkpointEntrySize > len(b) {

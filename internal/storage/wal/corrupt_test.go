@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/vfs"
 )
 
@@ -223,7 +223,7 @@ func TestUnknownVersion(t *testing.T) {
 	b := make([]byte, fileHeader)
 	f.ReadAt(b, 0)
 	b[8] = 9
-	binary.LittleEndian.PutUint32(b[40:], crc32.Checksum(b[:40], castagnoli))
+	binary.LittleEndian.PutUint32(b[40:], crc32c.Sum(b[:40]))
 	f.WriteAt(b, 0)
 	f.Close()
 	if _, err := Open(Options{FS: fs, Dir: "wal"}); err == nil || !strings.Contains(err.Error(), "format version 9") {

@@ -3,7 +3,8 @@ package wal
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
+
+	"chronik/internal/base/crc32c"
 )
 
 // The format on disk, see docs/internals/format/wal.md. All numbers are little-endian.
@@ -22,8 +23,6 @@ const (
 	recordBytesMax = byReferenceBit - 1
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // header is the content of a file's first block.
 type header struct {
 	number uint64 // counts the uses of all files
@@ -38,7 +37,7 @@ func (h header) encode(block []byte) {
 	binary.LittleEndian.PutUint64(block[16:], h.number)
 	binary.LittleEndian.PutUint64(block[24:], h.salt)
 	binary.LittleEndian.PutUint64(block[32:], uint64(h.first))
-	binary.LittleEndian.PutUint32(block[40:], crc32.Checksum(block[:40], castagnoli))
+	binary.LittleEndian.PutUint32(block[40:], crc32c.Sum(block[:40]))
 }
 
 // headerState is the result of decoding a header.
@@ -59,7 +58,7 @@ func decodeHeader(b []byte) (h header, state headerState, err error) {
 	if isZero(b) {
 		return h, headerZero, nil
 	}
-	if binary.LittleEndian.Uint64(b) != fileMagic || binary.LittleEndian.Uint32(b[40:]) != crc32.Checksum(b[:40], castagnoli) {
+	if binary.LittleEndian.Uint64(b) != fileMagic || binary.LittleEndian.Uint32(b[40:]) != crc32c.Sum(b[:40]) {
 		return h, headerDamaged, nil
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != formatVersion {
@@ -121,7 +120,7 @@ func sealGroup(b []byte, h header, count int, first, referencesUntil LSN) {
 func groupCRC(b []byte, salt uint64) uint32 {
 	var s [8]byte
 	binary.LittleEndian.PutUint64(s[:], salt)
-	return crc32.Update(crc32.Checksum(s[:], castagnoli), castagnoli, b[8:])
+	return crc32c.Update(crc32c.Sum(s[:]), b[8:])
 }
 
 func align(n int64) int64 { return (n + groupAlign - 1) &^ (groupAlign - 1) }

@@ -4,12 +4,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"unicode"
 
 	"golang.org/x/text/unicode/norm"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 )
@@ -26,8 +26,7 @@ const (
 )
 
 var (
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	le         = binary.LittleEndian
+	le = binary.LittleEndian
 )
 
 // Rules is the version of the rules by which records become words, fields and numbers. A file of
@@ -35,7 +34,7 @@ var (
 const Rules = 2
 
 // rules also identifies the tables of Unicode.
-var rules = crc32.Checksum(fmt.Appendf(nil, "%s %s %d", unicode.Version, norm.Version, Rules), castagnoli)
+var rules = crc32c.Sum(fmt.Appendf(nil, "%s %s %d", unicode.Version, norm.Version, Rules))
 
 // ErrDamaged is returned for a file that is not as it was written, or was written by other rules.
 var ErrDamaged = errors.New("damaged index file")
@@ -100,7 +99,7 @@ func (r *Range) load(number int) error {
 }
 
 func pageSum(number int, content []byte) uint32 {
-	return crc32.Update(uint32(number), castagnoli, content)
+	return crc32c.Update(uint32(number), content)
 }
 
 func (r *Range) readHead() error {

@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math/rand/v2"
 	"testing"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -166,7 +166,7 @@ func TestFormat(t *testing.T) {
 			words.Split(&record.View{Key: []byte("key"), Value: []byte(value)})
 			f.Add(&words)
 		}
-		sum := crc32.New(castagnoli)
+		sum := crc32c.New()
 		_ = binary.Write(sum, le, f.bits)
 		if got := sum.Sum32(); got != want || Rules != 2 {
 			t.Errorf("the filter has the checksum %#x, want %#x: raise Rules", got, want)

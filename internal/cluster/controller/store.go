@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
@@ -74,7 +75,7 @@ func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (a
 			return nil, answer.Err
 		}
 		// After a loss of leadership retry at once: the loop keeps the command until there is another leader.
-		if hasten := outcome == unknown && !again; !hasten && !c.pause(ctx) {
+		if hasten := outcome == unknown && !again; !hasten && !clock.Sleep(ctx, c.o.Clock, retryPause) {
 			if doubt != nil {
 				return nil, doubt // an earlier attempt may have succeeded
 			}
@@ -145,18 +146,6 @@ func repeatable(command any) bool {
 		return true
 	}
 	return false
-}
-
-// pause waits for retryPause. It returns false if ctx has ended.
-func (c *Controller) pause(ctx context.Context) bool {
-	timer := c.o.Clock.NewTimer(retryPause)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // Execute runs a command that another node forwarded. NOT_CONTROLLER means that this node does not lead and the command was not run.

@@ -9,6 +9,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
@@ -29,7 +30,7 @@ func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, 
 	}
 	is := func(v metadata.Voter) bool { return v.ID == cmd.ID && v.Directory == cmd.Directory }
 	for slices.ContainsFunc(c.Image().Voters(), is) != cmd.Add {
-		if !c.pause(ctx) {
+		if !clock.Sleep(ctx, c.o.Clock, retryPause) {
 			return kafka.ErrRequestTimedOut.With("the change is recorded, but the voters have not changed yet; it may still succeed")
 		}
 	}

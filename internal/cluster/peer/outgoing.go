@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 )
 
@@ -73,7 +74,7 @@ func (o *outgoing) run() {
 			o.failed(err)
 		}
 		if backoff > 0 {
-			o.pause(backoff)
+			clock.Sleep(o.ctx, o.node.opts.Clock, backoff)
 		}
 		backoff = min(max(2*backoff, o.node.opts.Limits.RedialMin), o.node.opts.Limits.RedialMax)
 	}
@@ -94,15 +95,6 @@ func (o *outgoing) inherit() {
 	o.mu.Lock()
 	o.mu.identity, o.mu.known = identity, known
 	o.mu.Unlock()
-}
-
-func (o *outgoing) pause(d time.Duration) {
-	timer := o.node.opts.Clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-	case <-o.ctx.Done():
-	}
 }
 
 // connect dials the peer and shakes hands.

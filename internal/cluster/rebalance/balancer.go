@@ -79,7 +79,7 @@ func (b *Balancer) Run(ctx context.Context) {
 		case <-b.changed:
 		}
 		timer.Stop()
-		if !b.pause(ctx, eventDelay) {
+		if !clock.Sleep(ctx, b.o.Clock, eventDelay) {
 			return
 		}
 		b.Step(ctx)
@@ -102,17 +102,6 @@ func (b *Balancer) untilDue() time.Duration {
 		}
 	}
 	return next
-}
-
-func (b *Balancer) pause(ctx context.Context, d time.Duration) bool {
-	timer := b.o.Clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // watch signals changes after which a step may have something to do.
@@ -234,7 +223,7 @@ func (b *Balancer) lost(img *metadata.Image, c *config.Config) map[kafka.BrokerI
 // Moving is like Cluster, but also measures the rates of the moves in progress, for which it may have to wait a little.
 func (b *Balancer) Moving(ctx context.Context) (Cluster, error) {
 	c, err := b.Cluster(ctx)
-	if err != nil || b.samples.enough(c.Image) || !b.pause(ctx, progressStep) {
+	if err != nil || b.samples.enough(c.Image) || !clock.Sleep(ctx, b.o.Clock, progressStep) {
 		return c, err
 	}
 	return b.Cluster(ctx)

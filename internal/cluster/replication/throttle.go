@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -301,12 +302,12 @@ func (l *link) receivedLate(f *following, r arrival) {
 		}
 		limits[i].budget.spend(charged / limits[i].copies.senders)
 		wait, normal := s.check(now, &limits[i])
-		s.sleep(wait)
+		clock.Sleep(s.ctx, s.clock, wait)
 		for range throttleLook / pauseLook {
 			if !s.paused(&limits[i], normal) || l.anyInSync(self) {
 				break
 			}
-			s.sleep(pauseLook)
+			clock.Sleep(s.ctx, s.clock, pauseLook)
 		}
 	}
 }
@@ -328,19 +329,6 @@ func (l *link) anyInSync(self kafka.BrokerID) bool {
 		}
 	}
 	return false
-}
-
-// sleep waits, at most until the streams are closed.
-func (s *Streams) sleep(d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	t := s.clock.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-	case <-s.ctx.Done():
-	}
 }
 
 func (s *Streams) image() *metadata.Image {

@@ -151,7 +151,7 @@ func (s *shard[M]) run() {
 			level = slog.LevelDebug // Resign follows
 		}
 		log.Log(s.ctx, level, "coordinator shard failed, reloading", "error", err, "backoff", backoff)
-		s.pause(backoff)
+		clock.Sleep(s.ctx, s.rt.opts.Clock, backoff)
 		backoff = min(2*backoff, backoffMax)
 	}
 	s.mu.Lock()
@@ -159,16 +159,6 @@ func (s *shard[M]) run() {
 	s.mu.Unlock()
 	for _, op := range s.takeQueue() {
 		op.fail(s.resigned())
-	}
-}
-
-// pause waits for d, or until the shard is stopped.
-func (s *shard[M]) pause(d time.Duration) {
-	t := s.rt.opts.Clock.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-	case <-s.ctx.Done():
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -152,7 +153,7 @@ func (h *Handlers) createAll(ctx context.Context, commands []metadata.CreateTopi
 				again, slots = append(again, commands[i]), append(slots, i)
 			}
 		}
-		if len(again) == 0 || !h.pause(ctx, creationPause) {
+		if len(again) == 0 || !clock.Sleep(ctx, h.Clock, creationPause) {
 			return results
 		}
 		for i, result := range h.Store.CreateTopics(ctx, again, validateOnly) {

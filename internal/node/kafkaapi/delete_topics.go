@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -194,7 +195,7 @@ func (h *Handlers) deleteOne(ctx context.Context, id kafka.TopicID) error {
 		case tries > 0 && errors.Is(err, kafka.ErrUnknownTopicID):
 			return nil
 		case errors.Is(err, kafka.ErrRequestTimedOut), errors.Is(err, kafka.ErrNotController):
-			if h.pause(ctx, creationPause) {
+			if clock.Sleep(ctx, h.Clock, creationPause) {
 				continue
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 )
 
@@ -34,7 +35,7 @@ func (f *fetch) await(ctx context.Context, wait time.Duration, minBytes, maxByte
 		select {
 		case <-signal:
 			if f.hasRecords() {
-				f.h.pause(ctx, min(wait, fetchPause+time.Duration(len(f.entries))*fetchPausePerPartition))
+				clock.Sleep(ctx, f.h.Clock, min(wait, fetchPause+time.Duration(len(f.entries))*fetchPausePerPartition))
 			}
 		case <-timer.C():
 			f.readOnce(minBytes, maxBytes)

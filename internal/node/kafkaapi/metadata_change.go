@@ -22,18 +22,6 @@ func (h *Handlers) within(ctx context.Context, millis int32) (context.Context, c
 	return ctx, func() { timer.Stop(); cancel(context.Canceled) }
 }
 
-// pause waits for d. It returns false if ctx ended.
-func (h *Handlers) pause(ctx context.Context, d time.Duration) bool {
-	timer := h.Clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // clientError maps the error of a metadata change to the client's error.
 func (h *Handlers) clientError(what string, err error) error {
 	var known *kafka.Error

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 )
 
@@ -33,7 +34,7 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 		if _, now, led := p.Leader(); !led || now != epoch {
 			return 0, kafka.ErrNotLeaderOrFollower.With("the leader of %s-%d has changed", p.Topic(), id.Partition)
 		}
-		if !m.sleep(ctx, flushPoll) {
+		if !clock.Sleep(ctx, m.o.Clock, flushPoll) {
 			return 0, kafka.ErrRequestTimedOut.With("%s-%d: the records before offset %d are not in the bucket yet; %s", p.Topic(), id.Partition, end, status.reason())
 		}
 	}

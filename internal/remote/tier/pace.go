@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 )
 
@@ -83,7 +84,7 @@ func (p *pacer) wait(ctx context.Context, m *Manager, n, rate int64) error {
 	pause := p.next.Sub(now)
 	p.next = p.next.Add(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
 	p.mu.Unlock()
-	if pause > 0 && !m.sleep(ctx, pause) {
+	if pause > 0 && !clock.Sleep(ctx, m.o.Clock, pause) {
 		return ctx.Err()
 	}
 	return nil

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -139,7 +139,7 @@ func (r *turn) change(ctx context.Context, cmd metadata.ChangeTier) error {
 			return fmt.Errorf("%w: %w", errRefused, err)
 		}
 		doubt = true
-		if !r.leads() || !r.m.sleep(ctx, pause) {
+		if !r.leads() || !clock.Sleep(ctx, r.m.o.Clock, pause) {
 			return fmt.Errorf("%w: %w", errUnknown, err)
 		}
 	}
@@ -158,16 +158,4 @@ func refuses(err error) bool {
 		}
 	}
 	return false
-}
-
-// sleep returns false if ctx ends first.
-func (m *Manager) sleep(ctx context.Context, d time.Duration) bool {
-	t := m.o.Clock.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -55,7 +56,7 @@ func (s *Service) index() {
 			x.sweep()
 			swept = now
 		}
-		if more := x.pass(s.ctx); !more && !wait(s.ctx, s.o.Clock, indexInterval) {
+		if more := x.pass(s.ctx); !more && !clock.Sleep(s.ctx, s.o.Clock, indexInterval) {
 			return
 		}
 	}

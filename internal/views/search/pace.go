@@ -4,6 +4,8 @@ import (
 	"context"
 	"runtime"
 	"time"
+
+	"chronik/internal/base/clock"
 )
 
 // pace limits the share of the node's processors that building indexes takes. It measures wall time, so that it gives way even more on a busy
@@ -27,7 +29,7 @@ const (
 // staysIdle reports whether producers write little during the next idleLook; false if ctx ends before.
 func (s *Service) staysIdle(ctx context.Context) bool {
 	before := s.o.Written()
-	return wait(ctx, s.o.Clock, idleLook) && float64(s.o.Written()-before) < idleRate*idleLook.Seconds()
+	return clock.Sleep(ctx, s.o.Clock, idleLook) && float64(s.o.Written()-before) < idleRate*idleLook.Seconds()
 }
 
 func (p *pace) start() { p.since = p.s.o.Clock.Now() }
@@ -48,7 +50,7 @@ func (p *pace) pause(ctx context.Context) bool {
 	if p.idle {
 		share = max(share, 0.5)
 	}
-	if free := float64(worked) * (1/min(1, share*float64(runtime.GOMAXPROCS(0))) - 1); free > 0 && !wait(ctx, p.s.o.Clock, time.Duration(free)) {
+	if free := float64(worked) * (1/min(1, share*float64(runtime.GOMAXPROCS(0))) - 1); free > 0 && !clock.Sleep(ctx, p.s.o.Clock, time.Duration(free)) {
 		return false
 	}
 	p.since = p.s.o.Clock.Now()

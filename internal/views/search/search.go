@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/views/search/query"
 )
@@ -123,7 +124,7 @@ func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 			break
 		}
 		if waits {
-			wait(ctx, s.o.Clock, retry)
+			clock.Sleep(ctx, s.o.Clock, retry)
 		}
 	}
 	if err := ctx.Err(); err != nil {

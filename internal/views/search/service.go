@@ -122,15 +122,3 @@ func (s *Service) Stats() Stats {
 	return Stats{Searches: c.searches.Load(), Running: c.running.Load(), Records: c.records.Load(), Bytes: c.bytes.Load(), Damaged: c.damaged.Load(),
 		Unindexed: c.unindexed.Load(), Size: c.own.Load()}
 }
-
-// wait returns false if ctx ended before d had passed.
-func wait(ctx context.Context, c clock.Clock, d time.Duration) bool {
-	t := c.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

@@ -136,7 +136,7 @@ func (c *coordinator) run() {
 		c.report(err, failures)
 		if err == nil && !more {
 			c.await(began)
-		} else if !c.s.sleep(c.ctx, pause) {
+		} else if !clock.Sleep(c.ctx, c.s.o.Clock, pause) {
 			return
 		}
 	}
@@ -146,7 +146,7 @@ func (c *coordinator) run() {
 func (c *coordinator) await(began time.Time) {
 	for {
 		left := c.interval() - c.s.o.Clock.Now().Sub(began)
-		if left <= 0 || !c.s.sleep(c.ctx, min(left, retryMax)) {
+		if left <= 0 || !clock.Sleep(c.ctx, c.s.o.Clock, min(left, retryMax)) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/views/table/datafile"
@@ -233,7 +234,7 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 func (s *Service) pace(ctx context.Context, worked time.Duration) {
 	share := min(1, float64(runtime.GOMAXPROCS(0))/4)
 	if pause := time.Duration(float64(worked) * (1/share - 1)); pause > 0 {
-		s.sleep(ctx, pause)
+		clock.Sleep(ctx, s.o.Clock, pause)
 	}
 }
 

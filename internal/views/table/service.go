@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -252,18 +251,6 @@ func (s *Service) fenced() error {
 		return nil
 	}
 	return s.o.Fenced()
-}
-
-// sleep waits for d. It reports false if ctx ended before.
-func (s *Service) sleep(ctx context.Context, d time.Duration) bool {
-	t := s.o.Clock.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 func parseTopic(text string) (id kafka.TopicID, err error) {

@@ -1,4 +1,5 @@
-// Command chronik is a Kafka-compatible, replicated, durable event log: a node, and commands to work with it. See `chronik help`.
+// Command chronik is a Kafka-compatible, replicated, durable event log: a node, and commands to
+// work with it. See `chronik help`.
 package main
 
 import (

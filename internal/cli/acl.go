@@ -57,7 +57,8 @@ func (r *resourceFlags) addLiteral(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.literal, "literal", false, "a * at the end of a name stands for itself")
 }
 
-// rules returns a rule for each operation on each resource, without permission. A * at the end of a name matches all names that begin with the rest.
+// rules returns a rule for each operation on each resource, without permission. A * at the end of a
+// name matches all names that begin with the rest.
 func (r *resourceFlags) rules(user, operations string, topics []string) ([]acl.Rule, error) {
 	var rules []acl.Rule
 	for o := range strings.SplitSeq(operations, ",") {
@@ -88,7 +89,8 @@ func (r *resourceFlags) rules(user, operations string, topics []string) ([]acl.R
 	return rules, nil
 }
 
-// principalOf returns the principal of a user. Other types are given in full, such as User:CN=alice.
+// principalOf returns the principal of a user. Other types are given in full, such as
+// User:CN=alice.
 func principalOf(user string) string {
 	if strings.HasPrefix(user, "User:") {
 		return user
@@ -152,7 +154,9 @@ begin with the rest; * alone for all.`,
 	return cmd
 }
 
-// noteUnknownUser prints a hint if a rule names a user that the cluster does not have, which may be a typo. An unknown user is not an error: users of certificates, tokens and the configuration are not listed.
+// noteUnknownUser prints a hint if a rule names a user that the cluster does not have, which may be
+// a typo. An unknown user is not an error: users of certificates, tokens and the configuration are
+// not listed.
 func noteUnknownUser(ctx context.Context, cmd *cobra.Command, client *kgo.Client, user string) {
 	name := strings.TrimPrefix(user, "User:")
 	if name == "" || name == acl.Any || name == "ANONYMOUS" || strings.Contains(name, "=") { // the subject of a certificate
@@ -217,7 +221,8 @@ shows them.`,
 	return cmd
 }
 
-// filters returns the filters that select the rules of a user. args are the user, operations and topics. The host matters only if it was given.
+// filters returns the filters that select the rules of a user. args are the user, operations and
+// topics. The host matters only if it was given.
 func (r *resourceFlags) filters(args []string, ofHost bool) ([]kmsg.DeleteACLsRequestFilter, error) {
 	principal := principalOf(args[0])
 	every := kmsg.DeleteACLsRequestFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny, Principal: &principal,

@@ -51,7 +51,8 @@ configuration of a node.`,
 	return cmd
 }
 
-// newACLSuperChange returns the command that adds super users to the cluster's or, if add is false, removes them.
+// newACLSuperChange returns the command that adds super users to the cluster's or, if add is false,
+// removes them.
 func newACLSuperChange(c *clientFlags, add bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "add USER...",
@@ -80,7 +81,8 @@ do. One that can log in always remains.`
 					return fmt.Errorf("%s is no super user of the cluster: `chronik acl super` shows all", principalOf(user))
 				}
 			}
-			// Use one request: a user who has removed itself may lack the right to remove others in a second request.
+			// Use one request: a user who has removed itself may lack the right to remove others in
+			// a second request.
 			all := strings.Join(principals, ";")
 			if err := alterBrokers(ctx, admin, kadm.AlterConfig{Op: op, Name: metadata.SuperUsersKey, Value: &all}); err != nil {
 				return err
@@ -125,7 +127,8 @@ type superUser struct {
 	From      string `json:"from"` // "cluster", or "node 1" for its configuration
 }
 
-// superUsers returns the super users of the cluster, and the super users in the configuration of the live nodes.
+// superUsers returns the super users of the cluster, and the super users in the configuration of
+// the live nodes.
 func superUsers(ctx context.Context, admin *kadm.Client) ([]superUser, error) {
 	brokers, err := admin.ListBrokers(ctx)
 	if err != nil {

@@ -59,7 +59,8 @@ needed.`,
 	return cmd
 }
 
-// authorizerOf returns the configuration of access control of the broker that answers first. All nodes should have the same configuration.
+// authorizerOf returns the configuration of access control of the broker that answers first. All
+// nodes should have the same configuration.
 func authorizerOf(ctx context.Context, client *kgo.Client) (*acl.Authorizer, error) {
 	admin := kadm.NewClient(client)
 	brokers, err := admin.ListBrokers(ctx)
@@ -100,7 +101,8 @@ type decision struct {
 	Rule    *ruleRow `json:"rule,omitempty"` // the rule that decides
 }
 
-// explainRights prints the decision about each question. The questions are rules without a permission.
+// explainRights prints the decision about each question. The questions are rules without a
+// permission.
 func explainRights(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer) error {
 	var rows []decision
 	for _, q := range questions {

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/node/httpapi"
 )
 
-// auditNow makes all running nodes verify and compare their replicas, and returns once they have finished. path is the HTTP path of their audits.
+// auditNow makes all running nodes verify and compare their replicas, and returns once they have
+// finished. path is the HTTP path of their audits.
 func (c *clusterFlags) auditNow(cmd *cobra.Command, path, topic string) error {
 	views, err := c.audits(cmd, path)
 	if err != nil {
@@ -40,7 +41,8 @@ func (c *clusterFlags) auditNow(cmd *cobra.Command, path, topic string) error {
 	return nil
 }
 
-// awaitAudit returns once a number of nodes have completed a request. It prints the progress to standard error.
+// awaitAudit returns once a number of nodes have completed a request. It prints the progress to
+// standard error.
 func (c *clusterFlags) awaitAudit(cmd *cobra.Command, path, request string, nodes int) error {
 	last := ""
 	for {

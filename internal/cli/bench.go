@@ -169,7 +169,8 @@ func newWorkload(use, short, example string, o bench.Options, run func(context.C
 	return cmd
 }
 
-// plainOnly returns an error if the flags ask for TLS or authentication, which prebuilt requests do not support.
+// plainOnly returns an error if the flags ask for TLS or authentication, which prebuilt requests do
+// not support.
 func (c *clientFlags) plainOnly(cmd *cobra.Command) error {
 	secured, err := c.options(cmd.Flags())
 	if err == nil && len(secured) > 0 {

@@ -36,7 +36,8 @@ func awaitOutput(t *testing.T, args, want string) {
 	})
 }
 
-// TestBucketCommands searches a topic, loses its cluster, and searches it again in a restored one, which has the records only in the bucket.
+// TestBucketCommands searches a topic, loses its cluster, and searches it again in a restored one,
+// which has the records only in the bucket.
 func TestBucketCommands(t *testing.T) {
 	const first, second, last = `{"customer":42,"error":"timeout"}`, `{"customer":7,"error":"timeout"}`, `{"customer":42}`
 	bucket := t.TempDir()

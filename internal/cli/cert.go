@@ -71,7 +71,8 @@ func (f *certFlags) check() error {
 
 func (f *certFlags) lifetime() time.Duration { return time.Duration(f.days) * 24 * time.Hour }
 
-// authority returns the authority in the directory. If there is none and create is true, it creates one.
+// authority returns the authority in the directory. If there is none and create is true, it creates
+// one.
 func (f *certFlags) authority(create bool) (*certs.Authority, error) {
 	d := certs.Directory(f.dir)
 	a, err := d.Authority()

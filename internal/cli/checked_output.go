@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// checkedOutput is the standard output of commands. It remembers a failed write, so that no command succeeds with a part of its output missing.
+// checkedOutput is the standard output of commands. It remembers a failed write, so that no command
+// succeeds with a part of its output missing.
 type checkedOutput struct {
 	to  io.Writer
 	err atomic.Pointer[error] // the first error

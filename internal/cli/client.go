@@ -37,7 +37,8 @@ type clientFlags struct {
 // defaultBootstrap is the default Kafka listener of a node.
 const defaultBootstrap = "127.0.0.1:9092"
 
-// nearBootstrap are the first nodes of `chronik dev`, tried in order if no broker is given: one of them may be down.
+// nearBootstrap are the first nodes of `chronik dev`, tried in order if no broker is given: one of
+// them may be down.
 var nearBootstrap = []string{defaultBootstrap, "127.0.0.1:9093", "127.0.0.1:9094"}
 
 // timeoutMin is the minimum of --timeout.
@@ -66,8 +67,8 @@ func (c *clientFlags) addJSON(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.json, "json", false, "print JSON")
 }
 
-// seeds returns the brokers to connect to first. If none was given, it returns the nodes of `chronik dev` from the first one that accepts
-// connections.
+// seeds returns the brokers to connect to first. If none was given, it returns the nodes of
+// `chronik dev` from the first one that accepts connections.
 func (c *clientFlags) seeds() []string {
 	if c.flags.Changed("bootstrap") || os.Getenv(envBootstrap) != "" || !slices.Equal(c.bootstrap, []string{defaultBootstrap}) {
 		return c.bootstrap
@@ -126,7 +127,8 @@ func (c *clientFlags) ping(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
-// whyRefused returns the most telling error after a failed ping, which returns only the last seed's error. A seed that is down must not hide that another seed has refused the password.
+// whyRefused returns the most telling error after a failed ping, which returns only the last seed's
+// error. A seed that is down must not hide that another seed has refused the password.
 func whyRefused(ctx context.Context, client *kgo.Client, last error) error {
 	seeds := client.SeedBrokers()
 	if !unreachable(last) || len(seeds) < 2 {
@@ -203,7 +205,8 @@ func (c *clientFlags) admin(cmd *cobra.Command, f func(context.Context, *kadm.Cl
 	return c.asking(cmd, func(ctx context.Context, client *kgo.Client) error { return f(ctx, kadm.NewClient(client)) })
 }
 
-// interruptible makes the first interrupt end the command's context instead of the process, so that the command can say which work continues after it exits.
+// interruptible makes the first interrupt end the command's context instead of the process, so that
+// the command can say which work continues after it exits.
 func interruptible(cmd *cobra.Command) (stop func()) {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)

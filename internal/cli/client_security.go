@@ -28,8 +28,8 @@ const (
 	envCommandConfig = "CHRONIK_COMMAND_CONFIG"
 )
 
-// clientSecurity is how client commands connect and authenticate. Secrets come from files, standard input or the environment, because other
-// users can see arguments in the list of processes.
+// clientSecurity is how client commands connect and authenticate. Secrets come from files, standard
+// input or the environment, because other users can see arguments in the list of processes.
 type clientSecurity struct {
 	tls       bool
 	ca        string // PEM file
@@ -229,7 +229,8 @@ func passwordLine(r io.Reader) (string, error) {
 	}
 }
 
-// readToken returns the current token: another program may replace the file before the token expires.
+// readToken returns the current token: another program may replace the file before the token
+// expires.
 func (s *clientSecurity) readToken(ctx context.Context) (oauth.Auth, error) {
 	if s.tokenFile == "" {
 		token, err := s.token(ctx)

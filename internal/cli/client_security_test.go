@@ -14,8 +14,8 @@ import (
 	"chronik/test/cert"
 )
 
-// secured starts a node that has a listener with TLS and SASL, and the user alice. It returns the listener's address and a directory with the
-// certificate and the file password.
+// secured starts a node that has a listener with TLS and SASL, and the user alice. It returns the
+// listener's address and a directory with the certificate and the file password.
 func secured(t *testing.T) (addr, dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -119,7 +119,8 @@ func TestCommandConfig(t *testing.T) {
 	}
 }
 
-// Settings are read as Windows programs save them: with CR LF, also after a continued line, and in ISO 8859-1.
+// Settings are read as Windows programs save them: with CR LF, also after a continued line, and in
+// ISO 8859-1.
 func TestCommandConfigOfWindows(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "client.properties")
 	text := "security.protocol=SASL_PLAINTEXT\r\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \\\r\n" +
@@ -134,7 +135,8 @@ func TestCommandConfigOfWindows(t *testing.T) {
 	}
 }
 
-// The client that gets tokens from an issuer is in the login module or, since Kafka 4.1, in settings of its own.
+// The client that gets tokens from an issuer is in the login module or, since Kafka 4.1, in
+// settings of its own.
 func TestCommandConfigOfIssuer(t *testing.T) {
 	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, secret, _ := r.BasicAuth()
@@ -160,7 +162,8 @@ func TestCommandConfigOfIssuer(t *testing.T) {
 	}
 }
 
-// TestBenchAuthentication checks that benchmarks use the flags for TLS and authentication, or refuse them.
+// TestBenchAuthentication checks that benchmarks use the flags for TLS and authentication, or
+// refuse them.
 func TestBenchAuthentication(t *testing.T) {
 	addr, dir := secured(t)
 	secure := []string{"-b", addr, "--tls-ca", filepath.Join(dir, "cert.pem"), "--user", "alice", "--password-file", filepath.Join(dir, "password")}

@@ -81,7 +81,8 @@ func TestBrokerStopsDuringRequest(t *testing.T) {
 	}
 }
 
-// Without --bootstrap, a cluster of `chronik dev` is found even if its first node is down. With --bootstrap, only the given brokers are used.
+// Without --bootstrap, a cluster of `chronik dev` is found even if its first node is down. With
+// --bootstrap, only the given brokers are used.
 func TestSeeds(t *testing.T) {
 	dead, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -21,7 +21,8 @@ import (
 	"chronik/internal/node/httpapi"
 )
 
-// nodeTimeout is the time in which each node must respond. It is shorter than --timeout, so that the responses of other nodes are shown.
+// nodeTimeout is the time in which each node must respond. It is shorter than --timeout, so that
+// the responses of other nodes are shown.
 const nodeTimeout = 3 * time.Second
 
 // clusterFlags are the flags of commands that send HTTP requests to nodes.
@@ -105,7 +106,9 @@ func (c *clusterFlags) find(ctx context.Context) ([]httpNode, error) {
 	return c.loggedIn(found), nil
 }
 
-// httpOfAll returns the HTTP address of each broker, "" for brokers that do not respond within nodeTimeout. Pending requests then end when the client is closed, because the client does not cancel a connection that is being opened.
+// httpOfAll returns the HTTP address of each broker, "" for brokers that do not respond within
+// nodeTimeout. Pending requests then end when the client is closed, because the client does not
+// cancel a connection that is being opened.
 func httpOfAll(ctx context.Context, client *kgo.Client, brokers []kadm.BrokerDetail) []string {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
@@ -179,7 +182,8 @@ func (c *clusterFlags) within(cmd *cobra.Command, f func(context.Context, []http
 	return err
 }
 
-// askEach sends a request to all nodes at once. A response from another node than expected is an error.
+// askEach sends a request to all nodes at once. A response from another node than expected is an
+// error.
 func askEach[T any](ctx context.Context, found []httpNode, path string, node func(*T) kafka.BrokerID) ([]*T, []error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
@@ -202,7 +206,8 @@ func askEach[T any](ctx context.Context, found []httpNode, path string, node fun
 	return answers, errs
 }
 
-// wrongNodeError means that the HTTP address in a node's configuration, such as 127.0.0.1:6092, reaches another node from this machine.
+// wrongNodeError means that the HTTP address in a node's configuration, such as 127.0.0.1:6092,
+// reaches another node from this machine.
 type wrongNodeError struct {
 	asked    httpNode
 	answered kafka.BrokerID
@@ -254,7 +259,8 @@ every partition has a leader and all replicas in sync, and no node has a wrong b
 	return cmd
 }
 
-// clusterStatus returns the view with the highest metadata offset, completed with the reports of the other nodes about themselves; nil if no node responds.
+// clusterStatus returns the view with the highest metadata offset, completed with the reports of
+// the other nodes about themselves; nil if no node responds.
 func clusterStatus(ctx context.Context, found []httpNode) (*httpapi.ClusterView, []error) {
 	views, errs := askEach(ctx, found, "/v1/cluster", func(v *httpapi.ClusterView) kafka.BrokerID { return v.Node })
 	best := newest(views)
@@ -393,7 +399,8 @@ func idsOf(list []kafka.BrokerID) string {
 	return ids(plain)
 }
 
-// checkStatus returns the problems for --check. reached has the brokers that responded over Kafka: by default, HTTP serves only a node's own machine.
+// checkStatus returns the problems for --check. reached has the brokers that responded over Kafka:
+// by default, HTTP serves only a node's own machine.
 func checkStatus(v *httpapi.ClusterView, reached map[kafka.BrokerID]bool) error {
 	var problems []string
 	if v.Controller < 0 {

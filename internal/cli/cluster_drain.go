@@ -129,7 +129,8 @@ func (c *clusterFlags) setDrain(cmd *cobra.Command, id int32, drain bool) error 
 	return c.alterMember(cmd, id, map[string]string{metadata.DrainKey: "", metadata.DrainToKey: ""})
 }
 
-// drained returns a condition for watchMoves: the node has no replicas. It fails if the drain is cancelled or cannot finish.
+// drained returns a condition for watchMoves: the node has no replicas. It fails if the drain is
+// cancelled or cannot finish.
 func drained(id int32) func(*httpapi.BalanceView) (bool, error) {
 	drains := false
 	node := kafka.BrokerID(id)
@@ -151,7 +152,8 @@ func drained(id int32) func(*httpapi.BalanceView) (bool, error) {
 	}
 }
 
-// tellMayStop tells whether a node that has been emptied can be stopped: it may still have a vote that the cluster needs.
+// tellMayStop tells whether a node that has been emptied can be stopped: it may still have a vote
+// that the cluster needs.
 func (c *clusterFlags) tellMayStop(cmd *cobra.Command, id int32) error {
 	var may httpapi.MayStopView
 	if err := c.patiently(cmd, func() error { return c.get(cmd.Context(), fmt.Sprintf("/v1/may-stop/%d", id), &may) }); err != nil {

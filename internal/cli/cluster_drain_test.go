@@ -11,7 +11,8 @@ import (
 	"chronik/internal/node/httpapi"
 )
 
-// TestDrainEnds: a command that waits for a drain ends when the node is empty, and also when it never will be.
+// TestDrainEnds: a command that waits for a drain ends when the node is empty, and also when it
+// never will be.
 func TestDrainEnds(t *testing.T) {
 	ids := func(ids ...kafka.BrokerID) []kafka.BrokerID { return ids }
 	four := kafka.BrokerID(4)

@@ -13,7 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// alterMember sets configuration keys of a node, or removes the keys without a value. It sends the request to any node, because the configured node may be down.
+// alterMember sets configuration keys of a node, or removes the keys without a value. It sends the
+// request to any node, because the configured node may be down.
 func (c *clusterFlags) alterMember(cmd *cobra.Command, id int32, values map[string]string) error {
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id))

@@ -64,7 +64,8 @@ one of their nodes drains or is lost. That needs cluster level 8.`,
 	return cmd
 }
 
-// moved reports the end of moves, or returns an error if they were cancelled or changed: then a partition does not have the wanted replicas.
+// moved reports the end of moves, or returns an error if they were cancelled or changed: then a
+// partition does not have the wanted replicas.
 func (c *clusterFlags) moved(cmd *cobra.Command, topic, name string, wanted func(kadm.PartitionDetail) bool) error {
 	return c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error {
 		var differs error
@@ -87,7 +88,8 @@ func (c *clusterFlags) moved(cmd *cobra.Command, topic, name string, wanted func
 	})
 }
 
-// moveQuery asks for the plan of a move to the given nodes, or, if to is empty, back to the present nodes.
+// moveQuery asks for the plan of a move to the given nodes, or, if to is empty, back to the present
+// nodes.
 func moveQuery(topic string, partition int32, to []int32) string {
 	query := fmt.Sprintf("?topic=%s&partition=%d", url.QueryEscape(topic), partition)
 	if len(to) == 0 {
@@ -96,7 +98,8 @@ func moveQuery(topic string, partition int32, to []int32) string {
 	return query + "&to=" + ids(to)
 }
 
-// checkMove refuses a move that would fill a disk. Kafka's request, which starts it, does not look at disks.
+// checkMove refuses a move that would fill a disk. Kafka's request, which starts it, does not look
+// at disks.
 func (c *clusterFlags) checkMove(cmd *cobra.Command, topic string, partition int32, to []int32) error {
 	plan, err := c.plan(cmd.Context(), moveQuery(topic, partition, to))
 	if err != nil { // a move needs no HTTP, and the controller refuses invalid moves
@@ -151,7 +154,8 @@ func (c *clusterFlags) startMove(cmd *cobra.Command, topic string, partition int
 	})
 }
 
-// replicasOf returns the number of a partition's replicas, without the replicas that a move adds; 0 if it is unknown.
+// replicasOf returns the number of a partition's replicas, without the replicas that a move adds; 0
+// if it is unknown.
 func replicasOf(ctx context.Context, adm *kadm.Client, topic string, partition int32) (int, error) {
 	topics, err := adm.ListTopicsWithInternal(ctx, topic)
 	if err != nil {
@@ -164,7 +168,8 @@ func replicasOf(ctx context.Context, adm *kadm.Client, topic string, partition i
 	return len(topics[topic].Partitions[partition].Replicas) - len(moving[topic][partition].AddingReplicas), nil
 }
 
-// settled returns a condition for watchMoves: the given partition does not move. A negative partition stands for all partitions of the topic.
+// settled returns a condition for watchMoves: the given partition does not move. A negative
+// partition stands for all partitions of the topic.
 func settled(topic string, partition int32) func(*httpapi.BalanceView) (bool, error) {
 	return func(v *httpapi.BalanceView) (bool, error) {
 		return !slices.ContainsFunc(v.Moving, func(m httpapi.MovingView) bool {

@@ -24,7 +24,8 @@ func nodeWithOrders(t *testing.T) string {
 	return m[1]
 }
 
-// planServer returns the address of an HTTP API that responds to every request with this status and body.
+// planServer returns the address of an HTTP API that responds to every request with this status and
+// body.
 func planServer(t *testing.T, status int, body string) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
@@ -71,7 +72,8 @@ func TestResizePlansAgain(t *testing.T) {
 
 const fullDiskPlan = `{"unmet": [{"topic": "orders", "goal": "disks", "broker": 1, "reason": "the disk of broker 1 would be more than 95 % full"}]}`
 
-// TestMoveToFullDisk: a move does not start if its plan shows that a disk lacks space. A cancellation needs no plan.
+// TestMoveToFullDisk: a move does not start if its plan shows that a disk lacks space. A
+// cancellation needs no plan.
 func TestMoveToFullDisk(t *testing.T) {
 	addr := nodeWithOrders(t)
 	for _, tc := range []struct {

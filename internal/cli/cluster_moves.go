@@ -45,7 +45,8 @@ func (c *clusterFlags) watchMoves(cmd *cobra.Command, done func(*httpapi.Balance
 	}
 }
 
-// patiently repeats f for --timeout while it fails for a reason that may pass, such as the failure of a node or an election.
+// patiently repeats f for --timeout while it fails for a reason that may pass, such as the failure
+// of a node or an election.
 func (c *clusterFlags) patiently(cmd *cobra.Command, f func() error) error {
 	for began, said := time.Now(), false; ; said = true {
 		err := f()
@@ -74,7 +75,8 @@ func pause(ctx context.Context, d time.Duration) error {
 // mayStart reports whether a planned move starts without an operator.
 func mayStart(m httpapi.MoveView) bool { return m.Postponed != rebalance.Disabled }
 
-// nothingToMove reports whether no move is in progress or planned. It fails if the planned moves will not start.
+// nothingToMove reports whether no move is in progress or planned. It fails if the planned moves
+// will not start.
 func nothingToMove(v *httpapi.BalanceView) (bool, error) {
 	if len(v.Moving) == 0 && len(v.Planned) > 0 && !slices.ContainsFunc(v.Planned, mayStart) {
 		return false, fmt.Errorf("%s planned, but none starts: %s ('chronik cluster rebalance --start' changes that)", counted(len(v.Planned), "move"), rebalance.Disabled)
@@ -82,7 +84,8 @@ func nothingToMove(v *httpapi.BalanceView) (bool, error) {
 	return len(v.Moving)+len(v.Planned) == 0, nil
 }
 
-// tellBalance prints the state of a cluster in which nothing is left to move. Unmet goals for racks and full disks are not a failure: the cluster works with them.
+// tellBalance prints the state of a cluster in which nothing is left to move. Unmet goals for racks
+// and full disks are not a failure: the cluster works with them.
 func tellBalance(w io.Writer, v *httpapi.BalanceView) error {
 	p := &lines{w: w}
 	if len(v.Unmet) == 0 {
@@ -151,7 +154,8 @@ func progressText(v *httpapi.BalanceView) string {
 	return out.String()
 }
 
-// secondsLeft returns when all moves in progress are expected to end; -1 if that is unknown. Moves to a node share its rate: slow moves become faster when other moves end.
+// secondsLeft returns when all moves in progress are expected to end; -1 if that is unknown. Moves
+// to a node share its rate: slow moves become faster when other moves end.
 func secondsLeft(moves []httpapi.MovingView) (longest int64) {
 	left, rate := map[kafka.BrokerID]float64{}, map[kafka.BrokerID]float64{}
 	for _, m := range moves {
@@ -177,7 +181,9 @@ func secondsLeft(moves []httpapi.MovingView) (longest int64) {
 	return longest
 }
 
-// secondsInAll returns when the planned moves are expected to end, too; -1 if that is unknown. It assumes that they run at the rate of the moves in progress, in bytes per second, or at the limits of the nodes if that rate is 0.
+// secondsInAll returns when the planned moves are expected to end, too; -1 if that is unknown. It
+// assumes that they run at the rate of the moves in progress, in bytes per second, or at the limits
+// of the nodes if that rate is 0.
 func secondsInAll(v *httpapi.BalanceView, rate int64) int64 {
 	var planned, starting float64
 	for _, m := range v.Planned {
@@ -331,7 +337,8 @@ func printLoads(w io.Writer, brokers []httpapi.LoadView) error {
 	return printTable(w, []string{"NODE", "REPLICAS", "LEADERS", "DISK"}, rows)
 }
 
-// movingGroups returns the groups whose coordinator is another node after the planned moves, sorted.
+// movingGroups returns the groups whose coordinator is another node after the planned moves,
+// sorted.
 func (c *clusterFlags) movingGroups(cmd *cobra.Command, v *httpapi.BalanceView) (groups []string, err error) {
 	const offsets = "__consumer_offsets"
 	changes := map[int32]bool{}

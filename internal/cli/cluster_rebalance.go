@@ -112,7 +112,8 @@ func nodeID(arg string) (int32, error) {
 	return int32(id), nil
 }
 
-// get requests path from the nodes until one returns it. Nodes of an older release refuse paths that they do not know.
+// get requests path from the nodes until one returns it. Nodes of an older release refuse paths
+// that they do not know.
 func (c *clusterFlags) get(ctx context.Context, path string, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
@@ -141,7 +142,8 @@ func (c *clusterFlags) get(ctx context.Context, path string, response any) error
 	return errors.Join(errs...)
 }
 
-// unavailableMax is longer than it takes to notice that a node has failed. Until then, no other node can plan.
+// unavailableMax is longer than it takes to notice that a node has failed. Until then, no other
+// node can plan.
 const unavailableMax = 5 * time.Second
 
 func (c *clusterFlags) plan(ctx context.Context, query string) (*httpapi.BalanceView, error) {
@@ -179,8 +181,8 @@ func allowMoves(ctx context.Context, adm *kadm.Client, allow bool) error {
 // stopStatusMax is how long stopMoves waits to learn which nodes leave.
 const stopStatusMax = 3 * time.Second
 
-// stopMoves needs no HTTP, and no node but the controller: it must work when something is wrong. Without HTTP it cancels the moves of drains,
-// too, which then begin again.
+// stopMoves needs no HTTP, and no node but the controller: it must work when something is wrong.
+// Without HTTP it cancels the moves of drains, too, which then begin again.
 func (c *clusterFlags) stopMoves(cmd *cobra.Command, dryRun bool) error {
 	if !dryRun {
 		if err := c.admin(cmd, func(ctx context.Context, adm *kadm.Client) error { return allowMoves(ctx, adm, false) }); err != nil {
@@ -235,7 +237,8 @@ func (c *clusterFlags) stopMoves(cmd *cobra.Command, dryRun bool) error {
 	return nil
 }
 
-// evacuates reports whether a move takes a replica off a node that drains, or its cancellation would lead back to a removed node.
+// evacuates reports whether a move takes a replica off a node that drains, or its cancellation
+// would lead back to a removed node.
 func evacuates(v *httpapi.ClusterView, p *kmsg.ListPartitionReassignmentsResponseTopicPartition) bool {
 	return slices.ContainsFunc(p.Replicas, func(id int32) bool {
 		node := (&observed{ClusterView: v}).of(id)

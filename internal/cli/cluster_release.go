@@ -189,7 +189,8 @@ func addPlaced(ctx context.Context, client *kgo.Client, topics []topicDescriptio
 	return nil
 }
 
-// notePlacedLevel warns if the cluster's level is too low to keep an operator's placement of replicas.
+// notePlacedLevel warns if the cluster's level is too low to keep an operator's placement of
+// replicas.
 func (c *clusterFlags) notePlacedLevel(cmd *cobra.Command) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, stopStatusMax))
 	defer cancel()

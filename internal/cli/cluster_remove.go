@@ -90,7 +90,8 @@ already go to other nodes.`,
 	return cmd
 }
 
-// run drains the node and waits until it is stopped, again if it has received replicas meanwhile, and then removes it.
+// run drains the node and waits until it is stopped, again if it has received replicas meanwhile,
+// and then removes it.
 func (r *removal) run(cmd *cobra.Command) error {
 	for first := true; ; first = false {
 		now, err := r.look(cmd)
@@ -104,7 +105,8 @@ func (r *removal) run(cmd *cobra.Command) error {
 			return fmt.Errorf("node %d cannot be removed: %s", r.node, strings.Join(reasons, "; "))
 		}
 		node := now.of(r.node)
-		// An empty node that runs drains, too: it must pass on its vote, and get no replicas until it is stopped.
+		// An empty node that runs drains, too: it must pass on its vote, and get no replicas until
+		// it is stopped.
 		if idle := node.State == httpapi.StateLive && !r.dryRun && now.Level >= rebalance.Level; (node.Replicas > 0 || idle) && !r.lost {
 			if err := r.drain(cmd); err != nil || r.dryRun {
 				return err
@@ -144,7 +146,8 @@ func (r *removal) preview(cmd *cobra.Command, node *httpapi.BrokerView) error {
 	return err
 }
 
-// unregister also succeeds if an earlier attempt with an unknown result has succeeded: the node that has just stopped may have been the controller.
+// unregister also succeeds if an earlier attempt with an unknown result has succeeded: the node
+// that has just stopped may have been the controller.
 func (r *removal) unregister(cmd *cobra.Command) error {
 	err := r.c.unregister(cmd, r.node)
 	if errors.Is(err, kerr.BrokerIDNotRegistered) {
@@ -273,7 +276,8 @@ func isEmpty(v *httpapi.BalanceView, id int32) bool {
 	return !slices.ContainsFunc(v.Moving, leaves) && !slices.ContainsFunc(v.Brokers, has)
 }
 
-// stopped returns once the node is stopped. It asks the operator to stop the node only while the cluster can do without the node.
+// stopped returns once the node is stopped. It asks the operator to stop the node only while the
+// cluster can do without the node.
 func (r *removal) stopped(cmd *cobra.Command) error {
 	said := ""
 	for {

@@ -7,7 +7,8 @@ import (
 	"chronik/internal/node/httpapi"
 )
 
-// TestRemovalRefused: a removal begins only if it cannot lose data or the controller, and the error says what to do.
+// TestRemovalRefused: a removal begins only if it cannot lose data or the controller, and the error
+// says what to do.
 func TestRemovalRefused(t *testing.T) {
 	cluster := func() *observed {
 		return &observed{ClusterView: &httpapi.ClusterView{Controller: 1, Brokers: []httpapi.BrokerView{

@@ -69,7 +69,8 @@ func (c *clusterFlags) status(ctx context.Context) (*httpapi.ClusterView, error)
 	return v, nil
 }
 
-// printReleases prints the release of each node. It returns an error if the controller's release cannot raise the level.
+// printReleases prints the release of each node. It returns an error if the controller's release
+// cannot raise the level.
 func printReleases(w io.Writer, v *httpapi.ClusterView) error {
 	if _, err := fmt.Fprintf(w, "cluster %s: level %d\n\n", v.ClusterID, v.Level); err != nil {
 		return err

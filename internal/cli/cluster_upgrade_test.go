@@ -17,7 +17,8 @@ import (
 	"chronik/internal/node/httpapi"
 )
 
-// TestLevelOfEachNode: a node that has not stored the cluster's level yet, and would refuse the next upgrade, is visible.
+// TestLevelOfEachNode: a node that has not stored the cluster's level yet, and would refuse the
+// next upgrade, is visible.
 func TestLevelOfEachNode(t *testing.T) {
 	var nodes []httpNode
 	for id, at := range []compat.Level{2, 1} {

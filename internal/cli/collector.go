@@ -8,20 +8,27 @@ import (
 	"time"
 )
 
-// The garbage collector's default pace: between two collections, the heap grows by spareHeap, but at least by collectMin and at most by collectMax percent of the live heap. A busy node reuses its buffers, and the live heap of an idle node is small, so that memory stays small, too. A node with tens of thousands of partitions has a large live heap that hardly changes, and would otherwise take three times as much memory.
+// The garbage collector's default pace: between two collections, the heap grows by spareHeap, but
+// at least by collectMin and at most by collectMax percent of the live heap. A busy node reuses its
+// buffers, and the live heap of an idle node is small, so that memory stays small, too. A node with
+// tens of thousands of partitions has a large live heap that hardly changes, and would otherwise
+// take three times as much memory.
 const (
 	collectMax = 200
 	collectMin = 50
 	spareHeap  = 96 << 20
 )
 
-// A burst of work, such as a start with many partitions, leaves garbage that an idle node would keep for minutes. Without a collection for restAfter, the node collects the garbage and returns the memory, if that is more than surplusMin and half of the live heap.
+// A burst of work, such as a start with many partitions, leaves garbage that an idle node would
+// keep for minutes. Without a collection for restAfter, the node collects the garbage and returns
+// the memory, if that is more than surplusMin and half of the live heap.
 const (
 	restAfter  = 15 * time.Second
 	surplusMin = 32 << 20
 )
 
-// surplus reports whether enough memory can be freed to justify a collection. objects includes garbage, and free is memory that was not returned to the system.
+// surplus reports whether enough memory can be freed to justify a collection. objects includes
+// garbage, and free is memory that was not returned to the system.
 func surplus(objects, free, live uint64) bool {
 	return objects+free > live+max(surplusMin, live/2)
 }
@@ -60,7 +67,8 @@ func tuneRuntime() {
 	afterCollection(collected)
 }
 
-// afterCollection signals each collection: the object that it leaves behind is found to be garbage in the next collection.
+// afterCollection signals each collection: the object that it leaves behind is found to be garbage
+// in the next collection.
 func afterCollection(signal chan struct{}) {
 	runtime.AddCleanup(new([64]byte), func(signal chan struct{}) {
 		select {

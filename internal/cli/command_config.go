@@ -17,8 +17,8 @@ import (
 	"chronik/internal/base/textfile"
 )
 
-// readCommandConfig applies the settings of --command-config that no flag overrides. Settings about anything but connection and
-// authentication are for Kafka's own clients and have no effect.
+// readCommandConfig applies the settings of --command-config that no flag overrides. Settings about
+// anything but connection and authentication are for Kafka's own clients and have no effect.
 func (c *clientFlags) readCommandConfig(flags *pflag.FlagSet) error {
 	file := cmp.Or(c.commandConfig, os.Getenv(envCommandConfig))
 	if file == "" {
@@ -51,7 +51,8 @@ func (c *clientFlags) readCommandConfig(flags *pflag.FlagSet) error {
 // protocols are the values of security.protocol.
 var protocols = []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
 
-// apply applies the settings that no flag has set. As in Kafka, security.protocol decides whether the other settings matter.
+// apply applies the settings that no flag has set. As in Kafka, security.protocol decides whether
+// the other settings matter.
 func (s *clientSecurity) apply(settings map[string]string) error {
 	protocol := strings.ToUpper(cmp.Or(settings["security.protocol"], protocols[0]))
 	if !slices.Contains(protocols, protocol) {

@@ -41,7 +41,8 @@ func newCompletion() *cobra.Command {
 // completionPatience is the time limit for completions.
 const completionPatience = 2 * time.Second
 
-// completeFrom completes arguments with the names that list returns. If no broker responds, there are no completions.
+// completeFrom completes arguments with the names that list returns. If no broker responds, there
+// are no completions.
 func (c *clientFlags) completeFrom(list func(context.Context, *kadm.Client) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(context.Background(), completionPatience)

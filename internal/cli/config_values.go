@@ -33,7 +33,8 @@ func configValues(args []string) (map[string]*string, error) {
 	return values, nil
 }
 
-// configFile returns a file as the value of a key: base64 if it is not text, and a descriptor set for a .proto file that imports others.
+// configFile returns a file as the value of a key: base64 if it is not text, and a descriptor set
+// for a .proto file that imports others.
 func configFile(name string) (string, error) {
 	content, err := readText(name)
 	if err != nil {
@@ -55,7 +56,8 @@ func configFile(name string) (string, error) {
 	})
 }
 
-// readText returns a text in UTF-8, and a descriptor set unchanged: a descriptor set begins with the tag of its first field.
+// readText returns a text in UTF-8, and a descriptor set unchanged: a descriptor set begins with
+// the tag of its first field.
 func readText(name string) ([]byte, error) {
 	content, err := os.ReadFile(name)
 	if err == nil && !bytes.HasPrefix(content, []byte{'\n'}) {

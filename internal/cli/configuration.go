@@ -73,7 +73,8 @@ func configSources(cmd *cobra.Command) (config.Sources, error) {
 	return src, nil
 }
 
-// warnIgnored logs settings without effect: keys that never have an effect, and other ignored keys with the reason. It also logs secrets among the arguments.
+// warnIgnored logs settings without effect: keys that never have an effect, and other ignored keys
+// with the reason. It also logs secrets among the arguments.
 func warnIgnored(cfg *config.Config, logger *slog.Logger) {
 	var keys, others []string
 	for _, i := range cfg.Ignored() {

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// Configuration files can be UTF-8 or UTF-16, with or without byte-order mark, with Unix or Windows line endings.
+// Configuration files can be UTF-8 or UTF-16, with or without byte-order mark, with Unix or Windows
+// line endings.
 func TestConfigurationFilesAsTheyAreSaved(t *testing.T) {
 	wide := func(order binary.AppendByteOrder, text string) string {
 		var b []byte

@@ -98,8 +98,8 @@ func offsetOf(flag, text string) (kgo.Offset, error) {
 	return o.At(n), nil
 }
 
-// maybeSeconds reports whether a time is probably in seconds instead of milliseconds. Up to 10 digits are seconds from 1973 on, or milliseconds of early 1970,
-// which a copied topic may have.
+// maybeSeconds reports whether a time is probably in seconds instead of milliseconds. Up to 10
+// digits are seconds from 1973 on, or milliseconds of early 1970, which a copied topic may have.
 func maybeSeconds(ms int64) bool { return ms >= 1e8 && ms < 1e10 }
 
 // doubtTime prints a warning if the time after a prefix of a flag's value is probably in seconds.
@@ -110,17 +110,20 @@ func doubtTime(cmd *cobra.Command, flag, value, prefix string) {
 	}
 }
 
-// options returns the options of the consuming client. It reads the partitions in parts, or those that the group assigns.
+// options returns the options of the consuming client. It reads the partitions in parts, or those
+// that the group assigns.
 func (p *consumeFlags) options(topics []string, parts map[string]map[int32]kgo.Offset) ([]kgo.Opt, error) {
 	from, err := offsetOf("--from", p.from)
 	if err != nil {
 		return nil, err
 	}
-	// Not ConsumeResetOffset: a group whose committed offsets were deleted would skip the records that are left.
+	// Not ConsumeResetOffset: a group whose committed offsets were deleted would skip the records
+	// that are left.
 	opts := []kgo.Opt{kgo.ConsumeStartOffset(from), kgo.MetadataMaxAge(2 * time.Second)} // finds new partitions soon
 	if p.bounded() {
-		// If records are deleted meanwhile, continue with the first remaining one. The last offset may be a transaction marker. A short wait,
-		// because the client does not fetch other partitions from a broker while a fetch waits.
+		// If records are deleted meanwhile, continue with the first remaining one. The last offset
+		// may be a transaction marker. A short wait, because the client does not fetch other
+		// partitions from a broker while a fetch waits.
 		opts = []kgo.Opt{kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.KeepControlRecords(), kgo.FetchMaxWait(pollMax)}
 	}
 	switch p.isolation {
@@ -179,7 +182,8 @@ func runConsume(cmd *cobra.Command, c *clientFlags, p *consumeFlags, topics []st
 		return err
 	}
 	defer client.Close()
-	// The first interrupt is a clean end: offsets are committed and the member leaves the group. A closed output is a clean end, too.
+	// The first interrupt is a clean end: offsets are committed and the member leaves the group. A
+	// closed output is a clean end, too.
 	ctx, stopSignals := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stopSignals()
 	signal.Ignore(syscall.SIGPIPE)

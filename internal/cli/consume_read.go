@@ -176,7 +176,8 @@ func (r *reading) interrupted() error {
 	return errors.New("interrupted before the end")
 }
 
-// take prints fetched records, sorted by partition, and then marks them for the group's commit. It reports whether --count is reached.
+// take prints fetched records, sorted by partition, and then marks them for the group's commit. It
+// reports whether --count is reached.
 func (r *reading) take(fetches kgo.Fetches) (done bool, err error) {
 	var brought []kgo.FetchTopicPartition
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
@@ -207,7 +208,8 @@ func (r *reading) take(fetches kgo.Fetches) (done bool, err error) {
 	return done, nil
 }
 
-// takePartition prints the records of a partition up to its end or --count. It returns the last record printed.
+// takePartition prints the records of a partition up to its end or --count. It returns the last
+// record printed.
 func (r *reading) takePartition(f kgo.FetchTopicPartition) (last *kgo.Record, err error) {
 	at := topicPartition{f.Topic, f.Partition}
 	left := r.rest[at]
@@ -307,8 +309,9 @@ func (r *reading) ask(ctx context.Context) error {
 	return nil
 }
 
-// look checks with the leaders whether the remaining offsets have records: they may be deleted, compacted, or part of an aborted
-// transaction, and the client does not report its position. It returns whether a partition advanced, and errors by partition.
+// look checks with the leaders whether the remaining offsets have records: they may be deleted,
+// compacted, or part of an aborted transaction, and the client does not report its position. It
+// returns whether a partition advanced, and errors by partition.
 func (r *reading) look(ctx context.Context) (moved bool, why map[topicPartition]error) {
 	why = map[topicPartition]error{}
 	silent := map[int32]error{} // leaders that do not respond
@@ -345,7 +348,8 @@ type fetchByName struct{ *kmsg.FetchRequest }
 
 func (fetchByName) MaxVersion() int16 { return 12 }
 
-// skip returns the offset of the next record of a partition, or left.end if there is none before it.
+// skip returns the offset of the next record of a partition, or left.end if there is none before
+// it.
 func (r *reading) skip(ctx context.Context, leader int32, p topicPartition, left stretch) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, min(r.timeout, 5*time.Second))
 	defer cancel()
@@ -400,7 +404,8 @@ func (r *reading) skip(ctx context.Context, leader int32, p topicPartition, left
 	return next, nil
 }
 
-// skipDeleted returns left.end if all remaining records of a partition were deleted, and otherwise the refusal of the fetch. It asks for the log start offset, which the refusal lacks.
+// skipDeleted returns left.end if all remaining records of a partition were deleted, and otherwise
+// the refusal of the fetch. It asks for the log start offset, which the refusal lacks.
 func (r *reading) skipDeleted(ctx context.Context, p topicPartition, left stretch, refusal error) (int64, error) {
 	starts, err := kadm.NewClient(r.client).ListStartOffsets(ctx, p.topic)
 	if start, ok := starts.Lookup(p.topic, p.partition); err != nil || !ok || start.Err != nil || start.Offset < left.end {
@@ -416,8 +421,8 @@ func (r *reading) noteDeleted(p topicPartition, from, to int64) {
 
 var errRemote = errors.New("the records are in remote storage, which has not returned them yet")
 
-// remote returns errRemote if the leader has an offset only in remote storage. Then an empty response does not mean that there are no records, but that they
-// have not arrived yet.
+// remote returns errRemote if the leader has an offset only in remote storage. Then an empty
+// response does not mean that there are no records, but that they have not arrived yet.
 func (r *reading) remote(ctx context.Context, p topicPartition, offset int64) error {
 	starts, err := kadm.NewClient(r.client).ListLocalLogStartOffsets(ctx, p.topic)
 	if local, ok := starts.Lookup(p.topic, p.partition); err == nil && ok && local.Err == nil && offset < local.Offset {

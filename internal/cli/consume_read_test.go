@@ -106,7 +106,8 @@ func TestConsumeOfDeletedTopic(t *testing.T) {
 	}
 }
 
-// consume ends at the last offsets even if they have no records: compacted, deleted, aborted or transaction markers.
+// consume ends at the last offsets even if they have no records: compacted, deleted, aborted or
+// transaction markers.
 func TestConsumeEndsInGaps(t *testing.T) {
 	t.Run("another broker", func(t *testing.T) {
 		c, all := fakeCluster(t)
@@ -163,7 +164,8 @@ func TestConsumeOfDeletedRecords(t *testing.T) {
 	}
 }
 
-// With --follow, consume reports and waits for brokers that are down, also in a group. A deleted topic is an error.
+// With --follow, consume reports and waits for brokers that are down, also in a group. A deleted
+// topic is an error.
 func TestFollowWaits(t *testing.T) {
 	for _, args := range [][]string{{"--group", "g"}, {"--follow"}} {
 		c, all := fakeCluster(t)
@@ -218,7 +220,8 @@ func (w *firstWrite) Write(b []byte) (int, error) {
 	return w.Buffer.Write(b)
 }
 
-// If a partition cannot return the offset of a time yet, consume retries instead of starting at the beginning.
+// If a partition cannot return the offset of a time yet, consume retries instead of starting at the
+// beginning.
 func TestConsumeFromTimeWithoutLeader(t *testing.T) {
 	c, _ := fakeCluster(t)
 	until := time.Now().Add(time.Second)

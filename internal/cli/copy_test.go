@@ -143,7 +143,8 @@ func TestExamplesOfProduceAndConsume(t *testing.T) {
 	}
 }
 
-// If the reader closes the pipe, as `| head` does, consume exits without an error, and commits only offsets of printed records.
+// If the reader closes the pipe, as `| head` does, consume exits without an error, and commits only
+// offsets of printed records.
 func TestConsumeIntoClosedPipe(t *testing.T) {
 	addr, _, _ := node(t)
 	runSteps(t, addr, []step{{args: "topic create t", want: "created"}, {stdin: strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000), args: "produce t", want: "="}})

@@ -16,13 +16,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// cursor reads a range of a partition with Fetch requests of its own. Unlike a consumer of kgo, it knows its position among offsets without records, and a partition may have several cursors.
+// cursor reads a range of a partition with Fetch requests of its own. Unlike a consumer of kgo, it
+// knows its position among offsets without records, and a partition may have several cursors.
 type cursor struct {
 	topicPartition
 	stretch
 	uncommitted bool
 	size        int32 // of the next read, in bytes
-	// take receives the response for the offsets from next on, and moves the cursor. If the response has no batches, no batch exists before passed.
+	// take receives the response for the offsets from next on, and moves the cursor. If the
+	// response has no batches, no batch exists before passed.
 	take func(got *kmsg.FetchResponseTopicPartition, passed int64) error
 	done bool
 	err  error // why it is not done
@@ -51,7 +53,8 @@ func (c *cursor) records(got *kmsg.FetchResponseTopicPartition) ([]*kgo.Record, 
 	return found.Records, next, found.Err
 }
 
-// runCursors reads until all cursors are over, ctx ends, or none has moved for the time of patience.
+// runCursors reads until all cursors are over, ctx ends, or none has moved for the time of
+// patience.
 func runCursors(ctx context.Context, client *kgo.Client, all []*cursor, patience time.Duration) {
 	for last := time.Now(); ; {
 		if all = slices.DeleteFunc(slices.Clone(all), (*cursor).over); len(all) == 0 || time.Since(last) > patience {
@@ -113,7 +116,8 @@ func cursorsByLeader(ctx context.Context, client *kgo.Client, all []*cursor, pat
 func cursorRequest(cursors []*cursor) (*kmsg.FetchRequest, map[topicPartition]*cursor) {
 	req, asked, topics := kmsg.NewPtrFetchRequest(), map[topicPartition]*cursor{}, map[string]int{}
 	req.MaxBytes = cursorBytes
-	// A request has one isolation level. A cursor with an error does not hold up the cursors of the other level.
+	// A request has one isolation level. A cursor with an error does not hold up the cursors of the
+	// other level.
 	first := slices.IndexFunc(cursors, func(c *cursor) bool { return !c.done && c.err == nil })
 	if first < 0 {
 		first = slices.IndexFunc(cursors, func(c *cursor) bool { return !c.over() })
@@ -174,7 +178,9 @@ func fetchCursors(ctx context.Context, client *kgo.Client, leader int32, cursors
 	return moved
 }
 
-// receive takes the response for the cursor, and reports whether the cursor has changed. nothing means that the response has no batches although no size limit kept them out. local lists the first offsets on the leaders' disks.
+// receive takes the response for the cursor, and reports whether the cursor has changed. nothing
+// means that the response has no batches although no size limit kept them out. local lists the
+// first offsets on the leaders' disks.
 func (c *cursor) receive(got *kmsg.FetchResponseTopicPartition, nothing bool, local func() (kadm.ListedOffsets, error)) bool {
 	if c.err = kerr.ErrorForCode(got.ErrorCode); c.err != nil {
 		return c.over()

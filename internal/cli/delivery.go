@@ -38,7 +38,8 @@ type delivery struct {
 	}
 }
 
-// batchBytesMax is the maximum batch size, even if the topic allows larger batches. It is Kafka's default for topics.
+// batchBytesMax is the maximum batch size, even if the topic allows larger batches. It is Kafka's
+// default for topics.
 const batchBytesMax = 1_000_012
 
 // openDelivery connects and reads the maximum batch size of the topic.
@@ -75,8 +76,9 @@ func openDelivery(cmd *cobra.Command, c *clientFlags, p *produceFlags, topic str
 	return d, nil
 }
 
-// watch cancels the delivery if no record is acknowledged within --timeout. The client's own timeout starts at the records' timestamps,
-// which may be old, and would fail records that are queued on a slow connection.
+// watch cancels the delivery if no record is acknowledged within --timeout. The client's own
+// timeout starts at the records' timestamps, which may be old, and would fail records that are
+// queued on a slow connection.
 func (d *delivery) watch() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

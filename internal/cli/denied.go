@@ -26,7 +26,8 @@ type needs struct {
 	first bool         // only the first argument names a resource
 }
 
-// commandNeeds has the needs by command, and by group of commands for commands without their own entry.
+// commandNeeds has the needs by command, and by group of commands for commands without their own
+// entry.
 var commandNeeds = map[string]needs{
 	"produce":             {topic: "write", args: acl.Topic, first: true},
 	"consume":             {topic: "read", group: "read", args: acl.Topic},
@@ -74,7 +75,8 @@ func needsOf(cmd *cobra.Command) needs {
 // lackedRight finds the right in the message of a node, which some responses have.
 var lackedRight = regexp.MustCompile(`lacks the right ([A-Z_]+) on `)
 
-// explainDenial adds to a refusal by access control the rights that the command needs, and the next step.
+// explainDenial adds to a refusal by access control the rights that the command needs, and the next
+// step.
 func explainDenial(cmd *cobra.Command, err error) error {
 	n := needsOf(cmd)
 	var resource acl.Resource
@@ -169,8 +171,8 @@ func groupDenial(ctx context.Context, client *kgo.Client, group string) error {
 	return nil
 }
 
-// addressDenial returns the refusal of the nodes' configuration, which has their HTTP addresses; nil
-// if the user may read it.
+// addressDenial returns the refusal of the nodes' configuration, which has their HTTP addresses;
+// nil if the user may read it.
 func addressDenial(ctx context.Context, adm *kadm.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()

@@ -23,7 +23,8 @@ const (
 	devPatience = 900 * time.Millisecond // time limit for a response
 )
 
-// devScreen prints events as lines. On a terminal it also draws a status panel below them, updated every second.
+// devScreen prints events as lines. On a terminal it also draws a status panel below them, updated
+// every second.
 type devScreen struct {
 	out      io.Writer
 	terminal *os.File // nil if out is not a terminal
@@ -216,7 +217,8 @@ func newest(views []*httpapi.ClusterView) *httpapi.ClusterView {
 	return best
 }
 
-// summaryOf returns a line about the cluster that changes only with brokers, controller or partitions.
+// summaryOf returns a line about the cluster that changes only with brokers, controller or
+// partitions.
 func summaryOf(v *httpapi.ClusterView) string {
 	if v == nil {
 		return ""

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// If `chronik dev` is killed, its nodes stop cleanly. A node that was started separately keeps running.
+// If `chronik dev` is killed, its nodes stop cleanly. A node that was started separately keeps
+// running.
 func TestDevIsKilled(t *testing.T) {
 	dir, alone := t.TempDir(), t.TempDir()
 	byHand := startProcess(t, "--data", alone, "--kafka", "127.0.0.1:0", "--http", "none")

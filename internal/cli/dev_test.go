@@ -199,7 +199,8 @@ func TestDevCluster(t *testing.T) {
 	runSteps(t, addr, []step{{args: "consume orders --from start -n 1", want: "=hello\n"}})
 }
 
-// watch checks that `cluster watch` prints the failure and the return of a node, with causes, also if it is connected to that node.
+// watch checks that `cluster watch` prints the failure and the return of a node, with causes, also
+// if it is connected to that node.
 func watch(t *testing.T) (finish func()) {
 	t.Helper()
 	exe, err := os.Executable()
@@ -242,7 +243,8 @@ func watch(t *testing.T) (finish func()) {
 	}
 }
 
-// TestDevSecure: clients authenticate and have only their rights, and the nodes have certificates for each other.
+// TestDevSecure: clients authenticate and have only their rights, and the nodes have certificates
+// for each other.
 func TestDevSecure(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	d := startDev(t, "--data", dir, "--secure")

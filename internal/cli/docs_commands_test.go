@@ -11,7 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// inCode matches what follows the program's name in a line of code, up to the next command of the shell.
+// inCode matches what follows the program's name in a line of code, up to the next command of the
+// shell.
 var inCode = regexp.MustCompile(`(?:^|[\s(/])chronik ([a-z][^|;&<>#]*)`)
 
 // The commands and flags in the documentation and in the examples of the help exist.
@@ -69,7 +70,8 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 }
 
-// checkCommand returns an error for an unknown subcommand or flag. A word may have alternatives: list/describe.
+// checkCommand returns an error for an unknown subcommand or flag. A word may have alternatives:
+// list/describe.
 func checkCommand(root *cobra.Command, text string) error {
 	cmd := root
 	for _, word := range strings.Fields(text) {

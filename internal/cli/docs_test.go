@@ -77,7 +77,8 @@ alternatives to those on single topics or groups.
 	return b.String()
 }
 
-// rightsOf returns the rights that an API asks for, by type of resource: "READ group, topic; DESCRIBE topic".
+// rightsOf returns the rights that an API asks for, by type of resource: "READ group, topic;
+// DESCRIBE topic".
 func rightsOf(k *kafkaapi.Key) string {
 	var parts []string
 	for _, a := range k.Asks() {

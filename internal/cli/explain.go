@@ -57,7 +57,8 @@ coordinator records rebalances from the time when it became the coordinator.`,
 	return cmd
 }
 
-// askExplanation returns the response of the partition's leader, or else of the node with the highest metadata offset.
+// askExplanation returns the response of the partition's leader, or else of the node with the
+// highest metadata offset.
 func askExplanation(ctx context.Context, found []httpNode, topic string, partition int32) (*httpapi.Explanation, error) {
 	path := fmt.Sprintf("/v1/explain/%s/%d", url.PathEscape(topic), partition)
 	answers, errs := askEach(ctx, found, path, func(e *httpapi.Explanation) kafka.BrokerID { return e.Node })

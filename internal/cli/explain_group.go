@@ -31,8 +31,9 @@ func explainGroup(cmd *cobra.Command, c *clusterFlags, name string) error {
 	})
 }
 
-// askGroup returns the response of the group's coordinator. If there is none, it returns the most specific error: the group does not exist,
-// it has no coordinator, or its coordinator is a node that did not respond.
+// askGroup returns the response of the group's coordinator. If there is none, it returns the most
+// specific error: the group does not exist, it has no coordinator, or its coordinator is a node
+// that did not respond.
 func askGroup(ctx context.Context, found []httpNode, name string) (*httpapi.GroupView, error) {
 	answers, errs := askEach(ctx, found, "/v1/groups/"+url.PathEscape(name), func(g *httpapi.GroupView) kafka.BrokerID { return g.Node })
 	for _, g := range answers {

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/node/auth"
 )
 
-// firstUserOf returns the first user of a new cluster from the configuration, nil if there is none. Its password is read when the cluster is formed: later starts need no password.
+// firstUserOf returns the first user of a new cluster from the configuration, nil if there is none.
+// Its password is read when the cluster is formed: later starts need no password.
 func firstUserOf(cmd *cobra.Command, cfg *config.Config) *controller.FirstUser {
 	name := cfg.Access.FirstUser
 	if name == "" {

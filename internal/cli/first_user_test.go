@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestFirstUser: the first super user of a cluster is part of it from the start on. Later starts need neither its name nor its password.
+// TestFirstUser: the first super user of a cluster is part of it from the start on. Later starts
+// need neither its name nor its password.
 func TestFirstUser(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	start := func(args ...string) (*process, string) {
@@ -59,7 +60,8 @@ func TestFirstUser(t *testing.T) {
 	p.wait(t)
 }
 
-// TestSecurePassword: --secure adds the first user to an existing node, keeps a password that was changed since, and sets the one in a changed file.
+// TestSecurePassword: --secure adds the first user to an existing node, keeps a password that was
+// changed since, and sets the one in a changed file.
 func TestSecurePassword(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "dätä")
 	p := startProcess(t, "--data", dir)

@@ -81,7 +81,8 @@ var (
 	groupTypes  = []string{"classic", "consumer", "share", "streams"}
 )
 
-// oneOf returns an error if a value of a flag is unknown: brokers would return nothing for it. Letters match in any case.
+// oneOf returns an error if a value of a flag is unknown: brokers would return nothing for it.
+// Letters match in any case.
 func oneOf(flag string, values, known []string) error {
 	for _, value := range values {
 		if !slices.Contains(known, strings.ToLower(value)) {
@@ -91,7 +92,8 @@ func oneOf(flag string, values, known []string) error {
 	return nil
 }
 
-// listGroups returns the groups of all brokers that respond, sorted by name, and the errors of the other brokers.
+// listGroups returns the groups of all brokers that respond, sorted by name, and the errors of the
+// other brokers.
 func listGroups(ctx context.Context, client *kgo.Client, states, types []string) ([]groupRow, error) {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types

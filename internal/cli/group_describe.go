@@ -111,7 +111,8 @@ What follows 4 MiB after a record counts as lag, whatever it is.`,
 	return cmd
 }
 
-// groupLags returns the groups, or all if none is named. It also returns an error if something is missing.
+// groupLags returns the groups, or all if none is named. It also returns an error if something is
+// missing.
 func groupLags(ctx context.Context, client *kgo.Client, groups []string) ([]groupDescription, error) {
 	named := len(groups) > 0
 	var missing error

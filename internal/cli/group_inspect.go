@@ -29,8 +29,8 @@ type groupDescription struct {
 	Members     []memberRow    `json:"members"`
 	Partitions  []committedRow `json:"partitions"`
 	TotalLag    int64          `json:"total_lag"` // of partitions with a committed offset
-	// LagSeconds is the age of the oldest record that the group has not committed: 0 if there is none, absent if it is unknown or was not
-	// requested.
+	// LagSeconds is the age of the oldest record that the group has not committed: 0 if there is
+	// none, absent if it is unknown or was not requested.
 	LagSeconds *float64 `json:"lag_seconds,omitempty"`
 }
 
@@ -64,7 +64,8 @@ func (g *groupDescription) committed() bool {
 	return slices.ContainsFunc(g.Partitions, func(p committedRow) bool { return p.Committed >= 0 })
 }
 
-// unknownLag reports whether the partition has a committed offset but its end could not be found out.
+// unknownLag reports whether the partition has a committed offset but its end could not be found
+// out.
 func (r *committedRow) unknownLag() bool { return r.Committed >= 0 && r.Lag < 0 }
 
 // lag formats the total lag for a table.
@@ -90,7 +91,8 @@ func (p topicPartition) compare(q topicPartition) int {
 // partitionOwners are member IDs by assigned partition.
 type partitionOwners map[topicPartition]string
 
-// inspectGroups describes groups of both protocols, with offsets and lag in records. It also returns an error if something is missing.
+// inspectGroups describes groups of both protocols, with offsets and lag in records. It also
+// returns an error if something is missing.
 func inspectGroups(ctx context.Context, client *kgo.Client, names []string) ([]groupDescription, error) {
 	rows, missing := listGroups(ctx, client, nil, nil)
 	byName := map[string]groupRow{}
@@ -191,7 +193,8 @@ func (o partitionOwners) add(topic string, partitions []int32, member string) {
 	}
 }
 
-// addOffsets adds the committed and the assigned partitions of each group, with their lag. Unknown values are left out, and the error names them.
+// addOffsets adds the committed and the assigned partitions of each group, with their lag. Unknown
+// values are left out, and the error names them.
 func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, owners map[string]partitionOwners) error {
 	topics := map[string]struct{}{}
 	names := make([]string, len(all))

@@ -69,7 +69,8 @@ func wholeBatches(all []byte) []byte {
 	return all[:len(all)-len(rest)]
 }
 
-// readBacklogs takes markers and aborted records out of the lag, and notes the time of the first record. Offsets that the user may not read, or that are not read in time, still count as lag.
+// readBacklogs takes markers and aborted records out of the lag, and notes the time of the first
+// record. Offsets that the user may not read, or that are not read in time, still count as lag.
 func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescription) {
 	type place struct {
 		topicPartition

@@ -146,7 +146,8 @@ func noPartition(topic string, partition int32, partitions int) error {
 	return usage(fmt.Errorf("topic %s has no partition %d, only 0 to %d", topic, partition, partitions-1))
 }
 
-// resetTargets returns the offset that a position (--to, --from) selects in each partition, between the log's start and end.
+// resetTargets returns the offset that a position (--to, --from) selects in each partition, between
+// the log's start and end.
 func resetTargets(ctx context.Context, admin *kadm.Client, chosen kadm.TopicsSet, to string) (kadm.Offsets, error) {
 	position, err := offsetOf("--to", to)
 	if err != nil {

@@ -50,7 +50,9 @@ const nodePatience = 10 * time.Second
 // envHTTPToken has the token for nodes that require one (http.reads.authorize).
 const envHTTPToken = "CHRONIK_HTTP_TOKEN"
 
-// loggedIn adds the client's password or token to the nodes to which they can be sent without others reading them. Nodes with access control require credentials from other hosts, and for records.
+// loggedIn adds the client's password or token to the nodes to which they can be sent without
+// others reading them. Nodes with access control require credentials from other hosts, and for
+// records.
 func (s *clientSecurity) loggedIn(nodes []httpNode) []httpNode {
 	mechanism, err := s.login()
 	// the node says which credentials are missing, if it needs any
@@ -79,7 +81,8 @@ func (n httpNode) url(path string) string {
 	return "http://" + n.Addr + path
 }
 
-// do sends a request to the node. It keeps no connection, because most commands send one request to each node.
+// do sends a request to the node. It keeps no connection, because most commands send one request to
+// each node.
 func (n httpNode) do(req *http.Request) (*http.Response, error) {
 	if n.user != "" {
 		req.SetBasicAuth(n.user, n.password)

@@ -30,7 +30,8 @@ func TestNodeOverHTTPS(t *testing.T) {
 	}
 }
 
-// With access control, nodes require a password for events as for other reads. A refusal ends the command at once.
+// With access control, nodes require a password for events as for other reads. A refusal ends the
+// command at once.
 func TestWatchLogsIn(t *testing.T) {
 	var user, password string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

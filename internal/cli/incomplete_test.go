@@ -11,7 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// If brokers cannot answer a part of a question, the error names it, the rest is printed, and the exit code is 1.
+// If brokers cannot answer a part of a question, the error names it, the rest is printed, and the
+// exit code is 1.
 func TestIncompleteAnswers(t *testing.T) {
 	defer func(usual float64) { leaderPatience = usual }(leaderPatience)
 	leaderPatience = 0.01 // 300 ms
@@ -44,7 +45,8 @@ func TestIncompleteAnswers(t *testing.T) {
 	fault.Remove()
 }
 
-// A change of offsets waits for leaders as long as --timeout allows, because it has nothing to show without them.
+// A change of offsets waits for leaders as long as --timeout allows, because it has nothing to show
+// without them.
 func TestResetWaitsForLeaders(t *testing.T) {
 	defer func(usual float64) { leaderPatience = usual }(leaderPatience)
 	leaderPatience = 0.0001
@@ -53,7 +55,8 @@ func TestResetWaitsForLeaders(t *testing.T) {
 	runSteps(t, strings.Join(c.ListenAddrs(), ","), []step{{args: "group reset-offsets g --topic t --to 4", want: "t      1          -     4\n"}})
 }
 
-// A transaction whose coordinator does not describe it is not reported as a hanging one, which could be aborted.
+// A transaction whose coordinator does not describe it is not reported as a hanging one, which
+// could be aborted.
 func TestFindHangingNeedsAllCoordinators(t *testing.T) {
 	c, _ := fakeCluster(t)
 	addrs := strings.Join(c.ListenAddrs(), ",")
@@ -78,7 +81,8 @@ func TestFindHangingNeedsAllCoordinators(t *testing.T) {
 	})
 }
 
-// A group whose committed offset was deleted continues at the first record that is left, although it would start at the end without a commit.
+// A group whose committed offset was deleted continues at the first record that is left, although
+// it would start at the end without a commit.
 func TestGroupSkipsNoRecords(t *testing.T) {
 	addr, _, _ := node(t)
 	runSteps(t, addr, []step{

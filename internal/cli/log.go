@@ -30,7 +30,8 @@ func newLog() *cobra.Command {
 	return cmd
 }
 
-// stopped calls f unless a node uses the data directory. It releases the lock first, because the store acquires the lock itself.
+// stopped calls f unless a node uses the data directory. It releases the lock first, because the
+// store acquires the lock itself.
 func stopped(dir string, f func(vfs.FS) error) error {
 	fsys := vfs.OS{}
 	info, err := fsys.Stat(dir)
@@ -141,7 +142,8 @@ func newLogDump() *cobra.Command {
 	}
 }
 
-// dumpMetadata prints the topics with their IDs, which are the names of the partitions' directories.
+// dumpMetadata prints the topics with their IDs, which are the names of the partitions'
+// directories.
 func dumpMetadata(out io.Writer, fsys vfs.FS, dir string) error {
 	inspected, err := controller.Inspect(fsys, path.Join(dir, "metadata"))
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// leaderPatience is the part of --timeout for which a description waits for partitions without a leader, before it shows the rest.
+// leaderPatience is the part of --timeout for which a description waits for partitions without a
+// leader, before it shows the rest.
 var leaderPatience = 1.0 / 3
 
 // withPatience returns a context that ends after leaderPatience.
@@ -26,8 +27,9 @@ func withPatience(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, time.Duration(leaderPatience*float64(time.Until(end))))
 }
 
-// listed lists offsets and retries while a partition returns a retriable error: it has no leader, or a new leader that does not know the high watermark
-// yet. When ctx ends, it returns the last result. Partitions without an offset have an error there: use offsetAt.
+// listed lists offsets and retries while a partition returns a retriable error: it has no leader,
+// or a new leader that does not know the high watermark yet. When ctx ends, it returns the last
+// result. Partitions without an offset have an error there: use offsetAt.
 func listed(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error), topics ...string) (kadm.ListedOffsets, error) {
 	var last kadm.ListedOffsets
 	for {
@@ -96,7 +98,8 @@ func logRanges(ctx context.Context, admin *kadm.Client, topics ...string) (start
 	return starts, ends, cmp.Or(err, endsErr)
 }
 
-// rangeAt returns the first offset of a partition and its end, or -1 for both with an error that names the partition.
+// rangeAt returns the first offset of a partition and its end, or -1 for both with an error that
+// names the partition.
 func rangeAt(starts, ends kadm.ListedOffsets, topic string, partition int32) (start, end int64, err error) {
 	start, err = offsetAt(starts, topic, partition)
 	end, endErr := offsetAt(ends, topic, partition)

@@ -17,7 +17,8 @@ func printJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-// printTable writes a header and rows in aligned columns. An empty cell before other cells is "-", so that programs can split the lines.
+// printTable writes a header and rows in aligned columns. An empty cell before other cells is "-",
+// so that programs can split the lines.
 func printTable(w io.Writer, header []string, rows [][]string) error {
 	var widths []int
 	lines := make([][]string, 0, len(rows)+1)
@@ -61,7 +62,8 @@ func cellOf(text string) string {
 	return printable(oneLine.Replace(text))
 }
 
-// columnsOf returns the width of a text on a terminal: Chinese characters take two columns, combining ones none.
+// columnsOf returns the width of a text on a terminal: Chinese characters take two columns,
+// combining ones none.
 func columnsOf(text string) int {
 	n := 0
 	for _, r := range text {

@@ -8,7 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// A refused record says where the reason is: the response to Produce has it, but the client does not return it.
+// A refused record says where the reason is: the response to Produce has it, but the client does
+// not return it.
 func TestExplainPolicyViolation(t *testing.T) {
 	err := (&clientFlags{}).explain(fmt.Errorf("line 1: %w", kerr.PolicyViolation))
 	if !strings.Contains(err.Error(), "chronik region status") {

@@ -104,7 +104,8 @@ func (p *produceFlags) read(cmd *cobra.Command, in io.Reader, name string, send 
 // blankMax is how many blank lines are buffered until another line follows.
 const blankMax = 1000
 
-// readLines sends each line as a record. It skips blank lines at the end, which editors add, except with --encoding binary.
+// readLines sends each line as a record. It skips blank lines at the end, which editors add, except
+// with --encoding binary.
 func (p *produceFlags) readLines(cmd *cobra.Command, text *textfile.Reader, name string, send sender) error {
 	lines := textfile.NewLines(text, p.maxRecord)
 	doubt := p.doubt(cmd)
@@ -162,7 +163,8 @@ func (p *produceFlags) readKeyed(cmd *cobra.Command, text *textfile.Reader, name
 	}
 }
 
-// doubt returns a function that prints a warning for the first line that looks like text in another encoding than UTF-8.
+// doubt returns a function that prints a warning for the first line that looks like text in another
+// encoding than UTF-8.
 func (p *produceFlags) doubt(cmd *cobra.Command) func([]byte, place) {
 	warned := p.encoding != ""
 	return func(line []byte, at place) {

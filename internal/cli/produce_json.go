@@ -19,8 +19,9 @@ import (
 	"chronik/internal/base/textfile"
 )
 
-// jsonInput is a record in the input of `produce --format json`. It accepts the output of `chronik consume --format json`, rpk and
-// kcat -J. Unknown fields are errors, because their values would be lost.
+// jsonInput is a record in the input of `produce --format json`. It accepts the output of `chronik
+// consume --format json`, rpk and kcat -J. Unknown fields are errors, because their values would be
+// lost.
 type jsonInput struct {
 	Partition   wholeNumber `json:"partition"`
 	Timestamp   wholeNumber `json:"timestamp"`
@@ -39,7 +40,8 @@ type jsonInput struct {
 	TSType json.RawMessage `json:"tstype"` // kcat
 }
 
-// wholeNumber is a number that some programs write as text or with a fraction of zero: 3, "3" or 3.0. Null is the same as no number.
+// wholeNumber is a number that some programs write as text or with a fraction of zero: 3, "3" or
+// 3.0. Null is the same as no number.
 type wholeNumber struct{ json.RawMessage }
 
 var errNotWhole = errors.New("want a whole number")
@@ -316,7 +318,8 @@ func (j *jsonRecords) advance() (line int, err error) {
 	}
 }
 
-// peek returns the first character of the next object or array, if it is buffered, and how many characters come before it: a comma and white space.
+// peek returns the first character of the next object or array, if it is buffered, and how many
+// characters come before it: a comma and white space.
 func (j *jsonRecords) peek() (next byte, skipped int64) {
 	in, ok := j.decoder.Buffered().(io.ByteReader)
 	for ok {

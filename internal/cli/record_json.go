@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// jsonRecord is a record in the output of `consume --format json`, one per line. Produce reads it back unchanged (produce_json.go).
-// Bytes that are not valid UTF-8 are in the *_base64 fields.
+// jsonRecord is a record in the output of `consume --format json`, one per line. Produce reads it
+// back unchanged (produce_json.go). Bytes that are not valid UTF-8 are in the *_base64 fields.
 type jsonRecord struct {
 	Topic       string       `json:"topic,omitempty"`
 	Partition   int32        `json:"partition"`

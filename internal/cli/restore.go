@@ -17,9 +17,11 @@ import (
 const (
 	// restorePoll is the interval at which the command asks for the end of a restore.
 	restorePoll = 500 * time.Millisecond
-	// restoreSettle is the number of these requests after which the node knows the chosen directory.
+	// restoreSettle is the number of these requests after which the node knows the chosen
+	// directory.
 	restoreSettle = 10
-	// restorePatience is the time after which the command says where to find the cause of a failure.
+	// restorePatience is the time after which the command says where to find the cause of a
+	// failure.
 	restorePatience = 15 * time.Second
 	// planPatience is the least time to wait for a plan, for which a node lists the bucket.
 	planPatience = 5 * time.Minute

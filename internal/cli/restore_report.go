@@ -19,7 +19,8 @@ func addNoWait(cmd *cobra.Command, noWait *bool) {
 	cmd.Flags().BoolVar(noWait, "no-wait", false, "return before this cluster has saved what it took over in the bucket")
 }
 
-// reportTakeover prints the result of a restore or promotion. With wait, it returns once the cluster has saved the records that it took over.
+// reportTakeover prints the result of a restore or promotion. With wait, it returns once the
+// cluster has saved the records that it took over.
 func (c *clusterFlags) reportTakeover(cmd *cobra.Command, r *httpapi.RestoreView, what string, wait bool) (err error) {
 	w := cmd.OutOrStdout()
 	if !c.json {

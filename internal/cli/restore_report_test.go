@@ -35,8 +35,8 @@ func TestOutdatedResult(t *testing.T) {
 	}
 }
 
-// A restore names the topics and groups that it cannot restore, and returns once the new cluster has
-// saved what was published. So does a promotion.
+// A restore names the topics and groups that it cannot restore, and returns once the new cluster
+// has saved what was published. So does a promotion.
 func TestRestoreReport(t *testing.T) {
 	bucket := t.TempDir()
 	node, addr := startWithBucket(t, bucket)

@@ -49,7 +49,8 @@ func startConfig(cmd *cobra.Command) (*config.Config, *secureNode, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	// The data directory is part of the configuration, which may need the certificate from that directory.
+	// The data directory is part of the configuration, which may need the certificate from that
+	// directory.
 	src.Base = map[string]string{"tls.cert": "unknown", "tls.key": "unknown"}
 	draft, err := config.Load(src)
 	if err != nil {
@@ -68,7 +69,8 @@ func startConfig(cmd *cobra.Command) (*config.Config, *secureNode, error) {
 		}
 	}
 	cfg, err := config.Load(src)
-	// A complete configuration of the user's own replaces the flag. A cluster needs such a configuration.
+	// A complete configuration of the user's own replaces the flag. A cluster needs such a
+	// configuration.
 	complete := err == nil && !cfg.OmitsACL() && len(cfg.OpenByOmission()) == 0
 	if secured && !given && !complete && !inCluster(draft) {
 		cfg, n, err := secure(src, draft)
@@ -83,7 +85,8 @@ func startConfig(cmd *cobra.Command) (*config.Config, *secureNode, error) {
 	return cfg, nil, nil
 }
 
-// wasSecured reports whether --secure has set up a directory. A secure directory that cannot be read counts as set up.
+// wasSecured reports whether --secure has set up a directory. A secure directory that cannot be
+// read counts as set up.
 func wasSecured(dir string) bool {
 	files, err := os.ReadDir(filepath.Join(dir, secureDir))
 	if errors.Is(err, fs.ErrPermission) {
@@ -95,7 +98,9 @@ func wasSecured(dir string) bool {
 
 func inCluster(cfg *config.Config) bool { return len(cfg.ClusterVoters) > 0 || cfg.ClusterJoin != "" }
 
-// secure adds authentication, encryption and access control to the sources; cfg is the configuration without these additions. It creates the certificates and the first super user if they do not exist. The user's own settings take precedence.
+// secure adds authentication, encryption and access control to the sources; cfg is the
+// configuration without these additions. It creates the certificates and the first super user if
+// they do not exist. The user's own settings take precedence.
 func secure(src config.Sources, cfg *config.Config) (*config.Config, *secureNode, error) {
 	if inCluster(cfg) {
 		return nil, nil, usage(errors.New("--secure sets up a single node: the nodes of a cluster need certificates of one authority, see chronik cert --help"))
@@ -129,7 +134,8 @@ func (n *secureNode) keys(id int32) map[string]string {
 	}
 }
 
-// secureCluster adds authentication, encryption and access control to the plan of a cluster on this machine. The nodes also authenticate each other.
+// secureCluster adds authentication, encryption and access control to the plan of a cluster on this
+// machine. The nodes also authenticate each other.
 func secureCluster(p *devcluster.Plan) (*secureNode, error) {
 	dir, err := filepath.Abs(filepath.Join(p.Dir, secureDir))
 	if err != nil {
@@ -164,7 +170,8 @@ func openCluster(p *devcluster.Plan) {
 	p.Own = func(int) map[string]string { return map[string]string{"acl": "false", "cluster.tls": config.TLSOff} }
 }
 
-// formedWithoutFirstUser reports whether the directory has a cluster that was formed by a release whose nodes had the first user in their configuration.
+// formedWithoutFirstUser reports whether the directory has a cluster that was formed by a release
+// whose nodes had the first user in their configuration.
 func formedWithoutFirstUser(dir string) bool {
 	node := devcluster.Node{Dir: filepath.Join(dir, "node-1")}
 	text, err := os.ReadFile(node.ConfigFile())
@@ -184,7 +191,8 @@ func withScheme(cfg *config.Config, scheme string) (value string, changed bool) 
 	return strings.Join(list, ","), changed
 }
 
-// certify creates the authority and the node's certificate, and renews the latter if it expires soon or lacks one of the hosts.
+// certify creates the authority and the node's certificate, and renews the latter if it expires
+// soon or lacks one of the hosts.
 func (n *secureNode) certify(id int32, hosts []string) error {
 	d, now := certs.Directory(n.dir), time.Now()
 	authority, err := d.Authority()
@@ -300,7 +308,8 @@ func property(value string) string {
 	return b.String()
 }
 
-// writeSettings writes the settings of the first user's clients. They also tell the next start which password the user was given: the password may have changed since then.
+// writeSettings writes the settings of the first user's clients. They also tell the next start
+// which password the user was given: the password may have changed since then.
 func (n *secureNode) writeSettings() error {
 	return errors.Join(vfs.ReplaceFile(vfs.OS{}, n.kcatSettings(), []byte(n.kcatText())),
 		vfs.ReplaceFile(vfs.OS{}, n.clientSettings(), []byte(n.settings())))

@@ -145,7 +145,8 @@ func TestSecureWithoutTheFlag(t *testing.T) {
 	}
 }
 
-// A user who may only read a topic can search it, also where HTTP has TLS and needs a login for all.
+// A user who may only read a topic can search it, also where HTTP has TLS and needs a login for
+// all.
 func TestSearchWithReadRight(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	p, addr, line := startUntilHints(t, "--data", dir, "--secure", "--http", "https://127.0.0.1:0", "--set", "http.reads.authorize=true")

@@ -184,7 +184,8 @@ func localAddr(addrs []string) string {
 	return ""
 }
 
-// dropEcho discards signals that repeat the first one. timeout(1) and some supervisors signal both the process and its group.
+// dropEcho discards signals that repeat the first one. timeout(1) and some supervisors signal both
+// the process and its group.
 func dropEcho(signals <-chan os.Signal) {
 	echo := clock.System{}.NewTimer(signalEcho)
 	defer echo.Stop()
@@ -197,7 +198,8 @@ func dropEcho(signals <-chan os.Signal) {
 	}
 }
 
-// stopNode closes the node within shutdown.max.ms. A second signal or a fatal error stops it immediately.
+// stopNode closes the node within shutdown.max.ms. A second signal or a fatal error stops it
+// immediately.
 func stopNode(cfg *config.Config, node *broker.Broker, logger *slog.Logger, signals <-chan os.Signal, fatal <-chan error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cfg.ShutdownLimit)
 	defer cancel()

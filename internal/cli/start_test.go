@@ -136,7 +136,8 @@ func TestPortInUse(t *testing.T) {
 	}
 }
 
-// waiting starts a node and a consumer with a fetch that waits for data, and returns after the given time.
+// waiting starts a node and a consumer with a fetch that waits for data, and returns after the
+// given time.
 func waiting(t *testing.T, settle time.Duration, args ...string) *process {
 	t.Helper()
 	p := startProcess(t, append(args, "--data", t.TempDir())...)

@@ -26,7 +26,8 @@ func isTerminal(w any) bool {
 	return err == nil
 }
 
-// askPassword reads a line from a terminal without echoing it. An interrupt ends the prompt, so that the terminal shows later input again.
+// askPassword reads a line from a terminal without echoing it. An interrupt ends the prompt, so
+// that the terminal shows later input again.
 func askPassword(terminal *os.File, out io.Writer) (string, error) {
 	fd := int(terminal.Fd())
 	before, err := unix.IoctlGetTermios(fd, getTermios)

@@ -62,7 +62,8 @@ It needs the right to change the topic's configuration.`,
 	return cmd
 }
 
-// verifyPatience is the time to wait for a part of a verification: a node reads at least one object, and a slow bucket is repeatedly tried.
+// verifyPatience is the time to wait for a part of a verification: a node reads at least one
+// object, and a slow bucket is repeatedly tried.
 const verifyPatience = 10 * time.Minute
 
 func newTierVerify() *cobra.Command {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A copy of a single node deletes nothing of the original, says why, and can continue with a copy of
-// the bucket.
+// A copy of a single node deletes nothing of the original, says why, and can continue with a copy
+// of the bucket.
 func TestCopyOfANode(t *testing.T) {
 	bucket, data, copied, second := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
 	quick := []string{"--set", "backup.interval.ms=1000", "--set", "remote.log.manager.task.interval.ms=100"}

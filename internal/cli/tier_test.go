@@ -11,7 +11,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// uploadedTopic starts a node with the topic orders, of which two records are in one object. It returns the node's address and the object's file.
+// uploadedTopic starts a node with the topic orders, of which two records are in one object. It
+// returns the node's address and the object's file.
 func uploadedTopic(t *testing.T, bucket string) (addr, object string) {
 	t.Helper()
 	_, addr = startWithBucket(t, bucket)
@@ -63,7 +64,8 @@ func TestTierVerify(t *testing.T) {
 	})
 }
 
-// TestDescribeStorage checks the sizes in the bucket and on the leader, and the reason why records are not uploaded. A batch has 73 bytes.
+// TestDescribeStorage checks the sizes in the bucket and on the leader, and the reason why records
+// are not uploaded. A batch has 73 bytes.
 func TestDescribeStorage(t *testing.T) {
 	bucket := filepath.Join(t.TempDir(), "bucket")
 	if err := os.Mkdir(bucket, 0o700); err != nil {

@@ -50,7 +50,8 @@ func newTopicAlter(c *clientFlags) *cobra.Command {
 				})
 			}
 			if replicas != 0 {
-				// The removal of replicas cannot be undone, so the other changes are checked first. New partitions may need that removal.
+				// The removal of replicas cannot be undone, so the other changes are checked first.
+				// New partitions may need that removal.
 				if err := change(io.Discard, true); err != nil && !errors.Is(err, kerr.InvalidReplicationFactor) {
 					return err
 				}

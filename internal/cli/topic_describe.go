@@ -134,7 +134,8 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 // notNull avoids null in JSON.
 func notNull(ids []int32) []int32 { return append([]int32{}, ids...) }
 
-// topicConfigs requests the topics' configuration with its documentation, which marks keys that have no effect in chronik.
+// topicConfigs requests the topics' configuration with its documentation, which marks keys that
+// have no effect in chronik.
 func topicConfigs(ctx context.Context, client *kgo.Client, names []string) (map[string]kmsg.DescribeConfigsResponseResource, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeDocumentation = true

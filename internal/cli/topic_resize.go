@@ -22,7 +22,8 @@ const resizePlans = 5
 // errStalePlan means that moves did not start because their partitions have changed.
 var errStalePlan = errors.New("changed after the moves were planned")
 
-// resizeTopic changes the number of replicas of a topic's partitions. A new plan has only the partitions whose moves did not start.
+// resizeTopic changes the number of replicas of a topic's partitions. A new plan has only the
+// partitions whose moves did not start.
 func (c *clusterFlags) resizeTopic(cmd *cobra.Command, topic string, replicas int, dryRun bool) (err error) {
 	for range resizePlans {
 		if err = c.resizeOnce(cmd, topic, replicas, dryRun); !errors.Is(err, errStalePlan) {

@@ -20,7 +20,8 @@ import (
 // storagePatience limits the time to wait for one leader.
 const storagePatience = 5 * time.Second
 
-// addStorage requests the state of tiered storage from the leaders of each topic that has it. Leaders of older releases know nothing about it.
+// addStorage requests the state of tiered storage from the leaders of each topic that has it.
+// Leaders of older releases know nothing about it.
 func addStorage(ctx context.Context, client *kgo.Client, topics []topicDescription) {
 	for i := range topics {
 		t := &topics[i]

@@ -113,7 +113,8 @@ type txnDetail struct {
 type txnPartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// Start is the transaction's first offset, before which read_committed consumers stop; -1 if it has no records in the partition.
+	// Start is the transaction's first offset, before which read_committed consumers stop; -1 if it
+	// has no records in the partition.
 	Start int64 `json:"start_offset"`
 }
 

@@ -14,7 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// hangingTxn is a transaction that is open in a partition but unknown to its coordinator, so that it never ends.
+// hangingTxn is a transaction that is open in a partition but unknown to its coordinator, so that
+// it never ends.
 type hangingTxn struct {
 	Topic            string    `json:"topic"`
 	Partition        int32     `json:"partition"`
@@ -108,7 +109,8 @@ func findHanging(ctx context.Context, admin *kadm.Client, topics []string, befor
 	return found, missing
 }
 
-// openPartitions returns the partitions of all transactions known to coordinators, by producer ID. If one coordinator were missing, its transactions would seem to hang.
+// openPartitions returns the partitions of all transactions known to coordinators, by producer ID.
+// If one coordinator were missing, its transactions would seem to hang.
 func openPartitions(ctx context.Context, admin *kadm.Client) (map[int64]kadm.TopicsSet, error) {
 	open := map[int64]kadm.TopicsSet{}
 	listed, err := admin.ListTransactions(ctx, nil, []string{"Ongoing", "PrepareCommit", "PrepareAbort"})

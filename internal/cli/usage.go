@@ -11,7 +11,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// argumentErrors turns invalid arguments, and flags that are missing or exclude each other, into usage errors that name the next step.
+// argumentErrors turns invalid arguments, and flags that are missing or exclude each other, into
+// usage errors that name the next step.
 func argumentErrors(cmd *cobra.Command) {
 	if check := cmd.Args; check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -50,7 +51,8 @@ var otherVerbs = map[string][]string{
 	"info": {"status"}, "health": {"status"},
 }
 
-// commandsLike returns the subcommands with a similar name or the same meaning, or else such top-level commands: "topic consume" is "consume".
+// commandsLike returns the subcommands with a similar name or the same meaning, or else such
+// top-level commands: "topic consume" is "consume".
 func commandsLike(cmd *cobra.Command, name string) string {
 	for _, parent := range []*cobra.Command{cmd, cmd.Root()} {
 		parent.SuggestionsMinimumDistance = 2 // letters that differ

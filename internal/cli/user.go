@@ -152,8 +152,8 @@ func replacePassword(ctx context.Context, client *kgo.Client, user, password str
 	return nil
 }
 
-// newPassword reads the password to set from the file that an option names, the environment or standard input. It is never an argument, which other
-// users of the machine could see.
+// newPassword reads the password to set from the file that an option names, the environment or
+// standard input. It is never an argument, which other users of the machine could see.
 func newPassword(cmd *cobra.Command, file, option string) (string, error) {
 	text, from := os.Getenv(envNewPassword), envNewPassword
 	switch {
@@ -191,7 +191,8 @@ func passwordIn(text string) string {
 	return strings.TrimSuffix(line, "\r")
 }
 
-// userMechanisms returns the mechanisms for which the user has a password; none for an unknown user.
+// userMechanisms returns the mechanisms for which the user has a password; none for an unknown
+// user.
 func userMechanisms(ctx context.Context, admin *kadm.Client, name string) ([]kadm.ScramMechanism, error) {
 	described, err := admin.DescribeUserSCRAMs(ctx, name)
 	if err != nil {
@@ -274,11 +275,13 @@ func (c *clientFlags) removeUser(ctx context.Context, admin *kadm.Client, name s
 	if len(known) == 0 {
 		return fmt.Errorf("unknown user %s: `chronik user list` shows all users", name)
 	}
-	// The node refuses only the last credential. Without the right to see the super users, the node decides.
+	// The node refuses only the last credential. Without the right to see the super users, the node
+	// decides.
 	if super, err := clusterSuperUsers(ctx, admin); err == nil && slices.Contains(super, principalOf(name)) {
 		return fmt.Errorf("%s is a super user: run `chronik acl super remove %s` first", name, name)
 	}
-	// Users that remove themselves lose the connection with the credential that the connection uses.
+	// Users that remove themselves lose the connection with the credential that the connection
+	// uses.
 	if slices.Sort(known); !strings.EqualFold(c.mechanism, config.ScramSHA512) {
 		slices.Reverse(known)
 	}

@@ -13,11 +13,12 @@ import (
 // release supports, compat.Newest.
 const Version = "0.8.0"
 
-// builtFrom is the commit of the source, set by `make build`, with the suffix "-dirty" if the tree was modified. Other builds use the
-// build information that Go records in a repository.
+// builtFrom is the commit of the source, set by `make build`, with the suffix "-dirty" if the tree
+// was modified. Other builds use the build information that Go records in a repository.
 var builtFrom string
 
-// source returns the commit that the binary was built from, or "" if it is unknown, and whether the tree was modified.
+// source returns the commit that the binary was built from, or "" if it is unknown, and whether the
+// tree was modified.
 func source() (commit string, modified bool) {
 	if builtFrom != "" {
 		return strings.CutSuffix(builtFrom, "-dirty")

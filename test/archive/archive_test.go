@@ -34,7 +34,8 @@ const (
 	valueBytes = 4000
 	// localShare is the part of a large history that stays on the disks.
 	localShare = 0.1
-	// localMax limits the size on a disk, as a multiple of the retention: at most two segments of an eighth are added, and what is not uploaded.
+	// localMax limits the size on a disk, as a multiple of the retention: at most two segments of
+	// an eighth are added, and what is not uploaded.
 	localMax = 1.5
 	// awayFor is how long the store is away, each time.
 	awayFor = 2 * time.Minute
@@ -97,7 +98,8 @@ func newHistory(t *testing.T) *history {
 	return h
 }
 
-// settings returns the configuration of the nodes. The cache is much smaller than the history, so that each consumer needs downloads.
+// settings returns the configuration of the nodes. The cache is much smaller than the history, so
+// that each consumer needs downloads.
 func settings(endpoint string) []string {
 	return []string{"bucket=s3://" + s3.Bucket + "/archive", "bucket.endpoint=" + endpoint, "bucket.region=us-east-1", "bucket.cache.bytes=134217728", "min.insync.replicas=2", "log.level=info",
 		"log.retention.check.interval.ms=1000"}

@@ -42,7 +42,8 @@ func (h *history) inSync() {
 	})
 }
 
-// settle waits until the disks have only what they should, and compares the bucket with the metadata.
+// settle waits until the disks have only what they should, and compares the bucket with the
+// metadata.
 func (h *history) settle() {
 	h.t.Helper()
 	h.inSync()

@@ -7,10 +7,12 @@ import (
 	"strings"
 )
 
-// cost is the CPU time of the processes that take part, in milliseconds; that of a measurement is per GB.
+// cost is the CPU time of the processes that take part, in milliseconds; that of a measurement is
+// per GB.
 type cost struct{ store, nodes, client float64 }
 
-// spent returns the CPU time that the processes have used since their starts. The client is the test's own process.
+// spent returns the CPU time that the processes have used since their starts. The client is the
+// test's own process.
 func (h *history) spent() cost {
 	c := cost{store: cpu(h.store.Pid()), client: cpu(os.Getpid())}
 	for _, m := range h.cluster.Members {

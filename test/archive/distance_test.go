@@ -15,7 +15,8 @@ const (
 	farStep    = 256 << 10 // bytes between two pauses
 )
 
-// distant returns the endpoint of a store that is as far away as S3: each request is delayed, and each connection has a limited rate.
+// distant returns the endpoint of a store that is as far away as S3: each request is delayed, and
+// each connection has a limited rate.
 func distant(t *testing.T, store string) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

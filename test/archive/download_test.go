@@ -45,7 +45,8 @@ func (h *history) objects(ctx context.Context, partitions int) (all []object, er
 	return all, nil
 }
 
-// download reads all objects of the first partitions, each with a connection and requests for at most a number of bytes.
+// download reads all objects of the first partitions, each with a connection and requests for at
+// most a number of bytes.
 func (h *history) download(ctx context.Context, connections int, most int64) (int64, time.Duration, error) {
 	objects, err := h.objects(ctx, connections)
 	if err != nil {

@@ -24,7 +24,8 @@ const (
 	slowdownMax = 1.2
 	// producedBytes is the rate of the producer, per second.
 	producedBytes = 10_000_000
-	// producedFor is how long each latency is measured, after warmUp, in which the node uploads what the last measurement has left.
+	// producedFor is how long each latency is measured, after warmUp, in which the node uploads
+	// what the last measurement has left.
 	producedFor = 6 * time.Second
 	warmUp      = 2 * time.Second
 	// keptBytes of each partition stay on the disks, with and without tiered storage.
@@ -54,14 +55,17 @@ func loads() []*load {
 	}
 }
 
-// data is where the nodes of TestProducers have their data. The speed of most disks changes more from one second to the next than tiered storage costs.
+// data is where the nodes of TestProducers have their data. The speed of most disks changes more
+// from one second to the next than tiered storage costs.
 var data = flag.String("data", "", "the directory for the nodes' data while latencies are measured; in memory if it is empty")
 
-// A store is usually on other machines. Here it would take one of two processors from the nodes whenever it has received a part.
+// A store is usually on other machines. Here it would take one of two processors from the nodes
+// whenever it has received a part.
 var storeCompetes = flag.Bool("store-competes", false, "let the store compete with nodes and producers for processors while latencies are measured")
 
-// TestProducers compares the p99 latencies of producers to topics with and without tiered storage, in turn, so that what else happens on the machine concerns
-// all of them. A segment of each partition is closed every three seconds.
+// TestProducers compares the p99 latencies of producers to topics with and without tiered storage,
+// in turn, so that what else happens on the machine concerns all of them. A segment of each
+// partition is closed every three seconds.
 func TestProducers(t *testing.T) {
 	if *gigabytes == 0 {
 		t.Skip("run it with `make producers`")

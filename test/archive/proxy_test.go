@@ -96,8 +96,8 @@ func (p *proxy) set(m mode) {
 	}
 }
 
-// disturb changes the mode until the returned function is called. In each round the store is away for a given time, and then works for long enough
-// that uploads catch up.
+// disturb changes the mode until the returned function is called. In each round the store is away
+// for a given time, and then works for long enough that uploads catch up.
 func (p *proxy) disturb(absence time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})

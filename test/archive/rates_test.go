@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// rateMin is the least rate of a consumer of the whole history, as a share of the rate of plain downloads.
+	// rateMin is the least rate of a consumer of the whole history, as a share of the rate of plain
+	// downloads.
 	rateMin = 0.7
 	// memoryMax is the most memory that a node may use while it serves a history, in bytes.
 	memoryMax = 300 << 20
@@ -30,8 +31,10 @@ const (
 	local = "local"
 )
 
-// TestRates compares the rate of a consumer of the whole history with that of plain downloads of its objects, and with that of a consumer of the same
-// records on the node's disk, in turn. A consumer of the history needs both: on a machine that they share it cannot be faster than one after the other.
+// TestRates compares the rate of a consumer of the whole history with that of plain downloads of
+// its objects, and with that of a consumer of the same records on the node's disk, in turn. A
+// consumer of the history needs both: on a machine that they share it cannot be faster than one
+// after the other.
 func TestRates(t *testing.T) {
 	if *gigabytes == 0 {
 		t.Skip("run it with `make archive`")
@@ -54,7 +57,8 @@ func TestRates(t *testing.T) {
 // ratesMax limits the history of TestRates, in GB, because it is in memory.
 const ratesMax = 1
 
-// filled starts a store and one node, writes the same amount to all topics, and waits until the history is only in the bucket.
+// filled starts a store and one node, writes the same amount to all topics, and waits until the
+// history is only in the bucket.
 func filled(ctx context.Context, t *testing.T, gigabytes float64, topics ...string) *history {
 	t.Helper()
 	h := &history{t: t, store: s3.Start(t, *server), bytes: gigabytes * 1e9}
@@ -157,7 +161,8 @@ func (m *measurements) rows(h *history) {
 	}
 }
 
-// target adds a ratio with its target. A missed one is no error, because the clients, the nodes and the store may share few cores.
+// target adds a ratio with its target. A missed one is no error, because the clients, the nodes and
+// the store may share few cores.
 func (h *history) target(name string, ratios []float64, least string, want float64, reached bool) {
 	missed := ""
 	if !reached {

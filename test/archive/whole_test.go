@@ -12,8 +12,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestWholeHistory compares the rate of a consumer of -size GB with that of plain downloads of whole objects. Unlike in TestRates, the store reads them
-// from its disk, as it does if the history is larger than its memory.
+// TestWholeHistory compares the rate of a consumer of -size GB with that of plain downloads of
+// whole objects. Unlike in TestRates, the store reads them from its disk, as it does if the history
+// is larger than its memory.
 func TestWholeHistory(t *testing.T) {
 	if *gigabytes == 0 {
 		t.Skip("run it with `make archive`")

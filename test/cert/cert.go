@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// Write creates a self-signed certificate for 127.0.0.1 and a name, writes or replaces cert.pem and key.pem in a
-// directory, and returns a pool that trusts it.
+// Write creates a self-signed certificate for 127.0.0.1 and a name, writes or replaces cert.pem and
+// key.pem in a directory, and returns a pool that trusts it.
 func Write(t testing.TB, dir, name string, serial int64) (certFile, keyFile string, pool *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -108,7 +108,8 @@ func newChaos(t *testing.T) *chaos {
 	return c
 }
 
-// limitedDisk mounts a small file system at a new directory, and returns a function that fills and empties it. Without root it returns nil.
+// limitedDisk mounts a small file system at a new directory, and returns a function that fills and
+// empties it. Without root it returns nil.
 func limitedDisk(t *testing.T, dir string) func(full bool) {
 	t.Helper()
 	const size = 4 << 30
@@ -150,7 +151,8 @@ func (c *chaos) start(m *node.Member) {
 	c.awaitServing(m)
 }
 
-// awaitServing is patient, because recovery takes minutes on a busy machine. If the node still does not serve, its log gets its goroutines.
+// awaitServing is patient, because recovery takes minutes on a busy machine. If the node still does
+// not serve, its log gets its goroutines.
 func (c *chaos) awaitServing(m *node.Member) {
 	c.t.Helper()
 	var err error

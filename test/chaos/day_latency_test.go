@@ -62,9 +62,12 @@ func (d *day) missingCalm() time.Duration {
 
 // report prints the latencies, and compares them in two ways:
 //
-//   - The p99 of all changes, with that of an equally long time without changes. That shows pauses. A shorter time would often lack those of the machine.
-//   - For each change, the p99 of its median second, with that of the times before and after it. That shows a lasting slowdown, which the machine's pauses
-//     would hide. These times are near, because the machine's speed drifts, and a fourth node takes processor time even while nothing moves.
+//   - The p99 of all changes, with that of an equally long time without changes. That shows pauses.
+//     A shorter time would often lack those of the machine.
+//   - For each change, the p99 of its median second, with that of the times before and after it.
+//     That shows a lasting slowdown, which the machine's pauses would hide. These times are near,
+//     because the machine's speed drifts, and a fourth node takes processor time even while nothing
+//     moves.
 func (d *day) report(results *slowdowns) {
 	changes, calm := d.totals()
 	var table strings.Builder

@@ -38,10 +38,12 @@ const (
 	dayPartitions = 24
 	dayValueBytes = 1000
 	dayNodes      = 4
-	// slowdownMax is the limit of the p99 latency during a change, as a multiple of its value without changes.
+	// slowdownMax is the limit of the p99 latency during a change, as a multiple of its value
+	// without changes.
 	slowdownMax = 2
 	calmPhase   = "no change"
-	// aftermath is the time after a change that still counts for it, and after the start of the cluster that counts for nothing.
+	// aftermath is the time after a change that still counts for it, and after the start of the
+	// cluster that counts for nothing.
 	aftermath = 5 * time.Second
 	// unevenMax is the largest difference between a node's load and the mean.
 	unevenMax = 0.1
@@ -49,7 +51,8 @@ const (
 	freeMin = 4 << 30
 )
 
-// day is a working day of a cluster: all planned changes and a lost disk, one after the other, while a producer writes with acks=all.
+// day is a working day of a cluster: all planned changes and a lost disk, one after the other,
+// while a producer writes with acks=all.
 type day struct {
 	subject
 	released string    // binary
@@ -72,8 +75,9 @@ type phase struct {
 	stolen   float64         // share of the processors' time that the host of a virtual machine has used otherwise
 }
 
-// TestDay changes a cluster in the ways that docs/operate/nodes.md describes. Every record must be acknowledged, stored once and in order, and
-// producers must hardly notice the changes; see day.report. Each round has a new cluster.
+// TestDay changes a cluster in the ways that docs/operate/nodes.md describes. Every record must be
+// acknowledged, stored once and in order, and producers must hardly notice the changes; see
+// day.report. Each round has a new cluster.
 func TestDay(t *testing.T) {
 	if *megabytes == 0 {
 		t.Skip("run it with `make day`")
@@ -128,7 +132,8 @@ func (d *day) changeAll() {
 	d.change("restart of all nodes", d.restartAll)
 }
 
-// TestEarlierRelease builds the release with which TestDay begins, because `make day` runs that test in a network from which nothing can be downloaded.
+// TestEarlierRelease builds the release with which TestDay begins, because `make day` runs that
+// test in a network from which nothing can be downloaded.
 func TestEarlierRelease(t *testing.T) {
 	if out, err := exec.Command(node.Release(t, *released), "version").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -139,8 +144,8 @@ func TestEarlierRelease(t *testing.T) {
 func newDay(t *testing.T, release string, settings ...setting) *day {
 	d := &day{subject: subject{t: t, present: map[int]bool{}, cluster: node.NewCluster(t, dayNodes)}, settings: settings}
 	d.cluster.Pause = 500 * time.Millisecond
-	// The client finds out that a node has restarted when it writes to the old connection. By default it then pauses for 250 ms or more, which
-	// would be most of the measured latency.
+	// The client finds out that a node has restarted when it writes to the old connection. By
+	// default it then pauses for 250 ms or more, which would be most of the measured latency.
 	d.options = []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })}
 	if *logs != "" {
 		d.options = append(d.options, d.clientLog())
@@ -187,7 +192,8 @@ func (d *day) start(m *node.Member) {
 	}
 }
 
-// change runs one change and the time without changes after it. It returns false if -only excludes the change.
+// change runs one change and the time without changes after it. It returns false if -only excludes
+// the change.
 func (d *day) change(name string, run func()) bool {
 	d.t.Helper()
 	if !regexp.MustCompile(*only).MatchString(name) {
@@ -327,8 +333,9 @@ func (d *day) replaceDisk() {
 	d.whole(true)
 }
 
-// awaitFreed waits until a node has freed the blocks of its deleted files, which it does in steps while it runs. All nodes are on one disk, which would
-// hold up their syncs to free the rest at once.
+// awaitFreed waits until a node has freed the blocks of its deleted files, which it does in steps
+// while it runs. All nodes are on one disk, which would hold up their syncs to free the rest at
+// once.
 func (d *day) awaitFreed(m *node.Member) {
 	d.cluster.Eventually("deleted files are closed", func(context.Context) error {
 		descriptors, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", m.Pid()))
@@ -341,7 +348,8 @@ func (d *day) awaitFreed(m *node.Member) {
 	})
 }
 
-// exchangeDisk gives a node an empty directory. The former one is deleted after the test: a disk that has failed does not delay other nodes.
+// exchangeDisk gives a node an empty directory. The former one is deleted after the test: a disk
+// that has failed does not delay other nodes.
 func (d *day) exchangeDisk(m *node.Member) {
 	if err := errors.Join(os.Rename(m.Dir, filepath.Join(d.t.TempDir(), "lost")), os.Mkdir(m.Dir, 0o755)); err != nil {
 		d.t.Fatal(err)

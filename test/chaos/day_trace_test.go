@@ -182,7 +182,8 @@ func processorTime(pid int) float64 {
 	return (user + system) / 100
 }
 
-// processorTicks returns the time that the host has taken from all processors, and their whole time; 0 where /proc does not exist.
+// processorTicks returns the time that the host has taken from all processors, and their whole
+// time; 0 where /proc does not exist.
 func processorTicks() (stolen, all float64) {
 	b, _ := os.ReadFile("/proc/stat")
 	fields := strings.Fields(string(b))

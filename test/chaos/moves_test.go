@@ -10,14 +10,16 @@ import (
 )
 
 const (
-	// moveSlowdownMax is the limit of the p99 latency while replicas move at the automatic rate, as a multiple of its value without moves.
+	// moveSlowdownMax is the limit of the p99 latency while replicas move at the automatic rate, as
+	// a multiple of its value without moves.
 	moveSlowdownMax = 1.5
 	// movedMegabytes is the default of -stored.
 	movedMegabytes = 1000
 )
 
-// TestMoves moves a replica of each partition of a topic in each round, while a producer writes to another one. Unlike in TestDay, all else stays the
-// same: the nodes, their leaders, and their shares of the producer's traffic.
+// TestMoves moves a replica of each partition of a topic in each round, while a producer writes to
+// another one. Unlike in TestDay, all else stays the same: the nodes, their leaders, and their
+// shares of the producer's traffic.
 func TestMoves(t *testing.T) {
 	if *megabytes == 0 {
 		t.Skip("run it with `make moves`")
@@ -36,7 +38,8 @@ func TestMoves(t *testing.T) {
 	all.judge(t, moveSlowdownMax)
 }
 
-// moveStored replaces the last replica of each partition with the node that has none, and waits until the old ones are freed.
+// moveStored replaces the last replica of each partition with the node that has none, and waits
+// until the old ones are freed.
 func (d *day) moveStored() {
 	topics, err := d.admin.ListTopics(d.t.Context(), storedTopic)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// network is between the nodes: each node advertises the address of a proxy. The dialling node is known from the first message of a
-// connection (docs/internals/format/peer.md).
+// network is between the nodes: each node advertises the address of a proxy. The dialling node is
+// known from the first message of a connection (docs/internals/format/peer.md).
 type network struct {
 	t      *testing.T
 	advert map[int]string // the proxy's address by node
@@ -24,7 +24,8 @@ type network struct {
 	}
 }
 
-// link is the state of one direction. A cut link keeps what is sent until it is restored, as TCP does.
+// link is the state of one direction. A cut link keeps what is sent until it is restored, as TCP
+// does.
 type link struct {
 	cut   bool
 	delay time.Duration
@@ -42,7 +43,8 @@ func newNetwork(t *testing.T) *network {
 	return n
 }
 
-// up accepts connections to a node, down refuses them, as the kernel does for a process that does not run.
+// up accepts connections to a node, down refuses them, as the kernel does for a process that does
+// not run.
 func (n *network) up(id int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

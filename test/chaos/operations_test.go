@@ -13,7 +13,8 @@ import (
 	"chronik/test/node"
 )
 
-// operation is a fault or a change of the cluster. An operation ends its own fault; changes continue in the background.
+// operation is a fault or a change of the cluster. An operation ends its own fault; changes
+// continue in the background.
 type operation struct {
 	name   string
 	weight int
@@ -105,7 +106,8 @@ func (c *chaos) killAll(*node.Member) {
 	}
 }
 
-// killOneByOne kills a majority and restarts it in another order: the last node in sync may return last.
+// killOneByOne kills a majority and restarts it in another order: the last node in sync may return
+// last.
 func (c *chaos) killOneByOne(*node.Member) {
 	members := c.members()
 	order := c.rng.Perm(len(members))[:len(members)/2+1]
@@ -208,7 +210,8 @@ func (c *chaos) replaceDisk(m *node.Member) {
 	c.whole(false)
 }
 
-// awaitDispensable waits until a node may lose its disk. That needs a whole cluster: with another disk lost, records could exist nowhere, or a majority of the voters.
+// awaitDispensable waits until a node may lose its disk. That needs a whole cluster: with another
+// disk lost, records could exist nowhere, or a majority of the voters.
 func (c *chaos) awaitDispensable(m *node.Member) {
 	c.whole(false)
 	c.cluster.Eventually("the other voters are a majority", func(context.Context) error {

@@ -23,7 +23,8 @@ import (
 // voters is the number of nodes that form the cluster. Others join it.
 const voters = 3
 
-// subject is the cluster under test with the producer that writes to it. Its methods belong to the test's goroutine.
+// subject is the cluster under test with the producer that writes to it. Its methods belong to the
+// test's goroutine.
 type subject struct {
 	t       *testing.T
 	cluster *node.Cluster
@@ -37,7 +38,8 @@ type subject struct {
 // setting is a line of a node's configuration.
 type setting struct{ key, value string }
 
-// configure writes the configuration of the node's next process. Nodes reach each other at the given addresses.
+// configure writes the configuration of the node's next process. Nodes reach each other at the
+// given addresses.
 func (s *subject) configure(m *node.Member, addresses map[int]string, join int, more ...setting) {
 	all := []setting{{"node.id", fmt.Sprint(m.ID)}, {"data", m.Dir}, {"kafka", m.Kafka}, {"http", m.HTTP}, {"cluster.listen", m.Cluster}, {"cluster.advertise", addresses[m.ID]}}
 	if m.ID <= voters {
@@ -64,7 +66,8 @@ func (s *subject) open(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(all, opts...)...)
 }
 
-// connect creates the clients and the topic of the given name. Another goroutine calls s.writer.Write.
+// connect creates the clients and the topic of the given name. Another goroutine calls
+// s.writer.Write.
 func (s *subject) connect(topic string, partitions int32, rate, valueBytes int) {
 	s.t.Helper()
 	var err error
@@ -83,7 +86,8 @@ func (s *subject) connect(topic string, partitions int32, rate, valueBytes int) 
 	s.t.Cleanup(func() { _ = s.writer.Close(context.Background(), false) })
 }
 
-// check reads the topic after Write has ended, and reports each acknowledged record that is not stored as it was sent.
+// check reads the topic after Write has ended, and reports each acknowledged record that is not
+// stored as it was sent.
 func (s *subject) check(ctx context.Context) {
 	s.t.Helper()
 	r, err := s.writer.Check(ctx)
@@ -124,10 +128,12 @@ func (s *subject) progress() {
 	})
 }
 
-// copyPatience ends a run in which replicas stay behind. A slow machine needs minutes to copy all partitions to an empty disk.
+// copyPatience ends a run in which replicas stay behind. A slow machine needs minutes to copy all
+// partitions to an empty disk.
 const copyPatience = 10 * time.Minute
 
-// whole waits until every node reports all replicas in sync. With settled, no reassignment may be left.
+// whole waits until every node reports all replicas in sync. With settled, no reassignment may be
+// left.
 func (s *subject) whole(settled bool) {
 	s.t.Helper()
 	explained := time.Now()
@@ -177,7 +183,8 @@ func (s *subject) wipe(m *node.Member) {
 	}
 }
 
-// command runs a command of the program. It may fail while faults last. One that waits for moves that never end is killed.
+// command runs a command of the program. It may fail while faults last. One that waits for moves
+// that never end is killed.
 func (s *subject) command(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 2*copyPatience)
 	defer cancel()

@@ -10,8 +10,8 @@ import (
 	"chronik/test/node"
 )
 
-// TestAccessControl manages users, rules and quotas with Kafka's tools, and uses them with Java clients. The anonymous user of the plain listener is a
-// super user.
+// TestAccessControl manages users, rules and quotas with Kafka's tools, and uses them with Java
+// clients. The anonymous user of the plain listener is a super user.
 func TestAccessControl(t *testing.T) {
 	t.Parallel()
 	installed(t, "java")

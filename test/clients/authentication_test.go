@@ -64,7 +64,8 @@ func (g *guarded) args() []string {
 	return []string{g.prefix, g.dir, g.issuer.URL + "/token", g.sasl, g.tls, g.cert, g.short}
 }
 
-// Real clients authenticate with every mechanism and with a certificate, and again before their sessions expire.
+// Real clients authenticate with every mechanism and with a certificate, and again before their
+// sessions expire.
 func TestAuthentication(t *testing.T) {
 	t.Parallel()
 	g := newGuarded(t)
@@ -210,7 +211,8 @@ func (g *guarded) secrets(t *testing.T) {
 	}
 }
 
-// commandLine uses chronik itself with a client that gets its tokens from the issuer, configured as for Kafka's tools.
+// commandLine uses chronik itself with a client that gets its tokens from the issuer, configured as
+// for Kafka's tools.
 func (g *guarded) commandLine(t *testing.T) {
 	file := filepath.Join(g.dir, "client.properties")
 	if err := os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url="+g.issuer.URL+"/token\n"+

@@ -32,14 +32,15 @@ func broker(t *testing.T) string {
 	return n.Kafka
 }
 
-// prefix returns a unique prefix for a test's topics and groups, because another broker may keep those of earlier runs.
+// prefix returns a unique prefix for a test's topics and groups, because another broker may keep
+// those of earlier runs.
 func prefix(t *testing.T, name string) string {
 	t.Helper()
 	return fmt.Sprintf("%s-%d", name, time.Now().UnixNano()%1e9)
 }
 
-// installed returns the path of a file that scripts/clients.sh installs. Without it the test is skipped, or fails in
-// CI.
+// installed returns the path of a file that scripts/clients.sh installs. Without it the test is
+// skipped, or fails in CI.
 func installed(t *testing.T, path string) string {
 	t.Helper()
 	if !filepath.IsAbs(path) {
@@ -95,8 +96,9 @@ func suite(t *testing.T, env []string, name string, args ...string) {
 // codecOf maps codec names to their numbers in a batch's attributes.
 var codecOf = map[string]uint8{"none": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
 
-// storedCodecs fails if a record of topic PREFIX-CODEC is missing, or if most are not stored with the requested codec.
-// Clients send a batch uncompressed if compression does not make it smaller; no third codec is valid.
+// storedCodecs fails if a record of topic PREFIX-CODEC is missing, or if most are not stored with
+// the requested codec. Clients send a batch uncompressed if compression does not make it smaller;
+// no third codec is valid.
 func storedCodecs(t *testing.T, addr, prefix string, want int, codecs ...string) {
 	t.Helper()
 	for _, codec := range codecs {

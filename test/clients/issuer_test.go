@@ -15,7 +15,8 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// issuer is an OAuth issuer for the client web with the secret secret. It serves its keys under /keys and tokens under /token.
+// issuer is an OAuth issuer for the client web with the secret secret. It serves its keys under
+// /keys and tokens under /token.
 type issuer struct {
 	*httptest.Server
 	mu struct {

@@ -16,7 +16,8 @@ const (
 	logDirsCommand       = "org.apache.kafka.tools.LogDirsCommand"
 )
 
-// TestKafkaConsumerGroupsTool resets and deletes offsets in every way that kafka-consumer-groups knows.
+// TestKafkaConsumerGroupsTool resets and deletes offsets in every way that kafka-consumer-groups
+// knows.
 func TestKafkaConsumerGroupsTool(t *testing.T) {
 	t.Parallel()
 	installed(t, "java")

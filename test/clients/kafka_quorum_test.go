@@ -21,7 +21,8 @@ const (
 	electCommand   = "org.apache.kafka.tools.LeaderElectionCommand"
 )
 
-// TestKafkaClusterTools runs Kafka's tools for the members of a cluster: voters, brokers, features and elections.
+// TestKafkaClusterTools runs Kafka's tools for the members of a cluster: voters, brokers, features
+// and elections.
 func TestKafkaClusterTools(t *testing.T) {
 	t.Parallel()
 	installed(t, "java")
@@ -62,7 +63,8 @@ func TestKafkaClusterTools(t *testing.T) {
 		t.Errorf("the voter was removed twice: %v\n%s", err, out)
 	}
 
-	// add-controller reads the configuration and the data directory of a Kafka controller; only the IDs matter.
+	// add-controller reads the configuration and the data directory of a Kafka controller; only the
+	// IDs matter.
 	dir := t.TempDir()
 	files := map[string]string{
 		"meta.properties": fmt.Sprintf("version=1\nnode.id=3\ncluster.id=%s\ndirectory.id=%s\n", clusterID(t, c), directory),

@@ -19,10 +19,12 @@ import (
 	"chronik/test/node"
 )
 
-// archive makes the first tool leave its classes, from which other Java programs start in half the time.
+// archive makes the first tool leave its classes, from which other Java programs start in half the
+// time.
 var archive sync.Once
 
-// tool runs one of Kafka's command-line tools by its class, and returns its standard output followed by its standard error.
+// tool runs one of Kafka's command-line tools by its class, and returns its standard output
+// followed by its standard error.
 func tool(t *testing.T, stdin, class string, args ...string) (string, error) {
 	t.Helper()
 	jars := filepath.Dir(installed(t, "java/*.jar"))
@@ -59,7 +61,8 @@ func tool(t *testing.T, stdin, class string, args ...string) (string, error) {
 	return out, err
 }
 
-// toolHost is a process that runs tools, one at a time (java/Tools.java). It ends with this process.
+// toolHost is a process that runs tools, one at a time (java/Tools.java). It ends with this
+// process.
 type toolHost struct {
 	cmd *exec.Cmd
 	in  *bufio.Writer

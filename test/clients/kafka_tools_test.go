@@ -96,7 +96,8 @@ func TestKafkaTools(t *testing.T) {
 		if err := os.WriteFile(properties, []byte("client.id="+client+"\nbootstrap.servers="+addr+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		// Ten seconds' quota is free. A client on a busy machine may be too slow to exceed it with few records.
+		// Ten seconds' quota is free. A client on a busy machine may be too slow to exceed it with
+		// few records.
 		var producer, consumer bool
 		for _, records := range []string{"1200", "2400", "4800"} {
 			out := mustTool(t, "", producerPerformance, "--topic", topic, "--num-records", records, "--record-size", "1000", "--throughput", "-1", "--command-config", properties, "--print-metrics")

@@ -18,8 +18,9 @@ import (
 	"chronik/test/node"
 )
 
-// A broker returns at another address under its old name, as a recreated container does. Python clients keep connecting
-// to the address that they received last, so a node that knows its name must return that.
+// A broker returns at another address under its old name, as a recreated container does. Python
+// clients keep connecting to the address that they received last, so a node that knows its name
+// must return that.
 func TestMovingBroker(t *testing.T) {
 	t.Parallel()
 	python := installed(t, "python/bin/python")

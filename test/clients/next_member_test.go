@@ -19,7 +19,8 @@ import (
 	"chronik/test/node"
 )
 
-// nextMember is a member of a group of the KIP-848 or the classic protocol, in another process or in this one.
+// nextMember is a member of a group of the KIP-848 or the classic protocol, in another process or
+// in this one.
 type nextMember struct {
 	t        *testing.T
 	name     string
@@ -260,7 +261,8 @@ func (g *nextGroup) await(what string, want map[*nextMember]int) {
 	g.t.Fatalf("%s:%s", what, why)
 }
 
-// consumed waits until the members have received all records acknowledged so far, and fails if they reported errors.
+// consumed waits until the members have received all records acknowledged so far, and fails if they
+// reported errors.
 func (g *nextGroup) consumed() {
 	g.t.Helper()
 	g.mu.Lock()

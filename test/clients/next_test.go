@@ -14,7 +14,8 @@ import (
 	"chronik/test/node"
 )
 
-// nextSettings shorten heartbeats. A session is long enough to restart a JVM on a busy machine, which can take half a minute.
+// nextSettings shorten heartbeats. A session is long enough to restart a JVM on a busy machine,
+// which can take half a minute.
 var nextSettings = []string{
 	"group.consumer.min.session.timeout.ms=3000", "group.consumer.max.session.timeout.ms=600000", "group.consumer.session.timeout.ms=600000",
 	"group.consumer.min.heartbeat.interval.ms=200", "group.consumer.heartbeat.interval.ms=300",
@@ -96,8 +97,9 @@ func calm(t *testing.T, what string, do func(), members ...*nextMember) {
 	}
 }
 
-// Java, librdkafka and franz-go form one KIP-848 group that subscribes by regular expression. They join, topics are
-// created and grow, a member leaves, a static one returns. Every record is consumed.
+// Java, librdkafka and franz-go form one KIP-848 group that subscribes by regular expression. They
+// join, topics are created and grow, a member leaves, a static one returns. Every record is
+// consumed.
 func TestConsumerProtocol(t *testing.T) {
 	t.Parallel()
 	g := newNextGroup(t, "next")
@@ -186,8 +188,9 @@ func TestConsumerProtocolMigration(t *testing.T) {
 	step("last KIP-848 member left", "classic", share{back: 6})
 }
 
-// Partitions that are added to the topic of a classic group are assigned at once, although clients refresh their
-// metadata only every five minutes, and the leader may be the member without a partition.
+// Partitions that are added to the topic of a classic group are assigned at once, although clients
+// refresh their metadata only every five minutes, and the leader may be the member without a
+// partition.
 func TestClassicGroupGrows(t *testing.T) {
 	t.Parallel()
 	g := newNextGroup(t, "grows")

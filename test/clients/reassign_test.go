@@ -32,7 +32,8 @@ type assignedPartitions struct {
 	LogDirs   []string `json:"log_dirs"`
 }
 
-// TestReassignPartitionsTool moves a topic with Apache Kafka's tool, from a generated plan to the removal of its throttles.
+// TestReassignPartitionsTool moves a topic with Apache Kafka's tool, from a generated plan to the
+// removal of its throttles.
 func TestReassignPartitionsTool(t *testing.T) {
 	t.Parallel()
 	installed(t, "java/*.jar")
@@ -82,8 +83,8 @@ func TestReassignPartitionsTool(t *testing.T) {
 	topics := file("topics.json", map[string]any{"version": 1, "topics": []map[string]string{{"topic": "orders"}}})
 	contains(t, run("--generate", "--topics-to-move-json-file", topics, "--broker-list", "2,3,4"), `"topic":"orders","partition":1`, "Proposed partition reassignment configuration")
 
-	// Each partition gets the broker that has no replica of it, in place of its last one. The directories are those that the tool prints for
-	// a rollback.
+	// Each partition gets the broker that has no replica of it, in place of its last one. The
+	// directories are those that the tool prints for a rollback.
 	meta, err := adm.Metadata(ctx, "orders")
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,8 @@ import (
 	"chronik/test/node"
 )
 
-// A plain consumer's data goes from segment files to the socket without copies: strace counts the bytes.
+// A plain consumer's data goes from segment files to the socket without copies: strace counts the
+// bytes.
 func TestSendfile(t *testing.T) {
 	strace := installed(t, "strace")
 	n := node.New(t, t.TempDir())

@@ -14,7 +14,8 @@ import (
 	"chronik/test/node"
 )
 
-// TestTiered reads a topic whose older records are only in the bucket, from its beginning, with librdkafka and with Apache Kafka's consumer.
+// TestTiered reads a topic whose older records are only in the bucket, from its beginning, with
+// librdkafka and with Apache Kafka's consumer.
 func TestTiered(t *testing.T) {
 	t.Parallel()
 	installed(t, "kcat")

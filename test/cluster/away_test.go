@@ -31,9 +31,9 @@ type answer struct {
 	err   error
 }
 
-// Without a controller, because the other two nodes are stopped or frozen, no handler blocks: every request gets a
-// response within its timeout, with an error that clients understand. Requests that need no controller succeed. When
-// the nodes return, everything works.
+// Without a controller, because the other two nodes are stopped or frozen, no handler blocks: every
+// request gets a response within its timeout, with an error that clients understand. Requests that
+// need no controller succeed. When the nodes return, everything works.
 func TestControllerAway(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"killed", "frozen"} {
@@ -121,7 +121,8 @@ const (
 	slack       = 15 * time.Second        // and more on a busy machine
 )
 
-// askEverything sends requests of all kinds to one node, each kind concurrently on several connections.
+// askEverything sends requests of all kinds to one node, each kind concurrently on several
+// connections.
 func askEverything(t *testing.T, m *node.Member, meta kadm.Metadata, led int32) []answer {
 	t.Helper()
 	id := meta.Topics["here"].ID
@@ -299,8 +300,8 @@ func batchOf(value string) []byte {
 	return b.Build()
 }
 
-// allowed lists the allowed errors for each kind of request; "-" is success. A node must neither deny what only the
-// controller knows nor claim what only a quorum can grant.
+// allowed lists the allowed errors for each kind of request; "-" is success. A node must neither
+// deny what only the controller knows nor claim what only a quorum can grant.
 var allowed = map[string]string{
 	"ApiVersions": "-", "DescribeCluster": "-", "Metadata known": "-", "Metadata all": "-", "FindCoordinator": "- COORDINATOR_NOT_AVAILABLE",
 	"Metadata unknown": "LEADER_NOT_AVAILABLE REQUEST_TIMED_OUT", "Metadata auto": "LEADER_NOT_AVAILABLE REQUEST_TIMED_OUT",
@@ -313,7 +314,8 @@ var allowed = map[string]string{
 	"InitProducerID": "- COORDINATOR_LOAD_IN_PROGRESS COORDINATOR_NOT_AVAILABLE REQUEST_TIMED_OUT", // a node reserves a block of IDs
 }
 
-// leased are the requests that a leader may serve only while its lease is valid. It has expired in the second round.
+// leased are the requests that a leader may serve only while its lease is valid. It has expired in
+// the second round.
 var leased = []string{"Fetch", "ListOffsets", "Produce acks=1"}
 
 func judge(t *testing.T, a answer, late bool) string {

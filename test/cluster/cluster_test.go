@@ -39,7 +39,8 @@ func explain(t *testing.T, c *node.Cluster) {
 	})
 }
 
-// client returns a client that notices a failover quickly. Its requests are repeated until their contexts end.
+// client returns a client that notices a failover quickly. Its requests are repeated until their
+// contexts end.
 func client(t *testing.T, addrs []string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	c, err := kgo.NewClient(append([]kgo.Opt{
@@ -105,7 +106,8 @@ func partition(ctx context.Context, m *node.Member, topic string, p int32) (kadm
 	return d, nil
 }
 
-// inSync waits until, according to every node, all partitions of the topics have a leader and three in-sync replicas.
+// inSync waits until, according to every node, all partitions of the topics have a leader and three
+// in-sync replicas.
 func inSync(t *testing.T, c *node.Cluster, topics ...string) {
 	t.Helper()
 	c.Eventually(fmt.Sprintf("all replicas of %v in sync", topics), func(ctx context.Context) error {
@@ -129,8 +131,8 @@ func inSync(t *testing.T, c *node.Cluster, topics ...string) {
 	})
 }
 
-// produce sends n records to each partition, waits for all acknowledgements and checks that the offsets are
-// consecutive.
+// produce sends n records to each partition, waits for all acknowledgements and checks that the
+// offsets are consecutive.
 func produce(t *testing.T, c *kgo.Client, topic string, partitions, n int) {
 	t.Helper()
 	ctx := testkit.Context(t, 2*time.Minute)
@@ -151,7 +153,8 @@ func produce(t *testing.T, c *kgo.Client, topic string, partitions, n int) {
 	}
 }
 
-// consume reads a topic from its start until it has want records, and checks that the offsets have no gaps.
+// consume reads a topic from its start until it has want records, and checks that the offsets have
+// no gaps.
 func consume(t *testing.T, addrs []string, topic string, want int, opts ...kgo.Opt) []*kgo.Record {
 	t.Helper()
 	c := client(t, addrs, append(opts, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)

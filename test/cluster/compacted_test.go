@@ -62,8 +62,8 @@ func values(last map[string]*kgo.Record) map[string]string {
 	return m
 }
 
-// A compacted topic is written while nodes are killed and all of them compact continuously. A reader finds the last
-// value of each key at the acknowledged offset, and all replicas agree.
+// A compacted topic is written while nodes are killed and all of them compact continuously. A
+// reader finds the last value of each key at the acknowledged offset, and all replicas agree.
 func TestCompactedTopic(t *testing.T) {
 	t.Parallel()
 	c := started(t, "log.cleaner.backoff.ms=100", "checkpoint.bytes=1048576")

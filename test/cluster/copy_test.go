@@ -16,8 +16,8 @@ import (
 	"chronik/test/node"
 )
 
-// `chronik consume --from start --format json | chronik produce --format json` copies all records in order, although
-// one leader is killed while it reads and another while it writes.
+// `chronik consume --from start --format json | chronik produce --format json` copies all records
+// in order, although one leader is killed while it reads and another while it writes.
 func TestCopyUnderKills(t *testing.T) {
 	t.Parallel()
 	const records, partitions = 30000, 3

@@ -14,7 +14,8 @@ import (
 	"chronik/test/node"
 )
 
-// TestCordonedNode: a node that is cordoned through Kafka's API keeps its replica and gets no other one, and the commands say why.
+// TestCordonedNode: a node that is cordoned through Kafka's API keeps its replica and gets no other
+// one, and the commands say why.
 func TestCordonedNode(t *testing.T) {
 	t.Parallel()
 	c := node.NewCluster(t, 3, "rebalance.delay.ms=0")
@@ -57,7 +58,8 @@ func TestCordonedNode(t *testing.T) {
 	})
 }
 
-// TestFewerReplicasAndMorePartitions: the new partitions are possible only with the new number of replicas.
+// TestFewerReplicasAndMorePartitions: the new partitions are possible only with the new number of
+// replicas.
 func TestFewerReplicasAndMorePartitions(t *testing.T) {
 	t.Parallel()
 	c := started(t, "rebalance.enable=false")

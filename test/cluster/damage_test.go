@@ -22,8 +22,9 @@ import (
 	"chronik/test/node"
 )
 
-// TestDamageIsRepairedUnderLoad changes bytes in sealed segments of a follower and of a leader, and cuts or removes files of three partitions while their
-// node is down. A producer writes with acks=all meanwhile. All replicas are repaired, equal in the end, and no record is lost.
+// TestDamageIsRepairedUnderLoad changes bytes in sealed segments of a follower and of a leader, and
+// cuts or removes files of three partitions while their node is down. A producer writes with
+// acks=all meanwhile. All replicas are repaired, equal in the end, and no record is lost.
 func TestDamageIsRepairedUnderLoad(t *testing.T) {
 	t.Parallel()
 	const topic, partitions, before = "orders", 4, 4000
@@ -151,7 +152,8 @@ func repaired(t *testing.T, c *node.Cluster, id int, topic string, p int32) {
 	})
 }
 
-// equal returns an error unless all leaders have compared their replicas since a time, and found no difference.
+// equal returns an error unless all leaders have compared their replicas since a time, and found no
+// difference.
 func equal(ctx context.Context, c *node.Cluster, topic string, since time.Time) error {
 	leaders := 0
 	for _, m := range c.Members {
@@ -180,7 +182,8 @@ func equal(ctx context.Context, c *node.Cluster, topic string, since time.Time) 
 	return nil
 }
 
-// TestAllReplicasAreDamaged changes bytes in another segment of each replica, so that none of them is complete.
+// TestAllReplicasAreDamaged changes bytes in another segment of each replica, so that none of them
+// is complete.
 func TestAllReplicasAreDamaged(t *testing.T) {
 	t.Parallel()
 	const topic = "orders"

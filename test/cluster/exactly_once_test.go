@@ -27,8 +27,8 @@ type copier struct {
 	end    func()
 }
 
-// Three kinds of clients copy a topic in transactions while a leader and the coordinators of transactions and groups
-// are killed. Each copy has each record once.
+// Three kinds of clients copy a topic in transactions while a leader and the coordinators of
+// transactions and groups are killed. Each copy has each record once.
 func TestExactlyOnceUnderKills(t *testing.T) {
 	t.Parallel()
 	const partitions, some = 4, 100
@@ -161,7 +161,8 @@ func committed(t *testing.T, c *node.Cluster, topic string) (map[string]int, err
 	return counts, nil
 }
 
-// trickle produces up to 250 records a second until stop is called, which returns their number. It pauses while the copiers are far behind.
+// trickle produces up to 250 records a second until stop is called, which returns their number. It
+// pauses while the copiers are far behind.
 func trickle(t *testing.T, addrs []string, topic string, partitions int, more func(sent int) bool) (stop func() int) {
 	c := client(t, addrs)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -205,7 +206,8 @@ func trickle(t *testing.T, addrs []string, topic string, partitions int, more fu
 	}
 }
 
-// copyInTransactions copies records from "in" until ctx ends. After an unrecoverable error it creates a new client.
+// copyInTransactions copies records from "in" until ctx ends. After an unrecoverable error it
+// creates a new client.
 func copyInTransactions(t *testing.T, ctx context.Context, addrs []string, topic, id string, copied *atomic.Int64) {
 	for ctx.Err() == nil {
 		s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(addrs...), kgo.TransactionalID(id), kgo.ConsumerGroup("copiers-"+topic), kgo.ConsumeTopics("in"),

@@ -16,7 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// memberEnv makes this test binary run as a group member, in a process that can be killed; see python/member.py.
+// memberEnv makes this test binary run as a group member, in a process that can be killed; see
+// python/member.py.
 const memberEnv = "CHRONIK_GROUP_MEMBER"
 
 func TestMain(m *testing.M) {

@@ -18,8 +18,8 @@ import (
 	"chronik/test/node"
 )
 
-// TestFullDisk writes until the disk of a node is full. The node refuses records, serves all that it acknowledged, and accepts records again
-// once a topic is deleted. It does not restart.
+// TestFullDisk writes until the disk of a node is full. The node refuses records, serves all that
+// it acknowledged, and accepts records again once a topic is deleted. It does not restart.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -13,8 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// readLog reads and checks the group's uncompacted log: each partition has one owner, only owners commit, offsets do
-// not go back, and members start at the committed offset (invariants 15 to 17).
+// readLog reads and checks the group's uncompacted log: each partition has one owner, only owners
+// commit, offsets do not go back, and members start at the committed offset (invariants 15 to 17).
 func (g *clientGroup) readLog() *grouplog.Log {
 	g.t.Helper()
 	const offsets = "__consumer_offsets"
@@ -116,7 +116,8 @@ func (g *clientGroup) partitionOf(topic string) []*kgo.Record {
 	}
 }
 
-// partitionFor is Kafka's function: the absolute value of Java's hash code of the name (ASCII only).
+// partitionFor is Kafka's function: the absolute value of Java's hash code of the name (ASCII
+// only).
 func partitionFor(group string, partitions int) int32 {
 	var h int32
 	for _, b := range []byte(group) {

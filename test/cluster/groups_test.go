@@ -23,9 +23,9 @@ var rounds = flag.Int("rounds", 1, "how many times members and coordinators of g
 // lifetime bounds the run time of a group's clients.
 func lifetime() time.Duration { return time.Duration(5+5**rounds) * time.Minute }
 
-// Clients of four libraries form one classic group with a common assignor. They join, are killed, or are frozen for
-// longer than their session, and lose their coordinator. No record is skipped. In the coordinator's log each partition
-// has one owner per generation, and only owners commit.
+// Clients of four libraries form one classic group with a common assignor. They join, are killed,
+// or are frozen for longer than their session, and lose their coordinator. No record is skipped. In
+// the coordinator's log each partition has one owner per generation, and only owners commit.
 func TestGroupOfAllClients(t *testing.T) {
 	t.Parallel()
 	c := started(t, "group.min.session.timeout.ms=1000")
@@ -35,8 +35,8 @@ func TestGroupOfAllClients(t *testing.T) {
 	g.end()
 }
 
-// The same with Java and franz-go under KIP-848. In addition, members keep consuming without interruption while another
-// one joins and leaves.
+// The same with Java and franz-go under KIP-848. In addition, members keep consuming without
+// interruption while another one joins and leaves.
 func TestConsumerGroupOfClients(t *testing.T) {
 	t.Parallel()
 	c := started(t, "group.consumer.min.session.timeout.ms=1000", fmt.Sprintf("group.consumer.session.timeout.ms=%d", sessionTime().Milliseconds()),
@@ -50,7 +50,8 @@ func TestConsumerGroupOfClients(t *testing.T) {
 	g.end()
 }
 
-// outlast gives all members a long session, so that none is removed because it had to wait for the processor.
+// outlast gives all members a long session, so that none is removed because it had to wait for the
+// processor.
 func (g *clientGroup) outlast() {
 	g.t.Helper()
 	req, resource, session := kmsg.NewPtrIncrementalAlterConfigsRequest(), kmsg.NewIncrementalAlterConfigsRequestResource(), kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
@@ -146,7 +147,8 @@ func (g *clientGroup) live(kinds ...string) {
 	}
 }
 
-// progress waits until the group has consumed all records acknowledged so far and about half a second's more.
+// progress waits until the group has consumed all records acknowledged so far and about half a
+// second's more.
 func (g *clientGroup) progress(after string) {
 	g.t.Helper()
 	began := time.Now()
@@ -195,7 +197,8 @@ func (g *clientGroup) check() {
 	}
 }
 
-// unassigned returns a partition without exactly one owner, or a member without partitions; "" for none.
+// unassigned returns a partition without exactly one owner, or a member without partitions; "" for
+// none.
 func (g *clientGroup) unassigned() string {
 	owners := map[int32]string{}
 	for _, m := range g.alive() {
@@ -224,7 +227,8 @@ func (g *clientGroup) owners() string {
 	return strings.Join(all, ", ")
 }
 
-// refuseStale sends commits of earlier generations and epochs and of former members. All must be refused.
+// refuseStale sends commits of earlier generations and epochs and of former members. All must be
+// refused.
 func (g *clientGroup) refuseStale() {
 	g.t.Helper()
 	state := g.readLog().Groups[g.name]
@@ -280,8 +284,8 @@ func (g *clientGroup) refuseStale() {
 	g.t.Logf("%d classic generations; %d stale commits and %d commits of former members were refused", len(state.Given), stale, gone)
 }
 
-// end stops the producers, waits until the group has consumed and committed everything, ends the members and checks the
-// coordinator's log.
+// end stops the producers, waits until the group has consumed and committed everything, ends the
+// members and checks the coordinator's log.
 func (g *clientGroup) end() {
 	g.t.Helper()
 	ends := g.work.stop(g.t)

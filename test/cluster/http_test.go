@@ -17,7 +17,8 @@ import (
 	"chronik/test/node"
 )
 
-// TestChangesOverHTTP drains a node through another one and follows the progress, while a producer writes with acks=all. Then it starts an audit.
+// TestChangesOverHTTP drains a node through another one and follows the progress, while a producer
+// writes with acks=all. Then it starts an audit.
 func TestChangesOverHTTP(t *testing.T) {
 	t.Parallel()
 	const topic, partitions, token = "orders", 8, "a-token-for-the-operators"

@@ -18,9 +18,9 @@ import (
 	"chronik/test/node"
 )
 
-// Clients of all kinds produce, and consume in groups, while the controller, leaders and coordinators are killed with
-// SIGKILL and restarted. Each acknowledged record exists once, in order, on every replica, and every group has consumed
-// it.
+// Clients of all kinds produce, and consume in groups, while the controller, leaders and
+// coordinators are killed with SIGKILL and restarted. Each acknowledged record exists once, in
+// order, on every replica, and every group has consumed it.
 func TestClientsUnderKills(t *testing.T) {
 	t.Parallel()
 	c := started(t)
@@ -237,8 +237,8 @@ func (k *kcatRuns) verify(t *testing.T) {
 	t.Logf("kcat: %d lines acknowledged", len(k.acked))
 }
 
-// A classic group of a thousand members, each with its own connection, reaches one generation when all join at once,
-// when one more joins, and when one leaves.
+// A classic group of a thousand members, each with its own connection, reaches one generation when
+// all join at once, when one more joins, and when one leaves.
 func TestThousandMembers(t *testing.T) {
 	t.Parallel()
 	c := started(t)
@@ -250,8 +250,8 @@ func TestThousandMembers(t *testing.T) {
 	t.Logf("all stable %v after the last of %d joined, %v after one more, %v after one left", r.Storm, r.Members, r.Late, r.Leave)
 }
 
-// Groups commit offsets while coordinators, the controller and other nodes are killed with SIGKILL. No acknowledged
-// commit is lost.
+// Groups commit offsets while coordinators, the controller and other nodes are killed with SIGKILL.
+// No acknowledged commit is lost.
 func TestCommitsUnderKills(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{bench.DriverRaw, bench.DriverClient} {

@@ -6,9 +6,10 @@ import (
 	"chronik/test/node"
 )
 
-// Until the cluster level is raised, each node can return to the release before this one: both read what the other has written, after a kill as
-// after a clean stop. Neither applies the short default retention of its file to other topics while
-// it starts, as earlier releases can (docs/operate/upgrade.md).
+// Until the cluster level is raised, each node can return to the release before this one: both read
+// what the other has written, after a kill as after a clean stop. Neither applies the short default
+// retention of its file to other topics while it starts, as earlier releases can
+// (docs/operate/upgrade.md).
 func TestLastReleaseAndBack(t *testing.T) {
 	t.Parallel()
 	last, today := node.Release(t, node.Last), node.Binary(t)

@@ -26,8 +26,8 @@ import (
 	"chronik/test/node"
 )
 
-// Every node receives every event, in the same order. The nodes' images are equal, also to those rebuilt from the
-// metadata WALs of stopped nodes.
+// Every node receives every event, in the same order. The nodes' images are equal, also to those
+// rebuilt from the metadata WALs of stopped nodes.
 func TestMetadataOnEveryNode(t *testing.T) {
 	t.Parallel()
 	c := started(t)
@@ -106,8 +106,8 @@ func changeMetadata(t *testing.T, c *node.Cluster) {
 	must(altered[0].Err)
 }
 
-// imagesEqual compares the nodes' descriptions, kills all nodes at once, and rebuilds the images from their metadata
-// WALs.
+// imagesEqual compares the nodes' descriptions, kills all nodes at once, and rebuilds the images
+// from their metadata WALs.
 func imagesEqual(t *testing.T, c *node.Cluster) {
 	t.Helper()
 	var live []httpapi.TopicDetail
@@ -308,8 +308,8 @@ func (s *events) add(e httpapi.EventView, id string, err error) {
 	}
 }
 
-// until waits for the creation of a topic and returns all events up to it, without their offsets: the last event of a
-// group has the group's end offset.
+// until waits for the creation of a topic and returns all events up to it, without their offsets:
+// the last event of a group has the group's end offset.
 func (s *events) until(t *testing.T, topic string) []httpapi.EventView {
 	t.Helper()
 	for limit := testkit.NewLimit(node.Patience); ; time.Sleep(10 * time.Millisecond) {

@@ -6,7 +6,8 @@ import (
 	"chronik/test/node"
 )
 
-// Nodes of the last release and of this one fold the same records to equal images while they run in one cluster.
+// Nodes of the last release and of this one fold the same records to equal images while they run in
+// one cluster.
 func TestMixedReleasesHaveEqualImages(t *testing.T) {
 	t.Parallel()
 	last := node.Release(t, node.Last)

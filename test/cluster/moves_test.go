@@ -38,8 +38,8 @@ func replicasOf(ctx context.Context, m *node.Member, topic string, broker int32)
 	return n, t.Err
 }
 
-// TestNodesUnderLoad joins, drains and loses nodes while a producer writes with acks=all. The replicas follow, and each acknowledged
-// record stays.
+// TestNodesUnderLoad joins, drains and loses nodes while a producer writes with acks=all. The
+// replicas follow, and each acknowledged record stays.
 func TestNodesUnderLoad(t *testing.T) {
 	t.Parallel()
 	const topic, partitions = "orders", 8
@@ -138,7 +138,8 @@ func TestNodesUnderLoad(t *testing.T) {
 	}
 }
 
-// TestMoveCommands moves a partition, changes the number of its replicas, and asks whether nodes may stop.
+// TestMoveCommands moves a partition, changes the number of its replicas, and asks whether nodes
+// may stop.
 func TestMoveCommands(t *testing.T) {
 	t.Parallel()
 	c := node.NewCluster(t, 3, "rebalance.enable=false")

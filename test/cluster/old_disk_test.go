@@ -9,8 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A node starts without its disk mounted, logs that, and is filled from the others. With the disk mounted again it
-// continues with the old data. No record is lost, and all replicas are equal in the end.
+// A node starts without its disk mounted, logs that, and is filled from the others. With the disk
+// mounted again it continues with the old data. No record is lost, and all replicas are equal in
+// the end.
 func TestDiskThatWasNotMounted(t *testing.T) {
 	t.Parallel()
 	c := started(t)

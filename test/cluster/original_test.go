@@ -13,7 +13,8 @@ import (
 	"chronik/test/node"
 )
 
-// Three nodes start at the same time and elect a controller. The first record with acks=all is acknowledged.
+// Three nodes start at the same time and elect a controller. The first record with acks=all is
+// acknowledged.
 func TestUpAndElecting(t *testing.T) {
 	t.Parallel()
 	c := node.NewCluster(t, 3)
@@ -50,8 +51,8 @@ func TestUpAndElecting(t *testing.T) {
 	}
 }
 
-// A topic created through one node is known to all nodes, its partitions are distributed, and every node accepts
-// records for it at once.
+// A topic created through one node is known to all nodes, its partitions are distributed, and every
+// node accepts records for it at once.
 func TestTopicCreationSeenByAll(t *testing.T) {
 	t.Parallel()
 	c := started(t, node.NoFailover) // three live brokers for each topic
@@ -92,7 +93,8 @@ func TestTopicCreationSeenByAll(t *testing.T) {
 	inSync(t, c, "topic-0", "topic-19")
 }
 
-// With acks=1 and acks=all, with and without an existing topic, each client reads each record once and in order.
+// With acks=1 and acks=all, with and without an existing topic, each client reads each record once
+// and in order.
 func TestAcks(t *testing.T) {
 	t.Parallel()
 	c := started(t, node.NoFailover, "num.partitions=3") // acks=1 allows a loss when a leader changes

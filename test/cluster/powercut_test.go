@@ -18,8 +18,8 @@ import (
 	"chronik/test/node"
 )
 
-// One node loses power, then all three at the same time, while a producer, a committing group and an administrator
-// work. All that was acknowledged exists, once and in order, on every replica.
+// One node loses power, then all three at the same time, while a producer, a committing group and
+// an administrator work. All that was acknowledged exists, once and in order, on every replica.
 func TestPowerCut(t *testing.T) {
 	t.Parallel()
 	disks := []*ext4.Disk{ext4.New(t), ext4.New(t), ext4.New(t)}

@@ -21,8 +21,8 @@ import (
 // workPartitions is the number of partitions of the topics that programs in python/ and java/ use.
 const workPartitions = 3
 
-// installed returns the path of a file that scripts/clients.sh installs. Without it, it returns "" and logs that, or
-// fails in CI.
+// installed returns the path of a file that scripts/clients.sh installs. Without it, it returns ""
+// and logs that, or fails in CI.
 func installed(t *testing.T, path string) string {
 	t.Helper()
 	if found, err := exec.LookPath(path); err == nil {
@@ -39,8 +39,8 @@ func installed(t *testing.T, path string) string {
 	return ""
 }
 
-// program runs a client that prints "ack PARTITION OFFSET VALUE", "got PARTITION OFFSET VALUE", "end N" and "error
-// WHY".
+// program runs a client that prints "ack PARTITION OFFSET VALUE", "got PARTITION OFFSET VALUE",
+// "end N" and "error WHY".
 type program struct {
 	name  string
 	cmd   *exec.Cmd
@@ -56,7 +56,8 @@ type program struct {
 	hear   func(line string) // receives the lines, if not nil
 }
 
-// sessionTime is the session timeout of the programs, for which others wait when one is killed or frozen.
+// sessionTime is the session timeout of the programs, for which others wait when one is killed or
+// frozen.
 var sessionTime = sync.OnceValue(func() time.Duration { return testkit.Stretch(6 * time.Second) })
 
 func start(t *testing.T, name, binary string, args ...string) *program {
@@ -206,8 +207,8 @@ func programs(t *testing.T, addrs []string) []*pair {
 	return all
 }
 
-// verify checks that the topic has each acknowledged record once, in order, and that the group has consumed all of
-// them.
+// verify checks that the topic has each acknowledged record once, in order, and that the group has
+// consumed all of them.
 func (p *pair) verify(t *testing.T, c *node.Cluster) {
 	t.Helper()
 	p.producer.stop(t)

@@ -19,8 +19,9 @@ import (
 	"chronik/test/s3"
 )
 
-// A cluster follows another one under load. All nodes of the other one are killed, and the first one is promoted: it has everything that was acknowledged before the lag that it
-// showed, each record once and in order, and whole transactions.
+// A cluster follows another one under load. All nodes of the other one are killed, and the first
+// one is promoted: it has everything that was acknowledged before the lag that it showed, each
+// record once and in order, and whole transactions.
 func TestSecondRegion(t *testing.T) {
 	if s3.Chosen() == "" { // a server's credentials are in the environment
 		t.Parallel()
@@ -160,8 +161,9 @@ func writePairs(t *testing.T, ctx context.Context, addrs []string, written *atom
 	}
 }
 
-// checkPairs checks that committed transactions are in both partitions, in order. At the end, one partition may have some that the other one never got, because its leader published
-// later. But none is aborted in one partition and committed in the other.
+// checkPairs checks that committed transactions are in both partitions, in order. At the end, one
+// partition may have some that the other one never got, because its leader published later. But
+// none is aborted in one partition and committed in the other.
 func checkPairs(t *testing.T, ctx context.Context, addrs []string) {
 	t.Helper()
 	read := func(p int32, level kgo.IsolationLevel) (values []string) {

@@ -17,9 +17,9 @@ import (
 	"chronik/test/node"
 )
 
-// testdata/d7faeae.tar.gz is the data directory of a node of the released build: records in every codec, a compacted
-// topic, committed offsets, a clean stop and a kill. testdata/d7faeae.txt is what that build reads from it. This test
-// works without the released build.
+// testdata/d7faeae.tar.gz is the data directory of a node of the released build: records in every
+// codec, a compacted topic, committed offsets, a clean stop and a kill. testdata/d7faeae.txt is
+// what that build reads from it. This test works without the released build.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -42,7 +42,8 @@ func TestReleasedData(t *testing.T) {
 	}
 }
 
-// readAll lists the records of orders and the last record of each key of table, whose compaction may differ.
+// readAll lists the records of orders and the last record of each key of table, whose compaction
+// may differ.
 func readAll(t *testing.T, n *node.Node) string {
 	t.Helper()
 	ctx := testkit.Context(t, time.Minute)

@@ -61,7 +61,8 @@ func openDirectoriesOf(t *testing.T, released string) {
 				if nodes > 1 {
 					return
 				}
-				// A single node has raised its level: the released build refuses the directory and does not change it.
+				// A single node has raised its level: the released build refuses the directory and
+				// does not change it.
 				c.Member(1).Bin = released
 				c.Member(1).Launch()
 				if code, err := c.Member(1).Wait(testkit.Context(t, time.Minute)); err != nil || code == 0 {

@@ -49,8 +49,8 @@ func large(t *testing.T, c *kgo.Client, topic string, partitions, n int) {
 	}
 }
 
-// stopAndCompare stops the nodes and checks that the replicas of every partition are byte-identical and have the wanted
-// number of records (-1 for any).
+// stopAndCompare stops the nodes and checks that the replicas of every partition are byte-identical
+// and have the wanted number of records (-1 for any).
 func stopAndCompare(t *testing.T, c *node.Cluster, want map[string]int) {
 	t.Helper()
 	if err := c.Stop(); err != nil {
@@ -123,7 +123,8 @@ func count(t *testing.T, data []byte) int {
 	return records
 }
 
-// A follower and a leader are stopped and killed while producers continue. Metadata and data recover each time.
+// A follower and a leader are stopped and killed while producers continue. Metadata and data
+// recover each time.
 func TestRestarts(t *testing.T) {
 	t.Parallel()
 	c := started(t)
@@ -168,8 +169,8 @@ func TestRestarts(t *testing.T) {
 	stopAndCompare(t, c, map[string]int{topic: -1})
 }
 
-// A leader with frozen followers acknowledges nothing. It and then the followers are killed before they have read its
-// data. They elect a leader without it, and no acknowledged record is missing.
+// A leader with frozen followers acknowledges nothing. It and then the followers are killed before
+// they have read its data. They elect a leader without it, and no acknowledged record is missing.
 func TestAcksNeedReplicas(t *testing.T) {
 	t.Parallel()
 	c := started(t)
@@ -220,7 +221,8 @@ func mustMetadata(t *testing.T, m *node.Member) kadm.Metadata {
 	}
 }
 
-// producer sends numbered records with acks=all, one batch at a time, and stores what was acknowledged.
+// producer sends numbered records with acks=all, one batch at a time, and stores what was
+// acknowledged.
 type producer struct {
 	topic   string
 	client  *kgo.Client
@@ -316,7 +318,8 @@ func (p *producer) stop(t *testing.T) {
 	}
 }
 
-// verify reads everything: each acknowledged record is at its offset, and each sent record exists once, in order.
+// verify reads everything: each acknowledged record is at its offset, and each sent record exists
+// once, in order.
 func (p *producer) verify(t *testing.T, c *node.Cluster) {
 	t.Helper()
 	p.mu.Lock()

@@ -18,8 +18,8 @@ import (
 	"chronik/test/node"
 )
 
-// TLS between nodes is enabled node by node, the certificates and their authority are replaced, and TLS is disabled again, all under
-// load. Nodes are restarted only to change cluster.tls.
+// TLS between nodes is enabled node by node, the certificates and their authority are replaced, and
+// TLS is disabled again, all under load. Nodes are restarted only to change cluster.tls.
 func TestTLSIsEnabledAndRotatedUnderLoad(t *testing.T) {
 	t.Parallel()
 	const partitions = 4
@@ -111,8 +111,8 @@ func rotate(t *testing.T, c *node.Cluster, d certs.Directory, load *producer) {
 	}
 }
 
-// A node whose certificate does not identify it is refused; the log of both sides has the reason. With its own certificate it returns,
-// without a restart.
+// A node whose certificate does not identify it is refused; the log of both sides has the reason.
+// With its own certificate it returns, without a restart.
 func TestNodeWithForeignCertificate(t *testing.T) {
 	t.Parallel()
 	c := node.NewCluster(t, 3)
@@ -157,7 +157,8 @@ func TestNodeWithForeignCertificate(t *testing.T) {
 	inSync(t, c, "t")
 }
 
-// nodeCertificates creates an authority and sets the environment of the nodes; the first variable is cluster.tls.
+// nodeCertificates creates an authority and sets the environment of the nodes; the first variable
+// is cluster.tls.
 func nodeCertificates(t *testing.T, c *node.Cluster, mode string) certs.Directory {
 	t.Helper()
 	d := certs.Directory(t.TempDir())

@@ -22,9 +22,9 @@ import (
 	"chronik/test/node"
 )
 
-// A cluster of the released build is upgraded node by node under load, back (-rounds times), and again. All
-// acknowledged records exist once and in order, whatever the topics' policy, and so do committed offsets. All nodes
-// have the same metadata and the same data.
+// A cluster of the released build is upgraded node by node under load, back (-rounds times), and
+// again. All acknowledged records exist once and in order, whatever the topics' policy, and so do
+// committed offsets. All nodes have the same metadata and the same data.
 func TestRollingUpgradeAndBack(t *testing.T) {
 	t.Parallel()
 	released, today := node.Release(t, node.Released), node.Binary(t)
@@ -78,7 +78,8 @@ func beginUpgrade(t *testing.T, c *node.Cluster) *upgrade {
 	u := &upgrade{topics: []string{"work", "table", "kept"}, table: &table{last: map[string]*kgo.Record{}}, kept: 50}
 	admin := kadm.NewClient(client(t, c.Bootstrap()))
 	set := func(v string) *string { return &v }
-	// Not a static key: the released build applies those to every topic if its first retention check coincides with its start.
+	// Not a static key: the released build applies those to every topic if its first retention
+	// check coincides with its start.
 	brief := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "log.retention.ms", Value: set("1000")}}
 	if res, err := admin.AlterBrokerConfigs(testkit.Context(t, time.Minute), brief); err != nil || res[0].Err != nil {
 		t.Fatal(err, res)
@@ -86,8 +87,8 @@ func beginUpgrade(t *testing.T, c *node.Cluster) *upgrade {
 	for topic, config := range map[string]map[string]*string{
 		"work":  {"retention.ms": set("-1")},
 		"brief": nil,
-		// Old records, small segments and a default retention of a second: only the topics' own configuration keeps
-		// these records.
+		// Old records, small segments and a default retention of a second: only the topics' own
+		// configuration keeps these records.
 		"kept": {"retention.ms": set("-1"), "segment.ms": set("100")},
 		"table": {"cleanup.policy": set("compact"), "segment.bytes": set("1048576"), "min.cleanable.dirty.ratio": set("0.01"),
 			"delete.retention.ms": set("500"), "max.compaction.lag.ms": set("1000")},
@@ -142,9 +143,9 @@ func beginUpgrade(t *testing.T, c *node.Cluster) *upgrade {
 	return u
 }
 
-// createMixed creates a topic through the only node of this build, with keys that the other nodes do not know, as tools
-// do that copy all keys. The known keys must apply on all nodes. The others must not reach old nodes, which would use
-// the defaults for the whole topic.
+// createMixed creates a topic through the only node of this build, with keys that the other nodes
+// do not know, as tools do that copy all keys. The known keys must apply on all nodes. The others
+// must not reach old nodes, which would use the defaults for the whole topic.
 func (u *upgrade) createMixed(t *testing.T, m *node.Member) {
 	t.Helper()
 	topic := kmsg.NewCreateTopicsRequestTopic()
@@ -176,8 +177,8 @@ func (u *upgrade) createMixed(t *testing.T, m *node.Member) {
 	u.topics = append(u.topics, "mixed")
 }
 
-// raise raises the cluster level under load. The released build then refuses to start on data that it could misread,
-// and the attempt causes no loss.
+// raise raises the cluster level under load. The released build then refuses to start on data that
+// it could misread, and the attempt causes no loss.
 func (u *upgrade) raise(t *testing.T, c *node.Cluster, released string) {
 	t.Helper()
 	m := c.Member(3)
@@ -235,8 +236,9 @@ func clusterCommand(t *testing.T, c *node.Cluster, args ...string) (string, erro
 	return string(out), err
 }
 
-// A node of the released build that was down while the level was raised finds nothing on its disk that stops it. The
-// other nodes refuse it and log the reason, and it does no harm. If it never returns it can be unregistered.
+// A node of the released build that was down while the level was raised finds nothing on its disk
+// that stops it. The other nodes refuse it and log the reason, and it does no harm. If it never
+// returns it can be unregistered.
 func TestReleasedNodeIsRefused(t *testing.T) {
 	t.Parallel()
 	released, today := node.Release(t, node.Released), node.Binary(t)

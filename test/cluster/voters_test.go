@@ -38,8 +38,9 @@ func quorumOf(ctx context.Context, c *kgo.Client) (map[int32][16]byte, error) {
 	return voters, nil
 }
 
-// TestVotersOfFiveNodes replaces the disks of two voters at once, removes a voter, replaces a node by a new one and removes a failed one, while
-// a producer writes with acks=all. There is always a controller in the end, and each acknowledged record stays.
+// TestVotersOfFiveNodes replaces the disks of two voters at once, removes a voter, replaces a node
+// by a new one and removes a failed one, while a producer writes with acks=all. There is always a
+// controller in the end, and each acknowledged record stays.
 func TestVotersOfFiveNodes(t *testing.T) {
 	t.Parallel()
 	const topic, partitions = "orders", 6

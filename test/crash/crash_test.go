@@ -53,8 +53,8 @@ func TestPowerCut(t *testing.T) {
 	n := node.New(t, filepath.Join(disk.Mount, "data"))
 	survive(t, n, func(rec *recorder) {
 		if *unfrozen {
-			// During the cut an fdatasync may return without an error and without writing. Records acknowledged from
-			// now on prove nothing; earlier ones must remain.
+			// During the cut an fdatasync may return without an error and without writing. Records
+			// acknowledged from now on prove nothing; earlier ones must remain.
 			rec.doubtful.Store(true)
 			rec.doubts.Add(1)
 		} else {
@@ -71,8 +71,9 @@ func TestPowerCut(t *testing.T) {
 // minKills is the minimum number of interruptions, independent of the machine's speed.
 const minKills = 5
 
-// survive interrupts the node after random amounts of progress, so that their number does not depend on the machine's
-// speed. The producers run until the text is sent and the node was interrupted often enough.
+// survive interrupts the node after random amounts of progress, so that their number does not
+// depend on the machine's speed. The producers run until the text is sent and the node was
+// interrupted often enough.
 func survive(t *testing.T, n *node.Node, interrupt func(*recorder)) {
 	limit, kills := *size, 10
 	if *long {
@@ -98,8 +99,8 @@ func survive(t *testing.T, n *node.Node, interrupt func(*recorder)) {
 	go func() { kcatDone <- kcatLines(t, n.Kafka, stopKcat, rec) }()
 
 	for at := int64(0); ; {
-		// Mostly after some progress, sometimes right after the start, and with a random delay after an
-		// acknowledgement.
+		// Mostly after some progress, sometimes right after the start, and with a random delay
+		// after an acknowledgement.
 		progress, pause := int64(0), time.Duration(rng.IntN(300))*time.Millisecond
 		if rng.IntN(5) > 0 {
 			progress, pause = 1+rng.Int64N(2*limit/int64(kills)), time.Duration(rng.IntN(20))*time.Millisecond
@@ -153,8 +154,8 @@ func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// kcatLines runs kcat repeatedly, because Debian's exits if a broker dies, and returns the lines of successful runs:
-// they were acknowledged.
+// kcatLines runs kcat repeatedly, because Debian's exits if a broker dies, and returns the lines of
+// successful runs: they were acknowledged.
 func kcatLines(t *testing.T, addr string, stop <-chan struct{}, rec *recorder) *strings.Builder {
 	acked := &strings.Builder{}
 	if _, err := exec.LookPath("kcat"); err != nil {

@@ -22,7 +22,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// recorder produces numbered lines of text and stores partition, offset and hash of each acknowledged one.
+// recorder produces numbered lines of text and stores partition, offset and hash of each
+// acknowledged one.
 type recorder struct {
 	lines, bytes int64
 	err          error
@@ -44,7 +45,8 @@ var hashSeed = maphash.MakeSeed()
 
 func hash(b []byte) uint64 { return maphash.Bytes(hashSeed, b) | 1 }
 
-// await returns once the given number of bytes is acknowledged. It returns false if the producer has ended or is stuck.
+// await returns once the given number of bytes is acknowledged. It returns false if the producer
+// has ended or is stuck.
 func (r *recorder) await(ended <-chan struct{}, acks int64) bool {
 	last, limit := r.acks.Load(), testkit.NewLimit(3*time.Minute)
 	for r.acks.Load() < acks {
@@ -67,8 +69,8 @@ func (r *recorder) await(ended <-chan struct{}, acks int64) bool {
 	}
 }
 
-// produce sends limit bytes of text with acks=all, or more until the node was killed often enough, and waits for all
-// acknowledgements.
+// produce sends limit bytes of text with acks=all, or more until the node was killed often enough,
+// and waits for all acknowledgements.
 func (r *recorder) produce(ctx context.Context, addr string, limit, kills int64) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic("text"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(2*time.Millisecond), kgo.MaxBufferedRecords(200_000), kgo.ProducerBatchCompression(kgo.NoCompression()),
@@ -203,7 +205,8 @@ func (r *recorder) verify(t *testing.T, ctx context.Context, addr string) {
 	t.Logf("read %d acknowledged records", checked)
 }
 
-// text calls visit for each line of documentation and source code on this machine until it returns false.
+// text calls visit for each line of documentation and source code on this machine until it returns
+// false.
 func text(visit func(line []byte) bool) error {
 	out, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {

@@ -23,8 +23,8 @@ const (
 // MountName is the last element of the path at which a Disk is mounted.
 const MountName = "chronik-test-disk"
 
-// Release is a shell command that unmounts all disks. Scripts in a new mount namespace begin with it: it has a copy of each mount,
-// which would keep the file system alive.
+// Release is a shell command that unmounts all disks. Scripts in a new mount namespace begin with
+// it: it has a copy of each mount, which would keep the file system alive.
 const Release = `grep -o "[^ ]*/` + MountName + ` " /proc/mounts | xargs -r umount`
 
 // Disk is an ext4 file system in an image file, mounted at Mount.
@@ -108,7 +108,8 @@ func (d *Disk) Remount() {
 	}
 }
 
-// Unmount waits until no file is open, unmounts, and waits until the kernel has released the file system.
+// Unmount waits until no file is open, unmounts, and waits until the kernel has released the file
+// system.
 func (d *Disk) Unmount() {
 	if !d.mounted {
 		return
@@ -129,8 +130,9 @@ func (d *Disk) Unmount() {
 // releaseMax is the longest time for which Unmount waits for other mount namespaces.
 const releaseMax = 2 * time.Minute
 
-// awaitRelease waits until no loop device uses the image. A mount namespace that was created meanwhile has a copy of the mount. As long as that
-// exists, the next mount of the image would get the same file system again, which is shut down. Tests that create a mount namespace therefore run
+// awaitRelease waits until no loop device uses the image. A mount namespace that was created
+// meanwhile has a copy of the mount. As long as that exists, the next mount of the image would get
+// the same file system again, which is shut down. Tests that create a mount namespace therefore run
 // Release in it.
 func (d *Disk) awaitRelease() {
 	for limit := testkit.NewLimit(releaseMax); ; time.Sleep(10 * time.Millisecond) {

@@ -27,9 +27,9 @@ type synced struct {
 	start, end time.Time
 }
 
-// Data is durable if its fdatasync returned before the cut started. The power-cut tests rely on that. A sync during the
-// cut that must allocate or convert extents may return success without writing; the log counts these. See
-// docs/internals/decisions/power-cut-test.md.
+// Data is durable if its fdatasync returned before the cut started. The power-cut tests rely on
+// that. A sync during the cut that must allocate or convert extents may return success without
+// writing; the log counts these. See docs/internals/decisions/power-cut-test.md.
 func TestCut(t *testing.T) {
 	disk := ext4.New(t)
 	for _, kind := range []string{"growing", "fallocated", "zeroed"} {
@@ -158,7 +158,8 @@ func holds(t *testing.T, s synced) bool {
 	return n == chunk && bytes.Equal(got, pattern(s.file, s.offset))
 }
 
-// A mount namespace that is created while a disk is mounted must not keep the file system that was shut down.
+// A mount namespace that is created while a disk is mounted must not keep the file system that was
+// shut down.
 func TestRemountBesideNamespace(t *testing.T) {
 	disk := ext4.New(t)
 	name := filepath.Join(disk.Mount, "file")

@@ -11,8 +11,9 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// JSON pins the names, types and order of the fields of T. The entry has a value in each field, and must be encoded again as it was stored. So a new field
-// needs omitempty, and its own entry. examples are the values of types that have their own encoding.
+// JSON pins the names, types and order of the fields of T. The entry has a value in each field, and
+// must be encoded again as it was stored. So a new field needs omitempty, and its own entry.
+// examples are the values of types that have their own encoding.
 func JSON[T any](t testing.TB, name string, examples ...any) {
 	t.Helper()
 	var value, decoded T
@@ -81,7 +82,8 @@ func (f *filler) fill(v reflect.Value) {
 	}
 }
 
-// Fields pins the number and the type of each field of the messages in a .proto file: there is an entry for a message with only that field.
+// Fields pins the number and the type of each field of the messages in a .proto file: there is an
+// entry for a message with only that field.
 func Fields(t testing.TB, messages protoreflect.MessageDescriptors) {
 	t.Helper()
 	for i := range messages.Len() {
@@ -104,7 +106,8 @@ func Fields(t testing.TB, messages protoreflect.MessageDescriptors) {
 	}
 }
 
-// example returns a value of the same type that is not zero. Negative and large numbers tell the encodings of integers apart.
+// example returns a value of the same type that is not zero. Negative and large numbers tell the
+// encodings of integers apart.
 func example(zero protoreflect.Value) protoreflect.Value {
 	for _, e := range []any{true, int32(-3), int64(-3 << 32), uint32(3), uint64(3 << 32), float32(1.5), 1.5, "text", []byte{3}, protoreflect.EnumNumber(1)} {
 		if reflect.TypeOf(e) == reflect.TypeOf(zero.Interface()) {

@@ -11,8 +11,9 @@ import (
 	"chronik/test/node"
 )
 
-// TestImage runs the binary with only the files that the Dockerfile copies into the image. It must trust the authorities that are among them:
-// without them, no bucket, schema registry or OAuth issuer on the internet can be used.
+// TestImage runs the binary with only the files that the Dockerfile copies into the image. It must
+// trust the authorities that are among them: without them, no bucket, schema registry or OAuth
+// issuer on the internet can be used.
 func TestImage(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("SKIPPED: chroot needs root")

@@ -110,8 +110,8 @@ func run(t *testing.T, dir, name string, args ...string) string {
 	return string(out)
 }
 
-// works runs the command of the systemd unit with its own data and ports, and the first commands of the README. root is
-// the root of the installed system.
+// works runs the command of the systemd unit with its own data and ports, and the first commands of
+// the README. root is the root of the installed system.
 func works(t *testing.T, root, prefix, etc, commit string) {
 	t.Helper()
 	unit, err := os.ReadFile(filepath.Join(root, prefix, "lib/systemd/system/chronik.service"))

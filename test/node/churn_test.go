@@ -18,9 +18,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestChurn kills, freezes, stops and wipes nodes, one or all at a time, and adds one, in random order and under load.
-// All acknowledged records exist once and in order, and the cluster recovers completely. It runs for $CHURN, by default
-// half a minute, and repeats the order of $CHURN_SEED.
+// TestChurn kills, freezes, stops and wipes nodes, one or all at a time, and adds one, in random
+// order and under load. All acknowledged records exist once and in order, and the cluster recovers
+// completely. It runs for $CHURN, by default half a minute, and repeats the order of $CHURN_SEED.
 func TestChurn(t *testing.T) {
 	t.Parallel()
 	length := 30 * time.Second

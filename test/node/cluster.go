@@ -20,21 +20,24 @@ import (
 // Patience is the testkit.Limit for everything that a test waits for.
 const Patience = 2 * time.Minute
 
-// shutdownMax replaces the 10 s of a node for a clean stop, which a busy machine exceeds. The node ends itself after at most one and a half times this time.
+// shutdownMax replaces the 10 s of a node for a clean stop, which a busy machine exceeds. The node
+// ends itself after at most one and a half times this time.
 const shutdownMax = "shutdown.max.ms=120000"
 
-// NoFailover is a setting for clusters whose leaders must not change: a node that has to wait for the processor keeps its leaderships.
+// NoFailover is a setting for clusters whose leaders must not change: a node that has to wait for
+// the processor keeps its leaderships.
 const NoFailover = "broker.lease.ms=600000"
 
-// Cluster is a set of processes on free loopback ports that form one cluster. Its methods are for the test's goroutine;
-// those of a Member may be called from one goroutine each.
+// Cluster is a set of processes on free loopback ports that form one cluster. Its methods are for
+// the test's goroutine; those of a Member may be called from one goroutine each.
 type Cluster struct {
 	Dir     string
 	Members []*Member     // by ID, from 1
 	Lease   time.Duration // broker.lease.ms: after this time without a response, a node loses its leaderships
 
 	t testing.TB
-	// Pause is the least time between two checks of Within. Checks take processor time from the nodes.
+	// Pause is the least time between two checks of Within. Checks take processor time from the
+	// nodes.
 	Pause time.Duration
 }
 
@@ -53,8 +56,8 @@ type Member struct {
 	}
 }
 
-// NewCluster prepares n nodes in a directory of the test, with KEY=VALUE settings for all; Start runs them. At the end
-// of the test they are killed, and if it failed their logs are shown.
+// NewCluster prepares n nodes in a directory of the test, with KEY=VALUE settings for all; Start
+// runs them. At the end of the test they are killed, and if it failed their logs are shown.
 func NewCluster(t testing.TB, n int, set ...string) *Cluster {
 	t.Helper()
 	return NewClusterIn(t, t.TempDir(), n, set...)
@@ -166,8 +169,9 @@ func (c *Cluster) WaitUp(n int) {
 	})
 }
 
-// Eventually calls check until it returns nil, for up to Patience. Each call has a timeout of some seconds, and more if they were not enough.
-// Checking takes at most a quarter of the time, because it slows down what it waits for.
+// Eventually calls check until it returns nil, for up to Patience. Each call has a timeout of some
+// seconds, and more if they were not enough. Checking takes at most a quarter of the time, because
+// it slows down what it waits for.
 func (c *Cluster) Eventually(what string, check func(context.Context) error) {
 	c.t.Helper()
 	c.Within(Patience, what, check)
@@ -196,7 +200,8 @@ func (c *Cluster) Within(patience time.Duration, what string, check func(context
 	}
 }
 
-// Metadata returns the node's own response to a Metadata request: brokers, controller and the given topics, or all.
+// Metadata returns the node's own response to a Metadata request: brokers, controller and the given
+// topics, or all.
 func (m *Member) Metadata(ctx context.Context, topics ...string) (kadm.Metadata, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(m.Kafka), kgo.RequestRetries(0), kgo.DialTimeout(time.Second))
 	if err != nil {

@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// JavaArchive returns the file in which a Java program with the libraries jars/* can leave its loaded classes
-// (-XX:ArchiveClassesAtExit).
+// JavaArchive returns the file in which a Java program with the libraries jars/* can leave its
+// loaded classes (-XX:ArchiveClassesAtExit).
 func JavaArchive(jars string) string { return filepath.Join(jars, "classes.jsa") }
 
-// Java returns the options of java for a program with the libraries jars/* and further classes. It starts quickly: with one
-// compiler, and from the archive, if there is one.
+// Java returns the options of java for a program with the libraries jars/* and further classes. It
+// starts quickly: with one compiler, and from the archive, if there is one.
 func Java(jars string, classes ...string) []string {
 	path := filepath.Join(jars, "*") // first, as in the archive
 	for _, dir := range classes {
@@ -25,8 +25,8 @@ func Java(jars string, classes ...string) []string {
 	return []string{"-XX:+IgnoreUnrecognizedVMOptions", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:SharedArchiveFile=" + JavaArchive(jars), "-Xlog:disable", "-cp", path}
 }
 
-// CompileJava compiles a program with the libraries jars/* and returns the directory of its classes. It is next to the libraries, so that a program is compiled
-// once for all clones.
+// CompileJava compiles a program with the libraries jars/* and returns the directory of its
+// classes. It is next to the libraries, so that a program is compiled once for all clones.
 func CompileJava(t testing.TB, jars, source string) (classes string) {
 	t.Helper()
 	text, err := os.ReadFile(source)

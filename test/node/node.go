@@ -36,7 +36,8 @@ type Node struct {
 	}
 }
 
-// Binary returns the binary under test: $CHRONIK_BIN, or bin/chronik of this checkout, which is built if missing.
+// Binary returns the binary under test: $CHRONIK_BIN, or bin/chronik of this checkout, which is
+// built if missing.
 func Binary(t testing.TB) string {
 	t.Helper()
 	if bin := os.Getenv("CHRONIK_BIN"); bin != "" {
@@ -146,7 +147,8 @@ func (n *Node) TryStart() error {
 // Pid returns the ID of the running process.
 func (n *Node) Pid() int { return n.cmd.Process.Pid }
 
-// Freeze stops the process with SIGSTOP and returns once it has stopped. Only Kill ends a frozen process.
+// Freeze stops the process with SIGSTOP and returns once it has stopped. Only Kill ends a frozen
+// process.
 func (n *Node) Freeze() {
 	n.t.Helper()
 	if err := n.cmd.Process.Signal(syscall.SIGSTOP); err != nil {

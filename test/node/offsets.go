@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// EndOffsets returns the end offsets of a topic by partition. It tries again while leaderships move: kadm returns their errors.
+// EndOffsets returns the end offsets of a topic by partition. It tries again while leaderships
+// move: kadm returns their errors.
 func (c *Cluster) EndOffsets(client *kgo.Client, topic string) map[int32]int64 {
 	c.t.Helper()
 	offsets := map[int32]int64{}

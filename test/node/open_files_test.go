@@ -32,8 +32,8 @@ exec %q "$@"
 	return name
 }
 
-// A node with more partitions than open files accepts and serves records of all partitions, refuses clients before it
-// runs out of files, and starts again after a kill.
+// A node with more partitions than open files accepts and serves records of all partitions, refuses
+// clients before it runs out of files, and starts again after a kill.
 func TestMorePartitionsThanOpenFiles(t *testing.T) {
 	t.Parallel()
 	n := New(t, filepath.Join(t.TempDir(), "data"))

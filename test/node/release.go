@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// Released is the release from which upgrades start: the last commit without levels (package compat).
+// Released is the release from which upgrades start: the last commit without levels (package
+// compat).
 const Released = "d7faeae"
 
 // Last is the release before this one.
@@ -19,8 +20,8 @@ const Last = "ce8a998d"
 
 var building sync.Mutex
 
-// Release returns the binary of an earlier commit, built once and kept in ~/.cache/chronik for all clones. Without the commit
-// (a shallow clone) the test is skipped.
+// Release returns the binary of an earlier commit, built once and kept in ~/.cache/chronik for all
+// clones. Without the commit (a shallow clone) the test is skipped.
 func Release(t testing.TB, commit string) string {
 	t.Helper()
 	building.Lock()

@@ -21,8 +21,8 @@ var (
 	seed   = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the times of the cuts")
 )
 
-// TestPowerCut cuts the power repeatedly while producers, a committing group and topic creations run. After each start,
-// everything acknowledged must exist, once and in order.
+// TestPowerCut cuts the power repeatedly while producers, a committing group and topic creations
+// run. After each start, everything acknowledged must exist, once and in order.
 func TestPowerCut(t *testing.T) {
 	r := newRun(t, node.Binary(t))
 	for range *rounds {
@@ -41,7 +41,8 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// TestPowerCutIsNoticed runs a build that never calls fsync. If that loses nothing, TestPowerCut proves nothing.
+// TestPowerCutIsNoticed runs a build that never calls fsync. If that loses nothing, TestPowerCut
+// proves nothing.
 func TestPowerCutIsNoticed(t *testing.T) {
 	ext4.New(t).Unmount() // skips the test before the build if needed
 	bin := filepath.Join(t.TempDir(), "chronik")
@@ -105,8 +106,8 @@ func (r *run) cut() {
 			r.t.Fatalf("only %d records were acknowledged in two minutes\n%s", r.users.acked()-before, r.n.Log())
 		}
 	}
-	// Freeze the process: for an fsync that the shutdown interrupts, ext4 may drop the conversion of extents and still
-	// return success. After a real power cut no process could act on that.
+	// Freeze the process: for an fsync that the shutdown interrupts, ext4 may drop the conversion
+	// of extents and still return success. After a real power cut no process could act on that.
 	r.n.Freeze()
 	r.disk.Cut()
 	r.n.Kill()

@@ -21,7 +21,8 @@ const (
 
 var hashSeed = maphash.MakeSeed()
 
-// users are clients that produce records, commit offsets and create topics, and store what was acknowledged.
+// users are clients that produce records, commit offsets and create topics, and store what was
+// acknowledged.
 type users struct {
 	addr    string
 	work    sync.WaitGroup
@@ -77,7 +78,8 @@ func (u *users) ended(ctx context.Context) bool {
 	}
 }
 
-// produce sends numbered records, mostly small, sometimes in batches large enough to be logged by reference.
+// produce sends numbered records, mostly small, sometimes in batches large enough to be logged by
+// reference.
 func (u *users) produce(ctx context.Context) error {
 	client, err := newClient(u.addr, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(20_000), kgo.ProducerBatchCompression(kgo.NoCompression()))

@@ -23,10 +23,12 @@ import (
 // Names returns the servers to test with: the chosen one, or else versitygw.
 func Names() []string { return []string{cmp.Or(Chosen(), "versitygw")} }
 
-// Chosen returns the server that CHRONIK_STORE names for tests that otherwise use a directory; "" if there is none.
+// Chosen returns the server that CHRONIK_STORE names for tests that otherwise use a directory; ""
+// if there is none.
 func Chosen() string { return os.Getenv("CHRONIK_STORE") }
 
-// Settings starts the chosen server, and returns the settings of nodes for its bucket, or else for a new directory.
+// Settings starts the chosen server, and returns the settings of nodes for its bucket, or else for
+// a new directory.
 func Settings(t testing.TB) []string {
 	t.Helper()
 	if Chosen() == "" {
@@ -83,8 +85,8 @@ func StartTLS(t testing.TB) *Server {
 	return s
 }
 
-// Start starts a server until the test ends, and sets its credentials in the environment. Without the program the test is skipped, or fails in
-// CI.
+// Start starts a server until the test ends, and sets its credentials in the environment. Without
+// the program the test is skipped, or fails in CI.
 func Start(t testing.TB, name string) *Server {
 	t.Helper()
 	s := prepare(t)

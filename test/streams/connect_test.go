@@ -33,8 +33,8 @@ heartbeat.interval.ms=1000
 scheduled.rebalance.max.delay.ms=1000
 `
 
-// Two workers of Kafka Connect read a growing file while nodes and the worker that has the task are killed and the connector is
-// reconfigured. The topic holds each line once.
+// Two workers of Kafka Connect read a growing file while nodes and the worker that has the task are
+// killed and the connector is reconfigured. The topic holds each line once.
 func TestKafkaConnect(t *testing.T) {
 	c := start(t, "lines")
 	classpath := jars(t, "java", "streams")

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Flink copies a topic with its exactly-once sink while nodes and Flink itself are killed; it continues from its last checkpoint. Each line
-// is in the copy once.
+// Flink copies a topic with its exactly-once sink while nodes and Flink itself are killed; it
+// continues from its last checkpoint. Each line is in the copy once.
 func TestFlink(t *testing.T) {
 	for _, naming := range []string{"INCREMENTING", "POOLING"} { // two ways to find the transactions of a killed process
 		t.Run(naming, func(t *testing.T) {

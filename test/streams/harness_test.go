@@ -21,7 +21,8 @@ import (
 	"chronik/test/node"
 )
 
-// patience is longer than node.Patience: a killed member's session and transaction must time out first.
+// patience is longer than node.Patience: a killed member's session and transaction must time out
+// first.
 const patience = 3 * time.Minute
 
 const (
@@ -72,7 +73,8 @@ func client(t *testing.T, c *node.Cluster, opts ...kgo.Opt) *kgo.Client {
 
 func admin(t *testing.T, c *node.Cluster) *kadm.Client { return kadm.NewClient(client(t, c)) }
 
-// eventually repeats check until it returns nil, for patience at most, or until the test has failed otherwise.
+// eventually repeats check until it returns nil, for patience at most, or until the test has failed
+// otherwise.
 func eventually(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
 	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
@@ -99,7 +101,8 @@ type process struct {
 	killed atomic.Bool
 }
 
-// jars returns a class path with the programs of dir and what scripts/clients.sh installed for them.
+// jars returns a class path with the programs of dir and what scripts/clients.sh installed for
+// them.
 func jars(t *testing.T, dir, set string) string {
 	t.Helper()
 	libraries := filepath.Join(node.Root(t), ".cache", "clients", set, "*")
@@ -251,9 +254,10 @@ func checkOnce(t *testing.T, records []*kgo.Record, n int) {
 	t.Logf("%d lines", n)
 }
 
-// killNodes kills the coordinator of an open transaction, the group's coordinator and a leader of the topic, one after the other, freezes a
-// coordinator until others have replaced it, and kills all nodes at once. Each time it waits for more committed records, with one node
-// missing and with all.
+// killNodes kills the coordinator of an open transaction, the group's coordinator and a leader of
+// the topic, one after the other, freezes a coordinator until others have replaced it, and kills
+// all nodes at once. Each time it waits for more committed records, with one node missing and with
+// all.
 func killNodes(t *testing.T, c *node.Cluster, out *tail, topic, group string) {
 	t.Helper()
 	a := admin(t, c)
@@ -305,7 +309,8 @@ func killNodes(t *testing.T, c *node.Cluster, out *tail, topic, group string) {
 	out.await(t, out.count()+some)
 }
 
-// inSync waits until every partition has all its replicas in sync, so that the next kill costs no topic its min.insync.replicas.
+// inSync waits until every partition has all its replicas in sync, so that the next kill costs no
+// topic its min.insync.replicas.
 func inSync(t *testing.T, c *node.Cluster) {
 	t.Helper()
 	a := admin(t, c)

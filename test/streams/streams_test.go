@@ -12,8 +12,8 @@ import (
 // words returns the three words of a line.
 func words(line int) string { return fmt.Sprintf("a%d b%d c%d", line%3, line%10, line%50) }
 
-// Two instances of a Kafka Streams application count words while nodes and one of the instances are killed. The output and the store's
-// changelog hold every count of every word once and in order.
+// Two instances of a Kafka Streams application count words while nodes and one of the instances are
+// killed. The output and the store's changelog hold every count of every word once and in order.
 func TestKafkaStreams(t *testing.T) {
 	c := start(t, "lines", "counts")
 	classpath := jars(t, "java", "streams")

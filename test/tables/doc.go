@@ -1,3 +1,4 @@
-// Package tables compares the Iceberg tables of topics with what consumers read and what serializers wrote, in pyiceberg and DuckDB, also after kills of leaders and of the
-// node that writes the table.
+// Package tables compares the Iceberg tables of topics with what consumers read and what
+// serializers wrote, in pyiceberg and DuckDB, also after kills of leaders and of the node that
+// writes the table.
 package tables

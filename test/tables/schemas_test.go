@@ -19,7 +19,8 @@ import (
 	"chronik/test/node"
 )
 
-// registry is a schema registry with the requests that serializers and tables send. It gives each schema a number, and a GUID that ends with it.
+// registry is a schema registry with the requests that serializers and tables send. It gives each
+// schema a number, and a GUID that ends with it.
 type registry struct {
 	sync.Mutex
 	schemas []map[string]any
@@ -62,7 +63,8 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// TestSchemas writes Avro, Protobuf and JSON with the serializers of Confluent's client, and reads the tables with pyiceberg and DuckDB.
+// TestSchemas writes Avro, Protobuf and JSON with the serializers of Confluent's client, and reads
+// the tables with pyiceberg and DuckDB.
 func TestSchemas(t *testing.T) {
 	python := interpreter(t)
 	server := httptest.NewServer(new(registry))

@@ -29,8 +29,8 @@ import (
 
 var kills = flag.Int("kills", 20, "the number of kills of TestKills")
 
-// TestKills produces to two topics with tables, one of them in transactions that often abort, while nodes are killed. The tables must have
-// exactly the records that consumers read.
+// TestKills produces to two topics with tables, one of them in transactions that often abort, while
+// nodes are killed. The tables must have exactly the records that consumers read.
 func TestKills(t *testing.T) {
 	python := interpreter(t)
 	c := node.NewCluster(t, 3, s3.Settings(t)...)
@@ -97,8 +97,9 @@ func readInJava(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// killSome kills at least n nodes, one by one or all at once, and starts them again. The pauses are random, so that kills interrupt different work: a node that has just become
-// the leader writes the table at once, and then every second.
+// killSome kills at least n nodes, one by one or all at once, and starts them again. The pauses are
+// random, so that kills interrupt different work: a node that has just become the leader writes the
+// table at once, and then every second.
 func killSome(t *testing.T, c *node.Cluster, n int) (killed int) {
 	for time.Sleep(time.Second); killed < n; {
 		if rand.IntN(20) == 0 {
@@ -189,7 +190,8 @@ func transact(ctx context.Context, t *testing.T, seeds []string, committed *atom
 	}
 }
 
-// consume writes all committed records of a topic to a file, one JSON object each, and returns their number and the sum of their offsets.
+// consume writes all committed records of a topic to a file, one JSON object each, and returns
+// their number and the sum of their offsets.
 func consume(t *testing.T, c *node.Cluster, topic, file string) (n int, offsets int64) {
 	out, err := os.Create(file)
 	if err != nil {

@@ -58,7 +58,8 @@ func randomRequest(rng *rand.Rand) Request {
 		Operation: pick(rng, Read, Write, Alter, Describe, DescribeConfigs, Create), Resource: pick(rng, Topic, Group, Cluster), Name: randomName(rng)}
 }
 
-// TestDecide compares random sets, changed in many steps, with a linear scan of their rules. Older sets must not change.
+// TestDecide compares random sets, changed in many steps, with a linear scan of their rules. Older
+// sets must not change.
 func TestDecide(t *testing.T) {
 	var results [4]int
 	for seed := range uint64(60) {
@@ -111,7 +112,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// TestAllowsAny compares with the definition: there is a name that a rule allows and that no rule denies. Only names of rules, as Kafka compares them.
+// TestAllowsAny compares with the definition: there is a name that a rule allows and that no rule
+// denies. Only names of rules, as Kafka compares them.
 func TestAllowsAny(t *testing.T) {
 	none := &Authorizer{}
 	yes := 0
@@ -147,7 +149,8 @@ func TestAllowsAny(t *testing.T) {
 	}
 }
 
-// TestPrefixHiddenByLongerName is KAFKA-14265: the search must not end at a name that does not match.
+// TestPrefixHiddenByLongerName is KAFKA-14265: the search must not end at a name that does not
+// match.
 func TestPrefixHiddenByLongerName(t *testing.T) {
 	allow := func(name string) Rule { return Rule{Topic, Prefixed, name, "User:a", Any, Write, Allow} }
 	s := (*Set)(nil).With([]Rule{allow("f"), allow("fooa"), allow("foobar2")}, nil)

@@ -4,9 +4,11 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 
 // Authorizer is a node's configuration of access control. It is immutable.
 type Authorizer struct {
-	// SuperUsers are principals that may do everything, whatever the rules (super.users), in addition to the cluster's super users (Set.SuperUsers).
+	// SuperUsers are principals that may do everything, whatever the rules (super.users), in
+	// addition to the cluster's super users (Set.SuperUsers).
 	SuperUsers map[string]bool
-	// AllowUncovered allows everything on resources that no rule covers (allow.everyone.if.no.acl.found).
+	// AllowUncovered allows everything on resources that no rule covers
+	// (allow.everyone.if.no.acl.found).
 	AllowUncovered bool
 }
 
@@ -20,8 +22,8 @@ func (a *Authorizer) Allows(s *Set, q Request) bool {
 	return result == Allowed || a.AllowUncovered && result != Denied && !s.covers(&q)
 }
 
-// AllowsAny reports whether the principal may run the operation on at least one resource of the type, whether or not it exists (KIP-679). The name in
-// the request is ignored.
+// AllowsAny reports whether the principal may run the operation on at least one resource of the
+// type, whether or not it exists (KIP-679). The name in the request is ignored.
 func (a *Authorizer) AllowsAny(s *Set, q Request) bool {
 	q.Name = "hardcode" // as in Kafka, for super users and uncovered resources
 	if a.Allows(s, q) {
@@ -66,8 +68,8 @@ func (a *Authorizer) AllowsAny(s *Set, q Request) bool {
 	return false
 }
 
-// Operations returns the operations that the principal may run on the resource, as the bit field authorized_operations. The operation in the request is
-// ignored.
+// Operations returns the operations that the principal may run on the resource, as the bit field
+// authorized_operations. The operation in the request is ignored.
 func (a *Authorizer) Operations(s *Set, q Request) int32 {
 	var field int32
 	for _, o := range supported[q.Resource&7] {

@@ -46,7 +46,8 @@ func (s *Set) Decide(q Request) (Result, Rule) {
 	return result, groups[by].deciding(r, q)
 }
 
-// matching returns the groups with rules that can match the request: the groups of the principal and of AnyPrincipal for all hosts, then their groups for the request's host.
+// matching returns the groups with rules that can match the request: the groups of the principal
+// and of AnyPrincipal for all hosts, then their groups for the request's host.
 func (s *Set) matching(q *Request) (all [4]*group) {
 	if s == nil {
 		return all
@@ -65,7 +66,8 @@ func (s *Set) matching(q *Request) (all [4]*group) {
 	return all
 }
 
-// decide returns the result and the index of the group that decides. It does not distinguish Uncovered from Unmatched.
+// decide returns the result and the index of the group that decides. It does not distinguish
+// Uncovered from Unmatched.
 func decide(q *Request, groups *[4]*group) (_ Result, by int) {
 	by = -1
 	denies, allows := denying(q.Operation), allowing[q.Operation&15]
@@ -106,7 +108,8 @@ var allowing = func() (by [16]operations) {
 	return by
 }()
 
-// denying returns the operations whose DENY applies to an operation. Unlike ALLOW, DENY implies nothing.
+// denying returns the operations whose DENY applies to an operation. Unlike ALLOW, DENY implies
+// nothing.
 func denying(o Operation) operations { return bit(o) | bit(All) }
 
 // grants returns the operations that the rules matching the name allow and deny.
@@ -122,7 +125,9 @@ func (g *group) grants(name string) (allow, deny operations) {
 	return allow, deny
 }
 
-// deciding fills in r from the group's rule that matches the request and has r's permission. It prefers the rule with the longest name, and the request's own operation to an operation that implies it.
+// deciding fills in r from the group's rule that matches the request and has r's permission. It
+// prefers the rule with the longest name, and the request's own operation to an operation that
+// implies it.
 func (g *group) deciding(r Rule, q Request) Rule {
 	by := denying(q.Operation)
 	if r.Permission == Allow {

@@ -44,7 +44,8 @@ const (
 	AlterConfigs    = kmsg.ACLOperationAlterConfigs
 	IdempotentWrite = kmsg.ACLOperationIdempotentWrite
 
-	// TwoPhaseCommit exists from Apache Kafka 4.1 on, for transactional IDs (KIP-939). Filters may name it, but rules may not, because no request needs it.
+	// TwoPhaseCommit exists from Apache Kafka 4.1 on, for transactional IDs (KIP-939). Filters may
+	// name it, but rules may not, because no request needs it.
 	TwoPhaseCommit Operation = 15
 )
 
@@ -141,7 +142,8 @@ func (r Rule) Canonical() Rule {
 	return r
 }
 
-// Principals returns the elements of a list like super.users. They are separated by semicolons, because names in certificates have commas.
+// Principals returns the elements of a list like super.users. They are separated by semicolons,
+// because names in certificates have commas.
 func Principals(list string) []string {
 	var all []string
 	for p := range strings.SplitSeq(list, ";") {

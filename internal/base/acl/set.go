@@ -8,18 +8,21 @@ import (
 	"strings"
 )
 
-// Set is an immutable set of rules, with the cluster's super users. The zero value and nil are empty.
+// Set is an immutable set of rules, with the cluster's super users. The zero value and nil are
+// empty.
 type Set struct {
 	count      int
 	principals map[string]*principal
 	everyone   *principal // AnyPrincipal; nil if it has no rules
-	// covered counts the rules of all principals, so that Decide can tell whether any of them covers a resource.
+	// covered counts the rules of all principals, so that Decide can tell whether any of them
+	// covers a resource.
 	covered groups
 
 	superUsers map[string]bool // never changed
 }
 
-// principal has the rules of one principal. It never changes once its Set is published, like the groups.
+// principal has the rules of one principal. It never changes once its Set is published, like the
+// groups.
 type principal struct {
 	any   groups             // for all hosts
 	hosts map[string]*groups // for single hosts
@@ -63,7 +66,8 @@ func (s *Set) Len() int {
 	return s.count
 }
 
-// WithSuperUsers returns a copy of the set with new super users, who may do everything, whatever the rules.
+// WithSuperUsers returns a copy of the set with new super users, who may do everything, whatever
+// the rules.
 func (s *Set) WithSuperUsers(principals []string) *Set {
 	next := &Set{}
 	if s != nil {
@@ -101,7 +105,8 @@ type subject struct {
 	principal, host string
 }
 
-// With returns the set after removing and adding rules, which must be valid (Rule.Check). Removing a missing rule or adding an existing rule has no effect.
+// With returns the set after removing and adding rules, which must be valid (Rule.Check). Removing
+// a missing rule or adding an existing rule has no effect.
 func (s *Set) With(added, removed []Rule) *Set {
 	next := &Set{}
 	if s != nil {
@@ -170,7 +175,8 @@ func (c *change) put(who subject, name pattern, g grant) {
 	c.changed[who][name] = g
 }
 
-// apply puts the changed groups into next, whose map of principals is new. It copies each changed principal once.
+// apply puts the changed groups into next, whose map of principals is new. It copies each changed
+// principal once.
 func (c *change) apply() {
 	copied := map[string]*principal{}
 	for who, grants := range c.changed {
@@ -248,8 +254,8 @@ func (g *group) own(name pattern) grant {
 	return grant{}
 }
 
-// with returns a group with other grants for some patterns; a grant without rules removes the pattern. g may be nil, and the result is nil if no
-// pattern is left.
+// with returns a group with other grants for some patterns; a grant without rules removes the
+// pattern. g may be nil, and the result is nil if no pattern is left.
 func (g *group) with(grants map[pattern]grant) *group {
 	next := &group{}
 	if g != nil {
@@ -289,7 +295,8 @@ func (g *group) with(grants map[pattern]grant) *group {
 	return next
 }
 
-// merged merges the changed prefixes, in any order, into the old prefixes, which are sorted by name.
+// merged merges the changed prefixes, in any order, into the old prefixes, which are sorted by
+// name.
 func merged(old, changed []prefix) []prefix {
 	slices.SortFunc(changed, func(a, b prefix) int { return cmp.Compare(a.name, b.name) })
 	next := make([]prefix, 0, len(old)+len(changed))
@@ -323,7 +330,8 @@ func merged(old, changed []prefix) []prefix {
 	return next
 }
 
-// longest returns the index of the longest prefix that the name begins with, -1 if there is none. The candidates are the prefix that sorts just before the name, and that prefix's parents.
+// longest returns the index of the longest prefix that the name begins with, -1 if there is none.
+// The candidates are the prefix that sorts just before the name, and that prefix's parents.
 func (g *group) longest(name string) int32 {
 	low, high := 0, len(g.prefixes)
 	for low < high {

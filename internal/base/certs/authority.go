@@ -27,11 +27,12 @@ type Authority struct {
 	key  crypto.Signer
 }
 
-// backdated is the time by which a certificate is valid before it is issued, for computers whose clock is slow.
+// backdated is the time by which a certificate is valid before it is issued, for computers whose
+// clock is slow.
 const backdated = time.Hour
 
-// NewAuthority creates an authority with a new key. Its name ends with random digits, because some programs tell authorities apart by
-// their names only.
+// NewAuthority creates an authority with a new key. Its name ends with random digits, because some
+// programs tell authorities apart by their names only.
 func NewAuthority(name string, now time.Time, lifetime time.Duration) (*Authority, error) {
 	suffix := make([]byte, 3)
 	_, _ = rand.Read(suffix) // never fails
@@ -124,7 +125,8 @@ func addHost(template *x509.Certificate, host string) error {
 	return nil
 }
 
-// isDNSName accepts names with underscores, as some container runtimes create them, and a wildcard as the first label.
+// isDNSName accepts names with underscores, as some container runtimes create them, and a wildcard
+// as the first label.
 func isDNSName(host string) bool {
 	host = strings.TrimPrefix(host, "*.")
 	if len(host) > 253 {

@@ -61,7 +61,9 @@ func (d Directory) Authority() (*Authority, error) {
 	return a, nil
 }
 
-// CreateAuthority creates the authority. With renew, it replaces an existing authority, whose certificate stays in all ca.crt files until it expires: nodes and clients accept certificates of both authorities.
+// CreateAuthority creates the authority. With renew, it replaces an existing authority, whose
+// certificate stays in all ca.crt files until it expires: nodes and clients accept certificates of
+// both authorities.
 func (d Directory) CreateAuthority(name string, now time.Time, lifetime time.Duration, renew bool) (*Authority, error) {
 	bundle := d.path(authorityFile + certSuffix)
 	var old []byte
@@ -124,7 +126,8 @@ func filesIn(dir, base string) Files {
 	return Files{Cert: filepath.Join(dir, base+certSuffix), Key: filepath.Join(dir, base+keySuffix), CA: filepath.Join(dir, authorityFile+certSuffix)}
 }
 
-// IssueNode creates the certificate of a node, for connections between nodes and for listeners at these hosts. With renew, it replaces an existing certificate, whose hosts are the default.
+// IssueNode creates the certificate of a node, for connections between nodes and for listeners at
+// these hosts. With renew, it replaces an existing certificate, whose hosts are the default.
 func (d Directory) IssueNode(a *Authority, id int32, name NodeName, hosts []string, now time.Time, lifetime time.Duration, renew bool) error {
 	own := name.Of(id)
 	if renew && len(hosts) == 0 {
@@ -167,7 +170,8 @@ func (d Directory) IssueClient(a *Authority, name string, now time.Time, lifetim
 	return write(filepath.Join(d.ClientDir(name), clientFile+".pem"), append(pair.Key, pair.Cert...), 0o600)
 }
 
-// checkClientName accepts names that are valid both as a common name (RFC 5280) and as a directory name.
+// checkClientName accepts names that are valid both as a common name (RFC 5280) and as a directory
+// name.
 func checkClientName(name string) error {
 	if name == "" || len([]rune(name)) > 64 || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == '/' || r == '\\' || r == 0x7f }) {
 		return fmt.Errorf("%q: the name of a client has 1 to 64 characters, without slashes and control characters", name)
@@ -183,7 +187,8 @@ func writeIssued(dir, base string, a *Authority, pair Pair, replace bool) error 
 	return write(filepath.Join(dir, authorityFile+certSuffix), a.Cert, 0o644)
 }
 
-// writePair writes a certificate with its key. It replaces existing files only if the caller says so.
+// writePair writes a certificate with its key. It replaces existing files only if the caller says
+// so.
 func writePair(dir, base string, pair Pair, replace bool) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err

@@ -7,7 +7,9 @@ import (
 	"slices"
 )
 
-// FirstToExpire returns the certificate whose expiry ends the use of c: c itself, or one of its authorities among issuers. If there are several chains, as after the renewal or cross-signing of an authority, the chain that lasts longest counts.
+// FirstToExpire returns the certificate whose expiry ends the use of c: c itself, or one of its
+// authorities among issuers. If there are several chains, as after the renewal or cross-signing of
+// an authority, the chain that lasts longest counts.
 func FirstToExpire(c *x509.Certificate, issuers []*x509.Certificate) *x509.Certificate {
 	if bytes.Equal(c.RawIssuer, c.RawSubject) && c.CheckSignatureFrom(c) == nil {
 		return c
@@ -33,7 +35,8 @@ func FirstToExpire(c *x509.Certificate, issuers []*x509.Certificate) *x509.Certi
 	return c
 }
 
-// readable returns the certificates in a PEM text. Like x509.CertPool, it skips blocks that it cannot parse.
+// readable returns the certificates in a PEM text. Like x509.CertPool, it skips blocks that it
+// cannot parse.
 func readable(text []byte) []*x509.Certificate {
 	var list []*x509.Certificate
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

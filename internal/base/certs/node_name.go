@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// NodeName is the name of each node of a cluster in its certificate: a DNS name or a URI, with {id} for the node's ID. It differs
-// between clusters that trust the same authority.
+// NodeName is the name of each node of a cluster in its certificate: a DNS name or a URI, with {id}
+// for the node's ID. It differs between clusters that trust the same authority.
 type NodeName string
 
 // DefaultNodeName is the name unless another one is configured.
@@ -76,7 +76,9 @@ func (n NodeName) Named(c *x509.Certificate, id int32) error {
 	return fmt.Errorf("%s does not have the name of node %d, %s", Describe(c), id, n.Of(id))
 }
 
-// CheckNode returns a check for [Options] of the certificate that a node presents to the other nodes. The certificate must name the node, and nodes with the same authorities must accept it from a server and from a client.
+// CheckNode returns a check for [Options] of the certificate that a node presents to the other
+// nodes. The certificate must name the node, and nodes with the same authorities must accept it
+// from a server and from a client.
 func (n NodeName) CheckNode(id int32) func(*Loaded, time.Time) error {
 	return func(l *Loaded, now time.Time) error {
 		if l.Authorities == nil {

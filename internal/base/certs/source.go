@@ -87,7 +87,10 @@ func (s *Source) Use() string { return s.opts.Use }
 // RefreshInterval is a good interval between two calls of Refresh.
 const RefreshInterval = 2 * time.Second
 
-// Refresh reads the files and reports whether it has replaced the content. If changed files cannot be used, the previous content stays, and an error is logged at the second call: at the first call, only some of the files may have been replaced. Refresh also warns before the certificate expires.
+// Refresh reads the files and reports whether it has replaced the content. If changed files cannot
+// be used, the previous content stays, and an error is logged at the second call: at the first
+// call, only some of the files may have been replaced. Refresh also warns before the certificate
+// expires.
 func (s *Source) Refresh() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,7 +174,8 @@ const (
 	expiryRepeat = 24 * time.Hour      // between two log lines
 )
 
-// warnLocked logs that the certificate has expired or will soon. For short-lived certificates, which are renewed automatically, the notice is a quarter of the lifetime.
+// warnLocked logs that the certificate has expired or will soon. For short-lived certificates,
+// which are renewed automatically, the notice is a quarter of the lifetime.
 func (s *Source) warnLocked(l *Loaded) {
 	now := s.opts.Clock.Now()
 	notice := min(expiryNotice, l.Expires.Sub(l.expiring.NotBefore)/4)

@@ -98,7 +98,8 @@ func TestReplacedFiles(t *testing.T) {
 	}
 }
 
-// Nodes accept each other while their authority is replaced, in the order that `chronik cert` describes.
+// Nodes accept each other while their authority is replaced, in the order that `chronik cert`
+// describes.
 func TestNewAuthority(t *testing.T) {
 	d, _ := cluster(t)
 	load := func(id int32) *Loaded {

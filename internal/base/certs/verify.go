@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Verify returns an error if the remote side's certificate, the first of the chain, does not come from an authority of l, is not for this
-// usage, or is not valid at this time. The error names the certificate.
+// Verify returns an error if the remote side's certificate, the first of the chain, does not come
+// from an authority of l, is not for this usage, or is not valid at this time. The error names the
+// certificate.
 func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, at time.Time) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate")
@@ -27,7 +28,8 @@ func (l *Loaded) Verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, at ti
 	return nil
 }
 
-// LastValid returns now, or the end of the certificate's validity if that is earlier. Given this time, Verify ignores the expiry.
+// LastValid returns now, or the end of the certificate's validity if that is earlier. Given this
+// time, Verify ignores the expiry.
 func LastValid(c *x509.Certificate, now time.Time) time.Time {
 	if now.After(c.NotAfter) {
 		return c.NotAfter
@@ -35,7 +37,8 @@ func LastValid(c *x509.Certificate, now time.Time) time.Time {
 	return now
 }
 
-// Describe returns the subject, the names and the issuer of a certificate, for log lines and errors.
+// Describe returns the subject, the names and the issuer of a certificate, for log lines and
+// errors.
 func Describe(c *x509.Certificate) string {
 	const most = 5
 	names := Names(c)

@@ -48,8 +48,8 @@ type ticker struct{ *time.Ticker }
 
 func (t ticker) C() <-chan time.Time { return t.Ticker.C }
 
-// The configuration and the protocol have times and durations in milliseconds, and the largest number often means "forever". So
-// this arithmetic saturates.
+// The configuration and the protocol have times and durations in milliseconds, and the largest
+// number often means "forever". So this arithmetic saturates.
 
 // Millis converts milliseconds to a duration.
 func Millis(n int64) time.Duration {

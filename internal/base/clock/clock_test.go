@@ -26,7 +26,8 @@ func TestLogLimit(t *testing.T) {
 	allow(2, 0, true)
 }
 
-// TestLogLimitOfManyKeys checks that a client that changes its name each time does not get a line for each name.
+// TestLogLimitOfManyKeys checks that a client that changes its name each time does not get a line
+// for each name.
 func TestLogLimitOfManyKeys(t *testing.T) {
 	var l LogLimit[int]
 	now, lines := time.Unix(1000, 0), 0

@@ -15,7 +15,9 @@ const (
 	sweepPause = time.Second
 )
 
-// LogLimit prevents repeated messages from filling a log: it allows one message per key and [LogPause]. The zero value is ready to use. The zero value of K stands for the keys beyond the limit.
+// LogLimit prevents repeated messages from filling a log: it allows one message per key and
+// [LogPause]. The zero value is ready to use. The zero value of K stands for the keys beyond the
+// limit.
 type LogLimit[K comparable] struct {
 	// Keys is the number of keys to track; 0 means 100. All further keys share one entry.
 	Keys int
@@ -30,7 +32,8 @@ type quiet struct {
 	suppressed int
 }
 
-// Allow reports whether to log a message, and how many messages with the same key were suppressed since the last one was logged.
+// Allow reports whether to log a message, and how many messages with the same key were suppressed
+// since the last one was logged.
 func (l *LogLimit[K]) Allow(key K, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

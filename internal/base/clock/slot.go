@@ -5,7 +5,10 @@ import (
 	"sync"
 )
 
-// Slot is a mutex that may be held while its owner waits, for example for the disk. In a simulation, a goroutine that waits for a sync.Mutex stops the time; a goroutine that waits for a Slot does not. A node has several Slots for each partition, so a free Slot takes only 24 bytes. The zero value is free. Waiters get the slot in order of arrival.
+// Slot is a mutex that may be held while its owner waits, for example for the disk. In a
+// simulation, a goroutine that waits for a sync.Mutex stops the time; a goroutine that waits for a
+// Slot does not. A node has several Slots for each partition, so a free Slot takes only 24 bytes.
+// The zero value is free. Waiters get the slot in order of arrival.
 type Slot struct {
 	mu    sync.Mutex // held only for assignments
 	taken bool

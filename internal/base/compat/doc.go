@@ -1,6 +1,9 @@
 // Package compat defines which releases of chronik can run in one cluster.
 //
-// The metadata contain the cluster's [Level] (metadata.Image.Level). The level never falls. Anything that an older release would misread, such as a new kind of record, field, topic key, frame or file format, is written only from a certain level on. Each [Release] names the levels that it supports. A node whose release does not support the cluster's level is refused.
+// The metadata contain the cluster's [Level] (metadata.Image.Level). The level never falls.
+// Anything that an older release would misread, such as a new kind of record, field, topic key,
+// frame or file format, is written only from a certain level on. Each [Release] names the levels
+// that it supports. A node whose release does not support the cluster's level is refused.
 //
 //	level 0: all releases
 //	level 1: the metadata record LevelRaised, the release in a broker's registration, metadata snapshots of version 2, all of

@@ -37,7 +37,8 @@ func userName(name string) error {
 // AuthorizeReadsKey is the key that requires rights for reading over HTTP.
 const AuthorizeReadsKey = "http.reads.authorize"
 
-// standardAuthorizer is Apache Kafka's authorizer, whose rules chronik implements. Until Kafka 4 it had other names.
+// standardAuthorizer is Apache Kafka's authorizer, whose rules chronik implements. Until Kafka 4 it
+// had other names.
 const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 var formerAuthorizers = []string{"kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"}

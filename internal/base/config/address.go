@@ -15,8 +15,8 @@ func notEmpty(value string) error {
 	return nil
 }
 
-// SplitHostPort splits host:port. The host may be empty, a name, an IPv4 address or an IPv6 address in brackets. It replaces the
-// function of package net, which this layer must not import.
+// SplitHostPort splits host:port. The host may be empty, a name, an IPv4 address or an IPv6 address
+// in brackets. It replaces the function of package net, which this layer must not import.
 func SplitHostPort(addr string) (host string, port int32, err error) {
 	i := strings.LastIndexByte(addr, ':')
 	if i < 0 {
@@ -105,7 +105,8 @@ func splitAdvertised(e string) (host string, port int32, err error) {
 	return SplitHostPort(e)
 }
 
-// Advertised returns the address that clients of listener i connect to. The host is "" for the address that the client connected to, and the port is 0 for the listener's own port.
+// Advertised returns the address that clients of listener i connect to. The host is "" for the
+// address that the client connected to, and the port is 0 for the listener's own port.
 func (c *Config) Advertised(i int) (host string, port int32) {
 	if len(c.Advertise) == 0 {
 		return c.listenerName(i), 0
@@ -120,8 +121,9 @@ func (c *Config) Advertised(i int) (host string, port int32) {
 	return host, port
 }
 
-// listenerName returns the host of listener i if it is a name, as Apache Kafka does: the name stays valid when its address changes.
-// localhost is left out: its address does not change, and some clients do not try all addresses that it resolves to.
+// listenerName returns the host of listener i if it is a name, as Apache Kafka does: the name stays
+// valid when its address changes. localhost is left out: its address does not change, and some
+// clients do not try all addresses that it resolves to.
 func (c *Config) listenerName(i int) string {
 	host, _, err := SplitHostPort(c.Kafka[i].Addr)
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "localhost" {

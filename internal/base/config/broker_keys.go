@@ -11,7 +11,8 @@ const (
 	minute = 60 * 1000
 )
 
-// brokerKeys are all broker keys, in the order in which values are applied: of two keys for one field, the stronger key comes later.
+// brokerKeys are all broker keys, in the order in which values are applied: of two keys for one
+// field, the stronger key comes later.
 var brokerKeys = slices.Concat(nodeKeys, securityKeys, accessKeys, clusterKeys, rebalanceKeys, topicDefaultKeys,
 	serverKeys, consumerGroupKeys, transactionKeys, storageKeys, cleanerKeys, tierKeys, bucketKeys, backupKeys,
 	searchKeys, registryKeys, kafkaKeys, withoutEffect)

@@ -39,7 +39,8 @@ var bucketName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]
 // bucketPrefixMaxBytes leaves room for chronik's keys: S3 allows 1,024 bytes with the prefix.
 const bucketPrefixMaxBytes = 120
 
-// ParseBucket splits the URL of a bucket. For s3://NAME/PREFIX it returns the name and the prefix, without slashes at its ends. For file:///DIRECTORY it returns an empty name and the directory.
+// ParseBucket splits the URL of a bucket. For s3://NAME/PREFIX it returns the name and the prefix,
+// without slashes at its ends. For file:///DIRECTORY it returns an empty name and the directory.
 func ParseBucket(value string) (name, location string, err error) {
 	if directory, ok := strings.CutPrefix(value, "file://"); ok {
 		if !path.IsAbs(directory) || path.Clean(directory) == "/" {

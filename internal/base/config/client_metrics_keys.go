@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// clientMetricsKeys configure a subscription to the metrics of clients (KIP-714), sorted by name. Brokers without a plug-in that receives metrics do not
-// ask clients for them.
+// clientMetricsKeys configure a subscription to the metrics of clients (KIP-714), sorted by name.
+// Brokers without a plug-in that receives metrics do not ask clients for them.
 var clientMetricsKeys = []Key{
 	inert("interval.ms", Int, "300000", "").because(noReceiver),
 	listOf("match", checkSelector).because(noReceiver),
@@ -62,7 +62,8 @@ func listOf(name string, check func(string) error) Key {
 
 var selectors = []string{"client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"}
 
-// checkSelector checks an element of match: a property of clients and a regular expression for its value.
+// checkSelector checks an element of match: a property of clients and a regular expression for its
+// value.
 func checkSelector(e string) error {
 	name, pattern, _ := strings.Cut(e, "=")
 	name, pattern = strings.TrimSpace(name), strings.TrimSpace(pattern)

@@ -82,7 +82,8 @@ var rebalanceKeys = []Key{
 
 const cordonKey = "cordoned.log.dirs"
 
-// cordonedDirs is a list of data directories, which the controller reads from the metadata. Package kafkaapi compares them with the broker's.
+// cordonedDirs is a list of data directories, which the controller reads from the metadata. Package
+// kafkaapi compares them with the broker's.
 func cordonedDirs(name, doc string) Key {
 	return Key{Name: name, Type: List, Doc: doc, Valid: "* or the data directory", set: func(_ *Config, value string) error {
 		if dirs := SplitList(value); len(dirs) > 1 && slices.Contains(dirs, "*") {
@@ -101,7 +102,8 @@ func checkCordonAtStart(s Setting) error {
 		"kafka-configs.sh --entity-type brokers --entity-name NODE --alter --add-config '%[2]s=*'", s.Place, cordonKey)
 }
 
-// rate is a key in bytes per second, which package rebalance reads from the metadata. A lowest value of -1 excludes 0 to 1023.
+// rate is a key in bytes per second, which package rebalance reads from the metadata. A lowest
+// value of -1 excludes 0 to 1023.
 func rate(name string, def, lowest int64, doc string) Key {
 	k := number(name, Long, def, lowest, math.MaxInt64, discard[int64], doc)
 	set := k.set
@@ -194,7 +196,8 @@ func unspecified(host string) bool { return host == "" || host == "0.0.0.0" || h
 // defaultClusterPort is the default port of cluster.listen with cluster.join.
 const defaultClusterPort = 9291
 
-// ClusterAddr returns the host:port on which the node listens for other nodes, or "" if it is a cluster of one.
+// ClusterAddr returns the host:port on which the node listens for other nodes, or "" if it is a
+// cluster of one.
 func (c *Config) ClusterAddr() string {
 	switch own := c.ownVoter(); {
 	case c.ClusterListen == "none":
@@ -214,7 +217,8 @@ func (c *Config) OmitsClusterTLS() bool {
 	return !given && c.ClusterTLS.Mode == TLSOff && c.ClusterAddr() != ""
 }
 
-// ClusterAdvertised returns the configured address of this node for other nodes. The host is "" if none is configured, and the port is 0 for the listener's own port.
+// ClusterAdvertised returns the configured address of this node for other nodes. The host is "" if
+// none is configured, and the port is 0 for the listener's own port.
 func (c *Config) ClusterAdvertised() (host string, port int32) {
 	for _, addr := range []string{c.ClusterAdvertise, c.ownVoter(), c.ClusterListen} {
 		if addr == "" || addr == "none" {

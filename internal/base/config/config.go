@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Config is a node's configuration, with every limit and default. The keys are in broker_keys.go. It is immutable once loaded.
+// Config is a node's configuration, with every limit and default. The keys are in broker_keys.go.
+// It is immutable once loaded.
 type Config struct {
 	// The node.
 	DataDir      string
@@ -16,7 +17,9 @@ type Config struct {
 	HTTPS        bool       // HTTP uses TLS with TLSCert and TLSKey
 	HTTPTokens   string     // file with tokens that allow changes
 	HTTPClientCA string     // PEM file; its client certificates allow changes
-	// HTTPAuthorizeReads means that clients on other hosts need rights to read. It follows Access.Control unless AuthorizeReadsKey is given; if the key is given, the requirement holds for all clients.
+	// HTTPAuthorizeReads means that clients on other hosts need rights to read. It follows
+	// Access.Control unless AuthorizeReadsKey is given; if the key is given, the requirement holds
+	// for all clients.
 	HTTPAuthorizeReads bool
 	Advertise          []string // host[:port] for clients, one per listener or one for all; empty for the address that they connected to
 	NodeID             int32
@@ -146,7 +149,8 @@ type Setting struct {
 	Place string // such as "--set", "CHRONIK_NUM_PARTITIONS", "chronik.toml:3"
 }
 
-// Live is the current configuration: settings given at start, overridden by the values that clients set at run time. Code that uses a dynamic key loads the configuration from Live each time.
+// Live is the current configuration: settings given at start, overridden by the values that clients
+// set at run time. Code that uses a dynamic key loads the configuration from Live each time.
 type Live struct {
 	now atomic.Pointer[Config]
 
@@ -166,7 +170,8 @@ func NewLive(c *Config) *Live {
 // Load returns the current configuration, which the caller must not change.
 func (l *Live) Load() *Config { return l.now.Load() }
 
-// Advance replaces the configuration with c, computed for the metadata offset at, unless a newer configuration is already set.
+// Advance replaces the configuration with c, computed for the metadata offset at, unless a newer
+// configuration is already set.
 func (l *Live) Advance(at int64, c *Config) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

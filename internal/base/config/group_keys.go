@@ -22,7 +22,8 @@ type ConsumerGroups struct {
 	MigrationPolicy      string   // bidirectional, upgrade, downgrade or disabled
 }
 
-// consumerGroupKeys configure groups that use the consumer protocol, with Kafka's names and defaults.
+// consumerGroupKeys configure groups that use the consumer protocol, with Kafka's names and
+// defaults.
 var consumerGroupKeys = []Key{
 	protocols("group.coordinator.rebalance.protocols",
 		"The protocols that groups may use: classic, and consumer (KIP-848). Share groups and streams groups are not supported."),
@@ -172,7 +173,8 @@ func CheckGroupKey(name string) error {
 	return nil
 }
 
-// CheckGroup returns an error if a key or value of a group's configuration is invalid, or a value is outside the broker's limits.
+// CheckGroup returns an error if a key or value of a group's configuration is invalid, or a value
+// is outside the broker's limits.
 func (c *Config) CheckGroup(values map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if err := CheckGroupKey(name); err != nil {
@@ -186,8 +188,8 @@ func (c *Config) CheckGroup(values map[string]string) error {
 	return g.check("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms")
 }
 
-// ResolveGroup returns the configuration of a consumer group with these overrides. The broker's limits may have changed since the
-// overrides were set: values outside them are clamped.
+// ResolveGroup returns the configuration of a consumer group with these overrides. The broker's
+// limits may have changed since the overrides were set: values outside them are clamped.
 func (c *Config) ResolveGroup(values map[string]string) ConsumerGroups {
 	if len(values) == 0 {
 		return c.ConsumerGroups
@@ -208,7 +210,8 @@ func (c *Config) resolveGroup(values map[string]string) ConsumerGroups {
 	return scratch.ConsumerGroups
 }
 
-// check checks the values against each other. The arguments are the names of the keys that set them, for errors.
+// check checks the values against each other. The arguments are the names of the keys that set
+// them, for errors.
 func (g *ConsumerGroups) check(session, heartbeat string) error {
 	for _, b := range []struct {
 		name, minimum, maximum string

@@ -7,7 +7,8 @@ import (
 
 const userOption = "user_"
 
-// jaas is a key whose value is a login module in the syntax of Java's JAAS, as Kafka has it in server.properties.
+// jaas is a key whose value is a login module in the syntax of Java's JAAS, as Kafka has it in
+// server.properties.
 func jaas(name, doc string) Key {
 	return Key{Name: name, Type: Password, Doc: doc, set: func(c *Config, value string) error {
 		users, err := parseJAAS(value)
@@ -18,7 +19,8 @@ func jaas(name, doc string) Key {
 	}}
 }
 
-// parseJAAS returns the passwords of the options user_NAME; username and password are for connections between brokers.
+// parseJAAS returns the passwords of the options user_NAME; username and password are for
+// connections between brokers.
 func parseJAAS(value string) (Passwords, error) {
 	if value == "" {
 		return nil, nil
@@ -39,7 +41,8 @@ func parseJAAS(value string) (Passwords, error) {
 	return users, nil
 }
 
-// JAASOptions returns the options of a login module. Its errors do not quote the value, which has secrets.
+// JAASOptions returns the options of a login module. Its errors do not quote the value, which has
+// secrets.
 func JAASOptions(value string) (Passwords, error) {
 	words, err := jaasWords(value)
 	if err != nil {
@@ -133,7 +136,9 @@ func jaasWords(value string) ([]jaasWord, error) {
 	return words, nil
 }
 
-// unescape returns the character for the escape sequence after a backslash, as Java reads it, and the number of runes that it takes: n stands for a new line, up to three octal digits for a character by its number, and most others for themselves.
+// unescape returns the character for the escape sequence after a backslash, as Java reads it, and
+// the number of runes that it takes: n stands for a new line, up to three octal digits for a
+// character by its number, and most others for themselves.
 func unescape(after []rune) (r rune, n int) {
 	if i := strings.IndexRune("abfnrtv", after[0]); i >= 0 {
 		return rune("\a\b\f\n\r\t\v"[i]), 1

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// kafkaKeys are Kafka's keys that [translate] maps to chronik's own, and keys of unsupported features, which accept only values that
-// disable the feature.
+// kafkaKeys are Kafka's keys that [translate] maps to chronik's own, and keys of unsupported
+// features, which accept only values that disable the feature.
 var kafkaKeys = []Key{
 	endpoints("advertised.listeners", "The addresses that clients connect to, one for each listener. Sets advertise."),
 	endpoints("listeners", "The listeners for Kafka clients. Sets kafka; a listener in controller.listener.names sets cluster.listen."),

@@ -51,11 +51,14 @@ type Key struct {
 	NoEffect string
 	// Hidden keys are listed only if they are set: in Kafka they are internal or removed.
 	Hidden bool
-	// Member keys concern a broker as a member of the cluster, not its process. Clients set them at run time, for a single broker, through any broker, because the broker concerned may be down.
+	// Member keys concern a broker as a member of the cluster, not its process. Clients set them at
+	// run time, for a single broker, through any broker, because the broker concerned may be down.
 	Member bool
 	// Reported keys report the node's state, not the value that was set: see [Reported].
 	Reported bool
-	// Level is the cluster level from which clients can set the key: below that level, the cluster may have nodes that do not know the key. Known lists the values that such nodes accept from level KnownFrom on.
+	// Level is the cluster level from which clients can set the key: below that level, the cluster
+	// may have nodes that do not know the key. Known lists the values that such nodes accept from
+	// level KnownFrom on.
 	Level     compat.Level
 	Known     []string
 	KnownFrom compat.Level
@@ -85,7 +88,8 @@ func number[T integer](name string, t Type, def, lowest, highest int64, field fu
 	return scaled(name, t, def, lowest, highest, 1, field, doc)
 }
 
-// scaled is a number whose value is multiplied by unit. A negative value is not multiplied: it means "none".
+// scaled is a number whose value is multiplied by unit. A negative value is not multiplied: it
+// means "none".
 func scaled[T integer](name string, t Type, def, lowest, highest, unit int64, field func(*Config) *T, doc string) Key {
 	highest = min(highest, map[Type]int64{Int: math.MaxInt32, Short: math.MaxInt16, Long: math.MaxInt64}[t])
 	k := Key{Name: name, Type: t, Doc: doc, Valid: numberRange(lowest, highest, t)}
@@ -190,7 +194,8 @@ func words(name string, names []string, field func(*Config) *string, doc string)
 	return oneOf(name, names, names, field, doc)
 }
 
-// SplitList returns the elements of a comma-separated list, without surrounding spaces and empty elements.
+// SplitList returns the elements of a comma-separated list, without surrounding spaces and empty
+// elements.
 func SplitList(value string) []string {
 	var elements []string
 	for e := range strings.SplitSeq(value, ",") {
@@ -210,7 +215,8 @@ func (k Key) own() Key                                  { k.Own = true; return k
 func (k Key) flag(name string) Key                      { k.Flag = name; return k.own() }
 func (k Key) valid(what string) Key                     { k.Valid = what; return k }
 
-// CheckLevel returns an error if clients cannot set the key to this value in a cluster of that level. It accepts a nil key.
+// CheckLevel returns an error if clients cannot set the key to this value in a cluster of that
+// level. It accepts a nil key.
 func (k *Key) CheckLevel(l compat.Level, value string) error {
 	if k == nil {
 		return nil
@@ -226,7 +232,9 @@ func (k *Key) CheckLevel(l compat.Level, value string) error {
 		"After upgrading all nodes, run `chronik cluster upgrade`", k.Name, value, needed, l)
 }
 
-// ForLevel returns the overrides for a topic that is created in a cluster of that level. It omits keys that the level does not allow if they make no difference to the topic, so that tools that always set these keys can create topics during an upgrade.
+// ForLevel returns the overrides for a topic that is created in a cluster of that level. It omits
+// keys that the level does not allow if they make no difference to the topic, so that tools that
+// always set these keys can create topics during an upgrade.
 func (c *Config) ForLevel(l compat.Level, overrides map[string]string) map[string]string {
 	kept := maps.Clone(overrides)
 	maps.DeleteFunc(kept, func(name, value string) bool {

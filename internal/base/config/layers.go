@@ -28,7 +28,8 @@ type Layers struct {
 	ThisBroker map[string]string // set by clients on this broker
 }
 
-// Entry is a key's value with its source. Synonyms has all values for the same setting, strongest first.
+// Entry is a key's value with its source. Synonyms has all values for the same setting, strongest
+// first.
 type Entry struct {
 	Key      *Key
 	Value    string
@@ -87,7 +88,8 @@ func (l *Layers) Group(k *Key, values map[string]string) Entry {
 	return e
 }
 
-// ClientMetrics returns the entry of a key for a subscription with these values. A list contains each element once.
+// ClientMetrics returns the entry of a key for a subscription with these values. A list contains
+// each element once.
 func ClientMetrics(k *Key, values map[string]string) Entry {
 	e := Entry{Key: k, Set: true, Value: k.Default, Source: FromDefault}
 	if value, ok := values[k.Name]; ok {
@@ -148,7 +150,8 @@ func inTopicUnit(s Synonym) string {
 	return strconv.FormatInt(n*unit, 10)
 }
 
-// Reported returns the entries of the keys that report the node's state. values has the state by key.
+// Reported returns the entries of the keys that report the node's state. values has the state by
+// key.
 func Reported(values map[string]string) []Entry {
 	var entries []Entry
 	for i := range brokerKeys {

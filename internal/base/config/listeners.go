@@ -11,7 +11,8 @@ import (
 // Listener is a configured address of the Kafka server.
 type Listener struct {
 	Given string // as configured, including name and scheme
-	// The configured name, such as EXTERNAL, or else the scheme, numbered from the second listener of a scheme. Brokers of a cluster match their listeners by this name.
+	// The configured name, such as EXTERNAL, or else the scheme, numbered from the second listener
+	// of a scheme. Brokers of a cluster match their listeners by this name.
 	Name string
 	Addr string // host:port to listen on
 	TLS  bool
@@ -57,7 +58,8 @@ func KafkaListener(name string) string {
 	return name
 }
 
-// listenerName matches the names that users give to listeners. Being upper-case, they differ from the schemes.
+// listenerName matches the names that users give to listeners. Being upper-case, they differ from
+// the schemes.
 var listenerName = regexp.MustCompile(`^[A-Z][A-Z0-9_.-]*$`)
 
 // listeners is a key whose value lists the listeners for Kafka clients.
@@ -136,7 +138,8 @@ func (c *Config) AuthenticatingListeners() (n int) {
 	return n
 }
 
-// OpenByOmission returns the listeners that lack authentication although no setting says so: listeners without a protocol, and listeners with TLS but without ssl.client.auth.
+// OpenByOmission returns the listeners that lack authentication although no setting says so:
+// listeners without a protocol, and listeners with TLS but without ssl.client.auth.
 func (c *Config) OpenByOmission() []string {
 	_, named := c.set["listeners"] // Kafka's key, which names the protocols
 	named = named && strings.HasSuffix(c.set["kafka"].Place, "(listeners)")

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// EnvPrefix begins the names of environment variables that set keys: CHRONIK_NUM_PARTITIONS is num.partitions.
+// EnvPrefix begins the names of environment variables that set keys: CHRONIK_NUM_PARTITIONS is
+// num.partitions.
 const EnvPrefix = "CHRONIK_"
 
 // EnvConfig is the environment variable that replaces the flag --config.
@@ -31,9 +32,9 @@ type loading struct {
 	errs     []error
 }
 
-// Load returns the configuration given by the sources. Flags win over Set, Set over the environment, the environment over the file.
-// The error lists every unknown key and invalid value with its place and the nearest valid key. Settings without effect are in
-// [Config.Ignored].
+// Load returns the configuration given by the sources. Flags win over Set, Set over the
+// environment, the environment over the file. The error lists every unknown key and invalid value
+// with its place and the nearest valid key. Settings without effect are in [Config.Ignored].
 func Load(src Sources) (*Config, error) {
 	l := &loading{settings: map[string]Setting{}}
 	if src.FileName != "" {
@@ -86,7 +87,8 @@ func Load(src Sources) (*Config, error) {
 	return c, nil
 }
 
-// hasUsers reports whether the value of a key, which may belong to a single listener, has passwords that take effect.
+// hasUsers reports whether the value of a key, which may belong to a single listener, has passwords
+// that take effect.
 func hasUsers(name string) bool {
 	return strings.HasSuffix(name, "sasl.jaas.config")
 }
@@ -123,13 +125,15 @@ func (l *loading) environ(environ []string) {
 // unknownName is the reason why an unknown name has no effect.
 const unknownName = "no such key"
 
-// stray reports whether a variable is probably meant for another program: its name is neither known from Kafka nor a misspelled key.
+// stray reports whether a variable is probably meant for another program: its name is neither known
+// from Kafka nor a misspelled key.
 func stray(name string) bool {
 	_, refused := refusedBecause(name, refusedBrokerKeys)
 	return !refused && topicIndex[name] == nil && misspelled(name, brokerIndex) == "" && decorated(name) == ""
 }
 
-// decorated returns the one-word key that name extends by a redundant word, such as data for data.dir. It returns "" if there is none.
+// decorated returns the one-word key that name extends by a redundant word, such as data for
+// data.dir. It returns "" if there is none.
 func decorated(name string) string {
 	key, more, _ := strings.Cut(name, ".")
 	if brokerIndex[key] != nil && slices.Contains([]string{"dir", "directory", "path", "addr", "address", "port", "listen"}, more) {
@@ -138,10 +142,12 @@ func decorated(name string) string {
 	return ""
 }
 
-// forServices matches the variables that Kubernetes adds to every container for a service whose name begins with "chronik".
+// forServices matches the variables that Kubernetes adds to every container for a service whose
+// name begins with "chronik".
 var forServices = regexp.MustCompile(`^CHRONIK_(.+_)?(SERVICE_(HOST|PORT(_.+)?)|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
-// notAKey reports whether a variable with the prefix belongs to client commands, Kubernetes or chronik's tests.
+// notAKey reports whether a variable with the prefix belongs to client commands, Kubernetes or
+// chronik's tests.
 func notAKey(variable, value string) bool {
 	name := strings.TrimPrefix(variable, EnvPrefix)
 	switch name {

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// unknown returns the error for a name that is not a key: unsupported, a key of the other table, or unknown, with the nearest keys.
+// unknown returns the error for a name that is not a key: unsupported, a key of the other table, or
+// unknown, with the nearest keys.
 func unknown(kind, name string, known map[string]*Key, refused map[string]string, other map[string]*Key) error {
 	if why, ok := refusedBecause(name, refused); ok {
 		return fmt.Errorf("%s %s is not supported: %s", kind, name, why)
@@ -50,8 +51,9 @@ func refusedBecause(name string, refused map[string]string) (string, bool) {
 	return "", false
 }
 
-// misspelled returns the key of which name is probably a misspelling, or "": the same words in another order, or with up to two wrong
-// letters in each word. Units are not confused with each other.
+// misspelled returns the key of which name is probably a misspelling, or "": the same words in
+// another order, or with up to two wrong letters in each word. Units are not confused with each
+// other.
 func misspelled(name string, known map[string]*Key) string {
 	best, bestDistance := "", 1<<30
 	if len(name) > 100 {
@@ -97,7 +99,8 @@ func slips(length int) int {
 	return 2
 }
 
-// incomplete returns up to three keys that contain all words of the name and have the fewest other words.
+// incomplete returns up to three keys that contain all words of the name and have the fewest other
+// words.
 func incomplete(name string, known map[string]*Key) string {
 	var found []string
 	fewest := 1 << 30
@@ -148,8 +151,8 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// refusedBrokerKeys are names from Kafka that are not broker keys, with the reason or the alternative. A name that ends in a dot is a
-// prefix.
+// refusedBrokerKeys are names from Kafka that are not broker keys, with the reason or the
+// alternative. A name that ends in a dot is a prefix.
 var refusedBrokerKeys = map[string]string{
 	"advertised.host.name":                    "use advertise",
 	"advertised.port":                         "use advertise",

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// PrincipalRules derive the name of a principal from the distinguished name of its certificate. Without rules, the principal is the whole name.
+// PrincipalRules derive the name of a principal from the distinguished name of its certificate.
+// Without rules, the principal is the whole name.
 type PrincipalRules []principalRule
 
 type principalRule struct {
@@ -70,8 +71,8 @@ func parsePrincipalRules(value string) (PrincipalRules, error) {
 	return rules, nil
 }
 
-// template converts a replacement of Java to one of package regexp. $N is the group with the longest number that exists; a reference
-// to a group that does not exist is text.
+// template converts a replacement of Java to one of package regexp. $N is the group with the
+// longest number that exists; a reference to a group that does not exist is text.
 func template(java string, groups int) string {
 	var b strings.Builder
 	for i := 0; i < len(java); i++ {

@@ -18,8 +18,8 @@ func isProperties(name string, file []byte) bool {
 	return strings.HasSuffix(name, ".properties") || !strings.HasSuffix(name, ".toml") && kafkaFile.Match(file)
 }
 
-// ParseProperties parses a properties file without expanding references. Java reads such files as ISO 8859-1, but most editors save them as UTF-8.
-// Its errors may quote passwords.
+// ParseProperties parses a properties file without expanding references. Java reads such files as
+// ISO 8859-1, but most editors save them as UTF-8. Its errors may quote passwords.
 func ParseProperties(file []byte) (*properties.Properties, error) {
 	encoding := properties.UTF8
 	if !utf8.Valid(file) {
@@ -29,10 +29,12 @@ func ParseProperties(file []byte) (*properties.Properties, error) {
 	return loader.LoadBytes(bytes.ReplaceAll(file, []byte("\r\n"), []byte("\n"))) // the library does not continue a line that ends with \ and CR LF
 }
 
-// uncleanElection is the topic key for elections that lose records, and the broker key for its default.
+// uncleanElection is the topic key for elections that lose records, and the broker key for its
+// default.
 const uncleanElection = "unclean.leader.election.enable"
 
-// properties reads Kafka's server.properties. Unknown names are ignored, as Kafka does, and reported.
+// properties reads Kafka's server.properties. Unknown names are ignored, as Kafka does, and
+// reported.
 func (l *loading) properties(fileName string, file []byte) error {
 	p, err := ParseProperties(file)
 	if err != nil {

@@ -14,9 +14,10 @@ var releasedCandidates = []string{"", "-2", "-1", "0", "1", "2", "13", "14", "10
 	"CreateTime", "LogAppendTime", "createtime", "commit", "interval", " 5 ", "5,", "0:1", "*", "1:2,3:4", "classic", "classic,consumer",
 	"uniform", "range", "a", "localhost:9092", "disabled", "bidirectional", "warn", "info"}
 
-// At level 0, clients can set only values that a node of d7faeae accepts. That release would use the defaults of a topic with another
-// value, and delete records that the topic's other keys protect. testdata/released.txt lists the candidates that it accepts, for each topic
-// key and each dynamic broker key. It ignores unknown broker keys.
+// At level 0, clients can set only values that a node of d7faeae accepts. That release would use
+// the defaults of a topic with another value, and delete records that the topic's other keys
+// protect. testdata/released.txt lists the candidates that it accepts, for each topic key and each
+// dynamic broker key. It ignores unknown broker keys.
 func TestReleasedValues(t *testing.T) {
 	text, err := os.ReadFile("testdata/released.txt")
 	if err != nil {

@@ -77,7 +77,8 @@ func Default() *Config {
 	return c
 }
 
-// New returns the configuration with these settings, by key. The error lists every invalid setting with its place.
+// New returns the configuration with these settings, by key. The error lists every invalid setting
+// with its place.
 func New(settings map[string]Setting) (*Config, error) {
 	c := Default()
 	c.set = map[string]Setting{}
@@ -177,7 +178,8 @@ func (c *Config) Ignored() []Ignored {
 	return list
 }
 
-// CheckBroker returns an error if the broker key is unknown or not supported, or the value is invalid.
+// CheckBroker returns an error if the broker key is unknown or not supported, or the value is
+// invalid.
 func CheckBroker(name, value string) error {
 	k := brokerIndex[name]
 	if k == nil {
@@ -189,7 +191,10 @@ func CheckBroker(name, value string) error {
 	return nil
 }
 
-// WithDynamic returns c overridden by the values that clients have set on all brokers and on this broker. Keys that cannot change at run time are ignored. If values are invalid, it returns an error together with a configuration that has the settings of c, the valid defaults of topics, and Topic.KeepsAll. KeepsAll is also set if a key is unknown.
+// WithDynamic returns c overridden by the values that clients have set on all brokers and on this
+// broker. Keys that cannot change at run time are ignored. If values are invalid, it returns an
+// error together with a configuration that has the settings of c, the valid defaults of topics, and
+// Topic.KeepsAll. KeepsAll is also set if a key is unknown.
 func (c *Config) WithDynamic(allBrokers, thisBroker map[string]string) (*Config, error) {
 	if len(allBrokers)+len(thisBroker) == 0 {
 		return c, nil
@@ -233,7 +238,10 @@ func UnknownBrokerKeys(values ...map[string]string) []string {
 	return slices.Compact(unknown)
 }
 
-// ResolveTopic returns the configuration of a topic with these overrides. The overrides were checked when they were set (see CheckTopic), but possibly by a newer release. If an override is unknown or invalid here, ResolveTopic returns an error together with a configuration that has the other overrides and KeepsAll.
+// ResolveTopic returns the configuration of a topic with these overrides. The overrides were
+// checked when they were set (see CheckTopic), but possibly by a newer release. If an override is
+// unknown or invalid here, ResolveTopic returns an error together with a configuration that has the
+// other overrides and KeepsAll.
 func (c *Config) ResolveTopic(overrides map[string]string) (Topic, error) {
 	if len(overrides) == 0 {
 		return c.flushed(c.Topic), nil
@@ -253,8 +261,8 @@ func (c *Config) ResolveTopic(overrides map[string]string) (Topic, error) {
 	return c.flushed(scratch.Topic), errors.Join(errs...)
 }
 
-// flushed replaces SyncInterval by SyncCommit if flush.messages or flush.ms allows less unsynced data than log.sync.interval.ms:
-// these keys of Kafka limit what a crash can lose.
+// flushed replaces SyncInterval by SyncCommit if flush.messages or flush.ms allows less unsynced
+// data than log.sync.interval.ms: these keys of Kafka limit what a crash can lose.
 func (c *Config) flushed(t Topic) Topic {
 	if t.Sync == SyncInterval && (t.FlushMessages < math.MaxInt64 || t.FlushMillis < c.SyncInterval.Milliseconds()) {
 		t.Sync = SyncCommit
@@ -270,7 +278,8 @@ func CheckTopicKey(name string) error {
 	return nil
 }
 
-// CheckTopic returns an error if a topic's overrides are invalid. internal is true for topics that brokers create for themselves.
+// CheckTopic returns an error if a topic's overrides are invalid. internal is true for topics that
+// brokers create for themselves.
 func (c *Config) CheckTopic(overrides map[string]string, internal bool) error {
 	for _, name := range slices.Sorted(maps.Keys(overrides)) {
 		if err := CheckTopicKey(name); err != nil {
@@ -286,7 +295,8 @@ func (c *Config) CheckTopic(overrides map[string]string, internal bool) error {
 	return c.CheckTopicTogether(overrides, internal)
 }
 
-// CheckTopicTogether returns an error if a topic's overrides contradict each other. It ignores keys that this release does not know.
+// CheckTopicTogether returns an error if a topic's overrides contradict each other. It ignores keys
+// that this release does not know.
 func (c *Config) CheckTopicTogether(overrides map[string]string, internal bool) error {
 	known := maps.Clone(overrides)
 	maps.DeleteFunc(known, func(name, _ string) bool { return topicIndex[name] == nil })
@@ -306,8 +316,8 @@ func (c *Config) CheckTopicTogether(overrides map[string]string, internal bool) 
 	return nil
 }
 
-// DecidesWhatIsKept reports whether a topic key, or the broker key for its default, controls which records are kept. It recognizes
-// misspelled keys.
+// DecidesWhatIsKept reports whether a topic key, or the broker key for its default, controls which
+// records are kept. It recognizes misspelled keys.
 func DecidesWhatIsKept(name string) bool {
 	if topicIndex[name] == nil && brokerIndex[name] == nil {
 		return slices.ContainsFunc([]string{misspelled(name, topicIndex), misspelled(name, brokerIndex)}, func(meant string) bool {

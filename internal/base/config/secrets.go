@@ -9,7 +9,8 @@ import (
 // userInfo matches the credentials in a URL, also in one that does not parse.
 var userInfo = regexp.MustCompile(`://[^/?#]*@`)
 
-// WithoutCredentials returns the value of a key for display. If the value is a URL, its user and password are hidden.
+// WithoutCredentials returns the value of a key for display. If the value is a URL, its user and
+// password are hidden.
 func WithoutCredentials(name, value string) string {
 	if !strings.HasSuffix(name, ".url") {
 		return value

@@ -159,7 +159,8 @@ func (c *Config) setListeners(settings map[string]Setting) error {
 	return errors.Join(errs...)
 }
 
-// SecurityOf returns the security settings of listener i: its own settings, or else the settings for all listeners.
+// SecurityOf returns the security settings of listener i: its own settings, or else the settings
+// for all listeners.
 func (c *Config) SecurityOf(i int) Security {
 	l, own := c.Kafka[i], *c
 	if l.SASL {

@@ -119,7 +119,8 @@ func TestSecurityRejected(t *testing.T) {
 	}
 }
 
-// A login module has the same options as in Kafka's brokers and clients, which read it with Java's StreamTokenizer.
+// A login module has the same options as in Kafka's brokers and clients, which read it with Java's
+// StreamTokenizer.
 func TestLoginModule(t *testing.T) {
 	for options, want := range map[string]map[string]string{
 		`username="alice" password="a b=c;d"`:           {"username": "alice", "password": "a b=c;d"},
@@ -174,7 +175,8 @@ func TestPrincipalRules(t *testing.T) {
 	}
 }
 
-// TestReadsOverHTTP: clients on other hosts need rights to read where others do, unless the configuration says otherwise.
+// TestReadsOverHTTP: clients on other hosts need rights to read where others do, unless the
+// configuration says otherwise.
 func TestReadsOverHTTP(t *testing.T) {
 	for set, want := range map[string]bool{
 		"acl=false": false, "acl=true": true, "authorizer.class.name=" + standardAuthorizer: true,

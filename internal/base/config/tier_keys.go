@@ -64,13 +64,14 @@ func (c *Config) checkTiering() error {
 	return c.Topic.checkLocalRetention()
 }
 
-// LocalRetention returns how long, in milliseconds, and up to which size records stay on the nodes' disks after they were uploaded; -1 for no
-// limit. It is at most the retention of the whole log.
+// LocalRetention returns how long, in milliseconds, and up to which size records stay on the nodes'
+// disks after they were uploaded; -1 for no limit. It is at most the retention of the whole log.
 func (t *Topic) LocalRetention() (millis, bytes int64) {
 	return localLimit(t.LocalRetentionMillis, t.RetentionMillis), localLimit(t.LocalRetentionBytes, t.RetentionBytes)
 }
 
-// asTotal is the value of local.retention.ms and local.retention.bytes that stands for retention.ms and retention.bytes.
+// asTotal is the value of local.retention.ms and local.retention.bytes that stands for retention.ms
+// and retention.bytes.
 const asTotal = -2
 
 func localLimit(local, total int64) int64 {
@@ -108,7 +109,8 @@ func (t *Topic) checkTiered() error {
 	return t.checkLocalRetention()
 }
 
-// CheckTopicHere returns an error if this node cannot provide what the value of a topic key requests, although the value is valid.
+// CheckTopicHere returns an error if this node cannot provide what the value of a topic key
+// requests, although the value is valid.
 func (c *Config) CheckTopicHere(name, value string) error {
 	if name == TableKey && strings.TrimSpace(value) == TableIceberg {
 		switch {
@@ -126,7 +128,8 @@ func (c *Config) CheckTopicHere(name, value string) error {
 
 const remoteStorageKey = "remote.storage.enable"
 
-// CheckTieringOff returns an error if a change of a topic's overrides disables remote storage but would leave its records in the bucket.
+// CheckTieringOff returns an error if a change of a topic's overrides disables remote storage but
+// would leave its records in the bucket.
 func (c *Config) CheckTieringOff(before, after map[string]string) error {
 	was, _ := c.ResolveTopic(before)
 	is, _ := c.ResolveTopic(after)

@@ -12,7 +12,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// toml reads a TOML file. Keys contain dots, and mean the same whether they are quoted, dotted or nested in tables.
+// toml reads a TOML file. Keys contain dots, and mean the same whether they are quoted, dotted or
+// nested in tables.
 func (l *loading) toml(fileName string, file []byte) error {
 	var table map[string]any
 	if err := toml.Unmarshal(file, &table); err != nil {
@@ -30,7 +31,8 @@ func (l *loading) toml(fileName string, file []byte) error {
 	return nil
 }
 
-// eachKey calls f for each key of a table and of the tables in it, sorted. An empty table is a key without a value.
+// eachKey calls f for each key of a table and of the tables in it, sorted. An empty table is a key
+// without a value.
 func eachKey(prefix string, table map[string]any, f func(name string, value any)) {
 	for _, key := range slices.Sorted(maps.Keys(table)) {
 		if inner, ok := table[key].(map[string]any); ok && len(inner) > 0 {
@@ -63,7 +65,8 @@ func placeOf(fileName string, line int) string {
 	return fmt.Sprintf("%s:%d", fileName, line)
 }
 
-// tomlLines returns the lines that set each key, and under "[name]" the lines of table headers. It does not look into inline tables.
+// tomlLines returns the lines that set each key, and under "[name]" the lines of table headers. It
+// does not look into inline tables.
 func tomlLines(file []byte) map[string][]int {
 	lines := map[string][]int{}
 	table, number := "", 0

@@ -1,6 +1,7 @@
 package config
 
-// Topic is the resolved configuration of one topic: its overrides, then the broker's values, then the defaults.
+// Topic is the resolved configuration of one topic: its overrides, then the broker's values, then
+// the defaults.
 type Topic struct {
 	RetentionMillis          int64 // -1 for no limit
 	RetentionBytes           int64 // per partition; -1 for no limit
@@ -35,7 +36,8 @@ type Topic struct {
 	TableSchema         string // of the values; see the keys
 	TableMessage        string
 
-	// KeepsAll disables retention and compaction: the configuration is not known yet, or part of it is from a newer release. The missing part may be a setting that protects records.
+	// KeepsAll disables retention and compaction: the configuration is not known yet, or part of it
+	// is from a newer release. The missing part may be a setting that protects records.
 	KeepsAll bool
 }
 
@@ -58,7 +60,8 @@ func (l CompressionLevels) Of(t CompressionType) int32 {
 // CompressionType is a topic's compression.type, the codec of stored batches.
 type CompressionType int8
 
-// The compression types. CompressionProducer keeps the producer's codec; the other types have the numbers used in a batch's attributes.
+// The compression types. CompressionProducer keeps the producer's codec; the other types have the
+// numbers used in a batch's attributes.
 const (
 	CompressionProducer     CompressionType = -1
 	CompressionUncompressed CompressionType = 0
@@ -89,11 +92,13 @@ type SyncMode int8
 const (
 	// SyncCommit makes an append durable after an fsync.
 	SyncCommit SyncMode = iota
-	// SyncInterval counts an append as durable once it is in the page cache, as in Kafka. The append is synced within log.sync.interval.ms.
+	// SyncInterval counts an append as durable once it is in the page cache, as in Kafka. The
+	// append is synced within log.sync.interval.ms.
 	SyncInterval
 )
 
-// TableKey is the topic key that says whether records are also written as a table, and TableIceberg its value if they are.
+// TableKey is the topic key that says whether records are also written as a table, and TableIceberg
+// its value if they are.
 const (
 	TableKey     = "chronik.table"
 	TableIceberg = "iceberg"

@@ -111,7 +111,8 @@ const (
 	flushedAnyway  = "records are on disk at least as soon, also with sync=interval"
 )
 
-// refusedTopicKeys are names from Kafka that are not topic keys, with the reason or the alternative.
+// refusedTopicKeys are names from Kafka that are not topic keys, with the reason or the
+// alternative.
 var refusedTopicKeys = map[string]string{
 	"sync.interval.ms":                    "use the broker key log.sync.interval.ms",
 	"internal.segment.bytes":              "it is for Kafka's own tests; use segment.bytes",
@@ -130,7 +131,8 @@ func compressionLevel(name string, def, lowest, highest int64, field func(*Confi
 	return k
 }
 
-// throttledReplicas is a key that `kafka-reassign-partitions --throttle` sets. Package rebalance reads it from the metadata.
+// throttledReplicas is a key that `kafka-reassign-partitions --throttle` sets. Package rebalance
+// reads it from the metadata.
 func throttledReplicas(name, doc string) Key {
 	k := text(name, "", discard[string], nil, doc).level(1).valid("partition:broker, ... or *")
 	k.Type = List

@@ -2,8 +2,8 @@ package config
 
 import "sync"
 
-// TopicSet returns one pointer for equal topic configurations: a node has thousands of partitions, and few different configurations. The
-// zero value is empty. It is safe for concurrent use.
+// TopicSet returns one pointer for equal topic configurations: a node has thousands of partitions,
+// and few different configurations. The zero value is empty. It is safe for concurrent use.
 type TopicSet struct {
 	mu  sync.Mutex
 	all map[Topic]*Topic

@@ -32,7 +32,8 @@ type translator struct {
 	others    *endpoint         // the listener for other nodes
 }
 
-// translate adds chronik's own keys that follow from Kafka's keys, unless they are given. Settings that depend on missing settings are removed and returned as ignored.
+// translate adds chronik's own keys that follow from Kafka's keys, unless they are given. Settings
+// that depend on missing settings are removed and returned as ignored.
 func translate(given map[string]Setting) (map[string]Setting, []Ignored, error) {
 	t := &translator{given: maps.Clone(given), own: maps.Clone(given)}
 	delete(t.own, zookeeper)

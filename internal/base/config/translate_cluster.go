@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// cluster derives the nodes of the cluster. Kafka's controllers are chronik's voters, and their listener is the one for other nodes.
+// cluster derives the nodes of the cluster. Kafka's controllers are chronik's voters, and their
+// listener is the one for other nodes.
 func (t *translator) cluster() {
 	for _, own := range []string{"cluster.voters", "cluster.join", "cluster.listen"} {
 		if _, ok := t.given[own]; ok {

@@ -11,7 +11,8 @@ import (
 // listenerPrefix begins the names of settings for a single listener: listener.name.NAME.KEY.
 const listenerPrefix = "listener.name."
 
-// isOfListener reports whether a name consists of listenerPrefix, a listener, perhaps a mechanism, and a key.
+// isOfListener reports whether a name consists of listenerPrefix, a listener, perhaps a mechanism,
+// and a key.
 func isOfListener(name string) bool {
 	rest, ok := strings.CutPrefix(strings.ToLower(name), listenerPrefix)
 	for ok && brokerIndex[rest] == nil {
@@ -20,7 +21,8 @@ func isOfListener(name string) bool {
 	return ok
 }
 
-// security assigns the settings of single listeners, removes those that no listener uses, and maps Kafka's keys for certificates.
+// security assigns the settings of single listeners, removes those that no listener uses, and maps
+// Kafka's keys for certificates.
 func (t *translator) security() {
 	list, err := parseListeners(cmp.Or(t.own["kafka"].Value, brokerIndex["kafka"].Default))
 	if err != nil { // reported by the check of the key
@@ -47,7 +49,9 @@ func (t *translator) security() {
 	t.stores(list, prefixes[1:])
 }
 
-// issuerAuthorities maps the trust store in the options of an OAUTHBEARER login module, with which Kafka verifies the server that has the issuer's keys. It reports whether the module has a trust store.
+// issuerAuthorities maps the trust store in the options of an OAUTHBEARER login module, with which
+// Kafka verifies the server that has the issuer's keys. It reports whether the module has a trust
+// store.
 func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool {
 	options, err := JAASOptions(module.Value)
 	file := options["ssl.truststore.location"]
@@ -63,8 +67,8 @@ func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool
 	return true
 }
 
-// ofListener moves a setting of a single listener to a name in which the listener is in lower case. Settings that are not about security
-// apply to all listeners.
+// ofListener moves a setting of a single listener to a name in which the listener is in lower case.
+// Settings that are not about security apply to all listeners.
 func (t *translator) ofListener(name string, prefixes []string) {
 	setting := t.own[name]
 	delete(t.own, name)
@@ -111,7 +115,8 @@ func (t *translator) ofListener(name string, prefixes []string) {
 	}
 }
 
-// unused ignores settings for encryption and authentication in a file of Kafka if no listener uses them.
+// unused ignores settings for encryption and authentication in a file of Kafka if no listener uses
+// them.
 func (t *translator) unused(list []Listener) {
 	encrypts := slices.ContainsFunc(list, func(l Listener) bool { return l.TLS })
 	authenticates := slices.ContainsFunc(list, func(l Listener) bool { return l.SASL })
@@ -141,7 +146,9 @@ var (
 		"export the certificates of the authorities with keytool -list -rfc, and set tls.client.ca to the file"}
 )
 
-// stores maps the key and trust stores. As in Kafka, each key of a listener falls back to the key for all listeners. Brokers of Kafka also have a trust store for connections to each other, so a trust store does not matter unless clients need a certificate.
+// stores maps the key and trust stores. As in Kafka, each key of a listener falls back to the key
+// for all listeners. Brokers of Kafka also have a trust store for connections to each other, so a
+// trust store does not matter unless clients need a certificate.
 func (t *translator) stores(list []Listener, prefixes []string) {
 	const clientAuth = "ssl.client.auth"
 	asks := func(auth string) bool { return auth != "" && !strings.EqualFold(strings.TrimSpace(auth), "none") }
@@ -169,7 +176,8 @@ func (t *translator) stores(list []Listener, prefixes []string) {
 	}
 }
 
-// store maps the store that applies under a prefix, unless chronik's own key is given. It reports a store that is not PEM if the setting is not yet in refused.
+// store maps the store that applies under a prefix, unless chronik's own key is given. It reports a
+// store that is not PEM if the setting is not yet in refused.
 func (t *translator) store(s pemStore, prefix string, refused map[string]bool) {
 	for _, p := range []string{prefix, ""} {
 		if t.own[p+s.keys[0]].Value != "" {

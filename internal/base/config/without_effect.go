@@ -43,7 +43,8 @@ func parseWithoutEffect(list string) []Key {
 	return keys
 }
 
-// inert is a key whose value is only checked, by its type and by valid: a range such as 1..10 or 0.., words such as a|b, or empty.
+// inert is a key whose value is only checked, by its type and by valid: a range such as 1..10 or
+// 0.., words such as a|b, or empty.
 func inert(name string, t Type, def, valid string) Key {
 	lowest, highest, ranged := strings.Cut(valid, "..")
 	var k Key
@@ -78,7 +79,8 @@ func inert(name string, t Type, def, valid string) Key {
 
 func discard[T any](*Config) *T { return new(T) }
 
-// NoEffectHere is the prefix of the documentation of keys without effect. Clients recognize such keys by this prefix.
+// NoEffectHere is the prefix of the documentation of keys without effect. Clients recognize such
+// keys by this prefix.
 const NoEffectHere = "No effect here: "
 
 // because sets the reason why the key has no effect.

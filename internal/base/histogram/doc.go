@@ -1,2 +1,3 @@
-// Package histogram counts latencies and returns their quantiles. Benchmarks and `chronik verify` use it.
+// Package histogram counts latencies and returns their quantiles. Benchmarks and `chronik verify`
+// use it.
 package histogram

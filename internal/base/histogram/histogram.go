@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Histogram counts durations in buckets of at most 1.6% width, in 16 KiB. It is not safe for concurrent use: each goroutine has its own,
-// merged at the end. The zero value is empty.
+// Histogram counts durations in buckets of at most 1.6% width, in 16 KiB. It is not safe for
+// concurrent use: each goroutine has its own, merged at the end. The zero value is empty.
 type Histogram struct {
 	counts [64 << subBits]uint32
 	n      int64
@@ -51,7 +51,8 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return h.max
 }
 
-// bucket returns the exponent and the subBits bits after the leading one as one number. Small values are their own bucket.
+// bucket returns the exponent and the subBits bits after the leading one as one number. Small
+// values are their own bucket.
 func bucket(v uint64) int {
 	if v < 1<<subBits {
 		return int(v)

@@ -33,7 +33,8 @@ func (e *Error) With(format string, args ...any) *Error {
 	return &Error{Code: e.Code, Name: e.Name, Msg: fmt.Sprintf(format, args...)}
 }
 
-// CodeOf returns the code of an error for a response: 0 for nil, UNKNOWN_SERVER_ERROR for an error without a code.
+// CodeOf returns the code of an error for a response: 0 for nil, UNKNOWN_SERVER_ERROR for an error
+// without a code.
 func CodeOf(err error) int16 {
 	if err == nil {
 		return 0
@@ -58,7 +59,8 @@ func Message(err error) *string {
 	return &s
 }
 
-// ByCode returns the error with a code, nil for code 0, and ErrUnknownServerError for an unknown code.
+// ByCode returns the error with a code, nil for code 0, and ErrUnknownServerError for an unknown
+// code.
 func ByCode(code int16) error {
 	if code == 0 {
 		return nil

@@ -50,7 +50,8 @@ const (
 // TopicID is a topic's UUID. A deleted topic that is created again gets a new ID.
 type TopicID [16]byte
 
-// NewTopicID returns a random (version 4) topic ID. Like Kafka's, its text form never starts with '-'.
+// NewTopicID returns a random (version 4) topic ID. Like Kafka's, its text form never starts with
+// '-'.
 func NewTopicID() TopicID {
 	for {
 		var id TopicID
@@ -72,13 +73,15 @@ func (id TopicID) String() string { return base64.RawURLEncoding.EncodeToString(
 // Hex returns the form for file names, which stays unique on case-insensitive file systems.
 func (id TopicID) Hex() string { return hex.EncodeToString(id[:]) }
 
-// TopicPartition identifies a partition by its topic's ID, because a topic's name may be used again.
+// TopicPartition identifies a partition by its topic's ID, because a topic's name may be used
+// again.
 type TopicPartition struct {
 	Topic     TopicID
 	Partition int32
 }
 
-// String returns the name of the partition's directory: 32 hexadecimal digits, a dash, the partition number.
+// String returns the name of the partition's directory: 32 hexadecimal digits, a dash, the
+// partition number.
 func (tp TopicPartition) String() string { return fmt.Sprintf("%s-%d", tp.Topic.Hex(), tp.Partition) }
 
 // Compare orders partitions by topic ID and number, as in slices.SortFunc.
@@ -86,13 +89,15 @@ func (tp TopicPartition) Compare(other TopicPartition) int {
 	return cmp.Or(bytes.Compare(tp.Topic[:], other.Topic[:]), cmp.Compare(tp.Partition, other.Partition))
 }
 
-// EpochOffset is a leader epoch with an offset: its start in an epoch history, its end in an answer to OffsetForLeaderEpoch. If there is none, the fields are NoLeaderEpoch and NoOffset.
+// EpochOffset is a leader epoch with an offset: its start in an epoch history, its end in an answer
+// to OffsetForLeaderEpoch. If there is none, the fields are NoLeaderEpoch and NoOffset.
 type EpochOffset struct {
 	Epoch  LeaderEpoch
 	Offset Offset
 }
 
-// TimestampOffset is a record found by its timestamp. If there is none, the values are -1, NoOffset and NoLeaderEpoch.
+// TimestampOffset is a record found by its timestamp. If there is none, the values are -1, NoOffset
+// and NoLeaderEpoch.
 type TimestampOffset struct {
 	Timestamp   int64 // milliseconds since 1970
 	Offset      Offset

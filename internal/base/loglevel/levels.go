@@ -88,7 +88,8 @@ func (l *Levels) partLocked(name string) *part {
 	return p
 }
 
-// Handler returns a handler that passes to next the records that the levels allow. next must accept all levels.
+// Handler returns a handler that passes to next the records that the levels allow. next must accept
+// all levels.
 func (l *Levels) Handler(next slog.Handler) slog.Handler { return handler{next, l, &l.root} }
 
 type handler struct {

@@ -11,7 +11,8 @@ import (
 
 // Sizes and limits of the format, in bytes.
 const (
-	// LogOverhead is the size of the fields that a batch's length field does not count: base offset and length.
+	// LogOverhead is the size of the fields that a batch's length field does not count: base offset
+	// and length.
 	LogOverhead = 12
 	// HeaderSize is the size of the smallest batch: a header without records.
 	HeaderSize = 61
@@ -49,7 +50,8 @@ const (
 	NoProducerEpoch kafka.ProducerEpoch = -1
 )
 
-// TimestampType says whether a batch's timestamps were set by the producer or by the leader (message.timestamp.type).
+// TimestampType says whether a batch's timestamps were set by the producer or by the leader
+// (message.timestamp.type).
 type TimestampType uint8
 
 const (
@@ -57,7 +59,8 @@ const (
 	LogAppendTime TimestampType = 1
 )
 
-// Batch is a record batch in the caller's buffer, at least [HeaderSize] bytes. The accessors read it in place.
+// Batch is a record batch in the caller's buffer, at least [HeaderSize] bytes. The accessors read
+// it in place.
 type Batch []byte
 
 func (b Batch) BaseOffset() kafka.Offset {
@@ -94,7 +97,8 @@ func (b Batch) ProducerEpoch() kafka.ProducerEpoch {
 }
 func (b Batch) BaseSequence() int32 { return int32(binary.BigEndian.Uint32(b[offBaseSequence:])) }
 
-// LastSequence returns the sequence number of the last record, which wraps from 2^31-1 to 0; NoSequence if the batch has none.
+// LastSequence returns the sequence number of the last record, which wraps from 2^31-1 to 0;
+// NoSequence if the batch has none.
 func (b Batch) LastSequence() int32 {
 	if b.BaseSequence() == NoSequence {
 		return NoSequence
@@ -123,7 +127,8 @@ func (b Batch) Records() []byte { return b[HeaderSize:b.Size()] }
 // ComputeCRC returns the CRC-32C of everything from the attributes on.
 func (b Batch) ComputeCRC() uint32 { return crc32c.Sum(b[offAttributes:b.Size()]) }
 
-// VerifyCRC reports whether the stored CRC matches. The CRC does not cover base offset and leader epoch.
+// VerifyCRC reports whether the stored CRC matches. The CRC does not cover base offset and leader
+// epoch.
 func (b Batch) VerifyCRC() bool { return b.CRC() == b.ComputeCRC() }
 
 // SetBaseOffset and SetLeaderEpoch patch fields outside the CRC.
@@ -134,8 +139,8 @@ func (b Batch) SetLeaderEpoch(e kafka.LeaderEpoch) {
 	binary.BigEndian.PutUint32(b[offLeaderEpoch:], uint32(e))
 }
 
-// SetMaxTimestamp stores the timestamp type and the largest timestamp, and updates the CRC if either changed. With
-// LogAppendTime the value applies to every record.
+// SetMaxTimestamp stores the timestamp type and the largest timestamp, and updates the CRC if
+// either changed. With LogAppendTime the value applies to every record.
 func (b Batch) SetMaxTimestamp(t TimestampType, millis int64) {
 	if b.TimestampType() == t && b.MaxTimestamp() == millis {
 		return
@@ -168,8 +173,9 @@ func SubSequence(s, n int32) int32 {
 // ErrPartial is returned by Next if the buffer ends inside a batch.
 var ErrPartial = fmt.Errorf("the buffer ends inside a record batch")
 
-// Next splits the first batch from buf after checking only its length and magic. It returns nil, nil, nil at the end of buf,
-// ErrPartial if buf ends inside the batch, and CORRUPT_MESSAGE if there is no batch.
+// Next splits the first batch from buf after checking only its length and magic. It returns nil,
+// nil, nil at the end of buf, ErrPartial if buf ends inside the batch, and CORRUPT_MESSAGE if there
+// is no batch.
 func Next(buf []byte) (b Batch, rest []byte, err error) {
 	if len(buf) == 0 {
 		return nil, nil, nil

@@ -7,7 +7,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Builder builds one batch. Set the exported fields before the first Add. The zero value must be Reset first.
+// Builder builds one batch. Set the exported fields before the first Add. The zero value must be
+// Reset first.
 type Builder struct {
 	BaseOffset    kafka.Offset
 	LeaderEpoch   kafka.LeaderEpoch

@@ -50,7 +50,9 @@ func ParseCodec(name string) (Codec, error) {
 	return None, kafka.ErrUnsupportedCompressionType.With("unknown compression type %q; want one of %s", name, strings.Join(codecNames[:], ", "))
 }
 
-// Codecs pools decoders and encoders. The zero value is ready to use, safe for concurrent use, and needs no closing. Codecs is not a global because a zstd decoder has a channel, which simulated nodes must not share.
+// Codecs pools decoders and encoders. The zero value is ready to use, safe for concurrent use, and
+// needs no closing. Codecs is not a global because a zstd decoder has a channel, which simulated
+// nodes must not share.
 type Codecs struct {
 	gzip, lz4, zstd, snappy, walk sync.Pool  // *gzipReader, *lz4.Reader, *zstd.Decoder, *snappyReader, *stream
 	gzipOut, lz4Out, zstdOut      sync.Pool  // *gzipWriter, *lz4.Writer, *zstdEncoder
@@ -67,12 +69,14 @@ type reader struct {
 	narrow bool // the decoder has less memory than the input asks for
 }
 
-// needsMemory reports whether input that failed to decode may succeed with all the memory that it asks for.
+// needsMemory reports whether input that failed to decode may succeed with all the memory that it
+// asks for.
 func (r reader) needsMemory(err error) bool {
 	return r.narrow || errors.Is(err, zstd.ErrWindowSizeExceeded) // in a later frame
 }
 
-// open returns a decoder of src, which the caller must put back. With wide the decoder has the memory that any input may need, and open may block until that memory is available.
+// open returns a decoder of src, which the caller must put back. With wide the decoder has the
+// memory that any input may need, and open may block until that memory is available.
 func (c *Codecs) open(codec Codec, src *bytes.Reader, wide bool) (reader, error) {
 	switch codec {
 	case None:
@@ -106,8 +110,8 @@ func (c *Codecs) open(codec Codec, src *bytes.Reader, wide bool) (reader, error)
 	return reader{}, kafka.ErrUnsupportedCompressionType.With("unknown compression codec %d", codec)
 }
 
-// Decompress appends the decompressed src to dst. Errors: UNSUPPORTED_COMPRESSION_TYPE, MESSAGE_TOO_LARGE for more than limit
-// bytes, INVALID_RECORD for input that cannot be decoded.
+// Decompress appends the decompressed src to dst. Errors: UNSUPPORTED_COMPRESSION_TYPE,
+// MESSAGE_TOO_LARGE for more than limit bytes, INVALID_RECORD for input that cannot be decoded.
 func (c *Codecs) Decompress(dst []byte, codec Codec, src []byte, limit int64) ([]byte, error) {
 	out, again, err := c.decompress(dst, codec, src, limit, false)
 	if again {

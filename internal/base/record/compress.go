@@ -14,7 +14,8 @@ import (
 // Level is a codec's compression level, with Kafka's numbers; 0 is the default.
 type Level int32
 
-// Compress appends the compressed src to dst, in the framing that Kafka's clients read: lz4 frames, xerial snappy.
+// Compress appends the compressed src to dst, in the framing that Kafka's clients read: lz4 frames,
+// xerial snappy.
 func (c *Codecs) Compress(dst []byte, codec Codec, src []byte) ([]byte, error) {
 	return c.compress(dst, codec, 0, src)
 }
@@ -97,7 +98,8 @@ func gzipLevel(l Level) int {
 	return int(l)
 }
 
-// lz4Level returns the level of the lz4 package. Kafka's default, 9, is the fast compressor; all other numbers select slower compressors.
+// lz4Level returns the level of the lz4 package. Kafka's default, 9, is the fast compressor; all
+// other numbers select slower compressors.
 func lz4Level(l Level) lz4.CompressionLevel {
 	if l == 0 || l == 9 {
 		return lz4.Fast

@@ -21,7 +21,8 @@ type EndTransaction struct {
 	CoordinatorEpoch int32
 }
 
-// AppendEndTransaction appends a control batch with the marker to dst, as transaction coordinators write it.
+// AppendEndTransaction appends a control batch with the marker to dst, as transaction coordinators
+// write it.
 func AppendEndTransaction(dst []byte, id kafka.ProducerID, epoch kafka.ProducerEpoch, m EndTransaction, millis int64) []byte {
 	b := NewBuilder()
 	b.ProducerID, b.ProducerEpoch = id, epoch
@@ -35,8 +36,8 @@ func AppendEndTransaction(dst []byte, id kafka.ProducerID, epoch kafka.ProducerE
 	return dst
 }
 
-// ReadEndTransaction returns the marker in a control batch. ok is false if the batch ends no transaction: it is empty or of
-// another type. The error is INVALID_RECORD for a malformed batch.
+// ReadEndTransaction returns the marker in a control batch. ok is false if the batch ends no
+// transaction: it is empty or of another type. The error is INVALID_RECORD for a malformed batch.
 func (c *Codecs) ReadEndTransaction(b Batch) (m EndTransaction, millis int64, ok bool, err error) {
 	for r, err := range c.Records(b, 1<<16) {
 		if err != nil {

@@ -13,7 +13,9 @@ type Entry struct {
 	Null   bool   // the value is null: a tombstone
 }
 
-// DeleteHorizon returns the time from which the batch's tombstones, or its transaction marker, may be removed (KIP-534), in milliseconds; false if it is not set. The horizon is stored in place of the base timestamp.
+// DeleteHorizon returns the time from which the batch's tombstones, or its transaction marker, may
+// be removed (KIP-534), in milliseconds; false if it is not set. The horizon is stored in place of
+// the base timestamp.
 func (b Batch) DeleteHorizon() (int64, bool) {
 	if b[offAttributes+1]&attrDeleteHorizon == 0 {
 		return NoTimestamp, false
@@ -21,7 +23,9 @@ func (b Batch) DeleteHorizon() (int64, bool) {
 	return b.BaseTimestamp(), true
 }
 
-// Filter removes records from batches, for compaction. It preserves the fields that identify a batch: base and last offset, leader epoch, producer, sequence numbers and codec. The zero value is ready to use. It reuses memory and is not safe for concurrent use.
+// Filter removes records from batches, for compaction. It preserves the fields that identify a
+// batch: base and last offset, leader epoch, producer, sequence numbers and codec. The zero value
+// is ready to use. It reuses memory and is not safe for concurrent use.
 type Filter struct {
 	Codecs *Codecs
 
@@ -34,7 +38,8 @@ type Keep struct {
 	Record func(*Entry) bool
 	// Empty keeps the batch header if no record is kept.
 	Empty bool
-	// Horizon becomes the batch's delete horizon if the batch has none yet, and keeps a tombstone or has Marker set. NoTimestamp sets no horizon.
+	// Horizon becomes the batch's delete horizon if the batch has none yet, and keeps a tombstone
+	// or has Marker set. NoTimestamp sets no horizon.
 	Horizon int64
 	Marker  bool
 }
@@ -46,7 +51,8 @@ type Applied struct {
 	Verbatim bool // the batch is unchanged
 }
 
-// Each calls visit for the records of a batch until visit returns false. It decompresses the whole batch. Errors are those of Codecs.Records.
+// Each calls visit for the records of a batch until visit returns false. It decompresses the whole
+// batch. Errors are those of Codecs.Records.
 func (f *Filter) Each(b Batch, visit func(*Entry) bool) error {
 	data, err := f.records(b)
 	if err != nil {
@@ -66,8 +72,8 @@ func (f *Filter) Each(b Batch, visit func(*Entry) bool) error {
 	return nil
 }
 
-// Apply appends the batch to dst without the records that k drops, or nothing if neither a record nor the header is kept. It
-// does not check the CRC. Errors are those of Codecs.Records.
+// Apply appends the batch to dst without the records that k drops, or nothing if neither a record
+// nor the header is kept. It does not check the CRC. Errors are those of Codecs.Records.
 func (f *Filter) Apply(dst []byte, b Batch, k *Keep) ([]byte, Applied, error) {
 	data, err := f.records(b)
 	if err != nil {
@@ -139,7 +145,8 @@ func (f *Filter) records(b Batch) ([]byte, error) {
 	return f.plain, err
 }
 
-// parse decodes the record at the start of data. It also returns the bytes after the record, and the record's timestamp delta.
+// parse decodes the record at the start of data. It also returns the bytes after the record, and
+// the record's timestamp delta.
 func (e *Entry) parse(b Batch, data []byte, i int32) (rest []byte, delta int64, err error) {
 	size, p := varint32(data, 0)
 	if p < 0 {
@@ -210,7 +217,8 @@ func (f *Filter) rebuild(dst []byte, b Batch, records []byte, n int, horizon, la
 	return dst, nil
 }
 
-// AppendEmpty appends b without records. The header preserves the producer, the last offset and the last sequence number.
+// AppendEmpty appends b without records. The header preserves the producer, the last offset and the
+// last sequence number.
 func AppendEmpty(dst []byte, b Batch) []byte {
 	start := len(dst)
 	dst = append(dst, b[:HeaderSize]...)

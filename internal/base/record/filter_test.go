@@ -32,8 +32,8 @@ func filtered(t *testing.T, codec Codec, stamp TimestampType, k *Keep) (b, out B
 	return raw, Batch(got[6:]), a
 }
 
-// TestFilter checks that the records kept have their content, offset and timestamp, with and without a delete horizon, and that
-// the batch keeps its identity.
+// TestFilter checks that the records kept have their content, offset and timestamp, with and
+// without a delete horizon, and that the batch keeps its identity.
 func TestFilter(t *testing.T) {
 	for _, codec := range []Codec{None, Gzip, Snappy, LZ4, Zstd} {
 		for _, stamp := range []TimestampType{CreateTime, LogAppendTime} {
@@ -100,7 +100,8 @@ func compare(t *testing.T, name string, b, out Batch, keep string) {
 	}
 }
 
-// TestFilterRefuses checks that a batch whose records do not match its header is an error and not an empty batch.
+// TestFilterRefuses checks that a batch whose records do not match its header is an error and not
+// an empty batch.
 func TestFilterRefuses(t *testing.T) {
 	b := NewBuilder()
 	b.Add(1, []byte("k"), []byte("v"))

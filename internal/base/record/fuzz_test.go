@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// FuzzBatch feeds arbitrary bytes to everything that reads a batch. An accepted batch must be accepted again and have as many
-// records as it claims, and the result must not depend on compression.
+// FuzzBatch feeds arbitrary bytes to everything that reads a batch. An accepted batch must be
+// accepted again and have as many records as it claims, and the result must not depend on
+// compression.
 func FuzzBatch(f *testing.F) {
 	for _, codec := range codecs {
 		f.Add([]byte(batchOf(f, codec, 3, 20)), false)

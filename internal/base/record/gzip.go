@@ -7,8 +7,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// gzipReader decodes consecutive gzip members. Like Java's GZIPInputStream it ends at the first bytes that do not start another
-// member, and leaves them in src.
+// gzipReader decodes consecutive gzip members. Like Java's GZIPInputStream it ends at the first
+// bytes that do not start another member, and leaves them in src.
 type gzipReader struct {
 	src *bytes.Reader
 	z   gzip.Reader

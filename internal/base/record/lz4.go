@@ -18,7 +18,8 @@ var (
 		"compress with independent blocks (in Python: lz4.frame.compress(data, block_linked=False))")
 )
 
-// lz4Frame returns the size of the frame at the start of data, in bytes. It accepts only the subset of the format that Kafka's Java clients read, in a single frame.
+// lz4Frame returns the size of the frame at the start of data, in bytes. It accepts only the subset
+// of the format that Kafka's Java clients read, in a single frame.
 func lz4Frame(data []byte) (int, error) {
 	if len(data) < lz4HeaderSize || binary.LittleEndian.Uint32(data) != lz4Magic {
 		return 0, errLZ4Frame

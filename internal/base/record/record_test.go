@@ -255,7 +255,8 @@ func TestRecompress(t *testing.T) {
 	}
 }
 
-// TestRecompressLevels checks that a higher level of a codec makes a smaller batch, and that encoders are not reused for another level.
+// TestRecompressLevels checks that a higher level of a codec makes a smaller batch, and that
+// encoders are not reused for another level.
 func TestRecompressLevels(t *testing.T) {
 	c := new(Codecs)
 	for codec, levels := range map[Codec][2]Level{Gzip: {1, 9}, LZ4: {9, 17}, Zstd: {1, 22}} {
@@ -337,7 +338,8 @@ func TestBombs(t *testing.T) {
 	}
 }
 
-// TestZstdWindows checks that what clients write at the highest levels is decoded, with little memory for a small batch.
+// TestZstdWindows checks that what clients write at the highest levels is decoded, with little
+// memory for a small batch.
 func TestZstdWindows(t *testing.T) {
 	c := new(Codecs)
 	for _, size := range []int{1000, 3 << 20} {

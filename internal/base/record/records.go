@@ -6,7 +6,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Record is one record of a batch. Its slices refer to the batch, or to memory allocated for a compressed batch; nothing else writes to them. A null key or value is nil, but an empty one is not.
+// Record is one record of a batch. Its slices refer to the batch, or to memory allocated for a
+// compressed batch; nothing else writes to them. A null key or value is nil, but an empty one is
+// not.
 type Record struct {
 	Offset     kafka.Offset
 	Timestamp  int64 // milliseconds since 1970
@@ -21,9 +23,9 @@ type Header struct {
 	Value []byte
 }
 
-// Records iterates over the records of a batch. It decompresses the whole batch, at most limit bytes (0 is
-// DefaultMaxUncompressed), and does not check the CRC. It ends after an error: INVALID_RECORD, MESSAGE_TOO_LARGE or
-// UNSUPPORTED_COMPRESSION_TYPE.
+// Records iterates over the records of a batch. It decompresses the whole batch, at most limit
+// bytes (0 is DefaultMaxUncompressed), and does not check the CRC. It ends after an error:
+// INVALID_RECORD, MESSAGE_TOO_LARGE or UNSUPPORTED_COMPRESSION_TYPE.
 func (c *Codecs) Records(b Batch, limit int64) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		data := b.Records()

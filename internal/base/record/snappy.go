@@ -9,9 +9,10 @@ import (
 	"github.com/klauspost/compress/snappy"
 )
 
-// Java's producers use the framing of the xerial library: a 16-byte header, then chunks, each a 4-byte big-endian length and a raw
-// snappy block. Others send one raw block. The decoder of klauspost/compress/snappy/xerial needs the whole output in memory, so it
-// cannot replace snappyReader.
+// Java's producers use the framing of the xerial library: a 16-byte header, then chunks, each a
+// 4-byte big-endian length and a raw snappy block. Others send one raw block. The decoder of
+// klauspost/compress/snappy/xerial needs the whole output in memory, so it cannot replace
+// snappyReader.
 var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
 const (

@@ -52,9 +52,9 @@ func linked(t *testing.T, src []byte) []byte {
 	return nil
 }
 
-// TestStreamEnds checks that only what Kafka's brokers and clients read is accepted: one lz4 frame with independent blocks, and
-// anything after the end of a gzip, lz4 or snappy stream. What follows is not stored, because clients in other languages may
-// fail on it.
+// TestStreamEnds checks that only what Kafka's brokers and clients read is accepted: one lz4 frame
+// with independent blocks, and anything after the end of a gzip, lz4 or snappy stream. What follows
+// is not stored, because clients in other languages may fail on it.
 func TestStreamEnds(t *testing.T) {
 	half := func(b []byte) int { return len(b) / 2 }
 	for _, test := range []struct {

@@ -25,8 +25,8 @@ const (
 	FromCoordinator
 	// FromLeader is replication or replay. Every batch that the leader accepted is accepted.
 	FromLeader
-	// FromTransactionCoordinator is the marker of a version 2 transaction (KIP-890). Its epoch is higher than that of the
-	// transaction's batches.
+	// FromTransactionCoordinator is the marker of a version 2 transaction (KIP-890). Its epoch is
+	// higher than that of the transaction's batches.
 	FromTransactionCoordinator
 )
 
@@ -69,15 +69,18 @@ type ValidationError struct {
 func (e *ValidationError) Error() string { return e.Err.Error() }
 func (e *ValidationError) Unwrap() error { return e.Err }
 
-// maxRecordErrors bounds the errors listed for one batch, so that a small request cannot cause a large response.
+// maxRecordErrors bounds the errors listed for one batch, so that a small request cannot cause a
+// large response.
 const maxRecordErrors = 128
 
-// Validate checks the records field of a produced partition: exactly one complete batch, its CRC, header, codec and size, and
-// every record. It stores the largest timestamp, or the append time, in the header, and may patch buf in place. The rules and
-// error codes are those of Kafka's ProduceRequest, UnifiedLog and LogValidator. It is stricter in two points: the offset deltas
-// of records must count up from 0, and the length of a compressed record must match its content.
+// Validate checks the records field of a produced partition: exactly one complete batch, its CRC,
+// header, codec and size, and every record. It stores the largest timestamp, or the append time, in
+// the header, and may patch buf in place. The rules and error codes are those of Kafka's
+// ProduceRequest, UnifiedLog and LogValidator. It is stricter in two points: the offset deltas of
+// records must count up from 0, and the length of a compressed record must match its content.
 //
-// Errors: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE.
+// Errors: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE,
+// UNSUPPORTED_COMPRESSION_TYPE.
 func (c *Codecs) Validate(buf []byte, l *Limits) (Valid, error) {
 	b, err := only(buf, l)
 	if err != nil {
@@ -128,14 +131,15 @@ func (l *Limits) maxUncompressed() int64 {
 	return DefaultMaxUncompressed
 }
 
-// CheckForm is the part of Validate that does not depend on the topic: exactly one complete batch, in a codec that the request
-// version supports.
+// CheckForm is the part of Validate that does not depend on the topic: exactly one complete batch,
+// in a codec that the request version supports.
 func CheckForm(buf []byte, produceVersion int16) error {
 	_, err := only(buf, &Limits{ProduceVersion: produceVersion})
 	return err
 }
 
-// only returns the one batch that a Produce request may have per partition. Like Kafka it ignores an incomplete batch after it.
+// only returns the one batch that a Produce request may have per partition. Like Kafka it ignores
+// an incomplete batch after it.
 func only(buf []byte, l *Limits) (Batch, error) {
 	b, rest, err := Next(buf)
 	if err == ErrPartial || b == nil && err == nil {
@@ -217,8 +221,8 @@ func (c *Codecs) recompress(v *Valid, target Codec, l *Limits) error {
 	return nil
 }
 
-// LikelyUnit returns the unit that a timestamp seems to have if it is implausible in milliseconds but plausible in that unit,
-// compared to now (milliseconds since 1970); "" if there is none.
+// LikelyUnit returns the unit that a timestamp seems to have if it is implausible in milliseconds
+// but plausible in that unit, compared to now (milliseconds since 1970); "" if there is none.
 func LikelyUnit(timestamp, now int64) string {
 	const years = 20 * 365 * 24 * int64(time.Hour/time.Millisecond)
 	near := func(t int64) bool { return t > now-years && t < now+years/10 }

@@ -6,7 +6,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// View is a record in the memory of its batch. In contrast to [Record] it needs no memory of its own.
+// View is a record in the memory of its batch. In contrast to [Record] it needs no memory of its
+// own.
 type View struct {
 	Offset     kafka.Offset
 	Timestamp  int64  // milliseconds since 1970
@@ -30,7 +31,8 @@ func (v *View) Headers() iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// Views calls visit for each record of a batch until visit returns false. data are the decompressed records; see [Codecs.Plain]. It does not check the CRC. The error is INVALID_RECORD.
+// Views calls visit for each record of a batch until visit returns false. data are the decompressed
+// records; see [Codecs.Plain]. It does not check the CRC. The error is INVALID_RECORD.
 func (b Batch) Views(data []byte, visit func(*View) bool) error {
 	var v View
 	c := b.Cursor(data)
@@ -39,7 +41,8 @@ func (b Batch) Views(data []byte, visit func(*View) bool) error {
 	return c.Err
 }
 
-// Cursor moves over the records of a batch. For records that are not viewed, it reads only the length.
+// Cursor moves over the records of a batch. For records that are not viewed, it reads only the
+// length.
 type Cursor struct {
 	Begin, End int   // positions of the current record in the batch's decompressed records
 	Err        error // INVALID_RECORD, if Next or View returned false for an invalid record
@@ -90,7 +93,8 @@ func (c *Cursor) View(v *View) bool {
 	return true
 }
 
-// Plain returns the decompressed records of a batch. The result is a part of the batch or, for a compressed batch, dst, which Plain overwrites and grows.
+// Plain returns the decompressed records of a batch. The result is a part of the batch or, for a
+// compressed batch, dst, which Plain overwrites and grows.
 func (c *Codecs) Plain(dst []byte, b Batch) (data, memory []byte, err error) {
 	if b.Codec() == None {
 		return b.Records(), dst, nil

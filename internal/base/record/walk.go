@@ -18,8 +18,8 @@ type walker struct {
 	badTime bool // a record was rejected for its timestamp
 }
 
-// walk checks uncompressed records without copying or allocating. It is the hot path of Produce: lengths and deltas of one or
-// two bytes, the most common ones, are decoded inline.
+// walk checks uncompressed records without copying or allocating. It is the hot path of Produce:
+// lengths and deltas of one or two bytes, the most common ones, are decoded inline.
 func (w *walker) walk(data []byte) error {
 	w.max = NoTimestamp
 	p := 0

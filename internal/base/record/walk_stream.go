@@ -7,7 +7,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// streamWindow is the memory for validating a compressed batch, without the decoder's own, in bytes.
+// streamWindow is the memory for validating a compressed batch, without the decoder's own, in
+// bytes.
 const streamWindow = 32 << 10
 
 // stream reads records from a decoder through a window of fixed size and counts the bytes consumed.
@@ -19,7 +20,9 @@ type stream struct {
 	err    error // sticky; io.EOF at the end
 }
 
-// walkCompressed applies the checks of walk to compressed records without decompressing them into memory as a whole. It returns how many bytes of data contain the records: Kafka's clients and brokers ignore the bytes after a gzip, lz4 or snappy stream.
+// walkCompressed applies the checks of walk to compressed records without decompressing them into
+// memory as a whole. It returns how many bytes of data contain the records: Kafka's clients and
+// brokers ignore the bytes after a gzip, lz4 or snappy stream.
 func (c *Codecs) walkCompressed(w *walker, codec Codec, data []byte, limit int64) (used int, err error) {
 	given := len(data)
 	if codec == LZ4 {
@@ -131,7 +134,8 @@ func (w *walker) streamRecord(s *stream, i int32) (delta int64, nullKey bool, er
 // taken returns the number of bytes consumed, plus a constant.
 func (s *stream) taken() int64 { return -s.left - int64(s.end-s.p) }
 
-// more reports whether the window has at least one byte, after reading more if necessary. If not, err is set.
+// more reports whether the window has at least one byte, after reading more if necessary. If not,
+// err is set.
 func (s *stream) more() bool {
 	for s.p == s.end {
 		if s.err != nil {

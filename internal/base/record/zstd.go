@@ -9,7 +9,11 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// A zstd frame states how much history its decoder must keep, and the decoder allocates that before it reads any content. At their highest levels Kafka's clients state up to 128 MiB, however small the batch, and rarely need that much. So a frame gets zstdWindow, or zstdWindowRatio times its size. A frame gets the full window only if it cannot be decoded with the smaller one, one frame at a time.
+// A zstd frame states how much history its decoder must keep, and the decoder allocates that before
+// it reads any content. At their highest levels Kafka's clients state up to 128 MiB, however small
+// the batch, and rarely need that much. So a frame gets zstdWindow, or zstdWindowRatio times its
+// size. A frame gets the full window only if it cannot be decoded with the smaller one, one frame
+// at a time.
 const (
 	zstdWindow      = 8 << 20
 	zstdWindowMax   = 128 << 20
@@ -83,7 +87,8 @@ func newZstd(window uint64) (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(window))
 }
 
-// zstdWindowOf returns the window size that a frame states (RFC 8878, 3.1.1.1), 0 if there is no frame, and whether the size has a byte of its own, which can be patched.
+// zstdWindowOf returns the window size that a frame states (RFC 8878, 3.1.1.1), 0 if there is no
+// frame, and whether the size has a byte of its own, which can be patched.
 func zstdWindowOf(h []byte) (window uint64, patchable bool) {
 	if len(h) < 14 || binary.LittleEndian.Uint32(h) != zstdMagic {
 		return 0, false

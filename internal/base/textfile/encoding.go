@@ -34,8 +34,8 @@ const (
 	utf16BE     = "utf-16be"
 )
 
-// Decode returns the text of a whole file in UTF-8 without a byte-order mark. It recognizes UTF-16 without a mark, too, because
-// text has no NUL characters. Other bytes are returned unchanged.
+// Decode returns the text of a whole file in UTF-8 without a byte-order mark. It recognizes UTF-16
+// without a mark, too, because text has no NUL characters. Other bytes are returned unchanged.
 func Decode(file []byte) ([]byte, error) {
 	name, mark := marked(file)
 	if name == "" {
@@ -56,7 +56,8 @@ func Decode(file []byte) ([]byte, error) {
 	return text, nil
 }
 
-// marked returns the encoding that a byte-order mark at the start of head declares, and the mark's length.
+// marked returns the encoding that a byte-order mark at the start of head declares, and the mark's
+// length.
 func marked(head []byte) (name string, length int) {
 	switch {
 	case bytes.HasPrefix(head, []byte(utf8Mark)):
@@ -72,8 +73,8 @@ func marked(head []byte) (name string, length int) {
 // sample is the number of bytes that unmarked examines.
 const sample = 512
 
-// unmarked returns the encoding of UTF-16 text without a byte-order mark, or "". In UTF-16 text at least half of the characters
-// are below U+0100, and none is a control character.
+// unmarked returns the encoding of UTF-16 text without a byte-order mark, or "". In UTF-16 text at
+// least half of the characters are below U+0100, and none is a control character.
 func unmarked(head []byte) string {
 	for first, name := range []string{utf16LE, utf16BE} { // first is the position of the first low byte
 		latin, pairs := 0, len(head)/2
@@ -110,7 +111,8 @@ func undecided(head []byte) bool {
 	return false
 }
 
-// decoderOf returns a decoder to UTF-8 that fails on invalid bytes instead of replacing them by U+FFFD.
+// decoderOf returns a decoder to UTF-8 that fails on invalid bytes instead of replacing them by
+// U+FFFD.
 func decoderOf(name string) (transform.Transformer, error) {
 	e, err := htmlindex.Get(name)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Reader reads a stream as UTF-8 text. It does not wait for more input than it needs to return what has arrived.
+// Reader reads a stream as UTF-8 text. It does not wait for more input than it needs to return what
+// has arrived.
 type Reader struct {
 	in       *bufio.Reader
 	text     io.Reader // nil until the encoding is known
@@ -20,8 +21,8 @@ type Reader struct {
 	marked   bool // the stream began with a byte-order mark
 }
 
-// NewReader reads r in the encoding that a byte-order mark declares, or else in the named one. Without either, bytes pass
-// unchanged, unless they look like UTF-16: that is an *UnmarkedError.
+// NewReader reads r in the encoding that a byte-order mark declares, or else in the named one.
+// Without either, bytes pass unchanged, unless they look like UTF-16: that is an *UnmarkedError.
 func NewReader(r io.Reader, encoding string) (*Reader, error) {
 	if encoding != "" && encoding != Binary && encoding != Text {
 		if _, err := decoderOf(encoding); err != nil {
@@ -98,8 +99,9 @@ func NewLines(r *Reader, max int) *Lines {
 	return &Lines{text: r, in: bufio.NewReaderSize(r, 64<<10), max: max}
 }
 
-// Next returns the next line without its line end (LF or CR LF, optional after the last line), or io.EOF. The line is valid
-// until the next call. A line that is cut short by an error is not returned.
+// Next returns the next line without its line end (LF or CR LF, optional after the last line), or
+// io.EOF. The line is valid until the next call. A line that is cut short by an error is not
+// returned.
 func (l *Lines) Next() ([]byte, error) {
 	l.Number++
 	line, err := l.read()

@@ -9,7 +9,8 @@ import (
 
 var osPageSize = int64(os.Getpagesize())
 
-// cached asks cachestat(2), and mincore(2) if cachestat does not find all pages: cachestat needs Linux 6.5, and does not see the pages of a file on overlayfs.
+// cached asks cachestat(2), and mincore(2) if cachestat does not find all pages: cachestat needs
+// Linux 6.5, and does not see the pages of a file on overlayfs.
 func cached(f *os.File, offset, length int64) (all bool) {
 	first := offset / osPageSize
 	pages := (offset+length-1)/osPageSize - first + 1

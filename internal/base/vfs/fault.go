@@ -40,25 +40,28 @@ const (
 
 // Rule changes the result of some calls. Fields with zero values have no effect.
 type Rule struct {
-	// Path selects the names that contain it. If Path has a * or ?, it selects the names whose last element matches it (path.Match). A rename is selected by either name.
+	// Path selects the names that contain it. If Path has a * or ?, it selects the names whose last
+	// element matches it (path.Match). A rename is selected by either name.
 	Path string
 	Op   Operation
-	// The first After matching calls pass. Then the rule applies to Times calls, or to all if Times is 0.
+	// The first After matching calls pass. Then the rule applies to Times calls, or to all if Times
+	// is 0.
 	After, Times int
 
 	// Delay is the time to wait, on the clock, before the call.
 	Delay time.Duration
 	// Hook runs before the call, without a lock.
 	Hook func(op Operation, name string)
-	// Err is returned instead of making the call. A failed sync of a Mem's file also marks its dirty pages clean, as Linux
-	// does.
+	// Err is returned instead of making the call. A failed sync of a Mem's file also marks its
+	// dirty pages clean, as Linux does.
 	Err error
 	// Short is the number of bytes written before a write fails with Err.
 	Short int
 }
 
-// Fault wraps a file system and injects faults by rules; the first rule that matches a call applies. Reads through OSFile
-// (sendfile) bypass it, so OSFile returns nil while a rule matches reads of the file.
+// Fault wraps a file system and injects faults by rules; the first rule that matches a call
+// applies. Reads through OSFile (sendfile) bypass it, so OSFile returns nil while a rule matches
+// reads of the file.
 type Fault struct {
 	under FS
 	clock clock.Clock

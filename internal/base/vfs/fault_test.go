@@ -139,8 +139,8 @@ func TestOSFileHiddenWhereReadsFail(t *testing.T) {
 	}
 }
 
-// TestFailedWriteback checks that a failed background write is reported once to each descriptor that was open, and not to later
-// ones.
+// TestFailedWriteback checks that a failed background write is reported once to each descriptor
+// that was open, and not to later ones.
 func TestFailedWriteback(t *testing.T) {
 	m := NewMem(0)
 	writeFile(t, m, "a", []byte("durable"), true)

@@ -17,12 +17,16 @@ import (
 // ErrKilled is returned by every call after the simulated process of a [Mem] was killed.
 var ErrKilled = errors.New("simulated process was killed")
 
-// Mem is one process's view of an in-memory file system that can crash. [Mem.Kill] and [Mem.PowerLoss] end the process and return the view of the next process. The old view and its open files return ErrKilled, so goroutines that outlive the crash cannot change what the next process reads.
+// Mem is one process's view of an in-memory file system that can crash. [Mem.Kill] and
+// [Mem.PowerLoss] end the process and return the view of the next process. The old view and its
+// open files return ErrKilled, so goroutines that outlive the crash cannot change what the next
+// process reads.
 //
-// Writes go to the page cache, in pages of 4 KiB. Sync and Datasync write a file's dirty pages and size to the disk, SyncDir
-// the entries of a directory. The model is as hostile as POSIX allows: syncing a file does not make its name durable, each
-// unsynced page and name survives or not independently, and a page that was not synced may have any content that it had since
-// the last sync. A rename is atomic, and changes of one name reach the disk in order.
+// Writes go to the page cache, in pages of 4 KiB. Sync and Datasync write a file's dirty pages and
+// size to the disk, SyncDir the entries of a directory. The model is as hostile as POSIX allows:
+// syncing a file does not make its name durable, each unsynced page and name survives or not
+// independently, and a page that was not synced may have any content that it had since the last
+// sync. A rename is atomic, and changes of one name reach the disk in order.
 //
 // The methods that FS does not have are for tests.
 type Mem struct {
@@ -63,7 +67,8 @@ func (d *disk) newProcess() *Mem {
 	return d.process
 }
 
-// enter starts a call that changes nothing. Unless it returns an error, the caller must unlock disk.mu.
+// enter starts a call that changes nothing. Unless it returns an error, the caller must unlock
+// disk.mu.
 func (m *Mem) enter(op, name string) error {
 	m.disk.mu.Lock()
 	if m.dead {
@@ -73,8 +78,8 @@ func (m *Mem) enter(op, name string) error {
 	return nil
 }
 
-// mutate runs a call that changes something. do gets the share of the work to complete: less than 1 if the process dies during
-// the call.
+// mutate runs a call that changes something. do gets the share of the work to complete: less than 1
+// if the process dies during the call.
 func (m *Mem) mutate(op, name string, do func(share float64) error) error {
 	if err := m.enter(op, name); err != nil {
 		return err

@@ -11,18 +11,21 @@ import (
 const (
 	pageSize   = 4096
 	sectorSize = 512
-	// pageHistory is how many earlier versions of a dirty page are kept; a power loss may leave any of them.
+	// pageHistory is how many earlier versions of a dirty page are kept; a power loss may leave any
+	// of them.
 	pageHistory = 4
 )
 
-// content is the content of a file: the pages on the disk and the page cache over them. Pages are immutable, so disk, cache,
-// history and clones share them. A missing page is a hole and reads as zeros.
+// content is the content of a file: the pages on the disk and the page cache over them. Pages are
+// immutable, so disk, cache, history and clones share them. A missing page is a hole and reads as
+// zeros.
 type content struct {
 	size int64
-	// cache has the pages that differ from the disk: dirty pages, and pages that a failed sync marked clean without writing them. A nil page is a hole.
+	// cache has the pages that differ from the disk: dirty pages, and pages that a failed sync
+	// marked clean without writing them. A nil page is a hole.
 	cache map[int64][]byte
-	// dirty has the earlier versions of each dirty page since the last sync, oldest first: the kernel may have written any of
-	// them.
+	// dirty has the earlier versions of each dirty page since the last sync, oldest first: the
+	// kernel may have written any of them.
 	dirty map[int64][][]byte
 	// sizes has the earlier sizes since the last sync.
 	sizes []int64
@@ -137,7 +140,8 @@ func (c *content) truncate(d *disk, size int64) {
 	c.setSize(size)
 }
 
-// sync writes the dirty pages and the size to the disk, but not the pages that an earlier failed sync marked clean.
+// sync writes the dirty pages and the size to the disk, but not the pages that an earlier failed
+// sync marked clean.
 func (c *content) sync() {
 	for i := range c.dirty {
 		c.writePage(i, c.cache[i])
@@ -161,8 +165,8 @@ func (c *content) writePage(i int64, p []byte) {
 // loseDirty does what Linux does when a sync fails: it marks the pages clean without writing them.
 func (c *content) loseDirty() { clear(c.dirty) }
 
-// drop drops the clean pages that lie completely in the range, as POSIX_FADV_DONTNEED does. A range up to the end includes the
-// last page.
+// drop drops the clean pages that lie completely in the range, as POSIX_FADV_DONTNEED does. A range
+// up to the end includes the last page.
 func (c *content) drop(d *disk, offset, length int64) {
 	end := offset + length
 	if length == 0 || end >= c.size {
@@ -188,7 +192,8 @@ func (c *content) forget(i int64) int64 {
 	return grown
 }
 
-// lose simulates a power loss: each dirty page has its last synced version, its newest version, a version in between, or a mix of these by sectors.
+// lose simulates a power loss: each dirty page has its last synced version, its newest version, a
+// version in between, or a mix of these by sectors.
 func (c *content) lose(rng *rand.Rand, keep float64) {
 	dirty := make([]int64, 0, len(c.dirty))
 	for i := range c.dirty {

@@ -8,7 +8,8 @@ import (
 	"slices"
 )
 
-// Kill ends the process like kill -9: the page cache survives. It returns the view of the next process.
+// Kill ends the process like kill -9: the page cache survives. It returns the view of the next
+// process.
 func (m *Mem) Kill() *Mem {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
@@ -16,7 +17,9 @@ func (m *Mem) Kill() *Mem {
 	return m.disk.newProcess()
 }
 
-// PowerLoss ends the process and drops the page cache: a subset of the unsynced pages, sizes and names, chosen by rng, is lost; all of them if rng is nil. This includes the writes of processes that were killed earlier. It returns the view of the first process after the reboot.
+// PowerLoss ends the process and drops the page cache: a subset of the unsynced pages, sizes and
+// names, chosen by rng, is lost; all of them if rng is nil. This includes the writes of processes
+// that were killed earlier. It returns the view of the first process after the reboot.
 func (m *Mem) PowerLoss(rng *rand.Rand) *Mem {
 	d := m.disk
 	d.mu.Lock()
@@ -24,7 +27,8 @@ func (m *Mem) PowerLoss(rng *rand.Rand) *Mem {
 	d.process.dieLocked()
 	d.boots++
 
-	// The odds differ from crash to crash, so that some crashes lose everything and some lose nothing.
+	// The odds differ from crash to crash, so that some crashes lose everything and some lose
+	// nothing.
 	keepNames, keepPages := odds(rng), odds(rng)
 	dropped := map[slot]bool{}
 	for _, c := range d.pending {
@@ -105,15 +109,16 @@ func (n *node) closeAll(d *disk) {
 // Died returns a channel that is closed when the process dies.
 func (m *Mem) Died() <-chan struct{} { return m.died }
 
-// KillAfter kills the process during its n-th mutating call from here (1 is the next). A write is done in part, any other call
-// completely or not at all. rng must not be used elsewhere until then.
+// KillAfter kills the process during its n-th mutating call from here (1 is the next). A write is
+// done in part, any other call completely or not at all. rng must not be used elsewhere until then.
 func (m *Mem) KillAfter(n int64, rng *rand.Rand) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	m.killAt, m.killRand = m.operations+n, rng
 }
 
-// Operations returns the number of mutating calls: creates, writes, truncates, renames, removes and syncs.
+// Operations returns the number of mutating calls: creates, writes, truncates, renames, removes and
+// syncs.
 func (m *Mem) Operations() int64 {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
@@ -134,8 +139,9 @@ func (m *Mem) Used() int64 {
 	return m.disk.used * pageSize
 }
 
-// FailWriteback simulates a failed background write of a file's dirty pages: they are marked clean, and the next sync through
-// each descriptor that is open now fails. It reports whether there were dirty pages.
+// FailWriteback simulates a failed background write of a file's dirty pages: they are marked clean,
+// and the next sync through each descriptor that is open now fails. It reports whether there were
+// dirty pages.
 func (m *Mem) FailWriteback(name string) (lost bool, err error) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
@@ -163,8 +169,8 @@ func (m *Mem) Corrupt(name string, offset int64, mask byte) error {
 	})
 }
 
-// Rot flips the bits on the disk only: the page cache keeps the old content until it is dropped. The page must have been
-// synced.
+// Rot flips the bits on the disk only: the page cache keeps the old content until it is dropped.
+// The page must have been synced.
 func (m *Mem) Rot(name string, offset int64, mask byte) error {
 	return m.corrupt(name, offset, mask, func(n *node, i int64, flip func([]byte) []byte) {
 		if _, cached := n.cache[i]; !cached {

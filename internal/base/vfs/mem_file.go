@@ -15,7 +15,10 @@ type memFile struct {
 	writable bool
 	// Guarded by disk.mu.
 	closed bool
-	// reported is the number of failed writebacks of the file that this descriptor has reported, or that happened before it was opened. A later failure is returned by the descriptor's next sync, once, as on Linux (errseq_t). Linux may also report an earlier failure that no descriptor has reported yet.
+	// reported is the number of failed writebacks of the file that this descriptor has reported, or
+	// that happened before it was opened. A later failure is returned by the descriptor's next
+	// sync, once, as on Linux (errseq_t). Linux may also report an earlier failure that no
+	// descriptor has reported yet.
 	reported int
 }
 
@@ -28,7 +31,8 @@ func (f *memFile) Name() string { return f.name }
 
 func (f *memFile) OSFile() *os.File { return nil }
 
-// enter starts a call that changes nothing. Unless it returns an error, the caller must unlock disk.mu.
+// enter starts a call that changes nothing. Unless it returns an error, the caller must unlock
+// disk.mu.
 func (f *memFile) enter(op string) error {
 	if err := f.m.enter(op, f.name); err != nil {
 		return err

@@ -209,7 +209,8 @@ func (d *disk) mkdirAll(name string) error {
 	return nil
 }
 
-// syncNames makes the changes of a directory durable, and the older changes of other directories that they depend on.
+// syncNames makes the changes of a directory durable, and the older changes of other directories
+// that they depend on.
 func (d *disk) syncNames(dir *node) {
 	forced := make([]bool, len(d.pending))
 	slots := map[slot]bool{}

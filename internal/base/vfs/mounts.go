@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Unmounted returns the mount point at or above dir that /etc/fstab lists and that is not mounted; "" if there is none, or if
-// the system has no such files.
+// Unmounted returns the mount point at or above dir that /etc/fstab lists and that is not mounted;
+// "" if there is none, or if the system has no such files.
 func Unmounted(dir string) string {
 	fstab, err := os.ReadFile("/etc/fstab")
 	if err != nil {
@@ -33,7 +33,8 @@ func resolve(dir string) string {
 	return filepath.Join(resolve(filepath.Dir(dir)), filepath.Base(dir))
 }
 
-// unmounted finds the innermost mount point above dir in fstab(5), and looks for it in proc_pid_mountinfo(5).
+// unmounted finds the innermost mount point above dir in fstab(5), and looks for it in
+// proc_pid_mountinfo(5).
 func unmounted(fstab, mounts, dir string) string {
 	expected := ""
 	for line := range strings.Lines(fstab) {

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// RaiseOpenFiles raises the process's limit of open files (ulimit -n) to need, or as far as permitted, and returns it.
+// RaiseOpenFiles raises the process's limit of open files (ulimit -n) to need, or as far as
+// permitted, and returns it.
 func RaiseOpenFiles(need int) (int, error) {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -40,8 +41,8 @@ const (
 	openWarning = 10 * time.Second
 )
 
-// Patient wraps a file system so that calls that fail because too many files are open, in this process or on the machine, are
-// retried for up to openPatience.
+// Patient wraps a file system so that calls that fail because too many files are open, in this
+// process or on the machine, are retried for up to openPatience.
 func Patient(under FS, c clock.Clock, logger *slog.Logger) FS {
 	return &patient{FS: under, clock: c, log: logger}
 }

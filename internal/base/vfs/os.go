@@ -129,7 +129,8 @@ func statfs(name string) (unix.Statfs_t, error) {
 	}
 }
 
-// osFile implements File on os.File. ReadAt and WriteAt are pread and pwrite, complete or with an error.
+// osFile implements File on os.File. ReadAt and WriteAt are pread and pwrite, complete or with an
+// error.
 type osFile struct{ *os.File }
 
 func openOS(name string, flag int) (File, error) {
@@ -184,7 +185,9 @@ func (f osFile) Modified() (time.Time, error) {
 	return time.Unix(st.Mtim.Unix()), err
 }
 
-// ReadOnce reads from a file without adding pages to the page cache; cached pages stay. It returns how many bytes it has read, 0 if the file does not support such reads. Read the rest with ReadAt, which also reports errors.
+// ReadOnce reads from a file without adding pages to the page cache; cached pages stay. It returns
+// how many bytes it has read, 0 if the file does not support such reads. Read the rest with ReadAt,
+// which also reports errors.
 func ReadOnce(f File, b []byte, offset int64) int {
 	if f, ok := f.(osFile); ok {
 		return readOnce(f.File, b, offset)
@@ -194,8 +197,8 @@ func ReadOnce(f File, b []byte, offset int64) int {
 
 func (f osFile) OSFile() *os.File { return f.File }
 
-// control runs a system call on the descriptor of f, which cannot be closed meanwhile, and repeats it after EINTR. The error
-// names the file.
+// control runs a system call on the descriptor of f, which cannot be closed meanwhile, and repeats
+// it after EINTR. The error names the file.
 func control(f *os.File, op string, call func(fd int) error) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
@@ -218,7 +221,8 @@ func control(f *os.File, op string, call func(fd int) error) error {
 	return nil
 }
 
-// HasName reports whether an open file that was removed under one name has another name (a hard link).
+// HasName reports whether an open file that was removed under one name has another name (a hard
+// link).
 func HasName(f File) bool {
 	in := f.OSFile()
 	if in == nil {

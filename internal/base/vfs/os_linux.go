@@ -28,7 +28,9 @@ func writeBack(f *os.File, offset, length int64) error {
 	return err
 }
 
-// keepsPages reports whether the pages are still dirty after an error of sync_file_range: the call is not available, as in some sandboxes, or the kernel has no memory for the requests. A sync would retry in that case, but this call does not.
+// keepsPages reports whether the pages are still dirty after an error of sync_file_range: the call
+// is not available, as in some sandboxes, or the kernel has no memory for the requests. A sync
+// would retry in that case, but this call does not.
 func keepsPages(err error) bool {
 	for _, harmless := range []error{unix.ENOSYS, unix.EINVAL, unix.ESPIPE, unix.EPERM, unix.ENOTSUP, unix.ENOMEM, unix.EAGAIN} {
 		if errors.Is(err, harmless) {
@@ -52,8 +54,8 @@ func readOnce(f *os.File, b []byte, offset int64) (n int) {
 	return max(n, 0)
 }
 
-// blockSize returns the unit of the block counts of statfs, in bytes: f_frsize. f_bsize is the preferred I/O size, which is larger
-// on FUSE, virtiofs and NFS.
+// blockSize returns the unit of the block counts of statfs, in bytes: f_frsize. f_bsize is the
+// preferred I/O size, which is larger on FUSE, virtiofs and NFS.
 func blockSize(st *unix.Statfs_t) int64 {
 	if st.Frsize > 0 {
 		return int64(st.Frsize)

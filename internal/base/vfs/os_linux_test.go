@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// virtiofs and FUSE report a preferred I/O size that is not the unit of the counts; older file systems leave f_frsize zero.
+// virtiofs and FUSE report a preferred I/O size that is not the unit of the counts; older file
+// systems leave f_frsize zero.
 func TestBlockSize(t *testing.T) {
 	for _, c := range []struct {
 		bsize, frsize, want int64
@@ -20,7 +21,8 @@ func TestBlockSize(t *testing.T) {
 	}
 }
 
-// TestLinkNew tests the way to rename files on NFS, which may repeat a request after a lost response.
+// TestLinkNew tests the way to rename files on NFS, which may repeat a request after a lost
+// response.
 func TestLinkNew(t *testing.T) {
 	a, b := t.TempDir()+"/a", t.TempDir()+"/b"
 	for _, name := range []string{a, b} {
@@ -46,7 +48,8 @@ func TestKeepsPages(t *testing.T) {
 	}
 }
 
-// TestCapacityWithoutReservedBlocks: what is neither free nor occupied is not counted, so that a disk whose free space is used up is 100 % full.
+// TestCapacityWithoutReservedBlocks: what is neither free nor occupied is not counted, so that a
+// disk whose free space is used up is 100 % full.
 func TestCapacityWithoutReservedBlocks(t *testing.T) {
 	dir := t.TempDir()
 	capacity, err := OS{}.Capacity(dir)

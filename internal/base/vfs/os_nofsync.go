@@ -2,5 +2,6 @@
 
 package vfs
 
-// neverSync disables syncs in the build that test/powercut uses to verify that it detects missing syncs.
+// neverSync disables syncs in the build that test/powercut uses to verify that it detects missing
+// syncs.
 const neverSync = true

@@ -23,8 +23,8 @@ func datasyncFile(f *os.File) error { return f.Sync() }
 // writeBack does nothing: there is no such system call.
 func writeBack(*os.File, int64, int64) error { return nil }
 
-// dropCache does nothing: there is no such system call, and the pages that it guards against (marked clean by a failed fsync) are
-// specific to Linux.
+// dropCache does nothing: there is no such system call, and the pages that it guards against
+// (marked clean by a failed fsync) are specific to Linux.
 func dropCache(*os.File, int64, int64) error { return nil }
 
 func blockSize(st *unix.Statfs_t) int64 { return int64(st.Bsize) }

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/crc32c"
 )
 
-// TempSuffix ends the name under which ReplaceFile writes the new content. A crash may leave such a file behind.
+// TempSuffix ends the name under which ReplaceFile writes the new content. A crash may leave such a
+// file behind.
 const TempSuffix = ".tmp"
 
 // smallFileMax bounds the size of a file for ReadFile, in bytes.
@@ -19,7 +20,9 @@ const smallFileMax = 1 << 30
 // ErrTooLarge is returned by ReadFile for a file larger than smallFileMax.
 var ErrTooLarge = errors.New("file too large")
 
-// ReplaceFile replaces the content of a small file, or creates it, atomically and durably: it writes a temporary file, syncs it, renames it and syncs the directory. After an error the file has the old or the new content, and a later power loss may switch it to the other.
+// ReplaceFile replaces the content of a small file, or creates it, atomically and durably: it
+// writes a temporary file, syncs it, renames it and syncs the directory. After an error the file
+// has the old or the new content, and a later power loss may switch it to the other.
 func ReplaceFile(fsys FS, name string, content []byte) error {
 	temp := name + TempSuffix
 	if err := fsys.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -66,7 +69,8 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	return b, nil
 }
 
-// Format describes the framing that the small files of a node share: they begin with an 8-byte magic and a 2-byte version, and end with the CRC-32C of all preceding bytes.
+// Format describes the framing that the small files of a node share: they begin with an 8-byte
+// magic and a 2-byte version, and end with the CRC-32C of all preceding bytes.
 type Format struct {
 	Magic      string
 	Version    uint16

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// A crash at any point leaves the old or the new content, and nothing that prevents the next replacement.
+// A crash at any point leaves the old or the new content, and nothing that prevents the next
+// replacement.
 func TestReplaceFileIsAtomic(t *testing.T) {
 	found := map[string]int{}
 	for seed := range uint64(300) {

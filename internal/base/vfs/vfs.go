@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// FS is a file system. Names are slash-separated paths. Errors satisfy errors.Is with fs.ErrNotExist, fs.ErrExist,
-// syscall.ENOSPC and syscall.EIO, as those of package os do, and name the path.
+// FS is a file system. Names are slash-separated paths. Errors satisfy errors.Is with
+// fs.ErrNotExist, fs.ErrExist, syscall.ENOSPC and syscall.EIO, as those of package os do, and name
+// the path.
 //
-// Creating, renaming and removing a name are durable only after SyncDir of its directory; a new directory is durable only after
-// SyncDir of its parent.
+// Creating, renaming and removing a name are durable only after SyncDir of its directory; a new
+// directory is durable only after SyncDir of its parent.
 type FS interface {
 	// Open opens an existing file for reading.
 	Open(name string) (File, error)
@@ -23,7 +24,8 @@ type FS interface {
 	RemoveAll(name string) error
 	// Rename replaces newName if it exists.
 	Rename(oldName, newName string) error
-	// RenameNew renames a file; fs.ErrExist if newName exists. After a crash a network file system may have both names.
+	// RenameNew renames a file; fs.ErrExist if newName exists. After a crash a network file system
+	// may have both names.
 	RenameNew(oldName, newName string) error
 	MkdirAll(name string) error
 	// ReadDir returns the names in a directory, sorted.
@@ -31,13 +33,17 @@ type FS interface {
 	Stat(name string) (Info, error)
 	// SyncDir makes the directory's entries durable.
 	SyncDir(name string) error
-	// Lock takes an exclusive lock on a file, which it creates if necessary, until the returned Closer is closed or the process ends. The error is ErrLocked if the lock is taken.
+	// Lock takes an exclusive lock on a file, which it creates if necessary, until the returned
+	// Closer is closed or the process ends. The error is ErrLocked if the lock is taken.
 	Lock(name string) (io.Closer, error)
-	// Free returns the space available to an unprivileged writer on the file system of name, in bytes.
+	// Free returns the space available to an unprivileged writer on the file system of name, in
+	// bytes.
 	Free(name string) (int64, error)
-	// Capacity returns the total space for an unprivileged writer on the file system of name, in bytes.
+	// Capacity returns the total space for an unprivileged writer on the file system of name, in
+	// bytes.
 	Capacity(name string) (int64, error)
-	// Boot identifies the page cache: it changes when the machine restarts, and unsynced writes may be lost. The result is empty if the boot is unknown.
+	// Boot identifies the page cache: it changes when the machine restarts, and unsynced writes may
+	// be lost. The result is empty if the boot is unknown.
 	Boot() string
 	// Now returns the time of the clock that modification times are taken from.
 	Now() time.Time
@@ -52,8 +58,8 @@ type Info struct {
 	Modified time.Time
 }
 
-// File is an open file. ReadAt and WriteAt may run concurrently. Writes go to the page cache; only Sync and Datasync make them
-// durable.
+// File is an open file. ReadAt and WriteAt may run concurrently. Writes go to the page cache; only
+// Sync and Datasync make them durable.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -63,15 +69,18 @@ type File interface {
 	Truncate(size int64) error
 	// Sync is fsync: it writes the content and the whole inode.
 	Sync() error
-	// Datasync is fdatasync: it writes the content and the metadata needed to read it back, such as the size.
+	// Datasync is fdatasync: it writes the content and the metadata needed to read it back, such as
+	// the size.
 	Datasync() error
-	// WriteBack starts to write the dirty pages of a range to the disk (sync_file_range). It does not wait for them and makes nothing durable, but leaves less work for the next sync. After an error pages may be lost, as after a failed sync.
+	// WriteBack starts to write the dirty pages of a range to the disk (sync_file_range). It does
+	// not wait for them and makes nothing durable, but leaves less work for the next sync. After an
+	// error pages may be lost, as after a failed sync.
 	WriteBack(offset, length int64) error
-	// DropCache drops the clean cached pages of a range (POSIX_FADV_DONTNEED), so that the next read comes from the disk.
-	// length 0 means to the end.
+	// DropCache drops the clean cached pages of a range (POSIX_FADV_DONTNEED), so that the next
+	// read comes from the disk. length 0 means to the end.
 	DropCache(offset, length int64) error
-	// Cached reports whether a range that is not empty is in the page cache, so that reading it does
-	// not involve the disk. It returns false if that is unknown.
+	// Cached reports whether a range that is not empty is in the page cache, so that reading it
+	// does not involve the disk. It returns false if that is unknown.
 	Cached(offset, length int64) bool
 	// Modified returns the time of the last write to the content, by any process.
 	Modified() (time.Time, error)

@@ -9,8 +9,8 @@ import (
 // ErrCanceled is returned when the done channel is closed while Acquire waits.
 var ErrCanceled = errors.New("canceled while waiting for memory")
 
-// Budget limits the memory that is reserved by many connections. Callers that need more than is available wait in a queue, so that small
-// requests do not starve a large one.
+// Budget limits the memory that is reserved by many connections. Callers that need more than is
+// available wait in a queue, so that small requests do not starve a large one.
 type Budget struct {
 	limit   int64
 	used    atomic.Int64
@@ -55,7 +55,8 @@ func (b *Budget) take(n int64) bool {
 // Force reserves n bytes, even beyond the limit, for memory that is already allocated.
 func (b *Budget) Force(n int64) { b.used.Add(n) }
 
-// Acquire reserves n bytes. It waits until they are available, or returns ErrCanceled once done is closed. n must not exceed the limit.
+// Acquire reserves n bytes. It waits until they are available, or returns ErrCanceled once done is
+// closed. n must not exceed the limit.
 func (b *Budget) Acquire(n int64, done <-chan struct{}) error {
 	if b.TryAcquire(n) {
 		return nil

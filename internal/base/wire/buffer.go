@@ -11,8 +11,8 @@ type Buffer struct {
 	class int // size class; -1 if it is too large for the pool
 }
 
-// There are four size classes per power of two, from 512 B to 8 MiB, so that at most a fifth of a buffer is unused. Larger buffers are not
-// pooled.
+// There are four size classes per power of two, from 512 B to 8 MiB, so that at most a fifth of a
+// buffer is unused. Larger buffers are not pooled.
 const (
 	minBufferBits = 9
 	maxBufferBits = 23
@@ -57,7 +57,8 @@ func (p *Buffers) Free(b *Buffer) {
 	if b == nil {
 		return
 	}
-	// If the owner has appended beyond the capacity, B has a size chosen by the runtime: use the largest class that fits into it.
+	// If the owner has appended beyond the capacity, B has a size chosen by the runtime: use the
+	// largest class that fits into it.
 	if class := classOf(cap(b.B)); class >= 0 {
 		if classSize(class) > cap(b.B) {
 			class--

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// BenchmarkExchange sends a small request over loopback, receives it as FrameReader does, finds nothing more, and sends a response.
+// BenchmarkExchange sends a small request over loopback, receives it as FrameReader does, finds
+// nothing more, and sends a response.
 func BenchmarkExchange(b *testing.B) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

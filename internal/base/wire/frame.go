@@ -4,7 +4,11 @@ import "fmt"
 
 // Frames is the memory for request frames: a limit for all of them, and a pool of buffers.
 //
-// The limit is divided, so that large frames do not block smaller ones: small and medium frames have reserved parts, which they use when the common part is full. A frame that is only partially received reserves memory for its beginning from another part; before it needs more, it reserves memory for its whole size. While it waits, the frame holds no memory of the part that it waits for, so that partially received frames cannot deadlock.
+// The limit is divided, so that large frames do not block smaller ones: small and medium frames
+// have reserved parts, which they use when the common part is full. A frame that is only partially
+// received reserves memory for its beginning from another part; before it needs more, it reserves
+// memory for its whole size. While it waits, the frame holds no memory of the part that it waits
+// for, so that partially received frames cannot deadlock.
 type Frames struct {
 	Buffers
 	large     *Budget // for all frames
@@ -17,7 +21,8 @@ type Frames struct {
 // SmallFrame is the largest frame that counts as small, in bytes.
 const SmallFrame = 64 << 10
 
-// NewFrames returns memory for frames of limit bytes in total. The largest frame is [Frames.MaxFrame].
+// NewFrames returns memory for frames of limit bytes in total. The largest frame is
+// [Frames.MaxFrame].
 func NewFrames(limit int64) *Frames {
 	part := limit / 32
 	return &Frames{
@@ -38,7 +43,8 @@ func (f *Frames) Waiting() bool {
 // MaxFrame returns the size of the largest possible frame, in bytes.
 func (f *Frames) MaxFrame() int64 { return f.large.limit }
 
-// Frame is a request without its length prefix. The caller of FrameReader.Next owns it until Release.
+// Frame is a request without its length prefix. The caller of FrameReader.Next owns it until
+// Release.
 type Frame struct {
 	Bytes    []byte
 	frames   *Frames

@@ -13,10 +13,12 @@ const (
 	maxProven  = 4 << 20  // largest buffer allocated up front, once a frame of that size has arrived
 )
 
-// FrameReader reads frames from a connection. While it waits for a frame on a plain socket, it uses no buffer. The buffer of a frame grows with
-// the bytes received, so that a length prefix alone allocates no memory.
+// FrameReader reads frames from a connection. While it waits for a frame on a plain socket, it uses
+// no buffer. The buffer of a frame grows with the bytes received, so that a length prefix alone
+// allocates no memory.
 //
-// Next must be called from one goroutine at a time; BytesRead and Partial may be called concurrently.
+// Next must be called from one goroutine at a time; BytesRead and Partial may be called
+// concurrently.
 type FrameReader struct {
 	conn   net.Conn
 	raw    syscall.RawConn // nil if conn is not a plain socket; the reader then uses no chunks
@@ -63,13 +65,15 @@ func (r *FrameReader) SetLimit(limit int32) { r.limit = limit }
 // BytesRead returns the number of bytes received.
 func (r *FrameReader) BytesRead() int64 { return r.bytes.Load() }
 
-// Partial returns the size of the frame that the client has sent partially, and the number of its bytes that have arrived; 0 if there is none.
+// Partial returns the size of the frame that the client has sent partially, and the number of its
+// bytes that have arrived; 0 if there is none.
 func (r *FrameReader) Partial() (size, arrived int64) {
 	return r.progress.size.Load(), r.progress.arrived.Load()
 }
 
-// Next reads the next frame into f. It returns io.EOF if the connection ends before a frame, io.ErrUnexpectedEOF if it ends inside one, a
-// *[FrameSizeError], [ErrCanceled] if done is closed while it waits for memory, or an error of the connection.
+// Next reads the next frame into f. It returns io.EOF if the connection ends before a frame,
+// io.ErrUnexpectedEOF if it ends inside one, a *[FrameSizeError], [ErrCanceled] if done is closed
+// while it waits for memory, or an error of the connection.
 func (r *FrameReader) Next(f *Frame, done <-chan struct{}) error {
 	if err := r.readHeader(); err != nil {
 		return err
@@ -183,7 +187,8 @@ func (r *FrameReader) readRest(f *Frame, n, room, size int, done <-chan struct{}
 	return nil
 }
 
-// grow replaces the buffer of a frame, of which n bytes have arrived, with a buffer of 4n bytes. Before the first growth, it reserves memory for the whole frame.
+// grow replaces the buffer of a frame, of which n bytes have arrived, with a buffer of 4n bytes.
+// Before the first growth, it reserves memory for the whole frame.
 func (r *FrameReader) grow(f *Frame, n, size int, done <-chan struct{}) (room int, err error) {
 	room = min(size, 4*n)
 	if f.reserved < int64(size) {

@@ -9,7 +9,8 @@ import (
 // GuardLimits bound the memory of a decoded request, beside its frame.
 type GuardLimits struct {
 	MaxDecoded int64 // bytes
-	// A decoded request may use Free bytes, plus Amplification bytes for each byte of its body. The smallest useful element, a topic name in Metadata, needs about ten bytes per byte.
+	// A decoded request may use Free bytes, plus Amplification bytes for each byte of its body. The
+	// smallest useful element, a topic name in Metadata, needs about ten bytes per byte.
 	Free          int64
 	Amplification int64
 	// MaxTags bounds the tagged fields of one structure. Kafka defines fewer than ten in each.
@@ -48,7 +49,10 @@ const (
 	tagMapBytes     = 512 // map, for the first unknown tag of a structure
 )
 
-// Check checks the body of a request against its schema, without allocating memory. It returns a *[Refusal] for lengths and counts that exceed the body, for too many tagged fields, and for requests that would need too much memory once decoded. It returns [ErrNoSchema] if the key or version is unknown. If a body passes, kmsg decodes it without an error.
+// Check checks the body of a request against its schema, without allocating memory. It returns a
+// *[Refusal] for lengths and counts that exceed the body, for too many tagged fields, and for
+// requests that would need too much memory once decoded. It returns [ErrNoSchema] if the key or
+// version is unknown. If a body passes, kmsg decodes it without an error.
 func Check(key, version int16, body []byte, limits *GuardLimits) (Cost, error) {
 	p := programOf(key, version)
 	if p == nil {

@@ -103,7 +103,8 @@ func TestSchemasMatchKmsg(t *testing.T) {
 	}
 }
 
-// Every prefix of a request is refused, which also shows that no field is missing at the end of a schema.
+// Every prefix of a request is refused, which also shows that no field is missing at the end of a
+// schema.
 func TestTruncatedBody(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for i := range schemas {
@@ -183,7 +184,8 @@ func decodesWithinCost(t *testing.T, key, version int16, body []byte, limits *Gu
 	return true
 }
 
-// decodedSize returns the size of elements and strings in a decoded structure. Byte slices do not count, because they point into the frame.
+// decodedSize returns the size of elements and strings in a decoded structure. Byte slices do not
+// count, because they point into the frame.
 func decodedSize(v reflect.Value) int64 {
 	var n int64
 	switch v.Kind() {
@@ -253,7 +255,8 @@ func TestInvalidCounts(t *testing.T) {
 	}
 }
 
-// Requests with many minimal elements are refused, because they would need much more memory than their frame once decoded.
+// Requests with many minimal elements are refused, because they would need much more memory than
+// their frame once decoded.
 func TestAmplification(t *testing.T) {
 	limits := DefaultGuardLimits()
 	for _, tt := range []struct {
@@ -288,7 +291,8 @@ func TestAmplification(t *testing.T) {
 	}
 }
 
-// The default limits accept large requests of normal clients: 10,000 topics with short names, and a fetch of 20,000 partitions.
+// The default limits accept large requests of normal clients: 10,000 topics with short names, and a
+// fetch of 20,000 partitions.
 func TestLargeRequests(t *testing.T) {
 	limits := DefaultGuardLimits()
 	metadata := kmsg.NewPtrMetadataRequest()

@@ -25,14 +25,16 @@ const maxHeaderTags = 64
 
 const (
 	apiVersionsKey = 18
-	// MinHeader is the size of key, version and correlation ID, which all request headers have, in bytes.
+	// MinHeader is the size of key, version and correlation ID, which all request headers have, in
+	// bytes.
 	MinHeader = 8
 )
 
-// ParseHeader parses a request header without allocating memory. If it returns an error, the fields that could be parsed are set.
+// ParseHeader parses a request header without allocating memory. If it returns an error, the fields
+// that could be parsed are set.
 //
-// It supports header versions 1 and 2 (with tagged fields). The client ID is never compact (KIP-511). Only ControlledShutdown version 0, which
-// is not supported, has header version 0.
+// It supports header versions 1 and 2 (with tagged fields). The client ID is never compact
+// (KIP-511). Only ControlledShutdown version 0, which is not supported, has header version 0.
 func ParseHeader(frame []byte) (Header, error) {
 	if len(frame) < MinHeader {
 		return Header{}, ErrShortHeader

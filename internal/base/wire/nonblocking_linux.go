@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readNow and WriteNow do not announce the system call to the scheduler: the sockets are non-blocking, and the scheduler would start another
-// thread if the call takes longer. recvfrom and sendto take less time than read and write, which are for any file.
+// readNow and WriteNow do not announce the system call to the scheduler: the sockets are
+// non-blocking, and the scheduler would start another thread if the call takes longer. recvfrom and
+// sendto take less time than read and write, which are for any file.
 
 // readNow reads available bytes, or returns EAGAIN.
 func readNow(fd uintptr, p []byte) (int, error) {
@@ -28,7 +29,8 @@ func WriteNow(fd uintptr, p []byte) (int, error) {
 	return int(n), nil
 }
 
-// WriteMore is like WriteNow, but the kernel waits for more data before it sends an incomplete packet.
+// WriteMore is like WriteNow, but the kernel waits for more data before it sends an incomplete
+// packet.
 func WriteMore(fd uintptr, p []byte) (int, error) {
 	return unix.SendmsgN(int(fd), p, nil, nil, unix.MSG_NOSIGNAL|unix.MSG_MORE)
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// BeginResponse appends four bytes for the length of the frame, which EndResponse sets, and the response header. ApiVersions always has header
-// version 0, so that all clients can read it (KIP-511).
+// BeginResponse appends four bytes for the length of the frame, which EndResponse sets, and the
+// response header. ApiVersions always has header version 0, so that all clients can read it
+// (KIP-511).
 func BeginResponse(dst []byte, key, version int16, correlationID int32) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint32(dst, uint32(correlationID))
@@ -18,8 +19,8 @@ func BeginResponse(dst []byte, key, version int16, correlationID int32) []byte {
 	return dst
 }
 
-// EndResponse sets the length of the response that starts at buf[start]. more is the length of the parts that follow and are not in buf, in
-// bytes.
+// EndResponse sets the length of the response that starts at buf[start]. more is the length of the
+// parts that follow and are not in buf, in bytes.
 func EndResponse(buf []byte, start int, more int64) {
 	binary.BigEndian.PutUint32(buf[start:], uint32(int64(len(buf)-start-4)+more))
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// schema describes a request: its fields in wire order, and the versions that have them. The schemas in schema_table.go are compiled to one
-// program for each version.
+// schema describes a request: its fields in wire order, and the versions that have them. The
+// schemas in schema_table.go are compiled to one program for each version.
 type schema struct {
 	key      int16
 	name     string
@@ -36,7 +36,8 @@ const (
 
 type field struct {
 	kind fieldKind
-	// In bytes: the size of a fixedField on the wire, of a decoded element for arrays and optionalField, or of a pointer for strings.
+	// In bytes: the size of a fixedField on the wire, of a decoded element for arrays and
+	// optionalField, or of a pointer for strings.
 	size       int64
 	since, til int16
 	tag        uint32
@@ -94,7 +95,8 @@ func (s *schema) compile() {
 	}
 }
 
-// compileStruct compiles the fields of a version. Adjacent fields of fixed size become one operation.
+// compileStruct compiles the fields of a version. Adjacent fields of fixed size become one
+// operation.
 func compileStruct(fields []field, version int16, p *program) []op {
 	var ops []op
 	var tags []knownTag
@@ -158,7 +160,8 @@ func appendField(ops []op, f field, version int16, p *program) []op {
 	panic(fmt.Sprintf("wire: field kind %d has no program", f.kind))
 }
 
-// fewestBytes returns the minimal size of a structure on the wire, which bounds the possible number of elements.
+// fewestBytes returns the minimal size of a structure on the wire, which bounds the possible number
+// of elements.
 func fewestBytes(ops []op, compact bool) int64 {
 	var n int64
 	for _, o := range ops {
@@ -221,7 +224,8 @@ func KeyName(key int16) string {
 	return "API key " + strconv.Itoa(int(key))
 }
 
-// Flexible reports whether a version of an API has compact lengths and tagged fields (KIP-482). It returns false for an unknown key.
+// Flexible reports whether a version of an API has compact lengths and tagged fields (KIP-482). It
+// returns false for an unknown key.
 func Flexible(key, version int16) bool {
 	if s := schemaOf(key); s != nil {
 		return version >= s.flexible

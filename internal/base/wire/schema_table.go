@@ -48,8 +48,8 @@ const (
 	stringSize = int64(unsafe.Sizeof(""))
 )
 
-// schemas are the requests that can be checked, as defined by Kafka (clients/src/main/resources/common/message). A test compares them with
-// kmsg.
+// schemas are the requests that can be checked, as defined by Kafka
+// (clients/src/main/resources/common/message). A test compares them with kmsg.
 var schemas = []schema{
 	{key: 0, name: "Produce", max: 13, flexible: 9, fields: []field{
 		nullStr.from(3), i16, i32,

@@ -55,7 +55,8 @@ func printAbsolutes(out io.Writer, rows [][3]string) error {
 	return nil
 }
 
-// coldStart returns the time from starting the process to its first response, and its memory two seconds later.
+// coldStart returns the time from starting the process to its first response, and its memory two
+// seconds later.
 func (s *subject) coldStart(ctx context.Context, data string) (ms, mb float64, err error) {
 	addr, err := freeAddr()
 	if err != nil {

@@ -15,7 +15,9 @@ const (
 	settleMost = time.Minute
 )
 
-// alone lets a workload begin when the disk of dir has finished the work that the last workload left: deleted files are freed, and dirty pages written. Otherwise one product would pay for the work of the other.
+// alone lets a workload begin when the disk of dir has finished the work that the last workload
+// left: deleted files are freed, and dirty pages written. Otherwise one product would pay for the
+// work of the other.
 func alone(dir string, run func(context.Context) (*Report, error)) func(context.Context) (*Report, error) {
 	return func(ctx context.Context) (*Report, error) {
 		var before int64

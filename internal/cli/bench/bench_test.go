@@ -53,7 +53,8 @@ func patiently[R any](t *testing.T, run func(d time.Duration) (R, error), done f
 	return r
 }
 
-// some reports whether a run has measured a request. On a busy machine, none may complete after the warm-up.
+// some reports whether a run has measured a request. On a busy machine, none may complete after the
+// warm-up.
 func some(r *Report) bool { return r.Records > 0 && r.P50 > 0 }
 
 func TestProduceIsReadBack(t *testing.T) {

@@ -35,13 +35,14 @@ type CeilingOptions struct {
 	Progress    io.Writer
 }
 
-// ceilingArgs returns the arguments of the hidden command that runs a node: a leader with its followers' addresses, a follower, or a
-// file server.
+// ceilingArgs returns the arguments of the hidden command that runs a node: a leader with its
+// followers' addresses, a follower, or a file server.
 func ceilingArgs(role, path string, sync bool, followers []string) []string {
 	return []string{"bench", "ceiling-node", "--role", role, "--path", path, fmt.Sprintf("--sync=%v", sync), "--followers", strings.Join(followers, ",")}
 }
 
-// Ceiling measures the limits of the machine: it sends payloads to a minimal replicated log, or reads from a minimal file server.
+// Ceiling measures the limits of the machine: it sends payloads to a minimal replicated log, or
+// reads from a minimal file server.
 func Ceiling(ctx context.Context, o CeilingOptions) (*Report, error) {
 	setDefault(&o.Replicas, 1)
 	setDefault(&o.Connections, 1)

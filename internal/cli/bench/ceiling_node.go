@@ -22,8 +22,9 @@ const (
 	ceilingGroupMax  = 4 << 20
 )
 
-// CeilingNode runs a node of Ceiling until it fails. The role is "leader", which streams to the followers' addresses, "follower", or
-// "file", a server of one cached file. It prints the node's address.
+// CeilingNode runs a node of Ceiling until it fails. The role is "leader", which streams to the
+// followers' addresses, "follower", or "file", a server of one cached file. It prints the node's
+// address.
 func CeilingNode(role, path string, sync bool, followers string, out io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -33,7 +34,8 @@ func CeilingNode(role, path string, sync bool, followers string, out io.Writer) 
 	if err != nil {
 		return err
 	}
-	// Fill the file with zeros: fdatasync then does not have to update the inode, and sendfile reads from the page cache.
+	// Fill the file with zeros: fdatasync then does not have to update the inode, and sendfile
+	// reads from the page cache.
 	size := int64(ceilingFileBytes)
 	if role != "file" && !sync {
 		size = 0
@@ -147,7 +149,8 @@ func serveFile(l net.Listener, f *os.File) error {
 	}
 }
 
-// ceilingLeader collects payloads of all connections in groups. Each group takes one write and one sync, while the followers receive the group. The responses are sent when all nodes have it.
+// ceilingLeader collects payloads of all connections in groups. Each group takes one write and one
+// sync, while the followers receive the group. The responses are sent when all nodes have it.
 type ceilingLeader struct {
 	mu struct {
 		sync.Mutex

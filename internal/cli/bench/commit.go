@@ -19,12 +19,14 @@ import (
 	"chronik/internal/base/histogram"
 )
 
-// commitVersion is the last version of OffsetCommit without flexible encoding, so that a frame can be patched in place.
+// commitVersion is the last version of OffsetCommit without flexible encoding, so that a frame can
+// be patched in place.
 const commitVersion = 7
 
-// Commit commits offsets of o.Groups groups over o.Connections sockets to the group coordinators, as consumers that are not members. It
-// reports rates and the latency of requests. A request commits o.BatchSize partitions, each of which counts as a record. At the end,
-// Commit verifies that each group has the last acknowledged offsets.
+// Commit commits offsets of o.Groups groups over o.Connections sockets to the group coordinators,
+// as consumers that are not members. It reports rates and the latency of requests. A request
+// commits o.BatchSize partitions, each of which counts as a record. At the end, Commit verifies
+// that each group has the last acknowledged offsets.
 func Commit(ctx context.Context, o Options) (*Report, error) {
 	o.Partitions = max(o.Partitions, int32(o.BatchSize))
 	if err := o.Check(); err != nil {
@@ -81,7 +83,8 @@ func commitTo(ctx context.Context, o *Options, t *target) (*Report, error) {
 	return r, verifyCommits(ctx, o, t, workers, r)
 }
 
-// spreadGroups assigns one group to each connection, and the remaining groups to connections to their coordinators.
+// spreadGroups assigns one group to each connection, and the remaining groups to connections to
+// their coordinators.
 func spreadGroups(workers []*committer, groups []string, coordinators map[string]string) {
 	byAddr := map[string][]*committer{}
 	for i, w := range workers {
@@ -148,8 +151,8 @@ func (w *committer) take(group string) {
 	w.groups = append(w.groups, committing{group: group, frame: frame, at: at, step: step})
 }
 
-// commitFrame returns an OffsetCommit request for partitions 0 to n-1. The first offset is at position at, the others follow every step
-// bytes.
+// commitFrame returns an OffsetCommit request for partitions 0 to n-1. The first offset is at
+// position at, the others follow every step bytes.
 func commitFrame(group, topic string, n int) (frame []byte, at, step int) {
 	f := header(nil, int16(kmsg.OffsetCommit), commitVersion)
 	f = appendString(f, group)
@@ -235,8 +238,9 @@ func (w *committer) answered(g *committing, began time.Time, response []byte) {
 	w.meter.bytes.Add(int64(len(g.frame)))
 }
 
-// verifyCommits checks that each partition of a group has the last acknowledged offset of one of the group's connections. If a commit
-// failed, any offset is accepted, because the commit may have taken effect.
+// verifyCommits checks that each partition of a group has the last acknowledged offset of one of
+// the group's connections. If a commit failed, any offset is accepted, because the commit may have
+// taken effect.
 func verifyCommits(ctx context.Context, o *Options, t *target, workers []*committer, r *Report) error {
 	byGroup := map[string][]int64{}
 	for _, w := range workers {

@@ -67,7 +67,8 @@ func fillPartition(ctx context.Context, o *Options, t *target, p int, frame []by
 	return ctx.Err()
 }
 
-// consumeClient runs o.Connections franz-go clients, each of which reads all partitions repeatedly from the start.
+// consumeClient runs o.Connections franz-go clients, each of which reads all partitions repeatedly
+// from the start.
 func consumeClient(ctx context.Context, o *Options, t *target) (*Report, error) {
 	ends, err := t.ends(ctx)
 	if err != nil {
@@ -111,7 +112,8 @@ func consumeClient(ctx context.Context, o *Options, t *target) (*Report, error) 
 	return r, errors.Join(errs...)
 }
 
-// consumeRound reads the topic once from its start, or until the workload ends. A poll counts as a request.
+// consumeRound reads the topic once from its start, or until the workload ends. A poll counts as a
+// request.
 func consumeRound(ctx context.Context, o *Options, t *target, total int64, phase *phases, m *meter, h *histogram.Histogram) error {
 	client, err := o.connect(kgo.ConsumeTopics(t.name), kgo.ClientID("chronik-bench"),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxPartitionBytes(o.FetchBytes))

@@ -34,7 +34,8 @@ func openReader(ctx context.Context, t *target, partition, maxBytes int32, from 
 	return r, nil
 }
 
-// fetch sends one request and calls visit for each complete batch. It returns the number of bytes of records.
+// fetch sends one request and calls visit for each complete batch. It returns the number of bytes
+// of records.
 func (r *reader) fetch(visit func(record.Batch) error) (int, error) {
 	r.setOffset(r.next)
 	if _, err := r.conn.Write(r.frame); err != nil {
@@ -68,7 +69,8 @@ func (r *reader) fetch(visit func(record.Batch) error) (int, error) {
 	return n, nil
 }
 
-// consumeRaw runs o.Connections sockets, each of which reads one partition repeatedly from start to end.
+// consumeRaw runs o.Connections sockets, each of which reads one partition repeatedly from start to
+// end.
 func consumeRaw(ctx context.Context, o *Options, t *target) (*Report, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

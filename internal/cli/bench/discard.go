@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Discard is a broker that acknowledges records without storing them, to measure the maximum rate of a producing client. Every topic
-// exists, is empty, and has Partitions partitions.
+// Discard is a broker that acknowledges records without storing them, to measure the maximum rate
+// of a producing client. Every topic exists, is empty, and has Partitions partitions.
 type Discard struct {
 	Partitions int32
 

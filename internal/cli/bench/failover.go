@@ -67,9 +67,10 @@ type FailoverReport struct {
 	Verified      string                   `json:"verified"` // what was read back
 }
 
-// Failover interrupts nodes while producers write to every partition, one record after the other. An outage is the time from an
-// interruption until a record that was sent after it is acknowledged, in the slowest partition. At the end, Failover returns an error if
-// an acknowledged record is not at its offset.
+// Failover interrupts nodes while producers write to every partition, one record after the other.
+// An outage is the time from an interruption until a record that was sent after it is acknowledged,
+// in the slowest partition. At the end, Failover returns an error if an acknowledged record is not
+// at its offset.
 func Failover(ctx context.Context, o FailoverOptions) (r *FailoverReport, err error) {
 	setDefault(&o.Count, 30)
 	setDefault(&o.Settle, 300*time.Millisecond)
@@ -259,7 +260,8 @@ func (r *FailoverReport) WriteTable(w io.Writer) error {
 	return err
 }
 
-// pick selects a node. For a leader it prefers a node that is not the controller, for a follower a node that leads no partition.
+// pick selects a node. For a leader it prefers a node that is not the controller, for a follower a
+// node that leads no partition.
 func (s *clusterState) pick(target string) (node int32, was string) {
 	leads := map[int32]int{}
 	for _, p := range s.partitions {

@@ -20,7 +20,8 @@ import (
 	"chronik/internal/cli/devcluster"
 )
 
-// failoverCluster is the cluster under test: nodes started by this package, or other nodes that commands interrupt.
+// failoverCluster is the cluster under test: nodes started by this package, or other nodes that
+// commands interrupt.
 type failoverCluster interface {
 	bootstrap() []string
 	interrupt(ctx context.Context, node int32, kind string) error // kill, pause or stop
@@ -134,7 +135,8 @@ func (t *trio) close() {
 	}
 }
 
-// preferLeaders elects the preferred leaders. It ignores errors: other leaders are interrupted then.
+// preferLeaders elects the preferred leaders. It ignores errors: other leaders are interrupted
+// then.
 func preferLeaders(ctx context.Context, addrs []string, topic string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -151,7 +153,8 @@ func preferLeaders(ctx context.Context, addrs []string, topic string) {
 	_ = sleep(ctx, 100*time.Millisecond)
 }
 
-// QuickFailover returns options with which franz-go looks for a new leader after 100 ms instead of 5 s.
+// QuickFailover returns options with which franz-go looks for a new leader after 100 ms instead of
+// 5 s.
 func QuickFailover() []kgo.Opt {
 	return []kgo.Opt{
 		kgo.MetadataMinAge(100 * time.Millisecond), kgo.DialTimeout(2 * time.Second),

@@ -13,13 +13,15 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// commitTopic is the internal topic of committed offsets. The leaders of its partitions are the group coordinators.
+// commitTopic is the internal topic of committed offsets. The leaders of its partitions are the
+// group coordinators.
 const commitTopic = "__consumer_offsets"
 
 // failoverGroups is the number of committing groups, each in a different partition.
 const failoverGroups = 6
 
-// prepareCommits creates a topic and starts the probes, each of which commits offsets of the topic for one group.
+// prepareCommits creates a topic and starts the probes, each of which commits offsets of the topic
+// for one group.
 func (f *failover) prepareCommits(ctx context.Context) error {
 	f.topic = commitTopic
 	f.committed = fmt.Sprintf("bench-failover-%08x", rand.Uint32())
@@ -78,7 +80,8 @@ func groupOn(prefix string, partition int32, partitions int) string {
 	}
 }
 
-// rawCommit returns a function that commits number as an offset, with a prebuilt request to the current leader of the group's partition.
+// rawCommit returns a function that commits number as an offset, with a prebuilt request to the
+// current leader of the group's partition.
 func (p *probe) rawCommit(topic string) func(context.Context, uint64) (int64, error) {
 	frame, at, _ := commitFrame(p.group, topic, 1)
 	return func(ctx context.Context, number uint64) (int64, error) {
@@ -96,8 +99,8 @@ func (p *probe) clientCommit(admin *kadm.Client, topic string) func(context.Cont
 	}
 }
 
-// verifyCommits stops the probes and checks that each group has its last acknowledged offset, or a later one whose response was not
-// awaited.
+// verifyCommits stops the probes and checks that each group has its last acknowledged offset, or a
+// later one whose response was not awaited.
 func (f *failover) verifyCommits(ctx context.Context) error {
 	f.stop()
 	for _, p := range f.probes {

@@ -28,7 +28,8 @@ type probeAck struct {
 	acked  time.Time
 }
 
-// probe produces to one partition, one record after the other, and retries each until it is acknowledged.
+// probe produces to one partition, one record after the other, and retries each until it is
+// acknowledged.
 type probe struct {
 	topic     string
 	partition int32
@@ -151,7 +152,8 @@ type produced struct {
 	err    error
 }
 
-// attempt sends a request to the leader and waits for the response, or until another node is the leader.
+// attempt sends a request to the leader and waits for the response, or until another node is the
+// leader.
 func (p *probe) attempt(ctx context.Context, frame []byte) (int64, error) {
 	addr, epoch := p.watch.leader(p.partition)
 	if addr == "" {

@@ -19,8 +19,8 @@ const (
 	watchTimeout = 5 * time.Second
 )
 
-// leaderWatch polls the metadata of every node, so that the raw driver learns of a new leader as soon as any node does. It measures the
-// cluster, not the retry intervals of a client.
+// leaderWatch polls the metadata of every node, so that the raw driver learns of a new leader as
+// soon as any node does. It measures the cluster, not the retry intervals of a client.
 type leaderWatch struct {
 	topic string
 	stop  context.CancelFunc
@@ -160,14 +160,16 @@ func (w *leaderWatch) learn(addr string, s *clusterState) {
 		if i >= len(w.mu.best) {
 			w.mu.best = append(w.mu.best, p)
 		}
-		// A node without an address for the leader lags, or the leader is fenced. Another node may have the address.
+		// A node without an address for the leader lags, or the leader is fenced. Another node may
+		// have the address.
 		if p.epoch > w.mu.best[i].epoch || p.epoch == w.mu.best[i].epoch && p.addr != "" {
 			w.mu.best[i] = p
 		}
 	}
 }
 
-// leader returns the address of the partition's leader and its epoch. addr is "" if the leader is unknown.
+// leader returns the address of the partition's leader and its epoch. addr is "" if the leader is
+// unknown.
 func (w *leaderWatch) leader(partition int32) (addr string, epoch int32) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -190,7 +192,8 @@ func (w *leaderWatch) now() clusterState {
 	return newest
 }
 
-// lacks returns why the cluster has not recovered, or "": every node has to have responded since a time, list all other nodes, and report all replicas in sync.
+// lacks returns why the cluster has not recovered, or "": every node has to have responded since a
+// time, list all other nodes, and report all replicas in sync.
 func (w *leaderWatch) lacks(since time.Time) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -13,14 +13,15 @@ import (
 	"chronik/internal/base/record"
 )
 
-// The request versions of the raw driver: the last ones without flexible encoding, so that frames can be patched in place.
+// The request versions of the raw driver: the last ones without flexible encoding, so that frames
+// can be patched in place.
 const (
 	produceVersion = 8
 	fetchVersion   = 11
 )
 
-// makeBatch returns a batch of o.BatchSize records with random, compressible text that differs by seed. If o.keys is set, each record
-// has a different key.
+// makeBatch returns a batch of o.BatchSize records with random, compressible text that differs by
+// seed. If o.keys is set, each record has a different key.
 func makeBatch(o *Options, codecs *record.Codecs, seed uint64) ([]byte, error) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	b := record.NewBuilder()
@@ -44,7 +45,8 @@ func makeBatch(o *Options, codecs *record.Codecs, seed uint64) ([]byte, error) {
 	return batch, nil
 }
 
-// header appends the size of a frame, which sized sets, and a request header v1 with an empty client ID.
+// header appends the size of a frame, which sized sets, and a request header v1 with an empty
+// client ID.
 func header(dst []byte, key, version int16) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	dst = binary.BigEndian.AppendUint16(dst, uint16(key))
@@ -62,7 +64,8 @@ func appendString(dst []byte, s string) []byte {
 	return append(binary.BigEndian.AppendUint16(dst, uint16(len(s))), s...)
 }
 
-// produceFrame returns a Produce request for one batch, and the position of the partition's number in it.
+// produceFrame returns a Produce request for one batch, and the position of the partition's number
+// in it.
 func produceFrame(topic string, partition int32, acks int16, batch []byte) (frame []byte, partitionAt int) {
 	f := header(nil, 0, produceVersion)
 	f = append(f, 0xff, 0xff) // no transactional ID

@@ -13,8 +13,8 @@ import (
 	"chronik/internal/base/histogram"
 )
 
-// Latency measures the time from producing a record to its arrival at a waiting consumer, with o.Rate records per second (default 100).
-// It checks that each record arrives exactly once.
+// Latency measures the time from producing a record to its arrival at a waiting consumer, with
+// o.Rate records per second (default 100). It checks that each record arrives exactly once.
 func Latency(ctx context.Context, o Options) (*Report, error) {
 	o.Driver = DriverClient
 	setDefault(&o.Rate, 100)

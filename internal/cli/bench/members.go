@@ -34,8 +34,8 @@ type MembersReport struct {
 	Verified    string        `json:"verified"`
 }
 
-// Members joins many members to one classic group at once, then another one, which then leaves. It measures how long each step takes
-// until all members have distinct assignments in one generation.
+// Members joins many members to one classic group at once, then another one, which then leaves. It
+// measures how long each step takes until all members have distinct assignments in one generation.
 func Members(ctx context.Context, o MembersOptions) (*MembersReport, error) {
 	setDefault(&o.Members, 1000)
 	setDefault(&o.Heartbeat, 3*time.Second)
@@ -162,7 +162,8 @@ func (g *memberGroup) placed(i int, p *place) {
 	}
 }
 
-// await waits until this number of members have distinct assignments in one generation, which is at least atLeast.
+// await waits until this number of members have distinct assignments in one generation, which is at
+// least atLeast.
 func (g *memberGroup) await(ctx context.Context, members int, atLeast int32) error {
 	end := time.NewTimer(g.o.Patience)
 	defer end.Stop()

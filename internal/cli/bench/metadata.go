@@ -14,8 +14,9 @@ import (
 	"chronik/internal/base/histogram"
 )
 
-// Metadata measures creating topics, with o.BatchSize topics per request and o.Connections clients, the first record of an auto-created
-// topic, and, in a cluster, the time until every broker knows a new topic. It deletes the topics again.
+// Metadata measures creating topics, with o.BatchSize topics per request and o.Connections clients,
+// the first record of an auto-created topic, and, in a cluster, the time until every broker knows a
+// new topic. It deletes the topics again.
 func Metadata(ctx context.Context, o Options) ([]*Report, error) {
 	o.Driver = DriverClient
 	if err := o.Check(); err != nil {
@@ -113,7 +114,8 @@ func deleteTopics(ctx context.Context, o *Options, names [][]string) error {
 	return nil
 }
 
-// firstProduce measures 30 times how long a connected client takes to produce a record to a missing topic.
+// firstProduce measures 30 times how long a connected client takes to produce a record to a missing
+// topic.
 func firstProduce(ctx context.Context, o *Options) (*Report, error) {
 	client, err := o.connect(kgo.AllowAutoTopicCreation())
 	if err != nil {

@@ -22,8 +22,8 @@ const (
 	seenMax    = 10 * time.Second
 )
 
-// seenByAll measures the time from creating a topic until every broker reports it with a leader for each partition. It polls the brokers
-// without a pause. It returns nil for a cluster of one.
+// seenByAll measures the time from creating a topic until every broker reports it with a leader for
+// each partition. It polls the brokers without a pause. It returns nil for a cluster of one.
 func seenByAll(ctx context.Context, o *Options) (*Report, error) {
 	client, err := o.connect()
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// orders is a batch of JSON records of about 200 bytes. Each time it is sent, its orders have new numbers and random customers.
+// orders is a batch of JSON records of about 200 bytes. Each time it is sent, its orders have new
+// numbers and random customers.
 type orders struct {
 	batch     record.Batch
 	numbers   []int // positions of the digits

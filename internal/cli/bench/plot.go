@@ -40,8 +40,8 @@ const (
 
 var plotColors = [2]string{"#2f6f9f", "#c9a227"}
 
-// plot returns an SVG image with two bars for the rate and the p99 latency of each row. The longer bar of each pair has the full length, so that rows with
-// different units share the image.
+// plot returns an SVG image with two bars for the rate and the p99 latency of each row. The longer
+// bar of each pair has the full length, so that rows with different units share the image.
 func plot(o *SuiteOptions, bars []bar) []byte {
 	var b bytes.Buffer
 	width, height := plotName+2*(plotBar+plotValue), plotTop+len(bars)*plotRow+12

@@ -42,8 +42,8 @@ type clientProducer struct {
 	acked atomic.Int64
 }
 
-// produceClient runs o.Connections franz-go clients. If batch size and requests in flight are 1, each client waits for each
-// acknowledgement; otherwise it sends as fast as its buffer allows.
+// produceClient runs o.Connections franz-go clients. If batch size and requests in flight are 1,
+// each client waits for each acknowledgement; otherwise it sends as fast as its buffer allows.
 func produceClient(ctx context.Context, o *Options, t *target) (*Report, []ack, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -14,7 +14,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// ack counts the acknowledged batches of one connection, including the warm-up. They all have the same CRC.
+// ack counts the acknowledged batches of one connection, including the warm-up. They all have the
+// same CRC.
 type ack struct {
 	partition int32
 	crc       uint32
@@ -38,8 +39,8 @@ type rawProducer struct {
 	hist   histogram.Histogram
 }
 
-// produceRaw runs o.Connections sockets. Each sends its own batch to one partition or, if there are more partitions than sockets, to its
-// share of them in turn.
+// produceRaw runs o.Connections sockets. Each sends its own batch to one partition or, if there are
+// more partitions than sockets, to its share of them in turn.
 func produceRaw(ctx context.Context, o *Options, t *target) (*Report, []ack, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

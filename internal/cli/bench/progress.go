@@ -41,7 +41,8 @@ func progress(ctx context.Context, w io.Writer, what string, m *meter) {
 	}
 }
 
-// phases signals the phases of a workload to its workers: measuring is set after the warm-up, stop at the end.
+// phases signals the phases of a workload to its workers: measuring is set after the warm-up, stop
+// at the end.
 type phases struct {
 	measuring, stop atomic.Bool
 	began           time.Time

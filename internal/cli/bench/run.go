@@ -5,7 +5,8 @@ import (
 	"errors"
 )
 
-// Produce writes records to a topic. It reports rates and the latency of requests (raw) or records (client).
+// Produce writes records to a topic. It reports rates and the latency of requests (raw) or records
+// (client).
 func Produce(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
@@ -31,8 +32,8 @@ func produceTo(ctx context.Context, o *Options, t *target) (r *Report, err error
 	return r, verify(ctx, o, t, r, acked)
 }
 
-// Consume reads a topic from its start. It reports rates and the latency of fetches. A temporary topic is filled first, with o.Records
-// records (default 1 GiB of values).
+// Consume reads a topic from its start. It reports rates and the latency of fetches. A temporary
+// topic is filled first, with o.Records records (default 1 GiB of values).
 func Consume(ctx context.Context, o Options) (*Report, error) {
 	if err := o.Check(); err != nil {
 		return nil, err

@@ -35,7 +35,8 @@ type scalePart struct {
 	run  func(context.Context, *ScaleOptions) ([][3]string, error)
 }
 
-// Scale measures what many partitions, connections and consumers cost, and prints a row of a Markdown table for each figure.
+// Scale measures what many partitions, connections and consumers cost, and prints a row of a
+// Markdown table for each figure.
 func Scale(ctx context.Context, o ScaleOptions) error {
 	if o.Profiles != "" {
 		if err := os.MkdirAll(o.Profiles, 0o755); err != nil {

@@ -19,7 +19,8 @@ type crowd struct {
 	topic string
 }
 
-// scaleConnections measures what idle connections cost, and what happens when all of them produce or fetch now and then.
+// scaleConnections measures what idle connections cost, and what happens when all of them produce
+// or fetch now and then.
 func scaleConnections(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 	t, err := o.single(ctx, fmt.Sprintf("max.connections=%d", 2*o.Connections))
 	if err != nil {
@@ -115,7 +116,8 @@ func (c *crowd) close() {
 	}
 }
 
-// waitingFetch returns a request that waits up to the given time for records from the end of a partition.
+// waitingFetch returns a request that waits up to the given time for records from the end of a
+// partition.
 func waitingFetch(topic string, partition int32, wait time.Duration) []byte {
 	frame, setOffset := fetchFrame(topic, partition, 1<<20)
 	setOffset(0)
@@ -123,7 +125,8 @@ func waitingFetch(topic string, partition int32, wait time.Duration) []byte {
 	return frame
 }
 
-// work sends a request on each connection every so often, spread over the interval, and sends the next request only after the answer.
+// work sends a request on each connection every so often, spread over the interval, and sends the
+// next request only after the answer.
 func (c *crowd) work(ctx context.Context, frame func(partition int32) []byte, every, d time.Duration) (*histogram.Histogram, time.Duration, error) {
 	began := time.Now()
 	end := began.Add(d)

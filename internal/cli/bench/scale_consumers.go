@@ -104,7 +104,8 @@ func receiveAll(ctx context.Context, t *target, from int64, visit func(offset in
 	}
 }
 
-// sendAll sends one record after the other and notes when, by offset. It does not wait for the answers, so that slow answers do not lower the rate.
+// sendAll sends one record after the other and notes when, by offset. It does not wait for the
+// answers, so that slow answers do not lower the rate.
 func sendAll(ctx context.Context, o *Options, t *target, start int64, sent []atomic.Int64) error {
 	batch, err := makeBatch(o, &record.Codecs{}, 1)
 	if err != nil {

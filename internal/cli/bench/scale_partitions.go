@@ -14,7 +14,8 @@ import (
 // partitionsPerTopic is the number of partitions of each topic of scalePartitions.
 const partitionsPerTopic = 500
 
-// scalePartitions measures what idle partitions cost, and how long a cluster with many of them is without leaders after a kill.
+// scalePartitions measures what idle partitions cost, and how long a cluster with many of them is
+// without leaders after a kill.
 func scalePartitions(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 	t, err := startTrio(ctx, o.Binary, o.Dir)
 	if err != nil {
@@ -112,7 +113,8 @@ func createMany(ctx context.Context, o *ScaleOptions, client *kgo.Client) error 
 	return nil
 }
 
-// await waits until each partition has a leader other than lost, and at least inSync replicas in sync. It returns how long it waited.
+// await waits until each partition has a leader other than lost, and at least inSync replicas in
+// sync. It returns how long it waited.
 func (o *ScaleOptions) await(ctx context.Context, client *kgo.Client, inSync int, lost int32) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()

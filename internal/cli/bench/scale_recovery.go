@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// scaleRecovery kills a node with records in many partitions that are only in its write-ahead log and the page cache, and starts it again.
+// scaleRecovery kills a node with records in many partitions that are only in its write-ahead log
+// and the page cache, and starts it again.
 func scaleRecovery(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 	t, err := o.single(ctx)
 	if err != nil {
@@ -37,7 +38,8 @@ func scaleRecovery(ctx context.Context, o *ScaleOptions) ([][3]string, error) {
 		fmt.Sprintf("%.0f ms", starts), "10,000 partitions < 2 s"}}, nil
 }
 
-// writeToAll writes about three records to each partition. Each connection writes to its share of them in turn.
+// writeToAll writes about three records to each partition. Each connection writes to its share of
+// them in turn.
 func writeToAll(ctx context.Context, o *ScaleOptions, t *trio) error {
 	load := Options{
 		Bootstrap: t.bootstrap(), Driver: DriverRaw, Acks: -1, Connections: 64, RecordBytes: 100, Partitions: int32(o.Dirty), Replicas: 1,

@@ -29,7 +29,8 @@ type SearchOptions struct {
 // searchPartitions is the number of partitions of the topics, with a connection for each.
 const searchPartitions = 4
 
-// Search measures what the search index costs producers, and how long searches take, and prints rows of Markdown tables.
+// Search measures what the search index costs producers, and how long searches take, and prints
+// rows of Markdown tables.
 func Search(ctx context.Context, o SearchOptions) error {
 	s, err := startSubject(ctx, o.Binary, o.Dir)
 	if err != nil {
@@ -111,7 +112,8 @@ func (s *subject) searches(ctx context.Context, o *SearchOptions, load Options) 
 	return rows, nil
 }
 
-// questions returns the searches to run. each is the number of orders that every connection has sent at least.
+// questions returns the searches to run. each is the number of orders that every connection has
+// sent at least.
 func questions(each int64) []question {
 	anything, nothing := func(int) bool { return true }, func(found int) bool { return found == 0 }
 	customer := func(others int) int { return customerFirst + rand.IntN(customerLast-customerFirst-others) }
@@ -140,7 +142,8 @@ func questions(each int64) []question {
 	}
 }
 
-// awaitIndex waits until the index has nearly all records: the last records of a partition are read instead.
+// awaitIndex waits until the index has nearly all records: the last records of a partition are read
+// instead.
 func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int64) error {
 	for began := time.Now(); ; {
 		indexed, err := s.metric(ctx, "chronik_search_indexed_records_total")
@@ -162,7 +165,8 @@ func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int
 	}
 }
 
-// ask asks a question several times. It returns the durations in milliseconds, and the median of the number of records.
+// ask asks a question several times. It returns the durations in milliseconds, and the median of
+// the number of records.
 func (s *subject) ask(ctx context.Context, o *SearchOptions, q *question) (took []float64, found int, err error) {
 	var counts []int
 	for i := range q.times {

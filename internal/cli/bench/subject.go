@@ -157,7 +157,8 @@ func (s *subject) metric(ctx context.Context, name string) (float64, error) {
 	return sum, nil
 }
 
-// perSync returns a workload that reports the records per fdatasync of the WAL as its rate of records.
+// perSync returns a workload that reports the records per fdatasync of the WAL as its rate of
+// records.
 func (s *subject) perSync(o Options) func(context.Context) (*Report, error) {
 	return func(ctx context.Context) (*Report, error) {
 		before, err := s.metric(ctx, walSyncs)

@@ -77,8 +77,8 @@ func (s *second) line(as, bs []*Report) string {
 	return fmt.Sprintf("%s %s to %s (%.2f)", s.name, s.print(median(a)), s.print(median(b)), median(ratios))
 }
 
-// Suite measures the rows of benchmarks.md and prints each as a row of a Markdown table. The two workloads of a row alternate, so that
-// both run under the same conditions.
+// Suite measures the rows of benchmarks.md and prints each as a row of a Markdown table. The two
+// workloads of a row alternate, so that both run under the same conditions.
 func Suite(ctx context.Context, o SuiteOptions) error {
 	setDefault(&o.Rounds, 5)
 	setDefault(&o.Duration, 3*time.Second)

@@ -116,8 +116,8 @@ func (t *trio) absolutes(ctx context.Context, o *SuiteOptions, idle []float64) e
 	return printAbsolutes(o.Out, rows)
 }
 
-// ColdStarts starts three nodes on empty directories, count times, and returns how long each start took until the first record of an
-// auto-created topic was acknowledged with acks=all.
+// ColdStarts starts three nodes on empty directories, count times, and returns how long each start
+// took until the first record of an auto-created topic was acknowledged with acks=all.
 func ColdStarts(ctx context.Context, binary, dir string, count int) ([]time.Duration, error) {
 	var all []time.Duration
 	for range count {

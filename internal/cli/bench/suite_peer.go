@@ -14,7 +14,9 @@ func replicas(o *SuiteOptions) int16 {
 	return -1
 }
 
-// peerRows compares with another broker or cluster in its default configuration. chronik calls fsync before it acknowledges; with one node, further rows compare without fsync, which is the peer's default.
+// peerRows compares with another broker or cluster in its default configuration. chronik calls
+// fsync before it acknowledges; with one node, further rows compare without fsync, which is the
+// peer's default.
 func peerRows(o *SuiteOptions, s *subject) []row {
 	if o.Peer == "" {
 		return nil
@@ -65,7 +67,8 @@ const intervalPrefix = "sync=interval, "
 // boundPrefix begins the names of rows in which a reference takes the place of chronik.
 const boundPrefix = "bound: "
 
-// boundRows compares the references with the peer. No broker is faster than one that discards records, and none that syncs is much faster than the ceiling.
+// boundRows compares the references with the peer. No broker is faster than one that discards
+// records, and none that syncs is much faster than the ceiling.
 func (s *subject) boundRows(o *SuiteOptions) []row {
 	load := func(driver string, connections, bytes, batch, inFlight int) Options {
 		load := s.raw(o, o.Peer, connections, bytes, batch, inFlight)

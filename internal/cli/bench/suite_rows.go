@@ -93,7 +93,8 @@ func (s *subject) paced(o *SuiteOptions) Options {
 	return load
 }
 
-// besideReader returns a workload that produces at a fixed rate while another connection reads a filled topic.
+// besideReader returns a workload that produces at a fixed rate while another connection reads a
+// filled topic.
 func (s *subject) besideReader(o *SuiteOptions) func(context.Context) (*Report, error) {
 	return func(ctx context.Context) (*Report, error) {
 		reading, cancel := context.WithCancel(ctx)

@@ -120,7 +120,8 @@ func (t *target) leadersOf(meta kadm.Metadata) bool {
 	return true
 }
 
-// ends returns the log end offsets. It retries for 10 s, because a new leader may not know the high watermark yet.
+// ends returns the log end offsets. It retries for 10 s, because a new leader may not know the high
+// watermark yet.
 func (t *target) ends(ctx context.Context) (ends []int64, err error) {
 	for range 200 {
 		if ends, err = t.endsNow(ctx); !kerr.IsRetriable(err) || sleep(ctx, 50*time.Millisecond) != nil {
@@ -152,7 +153,8 @@ func (t *target) close(ctx context.Context) error {
 	if !t.drop {
 		return nil
 	}
-	// The client repeats a request that has timed out, and the first request may have deleted the topic.
+	// The client repeats a request that has timed out, and the first request may have deleted the
+	// topic.
 	if _, err := t.admin.DeleteTopic(ctx, t.name); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf("bench: delete topic %s: %w", t.name, err)
 	}

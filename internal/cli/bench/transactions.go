@@ -14,8 +14,9 @@ import (
 	"chronik/internal/base/histogram"
 )
 
-// Transactions measures transactions from begin to the response to the commit. Each has o.BatchSize records (default 100) in all
-// partitions; each connection runs one transaction at a time. A read_committed consumer verifies the records.
+// Transactions measures transactions from begin to the response to the commit. Each has o.BatchSize
+// records (default 100) in all partitions; each connection runs one transaction at a time. A
+// read_committed consumer verifies the records.
 func Transactions(ctx context.Context, o Options) (*Report, error) {
 	o.Driver = DriverClient
 	setDefault(&o.BatchSize, 100)
@@ -110,7 +111,8 @@ func (w *txnProducer) transaction(ctx context.Context, client *kgo.Client, o *Op
 	return nil
 }
 
-// verifyCommitted checks that a read_committed consumer gets each committed record exactly once, and no others.
+// verifyCommitted checks that a read_committed consumer gets each committed record exactly once,
+// and no others.
 func verifyCommitted(ctx context.Context, o *Options, t *target, r *Report, workers []*txnProducer) error {
 	from := map[int32]kgo.Offset{}
 	for p, end := range t.start {

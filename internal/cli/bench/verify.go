@@ -7,9 +7,9 @@ import (
 	"chronik/internal/base/record"
 )
 
-// verify reads back the records of the workload. Offsets must have no gaps, batches must be valid, and each connection's batch must be
-// stored as often as it was acknowledged, or more often if requests failed. In a compacted topic, verify counts offsets instead of
-// records, and allows gaps.
+// verify reads back the records of the workload. Offsets must have no gaps, batches must be valid,
+// and each connection's batch must be stored as often as it was acknowledged, or more often if
+// requests failed. In a compacted topic, verify counts offsets instead of records, and allows gaps.
 func verify(ctx context.Context, o *Options, t *target, r *Report, acked []ack) error {
 	ends, err := t.ends(ctx)
 	if err != nil {
@@ -47,7 +47,8 @@ func verify(ctx context.Context, o *Options, t *target, r *Report, acked []ack) 
 	return nil
 }
 
-// emptyFetches is the number of consecutive empty fetches after which the rest of a compacted partition counts as empty.
+// emptyFetches is the number of consecutive empty fetches after which the rest of a compacted
+// partition counts as empty.
 const emptyFetches = 5
 
 // scan reads a partition. It adds the number of batches by CRC to stored.
@@ -82,7 +83,8 @@ func scan(ctx context.Context, t *target, p int32, from, end int64, stored map[u
 	return records, bytes, nil
 }
 
-// follows checks that a batch is valid and starts at the expected offset, or later if gaps are allowed.
+// follows checks that a batch is valid and starts at the expected offset, or later if gaps are
+// allowed.
 func follows(b record.Batch, expect int64, gaps bool) error {
 	if base := int64(b.BaseOffset()); base != expect && (!gaps || base < expect) {
 		return fmt.Errorf("offset %d follows %d", base, expect)

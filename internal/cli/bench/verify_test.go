@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// A gap is an error unless the topic is compacted. Repeated and reordered offsets and invalid batches are always errors.
+// A gap is an error unless the topic is compacted. Repeated and reordered offsets and invalid
+// batches are always errors.
 func TestFollows(t *testing.T) {
 	b := record.NewBuilder()
 	b.Add(1, []byte("k"), []byte("v"))

@@ -7,7 +7,9 @@ import (
 	"time"
 )
 
-// A Java virtual machine compiles the code that it runs often, and three such machines on two cores need more than a minute for that. So another product runs each workload until its rate has stopped rising.
+// A Java virtual machine compiles the code that it runs often, and three such machines on two cores
+// need more than a minute for that. So another product runs each workload until its rate has
+// stopped rising.
 const (
 	warmFirst = 90 * time.Second // the least time for the first workload, which meets a cold process
 	warmLeast = 30 * time.Second // the least time for each further workload
@@ -21,7 +23,8 @@ type warmer struct {
 	warmed map[string]bool
 }
 
-// warm repeats a workload until its rate has stopped rising. A workload that was warmed before runs once.
+// warm repeats a workload until its rate has stopped rising. A workload that was warmed before runs
+// once.
 func (w *warmer) warm(ctx context.Context, workload string, rate func(context.Context) (float64, error)) error {
 	least := warmLeast
 	if len(w.warmed) == 0 {
@@ -44,7 +47,8 @@ func (w *warmer) warm(ctx context.Context, workload string, rate func(context.Co
 	}
 }
 
-// rising reports whether the last third of the rates is above the middle third, or there are too few rates to tell.
+// rising reports whether the last third of the rates is above the middle third, or there are too
+// few rates to tell.
 func rising(rates []float64) bool {
 	third := len(rates) / 3
 	if third < 2 {

@@ -31,7 +31,8 @@ type Plan struct {
 	ClusterPort int      // as KafkaPort
 	HTTPPort    int      // as KafkaPort
 	Set         []string // KEY=VALUE, for all nodes
-	// Own returns further keys of a node, which Set overrides; nil for none. Only the user can read node.toml then.
+	// Own returns further keys of a node, which Set overrides; nil for none. Only the user can read
+	// node.toml then.
 	Own func(id int) map[string]string
 	// Scheme is the prefix of the Kafka listeners, such as sasl+tls://.
 	Scheme string
@@ -49,7 +50,8 @@ type Node struct {
 // ConfigFile returns the path of node.toml.
 func (n *Node) ConfigFile() string { return filepath.Join(n.Dir, "node.toml") }
 
-// Running returns the ID of the process that uses the node's directory; 0 if there is none, -1 if its ID is unknown.
+// Running returns the ID of the process that uses the node's directory; 0 if there is none, -1 if
+// its ID is unknown.
 func (n *Node) Running() int {
 	name := filepath.Join(n.Dir, "lock")
 	if _, err := os.Stat(name); err != nil {
@@ -76,7 +78,8 @@ func (n *Node) Running() int {
 // ownKeys have a different value for each node, so that they cannot be set for all.
 var ownKeys = []string{"data", "kafka", "http", "node.id", "advertise", "cluster.listen", "cluster.advertise", "cluster.voters", "cluster.join"}
 
-// Lay creates the directories of the nodes and writes their node.toml. Existing data is kept, and so are ports that the plan leaves at 0.
+// Lay creates the directories of the nodes and writes their node.toml. Existing data is kept, and
+// so are ports that the plan leaves at 0.
 func Lay(p Plan) ([]Node, error) {
 	if err := p.Check(); err != nil {
 		return nil, err
@@ -211,7 +214,8 @@ func pickPorts(all []Node) error {
 	return nil
 }
 
-// CheckPorts returns an error that lists the nodes that are already running and the ports that are in use.
+// CheckPorts returns an error that lists the nodes that are already running and the ports that are
+// in use.
 func CheckPorts(all []Node) error {
 	var errs []error
 	for i := range all {

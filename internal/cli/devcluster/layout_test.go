@@ -151,7 +151,8 @@ func TestFreeAddresses(t *testing.T) {
 	}
 }
 
-// Addresses are not returned again, even if nothing listens on them. What reserves them is seen by all processes.
+// Addresses are not returned again, even if nothing listens on them. What reserves them is seen by
+// all processes.
 func TestFreeAddressesAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for range 300 {

@@ -2,8 +2,9 @@ package devcluster
 
 import "syscall"
 
-// Orphaned sets the signal that the kernel sends to the new process when the thread that started it ends. Go ends threads before the process
-// only if they are locked to a goroutine, which this program does not do.
+// Orphaned sets the signal that the kernel sends to the new process when the thread that started it
+// ends. Go ends threads before the process only if they are locked to a goroutine, which this
+// program does not do.
 func Orphaned(attr *syscall.SysProcAttr, signal syscall.Signal) *syscall.SysProcAttr {
 	attr.Pdeathsig = signal
 	return attr

@@ -10,15 +10,16 @@ import (
 	"syscall"
 )
 
-// Free ports are below the range that kernels use for outgoing connections (from 32768 on Linux, from 49152 on others). Otherwise a connection
-// could take the port of a node that is not running.
+// Free ports are below the range that kernels use for outgoing connections (from 32768 on Linux,
+// from 49152 on others). Otherwise a connection could take the port of a node that is not running.
 const (
 	freeFrom = 10_000
 	freeTo   = 32_000
 	freeTry  = 1000 // attempts
 )
 
-// FreeAddresses returns n unused addresses of 127.0.0.1. Until this process ends, no call in any process returns them again: their nodes may not listen yet, or restart.
+// FreeAddresses returns n unused addresses of 127.0.0.1. Until this process ends, no call in any
+// process returns them again: their nodes may not listen yet, or restart.
 func FreeAddresses(n int) ([]string, error) {
 	addrs := make([]string, n)
 	for i := range addrs {
@@ -31,7 +32,8 @@ func FreeAddresses(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// reserved are UDP sockets on the ports of the returned addresses, which mark them as taken. Nodes use TCP.
+// reserved are UDP sockets on the ports of the returned addresses, which mark them as taken. Nodes
+// use TCP.
 var reserved struct {
 	sync.Mutex
 	sockets []net.PacketConn

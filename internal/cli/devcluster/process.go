@@ -22,10 +22,11 @@ type Command struct {
 	Node   Node
 	Args   []string // nil means start --config node.toml
 	Env    []string // in addition to Environ
-	// Orphan is the signal that the process gets when its parent ends: SIGTERM, or SIGKILL in tests. On other systems than Linux, the process
-	// continues instead.
+	// Orphan is the signal that the process gets when its parent ends: SIGTERM, or SIGKILL in
+	// tests. On other systems than Linux, the process continues instead.
 	Orphan syscall.Signal
-	// Line is called for each line of output, from two goroutines; stderr reports whether it was written to standard error. May be nil.
+	// Line is called for each line of output, from two goroutines; stderr reports whether it was
+	// written to standard error. May be nil.
 	Line func(line string, stderr bool)
 }
 
@@ -41,7 +42,8 @@ type Process struct {
 	last   atomic.Pointer[string] // the last line on standard error
 }
 
-// Environ returns the environment of this process without the variables that would override the node's own settings.
+// Environ returns the environment of this process without the variables that would override the
+// node's own settings.
 func Environ() []string {
 	dropped := map[string]bool{config.EnvConfig: true}
 	for _, key := range ownKeys {
@@ -56,7 +58,8 @@ func Environ() []string {
 	return env
 }
 
-// Start starts a node in a new process group, so that it does not receive the SIGINT of a Ctrl-C at the terminal.
+// Start starts a node in a new process group, so that it does not receive the SIGINT of a Ctrl-C at
+// the terminal.
 func Start(c Command) (*Process, error) {
 	args := c.Args
 	if args == nil {
@@ -138,7 +141,8 @@ func (p *Process) ExitCode() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// Outcome describes how the process ended. After a failure, it contains the last line of standard error.
+// Outcome describes how the process ended. After a failure, it contains the last line of standard
+// error.
 func (p *Process) Outcome() string {
 	if !closed(p.ended) {
 		return "running"
@@ -159,7 +163,8 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// AwaitServing returns once the node serves clients. It returns an error if the process ends before, or after the limit.
+// AwaitServing returns once the node serves clients. It returns an error if the process ends
+// before, or after the limit.
 func (p *Process) AwaitServing(limit time.Duration) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -210,7 +215,8 @@ func (p *Process) Stop(limit time.Duration) error {
 	}
 }
 
-// Freeze suspends the process with SIGSTOP and returns once it is suspended: each thread must run for a moment.
+// Freeze suspends the process with SIGSTOP and returns once it is suspended: each thread must run
+// for a moment.
 func (p *Process) Freeze() error {
 	p.Signal(syscall.SIGSTOP)
 	for range 60_000 {

@@ -19,7 +19,8 @@ const (
 // exitUsage is the exit code for an invalid configuration, after which a restart would fail again.
 const exitUsage = 2
 
-// Supervisor runs nodes and restarts those that end. The callbacks are called from several goroutines and must return quickly.
+// Supervisor runs nodes and restarts those that end. The callbacks are called from several
+// goroutines and must return quickly.
 type Supervisor struct {
 	Binary    string
 	Nodes     []Node
@@ -82,8 +83,9 @@ func (s *Supervisor) set(st Status) {
 // ErrAllDown is returned by Run once all nodes have ended and none is restarted.
 var ErrAllDown = errors.New("all nodes are down")
 
-// Run runs all nodes and returns once all have ended. It stops them when ctx ends, and then kills them when kill is closed. If a node refuses
-// its configuration, Run stops the others and returns the node's error.
+// Run runs all nodes and returns once all have ended. It stops them when ctx ends, and then kills
+// them when kill is closed. If a node refuses its configuration, Run stops the others and returns
+// the node's error.
 func (s *Supervisor) Run(ctx context.Context, kill <-chan struct{}) error {
 	s.mu.Lock()
 	s.mu.status = map[int]Status{}
@@ -166,8 +168,8 @@ func (s *Supervisor) keep(run context.Context, kill <-chan struct{}, n Node) err
 	return nil
 }
 
-// end stops a process with SIGTERM, or with SIGKILL after stopMax or when kill is closed. SIGCONT resumes a suspended process, so that it can
-// handle SIGTERM.
+// end stops a process with SIGTERM, or with SIGKILL after stopMax or when kill is closed. SIGCONT
+// resumes a suspended process, so that it can handle SIGTERM.
 func (s *Supervisor) end(p *Process, st Status, kill <-chan struct{}) error {
 	st.State = Stopping
 	s.set(st)

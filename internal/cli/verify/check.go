@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Check reads the topic of a history and compares it. It gives up if it reads nothing for the given time. With an error the report is
-// incomplete.
+// Check reads the topic of a history and compares it. It gives up if it reads nothing for the given
+// time. With an error the report is incomplete.
 func Check(ctx context.Context, open func(...kgo.Opt) (*kgo.Client, error), h *History, patience time.Duration) (*Report, error) {
 	r := &Report{Topic: h.Topic, Partitions: len(h.Start)}
 	tallies := make([]*tally, len(h.Start))
@@ -162,8 +162,9 @@ func read(ctx context.Context, open func(...kgo.Opt) (*kgo.Client, error), h *Hi
 
 const unknownTopicPatience = 10 * time.Second
 
-// endOffsets returns the end offset of each partition. A new leader may not know it yet, so endOffsets retries until all offsets are known
-// and cover the acknowledged records of h, which may be nil. After the time limit, missing records are lost.
+// endOffsets returns the end offset of each partition. A new leader may not know it yet, so
+// endOffsets retries until all offsets are known and cover the acknowledged records of h, which may
+// be nil. After the time limit, missing records are lost.
 func endOffsets(ctx context.Context, admin *kadm.Client, topic string, limit time.Duration, h *History) ([]int64, error) {
 	for began := time.Now(); ; {
 		ends, err := endOffsetsNow(ctx, admin, topic)

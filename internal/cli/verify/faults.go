@@ -20,8 +20,8 @@ type Faults struct {
 	Log     io.Writer     // receives a line for each start and end, and the output
 }
 
-// Run runs the command every f.Every until ctx ends, and returns once the last command has ended: it may restore a node. The variable
-// ROUND counts from 1.
+// Run runs the command every f.Every until ctx ends, and returns once the last command has ended:
+// it may restore a node. The variable ROUND counts from 1.
 func (f *Faults) Run(ctx context.Context) (ran, failed int) {
 	tick := time.NewTicker(cmp.Or(f.First, f.Every))
 	defer tick.Stop()
@@ -73,13 +73,15 @@ func (f *Faults) logf(format string, args ...any) {
 	_, _ = fmt.Fprintf(f.Log, time.Now().Format(time.TimeOnly)+" "+format+"\n", args...)
 }
 
-// outputGrace is the time for the output of an ended command. A process that it left in the background keeps the pipe open.
+// outputGrace is the time for the output of an ended command. A process that it left in the
+// background keeps the pipe open.
 const outputGrace = time.Second
 
 func (f *Faults) run(round int) error {
 	cmd := exec.Command("sh", "-c", f.Command)
 	cmd.Env = append(cmd.Environ(), fmt.Sprintf("ROUND=%d", round))
-	// Ctrl-C must not end a command that is about to restore a node. Without a terminal, a prompt fails instead of waiting.
+	// Ctrl-C must not end a command that is about to restore a node. Without a terminal, a prompt
+	// fails instead of waiting.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	out, err := cmd.StdoutPipe()
 	if err != nil {

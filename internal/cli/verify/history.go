@@ -19,7 +19,8 @@ const ValueBytesMin = 32
 // keys is the number of different keys in a partition.
 const keys = 100
 
-// History describes the records of one run and holds their acknowledgements. It is not safe for concurrent use.
+// History describes the records of one run and holds their acknowledgements. It is not safe for
+// concurrent use.
 type History struct {
 	Run        string  `json:"run"` // part of each key
 	Topic      string  `json:"topic"`
@@ -83,14 +84,16 @@ func letters(bits uint32) uint64 {
 	return x + 'a'*0x0101010101010101
 }
 
-// number returns the number of a record of the run, and false if its contents differ from the contents that were sent.
+// number returns the number of a record of the run, and false if its contents differ from the
+// contents that were sent.
 func (h *History) number(partition int32, key, value []byte) (int64, bool) {
 	text, _, _ := bytes.Cut(value, []byte(" "))
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	return n, err == nil && n >= 0 && bytes.Equal(value, h.value(partition, n)) && bytes.Equal(key, h.key(partition, n))
 }
 
-// journal writes a history: a line of JSON, then a line with partition, number and offset for each acknowledgement.
+// journal writes a history: a line of JSON, then a line with partition, number and offset for each
+// acknowledgement.
 type journal struct{ *bufio.Writer }
 
 func newJournal(w io.Writer, h *History) (*journal, error) {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Report is the result of a run. Latencies are those of acknowledged records, from the call of the producer on.
+// Report is the result of a run. Latencies are those of acknowledged records, from the call of the
+// producer on.
 type Report struct {
 	Topic      string `json:"topic"`
 	Partitions int    `json:"partitions"`
@@ -36,7 +37,8 @@ type Report struct {
 	Problems []string `json:"problems"` // the first problems
 }
 
-// Err returns an error if an acknowledged record is not as it was sent, a record has no known result, or a fault command failed.
+// Err returns an error if an acknowledged record is not as it was sent, a record has no known
+// result, or a fault command failed.
 func (r *Report) Err() error {
 	var wrong []string
 	for _, c := range []struct {

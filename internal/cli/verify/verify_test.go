@@ -21,7 +21,8 @@ type stored struct {
 	key, value []byte
 }
 
-// Each doctored log violates one rule. The history has six acknowledged records at the offsets of their numbers.
+// Each doctored log violates one rule. The history has six acknowledged records at the offsets of
+// their numbers.
 func TestTally(t *testing.T) {
 	for _, tc := range []struct {
 		name   string

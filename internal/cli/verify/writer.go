@@ -155,7 +155,8 @@ func (w *Writer) createTopic(ctx context.Context, admin *kadm.Client) error {
 	return nil
 }
 
-// Write sends records until ctx ends, and then waits for missing acknowledgements. It returns errors of the journal; the report contains the errors of records.
+// Write sends records until ctx ends, and then waits for missing acknowledgements. It returns
+// errors of the journal; the report contains the errors of records.
 func (w *Writer) Write(ctx context.Context) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -192,7 +193,8 @@ func (w *Writer) Write(ctx context.Context) error {
 	return w.flushJournal()
 }
 
-// send sends the next record of a partition, unless too many of its records have no acknowledgement yet.
+// send sends the next record of a partition, unless too many of its records have no acknowledgement
+// yet.
 func (w *Writer) send(partition int32) {
 	w.mu.Lock()
 	p := &w.mu.partitions[partition]
@@ -268,7 +270,8 @@ func (w *Writer) Acknowledged() int64 {
 	return w.mu.acked
 }
 
-// Slowest returns the partition whose last acknowledgement is the oldest, and its time; zero before the first.
+// Slowest returns the partition whose last acknowledgement is the oldest, and its time; zero before
+// the first.
 func (w *Writer) Slowest() (partition int32, last time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -300,7 +303,8 @@ func (i *Interval) Merge(next *Interval) {
 	}
 }
 
-// Interval returns the figures of the records acknowledged since the last call or, at the first call, since the start.
+// Interval returns the figures of the records acknowledged since the last call or, at the first
+// call, since the start.
 func (w *Writer) Interval() Interval {
 	now := time.Now()
 	w.mu.Lock()
@@ -311,7 +315,8 @@ func (w *Writer) Interval() Interval {
 	return i
 }
 
-// Check reads the topic back after Write and returns the result of the run. With an error the report is incomplete.
+// Check reads the topic back after Write and returns the result of the run. With an error the
+// report is incomplete.
 func (w *Writer) Check(ctx context.Context) (*Report, error) {
 	r, err := Check(ctx, w.o.Open, w.history, w.o.Recovery)
 	w.mu.Lock()

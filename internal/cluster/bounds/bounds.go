@@ -19,14 +19,15 @@ type Bounds struct{ Start, End kafka.Offset }
 type Options struct {
 	Node  kafka.BrokerID
 	Image func() *metadata.Image
-	// Local returns the bounds of this node's replica; false if it has none, or does not know its high watermark yet.
+	// Local returns the bounds of this node's replica; false if it has none, or does not know its
+	// high watermark yet.
 	Local func(kafka.TopicPartition) (Bounds, bool)
 	// Replica returns this node's replica of a partition.
 	Replica func(kafka.TopicPartition) (Replica, error)
 	// Coordinated returns this node's open transactions that include one of the partitions.
 	Coordinated func(context.Context, []kafka.TopicPartition) []Named
-	// These functions send a request to Handle, HandleSkipped and HandleTransactions of another node. They are
-	// nil on a node without peers.
+	// These functions send a request to Handle, HandleSkipped and HandleTransactions of another
+	// node. They are nil on a node without peers.
 	Call, CallSkipped, CallTransactions func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
 	// SkippedOnOlder returns the skipped offsets of the first spans from a leader that has refused
 	// CallSkipped.
@@ -56,7 +57,8 @@ type known struct {
 const (
 	// callTime limits how long a silent leader delays a scrape of the metrics.
 	callTime = time.Second
-	// callPartitions limits the partitions per call, because connections between nodes also carry heartbeats.
+	// callPartitions limits the partitions per call, because connections between nodes also carry
+	// heartbeats.
 	callPartitions = 10_000
 )
 
@@ -68,7 +70,8 @@ func New(o Options) *Finder {
 	return f
 }
 
-// Find returns the bounds of partitions. It leaves out partitions whose leader does not respond, unless this node has a replica.
+// Find returns the bounds of partitions. It leaves out partitions whose leader does not respond,
+// unless this node has a replica.
 func (f *Finder) Find(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	found := f.askLeaders(ctx, ids)
 	for _, id := range ids {
@@ -82,7 +85,8 @@ func (f *Finder) Find(ctx context.Context, ids []kafka.TopicPartition) map[kafka
 	return found
 }
 
-// askLeaders asks the leaders for the bounds of the partitions of which this node has no in-sync replica.
+// askLeaders asks the leaders for the bounds of the partitions of which this node has no in-sync
+// replica.
 func (f *Finder) askLeaders(ctx context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]Bounds {
 	byLeader := map[kafka.BrokerID][]kafka.TopicPartition{}
 	for _, id := range ids {
@@ -112,7 +116,8 @@ func (f *Finder) askLeaders(ctx context.Context, ids []kafka.TopicPartition) map
 	return found
 }
 
-// elsewhere reports whether only the leader knows the bounds of a partition, because this node has no replica that is in sync.
+// elsewhere reports whether only the leader knows the bounds of a partition, because this node has
+// no replica that is in sync.
 func (f *Finder) elsewhere(id kafka.TopicPartition) (leader kafka.BrokerID, ok bool) {
 	p := f.o.Image().Partition(id)
 	if p == nil || f.o.Call == nil || slices.Contains(p.ISR, f.o.Node) {
@@ -121,7 +126,8 @@ func (f *Finder) elsewhere(id kafka.TopicPartition) (leader kafka.BrokerID, ok b
 	return p.Leader, true
 }
 
-// HasRecord reports whether a partition may have the record at an offset. It does not block: if another node has to be asked, HasRecord returns true, and a later call uses the response.
+// HasRecord reports whether a partition may have the record at an offset. It does not block: if
+// another node has to be asked, HasRecord returns true, and a later call uses the response.
 func (f *Finder) HasRecord(id kafka.TopicPartition, at kafka.Offset) bool {
 	b, ok := f.o.Local(id)
 	if _, ask := f.elsewhere(id); ask {
@@ -133,7 +139,8 @@ func (f *Finder) HasRecord(id kafka.TopicPartition, at kafka.Offset) bool {
 	return b.Start <= at && at < b.End
 }
 
-// recent returns the bounds from a recent response of the leader. If there is none, it makes Run ask the leader.
+// recent returns the bounds from a recent response of the leader. If there is none, it makes Run
+// ask the leader.
 func (f *Finder) recent(id kafka.TopicPartition) (Bounds, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

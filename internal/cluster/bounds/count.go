@@ -46,7 +46,8 @@ func (f *Finder) count(ctx context.Context, spans []Span) []int64 {
 		}
 		local := min(max(s.From, r.LocalStart()), s.To)
 		t := c.tally(ctx, r, Span{s.ID, local, s.To}, false)
-		// If the local files have records in the span, the group lags anyway, and an exact count is not worth a download.
+		// If the local files have records in the span, the group lags anyway, and an exact count is
+		// not worth a download.
 		if counts[i] = t.Skipped; s.From < local && t.Done() && !t.Found {
 			inBucket = append(inBucket, func() { counts[i] += c.tally(ctx, r, Span{s.ID, s.From, local}, true).Skipped })
 		}

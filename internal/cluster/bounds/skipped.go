@@ -17,7 +17,9 @@ type Span struct {
 	From, To kafka.Offset
 }
 
-// Skipped returns how many offsets of each span are not lag; see Tally. The time spent and the bytes read are limited. The shortest spans are counted first, and the counts of other spans may be too low.
+// Skipped returns how many offsets of each span are not lag; see Tally. The time spent and the
+// bytes read are limited. The shortest spans are counted first, and the counts of other spans may
+// be too low.
 func (f *Finder) Skipped(ctx context.Context, spans []Span) map[Span]int64 {
 	byNode := map[kafka.BrokerID][]Span{}
 	for _, s := range shortestFirst(spans) {

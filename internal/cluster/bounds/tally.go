@@ -18,7 +18,9 @@ const (
 // Tally counts the offsets of a range that are not lag: markers, aborted records, and gaps before
 // the first record. It looks only at markers and at the headers of other batches.
 //
-// A tally reads until it finds a record, so that a range without records has no lag. Then the tally continues for a limited number of bytes, and only in a log with transactions. All later offsets are lag.
+// A tally reads until it finds a record, so that a range without records has no lag. Then the tally
+// continues for a limited number of bytes, and only in a log with transactions. All later offsets
+// are lag.
 type Tally struct {
 	Next, End kafka.Offset // the rest of the range
 	Skipped   int64
@@ -53,8 +55,8 @@ func (t *Tally) Pass(to kafka.Offset) {
 	t.Next = to
 }
 
-// Add counts the batches of one fetch from Next on. The last batch may be only a header. aborted are
-// the transactions that the fetch returned, sorted by their first offsets.
+// Add counts the batches of one fetch from Next on. The last batch may be only a header. aborted
+// are the transactions that the fetch returned, sorted by their first offsets.
 func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
 	open := map[kafka.ProducerID]bool{} // aborted transactions whose marker is still to come
 	undecided := map[kafka.ProducerID]int64{}

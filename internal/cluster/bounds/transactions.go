@@ -32,7 +32,8 @@ type Named struct {
 	Timeout  int32            `json:"timeout"` // milliseconds
 }
 
-// OpenTransactions asks all nodes for the open transactions in partitions. The result lacks the information of nodes that do not respond.
+// OpenTransactions asks all nodes for the open transactions in partitions. The result lacks the
+// information of nodes that do not respond.
 func (f *Finder) OpenTransactions(ctx context.Context, ids []kafka.TopicPartition) Transactions {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()

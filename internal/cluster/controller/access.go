@@ -13,7 +13,8 @@ func (c *Controller) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) er
 	return err
 }
 
-// ChangeScramCredentials changes credentials. errs has one entry per change, nil if the change was accepted. A non-nil err means that no change was accepted.
+// ChangeScramCredentials changes credentials. errs has one entry per change, nil if the change was
+// accepted. A non-nil err means that no change was accepted.
 func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.ChangeScramCredentials) (errs []error, err error) {
 	if cmd.EndConnections { // a controller of an older release would ignore the field
 		if err := c.Barrier(ctx); err != nil {
@@ -26,12 +27,14 @@ func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.Ch
 	return c.runAccess(ctx, cmd, false)
 }
 
-// ChangeQuotas changes client quotas. errs has one entry per change, nil if the change was accepted. A non-nil err means that no change was accepted.
+// ChangeQuotas changes client quotas. errs has one entry per change, nil if the change was
+// accepted. A non-nil err means that no change was accepted.
 func (c *Controller) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas, validateOnly bool) (errs []error, err error) {
 	return c.runAccess(ctx, cmd, validateOnly)
 }
 
-// runAccess checks the level before it forwards a command that a controller of an older release does not know.
+// runAccess checks the level before it forwards a command that a controller of an older release
+// does not know.
 func (c *Controller) runAccess(ctx context.Context, command any, validateOnly bool) ([]error, error) {
 	if c.Image().Level() < decide.AccessLevel && c.Barrier(ctx) == nil && c.Image().Level() < decide.AccessLevel {
 		return nil, decide.AccessUnsupported(c.Image().Level())

@@ -15,7 +15,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// agentFleet is a fleet whose processes run lifecycle agents, with a check for partitions with two leaders.
+// agentFleet is a fleet whose processes run lifecycle agents, with a check for partitions with two
+// leaders.
 type agentFleet struct {
 	*fleet
 	lease    time.Duration
@@ -40,7 +41,8 @@ func newAgentFleet(t testing.TB, seed uint64, size int, lease time.Duration) *ag
 	return l
 }
 
-// withAgents runs a test on machines that have formed a cluster, with a fake clock; setup may be nil.
+// withAgents runs a test on machines that have formed a cluster, with a fake clock; setup may be
+// nil.
 func withAgents(t *testing.T, seed uint64, size int, lease time.Duration, setup func(*agentFleet), test func(t *testing.T, l *agentFleet)) {
 	t.Helper()
 	bubble(t, func(t *testing.T) {
@@ -134,7 +136,8 @@ func (l *agentFleet) topic(name string, partitions, replicas int) {
 	}
 }
 
-// leaders returns the machines that act as leader of a partition: they have a valid lease, and their image names them.
+// leaders returns the machines that act as leader of a partition: they have a valid lease, and
+// their image names them.
 func (l *agentFleet) leaders(topic string, partition int32) (ids []kafka.BrokerID) {
 	for _, m := range l.machines {
 		c := l.controllerOf(m.id)
@@ -179,7 +182,8 @@ func (l *agentFleet) watch(topic string, partitions int) (stop func() (broken []
 	}
 }
 
-// readmit makes every leader propose all live replicas as in sync, repeatedly, as if they caught up at once.
+// readmit makes every leader propose all live replicas as in sync, repeatedly, as if they caught up
+// at once.
 func (l *agentFleet) readmit(topic string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var ended sync.WaitGroup

@@ -19,11 +19,13 @@ const (
 	postponedMax    = 100                    // ReadIndex requests of other nodes; they retry
 )
 
-// barrier implements Store.Barrier with rounds of Raft's ReadIndex. All calls that arrive before a round begins share it.
+// barrier implements Store.Barrier with rounds of Raft's ReadIndex. All calls that arrive before a
+// round begins share it.
 type barrier struct {
 	waiting []waiter // for the next round
 	active  []waiter // of the round under way
-	// round numbers the active round and is its context in Raft. It starts at random, so that answers to an earlier process never match.
+	// round numbers the active round and is its context in Raft. It starts at random, so that
+	// answers to an earlier process never match.
 	round  uint64
 	index  uint64 // the index to wait for; 0 until Raft has answered
 	began  time.Time
@@ -90,8 +92,9 @@ func (b *barrier) stop(err error) {
 	b.active, b.waiting = nil, nil
 }
 
-// readable reports whether Raft answers ReadIndex correctly. Raft drops requests while it knows no leader. A leader that is the
-// only voter answers with its known commit index, which may be too low before an entry of its own term is applied.
+// readable reports whether Raft answers ReadIndex correctly. Raft drops requests while it knows no
+// leader. A leader that is the only voter answers with its known commit index, which may be too low
+// before an entry of its own term is applied.
 func (l *loop) readable() bool {
 	return l.known != raft.None && (l.leading == 0 || l.imageTerm == l.leading)
 }

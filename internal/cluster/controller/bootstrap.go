@@ -28,16 +28,19 @@ type BootstrapOptions struct {
 	Dir   string // the metadata WAL
 	// WALFileBytes as in Options.
 	WALFileBytes int64
-	// ClusterID is stored in the data directory; empty if the directory has never belonged to a cluster.
+	// ClusterID is stored in the data directory; empty if the directory has never belonged to a
+	// cluster.
 	ClusterID string
 	// Voters is the same list on all nodes, empty on a node that joins.
 	Voters []VoterAddress
-	// FirstUser is the first user of a new cluster; nil for none. If any voter has a first user, the node that forms the cluster must have one.
+	// FirstUser is the first user of a new cluster; nil for none. If any voter has a first user,
+	// the node that forms the cluster must have one.
 	FirstUser *FirstUser
 	// Join is the address of any member.
 	Join string
-	// SetClusterID stores the cluster ID durably in the data directory. It is called after the metadata are written and before
-	// this node votes: a directory with an ID but without metadata has lost them.
+	// SetClusterID stores the cluster ID durably in the data directory. It is called after the
+	// metadata are written and before this node votes: a directory with an ID but without metadata
+	// has lost them.
 	SetClusterID func(id string) error
 	Clock        clock.Clock
 	Logger       *slog.Logger
@@ -51,18 +54,20 @@ type Start struct {
 	clusterID string
 }
 
-// Joins reports whether this node receives its metadata from other nodes. Until it has registered, it has none, and Barrier does
-// not return.
+// Joins reports whether this node receives its metadata from other nodes. Until it has registered,
+// it has none, and Barrier does not return.
 func (s Start) Joins() bool { return s.join }
 
-// Bootstrap determines which cluster this node belongs to. Call it before Open. While it waits for other nodes, Bootstrap logs their names; if ctx ends, the error names them, too.
+// Bootstrap determines which cluster this node belongs to. Call it before Open. While it waits for
+// other nodes, Bootstrap logs their names; if ctx ends, the error names them, too.
 //
 //   - A node with metadata belongs to the cluster of these metadata.
 //   - A node without configured peers forms a cluster of one node (in Open).
-//   - An empty node that finds a member joins its cluster. If the cluster was formed with this data directory as a voter, the node
-//     becomes that voter; it has never voted.
-//   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they are empty and have the same list.
-//     The others write the formation first, the lowest voter last.
+//   - An empty node that finds a member joins its cluster. If the cluster was formed with this data
+//     directory as a voter, the node becomes that voter; it has never voted.
+//   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they
+//     are empty and have the same list. The others write the formation first, the lowest voter
+//     last.
 //
 // docs/internals/decisions/forming-a-cluster.md explains why one list never leads to two clusters.
 func Bootstrap(ctx context.Context, o BootstrapOptions) (Start, error) {
@@ -160,7 +165,8 @@ func (l *Links) begin(b *bootstrap) {
 }
 
 const (
-	// answerTimeout limits the wait for one node's answer. It doubles, up to answerMax, while it is too short to connect to the node.
+	// answerTimeout limits the wait for one node's answer. It doubles, up to answerMax, while it is
+	// too short to connect to the node.
 	answerTimeout = time.Second
 	answerMax     = 8 * time.Second
 	roundSoon     = 5 * time.Millisecond  // before the next round if something has changed

@@ -17,7 +17,8 @@ import (
 
 const challengeBytes = 16
 
-// form runs on the lowest voter when all others have answered that they are empty. The other voters write the formation first; this node writes it when all of them have confirmed.
+// form runs on the lowest voter when all others have answered that they are empty. The other voters
+// write the formation first; this node writes it when all of them have confirmed.
 func (b *bootstrap) form(ctx context.Context) {
 	voters, at := []metadata.Voter{b.self}, b.o.Links.self.Release.Highest
 	for i, t := range b.targets {
@@ -88,7 +89,8 @@ func (b *bootstrap) welcome(ctx context.Context, from peer.Identity, m *pb.Hello
 		case m.GetVoters() != b.list:
 			answer.Reason = fmt.Sprintf("its cluster.voters is %q", b.list)
 		case from.Directory != b.lowestAt:
-			// A wiped node and its replacement may both claim the lowest ID: the configured address decides.
+			// A wiped node and its replacement may both claim the lowest ID: the configured address
+			// decides.
 			answer.Reason = "it has not reached this node at its configured address yet"
 			known = false
 		default:

@@ -25,8 +25,9 @@ func (p *process) failure() string {
 	return p.err.Error()
 }
 
-// TestWipedVoterNeverForms: a voter with an empty disk waits for the others and names them, even if more voters are empty, because one
-// may have data. When they return, it joins and becomes a voter again under its new Raft ID.
+// TestWipedVoterNeverForms: a voter with an empty disk waits for the others and names them, even if
+// more voters are empty, because one may have data. When they return, it joins and becomes a voter
+// again under its new Raft ID.
 func TestWipedVoterNeverForms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 11, 3)
@@ -79,8 +80,8 @@ func TestWipedVoterNeverForms(t *testing.T) {
 	})
 }
 
-// TestDelayedForm: a Form from a dead process of the lowest voter is refused, whether its disk is gone or not. Otherwise two formations
-// could be written.
+// TestDelayedForm: a Form from a dead process of the lowest voter is refused, whether its disk is
+// gone or not. Otherwise two formations could be written.
 func TestDelayedForm(t *testing.T) {
 	for _, wiped := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) { delayedForm(t, wiped) })
@@ -109,7 +110,8 @@ func delayedForm(t *testing.T, wiped bool) {
 	if wiped {
 		one.wipe()
 	}
-	// Deliver the old Forms after the new process's Hello was answered, while its own Form is under way.
+	// Deliver the old Forms after the new process's Hello was answered, while its own Form is under
+	// way.
 	arrived := 0
 	f.net.set(func() {
 		f.net.hold = func(from, to kafka.BrokerID, m peer.Method, again func() error) bool {
@@ -137,7 +139,8 @@ func delayedForm(t *testing.T, wiped bool) {
 	f.converged()
 }
 
-// TestListsDiffer: nodes with different lists of voters do not form a cluster, and report the difference.
+// TestListsDiffer: nodes with different lists of voters do not form a cluster, and report the
+// difference.
 func TestListsDiffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 13, 3)
@@ -161,7 +164,8 @@ func TestListsDiffer(t *testing.T) {
 	})
 }
 
-// TestTwoClaimTheLowestID: a second process with the lowest ID, at another address than the listed one, gets no challenge.
+// TestTwoClaimTheLowestID: a second process with the lowest ID, at another address than the listed
+// one, gets no challenge.
 func TestTwoClaimTheLowestID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 14, 3)
@@ -205,7 +209,8 @@ func TestTwoClaimTheLowestID(t *testing.T) {
 	})
 }
 
-// TestJoining: nodes join through any member. A cluster of one node grows to three voters; further brokers become learners.
+// TestJoining: nodes join through any member. A cluster of one node grows to three voters; further
+// brokers become learners.
 func TestJoining(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 15, 1)
@@ -306,7 +311,8 @@ func TestForeignCluster(t *testing.T) {
 	})
 }
 
-// TestMetadataLost: a node that belongs to a cluster does not start without its metadata, because it may have voted.
+// TestMetadataLost: a node that belongs to a cluster does not start without its metadata, because
+// it may have voted.
 func TestMetadataLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 17, 3)
@@ -346,8 +352,8 @@ func TestVotersOfRecords(t *testing.T) {
 	}
 }
 
-// TestRemovedComesBack: a broker that was removed while it was off returns with its old disk, registers and becomes a learner; another
-// broker has replaced it as a voter.
+// TestRemovedComesBack: a broker that was removed while it was off returns with its old disk,
+// registers and becomes a learner; another broker has replaced it as a voter.
 func TestRemovedComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 18, 3)

@@ -19,7 +19,8 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// bootstrap is the state of one Bootstrap. The fields from mustJoin on belong to Bootstrap's goroutine; other goroutines post to the inbox.
+// bootstrap is the state of one Bootstrap. The fields from mustJoin on belong to Bootstrap's
+// goroutine; other goroutines post to the inbox.
 type bootstrap struct {
 	o       BootstrapOptions
 	self    metadata.Voter
@@ -36,8 +37,8 @@ type bootstrap struct {
 	mustJoin bool                        // an earlier process of this node was joining
 	asked    map[kafka.BrokerID][16]byte // incarnation of the last Hello, by broker
 	lowestAt [16]byte                    // data directory of the node at the lowest voter's address
-	// challenge is the last challenge sent, and bound is the data directory that received it. A Form is accepted only from that
-	// directory and with that challenge.
+	// challenge is the last challenge sent, and bound is the data directory that received it. A
+	// Form is accepted only from that directory and with that challenge.
 	challenge []byte
 	bound     [16]byte
 	formation *pb.ClusterFormed // set once the formation is durable here
@@ -226,7 +227,8 @@ func (b *bootstrap) arm(ctx context.Context, wait time.Duration) {
 	b.timer = b.o.Clock.AfterFunc(wait, func() { b.inbox.post(func() { b.ask(ctx) }) })
 }
 
-// found handles the answer of a member: this node becomes a voter if the cluster was formed with it, and otherwise joins.
+// found handles the answer of a member: this node becomes a voter if the cluster was formed with
+// it, and otherwise joins.
 func (b *bootstrap) found(member *pb.HelloAnswer) {
 	formation, err := metadata.VotersOf(member.GetFormation().GetVoters())
 	if err == nil && !b.mustJoin && b.listed(formation) && !member.GetUsersMissing() {
@@ -269,7 +271,8 @@ func (b *bootstrap) listed(voters []metadata.Voter) bool {
 	return slices.ContainsFunc(voters, func(v metadata.Voter) bool { return v.ID == b.self.ID && v.Directory == b.self.Directory })
 }
 
-// write stores the formation and then the cluster ID, both durably. From then on this node belongs to the cluster.
+// write stores the formation and then the cluster ID, both durably. From then on this node belongs
+// to the cluster.
 func (b *bootstrap) write(formation *pb.ClusterFormed, start Start) {
 	err := metadata.CheckFormation(formation)
 	if err == nil {

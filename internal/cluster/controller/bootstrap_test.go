@@ -43,8 +43,9 @@ func TestForming(t *testing.T) {
 	}
 }
 
-// TestFormingCrashes stops one of three nodes at each of its disk operations while they form a cluster: by a kill, by a power loss, or
-// with the loss of its disk. They always form one cluster, and a lost disk does not remain a member.
+// TestFormingCrashes stops one of three nodes at each of its disk operations while they form a
+// cluster: by a kill, by a power loss, or with the loss of its disk. They always form one cluster,
+// and a lost disk does not remain a member.
 func TestFormingCrashes(t *testing.T) {
 	stride := int64(3)
 	if testing.Short() {
@@ -124,8 +125,9 @@ func (f *fleet) replaced(m *machine, old [16]byte) {
 	})
 }
 
-// TestFormingHistories kills nodes, cuts their power and loses one disk at random moments while they form a cluster, over a network that
-// delays, drops, reorders and repeats messages. They always form one cluster.
+// TestFormingHistories kills nodes, cuts their power and loses one disk at random moments while
+// they form a cluster, over a network that delays, drops, reorders and repeats messages. They
+// always form one cluster.
 func TestFormingHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 40, 8) {
 		synctest.Test(t, func(t *testing.T) { formingHistory(t, seed) })

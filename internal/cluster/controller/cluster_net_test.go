@@ -18,8 +18,8 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// memNet connects nodes in one process. It delays, reorders, drops and repeats messages. The seed, the link and the number of the message
-// determine what happens to it.
+// memNet connects nodes in one process. It delays, reorders, drops and repeats messages. The seed,
+// the link and the number of the message determine what happens to it.
 type memNet struct {
 	mu     sync.Mutex
 	seed   uint64

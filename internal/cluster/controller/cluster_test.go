@@ -17,8 +17,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestThreeNodes: commands are forwarded, a leader is lost with proposals under way, and a node that was cut off returns after the others
-// have compacted their logs.
+// TestThreeNodes: commands are forwarded, a leader is lost with proposals under way, and a node
+// that was cut off returns after the others have compacted their logs.
 func TestThreeNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, 3)
@@ -107,7 +107,8 @@ func TestThreeNodes(t *testing.T) {
 	})
 }
 
-// TestNoDecisionBeforeOwnEntry: a leader decides nothing before an entry of its term is applied, because it does not know what is committed.
+// TestNoDecisionBeforeOwnEntry: a leader decides nothing before an entry of its term is applied,
+// because it does not know what is committed.
 func TestNoDecisionBeforeOwnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 4, 3)
@@ -150,8 +151,8 @@ func TestNoDecisionBeforeOwnEntry(t *testing.T) {
 	})
 }
 
-// TestLeaderDies: on proof of the leader's death another one is elected without a timeout, and commands that were under way or arrive
-// meanwhile succeed.
+// TestLeaderDies: on proof of the leader's death another one is elected without a timeout, and
+// commands that were under way or arrive meanwhile succeed.
 func TestLeaderDies(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		synctest.Test(t, func(t *testing.T) {
@@ -188,7 +189,8 @@ func TestLeaderDies(t *testing.T) {
 	}
 }
 
-// TestLeaderCloses: a leader that stops hands over its leadership first, so that no timeout is needed.
+// TestLeaderCloses: a leader that stops hands over its leadership first, so that no timeout is
+// needed.
 func TestLeaderCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 6, 3)
@@ -250,8 +252,8 @@ func TestSuccessorDies(t *testing.T) {
 	})
 }
 
-// TestControllerKilledOften: a dead controller is replaced and its partitions get new leaders without a timeout, however recently the
-// other nodes have started.
+// TestControllerKilledOften: a dead controller is replaced and its partitions get new leaders
+// without a timeout, however recently the other nodes have started.
 func TestControllerKilledOften(t *testing.T) {
 	for seed := range testkit.Seeds(t, 5, 1) {
 		synctest.Test(t, func(t *testing.T) {
@@ -300,8 +302,8 @@ func TestControllerKilledOften(t *testing.T) {
 	}
 }
 
-// TestColdStart: after all nodes were down, they elect a controller and accept commands without Raft's timeout, whatever the order of their
-// starts.
+// TestColdStart: after all nodes were down, they elect a controller and accept commands without
+// Raft's timeout, whatever the order of their starts.
 func TestColdStart(t *testing.T) {
 	for seed := range testkit.Seeds(t, 8, 1) {
 		synctest.Test(t, func(t *testing.T) {

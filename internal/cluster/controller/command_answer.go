@@ -48,7 +48,8 @@ func encodeAnswer(a Answer) ([]byte, error) {
 	return proto.Marshal(m)
 }
 
-// errorMessage returns an error as code and text. An unknown error becomes UNKNOWN_SERVER_ERROR, never a success.
+// errorMessage returns an error as code and text. An unknown error becomes UNKNOWN_SERVER_ERROR,
+// never a success.
 func errorMessage(err error) (code int32, text string) {
 	if err == nil {
 		return 0, ""

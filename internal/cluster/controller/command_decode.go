@@ -15,7 +15,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// decodeCommand is the inverse of encodeCommand. The data come from another node and are not trusted.
+// decodeCommand is the inverse of encodeCommand. The data come from another node and are not
+// trusted.
 func decodeCommand(data []byte) (Command, error) {
 	m := &pb.Command{}
 	if err := proto.Unmarshal(data, m); err != nil {

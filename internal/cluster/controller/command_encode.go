@@ -91,7 +91,8 @@ func mirrorMessage(k metadata.MirrorPartitions) *pb.MirrorPartitions {
 	return mirror
 }
 
-// utf8Text makes a text valid for protobuf. It is for texts that people read; names and values that are not UTF-8 fail to encode.
+// utf8Text makes a text valid for protobuf. It is for texts that people read; names and values that
+// are not UTF-8 fail to encode.
 func utf8Text(text string) string { return strings.ToValidUTF8(text, "?") }
 
 func createTopicsMessage(c decide.CreateTopics) *pb.CreateTopics {

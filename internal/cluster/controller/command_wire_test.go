@@ -178,7 +178,8 @@ func sameValue(a, b any) bool {
 	return errX == nil && errY == nil && bytes.Equal(x, y) && topics[0].Topic.Partitions.At(0).History[0].Reason == "r"
 }
 
-// FuzzCommand: arbitrary data are refused, or decoded to a command that encodes to the same command.
+// FuzzCommand: arbitrary data are refused, or decoded to a command that encodes to the same
+// command.
 func FuzzCommand(f *testing.F) {
 	for _, c := range wireCommands() {
 		data, err := encodeCommand(c)

@@ -9,8 +9,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestVotersRememberedAfterRestart: two of three voters restart together and have written nothing since the last change of the voters. They
-// know that it is complete, and do not need the voter that left with it.
+// TestVotersRememberedAfterRestart: two of three voters restart together and have written nothing
+// since the last change of the voters. They know that it is complete, and do not need the voter
+// that left with it.
 func TestVotersRememberedAfterRestart(t *testing.T) {
 	withAgents(t, 93, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.add(4, nil, l.machines[0].address).start()

@@ -14,8 +14,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestVotesNameNoReplacedEntries: nodes 1 and 2 have entries that the others replaced by committed ones. Node 1 has received these, but its disk
-// still has its own. Its requests for votes do not make node 2 believe that the replaced entries are committed.
+// TestVotesNameNoReplacedEntries: nodes 1 and 2 have entries that the others replaced by committed
+// ones. Node 1 has received these, but its disk still has its own. Its requests for votes do not
+// make node 2 believe that the replaced entries are committed.
 func TestVotesNameNoReplacedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 94, 5)

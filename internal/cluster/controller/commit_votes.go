@@ -5,11 +5,15 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 )
 
-// A change of the voters takes effect on a node when the node learns that it is committed. If the leader dies before it tells all members, some members campaign with the old voters, and may need the vote of a node that already knows that it is no longer a voter. That node refuses if its log is
-// longer, and cannot campaign itself: without help there would never be a leader again. Therefore all requests and answers of an election name
-// the last entry that the sender has applied, in fields that Raft leaves empty there.
+// A change of the voters takes effect on a node when the node learns that it is committed. If the
+// leader dies before it tells all members, some members campaign with the old voters, and may need
+// the vote of a node that already knows that it is no longer a voter. That node refuses if its log
+// is longer, and cannot campaign itself: without help there would never be a leader again.
+// Therefore all requests and answers of an election name the last entry that the sender has
+// applied, in fields that Raft leaves empty there.
 //
-// The messages do not name the last committed entry: until that entry is on the sender's disk, the storage may have another entry with its index.
+// The messages do not name the last committed entry: until that entry is on the sender's disk, the
+// storage may have another entry with its index.
 
 // nameCommitted adds the last applied entry to a message of an election.
 func (l *loop) nameCommitted(m *raftpb.Message) {
@@ -18,7 +22,8 @@ func (l *loop) nameCommitted(m *raftpb.Message) {
 	}
 }
 
-// learnCommitted commits the entries that another node knows to be committed, while no leader does so.
+// learnCommitted commits the entries that another node knows to be committed, while no leader does
+// so.
 func (l *loop) learnCommitted(m *raftpb.Message) {
 	status := l.node.BasicStatus()
 	if !ofElection(m) || l.err != nil || status.Lead != raft.None || m.GetCommit() <= status.GetCommit() {
@@ -27,7 +32,9 @@ func (l *loop) learnCommitted(m *raftpb.Message) {
 	if term, err := l.storage.Term(m.GetCommit()); err != nil || term != m.GetRejectHint() || term == 0 {
 		return // this node lacks the entry
 	}
-	// Without a leader, the only way to make Raft commit is to imitate a leader's append. Raft checks the entry again, in case it is being replaced. If this node is a candidate, its campaign starts over.
+	// Without a leader, the only way to make Raft commit is to imitate a leader's append. Raft
+	// checks the entry again, in case it is being replaced. If this node is a candidate, its
+	// campaign starts over.
 	_ = l.node.Step(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: m.From, To: m.To, Term: status.Term, Index: m.Commit, LogTerm: m.RejectHint, Commit: m.Commit})
 	_ = l.node.ForgetLeader() // cannot fail
 }

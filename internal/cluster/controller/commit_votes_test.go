@@ -12,8 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// halfKnown changes messages so that, of the other nodes, only node 1 receives an entry after the last one of a change of the voters, and learns
-// that the change is complete.
+// halfKnown changes messages so that, of the other nodes, only node 1 receives an entry after the
+// last one of a change of the voters, and learns that the change is complete.
 type halfKnown struct {
 	leader kafka.BrokerID
 
@@ -48,8 +48,9 @@ func (h *halfKnown) begun() bool {
 	return h.complete > 0
 }
 
-// TestLeaderAfterHalfKnownVoters: node 4 gets the vote of node 1, and the leader dies when only node 1 knows that the change is complete. Node 1
-// has the longest log and no vote, the others still need its vote.
+// TestLeaderAfterHalfKnownVoters: node 4 gets the vote of node 1, and the leader dies when only
+// node 1 knows that the change is complete. Node 1 has the longest log and no vote, the others
+// still need its vote.
 func TestLeaderAfterHalfKnownVoters(t *testing.T) {
 	withAgents(t, 87, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.add(4, nil, l.machines[0].address).start()

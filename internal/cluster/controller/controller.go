@@ -22,8 +22,9 @@ import (
 // callsMax is the number of calls that may wait for the loop at a time.
 const callsMax = 10_000
 
-// Controller is the metadata.Store of this node. While this node leads, the Controller also writes the cluster's metadata. All methods are safe for
-// concurrent use. Methods that change metadata wait for a quorum: do not hold a lock while calling them.
+// Controller is the metadata.Store of this node. While this node leads, the Controller also writes
+// the cluster's metadata. All methods are safe for concurrent use. Methods that change metadata
+// wait for a quorum: do not hold a lock while calling them.
 type Controller struct {
 	o         Options
 	id        uint64 // Raft ID
@@ -40,8 +41,8 @@ type Controller struct {
 
 var _ metadata.Store = (*Controller)(nil)
 
-// Open recovers the metadata in a directory, or forms a cluster if there are none, and starts the node's part in Raft. It does not
-// wait for a leader.
+// Open recovers the metadata in a directory, or forms a cluster if there are none, and starts the
+// node's part in Raft. It does not wait for a leader.
 func Open(o Options) (*Controller, error) {
 	o.setDefaults()
 	c := &Controller{o: o, id: RaftID(o.Directory), inbox: newInbox(), room: make(chan struct{}, callsMax)}
@@ -93,7 +94,8 @@ func (c *Controller) start(j *journal, r *recovered) error {
 		snapshot: snapshotting{grown: r.bytes, size: r.size, index: r.meta.GetIndex(), due: r.crowded, positions: r.positions},
 	}
 	if formed {
-		// The journal keeps the order: anything that becomes durable later finds this snapshot before it.
+		// The journal keeps the order: anything that becomes durable later finds this snapshot
+		// before it.
 		l.writeSnapshot(0, r.meta, r.image, func(wal.LSN) {})
 	}
 	l.storage = &storage{MemoryStorage: raft.NewMemoryStorage(), kept: c.o.entriesKept, newest: func() (*metadata.Image, *raftpb.SnapshotMetadata) {
@@ -137,8 +139,8 @@ func (c *Controller) mine(r *recovered) error {
 	return nil
 }
 
-// Close hands the leadership over, if this node leads and another voter can take over, and stops. Calls under way return
-// REQUEST_TIMED_OUT; images stay readable.
+// Close hands the leadership over, if this node leads and another voter can take over, and stops.
+// Calls under way return REQUEST_TIMED_OUT; images stay readable.
 func (c *Controller) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
@@ -173,8 +175,9 @@ const (
 	senderLeader                // the sender leads, in a term that is not outdated
 )
 
-// Receive takes a Raft message from a node's Transport.Send. It drops messages for the Raft ID of an earlier data directory, and
-// messages whose Raft ID is not the sender's, because they could be false votes.
+// Receive takes a Raft message from a node's Transport.Send. It drops messages for the Raft ID of
+// an earlier data directory, and messages whose Raft ID is not the sender's, because they could be
+// false votes.
 func (c *Controller) Receive(from peer.Identity, message []byte) (sender, error) {
 	m := &raftpb.Message{}
 	if err := proto.Unmarshal(message, m); err != nil {

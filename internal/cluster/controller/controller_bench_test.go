@@ -55,7 +55,8 @@ func BenchmarkThousandTopics(b *testing.B) {
 	}
 }
 
-// BenchmarkStart measures from Open to a registered broker, on an empty directory and with 10,000 partitions.
+// BenchmarkStart measures from Open to a registered broker, on an empty directory and with 10,000
+// partitions.
 func BenchmarkStart(b *testing.B) {
 	b.Run("empty", func(b *testing.B) {
 		for b.Loop() {

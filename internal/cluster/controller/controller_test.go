@@ -200,7 +200,8 @@ func TestBatching(t *testing.T) {
 	}
 }
 
-// TestRegistrationsNeedTheirOwnEntry: two processes of one broker never get the same epoch, however close their registrations are.
+// TestRegistrationsNeedTheirOwnEntry: two processes of one broker never get the same epoch, however
+// close their registrations are.
 func TestRegistrationsNeedTheirOwnEntry(t *testing.T) {
 	fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
 	c := mustOpen(t, Options{FS: fault})
@@ -247,8 +248,8 @@ func TestBarrierIsShared(t *testing.T) {
 	}
 }
 
-// TestUnderSynctest: a controller runs with a fake clock. No goroutine outlives Close, all waits are visible to the fake clock, and the start
-// needs no timeout.
+// TestUnderSynctest: a controller runs with a fake clock. No goroutine outlives Close, all waits
+// are visible to the fake clock, and the start needs no timeout.
 func TestUnderSynctest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := Open(Options{FS: vfs.NewMem(0), Dir: "/data/metadata", NodeID: 1, Directory: directory})

@@ -26,7 +26,8 @@ func (l *loop) depose(t *testing.T) {
 	}
 }
 
-// TestDeposedLeaderDropsCommands: a leader that is deposed before it decides its own commands does not run them when it leads again.
+// TestDeposedLeaderDropsCommands: a leader that is deposed before it decides its own commands does
+// not run them when it leads again.
 func TestDeposedLeaderDropsCommands(t *testing.T) {
 	withAgents(t, 81, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		old := l.leader()
@@ -54,8 +55,8 @@ func TestDeposedLeaderDropsCommands(t *testing.T) {
 	})
 }
 
-// TestLostMembershipChange: a membership change that was lost with the leadership does not block the next one, even if the log was
-// truncated below it and nothing else is written.
+// TestLostMembershipChange: a membership change that was lost with the leadership does not block
+// the next one, even if the log was truncated below it and nothing else is written.
 func TestLostMembershipChange(t *testing.T) {
 	withAgents(t, 82, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		old := l.leader()
@@ -87,8 +88,8 @@ func TestLostMembershipChange(t *testing.T) {
 	})
 }
 
-// TestJointConfigurationIsLeft: a joint configuration that Raft has not left, because the leadership was being handed over, is left
-// afterwards.
+// TestJointConfigurationIsLeft: a joint configuration that Raft has not left, because the
+// leadership was being handed over, is left afterwards.
 func TestJointConfigurationIsLeft(t *testing.T) {
 	withAgents(t, 83, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		old := l.leader()
@@ -109,7 +110,8 @@ func TestJointConfigurationIsLeft(t *testing.T) {
 	})
 }
 
-// TestMembershipChangeIsRetried: a membership change that cannot be proposed because the speculative image is unknown is proposed later.
+// TestMembershipChangeIsRetried: a membership change that cannot be proposed because the
+// speculative image is unknown is proposed later.
 func TestMembershipChangeIsRetried(t *testing.T) {
 	withAgents(t, 84, 3, 2*time.Second, func(l *agentFleet) { l.net.delay = 10 * time.Millisecond }, func(t *testing.T, l *agentFleet) {
 		leader := l.leader()

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestDistantNodes: nodes get leases and pass barriers, although the answer to a request takes longer than the time until the next one.
+// TestDistantNodes: nodes get leases and pass barriers, although the answer to a request takes
+// longer than the time until the next one.
 func TestDistantNodes(t *testing.T) {
 	for _, distance := range []time.Duration{30 * time.Millisecond, 80 * time.Millisecond, 150 * time.Millisecond} {
 		withAgents(t, 91, 3, 2*time.Second, func(l *agentFleet) { l.net.least = distance }, func(t *testing.T, l *agentFleet) {
@@ -29,7 +30,8 @@ func TestDistantNodes(t *testing.T) {
 	}
 }
 
-// TestFormingBetweenDistantNodes: nodes form a cluster, and others join it, although a new connection with TLS takes longer than a node waits at first.
+// TestFormingBetweenDistantNodes: nodes form a cluster, and others join it, although a new
+// connection with TLS takes longer than a node waits at first.
 func TestFormingBetweenDistantNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 96, 3)

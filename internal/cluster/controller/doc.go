@@ -1,33 +1,41 @@
-// Package controller writes the cluster's metadata. It commits each change through Raft and applies it to this node's image.
-// [Controller] is the metadata.Store of a node.
+// Package controller writes the cluster's metadata. It commits each change through Raft and applies
+// it to this node's image. [Controller] is the metadata.Store of a node.
 //
-// The loop is one goroutine. It owns the Raft node and everything in type loop, without locks; other goroutines post events to its
-// inbox. It never waits for the disk: appends go to the journal (the metadata WAL), which reports them as events when they are durable.
-// Package decide contains the decisions, without I/O.
+// The loop is one goroutine. It owns the Raft node and everything in type loop, without locks;
+// other goroutines post events to its inbox. It never waits for the disk: appends go to the journal
+// (the metadata WAL), which reports them as events when they are durable. Package decide contains
+// the decisions, without I/O.
 //
 // Invariants:
 //
-//   - Commands are decided on the speculative image: the committed one with this leader's own proposals, in order. It exists only after
-//     an entry of the leader's term is applied, and is dropped with the leadership.
+//   - Commands are decided on the speculative image: the committed one with this leader's own
+//     proposals, in order. It exists only after an entry of the leader's term is applied, and is
+//     dropped with the leadership.
 //
-//   - An entry carries the term that it was decided in. If Raft commits it in another term, it is ignored.
+//   - An entry carries the term that it was decided in. If Raft commits it in another term, it is
+//     ignored.
 //
-//   - A command is answered when everything that the answer depends on is committed and applied here. If the leadership is lost
-//     before, the answer is REQUEST_TIMED_OUT: the outcome is unknown.
+//   - A command is answered when everything that the answer depends on is committed and applied
+//     here. If the leadership is lost before, the answer is REQUEST_TIMED_OUT: the outcome is
+//     unknown.
 //
-//   - Answers to heartbeats and to commands that write nothing wait until a quorum has confirmed that this node still leads
-//     (heartbeats.go, docs/internals/decisions/broker-leases.md).
+//   - Answers to heartbeats and to commands that write nothing wait until a quorum has confirmed
+//     that this node still leads (heartbeats.go, docs/internals/decisions/broker-leases.md).
 //
 //   - A broker's epoch is the offset of its registration. A leader epoch belongs to one process.
 //
-//   - One list of voters leads to one cluster, and a wiped disk is another member of Raft (bootstrap.go, formation.go).
+//   - One list of voters leads to one cluster, and a wiped disk is another member of Raft
+//     (bootstrap.go, formation.go).
 //
-//   - Membership changes are proposed one at a time, by a leader that knows what is committed (membership.go). After each, a majority of the
-//     voters is up and has the metadata (membership_plan.go, voters.go).
+//   - Membership changes are proposed one at a time, by a leader that knows what is committed
+//     (membership.go). After each, a majority of the voters is up and has the metadata
+//     (membership_plan.go, voters.go).
 //
-// [Links] is the [Transport] over package peer. It sends Raft messages, and forwards commands to the leader (store.go, command_*.go).
-// links_seek.go finds the other nodes if all addresses have changed.
-// election.go elects a controller as soon as its predecessor's death is proved, commit_votes.go in the middle of a change of the voters, too.
+// [Links] is the [Transport] over package peer. It sends Raft messages, and forwards commands to
+// the leader (store.go, command_*.go). links_seek.go finds the other nodes if all addresses have
+// changed. election.go elects a controller as soon as its predecessor's death is proved,
+// commit_votes.go in the middle of a change of the voters, too.
 //
-// Start reading at controller.go, then loop.go and propose.go. docs/internals/format/metadata-wal.md describes the format.
+// Start reading at controller.go, then loop.go and propose.go.
+// docs/internals/format/metadata-wal.md describes the format.
 package controller

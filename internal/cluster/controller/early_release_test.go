@@ -12,14 +12,16 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// testdata/one-node-v1 is the metadata WAL of a single node of an early release: 24 topics created, two of them deleted, two starts.
+// testdata/one-node-v1 is the metadata WAL of a single node of an early release: 24 topics created,
+// two of them deleted, two starts.
 const (
 	oldCluster   = "4nc2bdov7E4sIjmQLNHBQg"
 	oldDirectory = "issue-3-node-dir"
 	oldTopics    = 22
 )
 
-// TestOldDataDirectory: a node opens the directory of an early release with all its content, and can be the first node of a cluster of three.
+// TestOldDataDirectory: a node opens the directory of an early release with all its content, and
+// can be the first node of a cluster of three.
 func TestOldDataDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 21, 1)

@@ -14,17 +14,20 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// campaignsMax is the number of campaigns of one voter before it leaves elections to Raft's timeouts.
+// campaignsMax is the number of campaigns of one voter before it leaves elections to Raft's
+// timeouts.
 const campaignsMax = 20
 
-// election elects a controller faster than Raft's timeouts would, after a start and when the leader's process is known to be dead.
-// The voters campaign in turn, the lowest live broker first. Pre-votes make this harmless if there is a leader after all.
+// election elects a controller faster than Raft's timeouts would, after a start and when the
+// leader's process is known to be dead. The voters campaign in turn, the lowest live broker first.
+// Pre-votes make this harmless if there is a leader after all.
 type election struct {
 	dead  map[uint64]death // by Raft ID
 	left  int              // campaigns
 	timer clock.Timer
-	// A candidate is not interrupted before patience has passed since its campaign began. If two candidates split the votes, a new
-	// campaign is faster than Raft's timeout; patience doubles each time, so that slow disks can keep up.
+	// A candidate is not interrupted before patience has passed since its campaign began. If two
+	// candidates split the votes, a new campaign is faster than Raft's timeout; patience doubles
+	// each time, so that slow disks can keep up.
 	since    time.Time
 	patience time.Duration
 }
@@ -41,8 +44,9 @@ func (e *election) isDead(id uint64) bool {
 	return dead
 }
 
-// late reports whether a message comes from a process that has just died. Such a message would make its sender the known leader
-// again. After an election timeout the proof of death is ignored, in case the proof is wrong.
+// late reports whether a message comes from a process that has just died. Such a message would make
+// its sender the known leader again. After an election timeout the proof of death is ignored, in
+// case the proof is wrong.
 func (l *loop) late(from uint64, incarnation [16]byte) bool {
 	d, dead := l.election.dead[from]
 	return dead && d.incarnation == incarnation && l.o.Clock.Now().Sub(d.at) < electionTicks*l.o.tick
@@ -94,7 +98,8 @@ func (l *loop) hasten() {
 	l.armCampaign(time.Duration(rank) * l.o.tick / 2)
 }
 
-// insist makes a voter campaign again soon if the votes are split after Raft's timeout has made the voter a candidate.
+// insist makes a voter campaign again soon if the votes are split after Raft's timeout has made the
+// voter a candidate.
 func (l *loop) insist() {
 	rank, live := l.rank()
 	if rank < 0 || l.election.left > 0 {
@@ -137,7 +142,8 @@ func (l *loop) campaign() {
 	l.armCampaign(wait)
 }
 
-// rank returns this node's position by broker ID among the voters not known to be dead, or a negative number if this node is not a voter.
+// rank returns this node's position by broker ID among the voters not known to be dead, or a
+// negative number if this node is not a voter.
 func (l *loop) rank() (rank, live int) {
 	type voter struct {
 		id     uint64

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// FirstUser is the user that a new cluster is formed with. The user is a super user from the first record on, so that there is never a cluster with access
-// control that nobody can use.
+// FirstUser is the user that a new cluster is formed with. The user is a super user from the first
+// record on, so that there is never a cluster with access control that nobody can use.
 type FirstUser struct {
 	Name string
 	// Credentials returns the user's credentials. Only the node that forms the cluster calls it.
@@ -51,7 +51,8 @@ func formedWith(formation *pb.ClusterFormed, node peer.Identity) bool {
 	})
 }
 
-// firstUsers adds the first users to a formation that is sent to one of its voters. Only the first image has these users unchanged; with a later image they are reported as missing.
+// firstUsers adds the first users to a formation that is sent to one of its voters. Only the first
+// image has these users unchanged; with a later image they are reported as missing.
 func firstUsers(img *metadata.Image, formation *pb.ClusterFormed) (missing bool) {
 	if !img.FormedWithUsers() {
 		return false

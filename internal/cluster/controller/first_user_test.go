@@ -27,7 +27,8 @@ func (f *fleet) withFirstUser(seed uint64) {
 	}
 }
 
-// hasFirstUser checks that all nodes know the first user, if there is one. Their images are equal (converged).
+// hasFirstUser checks that all nodes know the first user, if there is one. Their images are equal
+// (converged).
 func (f *fleet) hasFirstUser() {
 	f.t.Helper()
 	img := f.machines[0].controller().Image()
@@ -42,7 +43,8 @@ func (f *fleet) hasFirstUser() {
 	}
 }
 
-// TestFirstUser: a voter that missed the formation, and a node that joins without configuration of the user, know it as it is now.
+// TestFirstUser: a voter that missed the formation, and a node that joins without configuration of
+// the user, know it as it is now.
 func TestFirstUser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 5, 3)
@@ -80,7 +82,8 @@ func TestFirstUser(t *testing.T) {
 	})
 }
 
-// TestFirstUserMissing: no cluster is formed without the user that a voter has in its configuration, nor while a voter is too old for it.
+// TestFirstUserMissing: no cluster is formed without the user that a voter has in its
+// configuration, nor while a voter is too old for it.
 func TestFirstUserMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 6, 2)
@@ -120,7 +123,8 @@ func TestFirstUserMissing(t *testing.T) {
 	})
 }
 
-// TestFirstUserWithoutPassword: a node does not form a cluster if it cannot read the user's password.
+// TestFirstUserWithoutPassword: a node does not form a cluster if it cannot read the user's
+// password.
 func TestFirstUserWithoutPassword(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 8, 1)

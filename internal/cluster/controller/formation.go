@@ -16,8 +16,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// RaftID derives a node's Raft ID from the random ID of its data directory. A node with a wiped disk therefore returns as another
-// Raft member, and no Raft ID is reused.
+// RaftID derives a node's Raft ID from the random ID of its data directory. A node with a wiped
+// disk therefore returns as another Raft member, and no Raft ID is reused.
 func RaftID(directory [16]byte) uint64 {
 	sum := sha256.Sum256(directory[:])
 	id := binary.BigEndian.Uint64(sum[:8])
@@ -32,7 +32,8 @@ func NewClusterID() string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// newSecret returns random bytes for the cluster's secret, or nil if the cluster already has a secret.
+// newSecret returns random bytes for the cluster's secret, or nil if the cluster already has a
+// secret.
 func newSecret(img *metadata.Image) []byte {
 	if img.Secret() != nil {
 		return nil
@@ -55,8 +56,9 @@ func (o *Options) formAlone() (*pb.ClusterFormed, error) {
 	return formation, o.FirstUser.addTo(formation)
 }
 
-// firstState returns the first state of a cluster: a snapshot at index 1 with the cluster's ID, level, voters and first user, the same on all voters.
-// The snapshot has term 1, in which no election takes place.
+// firstState returns the first state of a cluster: a snapshot at index 1 with the cluster's ID,
+// level, voters and first user, the same on all voters. The snapshot has term 1, in which no
+// election takes place.
 func firstState(formation *pb.ClusterFormed) *recovered {
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Term: 1, Records: []*pb.Record{{
 		Reason: "cluster formed",
@@ -75,7 +77,8 @@ func firstState(formation *pb.ClusterFormed) *recovered {
 	}
 }
 
-// joining returns the state of a node that will receive its metadata from other nodes. The term and vote of an earlier process that received no metadata are kept, but its commit index is not.
+// joining returns the state of a node that will receive its metadata from other nodes. The term and
+// vote of an earlier process that received no metadata are kept, but its commit index is not.
 func joining(earlier *raftpb.HardState) *recovered {
 	hardState := &raftpb.HardState{}
 	if earlier != nil {

@@ -20,8 +20,8 @@ func form(clusterID string, at compat.Level, voters []metadata.Voter) *recovered
 	return firstState(&pb.ClusterFormed{ClusterId: clusterID, Voters: metadata.VoterMessages(voters), Level: int32(at)})
 }
 
-// TestFormats: the payloads of the metadata WAL and the messages between controllers are encoded as the release encodes them, byte for byte
-// (docs/internals/format/metadata-wal.md).
+// TestFormats: the payloads of the metadata WAL and the messages between controllers are encoded as
+// the release encodes them, byte for byte (docs/internals/format/metadata-wal.md).
 func TestFormats(t *testing.T) {
 	index, term, vote, kind := uint64(1<<33), uint64(7), uint64(8), raftpb.EntryNormal
 	hardState := &raftpb.HardState{Term: &term, Vote: &vote, Commit: &index}
@@ -104,7 +104,8 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-// names returns a function that names the examples of wireCommands and wireAnswers by their type, and numbers repeated types.
+// names returns a function that names the examples of wireCommands and wireAnswers by their type,
+// and numbers repeated types.
 func names() func(kind string, value any) string {
 	count := map[string]int{}
 	return func(kind string, value any) string {

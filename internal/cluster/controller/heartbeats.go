@@ -18,8 +18,10 @@ import (
 // confirmRetry is the time after which an unanswered round of confirmation is repeated.
 const confirmRetry = 300 * time.Millisecond
 
-// Heartbeat sends a broker's heartbeat to the controller and returns the answer once this node has applied the metadata that the answer depends on. Heartbeat does not retry. NOT_CONTROLLER and REQUEST_TIMED_OUT mean that the heartbeat may not have arrived,
-// STALE_BROKER_EPOCH that another process has registered as the broker, BROKER_ID_NOT_REGISTERED that the broker was removed.
+// Heartbeat sends a broker's heartbeat to the controller and returns the answer once this node has
+// applied the metadata that the answer depends on. Heartbeat does not retry. NOT_CONTROLLER and
+// REQUEST_TIMED_OUT mean that the heartbeat may not have arrived, STALE_BROKER_EPOCH that another
+// process has registered as the broker, BROKER_ID_NOT_REGISTERED that the broker was removed.
 func (c *Controller) Heartbeat(ctx context.Context, hb metadata.Heartbeat) (metadata.HeartbeatAnswer, error) {
 	if len(hb.Damaged) > metadata.DamagedPartitionsMax {
 		hb.Damaged = hb.Damaged[:metadata.DamagedPartitionsMax]
@@ -38,8 +40,9 @@ func (c *Controller) Heartbeat(ctx context.Context, hb metadata.Heartbeat) (meta
 // SyncAge returns how long the current sync of the metadata WAL has been running, 0 if none is.
 func (c *Controller) SyncAge() time.Duration { return c.loop.journal.syncAge() }
 
-// processDied reports the proof that a process is dead: its connection closed, and a new connection was refused or answered by another
-// incarnation. cause is a human-readable description. processDied does not block.
+// processDied reports the proof that a process is dead: its connection closed, and a new connection
+// was refused or answered by another incarnation. cause is a human-readable description.
+// processDied does not block.
 func (c *Controller) processDied(id kafka.BrokerID, incarnation [16]byte, cause string) {
 	c.inbox.post(func() {
 		l := c.loop
@@ -52,9 +55,10 @@ func (c *Controller) processAlive(id kafka.BrokerID, incarnation [16]byte) {
 	c.inbox.post(func() { c.loop.liveness.ProcessAlive(id, incarnation) })
 }
 
-// confirmations are the answers that wait until a quorum has confirmed this node's leadership, in a round of Raft's ReadIndex that
-// began after the request arrived. Without this confirmation, a leader that is cut off would grant leases while its successor fences brokers, or answer
-// from outdated metadata.
+// confirmations are the answers that wait until a quorum has confirmed this node's leadership, in a
+// round of Raft's ReadIndex that began after the request arrived. Without this confirmation, a
+// leader that is cut off would grant leases while its successor fences brokers, or answer from
+// outdated metadata.
 type confirmations struct {
 	early      []*call // heartbeats that arrived before this leader knew what is committed
 	previous   uint64  // Raft ID of the previous leader; 0 if unknown
@@ -70,11 +74,13 @@ type waitingHeartbeat struct {
 	call  *call
 	hb    metadata.Heartbeat
 	round uint64 // the confirming round; 0 until that round begins
-	// counts is true if the heartbeat came from the broker itself, so that the answer may grant a lease.
+	// counts is true if the heartbeat came from the broker itself, so that the answer may grant a
+	// lease.
 	counts bool
 }
 
-// waitingAnswer is the answer to a command that writes nothing: a refusal, or the success of an earlier attempt.
+// waitingAnswer is the answer to a command that writes nothing: a refusal, or the success of an
+// earlier attempt.
 type waitingAnswer struct {
 	call   *call
 	result result
@@ -94,8 +100,8 @@ func (l *loop) monitors() bool {
 	return l.leading != 0 && l.imageTerm == l.leading && l.confirm.monitoring == l.leading
 }
 
-// startMonitoring begins to monitor the brokers as soon as this leader knows what is committed. It fences brokers that are known to
-// be dead and handles heartbeats that arrived too early.
+// startMonitoring begins to monitor the brokers as soon as this leader knows what is committed. It
+// fences brokers that are known to be dead and handles heartbeats that arrived too early.
 func (l *loop) startMonitoring() {
 	if l.leading == 0 || l.imageTerm != l.leading || l.confirm.monitoring == l.leading {
 		return
@@ -117,7 +123,9 @@ func (l *loop) startMonitoring() {
 	}
 }
 
-// takeHeartbeat handles a heartbeat on the leader. Several heartbeats of one process may wait for their answers, because distant brokers send the next heartbeat before a quorum can confirm the leadership.
+// takeHeartbeat handles a heartbeat on the leader. Several heartbeats of one process may wait for
+// their answers, because distant brokers send the next heartbeat before a quorum can confirm the
+// leadership.
 func (l *loop) takeHeartbeat(c *call) {
 	hb := c.command.(metadata.Heartbeat)
 	hb.Damaged = hb.Damaged[:min(len(hb.Damaged), metadata.DamagedPartitionsMax)]
@@ -132,10 +140,12 @@ func (l *loop) takeHeartbeat(c *call) {
 	l.enqueueOwn(commands)
 }
 
-// heartbeatResult returns the answer to a confirmed heartbeat. Errors carry no offset, because a removed broker cannot apply the offset.
+// heartbeatResult returns the answer to a confirmed heartbeat. Errors carry no offset, because a
+// removed broker cannot apply the offset.
 //
-// A broker that receives nothing from the controller sends its heartbeat through another node, to learn whether the broker was removed. Such a
-// heartbeat grants no lease, because the controller may be unable to reach the broker.
+// A broker that receives nothing from the controller sends its heartbeat through another node, to
+// learn whether the broker was removed. Such a heartbeat grants no lease, because the controller
+// may be unable to reach the broker.
 func (l *loop) heartbeatResult(w *waitingHeartbeat) result {
 	answer, err := l.liveness.Answer(l.image, l.newest(), w.hb)
 	if err == nil && !w.counts {
@@ -198,7 +208,8 @@ func (l *loop) logState(c decide.BrokerState) {
 	l.o.Logger.Log(context.Background(), level, message, attributes...)
 }
 
-// confirmedRound records Raft's answer to a round of confirmation. It returns false for other answers.
+// confirmedRound records Raft's answer to a round of confirmation. It returns false for other
+// answers.
 func (l *loop) confirmedRound(rs raft.ReadState) bool {
 	if len(rs.RequestCtx) != 9 || rs.RequestCtx[0] != 'h' {
 		return false
@@ -252,7 +263,8 @@ func (l *loop) serveConfirmations() {
 	})
 }
 
-// awaitConfirmation queues the answers of commands that write nothing. Commands of Liveness need no confirmation.
+// awaitConfirmation queues the answers of commands that write nothing. Commands of Liveness need no
+// confirmation.
 func (l *loop) awaitConfirmation(p *proposal) {
 	for i, c := range p.calls {
 		if c.notify != nil {
@@ -265,10 +277,12 @@ func (l *loop) awaitConfirmation(p *proposal) {
 
 func (b *confirmations) isConfirmed(round uint64) bool { return round != 0 && round <= b.confirmed }
 
-// mayGrant reports whether leases may be granted. It is false during a handover, because this node cannot know when its leadership ends.
+// mayGrant reports whether leases may be granted. It is false during a handover, because this node
+// cannot know when its leadership ends.
 func (l *loop) mayGrant() bool { return l.node.BasicStatus().LeadTransferee == raft.None }
 
-// leadershipChanged resets the state that belongs to one leadership. previous is the Raft ID of the previous leader, 0 if unknown.
+// leadershipChanged resets the state that belongs to one leadership. previous is the Raft ID of the
+// previous leader, 0 if unknown.
 func (l *loop) leadershipChanged(previous uint64) {
 	l.requeueUnconfirmed()
 	l.refuseHeartbeats(kafka.ErrNotController.With("the controller lost its leadership"))
@@ -287,7 +301,8 @@ func (l *loop) leadershipChanged(previous uint64) {
 	})
 }
 
-// requeueUnconfirmed puts commands with unconfirmed answers back into the queue, because they have had no effect and the next leader can decide them. Commands of Liveness are dropped.
+// requeueUnconfirmed puts commands with unconfirmed answers back into the queue, because they have
+// had no effect and the next leader can decide them. Commands of Liveness are dropped.
 func (l *loop) requeueUnconfirmed() {
 	var queue []*call
 	for _, w := range l.confirm.answers {
@@ -302,11 +317,12 @@ func (l *loop) requeueUnconfirmed() {
 	l.commands.queue = queue
 }
 
-// checkBrokers runs with each tick. A controller with a slow disk hands over its leadership first, because its decisions would wait
-// for the disk. late is the delay of the loop.
+// checkBrokers runs with each tick. A controller with a slow disk hands over its leadership first,
+// because its decisions would wait for the disk. late is the delay of the loop.
 //
-// The votes of other nodes can elect a leader whose disk hangs or is full. Until its first entry is on the disk, such a leader neither decides anything nor hears
-// from the brokers; it hands over to a voter that has the entry.
+// The votes of other nodes can elect a leader whose disk hangs or is full. Until its first entry is
+// on the disk, such a leader neither decides anything nor hears from the brokers; it hands over to
+// a voter that has the entry.
 func (l *loop) checkBrokers(late time.Duration) {
 	if l.leading == 0 {
 		return

@@ -18,9 +18,10 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestHistories runs commands on all nodes while nodes are killed, lose power, lose a disk, stop, or are cut off in one or both directions,
-// over a network that drops, delays and reorders messages. Acknowledged changes must exist, refused ones must not, changes with an unknown
-// outcome exist at most once, and all images at one offset are equal.
+// TestHistories runs commands on all nodes while nodes are killed, lose power, lose a disk, stop,
+// or are cut off in one or both directions, over a network that drops, delays and reorders
+// messages. Acknowledged changes must exist, refused ones must not, changes with an unknown outcome
+// exist at most once, and all images at one offset are equal.
 func TestHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 10, 2) {
 		synctest.Test(t, func(t *testing.T) {
@@ -266,7 +267,8 @@ func (h *history) allocate(ctx context.Context, c *Controller) {
 	})
 }
 
-// setConfig writes ascending numbers to the client's own key, each based on the last value that it has read.
+// setConfig writes ascending numbers to the client's own key, each based on the last value that it
+// has read.
 func (h *history) setConfig(ctx context.Context, c *Controller, number int) {
 	resource := metadata.Resource{Type: metadata.GroupResource, Name: fmt.Sprint("group-", number)}
 	img := c.Image()

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestHungDiskHistories: the disk of one voter hangs, or takes no writes, while the leadership changes. The other brokers get their leases all the same.
+// TestHungDiskHistories: the disk of one voter hangs, or takes no writes, while the leadership
+// changes. The other brokers get their leases all the same.
 func TestHungDiskHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 20, 4) {
 		withAgents(t, 6000+seed, []int{3, 5}[seed%2], 2*time.Second, nil, func(t *testing.T, l *agentFleet) {

@@ -10,8 +10,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestHungDiskIsElected: the votes of the others elect a node whose disk hangs, or has no space. It cannot apply its first entry, and so neither
-// decide anything nor grant leases: it hands the leadership over.
+// TestHungDiskIsElected: the votes of the others elect a node whose disk hangs, or has no space. It
+// cannot apply its first entry, and so neither decide anything nor grant leases: it hands the
+// leadership over.
 func TestHungDiskIsElected(t *testing.T) {
 	for _, ops := range []vfs.Operation{vfs.OpSync, vfs.OpWrite} {
 		withAgents(t, 92, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
@@ -37,8 +38,8 @@ func TestHungDiskIsElected(t *testing.T) {
 	}
 }
 
-// TestSlowControllerFindsAFastOne: a controller with a slow disk hands over to the voter with a fast one, not to another slow one, which would only
-// hand it back.
+// TestSlowControllerFindsAFastOne: a controller with a slow disk hands over to the voter with a
+// fast one, not to another slow one, which would only hand it back.
 func TestSlowControllerFindsAFastOne(t *testing.T) {
 	withAgents(t, 96, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.leads(l.machines[0])

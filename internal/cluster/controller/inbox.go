@@ -2,8 +2,8 @@ package controller
 
 import "sync"
 
-// inbox is the queue of the loop's events, in order of post. It does not block and has no limit of its own: calls are limited by
-// callsMax, other events by the number of outstanding operations.
+// inbox is the queue of the loop's events, in order of post. It does not block and has no limit of
+// its own: calls are limited by callsMax, other events by the number of outstanding operations.
 type inbox struct {
 	mu struct {
 		sync.Mutex
@@ -34,7 +34,8 @@ func (b *inbox) signal() {
 	}
 }
 
-// take waits for events and returns all of them, and true. Once the inbox is closed, it returns the remaining events and false.
+// take waits for events and returns all of them, and true. Once the inbox is closed, it returns the
+// remaining events and false.
 func (b *inbox) take(spare []func()) ([]func(), bool) {
 	for {
 		<-b.wake

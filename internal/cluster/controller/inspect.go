@@ -12,7 +12,8 @@ import (
 
 // Inspection is the content of the metadata WAL of a stopped node.
 type Inspection struct {
-	// Image is the last snapshot with all later entries, including those that this node did not know to be committed.
+	// Image is the last snapshot with all later entries, including those that this node did not
+	// know to be committed.
 	Image *metadata.Image
 	// Committed is the commit index known to the node; on a single node all entries are committed.
 	Committed      metadata.Offset
@@ -32,7 +33,8 @@ type InspectedEntry struct {
 	Records []string // as JSON
 }
 
-// Inspect reads the metadata WAL in a directory of a stopped node without changing it. Damage is an error.
+// Inspect reads the metadata WAL in a directory of a stopped node without changing it. Damage is an
+// error.
 func Inspect(fsys vfs.FS, dir string) (*Inspection, error) {
 	r := &recovered{}
 	if _, err := wal.Inspect(fsys, dir, 0, func(rec wal.Record) error { return r.add(rec.LSN, rec.Data) }); err != nil {

@@ -12,12 +12,13 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Options of the metadata WAL. Its files are small, and their number is not limited: a full WAL could not take the snapshot that
-// would make room.
+// Options of the metadata WAL. Its files are small, and their number is not limited: a full WAL
+// could not take the snapshot that would make room.
 const (
 	walFileSize = 4 << 20
 	walFilesMax = 1 << 20
-	// Each start begins a new file. From walFilesMany files on, a snapshot is due even if they contain little.
+	// Each start begins a new file. From walFilesMany files on, a snapshot is due even if they
+	// contain little.
 	walFilesMany = 6
 )
 
@@ -28,8 +29,9 @@ type journal struct {
 	written int64
 }
 
-// openJournal opens the metadata WAL and recovers its content. durable receives the number of durable payloads, failed a final
-// error. The WAL's goroutines call both functions, which must not block.
+// openJournal opens the metadata WAL and recovers its content. durable receives the number of
+// durable payloads, failed a final error. The WAL's goroutines call both functions, which must not
+// block.
 func openJournal(o *Options, durable func(count int64), failed func(error)) (*journal, *recovered, error) {
 	log, err := wal.Open(wal.Options{
 		FS:             o.FS,
@@ -67,7 +69,8 @@ func replay(log *wal.Log) (*recovered, error) {
 	return r, r.check()
 }
 
-// write appends a payload, which may be reused afterwards, and returns its position. An error is final.
+// write appends a payload, which may be reused afterwards, and returns its position. An error is
+// final.
 func (j *journal) write(payload []byte) (wal.LSN, error) {
 	j.written++
 	return j.log.Submit(&wal.Entry{Head: payload, Stream: j.stream, End: j.written})
@@ -78,10 +81,12 @@ func (j *journal) release(position wal.LSN) { j.log.Release(position) }
 
 func (j *journal) close() error { return j.log.Close() }
 
-// syncAge returns how long the current sync has been running, 0 if none is. It is safe for concurrent use.
+// syncAge returns how long the current sync has been running, 0 if none is. It is safe for
+// concurrent use.
 func (j *journal) syncAge() time.Duration { return j.log.Stats().SyncRunning }
 
-// The kinds of payloads, after a byte with the format version; see docs/internals/format/metadata-wal.md.
+// The kinds of payloads, after a byte with the format version; see
+// docs/internals/format/metadata-wal.md.
 const (
 	payloadVersion = 1
 
@@ -118,12 +123,13 @@ func appendMessage(dst []byte, m proto.Message) ([]byte, error) {
 	return dst, nil
 }
 
-// snapshotInstalled flags a snapshot from another node: it replaces all earlier entries. A snapshot of this node keeps the entries
-// after its index.
+// snapshotInstalled flags a snapshot from another node: it replaces all earlier entries. A snapshot
+// of this node keeps the entries after its index.
 const snapshotInstalled = 1
 
-// appendSnapshotBegin encodes the beginning of a snapshot. Chunks and end follow, possibly with appends in between. hardState is the
-// newest one, so that older payloads are needed only for entries after the snapshot's index.
+// appendSnapshotBegin encodes the beginning of a snapshot. Chunks and end follow, possibly with
+// appends in between. hardState is the newest one, so that older payloads are needed only for
+// entries after the snapshot's index.
 func appendSnapshotBegin(dst []byte, flags uint64, meta *raftpb.SnapshotMetadata, hardState *raftpb.HardState) ([]byte, error) {
 	dst = append(dst, payloadVersion, payloadSnapshotBegin)
 	dst = binary.AppendUvarint(dst, flags)

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent the change.
+// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers
+// that prevent the change.
 func (c *Controller) RaiseLevel(ctx context.Context, to compat.Level, validateOnly bool) (compat.Level, error) {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		// An older release has no such command.
@@ -30,7 +31,8 @@ func (c *Controller) RaiseLevel(ctx context.Context, to compat.Level, validateOn
 // Releases returns the known releases of the registered brokers' processes. It does not block.
 func (c *Controller) Releases() map[kafka.BrokerID]compat.Release { return c.o.releases(c.Image()) }
 
-// releases returns the brokers' releases. Below level 1 the metadata do not contain releases, so they come from the processes' introductions.
+// releases returns the brokers' releases. Below level 1 the metadata do not contain releases, so
+// they come from the processes' introductions.
 func (o *Options) releases(img *metadata.Image) map[kafka.BrokerID]compat.Release {
 	all := map[kafka.BrokerID]compat.Release{}
 	for b := range img.Brokers() {
@@ -49,8 +51,8 @@ func (o *Options) releases(img *metadata.Image) map[kafka.BrokerID]compat.Releas
 	return all
 }
 
-// checkLevel refuses topic keys that the cluster's level does not allow yet. The sender checks them, because a controller of an older
-// release accepts any key.
+// checkLevel refuses topic keys that the cluster's level does not allow yet. The sender checks
+// them, because a controller of an older release accepts any key.
 func (c *Controller) checkLevel(ctx context.Context, values map[string]string) error {
 	current := false
 	for _, name := range slices.Sorted(maps.Keys(values)) {

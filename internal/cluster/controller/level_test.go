@@ -12,8 +12,9 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// TestClusterLevel: a cluster is formed at the highest level that all its voters support. It rises on request if all registered brokers
-// support the new level, and a node with an empty disk receives it with the snapshot.
+// TestClusterLevel: a cluster is formed at the highest level that all its voters support. It rises
+// on request if all registered brokers support the new level, and a node with an empty disk
+// receives it with the snapshot.
 func TestClusterLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 1, 3)
@@ -77,7 +78,8 @@ func TestClusterLevel(t *testing.T) {
 	})
 }
 
-// TestReleasesOfUnregisteredVoters: a voter that has not registered has no known release, whatever is connected.
+// TestReleasesOfUnregisteredVoters: a voter that has not registered has no known release, whatever
+// is connected.
 func TestReleasesOfUnregisteredVoters(t *testing.T) {
 	for _, at := range []compat.Level{0, 1} {
 		img := form("test", at, []metadata.Voter{{ID: 1, Directory: directory}, {ID: 2, Directory: [16]byte{2}}}).image

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// TestControlledShutdown: when Shutdown returns, all live brokers have applied that others lead, except for partitions without another replica.
+// TestControlledShutdown: when Shutdown returns, all live brokers have applied that others lead,
+// except for partitions without another replica.
 func TestControlledShutdown(t *testing.T) {
 	for i := range 3 { // the controller first
 		withAgents(t, 11, 3, 2*time.Second, func(l *agentFleet) { l.net.delay = 30 * time.Millisecond }, func(t *testing.T, l *agentFleet) {
@@ -56,7 +57,8 @@ func TestControlledShutdown(t *testing.T) {
 	}
 }
 
-// TestSlowDisk: a broker with a slow disk leads no partitions and not the cluster, until its disk has been fast for a while.
+// TestSlowDisk: a broker with a slow disk leads no partitions and not the cluster, until its disk
+// has been fast for a while.
 func TestSlowDisk(t *testing.T) {
 	withAgents(t, 13, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 6, 3)
@@ -94,7 +96,8 @@ func TestSlowDisk(t *testing.T) {
 	})
 }
 
-// TestDamagedReplica: a broker with a damaged replica loses its leadership and leaves the in-sync set, until the replica is repaired.
+// TestDamagedReplica: a broker with a damaged replica loses its leadership and leaves the in-sync
+// set, until the replica is repaired.
 func TestDamagedReplica(t *testing.T) {
 	withAgents(t, 17, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 1, 3)

@@ -13,8 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestDeathFencesAtOnce: on proof of death a broker is fenced before its lease ends, and a dead controller is replaced before the election
-// timeout.
+// TestDeathFencesAtOnce: on proof of death a broker is fenced before its lease ends, and a dead
+// controller is replaced before the election timeout.
 func TestDeathFencesAtOnce(t *testing.T) {
 	for _, who := range []string{"controller", "another"} {
 		withAgents(t, 7, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
@@ -27,7 +27,8 @@ func TestDeathFencesAtOnce(t *testing.T) {
 			began := time.Now()
 			victim.kill(nil)
 			l.eventually("leaders on other brokers", 10*time.Second, func() bool { return l.moved(victim.id, "t") })
-			// The process needs some time to end. Compare the time of the fence, not the current time.
+			// The process needs some time to end. Compare the time of the fence, not the current
+			// time.
 			if took := l.image().Broker(victim.id).Since.Sub(began); took > 200*time.Millisecond {
 				t.Errorf("%s: fenced %v after its death", who, took)
 			}
@@ -45,8 +46,9 @@ func TestDeathFencesAtOnce(t *testing.T) {
 	}
 }
 
-// TestSilenceFencesAfterTheLease: a broker that is cut off, even the controller's own, loses its leaderships when its lease ends on the
-// controller, which is later than on the broker. Partitions are without a leader for at most five seconds.
+// TestSilenceFencesAfterTheLease: a broker that is cut off, even the controller's own, loses its
+// leaderships when its lease ends on the controller, which is later than on the broker. Partitions
+// are without a leader for at most five seconds.
 func TestSilenceFencesAfterTheLease(t *testing.T) {
 	for _, who := range []string{"controller", "another", "dead and silent"} {
 		for seed := range uint64(4) {
@@ -84,8 +86,8 @@ func TestSilenceFencesAfterTheLease(t *testing.T) {
 	}
 }
 
-// TestOneLeader: whatever is cut off, delayed and dropped, no two brokers have a valid lease for one partition at a time. Afterwards all
-// replicas are in sync again.
+// TestOneLeader: whatever is cut off, delayed and dropped, no two brokers have a valid lease for
+// one partition at a time. Afterwards all replicas are in sync again.
 func TestOneLeader(t *testing.T) {
 	moves := 0
 	for seed := range testkit.Seeds(t, 5, 1) {
@@ -130,7 +132,8 @@ func TestOneLeader(t *testing.T) {
 	t.Logf("%d changes of leaders", moves)
 }
 
-// TestLateLoopGivesGrace: a controller whose loop was delayed has unread heartbeats and fences nobody.
+// TestLateLoopGivesGrace: a controller whose loop was delayed has unread heartbeats and fences
+// nobody.
 func TestLateLoopGivesGrace(t *testing.T) {
 	withAgents(t, 3, 3, 500*time.Millisecond, nil, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 3, 3)
@@ -153,8 +156,8 @@ func TestLateLoopGivesGrace(t *testing.T) {
 	})
 }
 
-// TestNewControllerGivesGrace: a new controller counts leases from its election, even if its own node has received nothing from a broker
-// for long, because its predecessor may have.
+// TestNewControllerGivesGrace: a new controller counts leases from its election, even if its own
+// node has received nothing from a broker for long, because its predecessor may have.
 func TestNewControllerGivesGrace(t *testing.T) {
 	withAgents(t, 5, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 3, 3)
@@ -183,8 +186,8 @@ func TestNewControllerGivesGrace(t *testing.T) {
 	})
 }
 
-// TestKillsNeedNoTimeout: the controller is killed repeatedly, also while another node is still fenced after a restart. New leaders are
-// elected without a tick, a lease or a timeout.
+// TestKillsNeedNoTimeout: the controller is killed repeatedly, also while another node is still
+// fenced after a restart. New leaders are elected without a tick, a lease or a timeout.
 func TestKillsNeedNoTimeout(t *testing.T) {
 	withAgents(t, 31, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 6, 3)
@@ -210,7 +213,8 @@ func TestKillsNeedNoTimeout(t *testing.T) {
 	})
 }
 
-// TestDeathWithTenThousandPartitions: one entry of a megabyte changes all leaders, without long delays in the other nodes' loops.
+// TestDeathWithTenThousandPartitions: one entry of a megabyte changes all leaders, without long
+// delays in the other nodes' loops.
 func TestDeathWithTenThousandPartitions(t *testing.T) {
 	withAgents(t, 37, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 10_000, 3)
@@ -232,7 +236,8 @@ func TestDeathWithTenThousandPartitions(t *testing.T) {
 	})
 }
 
-// TestDuplicateBrokerID: a second node with a broker ID in use is refused while the first one is live.
+// TestDuplicateBrokerID: a second node with a broker ID in use is refused while the first one is
+// live.
 func TestDuplicateBrokerID(t *testing.T) {
 	withAgents(t, 19, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		victim := l.machines[2]
@@ -266,7 +271,8 @@ func TestDuplicateBrokerID(t *testing.T) {
 	})
 }
 
-// TestClockDrift: a broker with a slow clock considers its lease valid for too long, but its decisions are refused.
+// TestClockDrift: a broker with a slow clock considers its lease valid for too long, but its
+// decisions are refused.
 func TestClockDrift(t *testing.T) {
 	withAgents(t, 23, 3, 2*time.Second, func(l *agentFleet) {
 		for id := range kafka.BrokerID(3) {

@@ -36,7 +36,9 @@ type LinksOptions struct {
 	Logger *slog.Logger
 }
 
-// Links is the Transport over a peer.Node. From the start it also answers other nodes' questions about the cluster. It passes through three phases: at first it knows nothing, then Bootstrap runs, then a controller is attached.
+// Links is the Transport over a peer.Node. From the start it also answers other nodes' questions
+// about the cluster. It passes through three phases: at first it knows nothing, then Bootstrap
+// runs, then a controller is attached.
 type Links struct {
 	o    LinksOptions
 	self peer.Identity
@@ -69,17 +71,20 @@ type routes struct {
 	forwarded int                       // commands forwarded to any member
 }
 
-// learned is a member known only from its own Raft messages. Without a route back to the member, this node might never receive the metadata that name the member.
+// learned is a member known only from its own Raft messages. Without a route back to the member,
+// this node might never receive the metadata that name the member.
 type learned struct {
 	raftID  uint64
 	broker  kafka.BrokerID
 	address string
 }
 
-// learnedMax bounds the number of learned members, because a removed node that does not know of its removal still introduces itself as a member.
+// learnedMax bounds the number of learned members, because a removed node that does not know of its
+// removal still introduces itself as a member.
 const learnedMax = 8
 
-// route is the address in use for a broker, and the broker's address in the image when the route was set.
+// route is the address in use for a broker, and the broker's address in the image when the route
+// was set.
 type route struct {
 	address, image string
 }
@@ -133,8 +138,8 @@ func (l *Links) attached() *Controller {
 	return l.mu.controller
 }
 
-// Follow connects to the brokers and voters of the image, each at its registered address. A configured address takes precedence until
-// the broker registers another one.
+// Follow connects to the brokers and voters of the image, each at its registered address. A
+// configured address takes precedence until the broker registers another one.
 func (l *Links) Follow(img *metadata.Image) {
 	members := map[kafka.BrokerID]string{}
 	broker := map[uint64]kafka.BrokerID{}
@@ -198,7 +203,8 @@ func (l *Links) route(members map[kafka.BrokerID]string, broker map[uint64]kafka
 	}
 }
 
-// keepLearnedLocked keeps the leader among the learned members until the image includes the leader. Other members introduce themselves again.
+// keepLearnedLocked keeps the leader among the learned members until the image includes the leader.
+// Other members introduce themselves again.
 func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 	leader := uint64(0)
 	if c := l.mu.controller; c != nil {
@@ -210,7 +216,8 @@ func (l *Links) keepLearnedLocked(known map[uint64]kafka.BrokerID) {
 	})
 }
 
-// heard corrects a broker's address to the address that its process names, and learns members that the image does not have.
+// heard corrects a broker's address to the address that its process names, and learns members that
+// the image does not have.
 func (l *Links) heard(from peer.Identity, as sender) {
 	raftID := RaftID(from.Directory)
 	if as == senderUnknown || from.Address == "" || from.Broker == l.self.Broker {
@@ -302,7 +309,8 @@ func (l *Links) Forward(ctx context.Context, to uint64, command Command) (Answer
 	return l.forwardAny(ctx, body)
 }
 
-// forwardAny tries the members one after the other until one accepts the command. Each call starts with another member, because a silent member uses up the timeout.
+// forwardAny tries the members one after the other until one accepts the command. Each call starts
+// with another member, because a silent member uses up the timeout.
 func (l *Links) forwardAny(ctx context.Context, body []byte) (Answer, error) {
 	members, first := l.members()
 	var refused *Answer

@@ -28,8 +28,8 @@ type parts struct {
 	number   uint64 // position in the order of arrival
 }
 
-// sendParts sends a message in parts, each after the last one has been acknowledged. It returns false if another message is being sent
-// to the node; otherwise it calls delivered.
+// sendParts sends a message in parts, each after the last one has been acknowledged. It returns
+// false if another message is being sent to the node; otherwise it calls delivered.
 func (l *Links) sendParts(to kafka.BrokerID, message []byte, delivered func(ok bool)) bool {
 	l.mu.Lock()
 	busy := l.mu.sending[to]

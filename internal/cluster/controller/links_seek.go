@@ -12,7 +12,9 @@ import (
 // seekInterval is the time between two contacts to the address in cluster.join.
 const seekInterval = 2 * time.Second
 
-// seek contacts the address in cluster.join while this node knows no leader. If all nodes have new addresses, as recreated containers do, no node is reachable at its address in the metadata. Nodes that are connected learn the other addresses from each other.
+// seek contacts the address in cluster.join while this node knows no leader. If all nodes have new
+// addresses, as recreated containers do, no node is reachable at its address in the metadata. Nodes
+// that are connected learn the other addresses from each other.
 func (l *Links) seek(c *Controller, join string) {
 	for {
 		timer := c.o.Clock.NewTimer(seekInterval)

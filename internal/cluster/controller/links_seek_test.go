@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestAllAddressesChange: the nodes of a cluster that were added with cluster.join find each other again after all of them have got other
-// addresses.
+// TestAllAddressesChange: the nodes of a cluster that were added with cluster.join find each other
+// again after all of them have got other addresses.
 func TestAllAddressesChange(t *testing.T) {
 	withAgents(t, 95, 1, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		first := l.machines[0]

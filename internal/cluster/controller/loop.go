@@ -19,7 +19,8 @@ const (
 	heartbeatTicks = 2
 )
 
-// loop owns the Raft node and everything that depends on Raft. Only the loop's goroutine touches the fields; other goroutines post to the inbox.
+// loop owns the Raft node and everything that depends on Raft. Only the loop's goroutine touches
+// the fields; other goroutines post to the inbox.
 type loop struct {
 	o       *Options
 	id      uint64 // Raft ID
@@ -120,7 +121,8 @@ func (l *loop) armTick() {
 	l.tick = l.o.Clock.AfterFunc(l.o.tick, func() { l.inbox.post(l.onTick) })
 }
 
-// onTick measures the delay of the loop, which extends the time that other nodes have for their messages.
+// onTick measures the delay of the loop, which extends the time that other nodes have for their
+// messages.
 func (l *loop) onTick() {
 	now := l.o.Clock.Now()
 	late := max(0, now.Sub(l.ticked)-l.o.tick)
@@ -137,7 +139,9 @@ func (l *loop) onTick() {
 	l.tick.Reset(l.o.tick)
 }
 
-// forgetSilent forgets a silent leader, as Raft does for voters. A node that is not a voter would otherwise wait forever, although it may have been removed, or another leader may have been elected.
+// forgetSilent forgets a silent leader, as Raft does for voters. A node that is not a voter would
+// otherwise wait forever, although it may have been removed, or another leader may have been
+// elected.
 func (l *loop) forgetSilent(late time.Duration) {
 	now := l.o.Clock.Now()
 	if l.leaderHeard = l.leaderHeard.Add(late); l.leaderHeard.After(now) {

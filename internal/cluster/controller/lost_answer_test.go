@@ -12,7 +12,8 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// loseAnswers returns a node other than the controller. Its commands are run, but the answers are lost for a while.
+// loseAnswers returns a node other than the controller. Its commands are run, but the answers are
+// lost for a while.
 func (l *agentFleet) loseAnswers(d time.Duration) *Controller {
 	from := l.machines[int(l.leader().id)%3]
 	l.net.set(func() {
@@ -28,8 +29,9 @@ func (l *agentFleet) loseAnswers(d time.Duration) *Controller {
 	return from.controller()
 }
 
-// TestLostAnswerToConfigChange: if the controller's answers are lost, the change is repeated. The caller learns that the configuration is no longer
-// the one that the change was computed on, and finds the change in it.
+// TestLostAnswerToConfigChange: if the controller's answers are lost, the change is repeated. The
+// caller learns that the configuration is no longer the one that the change was computed on, and
+// finds the change in it.
 func TestLostAnswerToConfigChange(t *testing.T) {
 	withAgents(t, 86, 3, 10*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		c, group := l.loseAnswers(time.Second), metadata.Resource{Type: metadata.GroupResource, Name: "g"}
@@ -40,7 +42,8 @@ func TestLostAnswerToConfigChange(t *testing.T) {
 	})
 }
 
-// TestNoAnswerToConfigChange: if no answer arrives in time, the error does not claim that the change was not made.
+// TestNoAnswerToConfigChange: if no answer arrives in time, the error does not claim that the
+// change was not made.
 func TestNoAnswerToConfigChange(t *testing.T) {
 	withAgents(t, 87, 3, 10*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		c, group := l.loseAnswers(4*time.Second), metadata.Resource{Type: metadata.GroupResource, Name: "g"}

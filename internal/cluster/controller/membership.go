@@ -16,10 +16,11 @@ import (
 // caughtUpLag is the largest number of entries that a learner may lack when it becomes a voter.
 const caughtUpLag = 100
 
-// voterChanges keeps Raft's membership in step with the image: every registered broker is a learner or voter, and the voters are data
-// directories in use.
+// voterChanges keeps Raft's membership in step with the image: every registered broker is a learner
+// or voter, and the voters are data directories in use.
 type voterChanges struct {
-	// proposed is the index of the last change. The next change waits until the last one is applied.
+	// proposed is the index of the last change. The next change waits until the last one is
+	// applied.
 	proposed uint64
 	// The image and membership for which nothing was left to do.
 	image     *metadata.Image
@@ -38,7 +39,8 @@ type progressOf struct {
 	replicating     bool
 }
 
-// progress returns the leader's view of all members, by Raft ID. Once in an election timeout, Raft forgets who is active.
+// progress returns the leader's view of all members, by Raft ID. Once in an election timeout, Raft
+// forgets who is active.
 func (l *loop) progress() []progressOf {
 	var all []progressOf
 	now := l.o.Clock.Now()
@@ -74,7 +76,8 @@ func (l *loop) caughtUp() map[uint64]bool {
 	return caughtUp
 }
 
-// lost returns the cutoff for lost voters: a voter that has been down since then loses its vote to a live broker. The zero time means that no voter does.
+// lost returns the cutoff for lost voters: a voter that has been down since then loses its vote to
+// a live broker. The zero time means that no voter does.
 func (l *loop) lost() time.Time {
 	if l.o.VoterLost == nil {
 		return time.Time{}
@@ -114,8 +117,8 @@ func (l *loop) reconcile() {
 	}
 }
 
-// leaveJoint leaves a joint configuration. Raft does this itself after the next applied entry, unless the leadership is being handed
-// over at that moment, and there may be no further entry.
+// leaveJoint leaves a joint configuration. Raft does this itself after the next applied entry,
+// unless the leadership is being handed over at that moment, and there may be no further entry.
 func (l *loop) leaveJoint() {
 	if !l.member.due || uint64(l.image.Offset()) != l.lastIndex {
 		return

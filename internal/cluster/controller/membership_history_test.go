@@ -15,9 +15,10 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestMembershipHistories removes brokers, live, dead or cut off, wipes disks, adds brokers, drains them, adds and removes voters, and kills,
-// pauses, stops and cuts off nodes, in random order and several at a time, while topics are created. In the end all nodes are live members of one cluster with at least three
-// voters, and acknowledged topics exist.
+// TestMembershipHistories removes brokers, live, dead or cut off, wipes disks, adds brokers, drains
+// them, adds and removes voters, and kills, pauses, stops and cuts off nodes, in random order and
+// several at a time, while topics are created. In the end all nodes are live members of one cluster
+// with at least three voters, and acknowledged topics exist.
 func TestMembershipHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 12, 2) {
 		bubble(t, func(t *testing.T) {
@@ -123,8 +124,8 @@ func (h *membershipHistory) end() {
 
 const replicatedTopic = "replicated"
 
-// led waits until all replicas of the topic are in sync. A partition whose last in-sync replica was removed stays without a leader until an
-// operator elects one.
+// led waits until all replicas of the topic are in sync. A partition whose last in-sync replica was
+// removed stays without a leader until an operator elects one.
 func (h *membershipHistory) led() {
 	l := h.l
 	if l.image().Topic(replicatedTopic) == nil {
@@ -162,7 +163,8 @@ func (h *membershipHistory) votes() {
 	})
 }
 
-// undecide ends drains and lets the controller choose the voters. It returns true once no such decision is left.
+// undecide ends drains and lets the controller choose the voters. It returns true once no such
+// decision is left.
 func (h *membershipHistory) undecide() bool {
 	c, left := h.l.leader().controller(), false
 	for r := range c.Image().ConfiguredResources() {
@@ -193,7 +195,8 @@ func (h *membershipHistory) decide(m *machine) {
 	h.note("add %v as voter %d: %v", add, m.id, err)
 }
 
-// converges waits until all nodes are live. Like a supervisor it restarts processes that have ended.
+// converges waits until all nodes are live. Like a supervisor it restarts processes that have
+// ended.
 func (h *membershipHistory) converges() {
 	l := h.l
 	l.eventually("all nodes live in the cluster", 2*time.Minute, func() bool {
@@ -277,7 +280,8 @@ func (h *membershipHistory) down(of []metadata.Voter) int {
 	return n
 }
 
-// nemesis causes one fault. Except for a power loss of all nodes, a quorum always remains. Disks are lost only while all nodes are live.
+// nemesis causes one fault. Except for a power loss of all nodes, a quorum always remains. Disks
+// are lost only while all nodes are live.
 func (h *membershipHistory) nemesis() {
 	l, rng := h.l, h.rng
 	m := l.machines[rng.IntN(len(l.machines))]

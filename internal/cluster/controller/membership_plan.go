@@ -29,8 +29,9 @@ func (p membershipPlan) removes(id uint64) bool {
 	})
 }
 
-// planMembership returns the next change. It is pure. caughtUp are the reachable members that have almost all of the log. Voters that have been
-// down since lost are replaced; if lost is zero, no voter is replaced.
+// planMembership returns the next change. It is pure. caughtUp are the reachable members that have
+// almost all of the log. Voters that have been down since lost are replaced; if lost is zero, no
+// voter is replaced.
 func planMembership(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, lost time.Time) membershipPlan {
 	p := newPlanner(img, cs, caughtUp, lost)
 	if !p.learners() {
@@ -56,7 +57,8 @@ func newPlanner(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]b
 	return p
 }
 
-// votes plans the next change of the voters. A change that would leave no majority able to vote has to wait. It does not block other changes, which may replace the missing voters.
+// votes plans the next change of the voters. A change that would leave no majority able to vote has
+// to wait. It does not block other changes, which may replace the missing voters.
 func (p *planner) votes() {
 	for i, step := range []func() bool{p.replacement, p.removal, p.addition, p.growth, p.departure} {
 		if !step() {
@@ -72,7 +74,8 @@ func (p *planner) votes() {
 	}
 }
 
-// keepsMajority reports whether a majority of the voters after the change is reachable and has almost all of the log.
+// keepsMajority reports whether a majority of the voters after the change is reachable and has
+// almost all of the log.
 func (p *planner) keepsMajority() bool {
 	voters := map[uint64]bool{}
 	for _, id := range p.cs.GetVoters() {
@@ -98,7 +101,8 @@ func (p *planner) change(kind raftpb.ConfChangeType, id uint64) {
 	p.plan.changes = append(p.plan.changes, &raftpb.ConfChangeSingle{Type: kind.Enum(), NodeId: &id})
 }
 
-// learners removes learners whose data directory is not registered, and adds registered brokers as learners.
+// learners removes learners whose data directory is not registered, and adds registered brokers as
+// learners.
 func (p *planner) learners() bool {
 	for _, id := range slices.Sorted(slices.Values(p.cs.GetLearners())) {
 		if p.registered[id] == nil {
@@ -119,7 +123,8 @@ func (p *planner) learners() bool {
 	return false
 }
 
-// candidates returns the learners that can become voters now, sorted by broker ID, with draining brokers last.
+// candidates returns the learners that can become voters now, sorted by broker ID, with draining
+// brokers last.
 func (p *planner) candidates() []*metadata.Broker {
 	var list, draining []*metadata.Broker
 	for b := range p.img.Brokers() {
@@ -142,7 +147,10 @@ func (p *planner) lasting() []*metadata.Broker {
 	return slices.DeleteFunc(p.candidates(), func(b *metadata.Broker) bool { return p.img.Draining(b.ID) })
 }
 
-// replacement replaces a voter whose data directory is gone with a learner: the same broker's new directory if possible, otherwise a learner that is not needed to replace its own former directory. A voter without a replacement is removed if its broker was removed, votes with its new directory, or must not vote.
+// replacement replaces a voter whose data directory is gone with a learner: the same broker's new
+// directory if possible, otherwise a learner that is not needed to replace its own former
+// directory. A voter without a replacement is removed if its broker was removed, votes with its new
+// directory, or must not vote.
 func (p *planner) replacement() bool {
 	gone := p.gone()
 	for _, v := range gone {
@@ -203,7 +211,8 @@ func (p *planner) unknown() bool {
 	return false
 }
 
-// growth makes learners voters when three brokers are live and there are fewer than three voters. Two voters are no better than one.
+// growth makes learners voters when three brokers are live and there are fewer than three voters.
+// Two voters are no better than one.
 func (p *planner) growth() bool {
 	live := 0
 	for b := range p.img.Brokers() {

@@ -16,9 +16,9 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TestPlanMembership: each row has an image, a membership and the next change. Disks are named by broker and letter: 2b is the second disk
-// of broker 2. A trailing "-" means fenced, "!" that it must not vote, "+" that it must vote, "~" that it drains, ">" to
-// broker 5.
+// TestPlanMembership: each row has an image, a membership and the next change. Disks are named by
+// broker and letter: 2b is the second disk of broker 2. A trailing "-" means fenced, "!" that it
+// must not vote, "+" that it must vote, "~" that it drains, ">" to broker 5.
 func TestPlanMembership(t *testing.T) {
 	for _, c := range []struct {
 		name                                  string
@@ -104,7 +104,8 @@ func raftIDs(disks string) []uint64 {
 	return list
 }
 
-// imageOfDisks returns the image of a cluster formed by these voters, with these registered brokers.
+// imageOfDisks returns the image of a cluster formed by these voters, with these registered
+// brokers.
 func imageOfDisks(formed, brokers string) *metadata.Image {
 	var voters []metadata.Voter
 	for _, d := range strings.Fields(formed) {
@@ -176,8 +177,8 @@ func planText(p membershipPlan) string {
 	return text
 }
 
-// TestPlansLeadToThreeVoters: for any registrations, the plans end. Then every registered broker is a member, no unregistered disk votes if
-// another could, and there was always a voter.
+// TestPlansLeadToThreeVoters: for any registrations, the plans end. Then every registered broker is
+// a member, no unregistered disk votes if another could, and there was always a voter.
 func TestPlansLeadToThreeVoters(t *testing.T) {
 	for seed := range 2000 {
 		disks := func(n int, letters string) string {

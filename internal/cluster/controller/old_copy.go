@@ -9,7 +9,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// ErrOldCopy means that the data directory lacks data that this node has acknowledged: the directory was restored from a backup or a snapshot. The node's votes and its in-sync replicas would be wrong.
+// ErrOldCopy means that the data directory lacks data that this node has acknowledged: the
+// directory was restored from a backup or a snapshot. The node's votes and its in-sync replicas
+// would be wrong.
 var ErrOldCopy = errors.New("the data directory is an old copy")
 
 // restoreAdvice says what to do when metadata are missing.
@@ -19,8 +21,8 @@ func oldCopy(dir, proof string) error {
 	return fmt.Errorf("%w: %s, which is missing in %s; start this node on an empty data directory, it is filled from the other nodes", ErrOldCopy, proof, dir)
 }
 
-// mayStep reports whether Raft can handle a message. A leader sends a member no higher commit index than the member has acknowledged. If
-// these entries are missing, Raft would panic.
+// mayStep reports whether Raft can handle a message. A leader sends a member no higher commit index
+// than the member has acknowledged. If these entries are missing, Raft would panic.
 func (l *loop) mayStep(m *raftpb.Message) bool {
 	if m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > l.lastIndex && l.err == nil {
 		l.fail(oldCopy(l.o.Dir, fmt.Sprintf("this node has acknowledged metadata up to entry %d", m.GetCommit())))
@@ -28,8 +30,9 @@ func (l *loop) mayStep(m *raftpb.Message) bool {
 	return l.err == nil
 }
 
-// servedUnknown detects that an earlier process served from this data directory with a registration that the directory did not contain
-// when it was opened. A process serves only after it has stored its registration.
+// servedUnknown detects that an earlier process served from this data directory with a registration
+// that the directory did not contain when it was opened. A process serves only after it has stored
+// its registration.
 func (l *loop) servedUnknown(events []metadata.Event) error {
 	if l.o.Transport == nil {
 		return nil
@@ -46,8 +49,10 @@ func (l *loop) servedUnknown(events []metadata.Event) error {
 	return nil
 }
 
-// servedBefore is servedUnknown for a snapshot, which has no events. It relies on the offset of the broker's last change of state: a serving process has changed the state since its registration, and other causes of a change are visible in the image. The check misses the case that this process registered
-// before the leader took the snapshot.
+// servedBefore is servedUnknown for a snapshot, which has no events. It relies on the offset of the
+// broker's last change of state: a serving process has changed the state since its registration,
+// and other causes of a change are visible in the image. The check misses the case that this
+// process registered before the leader took the snapshot.
 func (l *loop) servedBefore(img *metadata.Image) error {
 	b := img.Broker(l.o.NodeID)
 	if b == nil || b.Directory != l.o.Directory || uint64(b.Epoch) <= l.found || b.StateOffset <= metadata.Offset(b.Epoch) || b.Slow || b.InControlledShutdown {
@@ -61,7 +66,8 @@ func (l *loop) servedBefore(img *metadata.Image) error {
 
 const newDiskAdvice = "If its disk is only not mounted, stop the node, mount the disk and start it again"
 
-// noteNewDisks warns when a broker registers with another data directory: its disk was replaced or is missing.
+// noteNewDisks warns when a broker registers with another data directory: its disk was replaced or
+// is missing.
 func (l *loop) noteNewDisks(events []metadata.Event) {
 	if l.leading == 0 {
 		return

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// TestRestoredFromBackup: a node whose disk was restored to an earlier state stops with ErrOldCopy, whether the controller still knows what
-// the node had acknowledged or another one was elected. The other nodes continue.
+// TestRestoredFromBackup: a node whose disk was restored to an earlier state stops with ErrOldCopy,
+// whether the controller still knows what the node had acknowledged or another one was elected. The
+// other nodes continue.
 func TestRestoredFromBackup(t *testing.T) {
 	for _, elect := range []bool{false, true} {
 		for _, later := range []int{10, 200} { // the second one leads to a snapshot

@@ -23,29 +23,36 @@ type Options struct {
 	NodeID kafka.BrokerID
 	// Directory is the random ID of the data directory; the Raft ID derives from it.
 	Directory [16]byte
-	// ClusterID is the cluster that this node belongs to; metadata of another cluster are refused. A node without metadata forms a cluster
-	// with this ID, or with a random ID if ClusterID is empty.
+	// ClusterID is the cluster that this node belongs to; metadata of another cluster are refused.
+	// A node without metadata forms a cluster with this ID, or with a random ID if ClusterID is
+	// empty.
 	ClusterID string
-	// Joined means that this node has had metadata before. If the metadata are missing, they count as lost, and no cluster is formed.
+	// Joined means that this node has had metadata before. If the metadata are missing, they count
+	// as lost, and no cluster is formed.
 	Joined bool
 
 	Defaults decide.Defaults
 	Limits   decide.Limits // 10,000 partitions per request, as in Kafka, and 200,000 in the cluster by default
 	Liveness decide.LivenessOptions
-	// LastHeard returns the time of the last message from a broker's node (peer.Node.LastHeard). It must not block. nil if unknown.
+	// LastHeard returns the time of the last message from a broker's node (peer.Node.LastHeard). It
+	// must not block. nil if unknown.
 	LastHeard func(kafka.BrokerID) time.Time
 
-	// VoterLost returns how long a voter may be down before a live broker gets its vote; 0 for ever. It must not block. nil means 0.
+	// VoterLost returns how long a voter may be down before a live broker gets its vote; 0 for
+	// ever. It must not block. nil means 0.
 	VoterLost func() time.Duration
 
-	// Release is this node's release; by default an unnamed release with the levels of this program.
+	// Release is this node's release; by default an unnamed release with the levels of this
+	// program.
 	Release compat.Release
-	// Peer returns the process that last introduced itself as a broker (peer.Node.Status). It must not block. nil if unknown.
+	// Peer returns the process that last introduced itself as a broker (peer.Node.Status). It must
+	// not block. nil if unknown.
 	Peer func(kafka.BrokerID) (peer.Identity, bool)
 
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Fatal is called at most once, when the metadata WAL fails or holds data that this release cannot read. The process must stop.
+	// Fatal is called at most once, when the metadata WAL fails or holds data that this release
+	// cannot read. The process must stop.
 	Fatal func(error)
 	// FirstUser of the cluster, if this node forms one alone; nil for none.
 	FirstUser *FirstUser
@@ -67,8 +74,8 @@ type Options struct {
 	entriesKept    uint64           // below the last snapshot, for followers that lag a little
 }
 
-// Transport carries messages between the controllers of a cluster. Raft messages may be lost, repeated and reordered. Nodes are named by
-// their Raft ID.
+// Transport carries messages between the controllers of a cluster. Raft messages may be lost,
+// repeated and reordered. Nodes are named by their Raft ID.
 type Transport interface {
 	// Attach sets the controller that receives messages and changes of connections.
 	Attach(c *Controller)
@@ -80,8 +87,9 @@ type Transport interface {
 	Send(to uint64, message []byte) bool
 	// SendSnapshot sends a message with a snapshot, and calls delivered once with the result.
 	SendSnapshot(to uint64, message []byte, delivered func(ok bool))
-	// Forward runs a command on another node (Controller.Execute) and returns the answer; to is 0 for any reachable member. errNotSent
-	// means that the command was not run. After any other error its outcome is unknown.
+	// Forward runs a command on another node (Controller.Execute) and returns the answer; to is 0
+	// for any reachable member. errNotSent means that the command was not run. After any other
+	// error its outcome is unknown.
 	Forward(ctx context.Context, to uint64, command Command) (Answer, error)
 }
 

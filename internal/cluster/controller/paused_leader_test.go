@@ -18,8 +18,9 @@ func (m *machine) pause() (resume func()) {
 	return func() { close(stopped) }
 }
 
-// TestPausedLeaderFencesNobody: a controller that was paused while another one was elected does not know processes that have registered since.
-// It must not answer them as if others had replaced them, because they would stop.
+// TestPausedLeaderFencesNobody: a controller that was paused while another one was elected does not
+// know processes that have registered since. It must not answer them as if others had replaced
+// them, because they would stop.
 func TestPausedLeaderFencesNobody(t *testing.T) {
 	withAgents(t, 71, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		old := l.leader()
@@ -66,7 +67,8 @@ func TestPausedLeaderFencesNobody(t *testing.T) {
 	})
 }
 
-// TestPausedLeaderRefusesNothing: a paused controller does not answer from outdated metadata, even if the answer writes nothing.
+// TestPausedLeaderRefusesNothing: a paused controller does not answer from outdated metadata, even
+// if the answer writes nothing.
 func TestPausedLeaderRefusesNothing(t *testing.T) {
 	withAgents(t, 72, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 1, 1)
@@ -97,7 +99,8 @@ func TestPausedLeaderRefusesNothing(t *testing.T) {
 	})
 }
 
-// TestLeaderWithFailedDisk: a controller whose disk has failed runs no further commands; the next controller runs them.
+// TestLeaderWithFailedDisk: a controller whose disk has failed runs no further commands; the next
+// controller runs them.
 func TestLeaderWithFailedDisk(t *testing.T) {
 	withAgents(t, 73, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		old := l.leader()

@@ -29,11 +29,13 @@ type call struct {
 type result struct {
 	value any
 	err   error
-	// offset is the metadata offset that the answer depends on: the caller's node must apply it first.
+	// offset is the metadata offset that the answer depends on: the caller's node must apply it
+	// first.
 	offset metadata.Offset
 	// forward is the Raft ID of the leader to forward the command to; 0 if this is the answer.
 	forward uint64
-	// relay means that the command is to be forwarded to any member, because this node knows no leader.
+	// relay means that the command is to be forwarded to any member, because this node knows no
+	// leader.
 	relay bool
 }
 
@@ -49,7 +51,8 @@ func (c *call) answer(r result) {
 type commands struct {
 	queue     []*call
 	proposals []*proposal
-	// speculative is the image with all proposals. If it is nil, the next decision starts from the applied image.
+	// speculative is the image with all proposals. If it is nil, the next decision starts from the
+	// applied image.
 	speculative *metadata.Image
 	decided     bool // a proposal of this node was applied
 }
@@ -91,7 +94,8 @@ func (p *proposal) lose(err error) {
 	}
 }
 
-// loseProposals fails the calls of all proposals after a loss of leadership; they may still be committed.
+// loseProposals fails the calls of all proposals after a loss of leadership; they may still be
+// committed.
 func (l *loop) loseProposals() {
 	for _, p := range l.commands.proposals {
 		p.lose(errLost)
@@ -99,7 +103,9 @@ func (l *loop) loseProposals() {
 	l.commands.proposals, l.commands.speculative = nil, nil
 }
 
-// folded returns the batch that was computed when this node proposed the entry, provided that the entry was decided on the current image. Otherwise it returns false, and the entry has to be applied.
+// folded returns the batch that was computed when this node proposed the entry, provided that the
+// entry was decided on the current image. Otherwise it returns false, and the entry has to be
+// applied.
 func (l *loop) folded(e *raftpb.Entry) (metadata.Batch, bool) {
 	if len(l.commands.proposals) == 0 {
 		return metadata.Batch{}, false
@@ -133,7 +139,9 @@ func (l *loop) applied(index, term uint64) {
 	}
 }
 
-// decide decides the queued commands and proposes one entry for all of them. Commands gather while an append is being written, because the next append would only wait for the current one. The result is true if an entry was proposed.
+// decide decides the queued commands and proposes one entry for all of them. Commands gather while
+// an append is being written, because the next append would only wait for the current one. The
+// result is true if an entry was proposed.
 func (l *loop) decide() bool {
 	c := &l.commands
 	if len(c.queue) == 0 || l.err != nil {
@@ -168,7 +176,8 @@ func (l *loop) decide() bool {
 	return l.propose(&b)
 }
 
-// passOn returns calls to their callers for forwarding if another node leads, and keeps them if no leader is known.
+// passOn returns calls to their callers for forwarding if another node leads, and keeps them if no
+// leader is known.
 func (l *loop) passOn() {
 	if l.known == l.id || l.known == raft.None && !l.outside() && !l.forgotten() {
 		return
@@ -190,7 +199,8 @@ func (l *loop) passOn() {
 	l.commands.queue = rest
 }
 
-// showsMembership reports whether the answer to a command shows that its sender is no longer a member, or makes the sender a member again.
+// showsMembership reports whether the answer to a command shows that its sender is no longer a
+// member, or makes the sender a member again.
 func showsMembership(command any) bool {
 	switch command.(type) {
 	case metadata.RegisterBroker, metadata.Heartbeat:
@@ -199,8 +209,9 @@ func showsMembership(command any) bool {
 	return false
 }
 
-// forgotten reports whether this node has known no leader for so long that it may have been removed without receiving the entry that
-// removed it. The node then sends heartbeats and registrations through other members; registering makes it a member again.
+// forgotten reports whether this node has known no leader for so long that it may have been removed
+// without receiving the entry that removed it. The node then sends heartbeats and registrations
+// through other members; registering makes it a member again.
 func (l *loop) forgotten() bool {
 	return l.o.Transport != nil && l.o.Clock.Now().Sub(l.leaderSeen) > 3*electionTicks*l.o.tick
 }
@@ -226,8 +237,8 @@ func (l *loop) propose(b *batch) bool {
 		return false
 	}
 	if err := l.node.Propose(data); err != nil {
-		// Raft drops the proposal while the leadership is handed over. The caller cannot tell that from a proposal that was lost
-		// later.
+		// Raft drops the proposal while the leadership is handed over. The caller cannot tell that
+		// from a proposal that was lost later.
 		b.next.lose(errLost)
 		c.speculative = nil
 		return false
@@ -243,8 +254,8 @@ type batch struct {
 	entry *pb.Entry
 	next  *proposal
 	bytes int
-	// registered are the brokers that register in this entry. The offset of the entry is the broker's epoch, so that a second
-	// registration needs another entry.
+	// registered are the brokers that register in this entry. The offset of the entry is the
+	// broker's epoch, so that a second registration needs another entry.
 	registered map[kafka.BrokerID]bool
 }
 

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// storage provides Raft with recent entries from memory and, for followers that lag too far, a snapshot of the current image. It belongs
-// to the loop.
+// storage provides Raft with recent entries from memory and, for followers that lag too far, a
+// snapshot of the current image. It belongs to the loop.
 type storage struct {
 	*raft.MemoryStorage
 	kept   uint64 // entries below the last snapshot

@@ -103,8 +103,9 @@ func (l *loop) respond(responses []*raftpb.Message) {
 	}
 }
 
-// storageAppend writes a hard state, entries and a snapshot, and responds when they are durable. A change of the commit index alone is
-// not written: the index goes with the next payload, and an older index does no harm after a crash; see also saveCommit.
+// storageAppend writes a hard state, entries and a snapshot, and responds when they are durable. A
+// change of the commit index alone is not written: the index goes with the next payload, and an
+// older index does no harm after a crash; see also saveCommit.
 func (l *loop) storageAppend(m *raftpb.Message) {
 	mustWrite := len(m.GetEntries()) > 0
 	if m.GetTerm() != 0 {
@@ -155,7 +156,8 @@ func (l *loop) storageApply(m *raftpb.Message) {
 	l.respond(m.GetResponses())
 }
 
-// apply applies an entry, publishes the image and answers the calls that wait for it. It returns false if the node cannot continue.
+// apply applies an entry, publishes the image and answers the calls that wait for it. It returns
+// false if the node cannot continue.
 func (l *loop) apply(e *raftpb.Entry) bool {
 	var batch metadata.Batch
 	offset := metadata.Offset(e.GetIndex())
@@ -188,7 +190,8 @@ func (l *loop) apply(e *raftpb.Entry) bool {
 		batch.Image, batch.Events = l.image.Apply(offset, entry)
 	}
 	if batch.Image.Level() != l.image.Level() {
-		// Write a snapshot, so that an older release refuses the directory at start and not at a later entry.
+		// Write a snapshot, so that an older release refuses the directory at start and not at a
+		// later entry.
 		l.snapshot.due = true
 		l.o.Logger.Warn("cluster level raised; older releases can no longer open this node's data", "level", batch.Image.Level())
 	}
@@ -213,8 +216,9 @@ func (l *loop) applyConfChange(e *raftpb.Entry) (*pb.Entry, error) {
 	return entry, l.saveCommit(e.GetIndex())
 }
 
-// saveCommit writes the commit index after a change of the membership. If nodes that restart together forgot that the change is complete, they
-// would need the votes of nodes that the change removed.
+// saveCommit writes the commit index after a change of the membership. If nodes that restart
+// together forgot that the change is complete, they would need the votes of nodes that the change
+// removed.
 func (l *loop) saveCommit(index uint64) error {
 	if l.savedCommit >= index {
 		return nil
@@ -228,8 +232,8 @@ func (l *loop) saveCommit(index uint64) error {
 	return nil
 }
 
-// decodeConfChange decodes a change of the membership and the records that it carries. Like the change itself, the records are valid in any
-// term.
+// decodeConfChange decodes a change of the membership and the records that it carries. Like the
+// change itself, the records are valid in any term.
 func decodeConfChange(e *raftpb.Entry) (raftpb.ConfChangeI, *pb.Entry, error) {
 	if e.GetType() == raftpb.EntryConfChange {
 		cc := &raftpb.ConfChange{}

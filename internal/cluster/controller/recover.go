@@ -106,7 +106,8 @@ func (r *recovered) append(at wal.LSN, in *payloadReader, size int64) error {
 		r.entries = r.entries[:len(r.entries)-1]
 	}
 	if n := len(r.entries); n > 0 && r.entries[n-1].GetIndex() != first-1 {
-		// The entries in between were released with the snapshot that covers them; otherwise check finds the gap.
+		// The entries in between were released with the snapshot that covers them; otherwise check
+		// finds the gap.
 		r.entries = nil
 	}
 	r.entries = append(r.entries, entries...)
@@ -130,7 +131,8 @@ func (r *recovered) install() error {
 	return nil
 }
 
-// check completes the recovery: it drops entries that the snapshot covers, and checks that the remaining entries follow the snapshot without a gap.
+// check completes the recovery: it drops entries that the snapshot covers, and checks that the
+// remaining entries follow the snapshot without a gap.
 func (r *recovered) check() error {
 	if r.image == nil {
 		switch {

@@ -71,7 +71,8 @@ func appended(t *testing.T, term, commit uint64, entries ...*raftpb.Entry) []byt
 	return payload
 }
 
-// TestTermsMustMatch: records decided in one term and committed in another are ignored, both by Open and by Inspect.
+// TestTermsMustMatch: records decided in one term and committed in another are ignored, both by
+// Open and by Inspect.
 func TestTermsMustMatch(t *testing.T) {
 	begin, chunk, end := formation(t)
 	fs := handWritten(t, begin, chunk, end,
@@ -114,7 +115,8 @@ func TestReplacedEntries(t *testing.T) {
 	}
 }
 
-// TestInstalledSnapshotReplacesTheLog: a snapshot from another node replaces entries after its index, too.
+// TestInstalledSnapshotReplacesTheLog: a snapshot from another node replaces entries after its
+// index, too.
 func TestInstalledSnapshotReplacesTheLog(t *testing.T) {
 	begin, chunk, end := formation(t)
 	img := form("hand", 0, []metadata.Voter{{ID: 1, Directory: directory}}).image
@@ -190,7 +192,8 @@ func TestHalfFormed(t *testing.T) {
 	}
 }
 
-// TestBitFlips: a flipped bit is detected or harmless, unless it hits the last group, which then looks torn.
+// TestBitFlips: a flipped bit is detected or harmless, unless it hits the last group, which then
+// looks torn.
 func TestBitFlips(t *testing.T) {
 	fs := vfs.NewMem(0)
 	c := mustOpen(t, Options{FS: fs})
@@ -225,7 +228,8 @@ func TestBitFlips(t *testing.T) {
 	}
 }
 
-// TestNoSpaceHeals: commands time out while the disk is full, and succeed again when there is space.
+// TestNoSpaceHeals: commands time out while the disk is full, and succeed again when there is
+// space.
 func TestNoSpaceHeals(t *testing.T) {
 	fs := vfs.NewMem(0)
 	failed := make(chan error, 1)
@@ -278,8 +282,8 @@ func FuzzPayload(f *testing.F) {
 	})
 }
 
-// TestHalfInstalledSnapshot: an incomplete snapshot from another node changes only term and vote. The earlier state remains, and the commit
-// index in the snapshot's header is ignored.
+// TestHalfInstalledSnapshot: an incomplete snapshot from another node changes only term and vote.
+// The earlier state remains, and the commit index in the snapshot's header is ignored.
 func TestHalfInstalledSnapshot(t *testing.T) {
 	hs := func(term, commit uint64) *raftpb.HardState {
 		vote := uint64(77)

@@ -23,7 +23,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestRestart: acknowledged changes survive restarts, with new leader epochs, and an image recovered from the log is equal byte for byte.
+// TestRestart: acknowledged changes survive restarts, with new leader epochs, and an image
+// recovered from the log is equal byte for byte.
 func TestRestart(t *testing.T) {
 	fs := vfs.NewMem(0)
 	c := mustOpen(t, Options{FS: fs})
@@ -53,7 +54,8 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// TestBarrierAfterOpen: a barrier right after Open waits for the recovered entries to be applied, and for nothing else.
+// TestBarrierAfterOpen: a barrier right after Open waits for the recovered entries to be applied,
+// and for nothing else.
 func TestBarrierAfterOpen(t *testing.T) {
 	fs := vfs.NewMem(0)
 	for start := range 20 {
@@ -160,8 +162,9 @@ func TestCompaction(t *testing.T) {
 	mustClose(t, c)
 }
 
-// TestCrashHistory opens a controller, makes changes and crashes in the middle of a random file system call, by a kill or a power loss, again
-// and again. Every acknowledged change must exist, and none twice.
+// TestCrashHistory opens a controller, makes changes and crashes in the middle of a random file
+// system call, by a kill or a power loss, again and again. Every acknowledged change must exist,
+// and none twice.
 func TestCrashHistory(t *testing.T) {
 	for seed := range testkit.Seeds(t, 100, 100) {
 		rng := rand.New(rand.NewPCG(seed, 5))
@@ -280,7 +283,8 @@ func TestFailedSyncIsFatal(t *testing.T) {
 	_ = c.Close()
 }
 
-// TestBarrierOfEarlierProcess: a barrier ignores the answer to a round of an earlier process, because more may have been committed since.
+// TestBarrierOfEarlierProcess: a barrier ignores the answer to a round of an earlier process,
+// because more may have been committed since.
 func TestBarrierOfEarlierProcess(t *testing.T) {
 	rounds := map[uint64]bool{}
 	for range 100 {

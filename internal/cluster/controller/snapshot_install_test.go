@@ -30,8 +30,9 @@ func (m *machine) topics(t *testing.T, prefix string, count int, partitions int3
 	}
 }
 
-// TestSnapshotInstallCrashes stops a node at each of its disk operations while it receives a snapshot from the leader, as a lagging voter and
-// as a joining node. After a restart it catches up.
+// TestSnapshotInstallCrashes stops a node at each of its disk operations while it receives a
+// snapshot from the leader, as a lagging voter and as a joining node. After a restart it catches
+// up.
 func TestSnapshotInstallCrashes(t *testing.T) {
 	stride := int64(1)
 	if testing.Short() {
@@ -118,8 +119,9 @@ func TestLargeSnapshot(t *testing.T) {
 	})
 }
 
-// TestInstallAfterManyStarts: a snapshot is due because of many starts, nothing was applied since the last one, and the leader sends another.
-// The node must not write its own, older one after it, because it could not start again.
+// TestInstallAfterManyStarts: a snapshot is due because of many starts, nothing was applied since
+// the last one, and the leader sends another. The node must not write its own, older one after it,
+// because it could not start again.
 func TestInstallAfterManyStarts(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFleet(t, 91, 3)
@@ -155,7 +157,8 @@ func TestInstallAfterManyStarts(t *testing.T) {
 	})
 }
 
-// TestPartsOfDeadSenders: unfinished messages of dead senders do not block others, and are dropped when the death is known.
+// TestPartsOfDeadSenders: unfinished messages of dead senders do not block others, and are dropped
+// when the death is known.
 func TestPartsOfDeadSenders(t *testing.T) {
 	l := &Links{}
 	l.mu.receiving = map[kafka.BrokerID]*parts{}

@@ -10,11 +10,12 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 )
 
-// snapshotWindow is the number of chunks of a snapshot that are written before the loop waits for the disk.
+// snapshotWindow is the number of chunks of a snapshot that are written before the loop waits for
+// the disk.
 const snapshotWindow = 4
 
-// snapshotting keeps the metadata WAL short: when the WAL has grown, the image is written as a snapshot, between other writes, and everything
-// before the snapshot is released.
+// snapshotting keeps the metadata WAL short: when the WAL has grown, the image is written as a
+// snapshot, between other writes, and everything before the snapshot is released.
 type snapshotting struct {
 	grown     int64      // bytes of appends since the last snapshot
 	size      int64      // bytes of the last snapshot
@@ -42,16 +43,17 @@ func (s *snapshotting) stop() {
 	}
 }
 
-// considerSnapshot begins a snapshot when the log has outgrown both snapshotBytes and the last snapshot. This bounds the cost of snapshots
-// and of a start to a small multiple of the image's size.
+// considerSnapshot begins a snapshot when the log has outgrown both snapshotBytes and the last
+// snapshot. This bounds the cost of snapshots and of a start to a small multiple of the image's
+// size.
 func (l *loop) considerSnapshot() {
 	s := &l.snapshot
 	index, term := uint64(l.image.Offset()), l.imageTerm
 	if s.meta != nil || l.err != nil || index <= s.index { // index is ahead while a snapshot is being installed
 		return
 	}
-	// A snapshot that is due waits until this node's broker has registered. The snapshot is then written at once, so that even a short-lived process
-	// completes it.
+	// A snapshot that is due waits until this node's broker has registered. The snapshot is then
+	// written at once, so that even a short-lived process completes it.
 	due := s.due && (l.leading == 0 || l.commands.decided)
 	window := snapshotWindow
 	if due {
@@ -120,7 +122,8 @@ func (l *loop) endSnapshot(meta *raftpb.SnapshotMetadata) {
 	l.o.Logger.Debug("metadata snapshot", "offset", meta.GetIndex(), "topics", s.image.TopicCount())
 }
 
-// installSnapshot replaces log and image by a snapshot from the leader, which no longer has the entries that this node lacks.
+// installSnapshot replaces log and image by a snapshot from the leader, which no longer has the
+// entries that this node lacks.
 func (l *loop) installSnapshot(snap *raftpb.Snapshot) {
 	img, err := metadata.DecodeSnapshot(snap.GetData())
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Barrier returns once this node has applied everything that was committed at the time of the call. Errors are retriable.
+// Barrier returns once this node has applied everything that was committed at the time of the call.
+// Errors are retriable.
 func (c *Controller) Barrier(ctx context.Context) error {
 	done := make(chan error, 1)
 	if !c.inbox.post(func() { c.loop.barrier.waiting = append(c.loop.barrier.waiting, waiter{ctx, done}) }) {
@@ -48,8 +49,9 @@ const commandTimeout = 30 * time.Second
 // retryPause is the time between two attempts to run a command.
 const retryPause = 20 * time.Millisecond
 
-// run runs a command on the controller and waits until this node has applied the result. validateOnly decides without writing. If an
-// attempt had no effect, run retries, possibly with the next controller. If the effect is unknown, run retries only repeatable commands.
+// run runs a command on the controller and waits until this node has applied the result.
+// validateOnly decides without writing. If an attempt had no effect, run retries, possibly with the
+// next controller. If the effect is unknown, run retries only repeatable commands.
 func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (any, error) {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -74,7 +76,8 @@ func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (a
 		if outcome == unknown && !validateOnly && !repeatable(command) {
 			return nil, answer.Err
 		}
-		// After a loss of leadership retry at once: the loop keeps the command until there is another leader.
+		// After a loss of leadership retry at once: the loop keeps the command until there is
+		// another leader.
 		if hasten := outcome == unknown && !again; !hasten && !clock.Sleep(ctx, c.o.Clock, retryPause) {
 			if doubt != nil {
 				return nil, doubt // an earlier attempt may have succeeded
@@ -93,7 +96,8 @@ const (
 	unknown                // the command may have been run, or may still be
 )
 
-// try runs the command once. Unless the outcome is done, the answer has an error that says what happened.
+// try runs the command once. Unless the outcome is done, the answer has an error that says what
+// happened.
 func (c *Controller) try(ctx context.Context, command Command) (Answer, outcome) {
 	r, err := c.enqueue(&call{ctx: ctx, command: command.Command, validateOnly: command.ValidateOnly, done: make(chan result, 1)})
 	switch {
@@ -133,11 +137,13 @@ func (c *Controller) forward(ctx context.Context, r result, command Command) (An
 	return answer, done
 }
 
-// repeatable reports whether a command may be run twice. These commands carry a random ID or a target value by which a second run
-// recognizes the success of the first run, or their effect is harmless.
+// repeatable reports whether a command may be run twice. These commands carry a random ID or a
+// target value by which a second run recognizes the success of the first run, or their effect is
+// harmless.
 func repeatable(command any) bool {
 	switch c := command.(type) {
-	// With a base, a second run fails because the resource has changed, and the caller computes the change again.
+	// With a base, a second run fails because the resource has changed, and the caller computes the
+	// change again.
 	case metadata.SetConfig:
 		return c.Base > 0
 	case decide.CreateTopics, metadata.RegisterBroker, decide.AllocateProducerIDs, decide.SkipProducerIDs, decide.RaiseLevel, metadata.ChangeTier, decide.ForgetTier,
@@ -148,7 +154,8 @@ func repeatable(command any) bool {
 	return false
 }
 
-// Execute runs a command that another node forwarded. NOT_CONTROLLER means that this node does not lead and the command was not run.
+// Execute runs a command that another node forwarded. NOT_CONTROLLER means that this node does not
+// lead and the command was not run.
 func (c *Controller) Execute(ctx context.Context, f Command) Answer {
 	if f.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -255,7 +262,8 @@ func (c *Controller) SetConfig(ctx context.Context, cmd metadata.SetConfig, vali
 	return err
 }
 
-// AllocateProducerIDs reserves a block of producer IDs and returns the first ID and the size of the block.
+// AllocateProducerIDs reserves a block of producer IDs and returns the first ID and the size of the
+// block.
 func (c *Controller) AllocateProducerIDs(ctx context.Context) (kafka.ProducerID, int64, error) {
 	value, err := c.run(ctx, decide.AllocateProducerIDs{}, false)
 	if err != nil {
@@ -283,7 +291,8 @@ func (c *Controller) UnregisterBroker(ctx context.Context, id kafka.BrokerID) er
 	return err
 }
 
-// ReassignPartitions moves replicas to other brokers. errs has one entry per partition, nil if the move was accepted. A non-nil err means that no move was accepted.
+// ReassignPartitions moves replicas to other brokers. errs has one entry per partition, nil if the
+// move was accepted. A non-nil err means that no move was accepted.
 func (c *Controller) ReassignPartitions(ctx context.Context, cmd metadata.ReassignPartitions) (errs []error, err error) {
 	value, err := c.run(ctx, cmd, false)
 	if err != nil {
@@ -298,7 +307,8 @@ func (c *Controller) SetPartitionLeader(ctx context.Context, cmd metadata.SetPar
 	return err
 }
 
-// UpdateISR changes a partition's in-sync set on behalf of its leader, and returns the new partition epoch.
+// UpdateISR changes a partition's in-sync set on behalf of its leader, and returns the new
+// partition epoch.
 func (c *Controller) UpdateISR(ctx context.Context, cmd metadata.UpdateISR) (kafka.PartitionEpoch, error) {
 	value, err := c.run(ctx, cmd, false)
 	if err != nil {

@@ -32,7 +32,8 @@ func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) 
 	return err
 }
 
-// checkTierLevel is called by the sender, because a controller of an older release would skip the fields of a tier.
+// checkTierLevel is called by the sender, because a controller of an older release would skip the
+// fields of a tier.
 func (c *Controller) checkTierLevel(ctx context.Context) error {
 	if c.Image().Level() < metadata.TierLevel && c.Barrier(ctx) == nil && c.Image().Level() < metadata.TierLevel {
 		return decide.TierUnsupported(c.Image().Level())

@@ -14,7 +14,8 @@ import (
 // transferTimeout is how long a closing node waits for another node to take over the leadership.
 const transferTimeout = time.Second
 
-// transferPause is the pause after a failed transfer, unless this node is closing. No broker gets a lease during a transfer, so back-to-back attempts would let all leases expire.
+// transferPause is the pause after a failed transfer, unless this node is closing. No broker gets a
+// lease during a transfer, so back-to-back attempts would let all leases expire.
 const transferPause = 3 * time.Second
 
 // transfer holds the calls that wait for the leadership to be handed over.
@@ -23,8 +24,9 @@ type transfer struct {
 	retry   time.Time // no voluntary transfer starts before this time
 }
 
-// TransferLeadership hands the controller's leadership over to another voter and returns when this node no longer leads. It does nothing
-// if this node does not lead or is the only voter. An error means that this node still leads.
+// TransferLeadership hands the controller's leadership over to another voter and returns when this
+// node no longer leads. It does nothing if this node does not lead or is the only voter. An error
+// means that this node still leads.
 func (c *Controller) TransferLeadership(ctx context.Context, reason string) error {
 	done := make(chan error, 1)
 	if !c.inbox.post(func() { c.loop.handOver(reason, func(err error) { done <- err }) }) {
@@ -49,7 +51,9 @@ func (l *loop) handOver(reason string, done func(error)) {
 	}
 }
 
-// giveUpLeadership asks another voter to take over the leadership. It prefers voters that are not shutting down, then voters that have caught up on a fast disk, then voters with most of the log, then the lowest broker ID. It does not block, and returns false if there is no candidate.
+// giveUpLeadership asks another voter to take over the leadership. It prefers voters that are not
+// shutting down, then voters that have caught up on a fast disk, then voters with most of the log,
+// then the lowest broker ID. It does not block, and returns false if there is no candidate.
 func (l *loop) giveUpLeadership(reason string) bool {
 	if l.leading == 0 {
 		return false
@@ -74,7 +78,8 @@ func (l *loop) giveUpLeadership(reason string) bool {
 	return true
 }
 
-// relinquish hands over the leadership voluntarily. This node can still lead, so it pauses after a failed transfer.
+// relinquish hands over the leadership voluntarily. This node can still lead, so it pauses after a
+// failed transfer.
 func (l *loop) relinquish(reason string) {
 	if !l.o.Clock.Now().Before(l.transfer.retry) {
 		l.giveUpLeadership(reason)

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// TestFailedHandOver: a controller wants to hand over, because its disk is slow or because it is to lose its vote, but no other voter takes over.
-// Meanwhile the brokers keep their leases.
+// TestFailedHandOver: a controller wants to hand over, because its disk is slow or because it is to
+// lose its vote, but no other voter takes over. Meanwhile the brokers keep their leases.
 func TestFailedHandOver(t *testing.T) {
 	for _, slow := range []bool{true, false} {
 		withAgents(t, 97, 4, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
@@ -44,8 +44,9 @@ func TestFailedHandOver(t *testing.T) {
 	}
 }
 
-// TestHandOverAtAnyTime: once in an election timeout, Raft forgets which voters are active. A controller that hands over at that moment finds them all the
-// same. Otherwise one with a slow disk could keep the leadership for good, because it tries again after exactly that time.
+// TestHandOverAtAnyTime: once in an election timeout, Raft forgets which voters are active. A
+// controller that hands over at that moment finds them all the same. Otherwise one with a slow disk
+// could keep the leadership for good, because it tries again after exactly that time.
 func TestHandOverAtAnyTime(t *testing.T) {
 	withAgents(t, 98, 3, 2*time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.leads(l.machines[0])

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// TestTwoUnregisteredWhileCutOff: two brokers that were removed while they were cut off ask each other first, and neither knows a leader.
+// TestTwoUnregisteredWhileCutOff: two brokers that were removed while they were cut off ask each
+// other first, and neither knows a leader.
 func TestTwoUnregisteredWhileCutOff(t *testing.T) {
 	withAgents(t, 62, 5, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.leads(l.machines[4])
@@ -26,8 +27,8 @@ func TestTwoUnregisteredWhileCutOff(t *testing.T) {
 	})
 }
 
-// TestLearnerUnregisteredWhileCutOff: a learner that is removed while it is cut off does not wait forever for its former controller after
-// another one was elected.
+// TestLearnerUnregisteredWhileCutOff: a learner that is removed while it is cut off does not wait
+// forever for its former controller after another one was elected.
 func TestLearnerUnregisteredWhileCutOff(t *testing.T) {
 	withAgents(t, 63, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		m := l.add(4, nil, l.machines[0].address)
@@ -63,8 +64,9 @@ func TestUnregisteredBrokerComesBack(t *testing.T) {
 	})
 }
 
-// TestUnregisteredWhileCutOff: a broker that is removed while it is cut off never receives the entry that removes it. Once it is connected,
-// it learns of its removal from the answers to its heartbeats, and registers again.
+// TestUnregisteredWhileCutOff: a broker that is removed while it is cut off never receives the
+// entry that removes it. Once it is connected, it learns of its removal from the answers to its
+// heartbeats, and registers again.
 func TestUnregisteredWhileCutOff(t *testing.T) {
 	withAgents(t, 31, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		m := l.machines[int(l.leader().id)%3]
@@ -87,8 +89,8 @@ func TestUnregisteredWhileCutOff(t *testing.T) {
 	})
 }
 
-// TestHeartbeatOfEarlierRegistration: a heartbeat from before a process was removed and registered again is not answered as if another
-// process had registered.
+// TestHeartbeatOfEarlierRegistration: a heartbeat from before a process was removed and registered
+// again is not answered as if another process had registered.
 func TestHeartbeatOfEarlierRegistration(t *testing.T) {
 	withAgents(t, 37, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		m := l.machines[int(l.leader().id)%3]
@@ -103,8 +105,8 @@ func TestHeartbeatOfEarlierRegistration(t *testing.T) {
 	})
 }
 
-// TestLeaderWithUnknownRaftID: a node that was off while the leader's disk was replaced does not know the leader's Raft ID. It answers all the
-// same and catches up.
+// TestLeaderWithUnknownRaftID: a node that was off while the leader's disk was replaced does not
+// know the leader's Raft ID. It answers all the same and catches up.
 func TestLeaderWithUnknownRaftID(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFleet(t, 61, 5)

@@ -20,7 +20,8 @@ import (
 // votersLevel is the lowest cluster level at which operators can choose the voters.
 const votersLevel compat.Level = 2
 
-// ChangeVoter adds a voter, or removes one for good. With wait, it returns once the voters have changed.
+// ChangeVoter adds a voter, or removes one for good. With wait, it returns once the voters have
+// changed.
 func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, wait bool) error {
 	if err := c.controllerRuns(votersLevel); err != nil {
 		return err
@@ -37,7 +38,8 @@ func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, 
 	return nil
 }
 
-// controllerRuns returns an error if the controller is another node whose release is known not to support the level.
+// controllerRuns returns an error if the controller is another node whose release is known not to
+// support the level.
 func (c *Controller) controllerRuns(l compat.Level) error {
 	if id := c.Controller(); id != kafka.NoLeader && id != c.o.NodeID && c.o.Peer != nil {
 		if at, ok := c.o.Peer(id); ok && !at.Release.RunsAt(l) {
@@ -47,8 +49,9 @@ func (c *Controller) controllerRuns(l compat.Level) error {
 	return nil
 }
 
-// changeVoter records whether the broker may vote. The command is accepted only if the voters can change accordingly now, so that nothing is
-// left to happen later; reconcile proposes the change. changing means that another change of the voters is being committed.
+// changeVoter records whether the broker may vote. The command is accepted only if the voters can
+// change accordingly now, so that nothing is left to happen later; reconcile proposes the change.
+// changing means that another change of the voters is being committed.
 func changeVoter(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, changing bool, c metadata.ChangeVoter) (decide.Decision, error) {
 	if img.Level() < votersLevel {
 		return decide.Decision{}, kafka.ErrUnsupportedVersion.With("changing the voters requires cluster level %d; the cluster is at level %d: "+
@@ -112,7 +115,8 @@ func votersText(voters []metadata.Voter) string {
 	return strings.Join(list, ", ")
 }
 
-// removal removes a voter whose broker must not vote. Another broker takes its place if there would be fewer than three voters.
+// removal removes a voter whose broker must not vote. Another broker takes its place if there would
+// be fewer than three voters.
 func (p *planner) removal() bool {
 	for _, v := range p.present() {
 		if p.img.Vote(v.ID) != metadata.VoteNever {
@@ -145,7 +149,9 @@ func (p *planner) addition() bool {
 	return false
 }
 
-// departure moves the vote of a broker that is draining, or has been down for long, to a broker that stays. If one of only two voters is draining, it is removed without a successor: otherwise the cluster would have no controller once that voter stops.
+// departure moves the vote of a broker that is draining, or has been down for long, to a broker
+// that stays. If one of only two voters is draining, it is removed without a successor: otherwise
+// the cluster would have no controller once that voter stops.
 func (p *planner) departure() bool {
 	for _, v := range p.present() {
 		b := p.registered[RaftID(v.Directory)]
@@ -180,7 +186,8 @@ func (p *planner) departure() bool {
 	return false
 }
 
-// exchange removes voter v and, unless to is nil, adds to in the same change. A sole voter is the leader and can leave only once another voter leads, so a later change removes it.
+// exchange removes voter v and, unless to is nil, adds to in the same change. A sole voter is the
+// leader and can leave only once another voter leads, so a later change removes it.
 func (p *planner) exchange(v metadata.Voter, to *metadata.Broker, reason string) {
 	if to != nil {
 		p.change(raftpb.ConfChangeAddNode, RaftID(to.Directory))

@@ -21,8 +21,8 @@ func (l *agentFleet) changeVoter(through *machine, id kafka.BrokerID, add bool) 
 	return through.controller().ChangeVoter(ctx, metadata.ChangeVoter{ID: id, Directory: directory, Add: add, Reason: "the test"}, true)
 }
 
-// TestRemovedVoterStaysRemoved: the controller makes voters by itself, but not of a broker that an operator removed from them, whoever leads
-// and whatever restarts.
+// TestRemovedVoterStaysRemoved: the controller makes voters by itself, but not of a broker that an
+// operator removed from them, whoever leads and whatever restarts.
 func TestRemovedVoterStaysRemoved(t *testing.T) {
 	withAgents(t, 71, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		through := l.machines[1]
@@ -65,7 +65,8 @@ func TestRemovedVoterStaysRemoved(t *testing.T) {
 	})
 }
 
-// TestControllerRemovedFromVoters: the controller itself can be removed. It hands over its leadership first.
+// TestControllerRemovedFromVoters: the controller itself can be removed. It hands over its
+// leadership first.
 func TestControllerRemovedFromVoters(t *testing.T) {
 	withAgents(t, 72, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		leader := l.leader()
@@ -78,8 +79,8 @@ func TestControllerRemovedFromVoters(t *testing.T) {
 	})
 }
 
-// TestLastMajorityStays: a voter whose removal would leave no majority of live voters stays, and nothing is recorded that would remove it
-// later.
+// TestLastMajorityStays: a voter whose removal would leave no majority of live voters stays, and
+// nothing is recorded that would remove it later.
 func TestLastMajorityStays(t *testing.T) {
 	withAgents(t, 73, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.leads(l.machines[0])
@@ -96,8 +97,8 @@ func TestLastMajorityStays(t *testing.T) {
 	})
 }
 
-// TestVotesLeaveDrainingAndLostBrokers: the vote of a broker that drains, or that has been down for long, goes to a live one. Only an operator
-// removes a broker from the cluster.
+// TestVotesLeaveDrainingAndLostBrokers: the vote of a broker that drains, or that has been down for
+// long, goes to a live one. Only an operator removes a broker from the cluster.
 func TestVotesLeaveDrainingAndLostBrokers(t *testing.T) {
 	withAgents(t, 74, 3, time.Second, func(l *agentFleet) { l.lost = time.Minute }, func(t *testing.T, l *agentFleet) {
 		for _, id := range []kafka.BrokerID{4, 5} {
@@ -126,7 +127,8 @@ func TestVotesLeaveDrainingAndLostBrokers(t *testing.T) {
 	})
 }
 
-// TestOnlyVoterDrains: the only voter of two nodes drains. The other one becomes the only voter, so that the first one can be stopped.
+// TestOnlyVoterDrains: the only voter of two nodes drains. The other one becomes the only voter, so
+// that the first one can be stopped.
 func TestOnlyVoterDrains(t *testing.T) {
 	withAgents(t, 78, 1, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.add(2, nil, l.machines[0].address).start()
@@ -144,8 +146,8 @@ func TestOnlyVoterDrains(t *testing.T) {
 	})
 }
 
-// TestTwoDisksOfFiveReplacedAtOnce: two of five voters lose their disks at the same time. Each change exchanges one voter, and there is always a
-// majority of voters with an intact disk.
+// TestTwoDisksOfFiveReplacedAtOnce: two of five voters lose their disks at the same time. Each
+// change exchanges one voter, and there is always a majority of voters with an intact disk.
 func TestTwoDisksOfFiveReplacedAtOnce(t *testing.T) {
 	withAgents(t, 75, 5, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.leads(l.machines[0])
@@ -201,7 +203,8 @@ func lostIn(voters []metadata.Voter, lost map[[16]byte]bool) int {
 	return n
 }
 
-// TestDescribeQuorum: every node returns the leader's view, with the members that lag and since when.
+// TestDescribeQuorum: every node returns the leader's view, with the members that lag and since
+// when.
 func TestDescribeQuorum(t *testing.T) {
 	withAgents(t, 76, 3, time.Second, nil, func(t *testing.T, l *agentFleet) {
 		l.add(4, nil, l.machines[0].address).start()
@@ -226,8 +229,8 @@ func TestDescribeQuorum(t *testing.T) {
 	})
 }
 
-// TestVotersDuringUpgrade: while a node may run an older release, which would undo the removal of a voter, the voters cannot be changed. An
-// older controller is not asked what it does not know.
+// TestVotersDuringUpgrade: while a node may run an older release, which would undo the removal of a
+// voter, the voters cannot be changed. An older controller is not asked what it does not know.
 func TestVotersDuringUpgrade(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFleet(t, 77, 3)

@@ -17,7 +17,8 @@ import (
 const (
 	defaultLease    = 2 * time.Second
 	defaultInterval = 500 * time.Millisecond
-	// urgent is the interval between heartbeats while the agent waits for a response, to be unfenced, or to shut down.
+	// urgent is the interval between heartbeats while the agent waits for a response, to be
+	// unfenced, or to shut down.
 	urgent = 50 * time.Millisecond
 	// outstandingMax bounds the heartbeats without a response.
 	outstandingMax = 4
@@ -106,12 +107,15 @@ func (a *Agent) Ready(ctx context.Context) error {
 	return nil
 }
 
-// LeaseValid reports whether the lease is valid, so that this broker may lead the partitions that its image assigns to it. Check the lease when a response is sent. Without other brokers the lease is always valid, because no other broker can lead.
+// LeaseValid reports whether the lease is valid, so that this broker may lead the partitions that
+// its image assigns to it. Check the lease when a response is sent. Without other brokers the lease
+// is always valid, because no other broker can lead.
 func (a *Agent) LeaseValid() bool {
 	return a.alone() || a.o.Clock.Now().Sub(a.base) < time.Duration(a.leaseEnd.Load())
 }
 
-// alone reports whether no other broker is registered, and none can register without this node: removed brokers may still be voters.
+// alone reports whether no other broker is registered, and none can register without this node:
+// removed brokers may still be voters.
 func (a *Agent) alone() bool {
 	img := a.o.Controller.Image()
 	b := img.Broker(a.id)
@@ -122,7 +126,8 @@ func (a *Agent) alone() bool {
 // BrokerEpoch returns the epoch of the registration; -1 before the broker has registered.
 func (a *Agent) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(a.epoch.Load()) }
 
-// Changed sends a heartbeat at once, because the result of Damaged or SyncAge changed. It does not block.
+// Changed sends a heartbeat at once, because the result of Damaged or SyncAge changed. It does not
+// block.
 func (a *Agent) Changed() {
 	select {
 	case a.wake <- struct{}{}:
@@ -130,8 +135,9 @@ func (a *Agent) Changed() {
 	}
 }
 
-// Shutdown moves the leaderships of this broker to others. It returns nil once no partition is left that another broker could
-// lead and all live brokers know the new leaders. Heartbeats and the lease continue until Close.
+// Shutdown moves the leaderships of this broker to others. It returns nil once no partition is left
+// that another broker could lead and all live brokers know the new leaders. Heartbeats and the
+// lease continue until Close.
 func (a *Agent) Shutdown(ctx context.Context) error {
 	if a.BrokerEpoch() < 0 || a.alone() {
 		return nil

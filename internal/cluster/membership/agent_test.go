@@ -115,7 +115,8 @@ func agent(t *testing.T, f *fake, change func(*Options)) *Agent {
 
 func during(t *testing.T, test func(t *testing.T)) { synctest.Test(t, test) }
 
-// awaitLease waits for a valid lease: the time of the next heartbeat depends on which earlier ones timed out.
+// awaitLease waits for a valid lease: the time of the next heartbeat depends on which earlier ones
+// timed out.
 func awaitLease(t *testing.T, a *Agent, otherwise string) {
 	t.Helper()
 	for began := time.Now(); !a.LeaseValid(); time.Sleep(time.Millisecond) {
@@ -145,7 +146,8 @@ func TestLeaseIsCountedFromTheSend(t *testing.T) {
 		for a.LeaseValid() {
 			time.Sleep(time.Millisecond)
 		}
-		// The last heartbeat with a response was sent up to 700 ms ago, or a little later. Its lease ends 2 s after that.
+		// The last heartbeat with a response was sent up to 700 ms ago, or a little later. Its
+		// lease ends 2 s after that.
 		if d := time.Since(began); d > 2*time.Second || d < time.Second {
 			t.Fatalf("lease valid for %v after the last response", d)
 		}
@@ -162,8 +164,8 @@ func TestLeaseIsCountedFromTheSend(t *testing.T) {
 	})
 }
 
-// TestLateResponseIsIgnored checks that a response has no effect if its lease has expired, or if the broker was fenced
-// meanwhile.
+// TestLateResponseIsIgnored checks that a response has no effect if its lease has expired, or if
+// the broker was fenced meanwhile.
 func TestLateResponseIsIgnored(t *testing.T) {
 	during(t, func(t *testing.T) {
 		f := newFake(1, 2)
@@ -368,7 +370,8 @@ func TestLeaseOfASingleBroker(t *testing.T) {
 	})
 }
 
-// TestHeartbeatContent checks that heartbeats carry the sync age and the damaged replicas, at once after a change.
+// TestHeartbeatContent checks that heartbeats carry the sync age and the damaged replicas, at once
+// after a change.
 func TestHeartbeatContent(t *testing.T) {
 	during(t, func(t *testing.T) {
 		f := newFake(1, 2)

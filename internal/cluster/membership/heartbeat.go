@@ -37,7 +37,8 @@ func (a *Agent) interval() time.Duration {
 	return a.o.Interval
 }
 
-// send sends a heartbeat in a goroutine of its own, so that a missing response does not delay the next heartbeat.
+// send sends a heartbeat in a goroutine of its own, so that a missing response does not delay the
+// next heartbeat.
 func (a *Agent) send() {
 	syncAge, damaged := a.o.SyncAge(), a.o.Damaged()
 	if len(damaged) > metadata.DamagedPartitionsMax {
@@ -81,7 +82,8 @@ func (a *Agent) answered(number uint64, sent time.Time, hb metadata.Heartbeat, a
 			s.over, s.fenced = fatal, true
 			a.leaseEnd.Store(0)
 		case errors.Is(err, kafka.ErrBrokerIDNotRegistered):
-			// During a shutdown there is nothing left to move, and the broker must not register again.
+			// During a shutdown there is nothing left to move, and the broker must not register
+			// again.
 			s.mayShutDown = s.mayShutDown || s.shuttingDown
 			s.unregistered, s.fenced = !s.shuttingDown, true
 			a.leaseEnd.Store(0)
@@ -131,7 +133,8 @@ func (a *Agent) logLease(s *state, err error) {
 	s.leased = valid
 }
 
-// reregister registers this process again after its registration was removed. The cluster then treats its replicas as new.
+// reregister registers this process again after its registration was removed. The cluster then
+// treats its replicas as new.
 func (a *Agent) reregister() {
 	a.mu.Lock()
 	gone := a.mu.unregistered

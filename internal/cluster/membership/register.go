@@ -10,8 +10,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Register registers this process and waits until this node has applied the registration. It retries until the context ends,
-// unless the registration is invalid, or another process still has this broker ID after three leases.
+// Register registers this process and waits until this node has applied the registration. It
+// retries until the context ends, unless the registration is invalid, or another process still has
+// this broker ID after three leases.
 func (a *Agent) Register(ctx context.Context) error {
 	began := a.o.Clock.Now()
 	for try := 1; ; try++ {

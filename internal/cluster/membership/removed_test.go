@@ -10,7 +10,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TestUnregisteredDuringShutdown checks that a broker that is removed during its shutdown is done, and does not register again.
+// TestUnregisteredDuringShutdown checks that a broker that is removed during its shutdown is done,
+// and does not register again.
 func TestUnregisteredDuringShutdown(t *testing.T) {
 	during(t, func(t *testing.T) {
 		f := newFake(1, 2)
@@ -33,8 +34,8 @@ func TestUnregisteredDuringShutdown(t *testing.T) {
 	})
 }
 
-// TestNotAloneAmongVoters checks that the lease ends if the other brokers were removed but are still voters, because they may
-// return without this node.
+// TestNotAloneAmongVoters checks that the lease ends if the other brokers were removed but are
+// still voters, because they may return without this node.
 func TestNotAloneAmongVoters(t *testing.T) {
 	during(t, func(t *testing.T) {
 		f := newFake(1)

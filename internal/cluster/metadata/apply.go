@@ -16,9 +16,9 @@ const deletedLength = 256
 // historyLength is the number of changes in a partition's history.
 const historyLength = 8
 
-// Apply returns the image after the entry at an offset, and the entry's events in order. It cannot fail: a record about something that does
-// not exist is ignored, on every node alike. The entry must come from DecodeEntry or from the controller. A nil entry changes only the
-// offset.
+// Apply returns the image after the entry at an offset, and the entry's events in order. It cannot
+// fail: a record about something that does not exist is ignored, on every node alike. The entry
+// must come from DecodeEntry or from the controller. A nil entry changes only the offset.
 func (img *Image) Apply(offset Offset, e *pb.Entry) (*Image, []Event) {
 	next := *img
 	next.offset = offset
@@ -88,7 +88,8 @@ func (f *fold) record(r *pb.Record) {
 	}
 }
 
-// clusterFormed registers each voter as a fenced broker, so that defaults and placement follow the final size of the cluster from the start.
+// clusterFormed registers each voter as a fenced broker, so that defaults and placement follow the
+// final size of the cluster from the start.
 func (f *fold) clusterFormed(meta EventMeta, m *pb.ClusterFormed) {
 	f.img.clusterID = m.GetClusterId()
 	f.img.level = compat.Level(m.GetLevel())
@@ -321,7 +322,9 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 	f.events = append(f.events, ConfigChanged{meta, r})
 }
 
-// crashLoopLevel is the lowest cluster level at which a broker that registers again without ever serving keeps the time since which it is down. Otherwise a broker that fails at each start would never count as lost.
+// crashLoopLevel is the lowest cluster level at which a broker that registers again without ever
+// serving keeps the time since which it is down. Otherwise a broker that fails at each start would
+// never count as lost.
 const crashLoopLevel compat.Level = 7
 
 func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {

@@ -14,7 +14,9 @@ var ErrClosed = errors.New("the metadata of this node is closed")
 // DefaultRetained is the number of batches that a bus keeps for slow cursors.
 const DefaultRetained = 1024
 
-// eventsRetained limits the events in all retained batches, and eventsKept limits the events that all cursors have already read. Retained events keep former states of thousands of partitions in memory.
+// eventsRetained limits the events in all retained batches, and eventsKept limits the events that
+// all cursors have already read. Retained events keep former states of thousands of partitions in
+// memory.
 const (
 	eventsRetained = 100_000
 	eventsKept     = 4096
@@ -26,8 +28,9 @@ type Batch struct {
 	Events []Event
 }
 
-// Bus publishes images and their events to any number of cursors. It keeps the last batches in a ring. Publishing never waits for a cursor; a
-// cursor that lags beyond the ring receives the difference of two images. The bus has no goroutine.
+// Bus publishes images and their events to any number of cursors. It keeps the last batches in a
+// ring. Publishing never waits for a cursor; a cursor that lags beyond the ring receives the
+// difference of two images. The bus has no goroutine.
 type Bus struct {
 	image atomic.Pointer[Image]
 
@@ -36,7 +39,8 @@ type Bus struct {
 		ring     []Batch // by offset; only batches with events
 		retained int
 		events   int // in the ring
-		// floor is the image before the ring's first batch. A cursor at or after its offset misses nothing.
+		// floor is the image before the ring's first batch. A cursor at or after its offset misses
+		// nothing.
 		floor   *Image
 		wake    chan struct{} // closed when the image changes; nil while no call waits
 		cursors map[*Cursor]struct{}
@@ -44,7 +48,8 @@ type Bus struct {
 	}
 }
 
-// NewBus returns a bus with a first image. retained is the number of batches to keep; 0 means DefaultRetained.
+// NewBus returns a bus with a first image. retained is the number of batches to keep; 0 means
+// DefaultRetained.
 func NewBus(img *Image, retained int) *Bus {
 	b := &Bus{}
 	b.image.Store(img)
@@ -60,7 +65,8 @@ func NewBus(img *Image, retained int) *Bus {
 // Image returns the newest image.
 func (b *Bus) Image() *Image { return b.image.Load() }
 
-// Publish makes the batch's image the newest. The image's offset must be higher than the previous image's. There must be only one publisher.
+// Publish makes the batch's image the newest. The image's offset must be higher than the previous
+// image's. There must be only one publisher.
 func (b *Bus) Publish(batch Batch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,7 +105,8 @@ func (b *Bus) dropReadLocked() {
 	}
 }
 
-// Reset replaces the newest image without the records that lead to it, for an installed snapshot. All cursors receive the difference.
+// Reset replaces the newest image without the records that lead to it, for an installed snapshot.
+// All cursors receive the difference.
 func (b *Bus) Reset(img *Image) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -135,7 +142,8 @@ func (b *Bus) wakeChannelLocked() <-chan struct{} {
 	return b.mu.wake
 }
 
-// WaitApplied returns when the newest image has reached the offset. The error is ctx.Err() or ErrClosed.
+// WaitApplied returns when the newest image has reached the offset. The error is ctx.Err() or
+// ErrClosed.
 func (b *Bus) WaitApplied(ctx context.Context, offset Offset) error {
 	for b.Image().offset < offset {
 		b.mu.Lock()
@@ -157,8 +165,8 @@ func (b *Bus) WaitApplied(ctx context.Context, offset Offset) error {
 	return nil
 }
 
-// Subscribe returns a cursor on the batches after an offset: the offset of an image that the caller has processed, or 0 to receive everything as
-// the difference from the empty image.
+// Subscribe returns a cursor on the batches after an offset: the offset of an image that the caller
+// has processed, or 0 to receive everything as the difference from the empty image.
 func (b *Bus) Subscribe(name string, after Offset) *Cursor {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -180,7 +188,8 @@ func (b *Bus) Subscribe(name string, after Offset) *Cursor {
 	return c
 }
 
-// Lag returns how far each cursor lags behind the newest image, in offsets, by name. It is the largest lag if cursors share a name.
+// Lag returns how far each cursor lags behind the newest image, in offsets, by name. It is the
+// largest lag if cursors share a name.
 func (b *Bus) Lag() map[string]int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -195,8 +204,9 @@ func (b *Bus) Lag() map[string]int64 {
 	return lag
 }
 
-// Cursor reads the batches with events in commit order. If the bus no longer has the next batch, the cursor returns a SnapshotInstalled
-// instead. Next and Poll may be called by one goroutine only.
+// Cursor reads the batches with events in commit order. If the bus no longer has the next batch,
+// the cursor returns a SnapshotInstalled instead. Next and Poll may be called by one goroutine
+// only.
 type Cursor struct {
 	bus    *Bus
 	name   string
@@ -225,7 +235,8 @@ func (c *Cursor) Poll() (Batch, bool) {
 	return batch, err == nil && batch.Image != nil
 }
 
-// Close removes the cursor from the bus and ends a Next in progress. It is safe for concurrent use and may be called twice.
+// Close removes the cursor from the bus and ends a Next in progress. It is safe for concurrent use
+// and may be called twice.
 func (c *Cursor) Close() {
 	b := c.bus
 	b.mu.Lock()

@@ -180,7 +180,8 @@ func TestPublisherNeverWaits(t *testing.T) {
 	}
 }
 
-// TestCursorsWhilePublishing: every cursor sees ascending offsets and all changes, as events or differences.
+// TestCursorsWhilePublishing: every cursor sees ascending offsets and all changes, as events or
+// differences.
 func TestCursorsWhilePublishing(t *testing.T) {
 	b := NewBus(Empty(), 8)
 	const last = 2000

@@ -24,7 +24,8 @@ type Claim struct {
 }
 
 // ClaimBucket commits a claim; the controller sets its Offset. Forced means that the claim replaces
-// another history: all leader epochs rise by PromotedEpochs, above the epochs of that history's records.
+// another history: all leader epochs rise by PromotedEpochs, above the epochs of that history's
+// records.
 type ClaimBucket struct {
 	Claim  Claim
 	Forced bool
@@ -42,7 +43,8 @@ func (img *Image) Claim(id [16]byte) (Claim, bool) {
 	return img.claims[i], true
 }
 
-// bucketClaimed keeps the claims with the previous number, however many attempts to write the next object fail, because one of these claims is the newest in the bucket.
+// bucketClaimed keeps the claims with the previous number, however many attempts to write the next
+// object fail, because one of these claims is the newest in the bucket.
 func (f *fold) bucketClaimed(m *pb.BucketClaim) {
 	next, _ := ClaimOf(m) // DecodeEntry has checked the claim
 	next.Offset = f.img.offset

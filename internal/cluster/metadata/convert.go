@@ -12,7 +12,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// These functions convert between the image and its form in records and snapshots. Images and messages share only strings.
+// These functions convert between the image and its form in records and snapshots. Images and
+// messages share only strings.
 
 // BrokerIDs converts the broker IDs of a message.
 func BrokerIDs(numbers []int32) []kafka.BrokerID {
@@ -158,7 +159,8 @@ func VoterMessages(voters []Voter) []*pb.Voter {
 	return messages
 }
 
-// VotersOf is the inverse of VoterMessages. It checks messages from other nodes: directory IDs have 16 bytes, broker IDs ascend.
+// VotersOf is the inverse of VoterMessages. It checks messages from other nodes: directory IDs have
+// 16 bytes, broker IDs ascend.
 func VotersOf(messages []*pb.Voter) ([]Voter, error) {
 	if err := checkVoters(messages); err != nil {
 		return nil, err

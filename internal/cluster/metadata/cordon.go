@@ -7,16 +7,19 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// CordonKey is the broker configuration key that lists the data directories that take no new replicas (KIP-1066).
+// CordonKey is the broker configuration key that lists the data directories that take no new
+// replicas (KIP-1066).
 const CordonKey = "cordoned.log.dirs"
 
-// Cordoned reports whether the broker gets no new replicas; the broker keeps and leads its existing replicas. A broker has one data directory, and has
-// checked the path when the key was set, so any element of the list stands for the whole broker.
+// Cordoned reports whether the broker gets no new replicas; the broker keeps and leads its existing
+// replicas. A broker has one data directory, and has checked the path when the key was set, so any
+// element of the list stands for the whole broker.
 func (img *Image) Cordoned(id kafka.BrokerID) bool {
 	return strings.TrimSpace(strings.ReplaceAll(img.Config(BrokerConfig(id))[CordonKey], ",", "")) != ""
 }
 
-// CordonAdvice returns a message suffix that names cordoned brokers and explains how to uncordon them; "" if there are none.
+// CordonAdvice returns a message suffix that names cordoned brokers and explains how to uncordon
+// them; "" if there are none.
 func CordonAdvice(ids ...kafka.BrokerID) string {
 	switch len(ids) {
 	case 0:

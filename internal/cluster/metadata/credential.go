@@ -42,17 +42,21 @@ type ScramUser struct {
 	Mechanism string
 }
 
-// ScramCredential is what a server knows of a password (RFC 5802). It is immutable, and hidden in logs and messages.
+// ScramCredential is what a server knows of a password (RFC 5802). It is immutable, and hidden in
+// logs and messages.
 type ScramCredential struct {
 	Salt       []byte
 	StoredKey  []byte
 	ServerKey  []byte
 	Iterations int32
-	// Since is the earliest offset from which this node knows the user to have had a credential for the mechanism. A new password does not change Since. The value is not stored, and can differ between nodes.
+	// Since is the earliest offset from which this node knows the user to have had a credential for
+	// the mechanism. A new password does not change Since. The value is not stored, and can differ
+	// between nodes.
 	Since Offset
 }
 
-// NewScramCredential derives the credential from a salted password, which is not kept. For an unknown mechanism, the credential has no keys.
+// NewScramCredential derives the credential from a salted password, which is not kept. For an
+// unknown mechanism, the credential has no keys.
 func NewScramCredential(mechanism string, salt, saltedPassword []byte, iterations int32) ScramCredential {
 	c := ScramCredential{Salt: slices.Clone(salt), Iterations: iterations}
 	digest := map[string]func() hash.Hash{ScramSHA256: sha256.New, ScramSHA512: sha512.New}[mechanism]
@@ -86,8 +90,8 @@ func (img *Image) setCredential(u ScramUser, c ScramCredential) {
 }
 
 // Succeeding returns the image of a snapshot as the successor of an earlier image. Unchanged
-// credentials keep their Since. Other credentials count as new, because the snapshot does not tell whether
-// they were removed meanwhile.
+// credentials keep their Since. Other credentials count as new, because the snapshot does not tell
+// whether they were removed meanwhile.
 func (img *Image) Succeeding(earlier *Image) *Image {
 	next := *img
 	for u, old := range earlier.credentials.all() {
@@ -99,8 +103,8 @@ func (img *Image) Succeeding(earlier *Image) *Image {
 	return &next
 }
 
-// Secret returns random bytes that are the same on all nodes and never change; nil before the first registration of a broker at level 4. They
-// must not appear in logs and responses.
+// Secret returns random bytes that are the same on all nodes and never change; nil before the first
+// registration of a broker at level 4. They must not appear in logs and responses.
 func (img *Image) Secret() []byte { return img.secret }
 
 const hidden = "[hidden]"
@@ -127,7 +131,8 @@ func (img *Image) ScramCredentials() iter.Seq2[ScramUser, ScramCredential] {
 // ScramCredentialCount returns the number of credentials.
 func (img *Image) ScramCredentialCount() int { return img.credentials.len() }
 
-// ScramMessage converts a credential; the zero credential in a ScramCredentialChanged removes the user's credential.
+// ScramMessage converts a credential; the zero credential in a ScramCredentialChanged removes the
+// user's credential.
 func ScramMessage(u ScramUser, c ScramCredential) *pb.ScramCredential {
 	return &pb.ScramCredential{User: u.Name, Mechanism: int32(ScramNumber(u.Mechanism)), Salt: slices.Clone(c.Salt),
 		StoredKey: slices.Clone(c.StoredKey), ServerKey: slices.Clone(c.ServerKey), Iterations: c.Iterations}

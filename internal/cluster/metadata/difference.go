@@ -8,9 +8,10 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Difference yields the events that lead from one image to a later one, for subscribers that receive a SnapshotInstalled: first removals,
-// then brokers, configurations, and topics by name. All events have the later image's offset. Topics that the images share cost one
-// comparison of pointers.
+// Difference yields the events that lead from one image to a later one, for subscribers that
+// receive a SnapshotInstalled: first removals, then brokers, configurations, and topics by name.
+// All events have the later image's offset. Topics that the images share cost one comparison of
+// pointers.
 func Difference(before, after *Image) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		d := difference{before: before, after: after, yield: yield,

@@ -19,8 +19,9 @@ func EncodeEntry(e *pb.Entry) ([]byte, error) {
 	return data, nil
 }
 
-// DecodeEntry is the inverse of EncodeEntry, and checks everything that Image.Apply relies on. After an error the node must stop, because its
-// image would differ from other nodes' images: the entry is damaged, or a newer release has written it.
+// DecodeEntry is the inverse of EncodeEntry, and checks everything that Image.Apply relies on.
+// After an error the node must stop, because its image would differ from other nodes' images: the
+// entry is damaged, or a newer release has written it.
 func DecodeEntry(data []byte) (*pb.Entry, error) {
 	e := &pb.Entry{}
 	if err := proto.Unmarshal(data, e); err != nil {

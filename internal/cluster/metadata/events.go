@@ -29,7 +29,8 @@ type (
 		EventMeta
 		Topic *Topic
 	}
-	// PartitionAssigned means that a partition is new, has other replicas, or that a reassignment began, changed or ended.
+	// PartitionAssigned means that a partition is new, has other replicas, or that a reassignment
+	// began, changed or ended.
 	PartitionAssigned struct {
 		EventMeta
 		Topic     *Topic
@@ -73,7 +74,8 @@ type (
 		EventMeta
 		Broker *Broker
 	}
-	// BrokerStateChanged means that the broker began or cancelled a controlled shutdown, or that its disk became slow or recovered.
+	// BrokerStateChanged means that the broker began or cancelled a controlled shutdown, or that
+	// its disk became slow or recovered.
 	BrokerStateChanged struct {
 		EventMeta
 		Broker *Broker

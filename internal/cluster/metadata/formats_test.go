@@ -47,7 +47,8 @@ func formatEntry() *pb.Entry {
 	}}
 }
 
-// TestFormats: entries and snapshots are encoded as the release encodes them, byte for byte (docs/internals/format/metadata-wal.md).
+// TestFormats: entries and snapshots are encoded as the release encodes them, byte for byte
+// (docs/internals/format/metadata-wal.md).
 func TestFormats(t *testing.T) {
 	want := formatEntry()
 	encoded, err := EncodeEntry(want)
@@ -85,7 +86,8 @@ func TestFormats(t *testing.T) {
 	checkAccessFormats(t, img)
 }
 
-// TestFormatOfFields covers each field of records, snapshots and commands, also those that no example has.
+// TestFormatOfFields covers each field of records, snapshots and commands, also those that no
+// example has.
 func TestFormatOfFields(t *testing.T) {
 	golden.Fields(t, new(pb.Entry).ProtoReflect().Descriptor().ParentFile().Messages())
 	golden.Fields(t, new(pb.RegisterBroker).ProtoReflect().Descriptor().ParentFile().Messages())
@@ -207,10 +209,12 @@ func TestNewerLevelsAreRefused(t *testing.T) {
 	}
 }
 
-// history contains random entries, each after its length, and after a length of 0 the release's snapshot of their image.
+// history contains random entries, each after its length, and after a length of 0 the release's
+// snapshot of their image.
 const history = "testdata/history.gz"
 
-// TestAppliesAsReleased: this release and the earlier one have equal images at equal offsets, whichever of them leads.
+// TestAppliesAsReleased: this release and the earlier one have equal images at equal offsets,
+// whichever of them leads.
 func TestAppliesAsReleased(t *testing.T) {
 	f, err := os.Open(history)
 	if err != nil {

@@ -13,13 +13,15 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Image is the cluster's metadata at one offset. It is immutable. A changed image shares all unchanged parts.
+// Image is the cluster's metadata at one offset. It is immutable. A changed image shares all
+// unchanged parts.
 type Image struct {
 	offset         Offset
 	clusterID      string
 	nextProducerID kafka.ProducerID
 	partitionCount int
-	// configsEmptied is the last offset at which a resource was removed from configs, because it lost its last key.
+	// configsEmptied is the last offset at which a resource was removed from configs, because it
+	// lost its last key.
 	configsEmptied Offset
 
 	deleted []kafka.TopicID // the topics deleted last, oldest first; copied by each deletion
@@ -82,14 +84,17 @@ func (img *Image) Offset() Offset { return img.offset }
 // ClusterID returns the cluster's ID, which never changes.
 func (img *Image) ClusterID() string { return img.clusterID }
 
-// Voters returns the controller's voters, sorted by ID; the slice must not be changed. They follow a change of Raft's membership with the next
-// record. In clusters formed by early releases the list is empty until the first change.
+// Voters returns the controller's voters, sorted by ID; the slice must not be changed. They follow
+// a change of Raft's membership with the next record. In clusters formed by early releases the list
+// is empty until the first change.
 func (img *Image) Voters() []Voter { return img.voters }
 
-// Formation returns the voters that formed the cluster, sorted by ID; the slice must not be changed.
+// Formation returns the voters that formed the cluster, sorted by ID; the slice must not be
+// changed.
 func (img *Image) Formation() []Voter { return img.formation }
 
-// Level returns the cluster's level, which limits what nodes may write (package compat). It never falls.
+// Level returns the cluster's level, which limits what nodes may write (package compat). It never
+// falls.
 func (img *Image) Level() compat.Level { return img.level }
 
 // FormationLevel returns the level at which the cluster was formed.
@@ -133,8 +138,8 @@ func (img *Image) Topics() iter.Seq[*Topic] {
 	}
 }
 
-// WasDeleted reports whether one of the last deleted topics had this ID. Such an ID must not be reused, because offsets would refer to two
-// records.
+// WasDeleted reports whether one of the last deleted topics had this ID. Such an ID must not be
+// reused, because offsets would refer to two records.
 func (img *Image) WasDeleted(id kafka.TopicID) bool { return slices.Contains(img.deleted, id) }
 
 // TopicCount returns the number of topics.
@@ -143,7 +148,8 @@ func (img *Image) TopicCount() int { return img.topics.len() }
 // PartitionCount returns the number of partitions of all topics.
 func (img *Image) PartitionCount() int { return img.partitionCount }
 
-// Collision returns another topic whose name differs only in '.' and '_', so that their metrics would collide; "" if there is none.
+// Collision returns another topic whose name differs only in '.' and '_', so that their metrics
+// would collide; "" if there is none.
 func (img *Image) Collision(name string) string {
 	unified, has := unify(name)
 	if !has {
@@ -194,7 +200,8 @@ func (img *Image) Config(r Resource) map[string]string {
 	return nil
 }
 
-// ConfigChangedAt returns an offset since which the resource's configuration has not changed. This is the offset of the last change, if the image still records that change.
+// ConfigChangedAt returns an offset since which the resource's configuration has not changed. This
+// is the offset of the last change, if the image still records that change.
 func (img *Image) ConfigChangedAt(r Resource) Offset {
 	if r.Type == TopicResource {
 		if topic := img.Topic(r.Name); topic != nil {
@@ -208,7 +215,8 @@ func (img *Image) ConfigChangedAt(r Resource) Offset {
 	return img.configsEmptied
 }
 
-// ConfiguredResources yields the brokers and groups that have configuration, sorted by type and name.
+// ConfiguredResources yields the brokers and groups that have configuration, sorted by type and
+// name.
 func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 	return func(yield func(Resource) bool) {
 		for r := range img.configs.all() {
@@ -219,7 +227,8 @@ func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 	}
 }
 
-// SameMembers reports whether two images have the same brokers, in the same state, and the same voters. It does not compare individual brokers.
+// SameMembers reports whether two images have the same brokers, in the same state, and the same
+// voters. It does not compare individual brokers.
 func (img *Image) SameMembers(other *Image) bool {
 	return img.brokers.root == other.brokers.root && slices.Equal(img.voters, other.voters)
 }
@@ -227,7 +236,8 @@ func (img *Image) SameMembers(other *Image) bool {
 // MinInsyncReplicasKey is the configuration key that limits the in-sync sets.
 const MinInsyncReplicasKey = "min.insync.replicas"
 
-// DefaultReplicationFactor returns 3 if at least three brokers are registered, fenced or not, else 1.
+// DefaultReplicationFactor returns 3 if at least three brokers are registered, fenced or not,
+// else 1.
 func (img *Image) DefaultReplicationFactor() int16 {
 	if img.BrokerCount() >= 3 {
 		return 3
@@ -235,7 +245,8 @@ func (img *Image) DefaultReplicationFactor() int16 {
 	return 1
 }
 
-// DefaultMinInsyncReplicas returns 2 if at least three brokers are registered, fenced or not, else 1.
+// DefaultMinInsyncReplicas returns 2 if at least three brokers are registered, fenced or not,
+// else 1.
 func (img *Image) DefaultMinInsyncReplicas() int {
 	if img.BrokerCount() >= 3 {
 		return 2
@@ -243,8 +254,9 @@ func (img *Image) DefaultMinInsyncReplicas() int {
 	return 1
 }
 
-// MinInsyncReplicas returns min.insync.replicas of a partition: the topic's value, else the brokers' dynamic default, else
-// DefaultMinInsyncReplicas. It is at most the number of replicas, as in KIP-966, so that a default never makes a topic unwritable.
+// MinInsyncReplicas returns min.insync.replicas of a partition: the topic's value, else the
+// brokers' dynamic default, else DefaultMinInsyncReplicas. It is at most the number of replicas, as
+// in KIP-966, so that a default never makes a topic unwritable.
 func (img *Image) MinInsyncReplicas(topic *Topic, replicas int) int {
 	for _, value := range []string{
 		topic.Config[MinInsyncReplicasKey],

@@ -32,7 +32,8 @@ func nextEpoch(id kafka.TopicID, index int32) *pb.Entry {
 		PartitionChanged: &pb.PartitionChanged{TopicId: id[:], Index: index, NextLeaderEpoch: true}}}}}
 }
 
-// TestChangeCopiesAPath: the change of one partition copies only a path, however large the cluster is.
+// TestChangeCopiesAPath: the change of one partition copies only a path, however large the cluster
+// is.
 func TestChangeCopiesAPath(t *testing.T) {
 	for _, shape := range [][2]int{{1, 10_000}, {10_000, 1}, {100, 100}} {
 		img := bigImage(shape[0], shape[1])
@@ -130,7 +131,8 @@ func TestDecodeEntryRefusesUnknownRecords(t *testing.T) {
 	}
 }
 
-// TestSnapshotDamage flips every bit of a small snapshot and truncates it at every length. All damage must be detected.
+// TestSnapshotDamage flips every bit of a small snapshot and truncates it at every length. All
+// damage must be detected.
 func TestSnapshotDamage(t *testing.T) {
 	img := Empty()
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -238,7 +240,8 @@ func BenchmarkSnapshot10000Partitions(b *testing.B) {
 	}
 }
 
-// TestCrashLoopIsOneOutage: a broker that registers and fails before it serves must count as lost at some time.
+// TestCrashLoopIsOneOutage: a broker that registers and fails before it serves must count as lost
+// at some time.
 func TestCrashLoopIsOneOutage(t *testing.T) {
 	for _, tc := range []struct {
 		name      string

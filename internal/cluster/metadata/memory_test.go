@@ -8,7 +8,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// Every node has the whole image, so that in a large cluster it takes more memory than the node's own partitions.
+// Every node has the whole image, so that in a large cluster it takes more memory than the node's
+// own partitions.
 func TestImageIsSmall(t *testing.T) {
 	const partitions = 5000
 	grown := func() *Image {

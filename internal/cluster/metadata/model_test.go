@@ -218,7 +218,8 @@ func (m *model) dump() string {
 	return fmt.Sprintf("%d %d %d %d\n%s", m.offset, m.nextID, len(m.topics), partitions, strings.Join(lines, "\n"))
 }
 
-// shared returns a line for each record of a fork that is in an object of another topic. Each record belongs to the first share that ends above it.
+// shared returns a line for each record of a fork that is in an object of another topic. Each
+// record belongs to the first share that ends above it.
 func (p *modelPartition) shared(t *modelTopic, index int) []string {
 	var lines []string
 	for offset := p.tier.Start; p.tier.Start < p.tier.End && p.tier.Generation == 0 && offset < 20; offset++ {
@@ -294,8 +295,9 @@ func dumpImage(img *Image) string {
 	return fmt.Sprintf("%d %d %d %d\n%s", img.Offset(), img.NextProducerID(), img.TopicCount(), img.PartitionCount(), strings.Join(lines, "\n"))
 }
 
-// TestImageModel applies random records to images and to the model. Older images must not change, a snapshot taken at any point must decode
-// to an equal image, and later records must have the same effect on it.
+// TestImageModel applies random records to images and to the model. Older images must not change, a
+// snapshot taken at any point must decode to an equal image, and later records must have the same
+// effect on it.
 func TestImageModel(t *testing.T) {
 	for seed := range uint64(12) {
 		rng := rand.New(rand.NewPCG(seed, 3))

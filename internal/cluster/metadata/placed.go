@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// PlacedLevel is the lowest cluster level at which the metadata record which replicas operators have placed.
+// PlacedLevel is the lowest cluster level at which the metadata record which replicas operators
+// have placed.
 const PlacedLevel compat.Level = 8
 
 // Placed reports whether an operator has chosen the partition's replicas and their order. The
@@ -34,7 +35,8 @@ func (img *Image) Emptied(id kafka.BrokerID) bool {
 	return strings.EqualFold(strings.TrimSpace(img.Config(BrokerConfig(id))[EmptiedKey]), "true")
 }
 
-// EmptiedAdvice returns a message suffix that names emptied brokers and explains how to release them; "" if there are none.
+// EmptiedAdvice returns a message suffix that names emptied brokers and explains how to release
+// them; "" if there are none.
 func EmptiedAdvice(ids ...kafka.BrokerID) string {
 	var advice strings.Builder
 	for _, id := range ids {

@@ -20,7 +20,8 @@ const (
 	ConnectionCreationRateQuota = "connection_creation_rate" // of IP addresses only
 )
 
-// QuotaPart is a part of a QuotaEntity: a name, the default for all names without their own, or neither.
+// QuotaPart is a part of a QuotaEntity: a name, the default for all names without their own, or
+// neither.
 type QuotaPart struct {
 	Name    string
 	Default bool
@@ -49,7 +50,8 @@ func (e QuotaEntity) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// Quotas are the client quotas of an Image. They are immutable; images share them until a quota changes, so that callers can compare the pointer.
+// Quotas are the client quotas of an Image. They are immutable; images share them until a quota
+// changes, so that callers can compare the pointer.
 type Quotas struct {
 	entities tree[QuotaEntity, map[string]float64] // never empty maps
 }
@@ -84,8 +86,8 @@ func (q *Quotas) Of(e QuotaEntity) map[string]float64 {
 // All yields the entities that have quotas, sorted.
 func (q *Quotas) All() iter.Seq2[QuotaEntity, map[string]float64] { return q.entities.all() }
 
-// Client returns the quota of a key for a client, from the most specific entity that has the key (KIP-546), and this entity. ok is false if there
-// is no quota.
+// Client returns the quota of a key for a client, from the most specific entity that has the key
+// (KIP-546), and this entity. ok is false if there is no quota.
 func (q *Quotas) Client(key, user, clientID string) (value float64, e QuotaEntity, ok bool) {
 	if q.Len() == 0 {
 		return 0, QuotaEntity{}, false

@@ -9,8 +9,9 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// Reassignment is a move of a partition's replicas that is not complete (KIP-455); it is immutable. While it lasts, the
-// partition's Replicas are Target followed by the replicas of Original that leave.
+// Reassignment is a move of a partition's replicas that is not complete (KIP-455); it is immutable.
+// While it lasts, the partition's Replicas are Target followed by the replicas of Original that
+// leave.
 type Reassignment struct {
 	Original []kafka.BrokerID // the replicas before the move; a cancellation returns to them
 	Target   []kafka.BrokerID // the replicas after the move
@@ -18,7 +19,8 @@ type Reassignment struct {
 	PlacedFrom []kafka.BrokerID
 }
 
-// Adding returns the replicas that the reassignment adds, in order of preference; nil for a nil Reassignment.
+// Adding returns the replicas that the reassignment adds, in order of preference; nil for a nil
+// Reassignment.
 func (r *Reassignment) Adding() []kafka.BrokerID {
 	if r == nil {
 		return nil
@@ -26,7 +28,8 @@ func (r *Reassignment) Adding() []kafka.BrokerID {
 	return without(r.Target, r.Original)
 }
 
-// Removing returns the replicas that leave once the reassignment is complete, in order of preference; nil for a nil Reassignment.
+// Removing returns the replicas that leave once the reassignment is complete, in order of
+// preference; nil for a nil Reassignment.
 func (r *Reassignment) Removing() []kafka.BrokerID {
 	if r == nil {
 		return nil
@@ -53,9 +56,9 @@ func without(a, b []kafka.BrokerID) []kafka.BrokerID {
 	return rest
 }
 
-// Settled returns the brokers of a list, such as Replicas or ISR, that the partition's reassignment does not add. Only these
-// count for min.insync.replicas: otherwise a topic with one replica would refuse acks=all while it moves, and a move could
-// stand in for a replica that failed.
+// Settled returns the brokers of a list, such as Replicas or ISR, that the partition's reassignment
+// does not add. Only these count for min.insync.replicas: otherwise a topic with one replica would
+// refuse acks=all while it moves, and a move could stand in for a replica that failed.
 func (p *Partition) Settled(ids []kafka.BrokerID) []kafka.BrokerID {
 	if p.Reassignment == nil {
 		return ids
@@ -63,11 +66,12 @@ func (p *Partition) Settled(ids []kafka.BrokerID) []kafka.BrokerID {
 	return without(ids, p.Reassignment.Adding())
 }
 
-// ReplicationFactor returns the number of replicas that the partition has when its reassignment is complete.
+// ReplicationFactor returns the number of replicas that the partition has when its reassignment is
+// complete.
 func (p *Partition) ReplicationFactor() int { return len(p.Target()) }
 
-// UnderMinInsync reports whether the partition's in-sync set is too small to commit records with acks=all. Replicas that a
-// reassignment adds do not count.
+// UnderMinInsync reports whether the partition's in-sync set is too small to commit records with
+// acks=all. Replicas that a reassignment adds do not count.
 func (img *Image) UnderMinInsync(topic *Topic, p *Partition) bool {
 	return len(p.Settled(p.ISR)) < img.MinInsyncReplicas(topic, len(p.Settled(p.Replicas)))
 }
@@ -75,16 +79,19 @@ func (img *Image) UnderMinInsync(topic *Topic, p *Partition) bool {
 // DrainKey is the configuration key of a broker whose replicas are to move to other brokers.
 const DrainKey = "broker.drain"
 
-// Draining reports whether the broker's replicas are to move to other brokers. A draining broker gets no new replicas.
+// Draining reports whether the broker's replicas are to move to other brokers. A draining broker
+// gets no new replicas.
 func (img *Image) Draining(id kafka.BrokerID) bool {
 	value := img.Config(BrokerConfig(id))[DrainKey]
 	return strings.EqualFold(strings.TrimSpace(value), "true")
 }
 
-// DrainToKey is the configuration key of a draining broker that names the broker that is to take over its replicas and its vote.
+// DrainToKey is the configuration key of a draining broker that names the broker that is to take
+// over its replicas and its vote.
 const DrainToKey = "broker.drain.to"
 
-// DrainTo returns the broker that is to take the replicas and the vote of a draining broker where possible; kafka.NoLeader for any.
+// DrainTo returns the broker that is to take the replicas and the vote of a draining broker where
+// possible; kafka.NoLeader for any.
 func (img *Image) DrainTo(id kafka.BrokerID) kafka.BrokerID {
 	to, err := strconv.ParseInt(strings.TrimSpace(img.Config(BrokerConfig(id))[DrainToKey]), 10, 32)
 	if err != nil || to < 0 {
@@ -93,10 +100,12 @@ func (img *Image) DrainTo(id kafka.BrokerID) kafka.BrokerID {
 	return kafka.BrokerID(to)
 }
 
-// RebalanceKey is the cluster-wide broker configuration key that controls whether replicas move without a request.
+// RebalanceKey is the cluster-wide broker configuration key that controls whether replicas move
+// without a request.
 const RebalanceKey = "rebalance.enable"
 
-// MovesStopped reports whether an operator has stopped automatic moves at run time. The value that the brokers were started with does not count.
+// MovesStopped reports whether an operator has stopped automatic moves at run time. The value that
+// the brokers were started with does not count.
 func (img *Image) MovesStopped() bool {
 	value := img.Config(Resource{Type: BrokerResource})[RebalanceKey]
 	return strings.EqualFold(strings.TrimSpace(value), "false")

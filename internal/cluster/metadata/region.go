@@ -6,20 +6,26 @@ import (
 
 // Configuration keys of all brokers in a cluster that follows another one.
 const (
-	// FollowsKey is the directory in the bucket of the followed cluster. While the key is set, this cluster is a copy: it takes topics and records only from that directory.
+	// FollowsKey is the directory in the bucket of the followed cluster. While the key is set, this
+	// cluster is a copy: it takes topics and records only from that directory.
 	FollowsKey = "region.follows"
-	// PromoteKey requests that this cluster replace the followed cluster. The value is the ID of the cluster that owns the directory.
+	// PromoteKey requests that this cluster replace the followed cluster. The value is the ID of
+	// the cluster that owns the directory.
 	PromoteKey = "region.promote"
-	// RestoresKey is "true" while this cluster is restored from the directory: the cluster keeps its existing data, and clients wait until the restore ends.
+	// RestoresKey is "true" while this cluster is restored from the directory: the cluster keeps
+	// its existing data, and clients wait until the restore ends.
 	RestoresKey = "region.restores"
-	// DiscardsKey is "true" while this cluster removes the records that the followed cluster has lost.
+	// DiscardsKey is "true" while this cluster removes the records that the followed cluster has
+	// lost.
 	DiscardsKey = "region.discards"
 )
 
-// Follows returns the directory in the bucket of the cluster that this one follows; "" if it follows none.
+// Follows returns the directory in the bucket of the cluster that this one follows; "" if it
+// follows none.
 func (img *Image) Follows() string { return img.Config(Resource{Type: BrokerResource})[FollowsKey] }
 
-// Promotes returns the ID of the cluster that this one is about to replace; "" if it is not being promoted.
+// Promotes returns the ID of the cluster that this one is about to replace; "" if it is not being
+// promoted.
 func (img *Image) Promotes() string { return img.Config(Resource{Type: BrokerResource})[PromoteKey] }
 
 // Restores reports whether this cluster is being restored from the directory that it follows.
@@ -27,7 +33,8 @@ func (img *Image) Restores() bool {
 	return img.Config(Resource{Type: BrokerResource})[RestoresKey] != ""
 }
 
-// DiscardReason is the reason of leader epochs in which replicas remove records that the followed cluster has lost.
+// DiscardReason is the reason of leader epochs in which replicas remove records that the followed
+// cluster has lost.
 const DiscardReason = "discarding records that the followed cluster has lost"
 
 // Discards reports whether this cluster removes the records that the followed cluster has lost.
@@ -35,7 +42,8 @@ func (img *Image) Discards() bool {
 	return img.Config(Resource{Type: BrokerResource})[DiscardsKey] != ""
 }
 
-// Mirrors reports whether the records of a topic come from a followed cluster. Nobody else writes them.
+// Mirrors reports whether the records of a topic come from a followed cluster. Nobody else writes
+// them.
 func (img *Image) Mirrors(topic *Topic) bool { return !topic.Internal && img.Follows() != "" }
 
 // MirrorPartitions changes partitions of a topic while this cluster follows another one.
@@ -50,10 +58,13 @@ type MirrorPartition struct {
 	Index int32
 	// Tier is the partition's tier in the followed cluster; nil for no change.
 	Tier *Tier
-	// LeaderEpoch is the minimum leader epoch for the partition; the epochs of its records must be lower. When the epoch rises, replicas that end before the tier continue at the end of the tier.
+	// LeaderEpoch is the minimum leader epoch for the partition; the epochs of its records must be
+	// lower. When the epoch rises, replicas that end before the tier continue at the end of the
+	// tier.
 	LeaderEpoch kafka.LeaderEpoch
 }
 
-// PromotedEpochs is the number by which leader epochs rise when a cluster replaces another one. Clients ignore metadata with a lower epoch than they
-// know, and the other cluster may have had more elections than its last backup records.
+// PromotedEpochs is the number by which leader epochs rise when a cluster replaces another one.
+// Clients ignore metadata with a lower epoch than they know, and the other cluster may have had
+// more elections than its last backup records.
 const PromotedEpochs = 1000

@@ -8,7 +8,9 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// common lets partitions share equal values: a cluster has thousands of partitions, but few distinct replica lists and causes. It is used while an entry is applied or a snapshot is read. The zero value is empty.
+// common lets partitions share equal values: a cluster has thousands of partitions, but few
+// distinct replica lists and causes. It is used while an entry is applied or a snapshot is read.
+// The zero value is empty.
 type common struct {
 	brokers map[string][]kafka.BrokerID
 	causes  map[causeKey]*Cause

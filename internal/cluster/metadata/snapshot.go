@@ -13,15 +13,16 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// A snapshot is a sequence of chunks (docs/internals/format/metadata-wal.md). Each chunk begins with a header,
+// A snapshot is a sequence of chunks (docs/internals/format/metadata-wal.md). Each chunk begins
+// with a header,
 //
 //	magic "CHMS" | version uint8 | flags uint8 | reserved uint16 | number uint32 | length uint32 | crc32c uint32
 //
 // in big endian, followed by a SnapshotChunk of that length. The CRC covers everything but itself.
 const (
 	snapshotMagic = "CHMS"
-	// snapshotVersion is written at level 0, snapshotVersionLeveled from level 1 on. The leveled version has fields that a release of level 0 would
-	// skip.
+	// snapshotVersion is written at level 0, snapshotVersionLeveled from level 1 on. The leveled
+	// version has fields that a release of level 0 would skip.
 	snapshotVersion        = 1
 	snapshotVersionLeveled = 2
 
@@ -31,7 +32,8 @@ const (
 	chunkBytesMax = 64 << 20
 )
 
-// Snapshot yields the image in chunks of about 128 KiB. Equal images have equal bytes. Each chunk is valid until the next one.
+// Snapshot yields the image in chunks of about 128 KiB. Equal images have equal bytes. Each chunk
+// is valid until the next one.
 func (img *Image) Snapshot() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		w := chunkWriter{yield: yield, version: versionAt(img.level)}

@@ -23,7 +23,8 @@ type SnapshotReader struct {
 	header *pb.SnapshotHeader
 	next   uint32 // number of the next chunk
 	last   bool
-	// topic is the topic whose partitions are being read; want is the number of partitions still missing.
+	// topic is the topic whose partitions are being read; want is the number of partitions still
+	// missing.
 	topic      *Topic
 	partitions []*Partition
 	want       int

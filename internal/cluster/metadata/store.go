@@ -9,22 +9,25 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Store is the metadata for request handlers, partitions and coordinators. Changes return when a quorum has committed their records and this
-// node's Image contains the records. Errors are *kafka.Error with the refused name and the reason. REQUEST_TIMED_OUT means that the outcome is
+// Store is the metadata for request handlers, partitions and coordinators. Changes return when a
+// quorum has committed their records and this node's Image contains the records. Errors are
+// *kafka.Error with the refused name and the reason. REQUEST_TIMED_OUT means that the outcome is
 // unknown.
 type Store interface {
 	// Image returns the newest image applied on this node. It needs no lock, I/O or network.
 	Image() *Image
 	// Subscribe returns a cursor that starts after an offset; see Cursor.
 	Subscribe(name string, after Offset) *Cursor
-	// Barrier returns once this node has applied everything that was committed at the time of the call.
+	// Barrier returns once this node has applied everything that was committed at the time of the
+	// call.
 	Barrier(ctx context.Context) error
 	// WaitApplied returns once this node has applied the offset.
 	WaitApplied(ctx context.Context, offset Offset) error
 	// Controller returns the broker that leads the controller's quorum; kafka.NoLeader if unknown.
 	Controller() kafka.BrokerID
 
-	// CreateTopics creates topics in one batch of records; the results are in the order of the commands. ValidateOnly checks without writing.
+	// CreateTopics creates topics in one batch of records; the results are in the order of the
+	// commands. ValidateOnly checks without writing.
 	CreateTopics(ctx context.Context, topics []CreateTopic, validateOnly bool) []CreateTopicResult
 	DeleteTopic(ctx context.Context, id kafka.TopicID) error
 	CreatePartitions(ctx context.Context, cmd CreatePartitions, validateOnly bool) error
@@ -35,18 +38,22 @@ type Store interface {
 
 	RegisterBroker(ctx context.Context, cmd RegisterBroker) (kafka.BrokerEpoch, error)
 	UnregisterBroker(ctx context.Context, id kafka.BrokerID) error
-	// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers that prevent the change.
+	// RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the
+	// brokers that prevent the change.
 	RaiseLevel(ctx context.Context, to compat.Level, validateOnly bool) (compat.Level, error)
-	// ChangeVoter returns once the change is recorded; with wait, once the voters have changed. DUPLICATE_VOTER and VOTER_NOT_FOUND mean that
-	// there is nothing to change, REQUEST_TIMED_OUT that the voters cannot change now.
+	// ChangeVoter returns once the change is recorded; with wait, once the voters have changed.
+	// DUPLICATE_VOTER and VOTER_NOT_FOUND mean that there is nothing to change, REQUEST_TIMED_OUT
+	// that the voters cannot change now.
 	ChangeVoter(ctx context.Context, cmd ChangeVoter, wait bool) error
 	DescribeQuorum(ctx context.Context) (Quorum, error)
-	// ReassignPartitions returns one error per partition, nil if the move was accepted. A non-nil err means that no move was accepted.
+	// ReassignPartitions returns one error per partition, nil if the move was accepted. A non-nil
+	// err means that no move was accepted.
 	ReassignPartitions(ctx context.Context, cmd ReassignPartitions) (errs []error, err error)
 	SetPartitionLeader(ctx context.Context, cmd SetPartitionLeader) error
 	// ChangeACLs changes all rules of the command or none.
 	ChangeACLs(ctx context.Context, cmd ChangeACLs) error
-	// ChangeScramCredentials and ChangeQuotas return one error per change, nil if the change was accepted. A non-nil err means that no change was accepted.
+	// ChangeScramCredentials and ChangeQuotas return one error per change, nil if the change was
+	// accepted. A non-nil err means that no change was accepted.
 	ChangeScramCredentials(ctx context.Context, cmd ChangeScramCredentials) (errs []error, err error)
 	ChangeQuotas(ctx context.Context, cmd ChangeQuotas, validateOnly bool) (errs []error, err error)
 	UpdateISR(ctx context.Context, cmd UpdateISR) (kafka.PartitionEpoch, error)
@@ -54,18 +61,20 @@ type Store interface {
 	ChangeTier(ctx context.Context, cmd ChangeTier) error
 	// MirrorPartitions changes partitions while this cluster follows another one.
 	MirrorPartitions(ctx context.Context, cmd MirrorPartitions) error
-	// Promote makes this cluster stop following the directory and take it as its own. All leader epochs rise by PromotedEpochs.
+	// Promote makes this cluster stop following the directory and take it as its own. All leader
+	// epochs rise by PromotedEpochs.
 	Promote(ctx context.Context, directory string) error
 	// SkipProducerIDs makes AllocateProducerIDs return only IDs that are at least above.
 	SkipProducerIDs(ctx context.Context, above kafka.ProducerID) error
-	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It fails while forks have records in these objects.
+	// ForgetTier removes a deleted topic from Image.DroppedTiers once its objects are gone. It
+	// fails while forks have records in these objects.
 	ForgetTier(ctx context.Context, id kafka.TopicID) error
 	// ClaimBucket adds a claim to Image.Claims.
 	ClaimBucket(ctx context.Context, cmd ClaimBucket) error
 }
 
-// CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults, and with Assignment, which contains the
-// replicas of each partition.
+// CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults,
+// and with Assignment, which contains the replicas of each partition.
 type CreateTopic struct {
 	Name              string
 	ID                kafka.TopicID // random, set by the caller, so that a retry recognizes an earlier success
@@ -74,12 +83,15 @@ type CreateTopic struct {
 	Assignment        [][]kafka.BrokerID
 	Config            map[string]string
 	Internal          bool
-	// Tiers holds, by partition, the tier with which the log of a fork or restored topic starts: the first new record follows the tier's End. The zero Tier stands for an empty log. There must be one tier per partition.
+	// Tiers holds, by partition, the tier with which the log of a fork or restored topic starts:
+	// the first new record follows the tier's End. The zero Tier stands for an empty log. There
+	// must be one tier per partition.
 	Tiers []Tier
-	// ForkOf is the topic whose objects the fork shares; zero if there is none. Each of Tiers must be a part of the source's tier, of
-	// the same generation.
+	// ForkOf is the topic whose objects the fork shares; zero if there is none. Each of Tiers must
+	// be a part of the source's tier, of the same generation.
 	ForkOf kafka.TopicID
-	// Shares are the shares of a restored fork, whose source may not exist. For a new fork, Shares is nil and the shares follow from ForkOf.
+	// Shares are the shares of a restored fork, whose source may not exist. For a new fork, Shares
+	// is nil and the shares follow from ForkOf.
 	Shares []Share
 	Reason string
 }
@@ -109,28 +121,32 @@ const (
 	GroupResource         ResourceType = 32
 )
 
-// Resource is a topic by name, a broker by ID in decimal, all brokers (""), a subscription to the metrics of clients or a group.
+// Resource is a topic by name, a broker by ID in decimal, all brokers (""), a subscription to the
+// metrics of clients or a group.
 type Resource struct {
 	Type ResourceType
 	Name string
 }
 
-// SetConfig changes keys of one resource: a nil value removes a key. Replace removes all keys that are not named. The caller has validated the
-// values. Base is the image offset that the change was computed on, for operations that append to or subtract from lists. If the resource
-// has changed since, the command fails with INVALID_UPDATE_VERSION, and the caller computes the change again. 0 skips the check.
+// SetConfig changes keys of one resource: a nil value removes a key. Replace removes all keys that
+// are not named. The caller has validated the values. Base is the image offset that the change was
+// computed on, for operations that append to or subtract from lists. If the resource has changed
+// since, the command fails with INVALID_UPDATE_VERSION, and the caller computes the change again. 0
+// skips the check.
 type SetConfig struct {
 	Resource Resource
 	Values   map[string]*string
 	Replace  bool
 	Base     Offset
 	Reason   string
-	// SuperUserRemains asserts that, after a change of SuperUsersKey, somebody who can log in is still a super user. Otherwise one of the remaining super users must have a password.
+	// SuperUserRemains asserts that, after a change of SuperUsersKey, somebody who can log in is
+	// still a super user. Otherwise one of the remaining super users must have a password.
 	SuperUserRemains bool
 }
 
-// RegisterBroker registers a process of a broker. The same records change the leader epoch of every partition that an earlier process led.
-// Unclean means that the earlier process did not shut down in an orderly way: the broker leaves the in-sync sets of topics whose sync is
-// interval.
+// RegisterBroker registers a process of a broker. The same records change the leader epoch of every
+// partition that an earlier process led. Unclean means that the earlier process did not shut down
+// in an orderly way: the broker leaves the in-sync sets of topics whose sync is interval.
 type RegisterBroker struct {
 	ID          kafka.BrokerID
 	Incarnation [16]byte
@@ -157,14 +173,16 @@ type ReassignPartitions struct {
 // Reassign is the move of one partition.
 type Reassign struct {
 	Partition kafka.TopicPartition
-	// Replicas are the replicas after the move, in order of preference. Nil cancels the reassignment that is in progress.
+	// Replicas are the replicas after the move, in order of preference. Nil cancels the
+	// reassignment that is in progress.
 	Replicas  []kafka.BrokerID
 	Base      kafka.PartitionEpoch // AnyPartitionEpoch, or the epoch that the move is based on
 	Placement Placement
 }
 
-// SetPartitionLeader elects a leader from the ISR, else from the ELR, or any replica if Unclean. With NoLeader the controller chooses. Base must
-// be the current partition epoch, otherwise the command fails with INVALID_UPDATE_VERSION.
+// SetPartitionLeader elects a leader from the ISR, else from the ELR, or any replica if Unclean.
+// With NoLeader the controller chooses. Base must be the current partition epoch, otherwise the
+// command fails with INVALID_UPDATE_VERSION.
 type SetPartitionLeader struct {
 	Partition kafka.TopicPartition
 	Leader    kafka.BrokerID
@@ -173,8 +191,8 @@ type SetPartitionLeader struct {
 	Reason    string
 }
 
-// UpdateISR is a leader's proposal of an in-sync set: a compare-and-set on the partition epoch (KIP-497) that names the members' broker epochs
-// (KIP-903).
+// UpdateISR is a leader's proposal of an in-sync set: a compare-and-set on the partition epoch
+// (KIP-497) that names the members' broker epochs (KIP-903).
 type UpdateISR struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch
@@ -183,7 +201,8 @@ type UpdateISR struct {
 	Reason      string
 }
 
-// ChangeACLs removes and adds rules of access control, in this order. It ignores rules to remove that do not exist, and rules to add that do.
+// ChangeACLs removes and adds rules of access control, in this order. It ignores rules to remove
+// that do not exist, and rules to add that do.
 type ChangeACLs struct {
 	Remove, Add []acl.Rule
 	Reason      string
@@ -221,7 +240,8 @@ type ISRMember struct {
 	Epoch  kafka.BrokerEpoch
 }
 
-// DamagedPartitionsMax is how many damaged partitions a heartbeat names; more are named as the first ones are repaired.
+// DamagedPartitionsMax is how many damaged partitions a heartbeat names; more are named as the
+// first ones are repaired.
 const DamagedPartitionsMax = 4096
 
 // Heartbeat is sent by each broker to the controller, twice a second and when something changes.
@@ -231,28 +251,34 @@ type Heartbeat struct {
 	Incarnation [16]byte
 	// Applied is the offset of the broker's image.
 	Applied Offset
-	// Ready means that the broker serves requests. Its fence is cleared once the broker has applied its own registration.
+	// Ready means that the broker serves requests. Its fence is cleared once the broker has applied
+	// its own registration.
 	Ready bool
 	// ShuttingDown requests a controlled shutdown.
 	ShuttingDown bool
 	// SyncAge is how long the oldest sync of the disk has been running; 0 if none is.
 	SyncAge time.Duration
-	// DiskFull means that the broker's disk is nearly full. Like a slow disk, it makes other brokers lead.
+	// DiskFull means that the broker's disk is nearly full. Like a slow disk, it makes other
+	// brokers lead.
 	DiskFull bool
 	// Damaged are the broker's replicas with missing or changed bytes.
 	Damaged []kafka.TopicPartition
 }
 
-// HeartbeatAnswer is the controller's answer. A quorum has confirmed that no other controller was elected before the heartbeat arrived.
+// HeartbeatAnswer is the controller's answer. A quorum has confirmed that no other controller was
+// elected before the heartbeat arrived.
 type HeartbeatAnswer struct {
 	// Fenced means that the broker must not act as a leader.
 	Fenced bool
-	// MayShutDown means that the broker leads no partition that another broker could lead, and that all live brokers have applied this state.
+	// MayShutDown means that the broker leads no partition that another broker could lead, and that
+	// all live brokers have applied this state.
 	MayShutDown bool
 	// Term is the controller's Raft term.
 	Term uint64
-	// Lease is how long the broker may lead the partitions that its image assigns to it, counted from when the heartbeat was sent; 0 if the broker is fenced.
+	// Lease is how long the broker may lead the partitions that its image assigns to it, counted
+	// from when the heartbeat was sent; 0 if the broker is fenced.
 	Lease time.Duration
-	// Offset is the metadata offset that the answer depends on. The lease is valid once the broker has applied it.
+	// Offset is the metadata offset that the answer depends on. The lease is valid once the broker
+	// has applied it.
 	Offset Offset
 }

@@ -9,16 +9,18 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Tier is the part of a partition's log that is in the bucket: the offsets from Start up to End. It is immutable.
+// Tier is the part of a partition's log that is in the bucket: the offsets from Start up to End. It
+// is immutable.
 type Tier struct {
-	// Start equals End if everything in the bucket has expired. The next upload then starts at End or above.
+	// Start equals End if everything in the bucket has expired. The next upload then starts at End
+	// or above.
 	Start, End  kafka.Offset
 	Manifest    [16]byte // names the manifest that lists the objects; zero in a fork that started without records
 	Objects     int32
 	Bytes       int64             // of record batches
 	LeaderEpoch kafka.LeaderEpoch // of the leader that committed the tier
-	// Generation counts how often everything was deleted from the bucket although the log continued to exist, so that offsets may be uploaded
-	// again in other objects.
+	// Generation counts how often everything was deleted from the bucket although the log continued
+	// to exist, so that offsets may be uploaded again in other objects.
 	Generation int32
 }
 
@@ -43,7 +45,8 @@ func (t *Tier) Equal(other *Tier) bool {
 	return t == other || t != nil && other != nil && *t == *other
 }
 
-// Share names a topic whose objects contain records of a fork. These records range from the end of the previous share up to Ends.
+// Share names a topic whose objects contain records of a fork. These records range from the end of
+// the previous share up to Ends.
 type Share struct {
 	Topic kafka.TopicID
 	Ends  []kafka.Offset // by partition
@@ -59,11 +62,14 @@ type DroppedTier struct {
 	Since time.Time // of the deletion
 }
 
-// ChangeTier commits an upload, a new start, or both. It is a compare-and-set on the leader epoch and on the manifest: Base is the manifest of the tier that the change was computed on, zero if there is none. FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION mean that the change has lost
-// and never takes effect. After REQUEST_TIMED_OUT the change may have been committed, so the uploaded objects must stay; the same command can be
-// repeated. Start never falls. End falls only if everything is deleted from the bucket: to an empty tier with another manifest. A change
-// of Start alone, or to an empty tier that does not end earlier, may keep the manifest. The controller sets LeaderEpoch and
-// Generation of Tier.
+// ChangeTier commits an upload, a new start, or both. It is a compare-and-set on the leader epoch
+// and on the manifest: Base is the manifest of the tier that the change was computed on, zero if
+// there is none. FENCED_LEADER_EPOCH and INVALID_UPDATE_VERSION mean that the change has lost and
+// never takes effect. After REQUEST_TIMED_OUT the change may have been committed, so the uploaded
+// objects must stay; the same command can be repeated. Start never falls. End falls only if
+// everything is deleted from the bucket: to an empty tier with another manifest. A change of Start
+// alone, or to an empty tier that does not end earlier, may keep the manifest. The controller sets
+// LeaderEpoch and Generation of Tier.
 type ChangeTier struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch
@@ -105,8 +111,8 @@ func (img *Image) HasDroppedTier(id kafka.TopicID) bool {
 // DroppedTierCount returns the number of DroppedTiers.
 func (img *Image) DroppedTierCount() int { return img.dropped.len() }
 
-// SharesOf returns the records that forks still have in objects of a partition, one range for each fork that has such records. The partition's topic may
-// have been deleted.
+// SharesOf returns the records that forks still have in objects of a partition, one range for each
+// fork that has such records. The partition's topic may have been deleted.
 func (img *Image) SharesOf(tp kafka.TopicPartition) []OffsetRange {
 	var ranges []OffsetRange
 	forks, _ := img.forks.get(tp.Topic)
@@ -118,7 +124,8 @@ func (img *Image) SharesOf(tp kafka.TopicPartition) []OffsetRange {
 	return ranges
 }
 
-// ForksOf returns the topics that still have records in objects of a topic, which may have been deleted.
+// ForksOf returns the topics that still have records in objects of a topic, which may have been
+// deleted.
 func (img *Image) ForksOf(id kafka.TopicID) []*Topic {
 	var topics []*Topic
 	forks, _ := img.forks.get(id)
@@ -134,7 +141,8 @@ func (img *Image) ForksOf(id kafka.TopicID) []*Topic {
 	return topics
 }
 
-// shared returns the topic's records in objects of another topic's partition. Partitions of a fork have the same indexes as the source's partitions.
+// shared returns the topic's records in objects of another topic's partition. Partitions of a fork
+// have the same indexes as the source's partitions.
 func (t *Topic) shared(tp kafka.TopicPartition) OffsetRange {
 	p := t.Partitions.At(tp.Partition)
 	if p == nil || p.Tier.Empty() || p.Tier.Generation > 0 { // a fork shares nothing once it has emptied its tier
@@ -154,7 +162,8 @@ func (t *Topic) shared(tp kafka.TopicPartition) OffsetRange {
 	return OffsetRange{}
 }
 
-// InheritedShares returns the shares of a new fork of the topic whose partitions end at these offsets.
+// InheritedShares returns the shares of a new fork of the topic whose partitions end at these
+// offsets.
 func (t *Topic) InheritedShares(ends []kafka.Offset) []Share {
 	var shares []Share
 	before := make([]kafka.Offset, len(ends)) // the end of the earlier shares

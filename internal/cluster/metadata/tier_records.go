@@ -23,7 +23,8 @@ func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
 	f.events = append(f.events, TierChanged{meta, topic, &p})
 }
 
-// dropTier records that the objects of a deleted topic are to be removed. A topic that never committed an upload may have objects, too.
+// dropTier records that the objects of a deleted topic are to be removed. A topic that never
+// committed an upload may have objects, too.
 func (f *fold) dropTier(topic *Topic) {
 	if f.img.level < TierLevel {
 		return
@@ -120,7 +121,8 @@ func sharesOf(messages []*pb.Share) []Share {
 	return shares
 }
 
-// checkFork checks where the records of a fork come from. A topic that is not a fork has neither forkOf nor shares.
+// checkFork checks where the records of a fork come from. A topic that is not a fork has neither
+// forkOf nor shares.
 func checkFork(forkOf []byte, shares []*pb.Share) error {
 	if n := len(forkOf); n != 0 && n != 16 {
 		return fmt.Errorf("ID of the forked topic has %d bytes, want 16", n)

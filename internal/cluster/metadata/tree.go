@@ -2,8 +2,9 @@ package metadata
 
 import "iter"
 
-// tree is a persistent sorted map: an AVL tree whose changes copy the path to the changed node. A tree is a small value that stands for one
-// version. Use newTree; the zero value has no order. The sorted map of benbjohnson/immutable copies four times as many bytes for a change.
+// tree is a persistent sorted map: an AVL tree whose changes copy the path to the changed node. A
+// tree is a small value that stands for one version. Use newTree; the zero value has no order. The
+// sorted map of benbjohnson/immutable copies four times as many bytes for a change.
 type tree[K, V any] struct {
 	root    *treeNode[K, V]
 	count   int
@@ -124,7 +125,8 @@ func (n *treeNode[K, V]) lean() int8 { return n.left.depth() - n.right.depth() }
 
 func (n *treeNode[K, V]) measure() { n.height = 1 + max(n.left.depth(), n.right.depth()) }
 
-// balanced restores the AVL rule at n, which must not be shared yet. Children may be shared and are copied before they are rotated.
+// balanced restores the AVL rule at n, which must not be shared yet. Children may be shared and are
+// copied before they are rotated.
 func (n *treeNode[K, V]) balanced() *treeNode[K, V] {
 	n.measure()
 	switch lean := n.lean(); {

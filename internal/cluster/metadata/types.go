@@ -28,7 +28,8 @@ func (t *Topic) TopicPartition(index int32) kafka.TopicPartition {
 	return kafka.TopicPartition{Topic: t.ID, Partition: index}
 }
 
-// Partitions are a topic's partitions by index. Versions share structure, so that a change of one partition is cheap in a topic with thousands.
+// Partitions are a topic's partitions by index. Versions share structure, so that a change of one
+// partition is cheap in a topic with thousands.
 type Partitions struct{ v vector[*Partition] }
 
 // PartitionsOf returns Partitions; partitions[i].Index must be i.
@@ -60,12 +61,13 @@ type Partition struct {
 	Reassignment   *Reassignment // nil while the replicas do not move
 	Tier           *Tier         // nil if nothing was uploaded
 	History        []Change      // the last changes, oldest first
-	// PlacedFrom is nil unless an operator has placed the replicas. It lists the replicas that the partition
-	// would have without the operator's moves.
+	// PlacedFrom is nil unless an operator has placed the replicas. It lists the replicas that the
+	// partition would have without the operator's moves.
 	PlacedFrom []kafka.BrokerID
 }
 
-// Creation returns the first change of the partition, nil if the history no longer contains that change.
+// Creation returns the first change of the partition, nil if the history no longer contains that
+// change.
 func (p *Partition) Creation() *Change {
 	if int(p.PartitionEpoch) != len(p.History)-1 {
 		return nil
@@ -81,7 +83,8 @@ type Change struct {
 	ISR         []kafka.BrokerID
 }
 
-// Cause is the entry that changed a partition. Partitions that the entry changed for the same reason share one Cause.
+// Cause is the entry that changed a partition. Partitions that the entry changed for the same
+// reason share one Cause.
 type Cause struct {
 	Offset Offset
 	Time   time.Time
@@ -98,14 +101,18 @@ type Broker struct {
 	Endpoints   []Endpoint
 	// ClusterAddress is the host:port of the port for other nodes; empty on a single node.
 	ClusterAddress string
-	// Release is the release that the process runs; the zero value below level 1, where the metadata do not contain releases.
+	// Release is the release that the process runs; the zero value below level 1, where the
+	// metadata do not contain releases.
 	Release compat.Release
 	Fenced  bool
-	// InControlledShutdown means that the broker leads only partitions that no other broker can lead, and enters no ISR.
+	// InControlledShutdown means that the broker leads only partitions that no other broker can
+	// lead, and enters no ISR.
 	InControlledShutdown bool
-	// Slow means that the broker's disk takes seconds for a sync or is nearly full. Until the disk recovers, the broker is restricted as in a controlled shutdown.
+	// Slow means that the broker's disk takes seconds for a sync or is nearly full. Until the disk
+	// recovers, the broker is restricted as in a controlled shutdown.
 	Slow bool
-	// Time, offset and reason of the last change of the broker's state or registration; see crashLoopLevel for an exception.
+	// Time, offset and reason of the last change of the broker's state or registration; see
+	// crashLoopLevel for an exception.
 	Since       time.Time
 	StateOffset Offset
 	Reason      string
@@ -123,7 +130,8 @@ type Voter struct {
 	Address   string   // host:port for other nodes, as of when it became a voter
 }
 
-// Endpoint is an address for clients. If Host is empty, clients get the address that they connected to.
+// Endpoint is an address for clients. If Host is empty, clients get the address that they connected
+// to.
 type Endpoint struct {
 	Listener string
 	Host     string

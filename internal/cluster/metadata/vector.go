@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// vector is a persistent list: a trie of 32-wide nodes whose changes copy one path. A vector is a small value that stands for one version. The
-// list of benbjohnson/immutable copies almost three times as many bytes for a change, and takes six times the memory for ten elements.
+// vector is a persistent list: a trie of 32-wide nodes whose changes copy one path. A vector is a
+// small value that stands for one version. The list of benbjohnson/immutable copies almost three
+// times as many bytes for a change, and takes six times the memory for ten elements.
 type vector[T any] struct {
 	root  *vectorNode[T]
 	count int

@@ -8,7 +8,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// VoterKey is the broker configuration key that controls whether the broker may be a voter of the controller. A removal by an operator is stored here, because the controller would otherwise make the broker a voter again.
+// VoterKey is the broker configuration key that controls whether the broker may be a voter of the
+// controller. A removal by an operator is stored here, because the controller would otherwise make
+// the broker a voter again.
 const VoterKey = "broker.voter"
 
 // Vote is the value of VoterKey.
@@ -38,7 +40,9 @@ func BrokerConfig(id kafka.BrokerID) Resource {
 // SameConfigs reports whether no configuration of a broker or group has changed between two images.
 func (img *Image) SameConfigs(other *Image) bool { return img.configs.root == other.configs.root }
 
-// ChangeVoter makes a broker a voter of the controller, or removes it from the voters for good (KIP-853). Directory is the broker's registered directory or, for a removal, the voter's directory.
+// ChangeVoter makes a broker a voter of the controller, or removes it from the voters for good
+// (KIP-853). Directory is the broker's registered directory or, for a removal, the voter's
+// directory.
 type ChangeVoter struct {
 	ID        kafka.BrokerID
 	Directory [16]byte
@@ -59,6 +63,7 @@ type QuorumMember struct {
 	Voter
 	Votes bool
 	End   Offset // the last offset that the member is known to have; 0 if unknown
-	// Heard is the time of the member's last message, and CaughtUp the last time at which the member had all metadata; zero if unknown.
+	// Heard is the time of the member's last message, and CaughtUp the last time at which the
+	// member had all metadata; zero if unknown.
 	Heard, CaughtUp time.Time
 }

@@ -117,7 +117,8 @@ type refusal struct {
 	text   string
 }
 
-// logRefusal logs a refused connection: at debug level for strangers, as a warning for a node with a wrong configuration.
+// logRefusal logs a refused connection: at debug level for strangers, as a warning for a node with
+// a wrong configuration.
 func (n *Node) logRefusal(in incoming, h hello, err error) {
 	level, remote := slog.LevelDebug, in.conn.RemoteAddr()
 	id := h.identity.Broker

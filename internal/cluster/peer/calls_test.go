@@ -161,7 +161,8 @@ func TestHandlersAreBounded(t *testing.T) {
 		<-ctx.Done()
 		return nil, nil
 	})
-	// Handlers keep running after their callers gave up, so the serving side must enforce the limit.
+	// Handlers keep running after their callers gave up, so the serving side must enforce the
+	// limit.
 	for range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { <-entered; cancel() }()

@@ -11,8 +11,8 @@ type Frame struct {
 	Body []byte
 }
 
-// Conn is a data connection that carries frames in both directions. One goroutine may read while another one writes. Close may
-// be called from any goroutine.
+// Conn is a data connection that carries frames in both directions. One goroutine may read while
+// another one writes. Close may be called from any goroutine.
 type Conn struct {
 	link
 	reader *frameReader
@@ -36,7 +36,8 @@ func (c *Conn) Peer() Identity { return c.identity() }
 // Kind returns Hot or CatchUp.
 func (c *Conn) Kind() Kind { return c.kind }
 
-// ReadFrame returns the next frame. Any error ends the connection; io.EOF means that the peer closed it between two frames.
+// ReadFrame returns the next frame. Any error ends the connection; io.EOF means that the peer
+// closed it between two frames.
 func (c *Conn) ReadFrame() (Frame, error) {
 	typ, body, err := c.reader.next()
 	if err != nil {
@@ -46,11 +47,12 @@ func (c *Conn) ReadFrame() (Frame, error) {
 	return Frame{Type: typ, Body: body}, nil
 }
 
-// Ready reports whether ReadFrame would return without blocking. Only the reading goroutine may call it.
+// Ready reports whether ReadFrame would return without blocking. Only the reading goroutine may
+// call it.
 func (c *Conn) Ready() bool { return c.reader.ready() }
 
-// BeginFrame starts a frame. The caller appends the body to the returned slice, which may contain earlier frames, and passes
-// the result to EndFrame. Flush sends the frame.
+// BeginFrame starts a frame. The caller appends the body to the returned slice, which may contain
+// earlier frames, and passes the result to EndFrame. Flush sends the frame.
 //
 //	b := c.BeginFrame(typeAppend)
 //	b = binary.LittleEndian.AppendUint64(b, offset)
@@ -63,8 +65,8 @@ func (c *Conn) BeginFrame(typ byte) []byte {
 	return beginFrame(c.out, typ)
 }
 
-// EndFrame ends the frame that BeginFrame started; b is the slice with the body appended. If the body exceeds Limits.DataFrame,
-// the next Flush fails.
+// EndFrame ends the frame that BeginFrame started; b is the slice with the body appended. If the
+// body exceeds Limits.DataFrame, the next Flush fails.
 func (c *Conn) EndFrame(b []byte) {
 	if c.begun < 0 || len(b) < c.begun+headerSize {
 		panic("peer: EndFrame without BeginFrame")
@@ -89,8 +91,8 @@ func (c *Conn) CancelFrame(b []byte) {
 // Buffered returns the number of bytes that Flush will write.
 func (c *Conn) Buffered() int { return len(c.out) }
 
-// Flush writes all ended frames in one write. Any error ends the connection, as does a peer that reads nothing for
-// Limits.WriteStall.
+// Flush writes all ended frames in one write. Any error ends the connection, as does a peer that
+// reads nothing for Limits.WriteStall.
 func (c *Conn) Flush() error {
 	if c.begun >= 0 {
 		panic("peer: Flush while a frame is begun")

@@ -155,7 +155,8 @@ func TestOversizedFrames(t *testing.T) {
 }
 
 func TestStalledPeerDoesNotBlockTheWriter(t *testing.T) {
-	// Keep the other limits: after a delay of half of Silence the sweeper closes nothing for a while.
+	// Keep the other limits: after a delay of half of Silence the sweeper closes nothing for a
+	// while.
 	a, _ := dataPair(t, func(o *Options) { o.Limits.WriteStall = 100 * time.Millisecond })
 	for { // until the buffers of the sockets are full
 		a.EndFrame(append(a.BeginFrame(1), make([]byte, 4<<20)...))

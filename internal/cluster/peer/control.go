@@ -14,7 +14,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Frame types of a control connection. Calls, notifications and pings go from the dialling to the accepting node.
+// Frame types of a control connection. Calls, notifications and pings go from the dialling to the
+// accepting node.
 const (
 	framePing    = 1
 	framePong    = 2
@@ -26,8 +27,8 @@ const (
 	frameBye     = 8 // the sender's process shuts down; the connection ends
 )
 
-// control is a control connection of either direction. Frames gather in mu.pending while the writing goroutine writes the
-// earlier ones, so one write sends many.
+// control is a control connection of either direction. Frames gather in mu.pending while the
+// writing goroutine writes the earlier ones, so one write sends many.
 type control struct {
 	link
 	reader      *frameReader
@@ -148,7 +149,9 @@ func (c *control) writeLoop() {
 	}
 }
 
-// depart closes the connection so that the peer receives the last bytes written: it closes this side's half first, and the rest when the peer has closed its half. Closing at once, with unread bytes on this side, would send a reset, which discards the bytes that the peer has not read.
+// depart closes the connection so that the peer receives the last bytes written: it closes this
+// side's half first, and the rest when the peer has closed its half. Closing at once, with unread
+// bytes on this side, would send a reset, which discards the bytes that the peer has not read.
 func (c *control) depart(last error) {
 	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
 		timer := c.node.opts.Clock.NewTimer(byeLimit / 2)
@@ -168,8 +171,8 @@ func (c *control) lastReason() error {
 	return c.mu.last
 }
 
-// send queues a frame with the concatenated parts as its body. It returns false if the connection has ended, or if the queue is
-// full and bound is set.
+// send queues a frame with the concatenated parts as its body. It returns false if the connection
+// has ended, or if the queue is full and bound is set.
 func (c *control) send(typ byte, bound bool, parts ...[]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -250,7 +253,8 @@ func (c *control) readLoop() error {
 	}
 }
 
-// receive handles a frame. release releases the memory of body; done means that the caller must call release.
+// receive handles a frame. release releases the memory of body; done means that the caller must
+// call release.
 func (c *control) receive(typ byte, body []byte, release func()) (done bool, err error) {
 	f := fields{b: body}
 	switch {

@@ -15,16 +15,18 @@ const (
 	Down EventKind = 2 // disconnected, or the reason has become known
 )
 
-// Event is a change of the control connection to a peer. One failure may cause several events: Down when the connection ends, and Down
-// again if the redial proves that the peer died.
+// Event is a change of the control connection to a peer. One failure may cause several events: Down
+// when the connection ends, and Down again if the redial proves that the peer died.
 type Event struct {
 	Kind   EventKind
 	Broker kafka.BrokerID
 	// Identity is the connected process (Up), or the last one (Down).
 	Identity Identity
-	// Refused means that the redial was refused, so nothing listens there. This proves that the process of Identity died.
+	// Refused means that the redial was refused, so nothing listens there. This proves that the
+	// process of Identity died.
 	Refused bool
-	// Replaced is set if another process responded to the redial. This proves that the process of Identity died. Up follows.
+	// Replaced is set if another process responded to the redial. This proves that the process of
+	// Identity died. Up follows.
 	Replaced *Identity
 }
 
@@ -35,7 +37,8 @@ func (e Event) Proof() bool { return e.Kind == Down && (e.Refused || e.Replaced 
 type Status struct {
 	Address   string
 	Connected bool
-	// Identity is the connected process, or the last one; its Incarnation is zero if there was none.
+	// Identity is the connected process, or the last one; its Incarnation is zero if there was
+	// none.
 	Identity Identity
 	// Refused means that the redial was refused, so the process of Identity is dead.
 	Refused bool

@@ -11,8 +11,8 @@ import (
 // A frame is the CRC-32C of what follows, the length of the body, the type, and the body.
 const headerSize = 4 + 4 + 1
 
-// readBufferSize is the size of the read buffer, which grows to readBufferMax if reads keep filling it. Frames that fit are not
-// copied.
+// readBufferSize is the size of the read buffer, which grows to readBufferMax if reads keep filling
+// it. Frames that fit are not copied.
 const (
 	readBufferSize = 64 << 10
 	readBufferMax  = 256 << 10
@@ -33,8 +33,8 @@ func endFrame(b []byte, start int) {
 	binary.LittleEndian.PutUint32(frame, crc32c.Sum(frame[4:]))
 }
 
-// frameReader reads frames, in its own buffer if they fit. For a large frame, memory grows as the bytes arrive, so a false
-// length costs nothing.
+// frameReader reads frames, in its own buffer if they fit. For a large frame, memory grows as the
+// bytes arrive, so a false length costs nothing.
 type frameReader struct {
 	source   io.Reader
 	max      int                  // bytes of a body
@@ -51,8 +51,8 @@ func newFrameReader(source io.Reader, maxBody int, received func()) *frameReader
 	return &frameReader{source: source, max: maxBody, received: received, buf: make([]byte, readBufferSize)}
 }
 
-// next returns the type and body of the next frame. The body is valid until the next call, unless own is called. io.EOF means
-// an end between two frames.
+// next returns the type and body of the next frame. The body is valid until the next call, unless
+// own is called. io.EOF means an end between two frames.
 func (r *frameReader) next() (typ byte, body []byte, err error) {
 	if cap(r.large) > keptBufferSize {
 		r.large = nil

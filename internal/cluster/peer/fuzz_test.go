@@ -121,7 +121,8 @@ func FuzzControl(f *testing.F) {
 	})
 }
 
-// FuzzAccept sends bytes to the cluster port of a node that requires TLS. A stranger gets no connection, and learns nothing of the cluster.
+// FuzzAccept sends bytes to the cluster port of a node that requires TLS. A stranger gets no
+// connection, and learns nothing of the cluster.
 func FuzzAccept(f *testing.F) {
 	const cluster = "the ID of the cluster"
 	d := authority(f, clusterName)

@@ -131,8 +131,8 @@ func readSealed(r io.Reader) ([]byte, error) {
 	return message, nil
 }
 
-// fields decodes a message. After the first missing field, all are zero and bad is set. Bytes after the last known field belong
-// to a later version.
+// fields decodes a message. After the first missing field, all are zero and bad is set. Bytes after
+// the last known field belong to a later version.
 type fields struct {
 	b   []byte
 	bad bool
@@ -195,7 +195,8 @@ func decodeWelcome(message []byte) (welcome, error) {
 	return w, nil
 }
 
-// sameCluster reports whether two nodes may connect: they are in the same cluster, or at least one is in none.
+// sameCluster reports whether two nodes may connect: they are in the same cluster, or at least one
+// is in none.
 func sameCluster(a, b string) bool { return a == "" || b == "" || a == b }
 
 // objection returns why self refuses a node; "" if it does not.
@@ -230,7 +231,8 @@ func (h hello) objection(self Identity, servesData bool) string {
 	return ""
 }
 
-// levels returns why two nodes must not connect: one node's release does not support the level of the other node's cluster. It returns "" if the levels are compatible.
+// levels returns why two nodes must not connect: one node's release does not support the level of
+// the other node's cluster. It returns "" if the levels are compatible.
 func levels(a, b Identity) string {
 	member, other := a, b
 	switch {
@@ -249,7 +251,8 @@ func otherCluster(self, from Identity) string {
 		self.Broker, self.ClusterID, from.Broker, from.Address, from.ClusterID)
 }
 
-// introduce makes the dialling node's handshake. The error is a *RefusedError if a chronik node responded.
+// introduce makes the dialling node's handshake. The error is a *RefusedError if a chronik node
+// responded.
 func introduce(conn net.Conn, self Identity, kind Kind, expected kafka.BrokerID) (Identity, error) {
 	h := hello{versionMin: versionMin, versionMax: versionMax, kind: kind, expected: expected, identity: self}
 	if _, err := conn.Write(h.encode()); err != nil {

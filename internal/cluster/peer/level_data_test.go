@@ -36,8 +36,9 @@ func (l meddledListener) Accept() (net.Conn, error) {
 	return l.wrap(c), nil
 }
 
-// TestDataConnectionsFollowTheLevel: an older release would misread what is replicated at a new level. Its data connections end when the level rises,
-// also if that happens during their handshake, whichever side has dialled.
+// TestDataConnectionsFollowTheLevel: an older release would misread what is replicated at a new
+// level. Its data connections end when the level rises, also if that happens during their
+// handshake, whichever side has dialled.
 func TestDataConnectionsFollowTheLevel(t *testing.T) {
 	for _, during := range []bool{false, true} {
 		for _, dials := range []int{1, 3} {

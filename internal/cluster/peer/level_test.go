@@ -13,8 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestLevels checks that nodes whose release does not support the cluster's level are refused, whichever side dials, and are
-// disconnected when the level rises.
+// TestLevels checks that nodes whose release does not support the cluster's level are refused,
+// whichever side dials, and are disconnected when the level rises.
 func TestLevels(t *testing.T) {
 	runs := func(highest compat.Level) func(*Options) {
 		return func(o *Options) {
@@ -84,7 +84,8 @@ func (l locked) Write(b []byte) (int, error) {
 	return l.to.Write(b)
 }
 
-// TestHandshakeWithLevel0 checks the handshake with releases of level 0, whose messages have no release.
+// TestHandshakeWithLevel0 checks the handshake with releases of level 0, whose messages have no
+// release.
 func TestHandshakeWithLevel0(t *testing.T) {
 	id := identity(1, 1, "c", "h:1")
 	id.Release, id.Level = compat.Release{Name: "new", Highest: 1}, 1

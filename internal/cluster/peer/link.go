@@ -84,8 +84,9 @@ func (l *link) reason() error {
 // identity returns the identity of the peer.
 func (l *link) identity() Identity { return *l.peer.Load() }
 
-// register adds a connection to the node's connections before its first use. It returns net.ErrClosed if the node is closing, and a *RefusedError if the
-// cluster's level was raised since the handshake: SetLevel does not know the connection yet.
+// register adds a connection to the node's connections before its first use. It returns
+// net.ErrClosed if the node is closing, and a *RefusedError if the cluster's level was raised since
+// the handshake: SetLevel does not know the connection yet.
 func (n *Node) register(l *link, c *control) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -131,7 +132,8 @@ func (n *Node) controlsLocked() []*control {
 	return controls
 }
 
-// recordLeaving records that a peer's process announced its shutdown, so that its disconnect is not logged as a warning.
+// recordLeaving records that a peer's process announced its shutdown, so that its disconnect is not
+// logged as a warning.
 func (n *Node) recordLeaving(peer Identity) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -154,7 +156,8 @@ func (n *Node) closing() bool {
 	return n.mu.closing
 }
 
-// hold records a socket during its handshake, so that Close can close it; false if the node is closing.
+// hold records a socket during its handshake, so that Close can close it; false if the node is
+// closing.
 func (n *Node) hold(conn net.Conn, accepted bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -171,7 +174,8 @@ func (n *Node) release(conn net.Conn) {
 	delete(n.mu.sockets, socketOf(conn))
 }
 
-// within closes conn after d unless done is called first. done reports whether it was called in time.
+// within closes conn after d unless done is called first. done reports whether it was called in
+// time.
 func (n *Node) within(d time.Duration, conn net.Conn) (done func() bool) {
 	timer := n.opts.Clock.AfterFunc(d, func() { _ = conn.Close() })
 	return timer.Stop

@@ -2,7 +2,8 @@ package peer
 
 import "fmt"
 
-// Method identifies the content of a call or notification. The numbers are part of the format: never reuse one.
+// Method identifies the content of a call or notification. The numbers are part of the format:
+// never reuse one.
 type Method byte
 
 // The methods.

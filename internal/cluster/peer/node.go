@@ -20,8 +20,8 @@ import (
 
 // Errors of a call, other than the handler's errors.
 var (
-	// ErrNotSent means that no handler ran or will run. The peer is not connected, a queue is full, or there is no handler for the
-	// method.
+	// ErrNotSent means that no handler ran or will run. The peer is not connected, a queue is full,
+	// or there is no handler for the method.
 	ErrNotSent = errors.New("call not sent")
 	// ErrOutcomeUnknown means that the connection or the context ended after the call was sent.
 	ErrOutcomeUnknown = errors.New("call outcome unknown")
@@ -38,8 +38,8 @@ func (e *RemoteError) Error() string {
 	return fmt.Sprintf("%[2]s failed at broker %[1]d: %[3]s", e.Broker, e.Method, e.Text)
 }
 
-// Handler handles a call in a goroutine of its own. It owns body. ctx ends with the caller's deadline, the connection or the
-// node. The caller receives a *kafka.Error with its code and text.
+// Handler handles a call in a goroutine of its own. It owns body. ctx ends with the caller's
+// deadline, the connection or the node. The caller receives a *kafka.Error with its code and text.
 type Handler func(ctx context.Context, from Identity, body []byte) ([]byte, error)
 
 // Receiver handles a notification.
@@ -179,7 +179,8 @@ func (n *Node) sendBye(controls []*control) {
 // Self returns the node's identity.
 func (n *Node) Self() Identity { return *n.self.Load() }
 
-// SetClusterID sets the node's cluster and notifies the peers. Peers of another cluster are disconnected.
+// SetClusterID sets the node's cluster and notifies the peers. Peers of another cluster are
+// disconnected.
 func (n *Node) SetClusterID(id string) {
 	n.mu.Lock()
 	self := n.Self()
@@ -196,7 +197,8 @@ func (n *Node) SetClusterID(id string) {
 	}
 }
 
-// SetLevel sets the cluster's level. Peers whose release does not support the level are disconnected, because they would misread data written from now on.
+// SetLevel sets the cluster's level. Peers whose release does not support the level are
+// disconnected, because they would misread data written from now on.
 func (n *Node) SetLevel(l compat.Level) {
 	n.mu.Lock()
 	self := n.Self()
@@ -219,18 +221,21 @@ func (n *Node) SetLevel(l compat.Level) {
 // Handle sets the handler of a method. Before that, calls fail with ErrNotSent.
 func (n *Node) Handle(m Method, h Handler) { n.handlers[m].Store(&h) }
 
-// OnNotify sets the receiver of a method's notifications; until then, the notifications are dropped. f is called in order on the
-// connection's reading goroutine, so it must not block. body is valid during the call only.
+// OnNotify sets the receiver of a method's notifications; until then, the notifications are
+// dropped. f is called in order on the connection's reading goroutine, so it must not block. body
+// is valid during the call only.
 func (n *Node) OnNotify(m Method, f func(from Identity, body []byte)) {
 	r := Receiver(f)
 	n.receivers[m].Store(&r)
 }
 
-// OnData sets the function that serves the data connections of peers, each in a goroutine of its own. The connection is closed
-// when the function returns. Until OnData is called, data connections are refused.
+// OnData sets the function that serves the data connections of peers, each in a goroutine of its
+// own. The connection is closed when the function returns. Until OnData is called, data connections
+// are refused.
 func (n *Node) OnData(f func(c *Conn)) { n.data.Store(&f) }
 
-// Watch adds a receiver of events. Events of one peer arrive in order; events of different peers may be concurrent. f must not block. Status has the state before the first event.
+// Watch adds a receiver of events. Events of one peer arrive in order; events of different peers
+// may be concurrent. f must not block. Status has the state before the first event.
 func (n *Node) Watch(f func(Event)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -246,7 +251,8 @@ func (n *Node) emit(e Event) {
 	}
 }
 
-// LastHeard returns the time of the last data from a peer on any connection; zero if there was none.
+// LastHeard returns the time of the last data from a peer on any connection; zero if there was
+// none.
 func (n *Node) LastHeard(id kafka.BrokerID) time.Time {
 	n.mu.Lock()
 	received := n.mu.received[id]

@@ -22,7 +22,8 @@ type Options struct {
 	Limits Limits
 }
 
-// Limits bounds the resources that peers, and others that reach the cluster port, can use. Zero means the default.
+// Limits bounds the resources that peers, and others that reach the cluster port, can use. Zero
+// means the default.
 type Limits struct {
 	Connections  int   // accepted connections; 512
 	Handshakes   int   // accepted connections before their handshake; 64

@@ -20,8 +20,8 @@ var (
 	errStalled  = errors.New("peer does not read")
 )
 
-// outgoing is a peer that this node keeps a control connection to. Its goroutine dials, serves the connection until it ends,
-// and dials again.
+// outgoing is a peer that this node keeps a control connection to. Its goroutine dials, serves the
+// connection until it ends, and dials again.
 type outgoing struct {
 	node    *Node
 	id      kafka.BrokerID
@@ -29,7 +29,8 @@ type outgoing struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	ended   chan struct{}
-	// before is the same broker at its earlier address. This goroutine starts after the goroutine of before has ended.
+	// before is the same broker at its earlier address. This goroutine starts after the goroutine
+	// of before has ended.
 	before  *outgoing
 	running bool // guarded by Node.mu
 
@@ -106,8 +107,8 @@ func (o *outgoing) connect() (*control, error) {
 	return c, err
 }
 
-// dial connects to an address and shakes hands. The node tracks the socket until the caller has registered the connection and
-// calls release.
+// dial connects to an address and shakes hands. The node tracks the socket until the caller has
+// registered the connection and calls release.
 func (n *Node) dial(ctx context.Context, address string, expected kafka.BrokerID, kind Kind) (net.Conn, Identity, string, error) {
 	conn, peer, sentCluster, err := n.dialOnce(ctx, address, expected, kind, n.opts.TLS != nil)
 	if errors.Is(err, errNoTLS) && n.tolerates(expected, "the node at "+address+" does not support TLS") {
@@ -205,7 +206,8 @@ func (o *outgoing) down(reason error) {
 	o.node.emit(Event{Kind: Down, Broker: o.id, Identity: last})
 }
 
-// failed records why the peer cannot be connected. If the peer was connected at this address and now refuses connections, its process is dead.
+// failed records why the peer cannot be connected. If the peer was connected at this address and
+// now refuses connections, its process is dead.
 func (o *outgoing) failed(err error) {
 	o.mu.Lock()
 	dead := o.mu.here && !o.mu.refused && errors.Is(err, syscall.ECONNREFUSED)

@@ -11,8 +11,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// SetPeer sets the address of a broker and keeps a control connection to it. It does nothing if the address is unchanged or id
-// is this node's own.
+// SetPeer sets the address of a broker and keeps a control connection to it. It does nothing if the
+// address is unchanged or id is this node's own.
 func (n *Node) SetPeer(id kafka.BrokerID, address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -83,8 +83,9 @@ func (n *Node) Status(id kafka.BrokerID) (Status, bool) {
 	return s, true
 }
 
-// Notify sends a one-way message without blocking. It returns false if the message was dropped because the peer is not
-// connected or its queue is full; true does not guarantee delivery. body is copied.
+// Notify sends a one-way message without blocking. It returns false if the message was dropped
+// because the peer is not connected or its queue is full; true does not guarantee delivery. body is
+// copied.
 func (n *Node) Notify(to kafka.BrokerID, m Method, body []byte) bool {
 	o := n.peer(to)
 	if o == nil {
@@ -94,9 +95,9 @@ func (n *Node) Notify(to kafka.BrokerID, m Method, body []byte) bool {
 	return c != nil && c.send(frameNotify, true, []byte{byte(m)}, body)
 }
 
-// Call calls a method of a peer. The error is the handler's (a *kafka.Error or a *RemoteError), ErrNotSent, or
-// ErrOutcomeUnknown, which wraps the context's error if that was the reason. If the peer is not connected, Call fails at once
-// with ErrNotSent. body is copied.
+// Call calls a method of a peer. The error is the handler's (a *kafka.Error or a *RemoteError),
+// ErrNotSent, or ErrOutcomeUnknown, which wraps the context's error if that was the reason. If the
+// peer is not connected, Call fails at once with ErrNotSent. body is copied.
 func (n *Node) Call(ctx context.Context, to kafka.BrokerID, m Method, body []byte) ([]byte, error) {
 	o := n.peer(to)
 	if o == nil {
@@ -109,8 +110,8 @@ func (n *Node) Call(ctx context.Context, to kafka.BrokerID, m Method, body []byt
 	return c.call(ctx, m, body)
 }
 
-// CallAddress calls the node at an address over a new connection and returns its identity, also if the handler returned an
-// error.
+// CallAddress calls the node at an address over a new connection and returns its identity, also if
+// the handler returned an error.
 func (n *Node) CallAddress(ctx context.Context, address string, m Method, body []byte) (Identity, []byte, error) {
 	c, err := n.dialControl(ctx, address, anyBroker)
 	if err != nil {
@@ -138,7 +139,8 @@ func (n *Node) CallAddress(ctx context.Context, address string, m Method, body [
 	return c.identity(), answer, err
 }
 
-// DialData opens a data connection to a peer. The caller closes it. Both nodes must be in the same cluster.
+// DialData opens a data connection to a peer. The caller closes it. Both nodes must be in the same
+// cluster.
 func (n *Node) DialData(ctx context.Context, to kafka.BrokerID, kind Kind) (*Conn, error) {
 	o := n.peer(to)
 	if o == nil {

@@ -2,8 +2,8 @@ package peer
 
 import "time"
 
-// sweep is one goroutine for all connections. It sends pings and closes connections that are silent or stalled. This avoids a
-// timer for every read and write.
+// sweep is one goroutine for all connections. It sends pings and closes connections that are silent
+// or stalled. This avoids a timer for every read and write.
 func (n *Node) sweep() {
 	defer n.goroutines.Done()
 	limits := n.opts.Limits

@@ -13,13 +13,17 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// TLS encrypts the connections and identifies both nodes by their certificates, before the handshake of package peer.
+// TLS encrypts the connections and identifies both nodes by their certificates, before the
+// handshake of package peer.
 type TLS struct {
-	// Files holds this node's certificate and the authorities of all nodes. The node refreshes the files.
+	// Files holds this node's certificate and the authorities of all nodes. The node refreshes the
+	// files.
 	Files *certs.Source
 	// Name is the name of each node in its certificate.
 	Name certs.NodeName
-	// Required refuses connections without TLS, and certificates that do not identify the node. If Required is false, such connections are logged and accepted, and nodes without TLS are dialled without TLS. That mode serves to enable TLS node by node.
+	// Required refuses connections without TLS, and certificates that do not identify the node. If
+	// Required is false, such connections are logged and accepted, and nodes without TLS are
+	// dialled without TLS. That mode serves to enable TLS node by node.
 	Required bool
 }
 
@@ -65,7 +69,8 @@ func (n *Node) secure(socket net.Conn) (incoming, error) {
 	return incoming{conn, conn, conn.ConnectionState().PeerCertificates}, nil
 }
 
-// secureDialled makes the TLS handshake on a dialled connection and checks that the connection leads to the expected broker.
+// secureDialled makes the TLS handshake on a dialled connection and checks that the connection
+// leads to the expected broker.
 func (n *Node) secureDialled(socket net.Conn, expected kafka.BrokerID) (*tls.Conn, error) {
 	config := n.tlsConfig()
 	config.InsecureSkipVerify = true // objection verifies the certificate, which has a node's name instead of a host's
@@ -105,13 +110,15 @@ func (n *Node) tlsConfig() *tls.Config {
 		MinVersion: tls.VersionTLS13, Time: n.opts.Clock.Now,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil },
-		// Replication sends large frames after pauses: small records at the start would only cost time.
+		// Replication sends large frames after pauses: small records at the start would only cost
+		// time.
 		DynamicRecordSizingDisabled: true,
 		SessionTicketsDisabled:      true, // a resumed session would skip the certificates
 	}
 }
 
-// objection returns why a certificate does not identify a broker, or any node of the cluster for anyBroker; "" if it does.
+// objection returns why a certificate does not identify a broker, or any node of the cluster for
+// anyBroker; "" if it does.
 func (n *Node) objection(chain []*x509.Certificate, usage x509.ExtKeyUsage, id kafka.BrokerID) string {
 	t := n.opts.TLS
 	if chain == nil {
@@ -131,7 +138,8 @@ func (n *Node) objection(chain []*x509.Certificate, usage x509.ExtKeyUsage, id k
 	return ""
 }
 
-// vet returns why the dialling node's certificate, or the lack of one, prevents the connection; "" if the connection is allowed.
+// vet returns why the dialling node's certificate, or the lack of one, prevents the connection; ""
+// if the connection is allowed.
 func (n *Node) vet(in incoming, id kafka.BrokerID) string {
 	if n.opts.TLS == nil {
 		return ""
@@ -143,7 +151,8 @@ func (n *Node) vet(in incoming, id kafka.BrokerID) string {
 	return text
 }
 
-// tolerates reports whether a connection is accepted despite an objection, and if so, logs the objection.
+// tolerates reports whether a connection is accepted despite an objection, and if so, logs the
+// objection.
 func (n *Node) tolerates(id kafka.BrokerID, text string) bool {
 	if n.opts.TLS.Required {
 		return false
@@ -154,7 +163,8 @@ func (n *Node) tolerates(id kafka.BrokerID, text string) bool {
 	return true
 }
 
-// refreshCertificates reads changed certificate files. Connections with certificates that the new authorities do not accept end.
+// refreshCertificates reads changed certificate files. Connections with certificates that the new
+// authorities do not accept end.
 func (n *Node) refreshCertificates() {
 	defer n.goroutines.Done()
 	ticker := n.opts.Clock.NewTicker(certs.RefreshInterval)
@@ -186,7 +196,8 @@ func (n *Node) refreshCertificates() {
 	}
 }
 
-// replayedConn is a connection whose Read first returns head, the bytes that were already read from it.
+// replayedConn is a connection whose Read first returns head, the bytes that were already read from
+// it.
 type replayedConn struct {
 	net.Conn
 	head []byte
@@ -201,7 +212,8 @@ func (c *replayedConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// socketOf returns the socket of a connection. Closing it does not block, unlike closing TLS, which first sends an alert.
+// socketOf returns the socket of a connection. Closing it does not block, unlike closing TLS, which
+// first sends an alert.
 func socketOf(conn net.Conn) net.Conn {
 	if t, ok := conn.(*tls.Conn); ok {
 		return t.NetConn()

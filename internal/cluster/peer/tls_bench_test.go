@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// BenchmarkFrames sends frames of 1 MB over a data connection, without and with TLS. cpu-ms/GB is the processor time of both nodes.
+// BenchmarkFrames sends frames of 1 MB over a data connection, without and with TLS. cpu-ms/GB is
+// the processor time of both nodes.
 func BenchmarkFrames(b *testing.B) {
 	for _, name := range []string{"plaintext", "TLS"} {
 		b.Run(name, func(b *testing.B) {

@@ -226,7 +226,8 @@ func TestRefusalHidesTheNode(t *testing.T) {
 	}
 }
 
-// Connections survive new certificates and a new authority, and end when their authority is removed.
+// Connections survive new certificates and a new authority, and end when their authority is
+// removed.
 func TestRotation(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		if l.certs == "" {

@@ -18,7 +18,8 @@ const (
 	Level = 2
 	// checkInterval is the longest time between two steps. Sizes change without an event.
 	checkInterval = 30 * time.Second
-	// resumeInterval replaces checkInterval if a broker did not respond, and until this node finds that it has become the controller.
+	// resumeInterval replaces checkInterval if a broker did not respond, and until this node finds
+	// that it has become the controller.
 	resumeInterval = 5 * time.Second
 	// eventDelay collects events that come together.
 	eventDelay = time.Second
@@ -43,8 +44,8 @@ type Usage struct {
 	Replicas map[kafka.TopicPartition]int64 // sizes in bytes
 }
 
-// Balancer moves replicas while its node is the controller. It keeps no state: each step computes a new plan from the metadata, so
-// a crash or another controller only delays the moves.
+// Balancer moves replicas while its node is the controller. It keeps no state: each step computes a
+// new plan from the metadata, so a crash or another controller only delays the moves.
 type Balancer struct {
 	o       Options
 	changed chan struct{} // a slot of one
@@ -86,7 +87,8 @@ func (b *Balancer) Run(ctx context.Context) {
 	}
 }
 
-// untilDue returns the time until a broker counts as lost or the brokers as settled, at most checkInterval or resumeInterval.
+// untilDue returns the time until a broker counts as lost or the brokers as settled, at most
+// checkInterval or resumeInterval.
 func (b *Balancer) untilDue() time.Duration {
 	c, now, next := b.o.Config.Load(), b.o.Clock.Now(), checkInterval
 	if b.failed != "" || b.o.Store.Controller() != b.o.NodeID {
@@ -220,7 +222,8 @@ func (b *Balancer) lost(img *metadata.Image, c *config.Config) map[kafka.BrokerI
 	return lost
 }
 
-// Moving is like Cluster, but also measures the rates of the moves in progress, for which it may have to wait a little.
+// Moving is like Cluster, but also measures the rates of the moves in progress, for which it may
+// have to wait a little.
 func (b *Balancer) Moving(ctx context.Context) (Cluster, error) {
 	c, err := b.Cluster(ctx)
 	if err != nil || b.samples.enough(c.Image) || !clock.Sleep(ctx, b.o.Clock, progressStep) {
@@ -280,9 +283,10 @@ func (s *slots) take(topic *metadata.Topic) {
 	s.internal[topic.ID] = topic.Internal
 }
 
-// next returns the moves of the plan that may start now, for at most limit partitions that move at the same time. A partition of an
-// internal topic moves alone, because each switch makes a coordinator load its state anew. Repairs wait only for other repairs: an
-// operator can start any number of moves, and throttle them so that those moves never end.
+// next returns the moves of the plan that may start now, for at most limit partitions that move at
+// the same time. A partition of an internal topic moves alone, because each switch makes a
+// coordinator load its state anew. Repairs wait only for other repairs: an operator can start any
+// number of moves, and throttle them so that those moves never end.
 func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 	all, repairs := &slots{internal: map[kafka.TopicID]bool{}}, &slots{internal: map[kafka.TopicID]bool{}}
 	take := func(topic *metadata.Topic, repair bool) {
@@ -304,7 +308,8 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 			continue
 		}
 		topic := cluster.Image.TopicByID(m.Partition.Topic)
-		// A partition that is already moving needs no further slot: the move replaces a dead target.
+		// A partition that is already moving needs no further slot: the move replaces a dead
+		// target.
 		if again := topic.Partitions.At(m.Partition.Partition).Reassignment != nil; !again {
 			ahead := all
 			if m.Repair {

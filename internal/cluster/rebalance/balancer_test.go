@@ -36,7 +36,8 @@ type knownStore struct {
 func (s knownStore) Image() *metadata.Image     { return metadata.Empty() }
 func (s knownStore) Controller() kafka.BrokerID { return s.controller }
 
-// TestPlansResumeSoon: a plan that is half done does not wait long after the controller has changed or a broker did not respond.
+// TestPlansResumeSoon: a plan that is half done does not wait long after the controller has changed
+// or a broker did not respond.
 func TestPlansResumeSoon(t *testing.T) {
 	b := balancer(t)
 	b.o.NodeID = 1
@@ -250,8 +251,8 @@ func TestMovesThatStart(t *testing.T) {
 	}
 }
 
-// TestMovesCountForDisksUntilTheyEnd plans again after each started move, as the controller does. Plans that ignored moves in progress would
-// fill broker 2.
+// TestMovesCountForDisksUntilTheyEnd plans again after each started move, as the controller does.
+// Plans that ignored moves in progress would fill broker 2.
 func TestMovesCountForDisksUntilTheyEnd(t *testing.T) {
 	for name, cluster := range map[string]string{
 		"the source is relieved enough": `
@@ -321,7 +322,8 @@ func TestWhatAMoveWaitsFor(t *testing.T) {
 	}
 }
 
-// TestMoveBehindOthers: a move that only keeps up with its producers will end if others to the same broker advance.
+// TestMoveBehindOthers: a move that only keeps up with its producers will end if others to the same
+// broker advance.
 func TestMoveBehindOthers(t *testing.T) {
 	for other, want := range map[int]int{0: 1, 30: 0} { // bytes per step, and the number of reasons
 		b, began := balancer(t), time.Now()

@@ -7,7 +7,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// cordonedBesides returns the brokers that stay and are cordoned (KIP-1066), except for the given ones.
+// cordonedBesides returns the brokers that stay and are cordoned (KIP-1066), except for the given
+// ones.
 func (p *planner) cordonedBesides(others ...kafka.BrokerID) (ids []kafka.BrokerID) {
 	for _, b := range p.brokers {
 		if b.cordoned && !b.leaves && !slices.Contains(others, b.id) {
@@ -24,7 +25,8 @@ func (p *planner) cordonedInOtherRacks(part *partition) []kafka.BrokerID {
 	})
 }
 
-// replaceable reports whether a broker that stays and is not cordoned has no replica of the partition.
+// replaceable reports whether a broker that stays and is not cordoned has no replica of the
+// partition.
 func (c *Cluster) replaceable(p *metadata.Partition) bool {
 	for b := range c.Image.Brokers() {
 		if !c.leaves(b.ID) && !slices.Contains(p.Replicas, b.ID) && !c.Image.Cordoned(b.ID) {

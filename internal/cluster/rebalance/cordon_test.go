@@ -16,7 +16,8 @@ func cordon(id kafka.BrokerID) *pb.Record {
 		ResourceType: int32(r.Type), ResourceName: r.Name, Set: []*pb.ConfigEntry{{Key: metadata.CordonKey, Value: "*"}}}}}
 }
 
-// TestPlansWithCordonsEnd: a cordoned broker gets no replica, gives none for an even spread, and no plan follows a plan.
+// TestPlansWithCordonsEnd: a cordoned broker gets no replica, gives none for an even spread, and no
+// plan follows a plan.
 func TestPlansWithCordonsEnd(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 7))

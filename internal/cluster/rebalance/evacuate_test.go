@@ -10,7 +10,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// randomCluster returns a cluster of seven brokers in three racks, two of which are lost, with uneven replicas and disks.
+// randomCluster returns a cluster of seven brokers in three racks, two of which are lost, with
+// uneven replicas and disks.
 func randomCluster(rng *rand.Rand) Cluster {
 	c := Cluster{Sizes: map[kafka.TopicPartition]int64{}, Disks: map[kafka.BrokerID]Disk{}, Lost: map[kafka.BrokerID]bool{}}
 	var records []*pb.Record
@@ -37,8 +38,8 @@ func randomCluster(rng *rand.Rand) Cluster {
 	return c
 }
 
-// TestLostBrokersAreEmptiedFirst: replicas leave lost brokers before anything is balanced, however uneven the cluster is, and only lost brokers
-// are emptied.
+// TestLostBrokersAreEmptiedFirst: replicas leave lost brokers before anything is balanced, however
+// uneven the cluster is, and only lost brokers are emptied.
 func TestLostBrokersAreEmptiedFirst(t *testing.T) {
 	for seed := range uint64(200) {
 		c := randomCluster(rand.New(rand.NewPCG(seed, 1)))

@@ -5,15 +5,20 @@ import (
 	"slices"
 )
 
-// evening is a goal that evens out some quantity by moving replicas from brokers that have much of it to brokers that have little. Racks and disks may forbid all moves between the fullest and the emptiest broker, so every pair that differs enough is tried. Each move narrows a difference, which is why the moves end.
+// evening is a goal that evens out some quantity by moving replicas from brokers that have much of
+// it to brokers that have little. Racks and disks may forbid all moves between the fullest and the
+// emptiest broker, so every pair that differs enough is tried. Each move narrows a difference,
+// which is why the moves end.
 type evening struct {
 	goal       Goal
 	partitions []*partition
 	compare    func(a, b *broker) int // orders brokers by the quantity
-	// begins and continues report whether two brokers differ enough for the first move, and for later moves.
+	// begins and continues report whether two brokers differ enough for the first move, and for
+	// later moves.
 	begins, continues func(from, to *broker) bool
 	allows            func(from, to *broker) bool // nil allows every pair
-	// suited selects the donor's partitions that may move. Of these, the partition that prefer orders first moves.
+	// suited selects the donor's partitions that may move. Of these, the partition that prefer
+	// orders first moves.
 	suited func(part *partition, from, to *broker) bool
 	prefer func(a, b *partition, from *broker) int
 
@@ -30,20 +35,22 @@ func (e *evening) differ(from, to *broker) bool {
 // donor is a round's state for a broker that gives replicas away.
 type donor struct {
 	partitions []*partition // in order of preference
-	// forRack lists, by rack, the partitions that a broker in that rack can take without reducing the partition's number of racks.
+	// forRack lists, by rack, the partitions that a broker in that rack can take without reducing
+	// the partition's number of racks.
 	forRack map[string][]*partition
 	passed  []int // by the receiver's index: how many partitions were looked at
 }
 
-// even makes the moves of a goal. A move can enable another move that the round has already passed over, so rounds repeat until a round moves nothing.
+// even makes the moves of a goal. A move can enable another move that the round has already passed
+// over, so rounds repeat until a round moves nothing.
 func (p *planner) even(e *evening) {
 	for p.evenRound(e) {
 		continue
 	}
 }
 
-// evenRound reports whether it has moved a replica. It looks at a partition only once for each pair of brokers: a search from
-// the start for each move would take seconds in a large cluster.
+// evenRound reports whether it has moved a replica. It looks at a partition only once for each pair
+// of brokers: a search from the start for each move would take seconds in a large cluster.
 func (p *planner) evenRound(e *evening) (moved bool) {
 	if most, least := p.extremes(func(b *broker) bool { return b.takes }, e.compare); most == nil || !e.differ(most, least) {
 		return false
@@ -74,7 +81,8 @@ func (p *planner) evenRound(e *evening) (moved bool) {
 	return moved
 }
 
-// give moves a replica to the first of the receivers that can take one, and returns that receiver; nil if there is none.
+// give moves a replica to the first of the receivers that can take one, and returns that receiver;
+// nil if there is none.
 func (p *planner) give(e *evening, from *broker, d *donor, receivers []*broker) *broker {
 	if d.passed == nil {
 		*d = donor{partitions: on(e.partitions, from), forRack: map[string][]*partition{}, passed: make([]int, len(p.brokers))}

@@ -6,7 +6,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// spreadLeaders evens out the preferred leaders by reordering replicas: first within each topic, because a topic's partitions often have similar traffic, then over all topics together. Cordoned brokers take part, because no replica is added.
+// spreadLeaders evens out the preferred leaders by reordering replicas: first within each topic,
+// because a topic's partitions often have similar traffic, then over all topics together. Cordoned
+// brokers take part, because no replica is added.
 func (p *planner) spreadLeaders() {
 	for topic := range p.topics() {
 		leads := make([]int, len(p.brokers))
@@ -37,7 +39,8 @@ func (p *planner) spreadLeaders() {
 	}
 }
 
-// preferLeast gives each partition its least loaded replica as preferred leader, where better agrees. It reports whether a preferred leader has changed.
+// preferLeast gives each partition its least loaded replica as preferred leader, where better
+// agrees. It reports whether a preferred leader has changed.
 func (p *planner) preferLeast(partitions []*partition, better func(part *partition, from, to *broker) bool) (changed bool) {
 	for _, part := range partitions {
 		if part.moving {
@@ -75,7 +78,8 @@ func (p *planner) prefer(part *partition, to *broker) {
 	part.leads[to.index]++
 }
 
-// spreadTopicLeaders makes the numbers of a topic's preferred leaders as equal as its replicas allow.
+// spreadTopicLeaders makes the numbers of a topic's preferred leaders as equal as its replicas
+// allow.
 func (p *planner) spreadTopicLeaders(topic []*partition) {
 	leads := topic[0].leads
 	for p.preferLeast(topic, func(_ *partition, from, to *broker) bool { return leads[from.index]-leads[to.index] >= 2 }) {
@@ -99,7 +103,10 @@ func (p *planner) spreadTopicLeaders(topic []*partition) {
 	}
 }
 
-// relieve takes one preferred leadership off a broker. If the broker shares no partition with a broker that has at least two fewer, intermediate brokers each pass a leadership on; a breadth-first search finds the path. relieve reports false if there is no path, and later calls for other brokers do not change that.
+// relieve takes one preferred leadership off a broker. If the broker shares no partition with a
+// broker that has at least two fewer, intermediate brokers each pass a leadership on; a
+// breadth-first search finds the path. relieve reports false if there is no path, and later calls
+// for other brokers do not change that.
 func (p *planner) relieve(topic []*partition, from *broker) bool {
 	leads, reached := topic[0].leads, make([]*partition, len(p.brokers)) // by broker index: the partition that it would lead
 	var to *broker

@@ -28,7 +28,9 @@ func (p *planner) countPlaced(m *metadata.Partition) {
 // operator has made would undo the work of an operator who empties a broker in several steps.
 func (b *broker) fills() bool { return b.takes && b.vacated <= 0 }
 
-// reserve returns the emptied broker that takes over the partition's replica from the leaving broker from; nil if there is none. The emptied broker must be the successor of from, or the last place left for a lost replica.
+// reserve returns the emptied broker that takes over the partition's replica from the leaving
+// broker from; nil if there is none. The emptied broker must be the successor of from, or the last
+// place left for a lost replica.
 func (p *planner) reserve(part *partition, from, best *broker) *broker {
 	if successor := p.byID[from.successor]; successor != nil && fitsEmptied(part, successor) {
 		return successor

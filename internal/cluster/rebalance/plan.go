@@ -7,15 +7,19 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Goal is the purpose of a move. Goals are met in this order, and no goal undoes an earlier goal. The first four are hard: where such a goal cannot be met, the plan says so. Only Evacuate applies to partitions that an operator has placed.
+// Goal is the purpose of a move. Goals are met in this order, and no goal undoes an earlier goal.
+// The first four are hard: where such a goal cannot be met, the plan says so. Only Evacuate applies
+// to partitions that an operator has placed.
 type Goal int
 
 const (
-	// Evacuate: no replica on a broker that drains, is lost or is not registered. A cordoned broker keeps its replicas, and no goal gives it one.
+	// Evacuate: no replica on a broker that drains, is lost or is not registered. A cordoned broker
+	// keeps its replicas, and no goal gives it one.
 	Evacuate Goal = iota + 1
 	// Racks: the replicas of a partition are in as many racks as possible.
 	Racks
-	// Disks: no disk is more than 80 % full after the plan, nor more than 95 % on the way. Moves in progress count, too.
+	// Disks: no disk is more than 80 % full after the plan, nor more than 95 % on the way. Moves in
+	// progress count, too.
 	Disks
 	// TopicSpread: each broker has its share of a topic's replicas.
 	TopicSpread
@@ -23,10 +27,12 @@ const (
 	ReplicaSpread
 	// DiskSpread: no disk is fuller than another by more than 20 % of its capacity.
 	DiskSpread
-	// LeaderSpread: each broker is the preferred leader of its share of each topic's partitions, and of as many partitions as the others,
-	// within 10 %. The order of replicas changes, no data moves.
+	// LeaderSpread: each broker is the preferred leader of its share of each topic's partitions,
+	// and of as many partitions as the others, within 10 %. The order of replicas changes, no data
+	// moves.
 	LeaderSpread
-	// ReplicationFactor: each partition of a topic has the requested number of replicas. Only [Resize] has this goal.
+	// ReplicationFactor: each partition of a topic has the requested number of replicas. Only
+	// [Resize] has this goal.
 	ReplicationFactor
 	// Requested: an operator has chosen the replicas. Only [Assign] has this goal.
 	Requested
@@ -46,14 +52,16 @@ func (g Goal) String() string {
 const (
 	diskTargetPercent = 80
 	diskMaxPercent    = 95
-	// A disk above diskTargetPercent is relieved down to diskSettledPercent, and other disks take data up to the same level. So growth does not undo
-	// a plan at once.
+	// A disk above diskTargetPercent is relieved down to diskSettledPercent, and other disks take
+	// data up to the same level. So growth does not undo a plan at once.
 	diskSettledPercent = 75
-	// Disks that differ by more than diskSpreadPercent are evened out until they differ by at most diskEvenPercent.
+	// Disks that differ by more than diskSpreadPercent are evened out until they differ by at most
+	// diskEvenPercent.
 	diskSpreadPercent = 20
 	diskEvenPercent   = 10
-	// A spread is corrected once brokers are more than spreadPercent off the mean and differ by more than spreadMin, and then as far
-	// as settledPercent, so that a plan does not follow each new topic.
+	// A spread is corrected once brokers are more than spreadPercent off the mean and differ by
+	// more than spreadMin, and then as far as settledPercent, so that a plan does not follow each
+	// new topic.
 	spreadPercent  = 10
 	spreadMin      = 2
 	settledPercent = 3
@@ -62,7 +70,8 @@ const (
 // Cluster holds the inputs of a plan.
 type Cluster struct {
 	Image *metadata.Image
-	// Sizes are the sizes of partitions in bytes; 0 if unknown. Replicas holds the sizes of individual replicas.
+	// Sizes are the sizes of partitions in bytes; 0 if unknown. Replicas holds the sizes of
+	// individual replicas.
 	Sizes    map[kafka.TopicPartition]int64
 	Replicas map[kafka.BrokerID]map[kafka.TopicPartition]int64
 	// Disks holds the disks that the brokers reported. A missing disk counts as unlimited.
@@ -100,8 +109,9 @@ type Unmet struct {
 	Goal      Goal
 	Broker    kafka.BrokerID // with the replica or the disk; kafka.NoLeader for several brokers
 	Reason    string
-	// WaitsFor are the brokers that can take the replica, or have its records, once they are live and their disks are not slow. If the list is empty, the
-	// goal cannot be met unless somebody changes the cluster.
+	// WaitsFor are the brokers that can take the replica, or have its records, once they are live
+	// and their disks are not slow. If the list is empty, the goal cannot be met unless somebody
+	// changes the cluster.
 	WaitsFor []kafka.BrokerID
 }
 
@@ -113,6 +123,7 @@ type Load struct {
 	DiskBefore, Disk, DiskPeak int64 // bytes used; the peak is before any source has deleted its replica
 	DiskCapacity               int64 // 0 if unknown
 	Leaves                     bool  // the broker drains, is lost or is not registered
-	// Vacated is how many more replicas operators have moved off the broker than onto it. While Vacated is positive, the broker gets no replicas for an even spread.
+	// Vacated is how many more replicas operators have moved off the broker than onto it. While
+	// Vacated is positive, the broker gets no replicas for an even spread.
 	Vacated int
 }

@@ -30,7 +30,8 @@ type broker struct {
 
 	cordoned bool
 	emptied  bool // by an operator
-	// vacated is how many more replicas operators have moved off the broker than onto it. placed is how many of the broker's replicas operators have placed.
+	// vacated is how many more replicas operators have moved off the broker than onto it. placed is
+	// how many of the broker's replicas operators have placed.
 	vacated, placed int
 	// successor takes this broker's replicas where possible; kafka.NoLeader for any broker.
 	successor kafka.BrokerID
@@ -46,7 +47,8 @@ type partition struct {
 	index int32
 	// from are the replicas, or the target of the reassignment that is in progress.
 	from, to []kafka.BrokerID
-	// moving is true for partitions that are left as they are, except for their evacuation: partitions that already move, have no leader to copy from, or were placed by an operator.
+	// moving is true for partitions that are left as they are, except for their evacuation:
+	// partitions that already move, have no leader to copy from, or were placed by an operator.
 	moving bool
 	bytes  int64
 	goal   Goal
@@ -127,7 +129,8 @@ func newPlanner(c Cluster) *planner {
 	return p
 }
 
-// count adds to the disks' usage the bytes that a reassignment in progress has yet to copy, and subtracts the bytes that it will delete.
+// count adds to the disks' usage the bytes that a reassignment in progress has yet to copy, and
+// subtracts the bytes that it will delete.
 func (p *planner) count(c Cluster, tp kafka.TopicPartition, m *metadata.Partition) {
 	for _, id := range m.Reassignment.Adding() {
 		left := max(0, c.Sizes[tp]-c.Replicas[id][tp])
@@ -175,7 +178,8 @@ func (b *broker) above(percent, more int64) bool {
 	return b.capacity > 0 && b.used+more > b.capacity/100*percent
 }
 
-// racksOf returns the number of racks that the partition's replicas would span after one replica has moved between the given brokers.
+// racksOf returns the number of racks that the partition's replicas would span after one replica
+// has moved between the given brokers.
 func (p *planner) racksOf(part *partition, from, to *broker) int {
 	racks := make([]string, 0, 8)
 	for _, id := range part.to {
@@ -190,7 +194,8 @@ func (p *planner) racksOf(part *partition, from, to *broker) int {
 	return len(racks)
 }
 
-// losesRack reports whether moving one replica between the given brokers would leave the partition in fewer racks.
+// losesRack reports whether moving one replica between the given brokers would leave the partition
+// in fewer racks.
 func (p *planner) losesRack(part *partition, from, to *broker) (loses bool) {
 	if from.rack == to.rack {
 		return false
@@ -278,7 +283,8 @@ func (p *planner) stay(part *partition, on *broker, waitsFor []kafka.BrokerID, r
 	p.unmet = append(p.unmet, Unmet{Topic: part.topic.Name, Partition: part.index, Goal: Evacuate, Broker: on.id, WaitsFor: waitsFor, Reason: fmt.Sprintf(reason, args...)})
 }
 
-// awaited returns the brokers of which one must return before a leaderless partition has a leader again and can be copied.
+// awaited returns the brokers of which one must return before a leaderless partition has a leader
+// again and can be copied.
 func (p *planner) awaited(part *partition) []kafka.BrokerID {
 	m := part.topic.Partitions.At(part.index)
 	if m.Leader != kafka.NoLeader {
@@ -292,7 +298,8 @@ func complete(m *metadata.Partition) []kafka.BrokerID {
 	return slices.Sorted(slices.Values(slices.Concat(m.ISR, m.ELR)))
 }
 
-// later returns the brokers that will take a replica of the partition once they are live and their disks are not slow.
+// later returns the brokers that will take a replica of the partition once they are live and their
+// disks are not slow.
 func (p *planner) later(part *partition, from *broker) (ids []kafka.BrokerID) {
 	for _, b := range p.brokers {
 		wanted := !b.emptied || from.gone || from.successor == b.id // see reserve
@@ -344,7 +351,8 @@ func (p *planner) spreadRacks() {
 	}
 }
 
-// rackMove returns the move that gives the partition one rack more than it has; nil if there is none.
+// rackMove returns the move that gives the partition one rack more than it has; nil if there is
+// none.
 func (p *planner) rackMove(part *partition, have int) (from, to *broker) {
 	for _, id := range slices.Backward(part.to) { // the preferred leader last
 		from := p.byID[id]

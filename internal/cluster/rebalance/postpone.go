@@ -10,7 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Disabled is the reason of [Balancer.Postponed] for moves that start only once an operator allows them.
+// Disabled is the reason of [Balancer.Postponed] for moves that start only once an operator allows
+// them.
 const Disabled = "rebalance.enable is false"
 
 // postponed holds the reasons why moves cannot start now; a reason is "" if the moves can start.
@@ -22,7 +23,8 @@ type postponed struct {
 	others   string // for moves that spread load
 }
 
-// postponed checks the state of the cluster. Replicas of lost and removed brokers are replaced at once, because replacing them is what ends a degraded state.
+// postponed checks the state of the cluster. Replicas of lost and removed brokers are replaced at
+// once, because replacing them is what ends a degraded state.
 func (b *Balancer) postponed(c Cluster, cfg *config.Config) postponed {
 	p := postponed{c: c, disabled: !cfg.Rebalance}
 	if p.drains = fragile(c); p.drains == "" {
@@ -37,7 +39,8 @@ func (b *Balancer) postponed(c Cluster, cfg *config.Config) postponed {
 	return p
 }
 
-// Postponed returns a function that explains why a move of a plan for the cluster cannot start now, or returns "" if the move can start.
+// Postponed returns a function that explains why a move of a plan for the cluster cannot start now,
+// or returns "" if the move can start.
 func (b *Balancer) Postponed(c Cluster) func(Move) string {
 	p := b.postponed(c, b.o.Config.Load())
 	return p.why
@@ -71,7 +74,9 @@ func (p *postponed) why(m Move) string {
 	return p.others
 }
 
-// fragile returns why another failure would block producers: a partition has only as many in-sync replicas as acks=all needs, and a replica that is meant to stay is out of sync. Copies would delay that replica's return.
+// fragile returns why another failure would block producers: a partition has only as many in-sync
+// replicas as acks=all needs, and a replica that is meant to stay is out of sync. Copies would
+// delay that replica's return.
 func fragile(c Cluster) string {
 	img := c.Image
 	for topic := range img.Topics() {
@@ -116,7 +121,8 @@ func (c *Cluster) gone(id kafka.BrokerID) bool {
 	return c.Lost[id] || c.Image.Broker(id) == nil
 }
 
-// full reports whether the broker's full disk keeps its replicas out of the in-sync sets. Only moves can end that state.
+// full reports whether the broker's full disk keeps its replicas out of the in-sync sets. Only
+// moves can end that state.
 func (c *Cluster) full(id kafka.BrokerID) bool {
 	b, disk := c.Image.Broker(id), c.Disks[id]
 	return b != nil && b.Slow && disk.Used > disk.Capacity/100*diskTargetPercent
@@ -131,7 +137,8 @@ func slowDisk(c Cluster) string {
 	return ""
 }
 
-// unsettled names a broker that is not live or has not been live for long, so that a restart moves nothing; "" if there is none. Lost and drained brokers are ignored.
+// unsettled names a broker that is not live or has not been live for long, so that a restart moves
+// nothing; "" if there is none. Lost and drained brokers are ignored.
 func (b *Balancer) unsettled(c Cluster, cfg *config.Config) string {
 	for broker := range c.Image.Brokers() {
 		switch live := b.o.Clock.Now().Sub(broker.Since); {
@@ -160,7 +167,9 @@ func drained(img *metadata.Image, id kafka.BrokerID) bool {
 	return true
 }
 
-// outOfSync names a replica that is not in sync, except replicas that a reassignment adds; "" if there is none. It ignores lost replicas that no broker can take, and partitions whose records are given up.
+// outOfSync names a replica that is not in sync, except replicas that a reassignment adds; "" if
+// there is none. It ignores lost replicas that no broker can take, and partitions whose records are
+// given up.
 func outOfSync(c Cluster) string {
 	for topic := range c.Image.Topics() {
 		for p := range topic.Partitions.All() {

@@ -41,11 +41,13 @@ type sample struct {
 type samples struct {
 	mu sync.Mutex
 	of map[kafka.TopicPartition][]sample
-	// gains is the rate at which each broker's remaining bytes shrink, in bytes per second. A broker's moves share a limit, so one move may fall behind for a while.
+	// gains is the rate at which each broker's remaining bytes shrink, in bytes per second. A
+	// broker's moves share a limit, so one move may fall behind for a while.
 	gains map[kafka.BrokerID]float64
 }
 
-// rates returns the time that the samples span, the bytes copied per second, and the rate at which the remaining bytes have shrunk.
+// rates returns the time that the samples span, the bytes copied per second, and the rate at which
+// the remaining bytes have shrunk.
 func rates(list []sample) (passed time.Duration, copies, shrinks float64) {
 	if len(list) < 2 {
 		return 0, 0, 0
@@ -102,7 +104,8 @@ func (s *samples) add(now time.Time, c Cluster) {
 	s.of = next
 }
 
-// copied returns the total bytes to copy to the replicas that a reassignment adds, and the bytes that these replicas already have.
+// copied returns the total bytes to copy to the replicas that a reassignment adds, and the bytes
+// that these replicas already have.
 func (c *Cluster) copied(tp kafka.TopicPartition, p *metadata.Partition) (bytes, copied int64) {
 	for _, id := range p.Reassignment.Adding() {
 		bytes += c.Sizes[tp]
@@ -142,7 +145,8 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 		case r.Rate == 0:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("broker %d has received nothing for %v%s", id, passed.Round(time.Second), limit))
 		case limit.Moves == Automatic && min(limit.Leader, limit.Follower) == Unlimited && (gains[id] > 0 || passed < progressWindow):
-			// The move gets the share of the broker's other moves when they have ended, or makes up for a pause of all copies.
+			// The move gets the share of the broker's other moves when they have ended, or makes up
+			// for a pause of all copies.
 		default:
 			r.Reasons = append(r.Reasons, fmt.Sprintf("producers write as fast as broker %d receives, so the move does not end%s", id, limit))
 		}
@@ -150,7 +154,8 @@ func (b *Balancer) Progress(c Cluster, topic *metadata.Topic, p *metadata.Partit
 	return r
 }
 
-// awaitedBy returns the replicas that must be in sync before the controller completes a reassignment.
+// awaitedBy returns the replicas that must be in sync before the controller completes a
+// reassignment.
 func awaitedBy(r *metadata.Reassignment) []kafka.BrokerID {
 	if len(r.Target) < len(r.Original) {
 		return r.Target
@@ -216,7 +221,8 @@ func whyStill(c Cluster, cfg *config.Config, tp kafka.TopicPartition, id kafka.B
 	return ""
 }
 
-// hasSpare reports whether a broker outside the target of the partition's reassignment can take a replica.
+// hasSpare reports whether a broker outside the target of the partition's reassignment can take a
+// replica.
 func (c *Cluster) hasSpare(tp kafka.TopicPartition) bool {
 	target := c.Image.Partition(tp).Reassignment.Target
 	for b := range c.Image.Brokers() {
@@ -248,8 +254,8 @@ func (t Throttle) String() string {
 	return ""
 }
 
-// Duration returns how long the moves of a plan take at the limits of the brokers that send and receive. While clients write little,
-// automatic limits allow more.
+// Duration returns how long the moves of a plan take at the limits of the brokers that send and
+// receive. While clients write little, automatic limits allow more.
 func (b *Balancer) Duration(c Cluster, plan Plan) time.Duration {
 	sent, received := map[kafka.BrokerID]int64{}, map[kafka.BrokerID]int64{}
 	for _, m := range plan.Moves {

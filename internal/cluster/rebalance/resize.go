@@ -9,7 +9,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Resize plans the moves that give each partition of a topic the given number of replicas. New replicas are placed as in [Make]. The first replicas to be removed are on leaving brokers, out of sync, in a rack with another replica, or on the fullest brokers.
+// Resize plans the moves that give each partition of a topic the given number of replicas. New
+// replicas are placed as in [Make]. The first replicas to be removed are on leaving brokers, out of
+// sync, in a rack with another replica, or on the fullest brokers.
 func Resize(c Cluster, topic *metadata.Topic, replicas int) (Plan, error) {
 	p := newPlanner(c)
 	for _, part := range p.partitions {

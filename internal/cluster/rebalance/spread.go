@@ -22,7 +22,8 @@ func (p *planner) topics() iter.Seq[[]*partition] {
 	}
 }
 
-// spreadTopic evens out a topic's replicas over the brokers that take replicas, if one broker has many more than another.
+// spreadTopic evens out a topic's replicas over the brokers that take replicas, if one broker has
+// many more than another.
 func (p *planner) spreadTopic(partitions []*partition) {
 	spread := partitions[0].spread
 	if slices.Max(spread) <= spreadMin {
@@ -40,7 +41,8 @@ func (p *planner) spreadTopic(partitions []*partition) {
 
 func smallestFirst(a, b *partition) int { return cmp.Compare(a.bytes, b.bytes) }
 
-// crowdedTopicFirst orders by how many replicas of the topic the donor has, then the smallest partition first.
+// crowdedTopicFirst orders by how many replicas of the topic the donor has, then the smallest
+// partition first.
 func crowdedTopicFirst(a, b *partition, from *broker) int {
 	return cmp.Or(cmp.Compare(b.spread[from.index], a.spread[from.index]), smallestFirst(a, b))
 }
@@ -50,7 +52,8 @@ func harmless(part *partition, from, to *broker) bool {
 	return part.spread[from.index] > part.spread[to.index] && !overfills(from, to, part.bytes)
 }
 
-// extremes returns the greatest and the least broker under compare, among the brokers that counts accepts; nil if there are none.
+// extremes returns the greatest and the least broker under compare, among the brokers that counts
+// accepts; nil if there are none.
 func (p *planner) extremes(counts func(*broker) bool, compare func(a, b *broker) int) (most, least *broker) {
 	for _, b := range p.brokers {
 		if !counts(b) {
@@ -66,12 +69,15 @@ func (p *planner) extremes(counts func(*broker) bool, compare func(a, b *broker)
 	return most, least
 }
 
-// overfills reports whether a move would fill a disk beyond a settled level although the source's disk is emptier.
+// overfills reports whether a move would fill a disk beyond a settled level although the source's
+// disk is emptier.
 func overfills(from, to *broker, bytes int64) bool {
 	return to.crowded(bytes) && (from.capacity == 0 || (to.used+bytes)*100/to.capacity > from.used*100/from.capacity+1)
 }
 
-// uneven reports whether most or least is more than percent off the mean, and the two differ by more than that margin and by more than allowed. Racks of different sizes may keep both counts off the mean.
+// uneven reports whether most or least is more than percent off the mean, and the two differ by
+// more than that margin and by more than allowed. Racks of different sizes may keep both counts off
+// the mean.
 func uneven(most, least, mean, percent, allowed int) bool {
 	margin := mean * percent / 100
 	return max(most-mean, mean-least) > margin && most-least > max(allowed, margin)
@@ -100,8 +106,8 @@ func (p *planner) spreadReplicas() {
 	})
 }
 
-// spreadDisks moves replicas from fuller to emptier disks, in percent, if the disks differ much. The number of replicas may become as
-// uneven as the earlier goals allow.
+// spreadDisks moves replicas from fuller to emptier disks, in percent, if the disks differ much.
+// The number of replicas may become as uneven as the earlier goals allow.
 func (p *planner) spreadDisks() {
 	mean := p.meanReplicas()
 	fullness := func(b *broker) int64 { return b.used * 100 / max(1, b.capacity) }
@@ -125,7 +131,8 @@ func (p *planner) spreadDisks() {
 	})
 }
 
-// rangeAfter returns the lowest and the highest value of count among the brokers that take replicas, after one replica has moved between the given brokers.
+// rangeAfter returns the lowest and the highest value of count among the brokers that take
+// replicas, after one replica has moved between the given brokers.
 func (p *planner) rangeAfter(from, to *broker, count func(*broker) int) (least, most int) {
 	least, most = count(from)-1, count(to)+1
 	for _, b := range p.brokers {

@@ -60,7 +60,8 @@ func randomShape(rng *rand.Rand) shape {
 	return s
 }
 
-// TestBrokersOfARackAreEven: no rack is lost by a move within one, so nothing excuses a difference there.
+// TestBrokersOfARackAreEven: no rack is lost by a move within one, so nothing excuses a difference
+// there.
 func TestBrokersOfARackAreEven(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 2))
@@ -93,7 +94,8 @@ func TestBrokersOfARackAreEven(t *testing.T) {
 	}
 }
 
-// TestPlansConverge carries out a few moves of each plan, as the balancer does, until none is left. The cluster never returns to an earlier state.
+// TestPlansConverge carries out a few moves of each plan, as the balancer does, until none is left.
+// The cluster never returns to an earlier state.
 func TestPlansConverge(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 3))

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Keys that limit the replication to replicas that are not in sync. The last four are Kafka's (KIP-73); `kafka-reassign-partitions.sh`
-// sets and deletes them.
+// Keys that limit the replication to replicas that are not in sync. The last four are Kafka's
+// (KIP-73); `kafka-reassign-partitions.sh` sets and deletes them.
 const (
 	RateKey              = "rebalance.bytes.per.second"
 	leaderRateKey        = "leader.replication.throttled.rate"
@@ -25,23 +25,28 @@ const (
 const (
 	// Unlimited is the rate of a replica without a limit.
 	Unlimited = int64(math.MaxInt64)
-	// Automatic is the rate that depends on how much producers write and on how long they wait for the disk. It is AutomaticRate or more as long as
-	// copies hardly delay producers, and there is no limit while producers write nothing. See package replication.
+	// Automatic is the rate that depends on how much producers write and on how long they wait for
+	// the disk. It is AutomaticRate or more as long as copies hardly delay producers, and there is
+	// no limit while producers write nothing. See package replication.
 	Automatic     = int64(-1)
 	AutomaticRate = int64(8 << 20)
 )
 
-// Throttle holds the limits on the replication to a replica that is not in sync, in bytes per second.
+// Throttle holds the limits on the replication to a replica that is not in sync, in bytes per
+// second.
 type Throttle struct {
 	Added bool // by a reassignment; otherwise the replica lags
-	// Moves is the shared limit of all added replicas that the leader's node sends to: a rate, Automatic or Unlimited.
+	// Moves is the shared limit of all added replicas that the leader's node sends to: a rate,
+	// Automatic or Unlimited.
 	Moves int64
-	// Leader is the shared limit of all throttled replicas that the leader's node sends to, and Follower the shared limit of all throttled replicas on the follower's node. If either is not Unlimited, Moves is Automatic or Unlimited.
+	// Leader is the shared limit of all throttled replicas that the leader's node sends to, and
+	// Follower the shared limit of all throttled replicas on the follower's node. If either is not
+	// Unlimited, Moves is Automatic or Unlimited.
 	Leader, Follower int64
 }
 
-// ThrottleOf returns the limits for one follower of a partition. A replica that is in sync has no limit, because producers wait for it: a
-// limit ends with the move.
+// ThrottleOf returns the limits for one follower of a partition. A replica that is in sync has no
+// limit, because producers wait for it: a limit ends with the move.
 func ThrottleOf(img *metadata.Image, c *config.Config, topic *metadata.Topic, p *metadata.Partition, follower kafka.BrokerID) Throttle {
 	t := Throttle{Moves: Unlimited, Leader: Unlimited, Follower: Unlimited}
 	if slices.Contains(p.ISR, follower) {
@@ -72,7 +77,8 @@ func listed(topic *metadata.Topic, key string, p *metadata.Partition, replica ka
 	return strings.TrimSpace(list) == "*" || slices.Contains(config.SplitList(list), want)
 }
 
-// rateOf returns a broker's value of a key. In order of precedence, the sources are the broker's dynamic value, the value for all brokers, the value given at start, and the default.
+// rateOf returns a broker's value of a key. In order of precedence, the sources are the broker's
+// dynamic value, the value for all brokers, the value given at start, and the default.
 func rateOf(img *metadata.Image, c *config.Config, key string, broker kafka.BrokerID) int64 {
 	for _, name := range []string{strconv.Itoa(int(broker)), ""} {
 		if rate, ok := parseRate(img.Config(metadata.Resource{Type: metadata.BrokerResource, Name: name})[key]); ok {
@@ -91,8 +97,8 @@ func parseRate(value string) (int64, bool) {
 	return rate, err == nil
 }
 
-// Senders returns the number of brokers that send to throttled replicas of a broker which are not in sync. These senders share the broker's
-// follower.replication.throttled.rate.
+// Senders returns the number of brokers that send to throttled replicas of a broker which are not
+// in sync. These senders share the broker's follower.replication.throttled.rate.
 func Senders(img *metadata.Image, follower kafka.BrokerID) int {
 	senders := map[kafka.BrokerID]bool{}
 	for topic := range img.Topics() {

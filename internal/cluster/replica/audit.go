@@ -10,8 +10,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// auditMax is the time for which a request for an audit is valid. Without a limit, a request that nobody has removed would start an audit after each
-// restart.
+// auditMax is the time for which a request for an audit is valid. Without a limit, a request that
+// nobody has removed would start an audit after each restart.
 const auditMax = 24 * time.Hour
 
 // auditNow starts a requested audit, unless it was started before.
@@ -73,7 +73,8 @@ type Audit struct {
 	Repaired  time.Time // the last repair; zero if there was none
 	Repairs   int
 	SetAside  bool // damaged files are kept until the replica is in sync
-	// Compared lists the results for the other replicas, sorted, if this node led the partition at its last scrub.
+	// Compared lists the results for the other replicas, sorted, if this node led the partition at
+	// its last scrub.
 	Compared []Comparison
 }
 

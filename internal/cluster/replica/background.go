@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// background runs jobs for which a partition cannot wait. Each job of a partition is queued at most once. The goroutines are
-// limited and end when the queue is empty. At most half of them run jobs that wait for the disk, so that requests to the controller
-// are not delayed.
+// background runs jobs for which a partition cannot wait. Each job of a partition is queued at most
+// once. The goroutines are limited and end when the queue is empty. At most half of them run jobs
+// that wait for the disk, so that requests to the controller are not delayed.
 type background struct {
 	ctx     context.Context // ends with the manager
 	workers int
@@ -98,7 +98,8 @@ func (b *background) work() {
 	}
 }
 
-// take returns the next job, or false if the goroutine has to end: the goroutine that finishes a disk job continues with the next.
+// take returns the next job, or false if the goroutine has to end: the goroutine that finishes a
+// disk job continues with the next.
 func (b *background) take() (j job, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

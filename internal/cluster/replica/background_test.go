@@ -17,7 +17,8 @@ type hungDisk struct{ testDisk }
 
 func (d *hungDisk) Scrub() error { time.Sleep(time.Hour); return nil }
 
-// Requests to the controller do not wait for disk jobs, however many there are, and all jobs are eventually done.
+// Requests to the controller do not wait for disk jobs, however many there are, and all jobs are
+// eventually done.
 func TestProposalsDoNotWaitForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const workers, partitions = 8, 50

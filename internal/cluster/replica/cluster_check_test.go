@@ -91,8 +91,8 @@ func (r *testReplica) hasDurable(a Appended) bool {
 	return b != nil && b.LeaderEpoch() == a.LeaderEpoch && r.disk.DurableEnd() > a.BaseOffset
 }
 
-// ownedAppend is an append that was durable on a replica before a move added that replica again. A leader that did not know of the move may have
-// counted it.
+// ownedAppend is an append that was durable on a replica before a move added that replica again. A
+// leader that did not know of the move may have counted it.
 type ownedAppend struct {
 	broker kafka.BrokerID
 	epoch  kafka.LeaderEpoch
@@ -161,7 +161,8 @@ func (c *testCluster) converged() {
 	}
 }
 
-// same checks that all replicas have the committed latest values and know the leader epoch of every offset.
+// same checks that all replicas have the committed latest values and know the leader epoch of every
+// offset.
 func (c *testCluster) same(fail func(string, ...any)) {
 	start := kafka.Offset(0)
 	for _, r := range c.nodes {

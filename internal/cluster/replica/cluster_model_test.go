@@ -12,25 +12,28 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// TestClusterModel draws histories of elections, fencing, power losses, missing responses, log starts and slow streams. After every
-// step it checks that acknowledged records are on the disk of every electable replica, that no offset below a high watermark is
-// reused, and that no committed record is truncated. In the end all replicas are equal.
+// TestClusterModel draws histories of elections, fencing, power losses, missing responses, log
+// starts and slow streams. After every step it checks that acknowledged records are on the disk of
+// every electable replica, that no offset below a high watermark is reused, and that no committed
+// record is truncated. In the end all replicas are equal.
 func TestClusterModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { runClusterModel(t, variant{}) })
 }
 
-// TestClusterModelCompacted also lets replicas compact and reset. In the end all have the same latest values, whatever gaps and
-// missing deletions they were replicated from.
+// TestClusterModelCompacted also lets replicas compact and reset. In the end all have the same
+// latest values, whatever gaps and missing deletions they were replicated from.
 func TestClusterModelCompacted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { runClusterModel(t, variant{compacted: true}) })
 }
 
-// TestClusterModelUnclean adds elections outside the in-sync set: records are lost, but all replicas agree in the end.
+// TestClusterModelUnclean adds elections outside the in-sync set: records are lost, but all
+// replicas agree in the end.
 func TestClusterModelUnclean(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { runClusterModel(t, variant{unclean: true}) })
 }
 
-// TestClusterModelMoving begins while a move has added a replica, which must not count for min.insync.replicas.
+// TestClusterModelMoving begins while a move has added a replica, which must not count for
+// min.insync.replicas.
 func TestClusterModelMoving(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { runClusterModel(t, variant{moving: true}) })
 }
@@ -175,7 +178,8 @@ func (c *testCluster) move(r *testReplica) {
 	}
 }
 
-// leaveAndReturn removes a replica and adds it again. The leader sees both changes, the replica only the result.
+// leaveAndReturn removes a replica and adds it again. The leader sees both changes, the replica
+// only the result.
 func (c *testCluster) leaveAndReturn(r *testReplica) {
 	if c.meta.Leader == r.id || c.meta.Reassignment != nil {
 		return

@@ -20,8 +20,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// testCluster is one partition with a replica on each of three nodes, a minimal controller, and streams that advance when the test
-// says so, all in one goroutine.
+// testCluster is one partition with a replica on each of three nodes, a minimal controller, and
+// streams that advance when the test says so, all in one goroutine.
 type testCluster struct {
 	t         fatal
 	now       time.Time
@@ -222,7 +222,8 @@ func (c *testCluster) fence(id kafka.BrokerID) {
 	})
 }
 
-// restart loses what is not durable, and registers the broker again, which starts new epochs where it leads.
+// restart loses what is not durable, and registers the broker again, which starts new epochs where
+// it leads.
 func (c *testCluster) restart(id kafka.BrokerID, minInsync int32) {
 	r := c.node(id)
 	for _, other := range c.nodes { // its connections end
@@ -389,7 +390,8 @@ func TestClusterReplicates(t *testing.T) {
 	c.converged()
 }
 
-// A follower that is removed and added again may see only the result. It must follow again, because the leader has forgotten its progress.
+// A follower that is removed and added again may see only the result. It must follow again, because
+// the leader has forgotten its progress.
 func TestReplicaReturnsUnnoticed(t *testing.T) {
 	c := newTestCluster(t, 2)
 	c.node(1).append()
@@ -400,7 +402,8 @@ func TestReplicaReturnsUnnoticed(t *testing.T) {
 	c.converged()
 }
 
-// An append that was admitted before leadership ended is rejected afterwards. If the same broker leads the next epoch, it belongs to that one.
+// An append that was admitted before leadership ended is rejected afterwards. If the same broker
+// leads the next epoch, it belongs to that one.
 func TestNoAppendOfAnOldEpoch(t *testing.T) {
 	for _, next := range []kafka.BrokerID{1, 2, kafka.NoLeader} {
 		c := newTestCluster(t, 1)

@@ -21,12 +21,15 @@ type Committed struct {
 	codecs  *record.Codecs
 }
 
-// remotePoll is how often a read that waits for the bucket checks again without a signal: after a failed download.
+// remotePoll is how often a read that waits for the bucket checks again without a signal: after a
+// failed download.
 const remotePoll = time.Second
 
-// ReadCommitted returns record batches from an offset on, below the last stable offset: from this node's files or from the bucket, with
-// at most maxBytes, but at least one batch. Any replica can be read. ReadCommitted waits for downloads, not for new records: at the end there
-// are no batches, and Next is from; Watch signals more. The errors are the same as for Fetch, OFFSET_OUT_OF_RANGE below LogStart included.
+// ReadCommitted returns record batches from an offset on, below the last stable offset: from this
+// node's files or from the bucket, with at most maxBytes, but at least one batch. Any replica can
+// be read. ReadCommitted waits for downloads, not for new records: at the end there are no batches,
+// and Next is from; Watch signals more. The errors are the same as for Fetch, OFFSET_OUT_OF_RANGE
+// below LogStart included.
 func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxBytes int) (Committed, error) {
 	wake := make(chan struct{}, 1)
 	for {
@@ -52,8 +55,9 @@ func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxByt
 	}
 }
 
-// Records returns the records from the requested offset on, without control records and records of aborted transactions. It verifies each
-// batch, and ends after an error. The records may refer to Batches.
+// Records returns the records from the requested offset on, without control records and records of
+// aborted transactions. It verifies each batch, and ends after an error. The records may refer to
+// Batches.
 func (c *Committed) Records() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		aborted := map[kafka.ProducerID][]log.AbortedTransaction{}

@@ -12,18 +12,22 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// After the scrub has verified the checksums of a led partition, its leader compares the committed records with those of the other in-sync
-// replicas. Each node contributes the headers of its batches, which have the CRCs of their records.
+// After the scrub has verified the checksums of a led partition, its leader compares the committed
+// records with those of the other in-sync replicas. Each node contributes the headers of its
+// batches, which have the CRCs of their records.
 //
-// Compaction removes records on each replica at another time, so ranges in which a replica was compacted are not compared. In topics that are
-// compacted, missing records do not count as lost for the same reason.
+// Compaction removes records on each replica at another time, so ranges in which a replica was
+// compacted are not compared. In topics that are compacted, missing records do not count as lost
+// for the same reason.
 
 const (
 	// compareBatches is the number of batches that are compared at once.
 	compareBatches = 4096
-	// compactedBatches replaces compareBatches for compacted topics, where one compacted batch excludes its whole range from the comparison.
+	// compactedBatches replaces compareBatches for compacted topics, where one compacted batch
+	// excludes its whole range from the comparison.
 	compactedBatches = 64
-	// compareHeaderBytes is the cost of reading the header of a large batch, for the rate of the scrub.
+	// compareHeaderBytes is the cost of reading the header of a large batch, for the rate of the
+	// scrub.
 	compareHeaderBytes = 4 << 10
 	// compareTimeout limits a request to another broker.
 	compareTimeout = 30 * time.Second
@@ -185,7 +189,8 @@ func (c *comparison) chunk(own copied) error {
 	if len(differ) == 0 {
 		return nil
 	}
-	// A base offset or a leader epoch that changed on the disk looks like another batch. The followers have already verified their copies.
+	// A base offset or a leader epoch that changed on the disk looks like another batch. The
+	// followers have already verified their copies.
 	if err := c.log.VerifyRange(own.from, own.to); err != nil {
 		c.p.scrubIfCorrupt(err)
 		return err
@@ -193,7 +198,8 @@ func (c *comparison) chunk(own copied) error {
 	return c.settle(own, differ)
 }
 
-// ask requests another replica's batches in the range of own. If retention has moved its log start, the range of own is reduced to match.
+// ask requests another replica's batches in the range of own. If retention has moved its log start,
+// the range of own is reduced to match.
 func (c *comparison) ask(id kafka.BrokerID, own *copied, action compareAction) (copied, error) {
 	for {
 		q := compareRequest{action: action, id: c.p.id, epoch: c.epoch, from: own.from, to: own.to}

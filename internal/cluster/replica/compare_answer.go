@@ -114,7 +114,8 @@ func decodeCopied(b []byte) (c copied, err error) {
 	return c, nil
 }
 
-// Compare answers a leader that compares its replica with this node's, or a replica that is damaged.
+// Compare answers a leader that compares its replica with this node's, or a replica that is
+// damaged.
 func (m *Manager) Compare(_ context.Context, body []byte) ([]byte, error) {
 	q, err := decodeCompareRequest(body)
 	if err != nil {

@@ -17,7 +17,8 @@ type copied struct {
 	sum     [32]byte // the digest, as received
 }
 
-// difference returns the offsets between the common start and the common end of two copies of a range.
+// difference returns the offsets between the common start and the common end of two copies of a
+// range.
 func difference(a, b *copied) (first, end kafka.Offset) {
 	n := 0
 	first, end = max(a.from, b.from), min(a.to, b.to)
@@ -33,11 +34,13 @@ func difference(a, b *copied) (first, end kafka.Offset) {
 	return first, max(end, first+1)
 }
 
-// wrongCopies returns the brokers that have wrong records at an offset, where the copies begin to differ, and the reason; none if that
-// cannot be known. replicas is the number of replicas, including those that could not be asked.
+// wrongCopies returns the brokers that have wrong records at an offset, where the copies begin to
+// differ, and the reason; none if that cannot be known. replicas is the number of replicas,
+// including those that could not be asked.
 //
-// Missing records were lost: only compaction removes records between others. Of two records, the record of the later leader epoch is right, because a
-// leader has all records committed before its epoch, and its followers truncate the others. Within an epoch the majority decides.
+// Missing records were lost: only compaction removes records between others. Of two records, the
+// record of the later leader epoch is right, because a leader has all records committed before its
+// epoch, and its followers truncate the others. Within an epoch the majority decides.
 func wrongCopies(copies []copied, at kafka.Offset, replicas int) (wrong []kafka.BrokerID, why string) {
 	var missing, older, fewer []kafka.BrokerID
 	votes := map[log.Fingerprint]int{}

@@ -121,8 +121,9 @@ func numbered(at kafka.Offset, epoch kafka.LeaderEpoch, records int, value strin
 	return batch
 }
 
-// TestReplicasAreCompared changes, drops or keeps a batch in one of several replicas. The comparison finds exactly the wrong copy, unless that
-// cannot be known; then all copies stay. Equal replicas never count as different, wherever their segments end.
+// TestReplicasAreCompared changes, drops or keeps a batch in one of several replicas. The
+// comparison finds exactly the wrong copy, unless that cannot be known; then all copies stay. Equal
+// replicas never count as different, wherever their segments end.
 func TestReplicasAreCompared(t *testing.T) {
 	topic := config.Default().Topic
 	topic.SegmentBytes = 4 << 10
@@ -204,7 +205,8 @@ func TestMissingRecordsAreFound(t *testing.T) {
 	}
 }
 
-// Compaction runs on each replica at another time. Records that are missing because of it are no damage, but changed ones are found elsewhere.
+// Compaction runs on each replica at another time. Records that are missing because of it are no
+// damage, but changed ones are found elsewhere.
 func TestCompactedReplicas(t *testing.T) {
 	topic := config.Default().Topic
 	topic.CleanupPolicy = config.CleanupPolicy{Compact: true}
@@ -248,7 +250,8 @@ func TestCompactedReplicas(t *testing.T) {
 	}
 }
 
-// TestCompareFormats compares the messages between nodes with docs/internals/format/peer.md, byte for byte.
+// TestCompareFormats compares the messages between nodes with docs/internals/format/peer.md, byte
+// for byte.
 func TestCompareFormats(t *testing.T) {
 	q := compareRequest{action: markDamaged, id: testID, epoch: 3, from: 4, to: 1 << 33, first: 5, end: 6, sum: [32]byte{7, 31: 8}, reason: "why"}
 	got, err := decodeCompareRequest(golden.Check(t, "comparison request", q.encode()))

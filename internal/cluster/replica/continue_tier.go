@@ -11,7 +11,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// tierEnd holds the producer state that a log needs to continue at the end of a tier. Without that state, a retried batch would be stored twice.
+// tierEnd holds the producer state that a log needs to continue at the end of a tier. Without that
+// state, a retried batch would be stored twice.
 type tierEnd struct {
 	tier      metadata.Tier
 	since     time.Time // of the first read attempt, or of the last attempt that the bucket did not answer
@@ -20,13 +21,18 @@ type tierEnd struct {
 	producers []byte
 }
 
-// errReadingProducers means that a partition waits for the bucket. readProducers applies the metadata again.
+// errReadingProducers means that a partition waits for the bucket. readProducers applies the
+// metadata again.
 var errReadingProducers = errors.New("reading the state of the producers from the bucket")
 
-// producersLostAfter is how long a log waits for producer state that is missing from the bucket before continuing without it. In a replicated bucket, the state may arrive late.
+// producersLostAfter is how long a log waits for producer state that is missing from the bucket
+// before continuing without it. In a replicated bucket, the state may arrive late.
 const producersLostAfter = time.Minute
 
-// continueTier resets the log to the end of the tier if the log ends before that offset. This happens to a fork or restored topic, which begins there, and to a log that lost its end, for example after an unclean election. The records are in the bucket. A replica outside the in-sync set gets its state from the leader instead.
+// continueTier resets the log to the end of the tier if the log ends before that offset. This
+// happens to a fork or restored topic, which begins there, and to a log that lost its end, for
+// example after an unclean election. The records are in the bucket. A replica outside the in-sync
+// set gets its state from the leader instead.
 func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) error {
 	end := p.disk.LogEnd()
 	follows := m.Tier == nil || m.Leader != p.node.broker && !slices.Contains(m.ISR, p.node.broker)
@@ -60,8 +66,8 @@ func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) err
 	return nil
 }
 
-// producersOf returns the state of the producers at the end of a tier. The first call only begins to read it, because the metadata of other partitions
-// must not wait for the bucket.
+// producersOf returns the state of the producers at the end of a tier. The first call only begins
+// to read it, because the metadata of other partitions must not wait for the bucket.
 func (p *Partition) producersOf(t *metadata.Tier) ([]byte, error) {
 	if t.Empty() || p.node.remote == nil || p.forked(t) {
 		return nil, nil
@@ -80,7 +86,8 @@ func (p *Partition) producersOf(t *metadata.Tier) ([]byte, error) {
 	return e.producers, nil
 }
 
-// forked reports whether the tier ends with records of another topic: producers begin anew in a fork.
+// forked reports whether the tier ends with records of another topic: producers begin anew in a
+// fork.
 func (p *Partition) forked(t *metadata.Tier) bool {
 	topic := p.node.metadata.Image().TopicByID(p.id.Topic)
 	return topic != nil && t.Generation == 0 && slices.ContainsFunc(topic.Shares, func(s metadata.Share) bool {

@@ -21,7 +21,8 @@ type unreadable struct {
 
 func (r *unreadable) Producers(context.Context, RemoteLog) ([]byte, error) { return nil, r.err }
 
-// A log that continues at the end of the tier waits for the bucket to read the state of the producers. If the bucket has lost it, it continues after a while.
+// A log that continues at the end of the tier waits for the bucket to read the state of the
+// producers. If the bucket has lost it, it continues after a while.
 func TestContinueTierWithoutProducers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, n, r := newMemDisk(), testNode(1), &unreadable{err: kafka.ErrKafkaStorageError.With("away")}
@@ -54,7 +55,8 @@ func TestContinueTierWithoutProducers(t *testing.T) {
 	})
 }
 
-// A replica that leaves the in-sync set while it waits for the bucket gets everything from its leader instead.
+// A replica that leaves the in-sync set while it waits for the bucket gets everything from its
+// leader instead.
 func TestContinueTierAsFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := testNode(1)

@@ -11,7 +11,12 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A damaged replica must not be elected. [Manager.Damaged] reports the replica, and the controller removes it from the in-sync set, unless it is the last member. Then the damaged ranges are mended from other replicas (mend.go). If that is impossible, the leader verifies the records that a truncation would remove, and the replica is truncated below the damage and follows again. The replica is reported until it has recovered its former end: until then the leader may propose it for the in-sync set because of old acknowledgements, and the controller must reject the proposal.
+// A damaged replica must not be elected. [Manager.Damaged] reports the replica, and the controller
+// removes it from the in-sync set, unless it is the last member. Then the damaged ranges are mended
+// from other replicas (mend.go). If that is impossible, the leader verifies the records that a
+// truncation would remove, and the replica is truncated below the damage and follows again. The
+// replica is reported until it has recovered its former end: until then the leader may propose it
+// for the in-sync set because of old acknowledgements, and the controller must reject the proposal.
 
 // onDamaged is called by the store when it has found damaged bytes.
 func (p *Partition) onDamaged() {
@@ -35,11 +40,13 @@ const (
 	// repairRetry and repairRetryMax bound the delay before a failed repair is retried.
 	repairRetry    = 5 * time.Second
 	repairRetryMax = 10 * time.Minute
-	// repairIdle is the delay as a multiple of the failed attempt's duration, because the attempt may have made the leader read its log.
+	// repairIdle is the delay as a multiple of the failed attempt's duration, because the attempt
+	// may have made the leader read its log.
 	repairIdle = 10
 )
 
-// checkDamage is called regularly. Other replicas may have returned, or retention may have deleted the damage.
+// checkDamage is called regularly. Other replicas may have returned, or retention may have deleted
+// the damage.
 func (p *Partition) checkDamage(now time.Time) {
 	if !p.damaged.Load() {
 		return
@@ -142,8 +149,8 @@ func (p *Partition) endDamage(repaired bool) {
 	p.node.damageChanged()
 }
 
-// cutDamage truncates the log below a damaged range by calling cut, provided that the replica still follows the leader and is neither in the in-sync set nor eligible
-// to lead.
+// cutDamage truncates the log below a damaged range by calling cut, provided that the replica still
+// follows the leader and is neither in the in-sync set nor eligible to lead.
 func (p *Partition) cutDamage(leader kafka.BrokerID, epoch kafka.LeaderEpoch, d log.Damage, cut func() error) error {
 	if p.order(epoch) != nil {
 		return nil
@@ -173,8 +180,8 @@ func (p *Partition) cutDamage(leader kafka.BrokerID, epoch kafka.LeaderEpoch, d 
 	return nil
 }
 
-// refill is the repair of a truncated replica. It is complete once the former durable end is reached again, or in another leader
-// epoch, in which the old acknowledgements no longer count.
+// refill is the repair of a truncated replica. It is complete once the former durable end is
+// reached again, or in another leader epoch, in which the old acknowledgements no longer count.
 type refill struct {
 	active bool
 	epoch  kafka.LeaderEpoch
@@ -201,7 +208,8 @@ func (p *Partition) repairIfDamaged() {
 	}
 }
 
-// checkAside deletes the files that the store set aside, once the leader has confirmed that the replica is complete again.
+// checkAside deletes the files that the store set aside, once the leader has confirmed that the
+// replica is complete again.
 func (p *Partition) checkAside() {
 	if !p.disk.Aside() || p.damaged.Load() {
 		return
@@ -229,7 +237,8 @@ func (p *Partition) scrub() {
 	}
 }
 
-// Damaged returns the replicas of this node with damaged bytes, sorted. It never blocks. Options.DamageChanged reports changes.
+// Damaged returns the replicas of this node with damaged bytes, sorted. It never blocks.
+// Options.DamageChanged reports changes.
 func (m *Manager) Damaged() []kafka.TopicPartition {
 	if m.node.damaged.Load() == 0 { // avoids visiting thousands of partitions for each heartbeat
 		return nil

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// storage is the part of *store.Store that the manager uses, and disk the part of *store.Partition that a partition uses. Tests replace both.
+// storage is the part of *store.Store that the manager uses, and disk the part of *store.Partition
+// that a partition uses. Tests replace both.
 type storage interface {
 	create(id kafka.TopicPartition, c config.Topic) (disk, error)
 	reconfigure(id kafka.TopicPartition, c config.Topic)
@@ -90,7 +91,8 @@ func (o onStore) partitions() []kafka.TopicPartition {
 	return ids
 }
 
-// diskError maps an epoch that the store rejected as old to NOT_LEADER_OR_FOLLOWER, because another broker leads.
+// diskError maps an epoch that the store rejected as old to NOT_LEADER_OR_FOLLOWER, because another
+// broker leads.
 func diskError(err error) error {
 	if errors.Is(err, log.ErrNotAtEnd) {
 		return kafka.ErrNotLeaderOrFollower.With("%v", err)

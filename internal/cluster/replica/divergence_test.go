@@ -60,9 +60,9 @@ func drawTail(t *rapid.T, label string, l []kafka.LeaderEpoch, epochs []kafka.Le
 	return l
 }
 
-// TestDivergence draws two logs with a common prefix, which includes all committed records. They diverge in epochs of their own,
-// except that one of them may continue the last common epoch. The follower must end with exactly the common prefix, and never have
-// less.
+// TestDivergence draws two logs with a common prefix, which includes all committed records. They
+// diverge in epochs of their own, except that one of them may continue the last common epoch. The
+// follower must end with exactly the common prefix, and never have less.
 func TestDivergence(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		common := drawTail(t, "common", nil, []kafka.LeaderEpoch{0, 1, 2, 3})

@@ -1,31 +1,38 @@
-// Package replica implements the partitions of which this node has a replica: who leads them, which replicas are in sync, and up to
-// which offset records are committed.
+// Package replica implements the partitions of which this node has a replica: who leads them, which
+// replicas are in sync, and up to which offset records are committed.
 //
-// [Manager] follows the metadata and creates, reconfigures and deletes partitions accordingly. [Partition] is what the API and the
-// coordinators use: append, wait until records are durable or committed, read, and watch for more. [Streams], implemented by
-// package replication, replicates records: a leader decides how a follower continues and reads for it (partition_sessions.go); a
+// [Manager] follows the metadata and creates, reconfigures and deletes partitions accordingly.
+// [Partition] is what the API and the coordinators use: append, wait until records are durable or
+// committed, read, and watch for more. [Streams], implemented by package replication, replicates
+// records: a leader decides how a follower continues and reads for it (partition_sessions.go); a
 // follower appends, truncates and resets its log as its leader requests (follower.go).
 //
-// The store owns what is on disk and the order of appends. A Partition owns leadership, sessions, the in-sync set, the high
-// watermark and the requests that wait for it, all under one mutex that is never held over I/O. Changes that a leader requests of
-// its follower's log are ordered against changes of leadership by a slot (Partition.ordered). The decisions are pure
-// functions: watermark.go, isr.go, compareLogs and truncationOffset.
+// The store owns what is on disk and the order of appends. A Partition owns leadership, sessions,
+// the in-sync set, the high watermark and the requests that wait for it, all under one mutex that
+// is never held over I/O. Changes that a leader requests of its follower's log are ordered against
+// changes of leadership by a slot (Partition.ordered). The decisions are pure functions:
+// watermark.go, isr.go, compareLogs and truncationOffset.
 //
 // Invariants:
 //
-//   - A leader's high watermark is the lowest durable end offset over the maximal in-sync set (committed and proposed members),
-//     including the local disk. It stalls while the committed set is below min.insync.replicas (KIP-966). A follower's high
-//     watermark is its leader's, but at most its own durable end. While the process runs it moves backwards only when a replica
+//   - A leader's high watermark is the lowest durable end offset over the maximal in-sync set
+//     (committed and proposed members), including the local disk. It stalls while the committed set
+//     is below min.insync.replicas (KIP-966). A follower's high watermark is its leader's, but at
+//     most its own durable end. While the process runs it moves backwards only when a replica
 //     outside the in-sync set resets its log, or after an unclean election.
-//   - A leader appends only after the start of its epoch is durable. Once a partition follows, or leads in another epoch, the store
-//     rejects appends of older epochs.
-//   - An acknowledgement counts only in the session of its Follow, and a session only in one leader epoch.
-//   - At most one change of the in-sync set is outstanding. Its members count until the image shows a newer partition epoch or the
-//     first attempt is rejected. If a response is missing, the leader proposes the current set on the same base, which makes the
-//     image change in either case.
-//   - A log is truncated where its leader epochs diverge from the leader's (KIP-101, KIP-279), never by the high watermark.
-//     Committed records are not truncated, and a member of the in-sync set does not reset its log.
+//   - A leader appends only after the start of its epoch is durable. Once a partition follows, or
+//     leads in another epoch, the store rejects appends of older epochs.
+//   - An acknowledgement counts only in the session of its Follow, and a session only in one leader
+//     epoch.
+//   - At most one change of the in-sync set is outstanding. Its members count until the image shows
+//     a newer partition epoch or the first attempt is rejected. If a response is missing, the
+//     leader proposes the current set on the same base, which makes the image change in either
+//     case.
+//   - A log is truncated where its leader epochs diverge from the leader's (KIP-101, KIP-279),
+//     never by the high watermark. Committed records are not truncated, and a member of the in-sync
+//     set does not reset its log.
 //   - A waiting request is answered only for the leader epoch in which its records were appended.
 //
-// Start reading at partition.go, then watermark.go, isr.go, partition_sessions.go, follower.go and manager.go.
+// Start reading at partition.go, then watermark.go, isr.go, partition_sessions.go, follower.go and
+// manager.go.
 package replica

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Expired counts records that were older than the topic's retention when clients produced them. They are acknowledged, as in Kafka,
-// and soon deleted.
+// Expired counts records that were older than the topic's retention when clients produced them.
+// They are acknowledged, as in Kafka, and soon deleted.
 type Expired struct {
 	Records   int64 // since the node started; the other fields describe the last record
 	Time      time.Time

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// A producer that sends timestamps in seconds instead of milliseconds loses its records to retention. The node logs it.
+// A producer that sends timestamps in seconds instead of milliseconds loses its records to
+// retention. The node logs it.
 func TestRecordsOlderThanTheRetention(t *testing.T) {
 	p, _ := newTestPartition(t, 1)
 	var log strings.Builder

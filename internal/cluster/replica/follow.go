@@ -17,8 +17,8 @@ import (
 // batchesMax is the number of event batches that are applied together.
 const batchesMax = 256
 
-// follow is the manager's loop. It takes the available batches, applies the newest image to the partitions that they affect, and
-// publishes the offset of that image.
+// follow is the manager's loop. It takes the available batches, applies the newest image to the
+// partitions that they affect, and publishes the offset of that image.
 func (m *Manager) follow(cursor *metadata.Cursor) {
 	var next *metadata.Batch
 	swept := false
@@ -288,7 +288,8 @@ func (m *Manager) forget(id kafka.TopicPartition, moved bool) {
 	}
 }
 
-// remove deletes the files of a forgotten partition. If the node stops first, the next start deletes them.
+// remove deletes the files of a forgotten partition. If the node stops first, the next start
+// deletes them.
 func (m *Manager) remove(id kafka.TopicPartition) {
 	defer m.endRemoving(id)
 	if err := m.store.remove(m.ctx, id); err != nil && m.ctx.Err() == nil {
@@ -319,8 +320,10 @@ func (m *Manager) endRemoving(id kafka.TopicPartition) {
 	delete(m.mu.removing, id)
 }
 
-// sweep deletes partitions whose topic was deleted, or that moved to other brokers, while this node was down. The image may be old
-// after a start, so sweep waits for a barrier first. It lists the partitions before the barrier, because partitions created afterwards may be missing from the image.
+// sweep deletes partitions whose topic was deleted, or that moved to other brokers, while this node
+// was down. The image may be old after a start, so sweep waits for a barrier first. It lists the
+// partitions before the barrier, because partitions created afterwards may be missing from the
+// image.
 func (m *Manager) sweep() {
 	listed := m.store.partitions()
 	if err := m.o.Metadata.Barrier(m.ctx); err != nil {
@@ -405,7 +408,8 @@ func (m *Manager) reloadConfig(image *metadata.Image) {
 	m.auditNow(image, own[config.AuditKey])
 }
 
-// resolve returns the configuration of a partition. The default of min.insync.replicas depends on the number of brokers.
+// resolve returns the configuration of a partition. The default of min.insync.replicas depends on
+// the number of brokers.
 func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.Partition) config.Topic {
 	c, err := m.config.ResolveTopic(t.Config)
 	if err != nil {

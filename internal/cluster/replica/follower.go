@@ -14,9 +14,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// The follower's side of a replication session. Every method takes the leader epoch in which the caller follows, and returns
-// NOT_LEADER_OR_FOLLOWER if the partition no longer follows in it. Methods that change the log are ordered among themselves and
-// against changes of leadership.
+// The follower's side of a replication session. Every method takes the leader epoch in which the
+// caller follows, and returns NOT_LEADER_OR_FOLLOWER if the partition no longer follows in it.
+// Methods that change the log are ordered among themselves and against changes of leadership.
 
 // followed is the leader's state as last received. Guarded by Partition.mu.
 type followed struct {
@@ -24,7 +24,8 @@ type followed struct {
 	logStart      kafka.Offset
 }
 
-// startFollowing ends leadership in the store and starts replication. The caller holds the ordered slot.
+// startFollowing ends leadership in the store and starts replication. The caller holds the ordered
+// slot.
 func (p *Partition) startFollowing(m *metadata.Partition) {
 	p.disk.Follow(m.LeaderEpoch)
 	p.mu.Lock()
@@ -91,15 +92,17 @@ func (p *Partition) AckPosition(epoch kafka.LeaderEpoch) (durable, logStart kafk
 	return p.mu.progress.endOf(p.node.broker), p.disk.LogStart(), nil
 }
 
-// AppendFollower appends the leader's batches, which start at base, without waiting for the disk: Streams.Durable reports when the batches
-// are durable. The batches are checked and copied. On an error other than NOT_LEADER_OR_FOLLOWER the log cannot continue there or the
-// disk failed: follow again later. With hold, the caller must call Commit before it waits for anything else.
+// AppendFollower appends the leader's batches, which start at base, without waiting for the disk:
+// Streams.Durable reports when the batches are durable. The batches are checked and copied. On an
+// error other than NOT_LEADER_OR_FOLLOWER the log cannot continue there or the disk failed: follow
+// again later. With hold, the caller must call Commit before it waits for anything else.
 func (p *Partition) AppendFollower(epoch kafka.LeaderEpoch, base kafka.Offset, batches []byte, highWatermark, logStart kafka.Offset, hold bool) error {
 	write := func() (store.Result, error) { return p.disk.AppendReplicated(batches, hold) }
 	return p.replicated(p.replicate(epoch, base, batches, false, write), epoch, highWatermark, logStart)
 }
 
-// replicated applies the leader's offsets after an append that returned err, even after a storage error: a full disk needs the new log start to free space.
+// replicated applies the leader's offsets after an append that returned err, even after a storage
+// error: a full disk needs the new log start to free space.
 func (p *Partition) replicated(err error, epoch kafka.LeaderEpoch, highWatermark, logStart kafka.Offset) error {
 	if err != nil && !errors.Is(err, kafka.ErrKafkaStorageError) {
 		return err
@@ -107,12 +110,12 @@ func (p *Partition) replicated(err error, epoch kafka.LeaderEpoch, highWatermark
 	return cmp.Or(err, p.FollowerWatermark(epoch, highWatermark, logStart))
 }
 
-// Commit syncs the records appended with hold, for all partitions of this node. It waits for the disk unless a group commit is already
-// running.
+// Commit syncs the records appended with hold, for all partitions of this node. It waits for the
+// disk unless a group commit is already running.
 func (p *Partition) Commit() { p.disk.Commit() }
 
-// replicate checks records that the leader sent from offset from on, and appends them by calling write. With gaps, the first batch may
-// start later or be missing.
+// replicate checks records that the leader sent from offset from on, and appends them by calling
+// write. With gaps, the first batch may start later or be missing.
 func (p *Partition) replicate(epoch kafka.LeaderEpoch, from kafka.Offset, batches []byte, gaps bool, write func() (store.Result, error)) error {
 	if err := p.order(epoch); err != nil {
 		return err
@@ -130,7 +133,8 @@ func (p *Partition) replicate(epoch kafka.LeaderEpoch, from kafka.Offset, batche
 		return kafka.ErrOffsetOutOfRange.With("the log of %s-%d ends at offset %d, but its leader sent records from offset %d", p.topic, p.id.Partition, end, from)
 	}
 	if _, err = write(); errors.Is(err, log.ErrNotAtEnd) {
-		// As a leader, this node started an epoch at this offset and appended nothing. The records are of an older epoch.
+		// As a leader, this node started an epoch at this offset and appended nothing. The records
+		// are of an older epoch.
 		if err = p.disk.Truncate(context.Background(), end); err == nil {
 			_, err = write()
 		}
@@ -151,7 +155,8 @@ func (p *Partition) FollowerWatermark(epoch kafka.LeaderEpoch, highWatermark, lo
 	return nil
 }
 
-// advanceFollowerLocked moves a follower's high watermark to the leader's, but at most to its own durable end.
+// advanceFollowerLocked moves a follower's high watermark to the leader's, but at most to its own
+// durable end.
 func (p *Partition) advanceFollowerLocked() {
 	to := min(p.mu.followed.highWatermark, p.mu.progress.endOf(p.node.broker))
 	if to > p.mu.progress.highWatermark {
@@ -165,7 +170,9 @@ func (p *Partition) advanceFollowerLocked() {
 	}
 }
 
-// followLogStart raises the start of the files to the leader's, after retention or DeleteRecords on the leader. It syncs the log without blocking appends: records below the high watermark may be deleted no matter which broker leads.
+// followLogStart raises the start of the files to the leader's, after retention or DeleteRecords on
+// the leader. It syncs the log without blocking appends: records below the high watermark may be
+// deleted no matter which broker leads.
 func (p *Partition) followLogStart(ctx context.Context) {
 	p.mu.Lock()
 	to := min(p.mu.followed.logStart, p.mu.progress.highWatermark)
@@ -190,7 +197,9 @@ func (p *Partition) followLogStart(ctx context.Context) {
 	p.node.streams.Durable(p) // the leader may wait for the new log start
 }
 
-// awaitTier waits until this node's metadata show, like the leader's, which records below an offset are in the bucket. Otherwise a consumer that reads those records here would get OFFSET_OUT_OF_RANGE.
+// awaitTier waits until this node's metadata show, like the leader's, which records below an offset
+// are in the bucket. Otherwise a consumer that reads those records here would get
+// OFFSET_OUT_OF_RANGE.
 func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
 	if t := p.tier.Load(); t == nil && !p.Config().RemoteStorage || t != nil && to <= t.End {
 		return nil
@@ -203,7 +212,8 @@ func (p *Partition) awaitTier(ctx context.Context, to kafka.Offset) error {
 	return p.node.applied(ctx, p.node.metadata.Image().Offset())
 }
 
-// TruncateFollower truncates the log to the end of an epoch in the leader's log or in this log, whichever is lower. On return, the truncation is durable and the caller has to follow again.
+// TruncateFollower truncates the log to the end of an epoch in the leader's log or in this log,
+// whichever is lower. On return, the truncation is durable and the caller has to follow again.
 func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoch, to kafka.EpochOffset) error {
 	if err := p.order(epoch); err != nil {
 		return err
@@ -227,7 +237,8 @@ func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoc
 	return nil
 }
 
-// truncationOffset returns the new end of a follower's log. own is the follower's end of the largest epoch that is not above the leader's.
+// truncationOffset returns the new end of a follower's log. own is the follower's end of the
+// largest epoch that is not above the leader's.
 func truncationOffset(own, leaders kafka.EpochOffset, logEnd kafka.Offset) kafka.Offset {
 	cut := min(leaders.Offset, logEnd)
 	if own.Epoch != kafka.NoLeaderEpoch {
@@ -236,8 +247,8 @@ func truncationOffset(own, leaders kafka.EpochOffset, logEnd kafka.Offset) kafka
 	return max(cut, 0)
 }
 
-// checkTruncation rejects the truncation of committed records, unless an operator requested an unclean election or a power cut may have removed them
-// from all in-sync replicas.
+// checkTruncation rejects the truncation of committed records, unless an operator requested an
+// unclean election or a power cut may have removed them from all in-sync replicas.
 func (p *Partition) checkTruncation(to kafka.Offset) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -264,8 +275,8 @@ func (p *Partition) checkTruncation(to kafka.Offset) error {
 	return err
 }
 
-// electedOutside reports whether a leader after the epoch may have been elected from outside the in-sync set: from the eligible
-// replicas, or by an unclean election.
+// electedOutside reports whether a leader after the epoch may have been elected from outside the
+// in-sync set: from the eligible replicas, or by an unclean election.
 func electedOutside(m *metadata.Partition, after kafka.LeaderEpoch) bool {
 	for i, c := range m.History {
 		switch {
@@ -303,8 +314,8 @@ func (p *Partition) truncated() {
 	p.signalLocked()
 }
 
-// ResetFollower resets the log to r. On return, the reset is durable and the caller has to follow again. A member of the
-// in-sync set rejects the reset.
+// ResetFollower resets the log to r. On return, the reset is durable and the caller has to follow
+// again. A member of the in-sync set rejects the reset.
 func (p *Partition) ResetFollower(ctx context.Context, epoch kafka.LeaderEpoch, r log.ResetState) error {
 	if err := p.order(epoch); err != nil {
 		return err

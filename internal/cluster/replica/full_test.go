@@ -2,7 +2,8 @@ package replica
 
 import "testing"
 
-// TestFullFollowerDeletesRecords: it learns the leader's log start only with records, for which it has no space until it has deleted others.
+// TestFullFollowerDeletesRecords: it learns the leader's log start only with records, for which it
+// has no space until it has deleted others.
 func TestFullFollowerDeletesRecords(t *testing.T) {
 	c := newTestCluster(t, 2)
 	c.settle()

@@ -8,13 +8,16 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// Replicas compact independently, so the logs of a compacted topic hold the same latest values, but not the same bytes.
+// Replicas compact independently, so the logs of a compacted topic hold the same latest values, but
+// not the same bytes.
 //
-// The remaining batches do not show two facts, which are therefore sent with them (log.CompactedRange): where leader epochs started
-// whose first records were removed, and below which offset deletions may be missing. Otherwise a follower that returns after its
-// leader has removed a tombstone would keep the old value for ever, or a transaction whose marker was removed. Such a follower
-// resets. It is never in the in-sync set, because only committed records are compacted. A follower that started from an empty log
-// in this leader epoch, after those deletions were removed, has none of the deleted records and can continue from any offset.
+// The remaining batches do not show two facts, which are therefore sent with them
+// (log.CompactedRange): where leader epochs started whose first records were removed, and below
+// which offset deletions may be missing. Otherwise a follower that returns after its leader has
+// removed a tombstone would keep the old value for ever, or a transaction whose marker was removed.
+// Such a follower resets. It is never in the in-sync set, because only committed records are
+// compacted. A follower that started from an empty log in this leader epoch, after those deletions
+// were removed, has none of the deleted records and can continue from any offset.
 
 // AppendCompacted is AppendFollower for a range in which compaction left gaps.
 func (p *Partition) AppendCompacted(epoch kafka.LeaderEpoch, s *log.CompactedRange, highWatermark, logStart kafka.Offset) error {
@@ -25,7 +28,8 @@ func (p *Partition) AppendCompacted(epoch kafka.LeaderEpoch, s *log.CompactedRan
 	return p.replicated(p.replicate(epoch, s.From, s.Batches, true, write), epoch, highWatermark, logStart)
 }
 
-// proveGaps verifies that a gap is not a base offset that changed on the disk: a batch's CRC does not cover the base offset.
+// proveGaps verifies that a gap is not a base offset that changed on the disk: a batch's CRC does
+// not cover the base offset.
 func (p *Partition) proveGaps(l store.Reader, r *FollowerRead, from kafka.Offset) error {
 	if err := l.VerifyRange(from, r.Next); err != nil {
 		p.scrubIfCorrupt(err)
@@ -52,8 +56,8 @@ type emptyStart struct {
 	deletes kafka.Offset
 }
 
-// startFollowerLocked records a follower that starts from an empty log. It returns the offset below which the follower has missed
-// no deletion.
+// startFollowerLocked records a follower that starts from an empty log. It returns the offset below
+// which the follower has missed no deletion.
 func (p *Partition) startFollowerLocked(r FollowRequest, deletes kafka.Offset) kafka.Offset {
 	if r.LastEpoch == kafka.NoLeaderEpoch || r.LogEnd <= p.disk.LogStart() {
 		if deletes == 0 { // the usual case, which needs no entry
@@ -72,7 +76,8 @@ func (p *Partition) startFollowerLocked(r FollowRequest, deletes kafka.Offset) k
 	return r.LogEnd
 }
 
-// checkDeletes returns an error if compaction removed deletions that the follower has not received, while the follower may still have the deleted records.
+// checkDeletes returns an error if compaction removed deletions that the follower has not received,
+// while the follower may still have the deleted records.
 func (s *session) checkDeletes(deletes, from kafka.Offset) error {
 	if from >= deletes || s.deletes >= deletes {
 		return nil
@@ -82,8 +87,8 @@ func (s *session) checkDeletes(deletes, from kafka.Offset) error {
 		p.topic, p.id.Partition, deletes, s.follower, from)
 }
 
-// truncatesCompacted reports whether a truncation would remove records that made compaction discard older records.
-// Committed records are truncated only after an unclean election.
+// truncatesCompacted reports whether a truncation would remove records that made compaction discard
+// older records. Committed records are truncated only after an unclean election.
 func (p *Partition) truncatesCompacted(to kafka.Offset) bool {
 	p.mu.Lock()
 	committed := to < p.mu.progress.highWatermark

@@ -61,8 +61,8 @@ func (r *testReplica) follow() FollowDecision {
 	return r.c.node(r.leader).p.Follow(FollowRequest{Follower: r.id, BrokerEpoch: r.epoch, LeaderEpoch: r.follows, LogEnd: at.LogEnd, LastEpoch: at.LastEpoch})
 }
 
-// A follower that was away while deletions were removed resets its log, whichever replica leads when it returns, and does not have
-// to reset again halfway through.
+// A follower that was away while deletions were removed resets its log, whichever replica leads
+// when it returns, and does not have to reset again halfway through.
 func TestMissedDeletions(t *testing.T) {
 	for _, elected := range []kafka.BrokerID{1, 2} {
 		c := newTestCluster(t, 1)
@@ -137,8 +137,8 @@ func TestDeletionsRemovedUnderAStream(t *testing.T) {
 	c.converged()
 }
 
-// A follower knows the leader epoch of each offset even if compaction removed the first records of an epoch. Once it leads, it
-// makes an old leader truncate uncommitted records.
+// A follower knows the leader epoch of each offset even if compaction removed the first records of
+// an epoch. Once it leads, it makes an old leader truncate uncommitted records.
 func TestEpochsInGaps(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.settle()
@@ -172,7 +172,8 @@ func TestEpochsInGaps(t *testing.T) {
 	}
 }
 
-// A range that does not start at the log end is rejected, because a missing frame must not be mistaken for a gap.
+// A range that does not start at the log end is rejected, because a missing frame must not be
+// mistaken for a gap.
 func TestMissingFrameIsNoGap(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.settle()
@@ -196,7 +197,8 @@ func TestMissingFrameIsNoGap(t *testing.T) {
 	}
 }
 
-// After an unclean election, a truncation into the compacted range becomes a reset: older values would be missing otherwise.
+// After an unclean election, a truncation into the compacted range becomes a reset: older values
+// would be missing otherwise.
 func TestTruncationBelowCompaction(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.settle()

@@ -3,9 +3,10 @@ package replica
 // holdBytes is the amount of held data that justifies its own sync and write to the followers.
 const holdBytes = 128 << 10
 
-// Hold collects the appends of a request with several partitions, so that they share one group commit on each node, and one write to each follower.
-// Otherwise the disks would begin with the first partition alone, and the other partitions would wait for a second sync. The zero value is ready to use, by one
-// goroutine.
+// Hold collects the appends of a request with several partitions, so that they share one group
+// commit on each node, and one write to each follower. Otherwise the disks would begin with the
+// first partition alone, and the other partitions would wait for a second sync. The zero value is
+// ready to use, by one goroutine.
 type Hold struct {
 	partitions []*Partition
 	bytes      int

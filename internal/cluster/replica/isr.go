@@ -8,10 +8,11 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Membership of the in-sync set. Like the high watermark this logic is pure: the caller holds the mutex, passes the time and proposes the
-// result.
+// Membership of the in-sync set. Like the high watermark this logic is pure: the caller holds the
+// mutex, passes the time and proposes the result.
 //
-// A replica has caught up if its durable end has reached the log end of at most lagMax ago. Marks record past log ends: look runs several times per lagMax and adds a mark.
+// A replica has caught up if its durable end has reached the log end of at most lagMax ago. Marks
+// record past log ends: look runs several times per lagMax and adds a mark.
 
 // endMark is the log end at a point in time.
 type endMark struct {
@@ -19,7 +20,8 @@ type endMark struct {
 	end kafka.Offset
 }
 
-// begin starts the marks of a leader epoch. Members of the in-sync set have lagMax from now on to follow.
+// begin starts the marks of a leader epoch. Members of the in-sync set have lagMax from now on to
+// follow.
 func (p *progress) begin(now time.Time, end kafka.Offset) {
 	p.epochStart = end
 	p.marks = append(p.marks[:0], endMark{now, end})
@@ -51,7 +53,8 @@ func (p *progress) look(now time.Time, end kafka.Offset) {
 	}
 }
 
-// completeAt reports whether all replicas follow, are in sync, and have everything up to the log end, so that time alone changes nothing.
+// completeAt reports whether all replicas follow, are in sync, and have everything up to the log
+// end, so that time alone changes nothing.
 func (p *progress) completeAt(end kafka.Offset) bool {
 	if len(p.committed) != len(p.ends) || len(p.marks) != 1 || p.marks[0].end != end {
 		return false
@@ -101,15 +104,15 @@ func (p *progress) lagging(b kafka.BrokerID, now time.Time) string {
 	return ""
 }
 
-// admissible reports whether a replica may join the in-sync set: it has caught up, with the high watermark and with the log end at
-// the start of the epoch.
+// admissible reports whether a replica may join the in-sync set: it has caught up, with the high
+// watermark and with the log end at the start of the epoch.
 func (p *progress) admissible(b kafka.BrokerID, now time.Time) bool {
 	r := p.replica(b)
 	return r != nil && r.streamed && r.end >= p.highWatermark && r.end >= p.epochStart && p.lagging(b, now) == ""
 }
 
-// wanted returns the in-sync set to propose, sorted, and the reason; nil if the set is unchanged. other reports whether the
-// controller would accept a broker.
+// wanted returns the in-sync set to propose, sorted, and the reason; nil if the set is unchanged.
+// other reports whether the controller would accept a broker.
 func (p *progress) wanted(now time.Time, other func(kafka.BrokerID) bool) (isr []kafka.BrokerID, reason string) {
 	for _, b := range p.committed {
 		if why := p.lagging(b, now); why != "" {

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// TestISR runs the transcripts of testdata/isr.txt. Times are in seconds since the election of the leader; lagMax is 10 s.
+// TestISR runs the transcripts of testdata/isr.txt. Times are in seconds since the election of the
+// leader; lagMax is 10 s.
 func TestISR(t *testing.T) {
 	p := &progress{}
 	began := time.Unix(1_700_000_000, 0)

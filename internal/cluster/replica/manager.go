@@ -25,28 +25,35 @@ type Options struct {
 	Codecs   *record.Codecs // shared with the node's logs; nil for separate ones
 	Clock    clock.Clock
 	Logger   *slog.Logger
-	// Concurrency is the number of partitions that are changed at a time; 256 if 0. Most of the changes wait for one group commit.
+	// Concurrency is the number of partitions that are changed at a time; 256 if 0. Most of the
+	// changes wait for one group commit.
 	Concurrency int
-	// Streams replicates records; nil on a node without peers. SetStreams can set it later, because streams need the manager.
+	// Streams replicates records; nil on a node without peers. SetStreams can set it later, because
+	// streams need the manager.
 	Streams Streams
-	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1. If nil, the lease is always valid.
+	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1.
+	// If nil, the lease is always valid.
 	Lease func() bool
-	// BrokerEpoch returns the epoch of this process's registration; if nil, the epoch is taken from the image.
+	// BrokerEpoch returns the epoch of this process's registration; if nil, the epoch is taken from
+	// the image.
 	BrokerEpoch func() kafka.BrokerEpoch
 	// LagMax is replica.lag.time.max.ms; 10 s if 0.
 	LagMax time.Duration
-	// Compare sends a request to the Manager.Compare of another broker. nil: replicas are not compared.
+	// Compare sends a request to the Manager.Compare of another broker. nil: replicas are not
+	// compared.
 	Compare func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
-	// Remote reads records that are only in the bucket; nil without a bucket. SetRemote can set it later.
+	// Remote reads records that are only in the bucket; nil without a bucket. SetRemote can set it
+	// later.
 	Remote Remote
 	// DamageChanged is called when the result of Damaged changes. It must not block. May be nil.
 	DamageChanged func()
 }
 
-// Manager applies the metadata to the store's partitions: it creates the partitions that are assigned to this node, starts leader epochs and
-// deletes the others. One goroutine follows the metadata events in commit order and changes the partitions of a batch concurrently,
-// so that they share group commits. Because this goroutine waits for the disk, a second goroutine ends leaderships as soon as a newer leader
-// epoch is known.
+// Manager applies the metadata to the store's partitions: it creates the partitions that are
+// assigned to this node, starts leader epochs and deletes the others. One goroutine follows the
+// metadata events in commit order and changes the partitions of a batch concurrently, so that they
+// share group commits. Because this goroutine waits for the disk, a second goroutine ends
+// leaderships as soon as a newer leader epoch is known.
 type Manager struct {
 	o     Options
 	store storage
@@ -121,7 +128,8 @@ func (m *Manager) SetStreams(s Streams) {
 // SetRemote sets Options.Remote. Call it before Start.
 func (m *Manager) SetRemote(r Remote) { m.node.remote = r }
 
-// Start starts to follow the metadata, beginning with the current image. WaitApplied returns when an image was applied.
+// Start starts to follow the metadata, beginning with the current image. WaitApplied returns when
+// an image was applied.
 func (m *Manager) Start() {
 	cursor := m.o.Metadata.Subscribe("partitions", 0)
 	m.done.Add(1)
@@ -154,8 +162,8 @@ func (m *Manager) reviewLoop() {
 	}
 }
 
-// review checks which replicas are in sync. Unless all is set, it skips partitions in which nothing has happened since the last time: most of a
-// node's partitions are idle.
+// review checks which replicas are in sync. Unless all is set, it skips partitions in which nothing
+// has happened since the last time: most of a node's partitions are idle.
 func (m *Manager) review(all bool) {
 	now := m.o.Clock.Now()
 	for _, p := range m.all() {
@@ -182,7 +190,9 @@ func (m *Manager) Close() {
 	}
 }
 
-// Partition returns a partition of which this node has a replica. The error is UNKNOWN_TOPIC_ID or UNKNOWN_TOPIC_OR_PARTITION if the partition is not in the image, and NOT_LEADER_OR_FOLLOWER if it is assigned to other nodes or not yet created here.
+// Partition returns a partition of which this node has a replica. The error is UNKNOWN_TOPIC_ID or
+// UNKNOWN_TOPIC_OR_PARTITION if the partition is not in the image, and NOT_LEADER_OR_FOLLOWER if it
+// is assigned to other nodes or not yet created here.
 func (m *Manager) Partition(id kafka.TopicPartition) (*Partition, error) {
 	m.partitions.RLock()
 	p := m.partitions.byID[id]
@@ -221,7 +231,8 @@ func (m *Manager) all() []*Partition {
 	return m.partitions.list
 }
 
-// WaitApplied returns once the image at the offset is applied: created partitions accept records, deleted ones do not. It returns the context's error or metadata.ErrClosed.
+// WaitApplied returns once the image at the offset is applied: created partitions accept records,
+// deleted ones do not. It returns the context's error or metadata.ErrClosed.
 func (m *Manager) WaitApplied(ctx context.Context, offset metadata.Offset) error {
 	m.mu.Lock()
 	if m.mu.applied >= offset {

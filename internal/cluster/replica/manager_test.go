@@ -192,7 +192,8 @@ func TestManagerFollowsTheMetadata(t *testing.T) {
 	n.stop()
 }
 
-// A new process leads in a new epoch. At its start it deletes only partitions whose topics were deleted while the node was down.
+// A new process leads in a new epoch. At its start it deletes only partitions whose topics were
+// deleted while the node was down.
 func TestManagerReconcilesAtStart(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	fs, storage := vfs.NewMem(0), newTestStorage()

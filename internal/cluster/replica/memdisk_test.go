@@ -13,8 +13,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// memDisk is a log in memory with one record per batch. Appends become durable when the test calls sync, and powerLoss removes what
-// is not durable. Epochs, truncations and resets are durable when the call returns, as in store.Partition.
+// memDisk is a log in memory with one record per batch. Appends become durable when the test calls
+// sync, and powerLoss removes what is not durable. Epochs, truncations and resets are durable when
+// the call returns, as in store.Partition.
 type memDisk struct {
 	disk         // methods that no test uses panic
 	store.Reader // likewise

@@ -37,7 +37,8 @@ func TestIdlePartitionIsSmall(t *testing.T) {
 	}
 }
 
-// When a node starts, all followers of thousands of partitions follow again, mostly with the same log.
+// When a node starts, all followers of thousands of partitions follow again, mostly with the same
+// log.
 func TestFollowWithoutOpeningTheLog(t *testing.T) {
 	d := newMemDisk()
 	p := newPartition(testID, "orders", d, config.Default().Topic, testNode(1))

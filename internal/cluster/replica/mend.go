@@ -12,18 +12,21 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Limits of a damaged replica's requests to other replicas. Even if all replicas are damaged, each in another place, every record may still have an intact copy.
+// Limits of a damaged replica's requests to other replicas. Even if all replicas are damaged, each
+// in another place, every record may still have an intact copy.
 
 const (
 	// mendBytesMax is the size of the largest range that is mended.
 	mendBytesMax = 8 << 20
-	// mendRangesMax is the number of ranges that are mended in one attempt. With more ranges, a truncation is faster.
+	// mendRangesMax is the number of ranges that are mended in one attempt. With more ranges, a
+	// truncation is faster.
 	mendRangesMax = 1024
 	// intactBytes is the number of bytes that a leader verifies for one request.
 	intactBytes = 16 << 20
 )
 
-// mend replaces damaged ranges with the bytes of other replicas, as far as possible. It reports whether it has replaced any.
+// mend replaces damaged ranges with the bytes of other replicas, as far as possible. It reports
+// whether it has replaced any.
 func (p *Partition) mend(ctx context.Context, others []kafka.BrokerID) bool {
 	ranges := 0
 	for _, d := range p.disk.Damaged() {
@@ -54,8 +57,8 @@ func (p *Partition) mend(ctx context.Context, others []kafka.BrokerID) bool {
 	return ranges > 0
 }
 
-// checkLeaderHas returns an error unless the leader can supply the intact records from an offset on. A leader of an older release cannot tell, and is
-// trusted.
+// checkLeaderHas returns an error unless the leader can supply the intact records from an offset
+// on. A leader of an older release cannot tell, and is trusted.
 func (p *Partition) checkLeaderHas(ctx context.Context, leader kafka.BrokerID, from kafka.Offset, damage []log.Damage) error {
 	for _, d := range append(slices.Clone(damage), log.Damage{First: p.disk.DurableEnd()}) {
 		switch err := p.askIntact(ctx, leader, from, d.First); {
@@ -116,7 +119,8 @@ func (p *Partition) answerRecords(from, to kafka.Offset) (batches []byte, err er
 	return batches, err
 }
 
-// answerIntact verifies the first records in [from, to), and returns the offset after them. Offsets outside the log need no verification.
+// answerIntact verifies the first records in [from, to), and returns the offset after them. Offsets
+// outside the log need no verification.
 func (p *Partition) answerIntact(from, to kafka.Offset) ([]byte, error) {
 	l, err := p.disk.Log()
 	if err != nil {

@@ -73,7 +73,8 @@ func (c *compared) content(replica int) (all []byte) {
 	return all
 }
 
-// TestAllReplicasAreDamaged: no record is lost while one replica has it, in whatever order the damage is found.
+// TestAllReplicasAreDamaged: no record is lost while one replica has it, in whatever order the
+// damage is found.
 func TestAllReplicasAreDamaged(t *testing.T) {
 	for seed := range testkit.Seeds(t, 20, 1) {
 		rng := rand.New(rand.NewPCG(seed, 4))
@@ -94,7 +95,8 @@ func TestAllReplicasAreDamaged(t *testing.T) {
 	}
 }
 
-// TestTruncationWaitsForLeader: a follower that cannot be mended has the only copy of records that are damaged on its leader, which does not know that yet.
+// TestTruncationWaitsForLeader: a follower that cannot be mended has the only copy of records that
+// are damaged on its leader, which does not know that yet.
 func TestTruncationWaitsForLeader(t *testing.T) {
 	c, want := newDamaged(t, 2)
 	c.flip(0, 3, 100)
@@ -149,7 +151,8 @@ func TestDamageIsDeleted(t *testing.T) {
 	}
 }
 
-// TestFormerLeaderForgetsComparisons: it cannot repeat them, so their differences would be reported for ever.
+// TestFormerLeaderForgetsComparisons: it cannot repeat them, so their differences would be reported
+// for ever.
 func TestFormerLeaderForgetsComparisons(t *testing.T) {
 	c, _ := newDamaged(t, 2)
 	if len(c.run()) != 1 {

@@ -11,18 +11,23 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A cluster that follows another one has mirrored partitions. Their leaders append the other cluster's record batches with the original offsets and leader
-// epochs, and replicate them as usual. Such a leader adds no epoch to the log, and its own epoch is higher than the epochs of the records. So all replicas have
-// a part of the same log, and no replica is truncated before the cluster is promoted, except by DiscardMirrored.
+// A cluster that follows another one has mirrored partitions. Their leaders append the other
+// cluster's record batches with the original offsets and leader epochs, and replicate them as
+// usual. Such a leader adds no epoch to the log, and its own epoch is higher than the epochs of the
+// records. So all replicas have a part of the same log, and no replica is truncated before the
+// cluster is promoted, except by DiscardMirrored.
 
-// Mirrors reports whether the records of the partition come from another cluster in the current leader epoch.
+// Mirrors reports whether the records of the partition come from another cluster in the current
+// leader epoch.
 func (p *Partition) Mirrors() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.mirrored
 }
 
-// mirrorError returns the error with which clients' changes are refused. The error is retriable during a restore, and between the promotion of this cluster and the partition's next leader epoch.
+// mirrorError returns the error with which clients' changes are refused. The error is retriable
+// during a restore, and between the promotion of this cluster and the partition's next leader
+// epoch.
 func (p *Partition) mirrorError() error {
 	if img := p.node.metadata.Image(); img.Follows() == "" || img.Restores() {
 		return kafka.ErrNotLeaderOrFollower
@@ -30,9 +35,12 @@ func (p *Partition) mirrorError() error {
 	return kafka.ErrPolicyViolation.With("this cluster only follows another one: change %s there, or promote this cluster with `chronik region promote`", p.topic)
 }
 
-// AppendMirrored appends, as the leader of an epoch, all batches that the followed cluster has in the offsets [from, to), without waiting for the disk. The log then ends at
-// to, even if the batches have gaps. OFFSET_OUT_OF_RANGE means that this log does not end at from, FENCED_LEADER_EPOCH that a batch has a lower leader epoch than the record before it,
-// UNKNOWN_LEADER_EPOCH that a batch has a higher epoch than this leader, and NOT_LEADER_OR_FOLLOWER that the epoch is over.
+// AppendMirrored appends, as the leader of an epoch, all batches that the followed cluster has in
+// the offsets [from, to), without waiting for the disk. The log then ends at to, even if the
+// batches have gaps. OFFSET_OUT_OF_RANGE means that this log does not end at from,
+// FENCED_LEADER_EPOCH that a batch has a lower leader epoch than the record before it,
+// UNKNOWN_LEADER_EPOCH that a batch has a higher epoch than this leader, and NOT_LEADER_OR_FOLLOWER
+// that the epoch is over.
 func (p *Partition) AppendMirrored(epoch kafka.LeaderEpoch, from, to kafka.Offset, batches []byte) error {
 	p.ordered.Take()
 	defer p.ordered.Free()
@@ -107,7 +115,8 @@ func (p *Partition) AwaitMirrored(ctx context.Context, epoch kafka.LeaderEpoch, 
 	return p.Wait(ctx, AcksAll, Appended{EndOffset: end, LeaderEpoch: epoch}, deadline)
 }
 
-// DeleteMirrored raises the start of the files after DeleteRecords or retention in the followed cluster, at most to the high watermark.
+// DeleteMirrored raises the start of the files after DeleteRecords or retention in the followed
+// cluster, at most to the high watermark.
 func (p *Partition) DeleteMirrored(ctx context.Context, epoch kafka.LeaderEpoch, to kafka.Offset) error {
 	if err := p.checkMirrored(epoch); err != nil {
 		return err
@@ -126,8 +135,9 @@ func (p *Partition) DeleteMirrored(ctx context.Context, epoch kafka.LeaderEpoch,
 	return nil
 }
 
-// DiscardMirrored lets this leader remove the records from an offset on when its next leader epoch begins, because the followed cluster has lost these records. The other replicas then
-// do the same if the reason of that epoch is metadata.DiscardReason.
+// DiscardMirrored lets this leader remove the records from an offset on when its next leader epoch
+// begins, because the followed cluster has lost these records. The other replicas then do the same
+// if the reason of that epoch is metadata.DiscardReason.
 func (p *Partition) DiscardMirrored(epoch kafka.LeaderEpoch, from kafka.Offset) error {
 	if err := p.checkMirrored(epoch); err != nil {
 		return err
@@ -138,7 +148,9 @@ func (p *Partition) DiscardMirrored(epoch kafka.LeaderEpoch, from kafka.Offset) 
 	return nil
 }
 
-// discard removes the records that DiscardMirrored named, unless the epoch began for another reason: other brokers may have led and continued the log since. The caller holds the ordered slot.
+// discard removes the records that DiscardMirrored named, unless the epoch began for another
+// reason: other brokers may have led and continued the log since. The caller holds the ordered
+// slot.
 func (p *Partition) discard(ctx context.Context, m *metadata.Partition) error {
 	p.mu.Lock()
 	from := p.mu.discards
@@ -163,7 +175,8 @@ func discardsAfter(m *metadata.Partition, after kafka.LeaderEpoch) bool {
 	return slices.ContainsFunc(m.History, func(c metadata.Change) bool { return c.LeaderEpoch > after && c.Reason == metadata.DiscardReason })
 }
 
-// TieredEpoch returns the leader epoch that the record at an offset has in the bucket; NoLeaderEpoch if the record is not in the bucket. It waits for the bucket.
+// TieredEpoch returns the leader epoch that the record at an offset has in the bucket;
+// NoLeaderEpoch if the record is not in the bucket. It waits for the bucket.
 func (p *Partition) TieredEpoch(ctx context.Context, offset kafka.Offset) (kafka.LeaderEpoch, error) {
 	t := p.tier.Load()
 	if t.Empty() || offset < t.Start || offset >= t.End || p.node.remote == nil {

@@ -11,8 +11,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// Clients cannot repeat a Produce request that was refused with POLICY_VIOLATION. So once the cluster is promoted, a leader that has not begun its next epoch
-// answers as one that changes.
+// Clients cannot repeat a Produce request that was refused with POLICY_VIOLATION. So once the
+// cluster is promoted, a leader that has not begun its next epoch answers as one that changes.
 func TestAppendBetweenPromotionAndNextEpoch(t *testing.T) {
 	p, _ := newTestPartition(t, 1)
 	follows := &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource), Set: metadata.ConfigEntries(map[string]string{metadata.FollowsKey: "a"})}
@@ -31,7 +31,8 @@ func TestAppendBetweenPromotionAndNextEpoch(t *testing.T) {
 	}
 }
 
-// A leader that was replaced before it could remove records keeps those that its successors have appended since.
+// A leader that was replaced before it could remove records keeps those that its successors have
+// appended since.
 func TestDiscardEndsWithTheLeader(t *testing.T) {
 	d := newMemDisk()
 	p := newPartition(testID, "orders", d, config.Default().Topic, testNode(1))
@@ -76,7 +77,8 @@ func (d *fullDisk) Truncate(ctx context.Context, to kafka.Offset) error {
 	return d.memDisk.Truncate(ctx, to)
 }
 
-// A leader that could not remove the records does so when it tries to lead again: the other replicas remove theirs in this epoch.
+// A leader that could not remove the records does so when it tries to lead again: the other
+// replicas remove theirs in this epoch.
 func TestDiscardAgainAfterAnError(t *testing.T) {
 	d := &fullDisk{memDisk: newMemDisk()}
 	p := newPartition(testID, "orders", d, config.Default().Topic, testNode(1))

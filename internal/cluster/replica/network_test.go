@@ -22,8 +22,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// wired is one partition on three nodes with real stores (in memory) and streams in goroutines. It tests Partition with the
-// concurrency of package replication, under the race detector. The test sets the leader and the in-sync set.
+// wired is one partition on three nodes with real stores (in memory) and streams in goroutines. It
+// tests Partition with the concurrency of package replication, under the race detector. The test
+// sets the leader and the in-sync set.
 type wired struct {
 	t     *testing.T
 	image *metadata.Image
@@ -241,8 +242,8 @@ func (n *wiredNode) contents(t *testing.T) []byte {
 	return all
 }
 
-// Producers continue while the leader changes many times. In the end every acknowledged record is in the log exactly once, and the
-// logs are equal.
+// Producers continue while the leader changes many times. In the end every acknowledged record is
+// in the log exactly once, and the logs are equal.
 func TestWiredLeaderChanges(t *testing.T) {
 	w := newWired(t)
 	ctx := testkit.Context(t, time.Minute)
@@ -312,8 +313,8 @@ func TestWiredLeaderChanges(t *testing.T) {
 	}
 }
 
-// A replica that ends below its leader's log start resets with the leader's producer state: a repeated batch from before the log
-// start is a duplicate there, too.
+// A replica that ends below its leader's log start resets with the leader's producer state: a
+// repeated batch from before the log start is a duplicate there, too.
 func TestWiredReset(t *testing.T) {
 	w := newWired(t)
 	out := w.nodes[2]

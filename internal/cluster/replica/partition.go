@@ -11,10 +11,11 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Partition is a partition of which this node has a replica. Its methods are safe for concurrent use.
+// Partition is a partition of which this node has a replica. Its methods are safe for concurrent
+// use.
 //
-// The state that changes with leadership is under mu, which is held only for assignments, never over I/O: the completion path of
-// the store's log (onDurable) must not wait.
+// The state that changes with leadership is under mu, which is held only for assignments, never
+// over I/O: the completion path of the store's log (onDurable) must not wait.
 type Partition struct {
 	id     kafka.TopicPartition
 	topic  string
@@ -23,13 +24,16 @@ type Partition struct {
 	config atomic.Pointer[config.Topic]
 	tier   atomic.Pointer[metadata.Tier] // as last applied; nil if there is none
 
-	// ordered is held over I/O. It orders changes of leadership and the changes that a leader requests of this replica's log. A leader's
-	// own appends do not take the slot: the store rejects appends of an old epoch.
+	// ordered is held over I/O. It orders changes of leadership and the changes that a leader
+	// requests of this replica's log. A leader's own appends do not take the slot: the store
+	// rejects appends of an old epoch.
 	ordered clock.Slot
-	// streamed is true while there are sessions, so that appends have to be reported to the streams.
+	// streamed is true while there are sessions, so that appends have to be reported to the
+	// streams.
 	streamed atomic.Bool
 	damaged  atomic.Bool // the log has damaged or missing bytes; see setDamaged
-	// settled is the sum of log start and log end at the time when look found nothing to do; look is skipped until either offset moves. It may also be unsettled or notLeading.
+	// settled is the sum of log start and log end at the time when look found nothing to do; look
+	// is skipped until either offset moves. It may also be unsettled or notLeading.
 	settled atomic.Int64
 	mirrors atomic.Bool // see Mirrors; from the next leader epoch on
 
@@ -39,8 +43,9 @@ type Partition struct {
 	mu guarded
 }
 
-// guarded is the state of a Partition that changes with leadership. Unlock reports what changed under the mutex to the streams and
-// to the manager, which must not be called while the mutex is held. So no caller can forget to report a change.
+// guarded is the state of a Partition that changes with leadership. Unlock reports what changed
+// under the mutex to the streams and to the manager, which must not be called while the mutex is
+// held. So no caller can forget to report a change.
 type guarded struct {
 	sync.Mutex
 	p *Partition
@@ -72,7 +77,8 @@ type guarded struct {
 	followed    followed
 	refill      refill
 	tierEnd     *tierEnd // the state that continueTier waits for; nil if it is not waiting
-	// discards is the offset from which this leader removes its records when its next epoch begins; NoOffset for none.
+	// discards is the offset from which this leader removes its records when its next epoch begins;
+	// NoOffset for none.
 	discards kafka.Offset
 	// watermarkEpoch is the leader epoch in which the high watermark last moved.
 	watermarkEpoch kafka.LeaderEpoch
@@ -136,7 +142,8 @@ func (p *Partition) HighWatermark() kafka.Offset {
 	return p.mu.progress.highWatermark
 }
 
-// KnownHighWatermark is HighWatermark. known is false after a start of this node, until the node has found out which of its records are committed.
+// KnownHighWatermark is HighWatermark. known is false after a start of this node, until the node
+// has found out which of its records are committed.
 func (p *Partition) KnownHighWatermark() (offset kafka.Offset, known bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,7 +151,8 @@ func (p *Partition) KnownHighWatermark() (offset kafka.Offset, known bool) {
 	return offset, p.mu.watermarkEpoch != kafka.NoLeaderEpoch || offset >= p.disk.LogEnd()
 }
 
-// lastStable returns the offset below which records are committed and their transactions decided (KIP-98).
+// lastStable returns the offset below which records are committed and their transactions decided
+// (KIP-98).
 func (p *Partition) lastStable(highWatermark kafka.Offset) kafka.Offset {
 	if first := p.disk.FirstUnstable(); first != kafka.NoOffset {
 		return min(highWatermark, first)
@@ -152,7 +160,8 @@ func (p *Partition) lastStable(highWatermark kafka.Offset) kafka.Offset {
 	return highWatermark
 }
 
-// Leader returns the leader and its epoch as last applied. led is true if this node leads and serves requests.
+// Leader returns the leader and its epoch as last applied. led is true if this node leads and
+// serves requests.
 func (p *Partition) Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -162,16 +171,18 @@ func (p *Partition) Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bo
 // clientLag is the time in which producers learn that this node no longer leads.
 const clientLag = 5 * time.Second
 
-// MayLead reports whether this node may have been elected without knowing it yet: the node is in sync and has not led recently. If a producer sends
-// records here nevertheless, the producer probably knows the result of an election.
+// MayLead reports whether this node may have been elected without knowing it yet: the node is in
+// sync and has not led recently. If a producer sends records here nevertheless, the producer
+// probably knows the result of an election.
 func (p *Partition) MayLead() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.mu.leader && p.mu.progress.inISR(p.node.broker) && p.node.clock.Now().Sub(p.mu.resigned) > clientLag
 }
 
-// Snapshot returns the current offsets. It returns NOT_LEADER_OR_FOLLOWER if this node does not lead or its lease has expired, and
-// the errors of KIP-320 if epoch is neither NoLeaderEpoch nor the current one.
+// Snapshot returns the current offsets. It returns NOT_LEADER_OR_FOLLOWER if this node does not
+// lead or its lease has expired, and the errors of KIP-320 if epoch is neither NoLeaderEpoch nor
+// the current one.
 func (p *Partition) Snapshot(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	s, _, err := p.snapshot(epoch)
 	return s, err
@@ -195,7 +206,8 @@ func (p *Partition) snapshot(epoch kafka.LeaderEpoch) (Snapshot, kafka.Offset, e
 	return s, epochStart, nil
 }
 
-// Bounds is Snapshot without the lease check and without LastStable. It is for coordinators, which check the lease themselves wherever a commit does not prove leadership.
+// Bounds is Snapshot without the lease check and without LastStable. It is for coordinators, which
+// check the lease themselves wherever a commit does not prove leadership.
 func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -222,8 +234,8 @@ func (p *Partition) leaseError() error {
 		p.node.broker, p.topic, p.id.Partition)
 }
 
-// checkLeaderLocked checks that this node leads in the client's epoch. It checks the epoch first, as Kafka does, because that error
-// shows whose metadata is older.
+// checkLeaderLocked checks that this node leads in the client's epoch. It checks the epoch first,
+// as Kafka does, because that error shows whose metadata is older.
 func (p *Partition) checkLeaderLocked(epoch kafka.LeaderEpoch) error {
 	if err := p.checkEpochLocked(epoch); err != nil {
 		return err
@@ -247,8 +259,9 @@ func (p *Partition) checkEpochLocked(epoch kafka.LeaderEpoch) error {
 	return nil
 }
 
-// Watch signals w, without blocking, when a fetch might return something new: the high watermark, the last stable offset or the log
-// start moved, or leadership changed. Register first, then check, then wait.
+// Watch signals w, without blocking, when a fetch might return something new: the high watermark,
+// the last stable offset or the log start moved, or leadership changed. Register first, then check,
+// then wait.
 func (p *Partition) Watch(w chan<- struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -306,8 +319,8 @@ func (p *Partition) onDurable(end kafka.Offset) {
 	}
 }
 
-// advanceLocked moves the high watermark of a led partition as far as the in-sync replicas allow, and answers the requests that
-// wait for it.
+// advanceLocked moves the high watermark of a led partition as far as the in-sync replicas allow,
+// and answers the requests that wait for it.
 func (p *Partition) advanceLocked() {
 	if !p.mu.progress.advance() {
 		return

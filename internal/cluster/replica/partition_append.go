@@ -14,8 +14,10 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// Append appends as the leader, in the order of the calls, without waiting for the disk. On an error nothing was appended. The
-// error is a *kafka.Error, or a *record.BatchError that wraps one: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll, or an error that describes an invalid batch.
+// Append appends as the leader, in the order of the calls, without waiting for the disk. On an
+// error nothing was appended. The error is a *kafka.Error, or a *record.BatchError that wraps one:
+// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll, or an error that describes an invalid
+// batch.
 func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	epoch, err := p.admit(r)
 	if err != nil {
@@ -62,15 +64,16 @@ func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEp
 	return p.disk.Append(batches, epoch, r.Origin)
 }
 
-// NoteRefused notes that the client has to send a batch again, so that the client's later batches do not overtake that batch; see log.Log.NoteRefused.
+// NoteRefused notes that the client has to send a batch again, so that the client's later batches
+// do not overtake that batch; see log.Log.NoteRefused.
 func (p *Partition) NoteRefused(b record.Batch) {
 	if len(b) >= record.HeaderSize && b.Magic() == 2 && b.HasProducerID() {
 		p.disk.NoteRefused(b)
 	}
 }
 
-// admit checks whether this node may append, and returns the epoch. Leadership may end right afterwards: the store rejects appends
-// of an old epoch.
+// admit checks whether this node may append, and returns the epoch. Leadership may end right
+// afterwards: the store rejects appends of an old epoch.
 func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,7 +93,8 @@ func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 	return p.mu.leaderEpoch, nil
 }
 
-// readmit is called after the store has rejected an append of the given epoch. It returns the next leader epoch if this node leads in that epoch, too.
+// readmit is called after the store has rejected an append of the given epoch. It returns the next
+// leader epoch if this node leads in that epoch, too.
 func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, error) {
 	p.mu.Lock()
 	starting := p.mu.starting
@@ -105,8 +109,9 @@ func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.Lea
 	return next, err
 }
 
-// appendError handles an error of the store. An append that failed after its space was reserved ends leadership: the disk of
-// another replica may work, and no offset is assigned twice in an epoch.
+// appendError handles an error of the store. An append that failed after its space was reserved
+// ends leadership: the disk of another replica may work, and no offset is assigned twice in an
+// epoch.
 func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
 	if !errors.Is(err, store.ErrAppendFailed) {
 		return diskError(err)
@@ -149,9 +154,11 @@ func (p *Partition) resignLeadership(ctx context.Context) {
 	}
 }
 
-// Wait waits until an append is acknowledged at the level acks: AcksLeader once the records are on this node's disk, AcksAll once they are on the
-// disks of all in-sync replicas. It returns NOT_LEADER_OR_FOLLOWER if this node stops leading,
-// NOT_ENOUGH_REPLICAS_AFTER_APPEND if the in-sync set becomes too small for AcksAll, and REQUEST_TIMED_OUT at the deadline unless the deadline is zero. The records may become committed after any of these errors.
+// Wait waits until an append is acknowledged at the level acks: AcksLeader once the records are on
+// this node's disk, AcksAll once they are on the disks of all in-sync replicas. It returns
+// NOT_LEADER_OR_FOLLOWER if this node stops leading, NOT_ENOUGH_REPLICAS_AFTER_APPEND if the
+// in-sync set becomes too small for AcksAll, and REQUEST_TIMED_OUT at the deadline unless the
+// deadline is zero. The records may become committed after any of these errors.
 func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline time.Time) error {
 	p.mu.Lock()
 	w, err := p.awaitLocked(acks, a, deadline, nil)
@@ -176,7 +183,9 @@ func (p *Partition) Wait(ctx context.Context, acks Acks, a Appended, deadline ti
 	return p.Confirm(acks, err)
 }
 
-// Await is Wait without a goroutine. If waits is true, the result is delivered to the receiver to, unless Withdraw returns true, and must be passed to Confirm. Otherwise err is the confirmed result.
+// Await is Wait without a goroutine. If waits is true, the result is delivered to the receiver to,
+// unless Withdraw returns true, and must be passed to Confirm. Otherwise err is the confirmed
+// result.
 func (p *Partition) Await(acks Acks, a Appended, deadline time.Time, to Acknowledged) (waits bool, err error) {
 	p.mu.Lock()
 	w, err := p.awaitLocked(acks, a, deadline, to)
@@ -228,13 +237,15 @@ func (p *Partition) waitsLocked(acks Acks) *waitQueue {
 	return &p.mu.committed
 }
 
-// ledSinceLocked reports whether this node leads and has led in all epochs since the given one, so that its log has all records of these epochs.
+// ledSinceLocked reports whether this node leads and has led in all epochs since the given one, so
+// that its log has all records of these epochs.
 func (p *Partition) ledSinceLocked(epoch kafka.LeaderEpoch) bool {
 	return p.mu.leader && epoch >= p.mu.leadsSince && epoch <= p.mu.leaderEpoch
 }
 
-// Confirm returns the result of a wait for acks. It checks the lease again for acks=1: if the lease has expired, another leader may exist that does
-// not have the records. Committed records do not need the lease.
+// Confirm returns the result of a wait for acks. It checks the lease again for acks=1: if the lease
+// has expired, another leader may exist that does not have the records. Committed records do not
+// need the lease.
 func (p *Partition) Confirm(acks Acks, err error) error {
 	if err == nil && acks == AcksLeader && !p.node.leased() {
 		return p.leaseError()
@@ -242,8 +253,8 @@ func (p *Partition) Confirm(acks Acks, err error) error {
 	return err
 }
 
-// failUnderMinInsyncLocked ends the waits for acks=all if the in-sync set is too small. The records may still become committed;
-// their producers retry.
+// failUnderMinInsyncLocked ends the waits for acks=all if the in-sync set is too small. The records
+// may still become committed; their producers retry.
 func (p *Partition) failUnderMinInsyncLocked() {
 	if p.mu.committed.len() > 0 && p.mu.progress.underMinInsync() {
 		p.mu.committed.fail(p.notEnoughLocked())

@@ -11,10 +11,12 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Fetch reads as the leader or, if the request allows it, as a follower. It does not wait. The caller releases the result's
-// Records. Between the high watermark and the log end the result is empty. Errors are NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH,
-// UNKNOWN_LEADER_EPOCH, KAFKA_STORAGE_ERROR and OFFSET_OUT_OF_RANGE; OFFSET_NOT_AVAILABLE if another replica may have the offset:
-// above a follower's log end (KIP-392), or if this node does not know yet that the offset is in the bucket.
+// Fetch reads as the leader or, if the request allows it, as a follower. It does not wait. The
+// caller releases the result's Records. Between the high watermark and the log end the result is
+// empty. Errors are NOT_LEADER_OR_FOLLOWER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH,
+// KAFKA_STORAGE_ERROR and OFFSET_OUT_OF_RANGE; OFFSET_NOT_AVAILABLE if another replica may have the
+// offset: above a follower's log end (KIP-392), or if this node does not know yet that the offset
+// is in the bucket.
 func (p *Partition) Fetch(r FetchRequest) (FetchResult, error) {
 	for {
 		res, err := p.fetch(r)
@@ -67,9 +69,9 @@ func (p *Partition) fetch(r FetchRequest) (FetchResult, error) {
 	return local, err
 }
 
-// fetchSlice reads below the high watermark. The records and the aborted transactions must be of the same state of the log:
-// compaction and retention remove an abort marker together with the records that it aborts, so a mismatch would make a consumer
-// skip too much or too little.
+// fetchSlice reads below the high watermark. The records and the aborted transactions must be of
+// the same state of the log: compaction and retention remove an abort marker together with the
+// records that it aborts, so a mismatch would make a consumer skip too much or too little.
 func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offset) (FetchResult, error) {
 	l, err := p.disk.Log()
 	if err != nil {
@@ -125,7 +127,8 @@ func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
 	return s, !follows, err
 }
 
-// fetchCopy copies the records, because those above the high watermark may be truncated while a reader uses them.
+// fetchCopy copies the records, because those above the high watermark may be truncated while a
+// reader uses them.
 func (p *Partition) fetchCopy(r FetchRequest, res FetchResult) (FetchResult, error) {
 	if r.From >= res.LogEnd {
 		return res, nil
@@ -143,8 +146,9 @@ func (p *Partition) fetchCopy(r FetchRequest, res FetchResult) (FetchResult, err
 	return res, nil
 }
 
-// diverging returns where the client's log and this one diverge, or nil if this log has the record before r.From (KIP-320,
-// KIP-595). Below the local start, where the check would have to wait for the bucket, records are committed and cannot diverge.
+// diverging returns where the client's log and this one diverge, or nil if this log has the record
+// before r.From (KIP-320, KIP-595). Below the local start, where the check would have to wait for
+// the bucket, records are committed and cannot diverge.
 func (p *Partition) diverging(r FetchRequest, s Snapshot) (*kafka.EpochOffset, error) {
 	l, err := p.disk.Log()
 	if err != nil {
@@ -178,8 +182,8 @@ type FetchResult struct {
 	Diverging *kafka.EpochOffset       // where the client has to truncate, if set; then there are no Records
 }
 
-// Records are whole record batches: a range of a file, which is kept until Release, or a copy. The first batch may start below the
-// requested offset.
+// Records are whole record batches: a range of a file, which is kept until Release, or a copy. The
+// first batch may start below the requested offset.
 type Records struct {
 	slice  log.Slice
 	file   io.Closer // releases data that is neither a segment nor a copy; else nil
@@ -238,7 +242,8 @@ func FileRecords(file vfs.File, position, length int64, closer io.Closer) Record
 // HeldRecords returns records in memory that closer releases.
 func HeldRecords(b []byte, closer io.Closer) Records { return Records{copied: b, file: closer} }
 
-// Bytes returns records that are in memory; nil for a range of a file. They are valid until Release.
+// Bytes returns records that are in memory; nil for a range of a file. They are valid until
+// Release.
 func (r *Records) Bytes() []byte { return r.copied }
 
 // CopiedRecords returns records in memory. It takes ownership of b.
@@ -250,8 +255,9 @@ type ReadReplica struct {
 	LogEnd kafka.Offset // the known durable end
 }
 
-// ReadReplicas appends the other in-sync replicas that have the offset. It appends none if this node does not lead. A replica that
-// is not in sync is left out, because its consumers would lag, too.
+// ReadReplicas appends the other in-sync replicas that have the offset. It appends none if this
+// node does not lead. A replica that is not in sync is left out, because its consumers would lag,
+// too.
 func (p *Partition) ReadReplicas(dst []ReadReplica, from kafka.Offset) []ReadReplica {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,8 +10,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// proposal is the one outstanding change of the in-sync set. Its members count (progress.proposed) until the image shows a newer
-// partition epoch or the first attempt is rejected, never merely until a timeout.
+// proposal is the one outstanding change of the in-sync set. Its members count (progress.proposed)
+// until the image shows a newer partition epoch or the first attempt is rejected, never merely
+// until a timeout.
 type proposal struct {
 	command metadata.UpdateISR
 	since   time.Time
@@ -33,7 +34,8 @@ const (
 	notLeading = -2 // nothing to do until this node leads, or there are other replicas
 )
 
-// isSettled reports whether a look has nothing to do. Start and end of a leader's log never fall, so that their sum shows whether one has moved.
+// isSettled reports whether a look has nothing to do. Start and end of a leader's log never fall,
+// so that their sum shows whether one has moved.
 func (p *Partition) isSettled() bool {
 	at := p.settled.Load()
 	return at == notLeading || at != unsettled && at == int64(p.disk.LogStart()+p.disk.LogEnd())
@@ -61,9 +63,10 @@ func (p *Partition) look(now time.Time) {
 	}
 }
 
-// endReplacedLocked ends the sessions of brokers that have registered again since their Follow. Such brokers have to follow again, because
-// the in-sync set needs their current broker epoch (KIP-903). A restarted process loses its connection anyway; a broker that was removed
-// from the cluster and returned would not notice otherwise.
+// endReplacedLocked ends the sessions of brokers that have registered again since their Follow.
+// Such brokers have to follow again, because the in-sync set needs their current broker epoch
+// (KIP-903). A restarted process loses its connection anyway; a broker that was removed from the
+// cluster and returned would not notice otherwise.
 func (p *Partition) endReplacedLocked() {
 	for i := 0; i < len(p.mu.sessions); {
 		s := p.mu.sessions[i]
@@ -104,8 +107,8 @@ func (p *Partition) reviewLocked() {
 
 func (p *Partition) tryLocked(pr *proposal) {
 	if pr.unknown {
-		// Propose the current set on the same base: whichever proposal succeeds, the partition epoch changes, and the image shows
-		// the result.
+		// Propose the current set on the same base: whichever proposal succeeds, the partition
+		// epoch changes, and the image shows the result.
 		pr.command.ISR = p.membersLocked(p.mu.progress.committed)
 		pr.command.Reason = "in-sync set confirmed by the leader after a missing response"
 	}
@@ -113,15 +116,17 @@ func (p *Partition) tryLocked(pr *proposal) {
 	p.node.background.add(p, jobPropose)
 }
 
-// takenLocked reports whether the controller would accept a broker in the in-sync set, judging by this node's image.
+// takenLocked reports whether the controller would accept a broker in the in-sync set, judging by
+// this node's image.
 func (p *Partition) takenLocked(b kafka.BrokerID) bool {
 	s, broker := p.sessionLocked(b), p.node.registered(b)
 	return s != nil && broker != nil && broker.Epoch == s.brokerEpoch &&
 		!broker.Fenced && !broker.InControlledShutdown && (!broker.Slow || p.mu.progress.underMinInsync())
 }
 
-// membersLocked returns the members with the broker epoch of their session, in which they caught up (KIP-903). For a member that
-// does not follow yet, the compare-and-set on the partition epoch is sufficient.
+// membersLocked returns the members with the broker epoch of their session, in which they caught up
+// (KIP-903). For a member that does not follow yet, the compare-and-set on the partition epoch is
+// sufficient.
 func (p *Partition) membersLocked(isr []kafka.BrokerID) []metadata.ISRMember {
 	members := make([]metadata.ISRMember, len(isr))
 	for i, b := range isr {
@@ -183,8 +188,8 @@ func (p *Partition) answered(pr *proposal, err error) {
 	}
 }
 
-// refused reports whether the controller definitively rejected a proposal. A stale base does not count: the proposal itself may have
-// changed the partition epoch.
+// refused reports whether the controller definitively rejected a proposal. A stale base does not
+// count: the proposal itself may have changed the partition epoch.
 func refused(err error) bool {
 	return errors.Is(err, kafka.ErrIneligibleReplica) || errors.Is(err, kafka.ErrInvalidRequest) || errors.Is(err, kafka.ErrFencedLeaderEpoch)
 }

@@ -9,8 +9,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// apply applies the metadata: leader, epoch, replicas and in-sync set. When it returns, the start of a new leader's epoch is
-// durable, and a follower accepts no more appends of older epochs. Calls for one partition do not overlap.
+// apply applies the metadata: leader, epoch, replicas and in-sync set. When it returns, the start
+// of a new leader's epoch is durable, and a follower accepts no more appends of older epochs. Calls
+// for one partition do not overlap.
 func (p *Partition) apply(ctx context.Context, m *metadata.Partition) error {
 	p.mu.Lock()
 	if p.mu.gone != nil || m.PartitionEpoch < p.mu.epoch || m.LeaderEpoch < p.mu.leaderEpoch {
@@ -60,7 +61,8 @@ func (p *Partition) apply(ctx context.Context, m *metadata.Partition) error {
 	return nil
 }
 
-// redescribe applies metadata that does not change the leadership. It is called with mu locked, and unlocks it.
+// redescribe applies metadata that does not change the leadership. It is called with mu locked, and
+// unlocks it.
 func (p *Partition) redescribe(m *metadata.Partition) {
 	reassigned := p.mu.meta == nil || !slices.Equal(p.mu.meta.Replicas, m.Replicas)
 	p.describeLocked(m)
@@ -81,7 +83,9 @@ func (p *Partition) redescribe(m *metadata.Partition) {
 	}
 }
 
-// preferTier deletes the local records below the end of the tier if this leader was elected from outside the in-sync set: the local records may differ from the committed records, which are in the bucket.
+// preferTier deletes the local records below the end of the tier if this leader was elected from
+// outside the in-sync set: the local records may differ from the committed records, which are in
+// the bucket.
 func (p *Partition) preferTier(ctx context.Context, m *metadata.Partition) error {
 	elected := slices.IndexFunc(m.History, func(c metadata.Change) bool { return c.LeaderEpoch == m.LeaderEpoch })
 	if m.Leader != p.node.broker || m.Tier.Empty() || p.disk.LogStart() >= m.Tier.End || elected <= 0 || slices.Contains(m.History[elected-1].ISR, m.Leader) {
@@ -93,7 +97,8 @@ func (p *Partition) preferTier(ctx context.Context, m *metadata.Partition) error
 	return diskError(p.disk.SetLogStart(ctx, m.Tier.End))
 }
 
-// commitTierLocked raises the high watermark to the end of the tier, which has only committed records.
+// commitTierLocked raises the high watermark to the end of the tier, which has only committed
+// records.
 func (p *Partition) commitTierLocked(end kafka.Offset) {
 	if p.mu.progress.highWatermark < end {
 		p.mu.progress.highWatermark, p.mu.followed.highWatermark = end, end
@@ -129,15 +134,16 @@ func (p *Partition) lead(ctx context.Context, m *metadata.Partition) error {
 	return nil
 }
 
-// continuesLocked reports whether m only starts the next leader epoch of this leader, as after another broker has lost its replica. No other
-// broker can have led in between.
+// continuesLocked reports whether m only starts the next leader epoch of this leader, as after
+// another broker has lost its replica. No other broker can have led in between.
 func (p *Partition) continuesLocked(m *metadata.Partition) bool {
 	return p.mu.leader && !p.mu.resigning && !p.mu.mirrored && !p.mirrors.Load() && m.Leader == p.node.broker && m.LeaderEpoch == p.mu.leaderEpoch+1
 }
 
-// continueLeading starts the next leader epoch without an interruption: appends wait until the epoch has started, and appends that wait for their
-// acknowledgement continue to do so, because the log keeps their records. Followers have to follow again. The result is false if an append has failed
-// meanwhile, after which the old epoch cannot continue.
+// continueLeading starts the next leader epoch without an interruption: appends wait until the
+// epoch has started, and appends that wait for their acknowledgement continue to do so, because the
+// log keeps their records. Followers have to follow again. The result is false if an append has
+// failed meanwhile, after which the old epoch cannot continue.
 func (p *Partition) continueLeading(ctx context.Context, m *metadata.Partition) (bool, error) {
 	defer func() {
 		p.mu.Lock()
@@ -172,8 +178,8 @@ func (p *Partition) continueLeading(ctx context.Context, m *metadata.Partition) 
 	return true, nil
 }
 
-// depose ends leadership as soon as a newer leader epoch is known. apply may come much later, because the manager waits for the
-// disk.
+// depose ends leadership as soon as a newer leader epoch is known. apply may come much later,
+// because the manager waits for the disk.
 func (p *Partition) depose(m *metadata.Partition) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,8 +192,8 @@ func (p *Partition) depose(m *metadata.Partition) {
 	}
 }
 
-// resignLocked ends leadership. The records appended in this epoch may or may not survive, so the requests that wait for them get
-// err.
+// resignLocked ends leadership. The records appended in this epoch may or may not survive, so the
+// requests that wait for them get err.
 func (p *Partition) resignLocked(err error) {
 	if p.mu.leader {
 		p.mu.resigned = p.node.clock.Now()

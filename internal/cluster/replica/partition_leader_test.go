@@ -12,8 +12,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// TestLogContinuesTheTier: the replicas of a fork begin where its records in the bucket end, and a leader that lost records which are there
-// does not write other ones in their place. A follower outside of the in-sync set waits for its leader.
+// TestLogContinuesTheTier: the replicas of a fork begin where its records in the bucket end, and a
+// leader that lost records which are there does not write other ones in their place. A follower
+// outside of the in-sync set waits for its leader.
 func TestLogContinuesTheTier(t *testing.T) {
 	for _, c := range []struct {
 		what     string
@@ -50,8 +51,8 @@ func TestLogContinuesTheTier(t *testing.T) {
 	}
 }
 
-// TestUncleanLeaderTrustsTheTier: a leader from outside of the in-sync set may have other records than those that were committed and uploaded. It
-// must not serve them in their place.
+// TestUncleanLeaderTrustsTheTier: a leader from outside of the in-sync set may have other records
+// than those that were committed and uploaded. It must not serve them in their place.
 func TestUncleanLeaderTrustsTheTier(t *testing.T) {
 	for _, c := range []struct {
 		before []kafka.BrokerID // the in-sync set
@@ -76,7 +77,8 @@ func TestUncleanLeaderTrustsTheTier(t *testing.T) {
 	}
 }
 
-// TestAppendFailsBetweenEpochs: an append fails, and the leader would resign, while it starts its next leader epoch. It leads in that one.
+// TestAppendFailsBetweenEpochs: an append fails, and the leader would resign, while it starts its
+// next leader epoch. It leads in that one.
 func TestAppendFailsBetweenEpochs(t *testing.T) {
 	d, n := newMemDisk(), testNode(1)
 	n.background.workers = 0 // the request for another leader comes too late
@@ -105,7 +107,8 @@ func TestAppendFailsBetweenEpochs(t *testing.T) {
 	}
 }
 
-// TestMarkerInATopicWithoutRoom: a transaction ends although max.message.bytes has become smaller than its marker.
+// TestMarkerInATopicWithoutRoom: a transaction ends although max.message.bytes has become smaller
+// than its marker.
 func TestMarkerInATopicWithoutRoom(t *testing.T) {
 	c := config.Default().Topic
 	c.MaxMessageBytes = 10

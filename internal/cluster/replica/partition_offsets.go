@@ -22,9 +22,11 @@ const (
 // nothingFound is the result of an unsuccessful search.
 var nothingFound = kafka.TimestampOffset{Timestamp: -1, Offset: kafka.NoOffset, LeaderEpoch: kafka.NoLeaderEpoch}
 
-// OffsetForTimestamp answers ListOffsets for one partition: the first record with at least this timestamp, or the offset that a
-// special timestamp stands for. It finds only records that are visible at the isolation level. After an election it returns OFFSET_NOT_AVAILABLE until the
-// high watermark has reached the start of the epoch (KIP-207), except with ReadToEnd. A search by time may wait for the bucket.
+// OffsetForTimestamp answers ListOffsets for one partition: the first record with at least this
+// timestamp, or the offset that a special timestamp stands for. It finds only records that are
+// visible at the isolation level. After an election it returns OFFSET_NOT_AVAILABLE until the high
+// watermark has reached the start of the epoch (KIP-207), except with ReadToEnd. A search by time
+// may wait for the bucket.
 func (p *Partition) OffsetForTimestamp(ctx context.Context, timestamp int64, isolation Isolation, epoch kafka.LeaderEpoch) (kafka.TimestampOffset, error) {
 	s, epochStart, err := p.snapshot(epoch)
 	if err != nil {
@@ -68,7 +70,8 @@ func (p *Partition) OffsetForTimestamp(ctx context.Context, timestamp int64, iso
 	return p.searchTimestamp(ctx, s, timestamp, limit, lagging)
 }
 
-// describeOffset returns an offset with its leader epoch, or with NoLeaderEpoch if the bucket has to be asked and does not answer soon.
+// describeOffset returns an offset with its leader epoch, or with NoLeaderEpoch if the bucket has
+// to be asked and does not answer soon.
 func (p *Partition) describeOffset(ctx context.Context, s Snapshot, offset kafka.Offset) (kafka.TimestampOffset, error) {
 	l, err := p.disk.Log()
 	if err != nil {
@@ -94,7 +97,8 @@ const epochWait = 500 * time.Millisecond
 // tiered reports whether the partition has records in the bucket, or will have.
 func (p *Partition) tiered() bool { return p.Config().RemoteStorage || !p.tier.Load().Empty() }
 
-// searchLatest finds the record with the largest timestamp. Like Kafka, it looks only in the files, unless they have no records.
+// searchLatest finds the record with the largest timestamp. Like Kafka, it looks only in the files,
+// unless they have no records.
 func (p *Partition) searchLatest(ctx context.Context, s Snapshot, limit kafka.Offset, lagging error) (kafka.TimestampOffset, error) {
 	l, err := p.disk.Log()
 	if err != nil {
@@ -142,8 +146,8 @@ func (p *Partition) searchTimestamp(ctx context.Context, s Snapshot, timestamp i
 	return choose(found, ok, err, limit, lagging)
 }
 
-// EndOffsetForEpoch returns the end of the largest leader epoch that is not above asked (KIP-101, KIP-279), or NoLeaderEpoch and
-// NoOffset if there is none. It may wait for the bucket.
+// EndOffsetForEpoch returns the end of the largest leader epoch that is not above asked (KIP-101,
+// KIP-279), or NoLeaderEpoch and NoOffset if there is none. It may wait for the bucket.
 func (p *Partition) EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error) {
 	s, err := p.Snapshot(current)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// session implements Session. It ends with the next Follow of the same broker, with the leader epoch, or by Close.
+// session implements Session. It ends with the next Follow of the same broker, with the leader
+// epoch, or by Close.
 type session struct {
 	p           *Partition
 	follower    kafka.BrokerID
@@ -18,8 +19,8 @@ type session struct {
 	deletes     kafka.Offset // the follower has missed no deletion below this offset; see gaps.go
 }
 
-// Follow decides how a follower continues from its log end. Earlier acknowledgements and the earlier session of the follower no longer
-// count. It may open files.
+// Follow decides how a follower continues from its log end. Earlier acknowledgements and the
+// earlier session of the follower no longer count. It may open files.
 func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	p.mu.Lock()
 	d, ok := p.admitFollowerLocked(r)
@@ -68,7 +69,9 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	return d
 }
 
-// endsWith reports whether the follower's log has the same end and last record as this log, and therefore the same records and deletions. That is nearly always true when a node starts. The check does not open the log, because a node leads thousands of unused partitions.
+// endsWith reports whether the follower's log has the same end and last record as this log, and
+// therefore the same records and deletions. That is nearly always true when a node starts. The
+// check does not open the log, because a node leads thousands of unused partitions.
 func (p *Partition) endsWith(r FollowRequest) bool {
 	switch {
 	case r.LogEnd != p.disk.LogEnd():
@@ -84,7 +87,8 @@ func (d FollowDecision) refuse(err error) FollowDecision {
 	return d
 }
 
-// admitFollowerLocked makes the checks that do not depend on the logs. ok means that the logs have to be compared.
+// admitFollowerLocked makes the checks that do not depend on the logs. ok means that the logs have
+// to be compared.
 func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok bool) {
 	d.LeaderEpoch = p.mu.leaderEpoch
 	switch {
@@ -109,10 +113,12 @@ func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok b
 	return d, true
 }
 
-// compareLogs decides whether a follower's log is a prefix of the leader's. found is the leader's end of the largest epoch that is not
-// above the follower's last one. Two logs that have a record of the same epoch at the same offset are equal up to it, so the follower's
-// log is a prefix if the leader has its last record. same says that the epochs at that offset agree, or that the follower is in sync, so
-// that its records are committed: if the leader's log starts right after the record, the leader may no longer know its epoch.
+// compareLogs decides whether a follower's log is a prefix of the leader's. found is the leader's
+// end of the largest epoch that is not above the follower's last one. Two logs that have a record
+// of the same epoch at the same offset are equal up to it, so the follower's log is a prefix if the
+// leader has its last record. same says that the epochs at that offset agree, or that the follower
+// is in sync, so that its records are committed: if the leader's log starts right after the record,
+// the leader may no longer know its epoch.
 func compareLogs(r FollowRequest, logStart, logEnd kafka.Offset, found kafka.EpochOffset, same bool) FollowAction {
 	switch {
 	case r.LogEnd < logStart:
@@ -155,7 +161,9 @@ func (p *Partition) endSessionLocked(b kafka.BrokerID) {
 	p.settled.Store(unsettled)
 }
 
-// endRemovedSessionsLocked ends the sessions of brokers that have no replica any more. If such a broker gets the replica back before it has seen the removal, it has to follow again: its progress is forgotten, and without new records it would not acknowledge anything.
+// endRemovedSessionsLocked ends the sessions of brokers that have no replica any more. If such a
+// broker gets the replica back before it has seen the removal, it has to follow again: its progress
+// is forgotten, and without new records it would not acknowledge anything.
 func (p *Partition) endRemovedSessionsLocked() {
 	n := len(p.mu.sessions)
 	p.mu.sessions = slices.DeleteFunc(p.mu.sessions, func(s *session) bool { return p.mu.progress.replica(s.follower) == nil })
@@ -243,7 +251,8 @@ func (s *session) Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRea
 		return r, err
 	}
 	r.Gaps = r.Gaps || from < r.Deletes && r.Next > from
-	// The leader truncates nothing during its epoch, so the records read belong to the epoch if the session still lasts.
+	// The leader truncates nothing during its epoch, so the records read belong to the epoch if the
+	// session still lasts.
 	_, err = s.offsets()
 	return r, err
 }
@@ -254,7 +263,8 @@ func (p *Partition) scrubIfCorrupt(err error) {
 	}
 }
 
-// offsets returns a FollowerRead with the leader's current offsets, or an error if the session has ended.
+// offsets returns a FollowerRead with the leader's current offsets, or an error if the session has
+// ended.
 func (s *session) offsets() (FollowerRead, error) {
 	p := s.p
 	p.mu.Lock()
@@ -267,8 +277,8 @@ func (s *session) offsets() (FollowerRead, error) {
 	return FollowerRead{HighWatermark: o.HighWatermark, LogStart: o.LocalStart, LogEnd: o.LogEnd}, nil
 }
 
-// endOfBatches verifies whole batches against their checksums. It returns the offset after them, and whether there are gaps before or
-// between them.
+// endOfBatches verifies whole batches against their checksums. It returns the offset after them,
+// and whether there are gaps before or between them.
 func endOfBatches(b []byte, from kafka.Offset) (next kafka.Offset, gaps bool, err error) {
 	for next = from; ; {
 		batch, rest, err := record.Next(b)

@@ -143,7 +143,8 @@ func TestWaitEnds(t *testing.T) {
 	})
 }
 
-// The timer of a waiter keeps running after its answer. Reused, it ends later waits exactly at their deadlines.
+// The timer of a waiter keeps running after its answer. Reused, it ends later waits exactly at
+// their deadlines.
 func TestWaitersReuseTheirTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, d := newTestPartition(t, 1)
@@ -174,7 +175,8 @@ func TestWaitersReuseTheirTimers(t *testing.T) {
 	})
 }
 
-// Once another broker may have led, the records may have been replaced, so a high watermark above their offset does not acknowledge them.
+// Once another broker may have led, the records may have been replaced, so a high watermark above
+// their offset does not acknowledge them.
 func TestWaitEndsWithLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, d := newTestPartition(t, 1)
@@ -197,7 +199,8 @@ func TestWaitEndsWithLeadership(t *testing.T) {
 	})
 }
 
-// A leader whose next epoch follows its own keeps its records: producers only wait until the epoch has started.
+// A leader whose next epoch follows its own keeps its records: producers only wait until the epoch
+// has started.
 func TestLeadershipContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, d := newTestPartition(t, 1)
@@ -340,8 +343,8 @@ func TestAcknowledgingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// Many requests wait while the disk makes progress and leadership changes: every wait ends, and none succeeds before its records
-// are durable.
+// Many requests wait while the disk makes progress and leadership changes: every wait ends, and
+// none succeeds before its records are durable.
 func TestConcurrentWaits(t *testing.T) {
 	p, d := newTestPartition(t, 1)
 	apply(t, p, leading(0, 0, 1))
@@ -398,7 +401,8 @@ func TestConcurrentWaits(t *testing.T) {
 	}
 }
 
-// KIP-207: a new leader does not know the high watermark yet, and must not return a lower one than its predecessor did.
+// KIP-207: a new leader does not know the high watermark yet, and must not return a lower one than
+// its predecessor did.
 func TestLatestIsNotAvailableBelowTheEpochStart(t *testing.T) {
 	p, d := newTestPartition(t, 1)
 	d.end, d.durable = 10, 10

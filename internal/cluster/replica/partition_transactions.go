@@ -8,9 +8,10 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// BeginTransactionCheck starts to verify that a producer may begin a transaction in this partition. The caller requests the
-// coordinator's consent and passes the answer to EndTransactionCheck before the first batch is appended. It returns nil if the transaction
-// is already open here, and NOT_LEADER_OR_FOLLOWER if this node does not lead.
+// BeginTransactionCheck starts to verify that a producer may begin a transaction in this partition.
+// The caller requests the coordinator's consent and passes the answer to EndTransactionCheck before
+// the first batch is appended. It returns nil if the transaction is already open here, and
+// NOT_LEADER_OR_FOLLOWER if this node does not lead.
 func (p *Partition) BeginTransactionCheck(producer kafka.Producer, v2 bool) (*log.TransactionCheck, error) {
 	p.mu.Lock()
 	err := p.checkLeaderLocked(kafka.NoLeaderEpoch)
@@ -26,7 +27,8 @@ func (p *Partition) EndTransactionCheck(c *log.TransactionCheck, agreed bool) {
 	p.disk.EndTransactionCheck(c, agreed)
 }
 
-// Producers returns the state of the partition's producers, or NOT_LEADER_OR_FOLLOWER if this node does not lead.
+// Producers returns the state of the partition's producers, or NOT_LEADER_OR_FOLLOWER if this node
+// does not lead.
 func (p *Partition) Producers() ([]log.ProducerState, error) {
 	p.mu.Lock()
 	err := p.checkLeaderLocked(kafka.NoLeaderEpoch)

@@ -6,8 +6,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// prepare checks a client's batches against the topic's configuration and converts them to the stored form (timestamps,
-// compression). It returns r.Batches, patched in place, or new memory.
+// prepare checks a client's batches against the topic's configuration and converts them to the
+// stored form (timestamps, compression). It returns r.Batches, patched in place, or new memory.
 func (p *Partition) prepare(r AppendRequest) ([]byte, record.Valid, error) {
 	c := p.config.Load()
 	now := p.node.clock.Now().UnixMilli()
@@ -35,7 +35,9 @@ func (p *Partition) prepare(r AppendRequest) ([]byte, record.Valid, error) {
 	return valid.Batch, valid, nil
 }
 
-// stamp applies max.message.bytes and LogAppendTime to batches of this process, which are not otherwise checked. Transaction markers are exempt from the size limit, because a transaction cannot end without its marker.
+// stamp applies max.message.bytes and LogAppendTime to batches of this process, which are not
+// otherwise checked. Transaction markers are exempt from the size limit, because a transaction
+// cannot end without its marker.
 func (p *Partition) stamp(batches []byte, c *config.Topic, now int64) error {
 	for len(batches) > 0 {
 		b, rest, err := record.Next(batches)

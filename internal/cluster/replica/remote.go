@@ -8,21 +8,28 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A partition's log has two starts. Its records begin at LogStart. This node's files begin at LocalStart; earlier records are only in the bucket, where every node with a replica can read them. Replication, compaction and repairs know only the files.
+// A partition's log has two starts. Its records begin at LogStart. This node's files begin at
+// LocalStart; earlier records are only in the bucket, where every node with a replica can read
+// them. Replication, compaction and repairs know only the files.
 
 // Remote reads records that are only in the bucket. Package tier implements it.
 type Remote interface {
-	// Read returns whole batches from an offset on. It does not wait: records that are not on this node are downloaded in the background, even if nobody
-	// asks again, and the result is pending until then.
+	// Read returns whole batches from an offset on. It does not wait: records that are not on this
+	// node are downloaded in the background, even if nobody asks again, and the result is pending
+	// until then.
 	Read(RemoteRead) (RemoteResult, error)
-	// OffsetForTimestamp returns the first record in [from, limit) whose timestamp is at least millis or, for TimestampMax, the record with the largest timestamp; false if there is none. It waits for downloads.
+	// OffsetForTimestamp returns the first record in [from, limit) whose timestamp is at least
+	// millis or, for TimestampMax, the record with the largest timestamp; false if there is none.
+	// It waits for downloads.
 	OffsetForTimestamp(ctx context.Context, l RemoteLog, millis int64, from, limit kafka.Offset) (kafka.TimestampOffset, bool, error)
 	// EpochAt returns the leader epoch of an offset of the tier. It waits for downloads.
 	EpochAt(ctx context.Context, l RemoteLog, offset kafka.Offset) (kafka.LeaderEpoch, error)
-	// Epochs returns the leader epochs of the tier with the offsets of their first records there. It waits for downloads.
+	// Epochs returns the leader epochs of the tier with the offsets of their first records there.
+	// It waits for downloads.
 	Epochs(ctx context.Context, l RemoteLog) ([]kafka.EpochOffset, error)
-	// Producers returns the state of the producers at the end of the tier, without open transactions; empty if there are none, or if the end belongs to
-	// another topic, as in a new fork. CORRUPT_MESSAGE means that the bucket has lost the state. It waits for the bucket.
+	// Producers returns the state of the producers at the end of the tier, without open
+	// transactions; empty if there are none, or if the end belongs to another topic, as in a new
+	// fork. CORRUPT_MESSAGE means that the bucket has lost the state. It waits for the bucket.
 	Producers(ctx context.Context, l RemoteLog) ([]byte, error)
 }
 
@@ -63,10 +70,12 @@ func (p *Partition) LogStart() kafka.Offset {
 // LocalStart returns the first offset that is in this node's files.
 func (p *Partition) LocalStart() kafka.Offset { return p.disk.LogStart() }
 
-// Tier returns the part of the log that is in the bucket, as last applied here; nil if there is none.
+// Tier returns the part of the log that is in the bucket, as last applied here; nil if there is
+// none.
 func (p *Partition) Tier() *metadata.Tier { return p.tier.Load() }
 
-// logStart returns the start of a log. The files may still have records below the start of the tier; those records count as deleted.
+// logStart returns the start of a log. The files may still have records below the start of the
+// tier; those records count as deleted.
 func logStart(t *metadata.Tier, local kafka.Offset) kafka.Offset {
 	switch {
 	case t == nil:
@@ -117,7 +126,8 @@ func (n *node) remoteFor(p *Partition) (Remote, error) {
 	return n.remote, nil
 }
 
-// remoteEpochs returns the leader epochs of the whole log: those of the tier, then those of the files.
+// remoteEpochs returns the leader epochs of the whole log: those of the tier, then those of the
+// files.
 func (p *Partition) remoteEpochs(ctx context.Context, s Snapshot, local []kafka.EpochOffset) ([]kafka.EpochOffset, error) {
 	remote, err := p.node.remoteFor(p)
 	if err != nil {

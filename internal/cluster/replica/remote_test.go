@@ -47,7 +47,8 @@ func (r *testRemote) OffsetForTimestamp(_ context.Context, _ RemoteLog, millis i
 	return kafka.TimestampOffset{Timestamp: int64(at), Offset: at}, at < limit, nil
 }
 
-// newTiered returns a led partition with ten records, of which the first five are only in the bucket.
+// newTiered returns a led partition with ten records, of which the first five are only in the
+// bucket.
 func newTiered(t *testing.T, r Remote) (*Partition, timedDisk) {
 	t.Helper()
 	d := timedDisk{newMemDisk()}
@@ -69,7 +70,8 @@ func newTiered(t *testing.T, r Remote) (*Partition, timedDisk) {
 	return p, d
 }
 
-// A gap at the end of the tier, which compaction has left, must not stop a consumer: the next records are in the files.
+// A gap at the end of the tier, which compaction has left, must not stop a consumer: the next
+// records are in the files.
 func TestFetchContinuesAfterTier(t *testing.T) {
 	p, _ := newTiered(t, &testRemote{read: func(q RemoteRead) RemoteResult { return RemoteResult{Next: q.Tier.End} }})
 	res, err := p.Fetch(FetchRequest{From: 3, MaxBytes: 1000, MinOneBatch: true, LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: 0})
@@ -78,7 +80,8 @@ func TestFetchContinuesAfterTier(t *testing.T) {
 	}
 }
 
-// A search by time may wait for the bucket. Files that are deleted meanwhile must not hide the records that were in them.
+// A search by time may wait for the bucket. Files that are deleted meanwhile must not hide the
+// records that were in them.
 func TestSearchWhileFilesAreDeleted(t *testing.T) {
 	r := &testRemote{}
 	p, d := newTiered(t, r)
@@ -93,7 +96,8 @@ func TestSearchWhileFilesAreDeleted(t *testing.T) {
 	}
 }
 
-// TestSpecialTimestamps: an idle topic may have all records in the bucket. Without remote storage, there is no offset for it, also if there was one before.
+// TestSpecialTimestamps: an idle topic may have all records in the bucket. Without remote storage,
+// there is no offset for it, also if there was one before.
 func TestSpecialTimestamps(t *testing.T) {
 	p, _ := newTiered(t, &testRemote{})
 	check := func(timestamp int64, want kafka.Offset) {

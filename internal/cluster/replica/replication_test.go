@@ -22,8 +22,8 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// Without a valid lease another leader may exist: reads and acks=1 are rejected, but not committed appends or the node's own
-// coordinators.
+// Without a valid lease another leader may exist: reads and acks=1 are rejected, but not committed
+// appends or the node's own coordinators.
 func TestLease(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.settle()
@@ -86,7 +86,8 @@ func (r *testReplica) waiting() int {
 	return r.p.mu.committed.len()
 }
 
-// TestSlowReplicaIsBetterThanNone: a replica with a slow or full disk returns to the in-sync set if acks=all needs it, and only then.
+// TestSlowReplicaIsBetterThanNone: a replica with a slow or full disk returns to the in-sync set if
+// acks=all needs it, and only then.
 func TestSlowReplicaIsBetterThanNone(t *testing.T) {
 	c := newTestCluster(t, 2)
 	c.settle()
@@ -180,7 +181,8 @@ func TestDeleteRecordsWaitsForInSyncReplicas(t *testing.T) {
 	}
 }
 
-// A replica that the leader has proposed for the in-sync set holds back the high watermark before the metadata include it.
+// A replica that the leader has proposed for the in-sync set holds back the high watermark before
+// the metadata include it.
 func TestWaitingForAProposedReplica(t *testing.T) {
 	p := &progress{local: 1, minInsync: 1}
 	p.assign([]kafka.BrokerID{1, 2, 3}, nil, []kafka.BrokerID{1, 2})
@@ -243,8 +245,9 @@ func TestStatusExplainsWaiting(t *testing.T) {
 	}
 }
 
-// A damaged replica is unchanged while it may still be elected. Then it is truncated below the damage and replicated again. Its
-// earlier acknowledgements do not bring it back into the in-sync set.
+// A damaged replica is unchanged while it may still be elected. Then it is truncated below the
+// damage and replicated again. Its earlier acknowledgements do not bring it back into the in-sync
+// set.
 func TestDamagedReplicaIsRefilled(t *testing.T) {
 	c := newTestCluster(t, 2)
 	c.settle()
@@ -404,7 +407,8 @@ func TestCommittedRecordsAreNotTruncated(t *testing.T) {
 	}
 }
 
-// With sync=interval, a power cut can remove committed records from the last in-sync replica. The others then follow it, although they have them.
+// With sync=interval, a power cut can remove committed records from the last in-sync replica. The
+// others then follow it, although they have them.
 func TestRecordsLostByIntervalSync(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.settle()
@@ -442,7 +446,8 @@ type movingClock struct {
 
 func (c *movingClock) Now() time.Time { return time.Unix(1_700_000_000+c.seconds.Load(), 0) }
 
-// When ten thousand partitions need a changed in-sync set at once, each proposes once, and a limited number at a time.
+// When ten thousand partitions need a changed in-sync set at once, each proposes once, and a
+// limited number at a time.
 func TestProposalsAreBounded(t *testing.T) {
 	const partitions, workers = 10_000, 16
 	var running, most, asked atomic.Int64

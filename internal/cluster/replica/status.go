@@ -23,10 +23,12 @@ type Status struct {
 	HighWatermark kafka.Offset
 	LeaseValid    bool // the lease is valid; see Options.Lease
 	Damaged       []log.Damage
-	// KeepsAll means that the topic's configuration has keys unknown to this release, so nothing is deleted or compacted.
+	// KeepsAll means that the topic's configuration has keys unknown to this release, so nothing is
+	// deleted or compacted.
 	KeepsAll bool
 	Expired  Expired
-	// Continues says what the partition waits for before it continues at the end of the tier; "" if the partition is not waiting.
+	// Continues says what the partition waits for before it continues at the end of the tier; "" if
+	// the partition is not waiting.
 	Continues string
 
 	// Only set on the leader:
@@ -37,7 +39,8 @@ type Status struct {
 	Waiting string
 }
 
-// ProposalStatus is a change of the in-sync set on which the controller has not decided, as far as this node knows.
+// ProposalStatus is a change of the in-sync set on which the controller has not decided, as far as
+// this node knows.
 type ProposalStatus struct {
 	ISR     []kafka.BrokerID
 	Reason  string
@@ -53,7 +56,8 @@ type FollowerStatus struct {
 	Since     time.Time    // when Connected last changed
 	Durable   kafka.Offset // acknowledged in this epoch; NoOffset if nothing was
 	LogStart  kafka.Offset // of its files; NoOffset if unknown
-	// CaughtUp is the last time at which the follower had all of the leader's records, accurate to a tenth of LagMax; zero if never.
+	// CaughtUp is the last time at which the follower had all of the leader's records, accurate to
+	// a tenth of LagMax; zero if never.
 	CaughtUp time.Time
 	// Lagging explains why the follower cannot be in the in-sync set; "" if it can.
 	Lagging string
@@ -139,7 +143,8 @@ func (p *progress) waiting(logEnd kafka.Offset) string {
 	return "waiting for " + strings.Join(holding, " and ")
 }
 
-// undecided returns a note if the controller has yet to decide whether a replica belongs to the in-sync set. Until then the replica counts as a member.
+// undecided returns a note if the controller has yet to decide whether a replica belongs to the
+// in-sync set. Until then the replica counts as a member.
 func (p *progress) undecided(b kafka.BrokerID) string {
 	switch {
 	case !p.inISR(b):

@@ -5,26 +5,29 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Streams replicates records between brokers; package replication implements it. Its methods are called from any goroutine, including
-// the completion path of the WAL: they never block and do not call this package, except where noted. Calls may arrive out of order,
-// so the implementation queries the partition for its current state.
+// Streams replicates records between brokers; package replication implements it. Its methods are
+// called from any goroutine, including the completion path of the WAL: they never block and do not
+// call this package, except where noted. Calls may arrive out of order, so the implementation
+// queries the partition for its current state.
 type Streams interface {
-	// Follow starts following leader in an epoch, from FollowPosition on. It replaces p's previous leader and epoch. Follow is called for each
-	// epoch, and again if p has to follow again in the same epoch.
+	// Follow starts following leader in an epoch, from FollowPosition on. It replaces p's previous
+	// leader and epoch. Follow is called for each epoch, and again if p has to follow again in the
+	// same epoch.
 	Follow(p *Partition, leader kafka.BrokerID, epoch kafka.LeaderEpoch)
 	// Stop ends following: p leads, has no leader, or was removed.
 	Stop(p *Partition)
 	// Lead reports that p accepts Follow requests in the epoch: parked requests are to be retried.
 	Lead(p *Partition, epoch kafka.LeaderEpoch)
-	// Appended reports that bytes were appended to a led partition with a session. It is called on the appending goroutine without
-	// locks, so it may call this package and send before it returns.
+	// Appended reports that bytes were appended to a led partition with a session. It is called on
+	// the appending goroutine without locks, so it may call this package and send before it
+	// returns.
 	Appended(p *Partition, bytes int)
 	// Held is Appended for bytes that need not be sent before Release is called for the partition.
 	Held(p *Partition, bytes int)
 	// Release may send held bytes, also of other partitions, before it returns, like Appended.
 	Release(p *Partition)
-	// Changed reports that a led partition with a session has something new for Session.Read (records or a log start), or that its
-	// leadership ended.
+	// Changed reports that a led partition with a session has something new for Session.Read
+	// (records or a log start), or that its leadership ended.
 	Changed(p *Partition)
 	// Watermark reports that only the high watermark of a led partition with a session moved.
 	Watermark(p *Partition)
@@ -47,16 +50,17 @@ type FollowAction uint8
 const (
 	// FollowRefuse rejects the request because of FollowDecision.Err; the follower retries later.
 	FollowRefuse FollowAction = iota
-	// FollowPark defers the request, because the follower knows a newer epoch than this node. Retry after Streams.Lead.
+	// FollowPark defers the request, because the follower knows a newer epoch than this node. Retry
+	// after Streams.Lead.
 	FollowPark
-	// FollowStream means that the follower's log is a prefix of the leader's. Send records from FollowDecision.From on, using
-	// Session.
+	// FollowStream means that the follower's log is a prefix of the leader's. Send records from
+	// FollowDecision.From on, using Session.
 	FollowStream
-	// FollowTruncate means that the logs diverge. The follower truncates to FollowDecision.Truncate and follows again (KIP-101,
-	// KIP-279).
+	// FollowTruncate means that the logs diverge. The follower truncates to FollowDecision.Truncate
+	// and follows again (KIP-101, KIP-279).
 	FollowTruncate
-	// FollowReset means that the leader's log does not continue the follower's. The follower resets to FollowDecision.Reset and follows
-	// again.
+	// FollowReset means that the leader's log does not continue the follower's. The follower resets
+	// to FollowDecision.Reset and follows again.
 	FollowReset
 )
 
@@ -71,18 +75,22 @@ type FollowDecision struct {
 	Err         error             // FollowRefuse: a *kafka.Error
 }
 
-// Session is a leader's stream to one follower in one leader epoch. Once it has ended, acknowledgements are ignored.
+// Session is a leader's stream to one follower in one leader epoch. Once it has ended,
+// acknowledgements are ignored.
 type Session interface {
-	// Read appends batches from an offset on to dst: at most maxBytes, but always the first batch. It does not wait; at the log end
-	// there are no batches, but the offsets are current. It returns NOT_LEADER_OR_FOLLOWER once the session has ended, and
-	// OFFSET_OUT_OF_RANGE if the follower has to follow again because the log start has moved past the offset from.
+	// Read appends batches from an offset on to dst: at most maxBytes, but always the first batch.
+	// It does not wait; at the log end there are no batches, but the offsets are current. It
+	// returns NOT_LEADER_OR_FOLLOWER once the session has ended, and OFFSET_OUT_OF_RANGE if the
+	// follower has to follow again because the log start has moved past the offset from.
 	Read(dst []byte, from kafka.Offset, maxBytes int) (FollowerRead, error)
-	// Acked records the follower's durable end and log start. Acknowledgements are cumulative and must arrive in the order in which they
-	// were sent. It never blocks. INVALID_REQUEST means that the follower acknowledged more than the leader's log contains: close its connection.
+	// Acked records the follower's durable end and log start. Acknowledgements are cumulative and
+	// must arrive in the order in which they were sent. It never blocks. INVALID_REQUEST means that
+	// the follower acknowledged more than the leader's log contains: close its connection.
 	Acked(durable, logStart kafka.Offset) error
 	// InSync reports whether the high watermark waits for the follower.
 	InSync() bool
-	// Close ends the session because its connection has ended. The follower stays in the in-sync set until it lags or is fenced.
+	// Close ends the session because its connection has ended. The follower stays in the in-sync
+	// set until it lags or is fenced.
 	Close()
 }
 

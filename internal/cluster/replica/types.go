@@ -19,15 +19,15 @@ type Origin = record.Origin
 
 // AppendRequest is a request to append to a led partition.
 type AppendRequest struct {
-	// Batches are whole record batches (v2), one after the other. Append patches them in place (base offset, leader epoch, append
-	// time) and does not keep them.
+	// Batches are whole record batches (v2), one after the other. Append patches them in place
+	// (base offset, leader epoch, append time) and does not keep them.
 	Batches []byte
 	Acks    Acks
 	Origin  Origin // batches FromClient are fully checked, others are trusted
 	Version int16  // of the Produce request
 	Client  string // client ID, for messages
-	// LeaderEpoch is the only epoch in which the append may happen, or NoLeaderEpoch for any. A coordinator passes the one in which
-	// it loaded its state.
+	// LeaderEpoch is the only epoch in which the append may happen, or NoLeaderEpoch for any. A
+	// coordinator passes the one in which it loaded its state.
 	LeaderEpoch kafka.LeaderEpoch
 	// Hold, if not nil, delays the sync and the replication until its Release.
 	Hold *Hold
@@ -49,9 +49,11 @@ type Isolation int8
 const (
 	// ReadUncommitted reads up to the high watermark.
 	ReadUncommitted Isolation = 0
-	// ReadCommitted reads up to the last stable offset and returns the aborted transactions (KIP-98).
+	// ReadCommitted reads up to the last stable offset and returns the aborted transactions
+	// (KIP-98).
 	ReadCommitted Isolation = 1
-	// ReadToEnd reads up to the log end, also uncommitted records. It is for the coordinators of this node.
+	// ReadToEnd reads up to the log end, also uncommitted records. It is for the coordinators of
+	// this node.
 	ReadToEnd Isolation = 2
 )
 

@@ -16,7 +16,8 @@ func (p *Partition) LastStable(epoch kafka.LeaderEpoch) (kafka.Offset, error) {
 	return s.LastStable, err
 }
 
-// HighestStart returns the highest offset at which the files of a replica begin, as far as this leader knows.
+// HighestStart returns the highest offset at which the files of a replica begin, as far as this
+// leader knows.
 func (p *Partition) HighestStart() kafka.Offset {
 	start := p.disk.LogStart()
 	p.mu.Lock()
@@ -36,10 +37,12 @@ func (p *Partition) Log() (store.Reader, error) { return p.disk.Log() }
 // Seal closes the active segment, and returns the offset at which the next one begins.
 func (p *Partition) Seal() (kafka.Offset, error) { return p.disk.Seal() }
 
-// ScrubIfCorrupt searches the log for damage if err comes from a read that found corruption, so that another replica soon leads and this replica is repaired. It never blocks.
+// ScrubIfCorrupt searches the log for damage if err comes from a read that found corruption, so
+// that another replica soon leads and this replica is repaired. It never blocks.
 func (p *Partition) ScrubIfCorrupt(err error) { p.scrubIfCorrupt(err) }
 
-// RefuseTiered makes this node refuse records from clients for topics with remote storage; a nil error ends the refusal.
+// RefuseTiered makes this node refuse records from clients for topics with remote storage; a nil
+// error ends the refusal.
 func (m *Manager) RefuseTiered(err error) {
 	if err == nil {
 		m.node.refusal.Store(nil)
@@ -69,7 +72,8 @@ func (m *Manager) HoldTiered(hold bool) {
 	}
 }
 
-// releasable returns the first offset that a follower must keep, even if its leader's files start later.
+// releasable returns the first offset that a follower must keep, even if its leader's files start
+// later.
 func (p *Partition) releasable() kafka.Offset {
 	if t := p.tier.Load(); !t.Empty() && p.node.holdsTiered.Load() {
 		return t.Start

@@ -10,19 +10,21 @@ import (
 
 // Acknowledged receives the result of Await.
 type Acknowledged interface {
-	// Acknowledged is called once, under the partition's mutex: it must not block, and must not call the partition.
+	// Acknowledged is called once, under the partition's mutex: it must not block, and must not
+	// call the partition.
 	Acknowledged(err error)
 }
 
-// waiter waits until a partition reaches an offset. Waiters are reused, so that acknowledgements do not allocate.
+// waiter waits until a partition reaches an offset. Waiters are reused, so that acknowledgements do
+// not allocate.
 type waiter struct {
 	end      kafka.Offset
 	to       Acknowledged // of Await; nil for a goroutine that receives from done
 	done     chan error   // capacity 1: answering never blocks
 	deadline time.Time    // zero if there is none, and while the waiter is unused
 
-	// The timer keeps running after an answer, and checks the deadline when it fires: setting and stopping it for each wait would
-	// cost more than the rest of the wait.
+	// The timer keeps running after an answer, and checks the deadline when it fires: setting and
+	// stopping it for each wait would cost more than the rest of the wait.
 	timer  clock.Timer // nil before the first deadline
 	firing time.Time   // when the timer fires; zero if it is stopped
 }
@@ -37,7 +39,8 @@ type waitQueue struct {
 
 const freeWaitersMax = 256
 
-// add registers a waiter for the offset. It searches from the back, because the offset is nearly always the newest.
+// add registers a waiter for the offset. It searches from the back, because the offset is nearly
+// always the newest.
 func (q *waitQueue) add(end kafka.Offset) *waiter {
 	var w *waiter
 	if n := len(q.free); n > 0 {
@@ -106,7 +109,8 @@ func (q *waitQueue) withdraw(to Acknowledged) bool {
 	return false
 }
 
-// remove removes a waiter that gave up. It returns false if the waiter was already answered; the answer is in done.
+// remove removes a waiter that gave up. It returns false if the waiter was already answered; the
+// answer is in done.
 func (q *waitQueue) remove(w *waiter) bool {
 	at := slices.Index(q.waiting[q.head:], w)
 	if at < 0 {
@@ -139,7 +143,8 @@ func (q *waitQueue) close(err error) {
 	q.free = nil
 }
 
-// stop stops the timer of a waiter that will not be reused. The timer would keep the partition in memory until it fires.
+// stop stops the timer of a waiter that will not be reused. The timer would keep the partition in
+// memory until it fires.
 func (w *waiter) stop() {
 	if w.timer != nil {
 		w.timer.Stop()

@@ -8,12 +8,15 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// progress computes the high watermark of a led partition. It is pure: the caller holds the mutex and acts on the results.
+// progress computes the high watermark of a led partition. It is pure: the caller holds the mutex
+// and acts on the results.
 //
-// The high watermark is the lowest durable end over the maximal in-sync set: the committed members and those of the outstanding
-// proposal. Proposed members make the minimum stricter, so the high watermark is correct whichever set the controller chooses (KIP-497). The high watermark moves only while
-// the committed members suffice for min.insync.replicas (KIP-966). Replicas that a reassignment adds do not count towards min.insync.replicas: a topic
-// with one replica would otherwise refuse acks=all while it moves.
+// The high watermark is the lowest durable end over the maximal in-sync set: the committed members
+// and those of the outstanding proposal. Proposed members make the minimum stricter, so the high
+// watermark is correct whichever set the controller chooses (KIP-497). The high watermark moves
+// only while the committed members suffice for min.insync.replicas (KIP-966). Replicas that a
+// reassignment adds do not count towards min.insync.replicas: a topic with one replica would
+// otherwise refuse acks=all while it moves.
 type progress struct {
 	local         kafka.BrokerID
 	replicas      []kafka.BrokerID // assigned, in order of preference
@@ -42,7 +45,9 @@ type replicaEnd struct {
 	caughtUp time.Time // when the replica last had all records, as of the last look
 }
 
-// assign sets the replicas and the committed in-sync set, and removes replicas that are no longer assigned. It retains the slices without modifying them. An outstanding proposal remains until it is answered.
+// assign sets the replicas and the committed in-sync set, and removes replicas that are no longer
+// assigned. It retains the slices without modifying them. An outstanding proposal remains until it
+// is answered.
 func (p *progress) assign(replicas, adding, committed []kafka.BrokerID) {
 	p.replicas, p.adding, p.committed = replicas, adding, committed
 	if !slices.IsSorted(committed) {
@@ -66,7 +71,8 @@ func (p *progress) assign(replicas, adding, committed []kafka.BrokerID) {
 	p.ends = ends
 }
 
-// elect starts a leader epoch, in which acknowledgements and proposals of earlier epochs do not count.
+// elect starts a leader epoch, in which acknowledgements and proposals of earlier epochs do not
+// count.
 func (p *progress) elect() {
 	for i := range p.ends {
 		if p.ends[i].broker != p.local {
@@ -76,7 +82,8 @@ func (p *progress) elect() {
 	p.proposed = nil
 }
 
-// durable records a replica's durable end. Within an epoch the end only grows, so late messages have no effect.
+// durable records a replica's durable end. Within an epoch the end only grows, so late messages
+// have no effect.
 func (p *progress) durable(broker kafka.BrokerID, end kafka.Offset) {
 	if r := p.replica(broker); r != nil {
 		r.end = max(r.end, end)
@@ -84,14 +91,17 @@ func (p *progress) durable(broker kafka.BrokerID, end kafka.Offset) {
 	}
 }
 
-// reset replaces a replica's durable end, even with a lower offset, after the replica has truncated its log or follows again.
+// reset replaces a replica's durable end, even with a lower offset, after the replica has truncated
+// its log or follows again.
 func (p *progress) reset(broker kafka.BrokerID, end kafka.Offset) {
 	if r := p.replica(broker); r != nil {
 		r.end = end
 	}
 }
 
-// advance moves the high watermark as far as the members allow, and reports whether it moved. The high watermark never moves backwards: a member that joins with a lower end does not undo earlier commits.
+// advance moves the high watermark as far as the members allow, and reports whether it moved. The
+// high watermark never moves backwards: a member that joins with a lower end does not undo earlier
+// commits.
 func (p *progress) advance() bool {
 	if p.underMinInsync() {
 		return false
@@ -127,8 +137,8 @@ func (p *progress) settled() int {
 	return n
 }
 
-// effectiveMinInsync is min.insync.replicas, but at most the number of replicas: a topic with one replica can be written although
-// the cluster's default is two, as in Kafka.
+// effectiveMinInsync is min.insync.replicas, but at most the number of replicas: a topic with one
+// replica can be written although the cluster's default is two, as in Kafka.
 func (p *progress) effectiveMinInsync() int {
 	return max(1, min(p.minInsync, len(p.replicas)-len(p.adding)))
 }

@@ -11,8 +11,8 @@ import (
 // admitters is the number of Follows that are answered at a time: an answer may have to open a log.
 const admitters = 8
 
-// admitter answers Follows. The Follows of one partition are answered in order, because the last Follow counts. The admitter's goroutine ends when the
-// queue is empty.
+// admitter answers Follows. The Follows of one partition are answered in order, because the last
+// Follow counts. The admitter's goroutine ends when the queue is empty.
 type admitter struct {
 	mu struct {
 		sync.Mutex
@@ -52,7 +52,8 @@ func (s *Streams) runAdmitter(a *admitter) {
 	}
 }
 
-// enlist makes f the feed of its follower and ends the follower's earlier feed. It returns false if the follower has a later feed.
+// enlist makes f the feed of its follower and ends the follower's earlier feed. It returns false if
+// the follower has a later feed.
 func (s *Streams) enlist(f *feed) bool {
 	id := f.request.id
 	s.led.Lock()
@@ -100,7 +101,8 @@ func (s *Streams) unlist(f *feed) {
 	}
 }
 
-// decide queries the partition. An unknown partition is newer than this node's metadata or was deleted, so the Follow is parked.
+// decide queries the partition. An unknown partition is newer than this node's metadata or was
+// deleted, so the Follow is parked.
 func (s *Streams) decide(f *feed) replica.FollowDecision {
 	p, err := s.find(f.request.id)
 	if err != nil {

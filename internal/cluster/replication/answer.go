@@ -8,7 +8,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// A Follow is answered immediately or, if it is newer than this node's metadata, once this node leads.
+// A Follow is answered immediately or, if it is newer than this node's metadata, once this node
+// leads.
 
 // answer queries the partition and acts on the decision. It runs on the partition's admitter.
 func (o *outbound) answer(f *feed) {
@@ -41,7 +42,8 @@ func (o *outbound) answer(f *feed) {
 	}
 }
 
-// stream starts to send. Acknowledgements that arrived before there was a session are applied first.
+// stream starts to send. Acknowledgements that arrived before there was a session are applied
+// first.
 func (o *outbound) stream(f *feed, d replica.FollowDecision) {
 	o.mu.Lock()
 	f.session = d.Session

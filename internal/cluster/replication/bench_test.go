@@ -13,8 +13,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Produce with acks=all to three nodes in one process, with real files and loopback connections. It also reports the median
-// latency, and the frames and acks per produce.
+// Produce with acks=all to three nodes in one process, with real files and loopback connections. It
+// also reports the median latency, and the frames and acks per produce.
 func BenchmarkProduce(b *testing.B) {
 	for _, x := range []struct{ writers, partitions, records, size int }{
 		{1, 1, 1, 100}, {16, 1, 1, 1024}, {128, 1, 1, 1024}, {128, 64, 1, 1024}, {5, 1, 870, 1024},

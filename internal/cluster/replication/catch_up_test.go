@@ -8,8 +8,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// A follower whose disk hangs delays neither the leader nor the other follower, and the leader buffers no more than the window for
-// it.
+// A follower whose disk hangs delays neither the leader nor the other follower, and the leader
+// buffers no more than the window for it.
 func TestSlowFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := Limits{PartitionWindow: 64 << 10, StreamWindow: 96 << 10, CatchUpBytes: 1 << 30}
@@ -60,8 +60,8 @@ func reaches(p *fakePart, end kafka.Offset, within time.Duration) bool {
 	}
 }
 
-// A follower that lags far behind catches up over the other connection, while there is hot traffic of its other partition, and
-// returns to the hot one without a gap.
+// A follower that lags far behind catches up over the other connection, while there is hot traffic
+// of its other partition, and returns to the hot one without a gap.
 func TestCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 2, Options{Limits: Limits{CatchUpBytes: 256 << 10, PartitionWindow: 128 << 10, FrameBytes: 32 << 10, CatchUpRate: 1 << 20}})

@@ -17,9 +17,10 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// A compacted topic under the faults of TestRealHistories, while every node compacts and removes deletions early, and nodes return
-// with an empty disk or after a long time. In the end all replicas have the same latest values, each the last acknowledged one of
-// its key or a later one, and no record has changed its offset.
+// A compacted topic under the faults of TestRealHistories, while every node compacts and removes
+// deletions early, and nodes return with an empty disk or after a long time. In the end all
+// replicas have the same latest values, each the last acknowledged one of its key or a later one,
+// and no record has changed its offset.
 func TestCompactedHistories(t *testing.T) {
 	eachSeed(t, 10, 4, func(t *testing.T, seed uint64) { newCompactedHistory(t, seed).run() })
 }
@@ -220,8 +221,8 @@ func (h *compactedHistory) compare(id kafka.TopicPartition) {
 		if !maps.Equal(first, table) {
 			h.t.Errorf("node %d has other values than node 1:\n%v\n%v", n.id, table, first)
 		}
-		// The start of a leader epoch decides what a follower truncates, so all nodes must know the same ones, including those of
-		// removed records.
+		// The start of a leader epoch decides what a follower truncates, so all nodes must know the
+		// same ones, including those of removed records.
 		p := n.store.Partition(id)
 		l, err := p.Log()
 		if err != nil {

@@ -16,7 +16,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// A small model of package replica: logs in memory, a slow disk, and a high watermark over all replicas.
+// A small model of package replica: logs in memory, a slow disk, and a high watermark over all
+// replicas.
 
 type fakeCluster struct {
 	t     *testing.T

@@ -14,7 +14,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// produce appends a batch as the leader and returns its end, or NoOffset if the partition is not led here.
+// produce appends a batch as the leader and returns its end, or NoOffset if the partition is not
+// led here.
 func (p *fakePart) produce(records int, size int) kafka.Offset {
 	return p.append(records, size, p.n.streams.appended)
 }
@@ -81,7 +82,8 @@ func (p *fakePart) lastEpochLocked() kafka.LeaderEpoch {
 	return p.batches[len(p.batches)-1].epoch
 }
 
-// beginLocked records the start of an epoch. As in Kafka's epoch cache, earlier epochs without records are removed.
+// beginLocked records the start of an epoch. As in Kafka's epoch cache, earlier epochs without
+// records are removed.
 func (p *fakePart) beginLocked(epoch kafka.LeaderEpoch, at kafka.Offset) {
 	if n := len(p.epochs); n > 0 && p.epochs[n-1].Epoch >= epoch {
 		return
@@ -89,7 +91,8 @@ func (p *fakePart) beginLocked(epoch kafka.LeaderEpoch, at kafka.Offset) {
 	p.epochs = append(p.epochs, kafka.EpochOffset{Epoch: epoch, Offset: at})
 }
 
-// endOfLocked returns the end of the largest epoch that is not above the given one: the start of the next.
+// endOfLocked returns the end of the largest epoch that is not above the given one: the start of
+// the next.
 func (p *fakePart) endOfLocked(epoch kafka.LeaderEpoch) kafka.EpochOffset {
 	e := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: p.logStart}
 	for i, x := range p.epochs {

@@ -23,7 +23,8 @@ type feed struct {
 	lagging bool // the high watermark moved since the last read
 	listed  bool // in o.mu.lagging
 	due     bool // the high watermark has waited long enough
-	// early is the last ack that arrived before the session started. early.session is 0 if there was none.
+	// early is the last ack that arrived before the session started. early.session is 0 if there
+	// was none.
 	early   ack
 	window  window
 	reply   *replica.FollowDecision // the answer for the sender to write, unless it is FollowStream
@@ -71,7 +72,9 @@ func (f *feed) backlog(logEnd kafka.Offset) int64 {
 	return int64(float64(logEnd-f.next) * f.perOffset)
 }
 
-// window tracks the unacknowledged bytes of one partition, by end offset. The number of entries is limited: when the window is full, pairs of entries are merged. The window of an idle partition takes no memory.
+// window tracks the unacknowledged bytes of one partition, by end offset. The number of entries is
+// limited: when the window is full, pairs of entries are merged. The window of an idle partition
+// takes no memory.
 type window struct {
 	bytes   int64
 	entries []windowEntry

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Frame types; see docs/internals/format/stream.md. Numbers are little-endian and of fixed size. peer adds length and CRC.
+// Frame types; see docs/internals/format/stream.md. Numbers are little-endian and of fixed size.
+// peer adds length and CRC.
 const (
 	frameFollow byte = 1 // follower to leader
 	frameStop   byte = 2
@@ -24,8 +25,8 @@ const (
 	frameAppendCompacted byte = 22
 )
 
-// sessionID numbers the Follows of a process from 1, over all its connections, so that of two Follows of a partition the later Follow
-// has the higher number.
+// sessionID numbers the Follows of a process from 1, over all its connections, so that of two
+// Follows of a partition the later Follow has the higher number.
 type sessionID uint64
 
 const (
@@ -142,7 +143,8 @@ func decodeTruncate(b []byte) (m truncate, err error) {
 	return m, nil
 }
 
-// reset is the answer to a Follow whose log the leader cannot continue: the follower resets its log and follows again.
+// reset is the answer to a Follow whose log the leader cannot continue: the follower resets its log
+// and follows again.
 type reset struct {
 	session     sessionID
 	leaderEpoch kafka.LeaderEpoch
@@ -210,7 +212,8 @@ func decodeAppend(b []byte) (m appended, batches []byte, err error) {
 	return m, d, nil
 }
 
-// watermark is a session's high watermark and log start, when no Append includes them. A frame has one or more.
+// watermark is a session's high watermark and log start, when no Append includes them. A frame has
+// one or more.
 type watermark struct {
 	session       sessionID
 	leaderEpoch   kafka.LeaderEpoch
@@ -283,8 +286,8 @@ func decodeMove(b []byte) (m move, err error) {
 	return m, nil
 }
 
-// appendCompacted is an Append of a range in which compaction removed records or deletions. It includes the start of the range,
-// which the remaining batches do not show.
+// appendCompacted is an Append of a range in which compaction removed records or deletions. It
+// includes the start of the range, which the remaining batches do not show.
 type appendCompacted struct {
 	session       sessionID
 	leaderEpoch   kafka.LeaderEpoch

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// FuzzFrames: no input makes a decoder panic or allocate more than its length, and decoded frames encode to the same bytes.
+// FuzzFrames: no input makes a decoder panic or allocate more than its length, and decoded frames
+// encode to the same bytes.
 func FuzzFrames(f *testing.F) {
 	f.Add(frameFollow, follow{session: 1, id: partitionID(3), leaderEpoch: 2, logEnd: 10, lastEpoch: -1, brokerEpoch: 7}.appendTo(nil))
 	f.Add(frameStop, appendStop(nil, 9))

@@ -9,8 +9,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Leaders and followers change, nodes crash, connections are reset within frames, and links are slow. In the end all logs are equal
-// and have all committed records.
+// Leaders and followers change, nodes crash, connections are reset within frames, and links are
+// slow. In the end all logs are equal and have all committed records.
 func TestHistories(t *testing.T) {
 	eachSeed(t, 30, 10, history)
 }

@@ -16,8 +16,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// Records that a follower has appended become durable and are acknowledged in the next epoch, even if the epoch ends before the
-// append returns.
+// Records that a follower has appended become durable and are acknowledged in the next epoch, even
+// if the epoch ends before the append returns.
 func TestEpochEndsDuringAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 2, Options{})
@@ -40,8 +40,8 @@ func TestEpochEndsDuringAppend(t *testing.T) {
 	})
 }
 
-// A broker that was removed from the cluster while it ran, and registers again, can rejoin the in-sync sets, although its streams
-// never ended and belong to its earlier registration.
+// A broker that was removed from the cluster while it ran, and registers again, can rejoin the
+// in-sync sets, although its streams never ended and belong to its earlier registration.
 func TestBrokerRegistersAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealCluster(t, 3, newMemnet(), Options{})
@@ -68,7 +68,8 @@ func TestBrokerRegistersAgain(t *testing.T) {
 	})
 }
 
-// With sync=interval a follower acknowledges what is in its page cache and does not wait for the disk.
+// With sync=interval a follower acknowledges what is in its page cache and does not wait for the
+// disk.
 func TestSyncIntervalDoesNotWaitForDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealCluster(t, 3, newMemnet(), Options{})
@@ -95,8 +96,8 @@ func TestSyncIntervalDoesNotWaitForDisk(t *testing.T) {
 	})
 }
 
-// DeleteRecords returns once every in-sync replica has deleted the records, so that no election brings them back. It waits for an
-// isolated replica until that returns or is no longer in sync.
+// DeleteRecords returns once every in-sync replica has deleted the records, so that no election
+// brings them back. It waits for an isolated replica until that returns or is no longer in sync.
 func TestDeleteRecordsAndTheInSyncSet(t *testing.T) {
 	for _, x := range []struct {
 		name string
@@ -144,8 +145,8 @@ func TestDeleteRecordsAndTheInSyncSet(t *testing.T) {
 	}
 }
 
-// A node whose disk hangs while it starts to lead a partition still notices that others lead its former partitions, and informs its
-// clients immediately.
+// A node whose disk hangs while it starts to lead a partition still notices that others lead its
+// former partitions, and informs its clients immediately.
 func TestLeadershipEndsWhileDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealCluster(t, 3, newMemnet(), Options{})
@@ -194,7 +195,8 @@ func TestLeadershipEndsWhileDiskHangs(t *testing.T) {
 	})
 }
 
-// A replica that is moved away and returns before its files are removed starts again, empty. The removal does not affect it.
+// A replica that is moved away and returns before its files are removed starts again, empty. The
+// removal does not affect it.
 func TestReplicaReturnsDuringRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealCluster(t, 3, newMemnet(), Options{})
@@ -255,7 +257,8 @@ func TestParkedAgainAtExpiry(t *testing.T) {
 	})
 }
 
-// A follower whose disk hangs for half a minute lags without causing repeated reconnections, and is in sync again soon afterwards.
+// A follower whose disk hangs for half a minute lags without causing repeated reconnections, and is
+// in sync again soon afterwards.
 func TestFollowerDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRealCluster(t, 3, newMemnet(), Options{})
@@ -300,7 +303,8 @@ func TestFollowerDiskHangs(t *testing.T) {
 	})
 }
 
-// An ack that waits on one connection does not suppress one on the other, to which its partition has moved meanwhile.
+// An ack that waits on one connection does not suppress one on the other, to which its partition
+// has moved meanwhile.
 func TestAckDuringMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 2, Options{})

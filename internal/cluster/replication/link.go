@@ -10,8 +10,9 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// link is the follower's side of one connection, with the partitions that follow over it. While the link has partitions, one goroutine dials
-// and writes (Follows, acks) and another one reads. Everything below work is guarded by source.mu, except where noted.
+// link is the follower's side of one connection, with the partitions that follow over it. While the
+// link has partitions, one goroutine dials and writes (Follows, acks) and another one reads.
+// Everything below work is guarded by source.mu, except where noted.
 type link struct {
 	s    *Streams
 	src  *source
@@ -71,7 +72,8 @@ func (l *link) queueAckLocked(f *following) {
 	}
 }
 
-// leaveLocked removes a partition that moves to the other link. Its pending ack is dropped, because the Follow on the other link includes an ack.
+// leaveLocked removes a partition that moves to the other link. Its pending ack is dropped, because
+// the Follow on the other link includes an ack.
 func (l *link) leaveLocked(f *following) {
 	delete(l.partitions, f.id)
 	if f.ackQueued {
@@ -139,7 +141,8 @@ func (l *link) pause(d time.Duration) {
 	l.reachable = false
 }
 
-// use replicates over a new connection until the connection ends or is idle. It returns false if the connection failed before a frame arrived.
+// use replicates over a new connection until the connection ends or is idle. It returns false if
+// the connection failed before a frame arrived.
 func (l *link) use(c conn) bool {
 	l.src.mu.Lock()
 	if l.closed {
@@ -213,8 +216,8 @@ func (l *link) write(c conn) error {
 	return nil
 }
 
-// take waits for something to write. again means that the writer has written the previous work. It returns false once the
-// connection has ended.
+// take waits for something to write. again means that the writer has written the previous work. It
+// returns false once the connection has ended.
 func (l *link) take(w *writing, again bool) bool {
 	l.src.mu.Lock()
 	defer l.src.mu.Unlock()
@@ -310,7 +313,8 @@ func (l *link) writeFollow(c conn, f *following) {
 	c.EndFrame(follow{
 		session: id, id: f.id, leaderEpoch: f.epoch, logEnd: at.LogEnd, lastEpoch: at.LastEpoch, brokerEpoch: l.s.o.BrokerEpoch(),
 	}.appendTo(c.BeginFrame(frameFollow)))
-	// Read the durable end only now: if the end moved after FollowPosition, Durable was called without a session and had no effect.
+	// Read the durable end only now: if the end moved after FollowPosition, Durable was called
+	// without a session and had no effect.
 	if durable, logStart, err := f.p.AckPosition(f.epoch); err == nil {
 		c.EndFrame(ack{id, f.epoch, durable, logStart}.appendTo(c.BeginFrame(frameAck)))
 	}

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Real files and sockets: leaders move and connections are reset while producers run. In the end the replicas are equal.
+// Real files and sockets: leaders move and connections are reset while producers run. In the end
+// the replicas are equal.
 func TestLoopback(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	c := newRealCluster(t, 3, nil, Options{Limits: Limits{PartitionWindow: 100_000, CatchUpBytes: 200_000, FrameBytes: 20_000}})

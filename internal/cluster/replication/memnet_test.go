@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// memnet is a network in memory whose connections buffer, delay, break and stall as the test sets. It uses the fake clock of
-// synctest.
+// memnet is a network in memory whose connections buffer, delay, break and stall as the test sets.
+// It uses the fake clock of synctest.
 type memnet struct {
 	mu struct {
 		sync.Mutex

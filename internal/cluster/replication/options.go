@@ -16,14 +16,17 @@ import (
 
 // Options configure [Streams].
 type Options struct {
-	// Peers dials and accepts the connections. New registers a handler for data connections, so call it before peer.Node.Start.
+	// Peers dials and accepts the connections. New registers a handler for data connections, so
+	// call it before peer.Node.Start.
 	Peers *peer.Node
 	// BrokerEpoch returns this broker's current epoch, which every Follow includes (KIP-903).
 	BrokerEpoch func() kafka.BrokerEpoch
-	// Image returns the current metadata, which limit the replication to replicas that are not in sync. If Image is nil, only the automatic limits apply; otherwise Config is required.
+	// Image returns the current metadata, which limit the replication to replicas that are not in
+	// sync. If Image is nil, only the automatic limits apply; otherwise Config is required.
 	Image  func() *metadata.Image
 	Config *config.Live
-	// Syncs returns the sync statistics of this node's write-ahead log, to which the automatic limits adapt. If Syncs is nil, the limits do not adapt.
+	// Syncs returns the sync statistics of this node's write-ahead log, to which the automatic
+	// limits adapt. If Syncs is nil, the limits do not adapt.
 	Syncs  func() wal.Syncs
 	Clock  clock.Clock  // clock.System if nil
 	Logger *slog.Logger // discards if nil
@@ -41,16 +44,21 @@ type Limits struct {
 	PartitionWindow int64
 	// StreamWindow is the number of unacknowledged bytes per connection; 16 MiB.
 	StreamWindow int64
-	// FrameBytes is the number of bytes of a partition per frame, unless one batch is larger; 256 KiB.
+	// FrameBytes is the number of bytes of a partition per frame, unless one batch is larger; 256
+	// KiB.
 	FrameBytes int
-	// CatchUpBytes is the backlog at which a partition with a full window moves to the catch-up connection; 4 MiB. The partition moves back when its backlog is below an eighth of CatchUpBytes.
+	// CatchUpBytes is the backlog at which a partition with a full window moves to the catch-up
+	// connection; 4 MiB. The partition moves back when its backlog is below an eighth of
+	// CatchUpBytes.
 	CatchUpBytes int64
-	// CatchUpRate limits the replication to replicas that lag while there is traffic that producers wait for, in bytes per second; 32
-	// MiB/s, or twice the rate of that traffic if that is more. MoveRate does the same for replicas that reassignments add; 8 MiB/s, or a
-	// quarter of that traffic. The pace changes both (pace.go). Records that producers write meanwhile do not count, and there is no limit without
-	// such traffic.
+	// CatchUpRate limits the replication to replicas that lag while there is traffic that producers
+	// wait for, in bytes per second; 32 MiB/s, or twice the rate of that traffic if that is more.
+	// MoveRate does the same for replicas that reassignments add; 8 MiB/s, or a quarter of that
+	// traffic. The pace changes both (pace.go). Records that producers write meanwhile do not
+	// count, and there is no limit without such traffic.
 	CatchUpRate, MoveRate int64
-	// Parked is the number of Follows per connection that can wait for the leader's metadata; 16,384.
+	// Parked is the number of Follows per connection that can wait for the leader's metadata;
+	// 16,384.
 	Parked int
 	// ParkedFor is the time after which a parked Follow is rejected; 2 s.
 	ParkedFor time.Duration
@@ -58,8 +66,8 @@ type Limits struct {
 	WatermarkDelay time.Duration
 	// Linger is the time for which a connection without partitions stays open; 5 s.
 	Linger time.Duration
-	// RetryMin and RetryMax limit the delay before a rejected follower follows again, or a failed connection is dialled again; 10
-	// ms and 1 s.
+	// RetryMin and RetryMax limit the delay before a rejected follower follows again, or a failed
+	// connection is dialled again; 10 ms and 1 s.
 	RetryMin, RetryMax time.Duration
 	// Repairs is the number of partitions that are truncated or reset at a time; 16.
 	Repairs int

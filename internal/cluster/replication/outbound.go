@@ -10,8 +10,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// outbound is the leader's side of a connection from a follower. One goroutine reads Follows and acks, another one sends; neither
-// waits for the other.
+// outbound is the leader's side of a connection from a follower. One goroutine reads Follows and
+// acks, another one sends; neither waits for the other.
 type outbound struct {
 	s        *Streams
 	conn     conn
@@ -22,7 +22,8 @@ type outbound struct {
 		sync.Mutex
 		sessions map[sessionID]*feed
 		dirty    []*feed // feeds for the sender, in order
-		// wanted means that the sender has to look at dirty now. Otherwise the sender waits for an ack or for more bytes.
+		// wanted means that the sender has to look at dirty now. Otherwise the sender waits for an
+		// ack or for more bytes.
 		wanted   bool
 		deferred int     // appended bytes that wait for an ack or for more bytes
 		small    int     // small writes since the last Ack frame

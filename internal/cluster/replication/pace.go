@@ -9,34 +9,45 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Producers wait for syncs of the write-ahead log, and copies delay these syncs. So the automatic rates adapt to the syncs: the pace of copies changes slowly towards a target delay, and is halved if syncs take 50% longer than without copies. (This is TCP's additive increase and multiplicative decrease with a target for the delay, as in LEDBAT, RFC 6817.) The sending and the receiving node both adapt, each for its own disk.
+// Producers wait for syncs of the write-ahead log, and copies delay these syncs. So the automatic
+// rates adapt to the syncs: the pace of copies changes slowly towards a target delay, and is halved
+// if syncs take 50% longer than without copies. (This is TCP's additive increase and multiplicative
+// decrease with a target for the delay, as in LEDBAT, RFC 6817.) The sending and the receiving node
+// both adapt, each for its own disk.
 
 const (
 	paceInterval = time.Second
 	paceStep     = 1.0 / 16 // the largest increase
-	// delayMin is the smallest delay of syncs that halves the pace: requests take longer than that for other reasons.
+	// delayMin is the smallest delay of syncs that halves the pace: requests take longer than that
+	// for other reasons.
 	delayMin = 500 * time.Microsecond
 
 	// A reading needs readingSyncs syncs, or readingBusy of time during which a sync was running.
 	readingSyncs = 32
 	readingBusy  = time.Second / 2
-	// recentReadings is the number of readings that determine the present duration of syncs, and quietReadings the number that determine the duration without copies.
+	// recentReadings is the number of readings that determine the present duration of syncs, and
+	// quietReadings the number that determine the duration without copies.
 	recentReadings = 4
 	quietReadings  = 12
 
-	// The load changes during long copies. Copies therefore pause for pauseReadings at the start of a minute, unless syncs were measured without copies within quietValid. All nodes pause at the same time, because they may share a disk. The first reading of a pause does not count.
+	// The load changes during long copies. Copies therefore pause for pauseReadings at the start of
+	// a minute, unless syncs were measured without copies within quietValid. All nodes pause at the
+	// same time, because they may share a disk. The first reading of a pause does not count.
 	pauseReadings = 5
 	quietValid    = 30 * time.Second
 )
 
-// copies describes one kind of copies to replicas that are not in sync. Their automatic rate is pace * max(least, share * traffic), where traffic is the rate of the bytes that producers wait for.
+// copies describes one kind of copies to replicas that are not in sync. Their automatic rate is
+// pace * max(least, share * traffic), where traffic is the rate of the bytes that producers wait
+// for.
 type copies struct {
 	least            int64 // bytes per second
 	share            float64
 	senders          int64   // a node receives that many times the rate at which it sends
 	slowest, fastest float64 // bounds of the pace
 	idle             float64 // the value that the pace approaches while there are no copies
-	// target is the delay of syncs at which the pace stays constant, as a share of the delay that halves the pace.
+	// target is the delay of syncs at which the pace stays constant, as a share of the delay that
+	// halves the pace.
 	target float64
 
 	bits   atomic.Uint64 // of the pace
@@ -48,7 +59,8 @@ func laggingCopies(least int64) copies {
 	return copies{least: least, share: 2, senders: 1, slowest: 0.25, fastest: 1, idle: 1, target: 1}
 }
 
-// addedCopies go to replicas that moves add. Their target is syncs that take a fifth longer, because the producers' p99 latency grows twice as fast.
+// addedCopies go to replicas that moves add. Their target is syncs that take a fifth longer,
+// because the producers' p99 latency grows twice as fast.
 func addedCopies(least int64) copies {
 	return copies{least: least, share: 0.25, senders: 2, slowest: 0.5, fastest: 4, idle: 0.5, target: 0.4}
 }
@@ -125,7 +137,9 @@ func (p *pacer) addQuiet(took float64) {
 	p.quiet = append(p.quiet, took)
 }
 
-// quietValue returns the duration of syncs without copies. As in recent, no reading counts much more than a typical reading: otherwise a long sync or some seconds of bulk writes would hide how much copies delay the other syncs.
+// quietValue returns the duration of syncs without copies. As in recent, no reading counts much
+// more than a typical reading: otherwise a long sync or some seconds of bulk writes would hide how
+// much copies delay the other syncs.
 func (p *pacer) quietValue() float64 {
 	sorted := slices.Sorted(slices.Values(p.quiet))
 	median, sum := sorted[(len(sorted)-1)/2], 0.0
@@ -168,7 +182,9 @@ func (a *average) add(value, readings float64) {
 // value returns 0 without readings.
 func (a *average) value() float64 { return a.sum / max(a.weight, 1) }
 
-// typical returns the average duration of the sync that runs at a random moment, in seconds. Records wait for such a sync: the plain average of all syncs would hide a few long syncs, although most records wait for those.
+// typical returns the average duration of the sync that runs at a random moment, in seconds.
+// Records wait for such a sync: the plain average of all syncs would hide a few long syncs,
+// although most records wait for those.
 func typical(s wal.Syncs) float64 {
 	if s.Seconds <= 0 {
 		return 0

@@ -34,8 +34,8 @@ type paces struct {
 	paused        int // seconds
 }
 
-// run lets some seconds pass in which a sync takes quiet without copies, and harm times as much longer with copies at normal pace. One in 50 takes twice as
-// long.
+// run lets some seconds pass in which a sync takes quiet without copies, and harm times as much
+// longer with copies at normal pace. One in 50 takes twice as long.
 func (d *pacedDisk) run(seconds int, quiet time.Duration, c *copies, harm float64) (p paces) {
 	for range seconds {
 		copying := c != nil && d.pause.Load() == 0
@@ -109,7 +109,8 @@ func TestPaceAfterLoadChanges(t *testing.T) {
 	}
 }
 
-// TestPaceWithoutMeasurement starts with copies, so that the duration of syncs without them has to be measured in between.
+// TestPaceWithoutMeasurement starts with copies, so that the duration of syncs without them has to
+// be measured in between.
 func TestPaceWithoutMeasurement(t *testing.T) {
 	d := newPacedDisk()
 	if p := d.run(60, quietSync, &d.added, 2); p.average < 0.99 || p.last != 1 {
@@ -162,7 +163,8 @@ func TestPaceDuringHungSync(t *testing.T) {
 	}
 }
 
-// TestCopiesAdaptToSyncs fills a new replica beside producers, on disks whose syncs take three times as long at its normal rate.
+// TestCopiesAdaptToSyncs fills a new replica beside producers, on disks whose syncs take three
+// times as long at its normal rate.
 func TestCopiesAdaptToSyncs(t *testing.T) {
 	const quiet = 4 * time.Millisecond
 	slower := func(adapts bool) (ratio float64, paused int) {
@@ -229,7 +231,8 @@ func TestCopiesAdaptToSyncs(t *testing.T) {
 	}
 }
 
-// TestPauseOfReceiver: the reader of a connection pauses only if producers wait for none of its partitions.
+// TestPauseOfReceiver: the reader of a connection pauses only if producers wait for none of its
+// partitions.
 func TestPauseOfReceiver(t *testing.T) {
 	for _, self := range []kafka.BrokerID{1, 2} { // only the first is in sync
 		img := movingImage(1, nil, nil)
@@ -242,7 +245,8 @@ func TestPauseOfReceiver(t *testing.T) {
 	}
 }
 
-// TestNoBurstAfterPause: what producers wrote during a pause is not charged, but spread over later frames.
+// TestNoBurstAfterPause: what producers wrote during a pause is not charged, but spread over later
+// frames.
 func TestNoBurstAfterPause(t *testing.T) {
 	const frame, written = 1000, 400 // per frame; an offset has one byte
 	g, end := growth{}, kafka.Offset(1)

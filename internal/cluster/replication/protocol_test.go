@@ -68,7 +68,8 @@ func TestStaleAcks(t *testing.T) {
 	})
 }
 
-// An ack that arrives with the Follow is applied once the Follow is answered, even if that was parked.
+// An ack that arrives with the Follow is applied once the Follow is answered, even if that was
+// parked.
 func TestEarlyAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, p := leaderUnderTest(t, Limits{})
@@ -92,7 +93,8 @@ func TestEarlyAck(t *testing.T) {
 	})
 }
 
-// Beyond the window nothing is sent until acks make room, in the partition's window and in the stream's.
+// Beyond the window nothing is sent until acks make room, in the partition's window and in the
+// stream's.
 func TestWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, p := leaderUnderTest(t, Limits{PartitionWindow: 50_000, StreamWindow: 1 << 20, CatchUpBytes: 1 << 30})
@@ -316,7 +318,8 @@ func scriptDialer(conns chan<- *scriptConn) dialer {
 	}
 }
 
-// While the follower's disk is busy, small appends are deferred until an ack arrives or there are enough for a write.
+// While the follower's disk is busy, small appends are deferred until an ack arrives or there are
+// enough for a write.
 func TestHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, p := leaderUnderTest(t, Limits{})
@@ -353,7 +356,8 @@ func TestHold(t *testing.T) {
 		p.produce(1, 4000)
 		step(2*smallWrites+4, "enough for a write")
 
-		// Appends of another partition are deferred as well, and sent once nothing is in flight, even without an ack.
+		// Appends of another partition are deferred as well, and sent once nothing is in flight,
+		// even without an ack.
 		a.say(frameFollow, follow{session: 2, id: q.id, leaderEpoch: 3, logEnd: 0, lastEpoch: -1, brokerEpoch: 1}.appendTo(nil))
 		a.take()
 		p.produce(1, 100)
@@ -373,7 +377,8 @@ func TestHold(t *testing.T) {
 	})
 }
 
-// When a partition moves, its bytes in flight are released from the windows, because the follower will not acknowledge them.
+// When a partition moves, its bytes in flight are released from the windows, because the follower
+// will not acknowledge them.
 func TestMoveFreesTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, p := leaderUnderTest(t, Limits{PartitionWindow: 20_000, CatchUpBytes: 30_000})

@@ -28,7 +28,8 @@ func TestRealThreeReplicas(t *testing.T) {
 	})
 }
 
-// With the real store and WAL, a produce with acks=all takes exactly max(leader's sync, out + follower's sync + back).
+// With the real store and WAL, a produce with acks=all takes exactly max(leader's sync, out +
+// follower's sync + back).
 func TestRealLatency(t *testing.T) {
 	ms := time.Millisecond
 	for _, x := range []struct{ leader, out, follower, back, want time.Duration }{

@@ -20,9 +20,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// Real stores and replicas, while leaders move, processes die with and without power losses, connections break within frames, disks
-// are slow and metadata are late. In the end every replica has all acknowledged records at their offsets, and all replicas are
-// equal byte for byte.
+// Real stores and replicas, while leaders move, processes die with and without power losses,
+// connections break within frames, disks are slow and metadata are late. In the end every replica
+// has all acknowledged records at their offsets, and all replicas are equal byte for byte.
 func TestRealHistories(t *testing.T) {
 	eachSeed(t, 12, 5, func(t *testing.T, seed uint64) { newRealHistory(t, seed).run() })
 }

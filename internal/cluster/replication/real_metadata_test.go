@@ -101,8 +101,8 @@ func (v *view) UpdateISR(ctx context.Context, cmd metadata.UpdateISR) (kafka.Par
 	return image.Partition(cmd.Partition).PartitionEpoch, v.WaitApplied(ctx, image.Offset())
 }
 
-// SetPartitionLeader is requested by a leader that cannot continue. It elects another member of the in-sync set, or starts a new
-// epoch.
+// SetPartitionLeader is requested by a leader that cannot continue. It elects another member of the
+// in-sync set, or starts a new epoch.
 func (v *view) SetPartitionLeader(ctx context.Context, cmd metadata.SetPartitionLeader) error {
 	v.m.mu.Lock()
 	p := v.m.image.Partition(cmd.Partition)

@@ -262,7 +262,8 @@ func (n *realNode) content(id kafka.TopicPartition) ([]byte, kafka.Offset, error
 	return all, p.LogStart(), nil
 }
 
-// converge waits until all replicas that are up are in sync with the same durable end, and compares every byte.
+// converge waits until all replicas that are up are in sync with the same durable end, and compares
+// every byte.
 func (c *realCluster) converge(id kafka.TopicPartition) {
 	c.t.Helper()
 	for limit := testkit.NewLimit(2 * time.Minute); ; {

@@ -8,8 +8,8 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// receive reads the leader's frames. It waits only for appends to the page cache: syncs are acknowledged by the writer, and repairs
-// run on other goroutines.
+// receive reads the leader's frames. It waits only for appends to the page cache: syncs are
+// acknowledged by the writer, and repairs run on other goroutines.
 func (l *link) receive(c conn) error {
 	defer func() {
 		if l.unsynced != nil {
@@ -36,10 +36,13 @@ func (l *link) receive(c conn) error {
 	}
 }
 
-// commitBytes is the number of appended bytes above which the WAL's writer syncs them, while the reader continues.
+// commitBytes is the number of appended bytes above which the WAL's writer syncs them, while the
+// reader continues.
 const commitBytes = 128 << 10
 
-// commit syncs and acknowledges the reader's appends, on the reader's goroutine. Frames that the leader sends meanwhile would have to wait for the next group commit anyway, and waking the WAL's writer and then the link's writer would take as long as the rest of the work.
+// commit syncs and acknowledges the reader's appends, on the reader's goroutine. Frames that the
+// leader sends meanwhile would have to wait for the next group commit anyway, and waking the WAL's
+// writer and then the link's writer would take as long as the rest of the work.
 func (l *link) commit(c conn) {
 	l.src.mu.Lock()
 	l.committing = true
@@ -62,7 +65,8 @@ func (l *link) commit(c conn) {
 	}
 	l.src.mu.Lock()
 	l.writing = false
-	// The writer has ignored signals meanwhile. Signal it only if there is work, or it would wake up for nothing after each commit.
+	// The writer has ignored signals meanwhile. Signal it only if there is work, or it would wake
+	// up for nothing after each commit.
 	if len(l.follows)+len(l.acks)+len(l.stops) > 0 || len(l.partitions) == 0 {
 		l.work.Signal()
 	}
@@ -114,7 +118,8 @@ func (l *link) handle(frame peer.Frame) error {
 	return nil
 }
 
-// find returns the partition of a current session in its epoch, or nil. retried means that the partition had failed before.
+// find returns the partition of a current session in its epoch, or nil. retried means that the
+// partition had failed before.
 func (l *link) find(id sessionID, epoch kafka.LeaderEpoch) (f *following, retried bool) {
 	l.src.mu.Lock()
 	defer l.src.mu.Unlock()

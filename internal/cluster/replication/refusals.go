@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// refusalDelay is the time for which refusals are gathered before they are logged: when a broker starts or stops leading, its followers get one refusal for each partition.
+// refusalDelay is the time for which refusals are gathered before they are logged: when a broker
+// starts or stops leading, its followers get one refusal for each partition.
 const refusalDelay = time.Second
 
 // refusals are the rejected replication requests that are not logged yet.

@@ -7,8 +7,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// repairs are truncations and resets. They wait for the disk, so they run on at most Limits.Repairs goroutines instead of the
-// reader's.
+// repairs are truncations and resets. They wait for the disk, so they run on at most Limits.Repairs
+// goroutines instead of the reader's.
 type repairs struct {
 	mu struct {
 		sync.Mutex
@@ -73,7 +73,8 @@ func (l *link) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*follow
 	})
 }
 
-// errUnchanged prevents an endless loop: following again from the same position would get the same answer.
+// errUnchanged prevents an endless loop: following again from the same position would get the same
+// answer.
 var errUnchanged = errors.New("log unchanged: the leader and this replica disagree about the start of their leader epochs")
 
 // changed runs change and checks that it had an effect.

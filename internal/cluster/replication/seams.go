@@ -9,7 +9,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// These interfaces are the parts of packages peer and replica that this package uses. Tests replace them.
+// These interfaces are the parts of packages peer and replica that this package uses. Tests replace
+// them.
 
 // conn is a *peer.Conn. One goroutine reads while another writes.
 type conn interface {

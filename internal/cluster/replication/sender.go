@@ -12,19 +12,23 @@ import (
 // flushBytes is the number of buffered bytes that are written before more is read.
 const flushBytes = 256 << 10
 
-// roomMin is the least room in a window for which a read is worthwhile, unless nothing is in flight.
+// roomMin is the least room in a window for which a read is worthwhile, unless nothing is in
+// flight.
 const roomMin = 4 << 10
 
-// firstBytes is the first read of a partition, which shows the size of its batches and so the backlog.
+// firstBytes is the first read of a partition, which shows the size of its batches and so the
+// backlog.
 const firstBytes = 32 << 10
 
 var appendHead [appendSize]byte
 
-// send is the sender's goroutine: it reads new batches of dirty feeds from the page cache and writes them.
+// send is the sender's goroutine: it reads new batches of dirty feeds from the page cache and
+// writes them.
 func (o *outbound) send() {
 	defer func() { _ = o.conn.Close() }() // ends the reader, too
 	for feeds := o.take(false); feeds != nil; feeds = o.take(true) {
-		// Let goroutines that are about to append run first, so that their batches are in the same frame. If there are no such goroutines, yielding takes no time.
+		// Let goroutines that are about to append run first, so that their batches are in the same
+		// frame. If there are no such goroutines, yielding takes no time.
 		runtime.Gosched()
 		if !o.pass(feeds) {
 			return
@@ -32,7 +36,8 @@ func (o *outbound) send() {
 	}
 }
 
-// pass sends a frame for each feed that has something to send. It returns false if the connection has ended.
+// pass sends a frame for each feed that has something to send. It returns false if the connection
+// has ended.
 func (o *outbound) pass(feeds []*feed) bool {
 	for _, f := range feeds {
 		o.look(f)
@@ -44,7 +49,8 @@ func (o *outbound) pass(feeds []*feed) bool {
 	return o.flush()
 }
 
-// take waits for dirty feeds. again means that the sender has sent the previous feeds. It returns nil once the connection is closed.
+// take waits for dirty feeds. again means that the sender has sent the previous feeds. It returns
+// nil once the connection is closed.
 func (o *outbound) take(again bool) []*feed {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -73,12 +79,15 @@ func (o *outbound) takeLocked() []*feed {
 }
 
 const (
-	// inlineBytes is a size that always fits into the socket's buffers, so that a write does not block.
+	// inlineBytes is a size that always fits into the socket's buffers, so that a write does not
+	// block.
 	inlineBytes = 32 << 10
 	// holdBytes is the amount of data that justifies a write at any time.
 	holdBytes = 16 << 10
-	// smallWrites is the number of writes below holdBytes that are made immediately after an ack. Further writes wait for the next ack, or
-	// until there are holdBytes or a holdShare of the bytes in flight: while the follower's disk is busy, the bytes would only wait there for the next group commit.
+	// smallWrites is the number of writes below holdBytes that are made immediately after an ack.
+	// Further writes wait for the next ack, or until there are holdBytes or a holdShare of the
+	// bytes in flight: while the follower's disk is busy, the bytes would only wait there for the
+	// next group commit.
 	smallWrites = 4
 	holdShare   = 4
 )
@@ -109,7 +118,8 @@ func (o *outbound) released(f *feed) {
 	o.sendAndUnlock()
 }
 
-// deferLocked queues a feed with new bytes without waking the sender. It returns false if the feed cannot send now.
+// deferLocked queues a feed with new bytes without waking the sender. It returns false if the feed
+// cannot send now.
 func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	if f.state != feedStreaming || f.starved || o.mu.closed {
 		return false
@@ -123,8 +133,10 @@ func (o *outbound) deferLocked(f *feed, bytes int) bool {
 	return true
 }
 
-// sendAndUnlock sends the dirty feeds. If nothing is in flight, so that a write cannot block, and the sender is idle, the caller's goroutine sends, because waking the
-// sender would take longer. The sender waits if there were several small writes since the last ack and there are few bytes to send.
+// sendAndUnlock sends the dirty feeds. If nothing is in flight, so that a write cannot block, and
+// the sender is idle, the caller's goroutine sends, because waking the sender would take longer.
+// The sender waits if there were several small writes since the last ack and there are few bytes to
+// send.
 func (o *outbound) sendAndUnlock() {
 	if o.mu.deferred > inlineBytes || o.kind != peer.Hot || o.mu.sending || o.mu.inFlight > 0 || o.mu.wanted {
 		if o.mu.small < smallWrites || int64(o.mu.deferred) >= min(holdBytes, o.mu.inFlight/holdShare) {
@@ -271,7 +283,8 @@ func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
 	return int(min(int64(frame), own, all)), due, true
 }
 
-// sent accounts for a frame and decides whether there is more to send, and whether the partition moves to the other connection.
+// sent accounts for a frame and decides whether there is more to send, and whether the partition
+// moves to the other connection.
 func (o *outbound) sent(f *feed, bytes int64, logEnd kafka.Offset, first bool) {
 	backlog := f.backlog(logEnd)
 	o.mu.Lock()
@@ -331,8 +344,8 @@ func (o *outbound) writeWatermarks() {
 	o.s.stats.framesSent.Add(1)
 }
 
-// movedLocked ends sending on this connection. The follower sends no more acks for this session, so the windows must not wait for
-// them.
+// movedLocked ends sending on this connection. The follower sends no more acks for this session, so
+// the windows must not wait for them.
 func (o *outbound) movedLocked(f *feed) {
 	f.state = feedMoved
 	bytes := f.window.bytes

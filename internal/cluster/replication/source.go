@@ -25,7 +25,8 @@ type source struct {
 	}
 }
 
-// following is a partition that follows a leader in an epoch. It belongs to one source, and to one of its links at a time.
+// following is a partition that follows a leader in an epoch. It belongs to one source, and to one
+// of its links at a time.
 type following struct {
 	src   *source
 	p     partition

@@ -109,7 +109,8 @@ func TestLatency(t *testing.T) {
 	}
 }
 
-// The old leader has records that no other replica has; the new one writes others at the same offsets.
+// The old leader has records that no other replica has; the new one writes others at the same
+// offsets.
 func TestDivergence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 3, Options{})
@@ -144,8 +145,8 @@ func TestDivergence(t *testing.T) {
 	})
 }
 
-// TestDurableWhileFollowing: records that become durable between FollowPosition and the start of the session are acknowledged,
-// although nothing else follows.
+// TestDurableWhileFollowing: records that become durable between FollowPosition and the start of
+// the session are acknowledged, although nothing else follows.
 func TestDurableWhileFollowing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 2, Options{})
@@ -200,7 +201,8 @@ func TestFollowerRestarts(t *testing.T) {
 	})
 }
 
-// A follower that learns of an election first waits for the leader. Only that partition waits, and for a limited time.
+// A follower that learns of an election first waits for the leader. Only that partition waits, and
+// for a limited time.
 func TestParking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 2, Options{})
@@ -287,9 +289,10 @@ func TestManyPartitionsOneStream(t *testing.T) {
 			p := c.nodes[1].part(partitionID(i))
 			p.committed(p.end)
 		}
-		// All records are appended at one instant of the fake clock, and sent unless deferred. The first group commit takes the
-		// first frames, the second what had arrived meanwhile, and the third what the leader deferred until the first ack. In any
-		// schedule these are three group commits with an Ack frame each.
+		// All records are appended at one instant of the fake clock, and sent unless deferred. The
+		// first group commit takes the first frames, the second what had arrived meanwhile, and the
+		// third what the leader deferred until the first ack. In any schedule these are three group
+		// commits with an Ack frame each.
 		if took := time.Since(start); took > 3*sync {
 			t.Errorf("took %v: more than three group commits", took)
 		}
@@ -400,7 +403,8 @@ func TestCatchUpConnectionIsReset(t *testing.T) {
 	})
 }
 
-// A truncation without effect is not requested in an endless loop, which would use a whole core and the network.
+// A truncation without effect is not requested in an endless loop, which would use a whole core and
+// the network.
 func TestTruncationWithoutEffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 2, Options{})

@@ -149,7 +149,8 @@ func (s *Streams) begin(f func()) bool {
 	return true
 }
 
-// Follow starts following leader in the epoch, replacing p's previous leader and epoch. It never blocks and does not call p.
+// Follow starts following leader in the epoch, replacing p's previous leader and epoch. It never
+// blocks and does not call p.
 func (s *Streams) Follow(p *replica.Partition, leader kafka.BrokerID, epoch kafka.LeaderEpoch) {
 	s.follow(p, leader, epoch)
 }
@@ -160,25 +161,28 @@ func (s *Streams) Stop(p *replica.Partition) { s.unfollow(p.ID()) }
 // Lead retries the parked Follows of p. It never blocks and does not call p.
 func (s *Streams) Lead(p *replica.Partition, _ kafka.LeaderEpoch) { s.leads(p.ID()) }
 
-// Appended sends new batches of a led partition. If nothing is in flight to a follower, it sends on the caller's goroutine, so that
-// a single producer does not have to wait for another goroutine. It never blocks.
+// Appended sends new batches of a led partition. If nothing is in flight to a follower, it sends on
+// the caller's goroutine, so that a single producer does not have to wait for another goroutine. It
+// never blocks.
 func (s *Streams) Appended(p *replica.Partition, bytes int) { s.appended(p.ID(), bytes) }
 
-// Held notes new batches of a led partition. The batches are sent after Release, or earlier together with other batches.
+// Held notes new batches of a led partition. The batches are sent after Release, or earlier
+// together with other batches.
 func (s *Streams) Held(p *replica.Partition, bytes int) { s.held(p.ID(), bytes) }
 
 // Release sends the held batches for the followers of a partition, like Appended.
 func (s *Streams) Release(p *replica.Partition) { s.release(p.ID()) }
 
-// Changed sends new records or the log start of a led partition, or ends its sessions if this node no longer leads it. It never blocks and
-// does not call p.
+// Changed sends new records or the log start of a led partition, or ends its sessions if this node
+// no longer leads it. It never blocks and does not call p.
 func (s *Streams) Changed(p *replica.Partition) { s.changed(p.ID()) }
 
-// Watermark sends a new high watermark with the next batch, or alone after Limits.WatermarkDelay. It never blocks and does not call
-// p.
+// Watermark sends a new high watermark with the next batch, or alone after Limits.WatermarkDelay.
+// It never blocks and does not call p.
 func (s *Streams) Watermark(p *replica.Partition) { s.watermark(p.ID()) }
 
-// Durable acknowledges the new durable end of a followed partition. It never blocks and does not call p.
+// Durable acknowledges the new durable end of a followed partition. It never blocks and does not
+// call p.
 func (s *Streams) Durable(p *replica.Partition) { s.durable(p.ID()) }
 
 func (s *Streams) feeds(id kafka.TopicPartition) []*feed {

@@ -12,10 +12,13 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// Replicas that are not in sync are copied alongside the producers' writes. The leader limits the copying per replica, so that neither producers nor the other replicas of a connection wait. The metadata determine which limits apply: see [rebalance.ThrottleOf]. A replica that the high watermark waits for has no limit.
+// Replicas that are not in sync are copied alongside the producers' writes. The leader limits the
+// copying per replica, so that neither producers nor the other replicas of a connection wait. The
+// metadata determine which limits apply: see [rebalance.ThrottleOf]. A replica that the high
+// watermark waits for has no limit.
 
-// budget is a rate that several replicas share. Bytes sent beyond the rate are a debt, which delays the next frame. A negative debt makes up for
-// timers that fire late.
+// budget is a rate that several replicas share. Bytes sent beyond the rate are a debt, which delays
+// the next frame. A negative debt makes up for timers that fire late.
 type budget struct {
 	mu   sync.Mutex
 	debt float64 // bytes
@@ -25,7 +28,8 @@ type budget struct {
 // creditMax is the time for which unused budget remains.
 const creditMax = 50 * time.Millisecond
 
-// wait returns the time until the debt is paid at that rate, which may change at any time; 0 stands for no limit.
+// wait returns the time until the debt is paid at that rate, which may change at any time; 0 stands
+// for no limit.
 func (b *budget) wait(now time.Time, rate float64) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -46,12 +50,14 @@ func (b *budget) spend(bytes int64) {
 	b.debt += float64(bytes)
 }
 
-// growth accounts for the bytes that producers write to a partition while a replica is copied. Automatic limits do not count these bytes: otherwise a copy would
-// never end if producers write faster than the limit.
+// growth accounts for the bytes that producers write to a partition while a replica is copied.
+// Automatic limits do not count these bytes: otherwise a copy would never end if producers write
+// faster than the limit.
 type growth struct {
 	end   kafka.Offset // end of the written records at the last frame; 0 before the first
 	bytes int64        // written since the first frame and not copied yet
-	// Bytes written during a pause are owed, and are added to bytes gradually along with later writes. Otherwise they would be copied in one burst.
+	// Bytes written during a pause are owed, and are added to bytes gradually along with later
+	// writes. Otherwise they would be copied in one burst.
 	paused bool
 	owed   int64
 }
@@ -76,16 +82,19 @@ func (g *growth) charge(bytes int64, end kafka.Offset, perOffset float64) int64 
 }
 
 const (
-	// throttleLook is the longest time for which a replica waits before its limits are checked again.
+	// throttleLook is the longest time for which a replica waits before its limits are checked
+	// again.
 	throttleLook = time.Second
-	// copyBytes is the size of frames to replicas with a limit. It is above wal.reference.min.bytes, so that the follower's write-ahead log
-	// does not contain the records: group commits would write them, too, and producers wait for group commits.
+	// copyBytes is the size of frames to replicas with a limit. It is above
+	// wal.reference.min.bytes, so that the follower's write-ahead log does not contain the records:
+	// group commits would write them, too, and producers wait for group commits.
 	copyBytes = 512 << 10
 	// throttleFrames is the least number of frames per second at the limit.
 	throttleFrames = 16
 )
 
-// limit is a budget at a rate in bytes per second. The rate rebalance.Automatic stands for the automatic rate of copies.
+// limit is a budget at a rate in bytes per second. The rate rebalance.Automatic stands for the
+// automatic rate of copies.
 type limit struct {
 	budget *budget
 	rate   int64
@@ -154,7 +163,8 @@ func (s *Streams) limitsOf(limits []limit, b *budgets, img *metadata.Image, kind
 	return limits
 }
 
-// check returns how long a limit delays the next frame, and the limit's rate at normal pace, which is 0 if nothing is limited at present.
+// check returns how long a limit delays the next frame, and the limit's rate at normal pace, which
+// is 0 if nothing is limited at present.
 func (s *Streams) check(now time.Time, l *limit) (wait time.Duration, normal float64) {
 	if l.rate != rebalance.Automatic {
 		normal = float64(max(1, l.rate))
@@ -185,7 +195,8 @@ type traffic struct {
 const (
 	// trafficWindow is the time over which the rate is measured.
 	trafficWindow = time.Second / 2
-	// trafficPause is the time without bytes after which traffic counts as ended. Until then producers may only be stalled, and copies must not get faster.
+	// trafficPause is the time without bytes after which traffic counts as ended. Until then
+	// producers may only be stalled, and copies must not get faster.
 	trafficPause = 2 * time.Second
 )
 
@@ -227,8 +238,9 @@ func (o *outbound) allow(f *feed, bytes int) int {
 	return 0
 }
 
-// spend charges the limits of a replica for a frame. It returns how many of the bytes were written since the first frame: producers wait for this node's
-// disk meanwhile, even if no other replica is in sync.
+// spend charges the limits of a replica for a frame. It returns how many of the bytes were written
+// since the first frame: producers wait for this node's disk meanwhile, even if no other replica is
+// in sync.
 func (f *feed) spend(bytes int64, logEnd kafka.Offset) (fresh int64) {
 	charged := f.growth.charge(bytes, logEnd, f.perOffset)
 	for i := range f.limits {
@@ -280,8 +292,8 @@ func (o *outbound) release() {
 	o.mu.held = o.mu.held[:0]
 }
 
-// receivedLate delays the reader of a catch-up connection after a frame. Leaders do not know the traffic of other leaders with this node, so
-// the automatic limits apply here, too.
+// receivedLate delays the reader of a catch-up connection after a frame. Leaders do not know the
+// traffic of other leaders with this node, so the automatic limits apply here, too.
 func (l *link) receivedLate(f *following, r arrival) {
 	s, last := l.s, f.last
 	f.last = r
@@ -315,7 +327,8 @@ func (l *link) receivedLate(f *following, r arrival) {
 // pauseLook is the time after which a reader that pauses checks whether it may continue.
 const pauseLook = 50 * time.Millisecond
 
-// anyInSync reports whether producers wait for a partition of the connection. After a burst, replicas that are in sync use the catch-up connection, too.
+// anyInSync reports whether producers wait for a partition of the connection. After a burst,
+// replicas that are in sync use the catch-up connection, too.
 func (l *link) anyInSync(self kafka.BrokerID) bool {
 	img := l.s.image()
 	if img == nil {

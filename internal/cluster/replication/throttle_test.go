@@ -15,7 +15,8 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// movingImage has one partition, led by broker 1, that a reassignment adds broker 2 to, with a value of a key of all brokers.
+// movingImage has one partition, led by broker 1, that a reassignment adds broker 2 to, with a
+// value of a key of all brokers.
 func movingImage(at metadata.Offset, topicConfig, brokerConfig []*pb.ConfigEntry) *metadata.Image {
 	id := partitionID(0).Topic
 	p := &metadata.Partition{Leader: 1, Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{1},
@@ -29,8 +30,9 @@ func movingImage(at metadata.Offset, topicConfig, brokerConfig []*pb.ConfigEntry
 
 func entry(key, value string) []*pb.ConfigEntry { return []*pb.ConfigEntry{{Key: key, Value: value}} }
 
-// TestMoveIsThrottled fills a new replica at a limit that is then raised, which takes effect at once. Once it is in sync, producers do not
-// wait for the limit. (Moves without a limit make producers wait for seconds.)
+// TestMoveIsThrottled fills a new replica at a limit that is then raised, which takes effect at
+// once. Once it is in sync, producers do not wait for the limit. (Moves without a limit make
+// producers wait for seconds.)
 func TestMoveIsThrottled(t *testing.T) {
 	everything := append(entry("leader.replication.throttled.replicas", "0:1"), entry("follower.replication.throttled.replicas", "0:2")...)
 	for _, tc := range []struct {
@@ -82,7 +84,8 @@ func TestMoveIsThrottled(t *testing.T) {
 	}
 }
 
-// TestKafkasLimits: the automatic rate applies below them, and one that an operator has set gives way.
+// TestKafkasLimits: the automatic rate applies below them, and one that an operator has set gives
+// way.
 func TestKafkasLimits(t *testing.T) {
 	for _, tc := range []struct {
 		rate string // rebalance.bytes.per.second
@@ -104,7 +107,8 @@ func TestKafkasLimits(t *testing.T) {
 	}
 }
 
-// TestMoveEndsUnderLoad fills a new replica while producers write to its partition three times as fast as the automatic limit.
+// TestMoveEndsUnderLoad fills a new replica while producers write to its partition three times as
+// fast as the automatic limit.
 func TestMoveEndsUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		img := movingImage(1, nil, nil)
@@ -145,8 +149,9 @@ func TestMoveEndsUnderLoad(t *testing.T) {
 	})
 }
 
-// TestCopiesAreLoggedByReference checks that frames within the automatic limits are large enough for the follower's write-ahead log to refer to
-// their records, so that its group commits do not write them.
+// TestCopiesAreLoggedByReference checks that frames within the automatic limits are large enough
+// for the follower's write-ahead log to refer to their records, so that its group commits do not
+// write them.
 func TestCopiesAreLoggedByReference(t *testing.T) {
 	for name, img := range map[string]*metadata.Image{"a replica that lags": nil, "a replica that is added": movingImage(1, nil, nil)} {
 		s := newStreams(Options{Image: func() *metadata.Image { return img }, Config: config.NewLive(config.Default())}, nil)

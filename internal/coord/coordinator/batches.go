@@ -10,8 +10,10 @@ import (
 // recordBytes returns about how many bytes a record takes in a batch.
 func recordBytes(r Record) int { return r.Size() + 24 }
 
-// encodeBatches appends the records of operations to dst in as few batches as possible. A batch holds up to batchBytes. A larger operation gets its own batch, so that a failover keeps the whole operation or none of it; the operation is split only above batchMax. Records of a
-// transaction are in batches of its producer.
+// encodeBatches appends the records of operations to dst in as few batches as possible. A batch
+// holds up to batchBytes. A larger operation gets its own batch, so that a failover keeps the whole
+// operation or none of it; the operation is split only above batchMax. Records of a transaction are
+// in batches of its producer.
 func encodeBatches(dst []byte, b *record.Builder, ops []output, millis int64, batchBytes, batchMax int) ([]byte, error) {
 	b.Reset()
 	var err error
@@ -51,7 +53,8 @@ func encodeBatches(dst []byte, b *record.Builder, ops []output, millis int64, ba
 	return dst, err
 }
 
-// replayBatches calls replay for every record at or after the offset from. It returns the offset after the last whole batch in buf.
+// replayBatches calls replay for every record at or after the offset from. It returns the offset
+// after the last whole batch in buf.
 func replayBatches(codecs *record.Codecs, buf []byte, from kafka.Offset, replay func(Replayed) error) (kafka.Offset, error) {
 	next := from
 	for {

@@ -59,7 +59,8 @@ func TestOperationsShareBatches(t *testing.T) {
 	})
 }
 
-// With several appends in flight, each commit releases the answers of its batch, including reads, and no others.
+// With several appends in flight, each commit releases the answers of its batch, including reads,
+// and no others.
 func TestAnswersFollowTheirBatch(t *testing.T) {
 	withRig(t, true, nil, func(t *testing.T, r *rig) {
 		var writes, reads []*Promise[int]
@@ -85,7 +86,8 @@ func TestAnswersFollowTheirBatch(t *testing.T) {
 	})
 }
 
-// A failed append also fails the operations of appends that are still in flight: the state is loaded again.
+// A failed append also fails the operations of appends that are still in flight: the state is
+// loaded again.
 func TestFailedAppendWithOthersInFlight(t *testing.T) {
 	withRig(t, true, nil, func(t *testing.T, r *rig) {
 		first := r.add("a")
@@ -130,7 +132,8 @@ func TestBatchBytes(t *testing.T) {
 	})
 }
 
-// An operation above BatchBytes, but not above BatchMax, is one batch, so that a failover keeps all of it or nothing.
+// An operation above BatchBytes, but not above BatchMax, is one batch, so that a failover keeps all
+// of it or nothing.
 func TestOneOperationIsOneBatch(t *testing.T) {
 	limits := func(o *Options[*counters]) {
 		o.BatchBytes, o.BatchMax = func() int { return 1000 }, func() int { return 100_000 }
@@ -211,7 +214,8 @@ func TestElectAndResign(t *testing.T) {
 	})
 }
 
-// The log can report the end of the leadership before the metadata do. The shard then tries to load until Resign.
+// The log can report the end of the leadership before the metadata do. The shard then tries to load
+// until Resign.
 func TestLeadershipEndsBeforeResign(t *testing.T) {
 	withRig(t, true, nil, func(t *testing.T, r *rig) {
 		p := r.add("a")
@@ -298,7 +302,8 @@ func TestWaitEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// Random failures, elections and reloads: answered operations are in the log, and the state is that of the log.
+// Random failures, elections and reloads: answered operations are in the log, and the state is that
+// of the log.
 func TestAnsweredIsCommitted(t *testing.T) {
 	total, seeds := 0, 0
 	for seed := range testkit.Seeds(t, 50, 5) {
@@ -359,7 +364,8 @@ func TestAnsweredIsCommitted(t *testing.T) {
 	}
 }
 
-// Without a valid lease another broker may lead, so reads of committed state fail. Operations that wait for a commit need no lease.
+// Without a valid lease another broker may lead, so reads of committed state fail. Operations that
+// wait for a commit need no lease.
 func TestReadsNeedTheLease(t *testing.T) {
 	withRig(t, true, nil, func(t *testing.T, r *rig) {
 		r.log.SetLease(false)

@@ -10,20 +10,22 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// Log is the log of a partition that this node leads, in one leader epoch. After an error of any method the shard unloads, and loads again
-// while it is elected.
+// Log is the log of a partition that this node leads, in one leader epoch. After an error of any
+// method the shard unloads, and loads again while it is elected.
 type Log interface {
-	// Append appends a copy of the batches and does not wait for the disk. It returns the log end offset.
+	// Append appends a copy of the batches and does not wait for the disk. It returns the log end
+	// offset.
 	Append(batches []byte) (kafka.Offset, error)
 	// Offsets returns NOT_LEADER_OR_FOLLOWER once the epoch has ended.
 	Offsets() (Offsets, error)
-	// Read appends whole batches to dst, from the first one with a record at or after the offset from. It appends at least one batch,
-	// unless compaction removed all up to the log end offset.
+	// Read appends whole batches to dst, from the first one with a record at or after the offset
+	// from. It appends at least one batch, unless compaction removed all up to the log end offset.
 	Read(dst []byte, from kafka.Offset, maxBytes int) ([]byte, error)
-	// LeaseValid reports whether this node may answer reads that no commit confirms. Otherwise another broker may lead the partition and
-	// have newer records.
+	// LeaseValid reports whether this node may answer reads that no commit confirms. Otherwise
+	// another broker may lead the partition and have newer records.
 	LeaseValid() bool
-	// Watch signals w, without blocking, when the result of Offsets may have changed, until unwatch is called.
+	// Watch signals w, without blocking, when the result of Offsets may have changed, until unwatch
+	// is called.
 	Watch(w chan<- struct{}) (unwatch func())
 }
 
@@ -34,7 +36,8 @@ type Offsets struct {
 	End           kafka.Offset
 }
 
-// Opener returns the log of a partition that this node was elected to lead in the epoch. It may wait for the partition until ctx ends.
+// Opener returns the log of a partition that this node was elected to lead in the epoch. It may
+// wait for the partition until ctx ends.
 type Opener func(ctx context.Context, partition int32, epoch kafka.LeaderEpoch) (Log, error)
 
 // OpenerOf returns an Opener that finds the topic's ID in the metadata.
@@ -48,14 +51,16 @@ func OpenerOf(store metadata.Store, topic string, open func(context.Context, kaf
 	}
 }
 
-// notBegunError is the error of an operation that did not start because this node is not its coordinator.
+// notBegunError is the error of an operation that did not start because this node is not its
+// coordinator.
 type notBegunError struct{ err *kafka.Error }
 
 func (e notBegunError) Error() string { return e.err.Error() }
 
 func (e notBegunError) Unwrap() error { return e.err }
 
-// notBegun returns NOT_COORDINATOR for an operation that did not start. Callers can retry without running the operation twice.
+// notBegun returns NOT_COORDINATOR for an operation that did not start. Callers can retry without
+// running the operation twice.
 func notBegun(format string, args ...any) error {
 	return notBegunError{kafka.ErrNotCoordinator.With(format, args...)}
 }
@@ -66,7 +71,8 @@ func NeverBegun(err error) bool {
 	return errors.As(err, &e)
 }
 
-// ResponseError maps an error of the coordinator's log to the error for its clients: clients expect coordinator errors, not errors of a partition that they never named.
+// ResponseError maps an error of the coordinator's log to the error for its clients: clients expect
+// coordinator errors, not errors of a partition that they never named.
 func ResponseError(err error) error {
 	var e *kafka.Error
 	if !errors.As(err, &e) {

@@ -7,9 +7,11 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Machine is a state machine that is replicated through a partition's log. Its shard calls all methods from one goroutine.
+// Machine is a state machine that is replicated through a partition's log. Its shard calls all
+// methods from one goroutine.
 type Machine interface {
-	// Replay applies one record of the log to the state. It must not keep slices of rec. An error means that the record is invalid.
+	// Replay applies one record of the log to the state. It must not keep slices of rec. An error
+	// means that the record is invalid.
 	Replay(rec Replayed) error
 	// Loaded is called after the replay of the log and before the first operation.
 	Loaded(tx *Tx)
@@ -37,7 +39,8 @@ type Replayed struct {
 	Control       bool // Key and Value are a transaction marker
 }
 
-// Tx collects the records and answers of one operation and sets timers. It is valid only during the operation.
+// Tx collects the records and answers of one operation and sets timers. It is valid only during the
+// operation.
 type Tx struct {
 	// Now is the time of the operation.
 	Now time.Time
@@ -62,24 +65,28 @@ func NewTx(now time.Time, timers *Timers) *Tx { return &Tx{Now: now, timers: tim
 // Millis returns Now in milliseconds since 1970.
 func (tx *Tx) Millis() int64 { return tx.Now.UnixMilli() }
 
-// Append writes a record and keeps its slices. The operation changes the state itself. All records of an operation are in one batch, unless
-// they exceed Options.BatchMax: then a failover can keep only the first ones.
+// Append writes a record and keeps its slices. The operation changes the state itself. All records
+// of an operation are in one batch, unless they exceed Options.BatchMax: then a failover can keep
+// only the first ones.
 func (tx *Tx) Append(rec Record) { tx.out.records = append(tx.out.records, rec) }
 
 // Appended returns the number of records so far.
 func (tx *Tx) Appended() int { return len(tx.out.records) }
 
-// Within makes the records part of the producer's transaction. They are in a batch of their own, with the producer's ID and epoch.
+// Within makes the records part of the producer's transaction. They are in a batch of their own,
+// with the producer's ID and epoch.
 func (tx *Tx) Within(p kafka.Producer) { tx.out.producer = &p }
 
-// End writes the marker that ends the producer's transaction in this partition. The operation must not append records.
+// End writes the marker that ends the producer's transaction in this partition. The operation must
+// not append records.
 func (tx *Tx) End(p kafka.Producer, m record.EndTransaction) { tx.out.producer, tx.out.marker = &p, &m }
 
-// OnCommit calls f on the shard's goroutine once the operation's records and all records before them are committed, and never if they may
-// be lost. f must not block.
+// OnCommit calls f on the shard's goroutine once the operation's records and all records before
+// them are committed, and never if they may be lost. f must not block.
 func (tx *Tx) OnCommit(f func()) { tx.committed = append(tx.committed, f) }
 
-// After runs op as an operation of its own once d has passed. It replaces the timer with the same key.
+// After runs op as an operation of its own once d has passed. It replaces the timer with the same
+// key.
 func (tx *Tx) After(key TimerKey, d time.Duration, op func(*Tx)) {
 	tx.timers.set(key, tx.Now.Add(d), op)
 }

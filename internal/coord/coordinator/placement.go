@@ -10,8 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Placement maps keys (group IDs, transactional IDs) to partitions of an internal topic, and tells a Runtime which partitions this node
-// leads.
+// Placement maps keys (group IDs, transactional IDs) to partitions of an internal topic, and tells
+// a Runtime which partitions this node leads.
 type Placement[M Machine] struct {
 	NodeID  kafka.BrokerID
 	Store   metadata.Store
@@ -20,7 +20,8 @@ type Placement[M Machine] struct {
 	Create func() metadata.CreateTopic
 }
 
-// Follow applies all changes of the metadata, and passes them to changed, until ctx ends. subscriber names the caller in the metrics.
+// Follow applies all changes of the metadata, and passes them to changed, until ctx ends.
+// subscriber names the caller in the metrics.
 func (p *Placement[M]) Follow(ctx context.Context, subscriber string, changed func(metadata.Batch)) {
 	cursor := p.Store.Subscribe(subscriber, 0)
 	defer cursor.Close()
@@ -66,8 +67,9 @@ func (p *Placement[M]) led(topic *metadata.Topic, at *metadata.Partition) {
 	}
 }
 
-// Partition returns the partition of a key. It also updates the runtime for that partition, so that after a barrier an operation runs on
-// the state of the image even if Follow has not processed its events.
+// Partition returns the partition of a key. It also updates the runtime for that partition, so that
+// after a barrier an operation runs on the state of the image even if Follow has not processed its
+// events.
 func (p *Placement[M]) Partition(key string) (*metadata.Partition, error) {
 	topic := p.Store.Image().Topic(p.Runtime.opts.Topic)
 	if topic == nil || topic.Partitions.Len() == 0 {
@@ -90,8 +92,9 @@ func (p *Placement[M]) Leader(key string) kafka.BrokerID {
 // servingMax is how long Find waits for a shard of this node to serve.
 const servingMax = 2 * time.Second
 
-// Find returns the broker that coordinates the key, and creates the topic if it does not exist. If this node is the coordinator, Find waits
-// up to servingMax for the shard to serve. Without a leader it returns COORDINATOR_NOT_AVAILABLE.
+// Find returns the broker that coordinates the key, and creates the topic if it does not exist. If
+// this node is the coordinator, Find waits up to servingMax for the shard to serve. Without a
+// leader it returns COORDINATOR_NOT_AVAILABLE.
 func (p *Placement[M]) Find(ctx context.Context, key string) (kafka.BrokerID, error) {
 	at, err := p.Partition(key)
 	if err != nil {
@@ -139,7 +142,8 @@ func DoFor[M Machine, R any](p *Placement[M], key string, op func(m M, tx *Tx, p
 	return Do(p.Runtime, at.Index, op)
 }
 
-// PartitionFor returns the partition of a key, as in Kafka: the absolute value of Java's String.hashCode modulo the number of partitions.
+// PartitionFor returns the partition of a key, as in Kafka: the absolute value of Java's
+// String.hashCode modulo the number of partitions.
 func PartitionFor(key string, partitions int) int32 {
 	h := javaHash(key)
 	if h == math.MinInt32 {
@@ -164,14 +168,16 @@ func javaHash(s string) int32 {
 	return h
 }
 
-// The default number of partitions. It is fixed when the topic is created, so a single node gets several, which can spread over nodes that join later. Each
-// partition costs files and a replication stream.
+// The default number of partitions. It is fixed when the topic is created, so a single node gets
+// several, which can spread over nodes that join later. Each partition costs files and a
+// replication stream.
 const (
 	partitionsAlone   = 4
 	partitionsCluster = 16
 )
 
-// PartitionsOf returns the number of partitions of a new internal topic in a cluster with this number of nodes: configured, unless configured is -1.
+// PartitionsOf returns the number of partitions of a new internal topic in a cluster with this
+// number of nodes: configured, unless configured is -1.
 func PartitionsOf(configured int32, nodes int) int32 {
 	switch {
 	case configured > 0:

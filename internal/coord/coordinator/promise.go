@@ -42,7 +42,8 @@ func (p *Promise[R]) Wait(ctx context.Context) (R, error) {
 // Done reports whether the promise has an answer.
 func (p *Promise[R]) Done() bool { return p.settled.Load() }
 
-// Begun reports false once the promise has failed because the operation did not start; see NeverBegun.
+// Begun reports false once the promise has failed because the operation did not start; see
+// NeverBegun.
 func (p *Promise[R]) Begun() bool {
 	if !p.Done() {
 		return true
@@ -67,8 +68,8 @@ func (p *Promise[R]) Resolve(value R) {
 	}
 }
 
-// Answer sets the answer of an operation. The answer is delivered once all records that the operation read or wrote are committed, and becomes an
-// error if they are not.
+// Answer sets the answer of an operation. The answer is delivered once all records that the
+// operation read or wrote are committed, and becomes an error if they are not.
 func Answer[R any](tx *Tx, p *Promise[R], value R) {
 	tx.answers = append(tx.answers, answer[R]{p, value, nil})
 }

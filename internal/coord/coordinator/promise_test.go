@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// The server runs a reply without a goroutine that may block if the operation is done and has begun.
+// The server runs a reply without a goroutine that may block if the operation is done and has
+// begun.
 func TestBegunKnowsTheAnswerOnceDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPromise[int]()

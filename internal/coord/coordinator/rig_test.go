@@ -72,7 +72,8 @@ func newRig(t *testing.T, log *coordtest.Log, edit func(*Options[*counters])) *r
 	return r
 }
 
-// withRig runs a test in a bubble with a runtime that serves partition 0. If manual is true, records wait for log.Commit.
+// withRig runs a test in a bubble with a runtime that serves partition 0. If manual is true,
+// records wait for log.Commit.
 func withRig(t *testing.T, manual bool, edit func(*Options[*counters]), test func(t *testing.T, r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, coordtest.NewLog(), edit)

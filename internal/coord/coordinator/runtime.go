@@ -22,17 +22,20 @@ type Options[M Machine] struct {
 	Clock  clock.Clock
 	Logger *slog.Logger
 
-	// BatchBytes returns the size up to which operations share a batch, at most the topic's max.message.bytes.
+	// BatchBytes returns the size up to which operations share a batch, at most the topic's
+	// max.message.bytes.
 	BatchBytes func() int
-	// BatchMax returns the maximum size of a batch: an operation up to this size is in the log completely or not at all.
+	// BatchMax returns the maximum size of a batch: an operation up to this size is in the log
+	// completely or not at all.
 	BatchMax func() int
-	// CommitTimeout returns how long an answer waits for its commit before it fails (offsets.commit.timeout.ms). Default 5 s.
+	// CommitTimeout returns how long an answer waits for its commit before it fails
+	// (offsets.commit.timeout.ms). Default 5 s.
 	CommitTimeout func() time.Duration
 }
 
 const (
-	// queueMax is the maximum number of unanswered operations of a shard. Further operations get COORDINATOR_LOAD_IN_PROGRESS, on which all clients
-	// retry.
+	// queueMax is the maximum number of unanswered operations of a shard. Further operations get
+	// COORDINATOR_LOAD_IN_PROGRESS, on which all clients retry.
 	queueMax = 16384
 	loadsMax = 8 // shards that replay their logs at the same time
 )
@@ -68,8 +71,8 @@ func New[M Machine](opts Options[M]) *Runtime[M] {
 	return r
 }
 
-// Elect starts the shard of a partition that this node leads in the epoch, in place of a shard of an earlier epoch. Repeated calls are
-// cheap.
+// Elect starts the shard of a partition that this node leads in the epoch, in place of a shard of
+// an earlier epoch. Repeated calls are cheap.
 func (r *Runtime[M]) Elect(partition int32, epoch kafka.LeaderEpoch) {
 	if s := r.shard(partition); s != nil && s.epoch >= epoch {
 		return
@@ -104,7 +107,8 @@ func (r *Runtime[M]) shard(partition int32) *shard[M] {
 	return r.mu.shards[partition]
 }
 
-// Resign stops the shard of a partition that this node does not lead as of the epoch. Repeated calls are cheap.
+// Resign stops the shard of a partition that this node does not lead as of the epoch. Repeated
+// calls are cheap.
 func (r *Runtime[M]) Resign(partition int32, epoch kafka.LeaderEpoch) {
 	if s := r.shard(partition); s == nil || s.epoch > epoch {
 		return
@@ -160,7 +164,9 @@ func (r *Runtime[M]) submit(partition int32, op operation[M]) {
 	s.submit(op)
 }
 
-// Do queues an operation on the machine of a partition and returns its promise. The operation answers the promise, or the machine keeps the promise for a later operation. Do does not block; operations run in the order of the calls.
+// Do queues an operation on the machine of a partition and returns its promise. The operation
+// answers the promise, or the machine keeps the promise for a later operation. Do does not block;
+// operations run in the order of the calls.
 func Do[M Machine, R any](r *Runtime[M], partition int32, op func(m M, tx *Tx, p *Promise[R])) *Promise[R] {
 	p := NewPromise[R]()
 	r.submit(partition, operation[M]{run: func(m M, tx *Tx) { op(m, tx, p) }, fail: p.Fail})
@@ -176,8 +182,9 @@ func DoAll[M Machine, R any](r *Runtime[M], read func(m M) R) []*Promise[R] {
 	return all
 }
 
-// Notify queues an operation that informs the machine of a change elsewhere on the node. The operation is exempt from queueMax. If the shard does not serve,
-// Notify calls missed instead; a machine that loads later has to read the current state.
+// Notify queues an operation that informs the machine of a change elsewhere on the node. The
+// operation is exempt from queueMax. If the shard does not serve, Notify calls missed instead; a
+// machine that loads later has to read the current state.
 func (r *Runtime[M]) Notify(partition int32, op func(m M, tx *Tx), missed func()) {
 	r.submit(partition, operation[M]{run: op, fail: func(error) { missed() }, notification: true})
 }

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// shard is the coordinator of one partition in one leader epoch. Its goroutine owns all fields except mu.
+// shard is the coordinator of one partition in one leader epoch. Its goroutine owns all fields
+// except mu.
 type shard[M Machine] struct {
 	rt        *Runtime[M]
 	partition int32
@@ -60,7 +61,8 @@ type operation[M Machine] struct {
 	notification bool // from Notify: must not be refused while the shard serves
 }
 
-// batch is a sequence of operations that are appended together, with the answers that wait for its commit.
+// batch is a sequence of operations that are appended together, with the answers that wait for its
+// commit.
 type batch struct {
 	written  []output // by operation
 	bytes    int
@@ -139,7 +141,8 @@ func (s *shard[M]) run() {
 			err = s.serve(m)
 			s.unload(m, err)
 			if s.rt.opts.Clock.Now().Sub(began) > backoffMax {
-				// Reset the backoff only after serving for a while, so that a log that rejects every append is not replayed in a tight loop.
+				// Reset the backoff only after serving for a while, so that a log that rejects
+				// every append is not replayed in a tight loop.
 				backoff = backoffMin
 			}
 		}

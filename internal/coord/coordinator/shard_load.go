@@ -10,8 +10,9 @@ import (
 // loadBytes is the maximum size of one read.
 const loadBytes = 1 << 20
 
-// load replays the log up to its end offset into a new machine, and waits until the replayed records are committed, because uncommitted records may
-// still be lost. Operations are refused meanwhile.
+// load replays the log up to its end offset into a new machine, and waits until the replayed
+// records are committed, because uncommitted records may still be lost. Operations are refused
+// meanwhile.
 func (s *shard[M]) load() (m M, err error) {
 	s.log, err = s.rt.opts.Open(s.ctx, s.partition, s.epoch)
 	if err != nil {

@@ -9,8 +9,9 @@ import (
 	"chronik/internal/base/record"
 )
 
-// appendsInFlightMax is the maximum number of appended batches that wait for their commit. Operations that arrive meanwhile share the next
-// batch, so that a slow disk leads to large batches. With a maximum of one, each operation would wait for two syncs.
+// appendsInFlightMax is the maximum number of appended batches that wait for their commit.
+// Operations that arrive meanwhile share the next batch, so that a slow disk leads to large
+// batches. With a maximum of one, each operation would wait for two syncs.
 const appendsInFlightMax = 4
 
 // serve runs operations until the log fails or the shard is stopped.
@@ -40,11 +41,13 @@ func (s *shard[M]) serve(m M) error {
 	}
 }
 
-// pauseMin is the shortest pause that extends timers. Timers are extended by the pause plus pauseMin, to leave time for the requests that arrived during the pause.
+// pauseMin is the shortest pause that extends timers. Timers are extended by the pause plus
+// pauseMin, to leave time for the requests that arrived during the pause.
 const pauseMin = time.Second
 
-// extendTimers extends all timers by the time in which no operations could run, because the open batch was full and nothing was committed,
-// or because the process was suspended. Heartbeats could not arrive during that time.
+// extendTimers extends all timers by the time in which no operations could run, because the open
+// batch was full and nothing was committed, or because the process was suspended. Heartbeats could
+// not arrive during that time.
 func (s *shard[M]) extendTimers() {
 	now := s.rt.opts.Clock.Now()
 	since := s.blocked
@@ -107,7 +110,8 @@ func (s *shard[M]) runTimers(m M) {
 	}
 }
 
-// perform runs one operation. Its answers wait for the commit of the newest records that it can have read.
+// perform runs one operation. Its answers wait for the commit of the newest records that it can
+// have read.
 func (s *shard[M]) perform(m M, op operation[M]) {
 	tx := Tx{Now: s.rt.opts.Clock.Now(), Epoch: s.epoch, timers: s.timers}
 	op.run(m, &tx)
@@ -181,8 +185,9 @@ func (s *shard[M]) flush() error {
 	return nil
 }
 
-// refusal describes appends that failed because too few replicas were in sync. As nothing was appended, the state is still that of the log
-// with the open batch. The refusal is zero after a successful append.
+// refusal describes appends that failed because too few replicas were in sync. As nothing was
+// appended, the state is still that of the log with the open batch. The refusal is zero after a
+// successful append.
 type refusal struct {
 	again time.Time     // time of the next attempt
 	wait  time.Duration // between the last two attempts
@@ -192,7 +197,8 @@ type refusal struct {
 // The in-sync set usually recovers within milliseconds.
 const retryMin, retryMax = 5 * time.Millisecond, 80 * time.Millisecond
 
-// scheduleRetry sets the time of the next attempt to append the open batch. It returns false after the commit timeout.
+// scheduleRetry sets the time of the next attempt to append the open batch. It returns false after
+// the commit timeout.
 func (s *shard[M]) scheduleRetry(now time.Time) bool {
 	if r := &s.refused; r.until.IsZero() {
 		*r = refusal{now.Add(retryMin), retryMin, now.Add(s.rt.opts.CommitTimeout())}
@@ -203,8 +209,8 @@ func (s *shard[M]) scheduleRetry(now time.Time) bool {
 	return s.refused.until.After(now)
 }
 
-// settle delivers the answers of committed batches. After the commit timeout it fails all waiting answers, since the result of their
-// operations is unknown.
+// settle delivers the answers of committed batches. After the commit timeout it fails all waiting
+// answers, since the result of their operations is unknown.
 func (s *shard[M]) settle(highWatermark kafka.Offset) {
 	for len(s.flight) > 0 && s.flight[0].end <= highWatermark {
 		s.deliver(s.flight[0].answers, s.flight[0].ops)
@@ -279,7 +285,8 @@ func (s *shard[M]) arm() {
 	}
 	now := s.rt.opts.Clock.Now()
 	if s.armed.After(now) && !s.armed.After(next) {
-		// An alarm that fires early is simply set again, which is cheaper than a reset on every heartbeat.
+		// An alarm that fires early is simply set again, which is cheaper than a reset on every
+		// heartbeat.
 		return
 	}
 	s.armed = next

@@ -11,7 +11,8 @@ import (
 	. "chronik/internal/coord/coordinator"
 )
 
-// While too few replicas are in sync, operations wait for the log to accept their batch. The state is not loaded again.
+// While too few replicas are in sync, operations wait for the log to accept their batch. The state
+// is not loaded again.
 func TestTooFewReplicas(t *testing.T) {
 	withRig(t, false, nil, func(t *testing.T, r *rig) {
 		r.want(r.add("a"), 1)
@@ -34,7 +35,8 @@ func TestTooFewReplicas(t *testing.T) {
 	})
 }
 
-// After the commit timeout the operations fail and the state is loaded again, so that clients can repeat them.
+// After the commit timeout the operations fail and the state is loaded again, so that clients can
+// repeat them.
 func TestTooFewReplicasTimeout(t *testing.T) {
 	withRig(t, false, nil, func(t *testing.T, r *rig) {
 		r.want(r.add("a"), 1)
@@ -77,7 +79,8 @@ func TestTooFewReplicasWithAppendsInFlight(t *testing.T) {
 	})
 }
 
-// Notify queues its operation although the queue is full, and keeps it when the waiting client operations time out.
+// Notify queues its operation although the queue is full, and keeps it when the waiting client
+// operations time out.
 func TestNotify(t *testing.T) {
 	withRig(t, true, batchBytes(100), func(t *testing.T, r *rig) {
 		run, missed := 0, 0
@@ -119,7 +122,8 @@ func (r *rig) setTimer(fired func()) *Promise[int] {
 	})
 }
 
-// Timers such as member sessions are extended by the time in which no operation could run because nothing was committed.
+// Timers such as member sessions are extended by the time in which no operation could run because
+// nothing was committed.
 func TestTimersWaitForStalledLog(t *testing.T) {
 	withRig(t, true, batchBytes(100), func(t *testing.T, r *rig) {
 		var fired time.Time

@@ -11,7 +11,8 @@ type TimerKey struct {
 	A, B string
 }
 
-// Timers are a machine's timers, ordered by deadline and then by when they were set. The owner must run the timers that are due.
+// Timers are a machine's timers, ordered by deadline and then by when they were set. The owner must
+// run the timers that are due.
 type Timers struct {
 	byKey map[TimerKey]*timerEntry
 	heap  timerHeap
@@ -65,7 +66,8 @@ func (t *Timers) Next() (time.Time, bool) {
 	return t.heap[0].deadline, true
 }
 
-// Due removes the next timer whose deadline is not after now and returns its operation; nil if there is none.
+// Due removes the next timer whose deadline is not after now and returns its operation; nil if
+// there is none.
 func (t *Timers) Due(now time.Time) func(*Tx) {
 	if len(t.heap) == 0 || t.heap[0].deadline.After(now) {
 		return nil

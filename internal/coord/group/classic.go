@@ -35,10 +35,12 @@ var from = map[State][]State{
 	Stable:              {CompletingRebalance},
 }
 
-// consumerProtocol is the protocol type of consumers. Their subscriptions are the only member metadata that the coordinator can parse.
+// consumerProtocol is the protocol type of consumers. Their subscriptions are the only member
+// metadata that the coordinator can parse.
 const consumerProtocol = "consumer"
 
-// classic is a group of the classic protocol. A group that only has offsets has no members and no protocol type.
+// classic is a group of the classic protocol. A group that only has offsets has no members and no
+// protocol type.
 type classic struct {
 	id           string
 	state        State
@@ -130,7 +132,8 @@ func (mb *member) matches(protocols []protocol) bool {
 	})
 }
 
-// heartbeatSatisfied reports whether the session must not expire because a request of the member waits for an answer.
+// heartbeatSatisfied reports whether the session must not expire because a request of the member
+// waits for an answer.
 func (mb *member) heartbeatSatisfied() bool { return !mb.isNew && (mb.join != nil || mb.sync != nil) }
 
 func (g *classic) add(mb *member) {
@@ -183,7 +186,8 @@ func (g *classic) countProtocols(mb *member, by int) {
 
 func (g *classic) allJoined() bool { return len(g.members) == g.awaiting && len(g.pendingJoin) == 0 }
 
-// electJoined ensures that the leader takes part in the next generation. It returns false if no member has joined.
+// electJoined ensures that the leader takes part in the next generation. It returns false if no
+// member has joined.
 func (g *classic) electJoined() bool {
 	if g.leader == "" {
 		return false
@@ -209,7 +213,8 @@ func (g *classic) rebalanceTimeout() int32 {
 	return longest
 }
 
-// validate checks that a request comes from a current member, and not from a static member that another process has replaced (KIP-345).
+// validate checks that a request comes from a current member, and not from a static member that
+// another process has replaced (KIP-345).
 func (g *classic) validate(memberID string, instance *string) *kafka.Error {
 	if instance != nil {
 		current, ok := g.static[*instance]
@@ -236,7 +241,8 @@ func (g *classic) supports(protocolType string, protocols []protocol) bool {
 	})
 }
 
-// selectProtocol returns the protocol that all members support and most members prefer. In a tie, the vote of the earliest member counts.
+// selectProtocol returns the protocol that all members support and most members prefer. In a tie,
+// the vote of the earliest member counts.
 func (g *classic) selectProtocol() string {
 	votes := map[string]int{}
 	best := ""
@@ -318,8 +324,8 @@ func (g *classic) subscribesTo(topic string) bool {
 	return ok
 }
 
-// subscribedTopics adds the topics of a consumer's subscription. It reads the fields of version 0 (version and topics), which later
-// versions start with.
+// subscribedTopics adds the topics of a consumer's subscription. It reads the fields of version 0
+// (version and topics), which later versions start with.
 func subscribedTopics(subscription []byte, into map[string]struct{}) bool {
 	if len(subscription) < 6 {
 		return false

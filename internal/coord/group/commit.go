@@ -20,7 +20,8 @@ type Commit struct {
 	InstanceID      *string
 	RetentionMillis int64 // -1 for the retention of the configuration
 	Topics          []CommitTopic
-	// Copied marks offsets that come from another cluster. Such a commit needs no member and is accepted even if the group has members.
+	// Copied marks offsets that come from another cluster. Such a commit needs no member and is
+	// accepted even if the group has members.
 	Copied bool
 }
 
@@ -33,7 +34,8 @@ type CommitTopic struct {
 	Times []int64
 }
 
-// Commit stores offsets. It returns an error code for each partition, in the order of the request, or the error of the whole request.
+// Commit stores offsets. It returns an error code for each partition, in the order of the request,
+// or the error of the whole request.
 func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
 	if r.Copied && (m.consumers[r.Group] != nil || m.groups[r.Group] != nil) {
 		return m.store(tx, r), nil
@@ -132,7 +134,8 @@ func (g *classic) validateCommit(r *Commit) error {
 	return nil
 }
 
-// javaLen returns the length of a string in UTF-16 code units, the unit of offset.metadata.max.bytes.
+// javaLen returns the length of a string in UTF-16 code units, the unit of
+// offset.metadata.max.bytes.
 func javaLen(s string) int {
 	n := 0
 	for _, r := range s {
@@ -145,8 +148,9 @@ func javaLen(s string) int {
 	return n
 }
 
-// validateConsumerCommit checks who commits offsets of a consumer group: a member, or an administrator while the group is empty. An earlier
-// member epoch is valid for partitions that the member has received in that epoch or before (KIP-1251), because a heartbeat can overtake a
+// validateConsumerCommit checks who commits offsets of a consumer group: a member, or an
+// administrator while the group is empty. An earlier member epoch is valid for partitions that the
+// member has received in that epoch or before (KIP-1251), because a heartbeat can overtake a
 // commit.
 func (m *Machine) validateConsumerCommit(g *consumerGroup, r *Commit) error {
 	if r.Generation < 0 && len(g.members) == 0 {

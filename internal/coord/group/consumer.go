@@ -16,7 +16,8 @@ const (
 	epochStaticLeave = -2 // in a request and in the log: a static member has left temporarily
 )
 
-// memberState is the progress of a member towards its target assignment. The numbers are stored in the log.
+// memberState is the progress of a member towards its target assignment. The numbers are stored in
+// the log.
 type memberState int8
 
 const (
@@ -26,15 +27,17 @@ const (
 	memberUnknown    memberState = 127
 )
 
-// consumerGroup is a group of the consumer protocol (KIP-848). During a migration it also has members of the classic protocol. The group
-// epoch increases with every change that requires a new target assignment. The target epoch is the group epoch of the present target
-// assignment, and a member's epoch is the epoch of the last target that the member has reached.
+// consumerGroup is a group of the consumer protocol (KIP-848). During a migration it also has
+// members of the classic protocol. The group epoch increases with every change that requires a new
+// target assignment. The target epoch is the group epoch of the present target assignment, and a
+// member's epoch is the epoch of the last target that the member has reached.
 type consumerGroup struct {
 	id          string
 	epoch       int32
 	targetEpoch int32 // -1 for none
 	hash        int64 // hash of the subscribed topics' metadata in this epoch
-	// partitionsHash is hash without racks. It is not stored: 0 after a load, until the subscriptions are resolved.
+	// partitionsHash is hash without racks. It is not stored: 0 after a load, until the
+	// subscriptions are resolved.
 	partitionsHash int64
 	legacy         bool // the log has a record of kind partitionMetadataKind
 
@@ -43,10 +46,12 @@ type consumerGroup struct {
 	static  map[string]string          // group.instance.id -> member ID
 	targets map[string]assign.Assignment
 	regexes map[string]resolvedRegex
-	// owners maps each partition to the member that is assigned the partition or has not yet revoked it; nil during a replay.
+	// owners maps each partition to the member that is assigned the partition or has not yet
+	// revoked it; nil during a replay.
 	owners map[kafka.TopicPartition]string
 
-	// unstorable has the members whose target assignments are too large for a record, with the sizes. Such a member is removed at its next heartbeat.
+	// unstorable has the members whose target assignments are too large for a record, with the
+	// sizes. Such a member is removed at its next heartbeat.
 	unstorable map[string]int
 
 	stale  bool   // the subscribed topics may have changed
@@ -146,8 +151,9 @@ func (g *consumerGroup) own(mb *consumerMember) {
 	}
 }
 
-// indexOwners sets owners after a replay. During the replay a partition may have two owners, because compaction removes records in between.
-// indexOwners returns the partitions that still have two owners, which means that the log is invalid.
+// indexOwners sets owners after a replay. During the replay a partition may have two owners,
+// because compaction removes records in between. indexOwners returns the partitions that still have
+// two owners, which means that the log is invalid.
 func (g *consumerGroup) indexOwners() []kafka.TopicPartition {
 	var twice []kafka.TopicPartition
 	g.owners = map[kafka.TopicPartition]string{}
@@ -170,7 +176,8 @@ func (g *consumerGroup) free(tp kafka.TopicPartition, member string) bool {
 	return !taken || o == member
 }
 
-// reconciledTo reports whether the member has exactly its part of the target assignment of the epoch.
+// reconciledTo reports whether the member has exactly its part of the target assignment of the
+// epoch.
 func (mb *consumerMember) reconciledTo(targetEpoch int32) bool {
 	return mb.state == memberStable && mb.epoch == targetEpoch
 }
@@ -214,7 +221,8 @@ func (g *consumerGroup) settled() bool {
 	return true
 }
 
-// assignor returns the assignor that most members request, in a tie the first by name, or fallback if no member requests an assignor.
+// assignor returns the assignor that most members request, in a tie the first by name, or fallback
+// if no member requests an assignor.
 func (g *consumerGroup) assignor(fallback string) string {
 	votes := map[string]int{}
 	for _, mb := range g.members { // in any order
@@ -260,8 +268,8 @@ func (g *consumerGroup) classicMembers() int {
 // shareWith is the number of members whose subscriptions shareTopics compares.
 const shareWith = 4
 
-// shareTopics returns another member's slice of the same topics, if there is one, to save memory: members of one application usually
-// have equal subscriptions, which can be long.
+// shareTopics returns another member's slice of the same topics, if there is one, to save memory:
+// members of one application usually have equal subscriptions, which can be long.
 func (g *consumerGroup) shareTopics(topics []string) []string {
 	for _, id := range g.order[:min(len(g.order), shareWith)] {
 		if mb := g.members[id]; slices.Equal(mb.topics, topics) {

@@ -11,8 +11,9 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// During a migration, members of the classic protocol are in a consumer group. Their JoinGroup moves them towards their target assignment as
-// a heartbeat does, SyncGroup returns their assignment, and their generation is the member epoch.
+// During a migration, members of the classic protocol are in a consumer group. Their JoinGroup
+// moves them towards their target assignment as a heartbeat does, SyncGroup returns their
+// assignment, and their generation is the member epoch.
 
 func rejoinKey(group, member string) coordinator.TimerKey {
 	return coordinator.TimerKey{Kind: "rejoin", A: group, B: member}
@@ -22,7 +23,8 @@ func resyncKey(group, member string) coordinator.TimerKey {
 	return coordinator.TimerKey{Kind: "resync", A: group, B: member}
 }
 
-// joinConsumer handles JoinGroup to a consumer group with members. The answer does not wait for other members.
+// joinConsumer handles JoinGroup to a consumer group with members. The answer does not wait for
+// other members.
 func (m *Machine) joinConsumer(tx *coordinator.Tx, g *consumerGroup, r *JoinRequest) (*kmsg.JoinGroupResponse, error) {
 	limits := m.limits()
 	if limits.Consumer(g.id).MigrationPolicy == migrateDisabled {
@@ -85,7 +87,8 @@ func staticID(g *consumerGroup, instance *string) string {
 	return g.static[*instance]
 }
 
-// supportsClassic reports whether the group's classic members support one of the request's protocols.
+// supportsClassic reports whether the group's classic members support one of the request's
+// protocols.
 func (g *consumerGroup) supportsClassic(r *JoinRequest) bool {
 	if r.ProtocolType != consumerProtocol || len(r.protocols) == 0 {
 		return false
@@ -144,7 +147,8 @@ func (m *Machine) classicUpdate(g *consumerGroup, r *JoinRequest, id string, unk
 	return j, nil
 }
 
-// ownedBy returns the partitions that a classic member reports as its own, except those of deleted topics.
+// ownedBy returns the partitions that a classic member reports as its own, except those of deleted
+// topics.
 func (m *Machine) ownedBy(sub kmsg.ConsumerMemberMetadata) assign.Assignment {
 	topics := m.topics()
 	var out assign.Assignment
@@ -210,14 +214,16 @@ func (m *Machine) syncConsumer(tx *coordinator.Tx, g *consumerGroup, r *SyncRequ
 	return resp, nil
 }
 
-// expectRejoin sets the rebalance timeout for the next JoinGroup of a classic member, unless the timeout is already running.
+// expectRejoin sets the rebalance timeout for the next JoinGroup of a classic member, unless the
+// timeout is already running.
 func (m *Machine) expectRejoin(tx *coordinator.Tx, g *consumerGroup, mb *consumerMember) {
 	if key := rejoinKey(g.id, mb.id); !tx.Scheduled(key) {
 		m.fenceAfter(tx, key, g.id, mb.id, millis(mb.rebalanceTimeout), "member did not join again in time", nil)
 	}
 }
 
-// classicAssignment encodes an assignment for the classic protocol, in the version of the subscription.
+// classicAssignment encodes an assignment for the classic protocol, in the version of the
+// subscription.
 func (m *Machine) classicAssignment(assigned assign.Assignment, subscription []byte) []byte {
 	topics := m.topics()
 	a := kmsg.NewConsumerMemberAssignment()
@@ -239,8 +245,8 @@ func (m *Machine) classicAssignment(assigned assign.Assignment, subscription []b
 // assignmentVersionMax is the latest version of Kafka's ConsumerProtocolAssignment.
 const assignmentVersionMax = 3
 
-// heartbeatConsumer handles Heartbeat to a consumer group. It returns REBALANCE_IN_PROGRESS if a JoinGroup would change the member's
-// assignment or epoch.
+// heartbeatConsumer handles Heartbeat to a consumer group. It returns REBALANCE_IN_PROGRESS if a
+// JoinGroup would change the member's assignment or epoch.
 func (m *Machine) heartbeatConsumer(tx *coordinator.Tx, g *consumerGroup, r *kmsg.HeartbeatRequest) error {
 	mb, err := g.classicIn(r.MemberID, r.InstanceID)
 	if err != nil {
@@ -257,7 +263,8 @@ func (m *Machine) heartbeatConsumer(tx *coordinator.Tx, g *consumerGroup, r *kms
 	return nil
 }
 
-// waits reports whether a partition of the member's target assignment still belongs to another member.
+// waits reports whether a partition of the member's target assignment still belongs to another
+// member.
 func (g *consumerGroup) waits(mb *consumerMember) bool {
 	for _, t := range g.targets[mb.id] {
 		for _, p := range t.Partitions {
@@ -269,7 +276,8 @@ func (g *consumerGroup) waits(mb *consumerMember) bool {
 	return false
 }
 
-// leaveConsumer handles LeaveGroup to a consumer group. Administrators can also remove members of the consumer protocol, as in Kafka 4.3.
+// leaveConsumer handles LeaveGroup to a consumer group. Administrators can also remove members of
+// the consumer protocol, as in Kafka 4.3.
 func (m *Machine) leaveConsumer(tx *coordinator.Tx, g *consumerGroup, leaving []kmsg.LeaveGroupRequestMember) []kmsg.LeaveGroupResponseMember {
 	rows := make([]kmsg.LeaveGroupResponseMember, 0, len(leaving))
 	var removed []*consumerMember

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/coord/group/regex"
 )
 
-// ConsumerHeartbeatRequest is a ConsumerGroupHeartbeat request (KIP-848) with its client. The machine keeps its strings.
+// ConsumerHeartbeatRequest is a ConsumerGroupHeartbeat request (KIP-848) with its client. The
+// machine keeps its strings.
 type ConsumerHeartbeatRequest struct {
 	*kmsg.ConsumerGroupHeartbeatRequest
 	ClientID   string
@@ -22,7 +23,8 @@ type ConsumerHeartbeatRequest struct {
 
 // Rights decide which topics a regular expression can match. The zero value allows all.
 type Rights struct {
-	// Rules identifies the rules of access control. When Rules changes, the group resolves its regular expressions again.
+	// Rules identifies the rules of access control. When Rules changes, the group resolves its
+	// regular expressions again.
 	Rules       any
 	MayDescribe func(topic string) bool
 }
@@ -39,13 +41,14 @@ func (r *ConsumerHeartbeatRequest) owned() (assign.Assignment, bool) {
 	return normalized(out), true
 }
 
-// full reports whether the request has all fields, like a member's first request and any request after an error.
+// full reports whether the request has all fields, like a member's first request and any request
+// after an error.
 func (r *ConsumerHeartbeatRequest) full() bool {
 	return r.RebalanceTimeoutMillis != -1 && (r.SubscribedTopicNames != nil || r.SubscribedTopicRegex != nil) && r.Topics != nil
 }
 
-// ConsumerHeartbeat adds a member to a consumer group, extends its session, moves it towards its target assignment, or removes it. The
-// texts of its errors are those of Kafka.
+// ConsumerHeartbeat adds a member to a consumer group, extends its session, moves it towards its
+// target assignment, or removes it. The texts of its errors are those of Kafka.
 func (m *Machine) ConsumerHeartbeat(tx *coordinator.Tx, r *ConsumerHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	limits := m.limits()
 	c := limits.Consumer(r.Group)
@@ -144,7 +147,8 @@ func validateHeartbeat(r *ConsumerHeartbeatRequest, c *ConsumerLimits) error {
 	return nil
 }
 
-// consumerFor returns the group of a heartbeat, or a new group for a member that joins. If upgrade is not nil, upgrade replaces a classic group by g and must be called before any other change.
+// consumerFor returns the group of a heartbeat, or a new group for a member that joins. If upgrade
+// is not nil, upgrade replaces a classic group by g and must be called before any other change.
 func (m *Machine) consumerFor(r *ConsumerHeartbeatRequest, limits *Limits, c *ConsumerLimits) (g *consumerGroup, upgrade func(*coordinator.Tx), err error) {
 	if g := m.consumers[r.Group]; g != nil {
 		return g, nil, nil
@@ -224,7 +228,8 @@ func (g *consumerGroup) dynamic(r *ConsumerHeartbeatRequest) (*consumerMember, e
 	return mb, nil
 }
 
-// staticFor returns the member with the request's group.instance.id, as same if the request comes from that member, or as replaced if the request takes its place.
+// staticFor returns the member with the request's group.instance.id, as same if the request comes
+// from that member, or as replaced if the request takes its place.
 func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *consumerMember, err error) {
 	current := g.members[g.static[*r.InstanceID]]
 	switch {
@@ -236,7 +241,8 @@ func (g *consumerGroup) staticFor(r *ConsumerHeartbeatRequest) (same, replaced *
 	case current == nil:
 		return g.members[r.MemberID], nil, nil
 	case current.id == r.MemberID:
-		// The same process joins again, after a lost answer or after it was fenced. Kafka up to 4.2 refuses such a join until the session has expired.
+		// The same process joins again, after a lost answer or after it was fenced. Kafka up to 4.2
+		// refuses such a join until the session has expired.
 		return current, nil, nil
 	case current.classic == nil && !current.away():
 		return nil, nil, kafka.ErrUnreleasedInstanceID.With("Static member %s with instance id %s cannot join the group because the instance id "+
@@ -255,8 +261,8 @@ func (g *consumerGroup) validateStatic(current *consumerMember, member, instance
 	return nil
 }
 
-// validateEpoch fences a member with an unexpected epoch. The previous epoch is valid if the member owns only assigned partitions: then the
-// answer with the new epoch was lost.
+// validateEpoch fences a member with an unexpected epoch. The previous epoch is valid if the member
+// owns only assigned partitions: then the answer with the new epoch was lost.
 func (g *consumerGroup) validateEpoch(mb *consumerMember, epoch int32, owned assign.Assignment, known bool) error {
 	const fenced = "The member must abandon all its partitions and rejoin."
 	switch {

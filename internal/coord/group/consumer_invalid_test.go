@@ -18,7 +18,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// mixedGroup has correct members of a consumer group among members that send anything. It uses only the machine's answers.
+// mixedGroup has correct members of a consumer group among members that send anything. It uses only
+// the machine's answers.
 type mixedGroup struct {
 	coordtest.Driver
 	t       *testing.T
@@ -155,7 +156,8 @@ func (a *mixedGroup) checkOwners() {
 	}
 }
 
-// checkCommits checks that a correct client can commit offsets of its partitions, and that others cannot.
+// checkCommits checks that a correct client can commit offsets of its partitions, and that others
+// cannot.
 func (a *mixedGroup) checkCommits() {
 	h := a.correct[a.rng.IntN(len(a.correct))]
 	if h.epoch == 0 || len(h.owned) == 0 {
@@ -285,8 +287,8 @@ func (a *mixedGroup) shares() []int {
 	return n
 }
 
-// Members that send wrong epochs, partitions and IDs, revoke nothing or stop sending heartbeats can only take partitions from correct
-// members for a while.
+// Members that send wrong epochs, partitions and IDs, revoke nothing or stop sending heartbeats can
+// only take partitions from correct members for a while.
 func TestConsumerGroupWithInvalidClients(t *testing.T) {
 	for seed := range testkit.Seeds(t, 80, 8) {
 		a := newMixedGroup(t, seed)

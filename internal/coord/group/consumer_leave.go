@@ -14,8 +14,8 @@ func revokeKey(group, member string) coordinator.TimerKey {
 	return coordinator.TimerKey{Kind: "revoke", A: group, B: member}
 }
 
-// consumerLeave removes a member. A static member can leave temporarily: it keeps its assignment for the next process with its
-// group.instance.id until the session expires.
+// consumerLeave removes a member. A static member can leave temporarily: it keeps its assignment
+// for the next process with its group.instance.id until the session expires.
 func (m *Machine) consumerLeave(tx *coordinator.Tx, r *ConsumerHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	g := m.consumers[r.Group]
 	if g == nil {
@@ -54,7 +54,8 @@ func (m *Machine) notConsumer(id string) *kafka.Error {
 	return kafka.ErrGroupIDNotFound.With("Group %s not found.", id)
 }
 
-// fence removes members. If only members of the classic protocol remain, the group becomes a classic group.
+// fence removes members. If only members of the classic protocol remain, the group becomes a
+// classic group.
 func (m *Machine) fence(tx *coordinator.Tx, g *consumerGroup, removed []*consumerMember, cause, reason string) {
 	if len(removed) == 0 {
 		return
@@ -67,7 +68,8 @@ func (m *Machine) fence(tx *coordinator.Tx, g *consumerGroup, removed []*consume
 	for _, mb := range removed {
 		m.forgetMember(tx, g, mb)
 	}
-	// The epoch comes first: if the records exceed a batch and a failover keeps only some, the group must still get a new target.
+	// The epoch comes first: if the records exceed a batch and a failover keeps only some, the
+	// group must still get a new target.
 	m.raise(tx, g, why)
 	for _, mb := range removed {
 		tombstones(tx, g, mb)
@@ -78,7 +80,8 @@ func (m *Machine) fence(tx *coordinator.Tx, g *consumerGroup, removed []*consume
 	}
 }
 
-// removeUnstorable removes a member whose target assignment is too large for a record, and returns the error for its client. For any other member it returns nil.
+// removeUnstorable removes a member whose target assignment is too large for a record, and returns
+// the error for its client. For any other member it returns nil.
 func (m *Machine) removeUnstorable(tx *coordinator.Tx, g *consumerGroup, mb *consumerMember, recordMax int) error {
 	size := g.unstorable[mb.id]
 	if size == 0 {
@@ -130,7 +133,8 @@ func (m *Machine) watchRevocation(tx *coordinator.Tx, g *consumerGroup, before, 
 	}
 }
 
-// fenceAfter removes a member after d, provided that the callback still is nil or returns true at that time.
+// fenceAfter removes a member after d, provided that the callback still is nil or returns true at
+// that time.
 func (m *Machine) fenceAfter(tx *coordinator.Tx, key coordinator.TimerKey, group, member string, d time.Duration, why string,
 	still func(*consumerMember) bool) {
 	tx.After(key, d, func(tx *coordinator.Tx) {
@@ -144,7 +148,8 @@ func (m *Machine) fenceAfter(tx *coordinator.Tx, key coordinator.TimerKey, group
 	})
 }
 
-// loadConsumers starts the timers of all members after a replay and resolves inconsistencies of the log.
+// loadConsumers starts the timers of all members after a replay and resolves inconsistencies of the
+// log.
 func (m *Machine) loadConsumers(tx *coordinator.Tx) {
 	limits := m.limits()
 	for _, id := range m.consumerIDs() {

@@ -9,8 +9,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// check fails if a partition has two owners, if a client owns a partition that the coordinator has assigned to another, or if a member has
-// to revoke a partition of its target assignment.
+// check fails if a partition has two owners, if a client owns a partition that the coordinator has
+// assigned to another, or if a member has to revoke a partition of its target assignment.
 func (w *model) check(before map[string]*consumerMember) {
 	g := w.m.consumers["g"]
 	if g == nil {

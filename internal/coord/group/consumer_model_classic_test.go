@@ -11,7 +11,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// stepClassic runs the next action of a classic consumer. It revokes all partitions before it joins again, as with the range assignor.
+// stepClassic runs the next action of a classic consumer. It revokes all partitions before it joins
+// again, as with the range assignor.
 func (w *model) stepClassic(a *actor, lost bool) {
 	switch {
 	case a.join != nil && a.join.Done():

@@ -155,8 +155,8 @@ func (w *model) replay(log []coordinator.Record) *Machine {
 	return w.m
 }
 
-// restart is a failover. The log may be compacted, and records at its end may be missing if no client has received an answer that depends
-// on them.
+// restart is a failover. The log may be compacted, and records at its end may be missing if no
+// client has received an answer that depends on them.
 func (w *model) restart() {
 	before := w.m
 	before.Unloaded(kafka.ErrNotCoordinator)
@@ -184,7 +184,8 @@ func (w *model) restart() {
 	}
 }
 
-// prefixes loads the log up to random records, also compacted. No partition may have two owners, and all members expire without heartbeats.
+// prefixes loads the log up to random records, also compacted. No partition may have two owners,
+// and all members expire without heartbeats.
 func (w *model) prefixes() {
 	for range 5 {
 		cut := rapid.IntRange(0, len(w.Log)).Draw(w.t, "prefix")
@@ -255,7 +256,8 @@ func (w *model) heartbeat(a *actor, lost bool) {
 	})
 	w.t.Logf("%v %s epoch %d owned %v, reported: %v; answer %+v %v, lost: %v", w.Now.UnixMilli(), a.memberID, r.MemberEpoch, a.owned, r.Topics != nil, resp, err, lost)
 	if lost {
-		// The client must not apply an earlier assignment now, because this request may have reported partitions as not owned.
+		// The client must not apply an earlier assignment now, because this request may have
+		// reported partitions as not owned.
 		a.reported, a.wanted = nil, nil
 		return
 	}
@@ -406,7 +408,8 @@ func (w *model) run(steps int) {
 	}
 }
 
-// heal lets all actors work without missing answers. The group must become stable, with an owner for every partition.
+// heal lets all actors work without missing answers. The group must become stable, with an owner
+// for every partition.
 func (w *model) heal() {
 	for _, a := range w.actors {
 		a.silent, a.stuck = false, false
@@ -453,7 +456,8 @@ func (a *actor) subscribes(topic string) bool {
 	return a.regex != nil && (*a.regex == ".*" || *a.regex == "a|b" && topic != "other")
 }
 
-// Random histories of a consumer group with missing answers, silent clients, failovers, static members and changing topics.
+// Random histories of a consumer group with missing answers, silent clients, failovers, static
+// members and changing topics.
 func TestConsumerGroupModel(t *testing.T) {
 	kinds, revoked := map[string]int{}, 0
 	rapid.Check(t, func(t *rapid.T) {

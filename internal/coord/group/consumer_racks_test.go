@@ -16,7 +16,8 @@ func TestRacksCountOnlyForMembersWithOne(t *testing.T) {
 	}
 }
 
-// A group rebalances once for all moves of its topics, not for each partition. New partitions do not wait for that.
+// A group rebalances once for all moves of its topics, not for each partition. New partitions do
+// not wait for that.
 func TestRacksCountAfterTheLastMove(t *testing.T) {
 	s := newScript(t)
 	runLines(t, s, "topics t:2 rack=x", "hb member=a rack=x")

@@ -7,7 +7,8 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// reconciliation computes one step of a member towards its target assignment. It has no side effects.
+// reconciliation computes one step of a member towards its target assignment. It has no side
+// effects.
 type reconciliation struct {
 	targetEpoch int32
 	target      assign.Assignment
@@ -18,8 +19,9 @@ type reconciliation struct {
 	ownedKnown  bool              // false if the member reported nothing
 }
 
-// step returns the member after the step, or mb itself if there is no change. A member reaches the target epoch once it has confirmed the
-// revocation of all partitions outside its target. The member then receives the partitions that other members have revoked.
+// step returns the member after the step, or mb itself if there is no change. A member reaches the
+// target epoch once it has confirmed the revocation of all partitions outside its target. The
+// member then receives the partitions that other members have revoked.
 func (r *reconciliation) step(mb *consumerMember) *consumerMember {
 	switch {
 	case mb.state == memberUnknown:

@@ -11,8 +11,8 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// The kinds of the records of consumer groups are the versions of their keys. Their values have version 0, in Kafka's flexible encoding;
-// see docs/internals/format/consumer-offsets.md.
+// The kinds of the records of consumer groups are the versions of their keys. Their values have
+// version 0, in Kafka's flexible encoding; see docs/internals/format/consumer-offsets.md.
 const (
 	epochKind             = 3
 	partitionMetadataKind = 4 // written by Kafka up to 4.0
@@ -140,10 +140,12 @@ func targetRecord(group, member string, a assign.Assignment) coordinator.Record 
 	return coordinator.Record{Key: kindKey(targetKind, group, member), Value: noTags(v)}
 }
 
-// tagEpochs is a tagged field of the partitions in ConsumerGroupCurrentMemberAssignmentValue (KIP-1251).
+// tagEpochs is a tagged field of the partitions in ConsumerGroupCurrentMemberAssignmentValue
+// (KIP-1251).
 const tagEpochs = 0
 
-// assignmentRecord has a member's epoch, its assigned partitions and the partitions that the member must revoke.
+// assignmentRecord has a member's epoch, its assigned partitions and the partitions that the member
+// must revoke.
 func assignmentRecord(group string, mb *consumerMember) coordinator.Record {
 	v := kbin.AppendInt32(value(), mb.epoch)
 	v = kbin.AppendInt32(v, mb.previousEpoch)
@@ -162,8 +164,9 @@ func appendEpochAssignment(v []byte, h epochAssignment) []byte {
 	return v
 }
 
-// assignmentBytesMax returns an upper bound of the size of a member's records while it moves towards the target assignment a. A topic is in
-// the assignmentRecord twice while the member revokes some of its partitions.
+// assignmentBytesMax returns an upper bound of the size of a member's records while it moves
+// towards the target assignment a. A topic is in the assignmentRecord twice while the member
+// revokes some of its partitions.
 func assignmentBytesMax(group, member string, a assign.Assignment) int {
 	const (
 		fields    = 64      // fixed fields of key and value, without the names
@@ -221,7 +224,8 @@ func (g *consumerGroup) tombstones(tx *coordinator.Tx) {
 	tx.Append(epochTombstone(g.id))
 }
 
-// markRecord stores newPartitions.mark. The record is encoded as a regular expression of a group with an empty name; no such group exists, so other versions ignore the record.
+// markRecord stores newPartitions.mark. The record is encoded as a regular expression of a group
+// with an empty name; no such group exists, so other versions ignore the record.
 func markRecord(at kafka.Offset, millis int64) coordinator.Record {
 	return regexRecord("", "", resolvedRegex{version: int64(at), time: millis})
 }

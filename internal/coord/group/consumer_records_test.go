@@ -11,7 +11,8 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// The expected bytes were written by hand from Kafka's schemas (ConsumerGroup*Key.json and *Value.json).
+// The expected bytes were written by hand from Kafka's schemas (ConsumerGroup*Key.json and
+// *Value.json).
 func TestConsumerRecordBytes(t *testing.T) {
 	id := kafka.TopicID{0xaa, 15: 0xbb}
 	uuid := "aa0000000000000000000000000000bb"
@@ -68,7 +69,8 @@ func TestConsumerRecordBytes(t *testing.T) {
 	}
 }
 
-// Records of other versions: no epochs of partitions, unknown states and tagged fields, and the topic metadata of Kafka 4.0.
+// Records of other versions: no epochs of partitions, unknown states and tagged fields, and the
+// topic metadata of Kafka 4.0.
 func TestConsumerRecordsOfOthers(t *testing.T) {
 	uuid := "aa0000000000000000000000000000bb"
 	m := newMachine(&Limits{MaxSize: 10, RecordMaxBytes: 1000}, noTopics, new(int))

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// replayConsumer applies a record of a consumer group. Compaction removes records, so the replay cannot rely on their order, only on the last record of each key and on tombstones.
+// replayConsumer applies a record of a consumer group. Compaction removes records, so the replay
+// cannot rely on their order, only on the last record of each key and on tombstones.
 func (m *Machine) replayConsumer(kind int16, rec coordinator.Replayed) error {
 	key := fieldsOf(rec.Key[2:])
 	group, name := key.String(), ""
@@ -47,7 +48,8 @@ func (m *Machine) replayConsumer(kind int16, rec coordinator.Replayed) error {
 	return nil
 }
 
-// read reads a value and returns a function that applies it to the group. The function must be called only if the whole value was valid.
+// read reads a value and returns a function that applies it to the group. The function must be
+// called only if the whole value was valid.
 func (g *consumerGroup) read(kind int16, name string, f *fields) func() {
 	switch kind {
 	case epochKind:
@@ -192,7 +194,8 @@ func (f *fields) done() error {
 	return nil
 }
 
-// tags reads tagged fields. It passes each field to read, which may be nil and should ignore unknown tags.
+// tags reads tagged fields. It passes each field to read, which may be nil and should ignore
+// unknown tags.
 func (f *fields) tags(read func(number uint32, content *fields)) {
 	for n := f.Uvarint(); n > 0 && f.Ok(); n-- {
 		number, size := f.Uvarint(), f.Uvarint()
@@ -207,7 +210,8 @@ func (f *fields) tags(read func(number uint32, content *fields)) {
 	}
 }
 
-// items calls read for each element of an array. It stops at the end of the input, whatever length the array claims.
+// items calls read for each element of an array. It stops at the end of the input, whatever length
+// the array claims.
 func (f *fields) items(read func()) {
 	for n := f.CompactArrayLen(); n > 0 && f.Ok() && f.err == nil; n-- {
 		read()
@@ -232,7 +236,8 @@ func (f *fields) assignment() (out assign.Assignment) {
 	return normalized(out)
 }
 
-// epochAssignment reads partitions with their epochs. Partitions without a stored epoch get the given epoch.
+// epochAssignment reads partitions with their epochs. Partitions without a stored epoch get the
+// given epoch.
 func (f *fields) epochAssignment(epoch int32) epochAssignment {
 	var out epochAssignment
 	f.items(func() {

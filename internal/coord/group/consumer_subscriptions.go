@@ -12,7 +12,8 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// subscriptions resolves the members' subscriptions. Members with equal subscriptions share the result.
+// subscriptions resolves the members' subscriptions. Members with equal subscriptions share the
+// result.
 type subscriptions struct {
 	g      *consumerGroup
 	topics Topics
@@ -21,7 +22,8 @@ type subscriptions struct {
 	seen   map[kafka.TopicID]string // names of all resolved topics
 }
 
-// subscriptionKey identifies a subscription by its shared list of topics; see consumerGroup.shareTopics.
+// subscriptionKey identifies a subscription by its shared list of topics; see
+// consumerGroup.shareTopics.
 type subscriptionKey struct {
 	regex  string
 	topics *string
@@ -65,7 +67,8 @@ func (s *subscriptions) of(mb *consumerMember) []kafka.TopicID {
 	return ids
 }
 
-// topicHashes are hashes of everything that the assignment depends on apart from the members; 0 without subscribed topics. Kafka computes its hash differently, but the two are never compared.
+// topicHashes are hashes of everything that the assignment depends on apart from the members; 0
+// without subscribed topics. Kafka computes its hash differently, but the two are never compared.
 type topicHashes struct {
 	partitions int64 // covers the IDs and partitions of the subscribed topics
 	all        int64 // also covers the replicas' racks if any member has a rack
@@ -105,14 +108,16 @@ func (m *Machine) hashTopics(g *consumerGroup) topicHashes {
 	return topicHashes{int64(withoutRacks.Sum64()), int64(h.Sum64()), moving}
 }
 
-// resolvedRegex has the topics that match a regular expression of the group's members. It is immutable.
+// resolvedRegex has the topics that match a regular expression of the group's members. It is
+// immutable.
 type resolvedRegex struct {
 	topics  []string // sorted
 	version int64    // metadata offset at which the topics were resolved
 	time    int64    // milliseconds
 }
 
-// subscribe updates the group's regular expressions after a member has changed its expression. A new expression is resolved immediately, whereas Kafka resolves it in the background.
+// subscribe updates the group's regular expressions after a member has changed its expression. A
+// new expression is resolved immediately, whereas Kafka resolves it in the background.
 func (m *Machine) subscribe(tx *coordinator.Tx, g *consumerGroup, old, next string) {
 	if old == next {
 		return
@@ -165,7 +170,8 @@ func (m *Machine) matching(g *consumerGroup, pattern string) []string {
 	return slices.DeleteFunc(slices.Clone(topics), func(topic string) bool { return !g.rights.MayDescribe(topic) })
 }
 
-// resolveAll updates the topics of all regular expressions and returns a description of the change; "" if there is none.
+// resolveAll updates the topics of all regular expressions and returns a description of the change;
+// "" if there is none.
 func (m *Machine) resolveAll(tx *coordinator.Tx, g *consumerGroup) string {
 	changed, patterns := "", map[string]struct{}{}
 	for _, mb := range g.members { // in any order

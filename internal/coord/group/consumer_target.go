@@ -9,7 +9,9 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// advance applies a member's update, computes a new target assignment for the group if necessary, and moves the member towards its target. It returns the member before and after the change. If a new member replaces a static member, before has the replaced member's state.
+// advance applies a member's update, computes a new target assignment for the group if necessary,
+// and moves the member towards its target. It returns the member before and after the change. If a
+// new member replaces a static member, before has the replaced member's state.
 func (m *Machine) advance(tx *coordinator.Tx, g *consumerGroup, j memberUpdate) (before, after *consumerMember) {
 	before = j.old
 	if before == nil {
@@ -74,8 +76,8 @@ func (j *memberUpdate) cause(resubscribed bool) Rebalance {
 
 func (mb *consumerMember) client() string { return clientOf(mb.clientID, mb.clientHost) }
 
-// replace transfers the assignment and target assignment of a static member to a new process with the same group.instance.id, which starts
-// at epoch 0. It returns the new member.
+// replace transfers the assignment and target assignment of a static member to a new process with
+// the same group.instance.id, which starts at epoch 0. It returns the new member.
 func (m *Machine) replace(tx *coordinator.Tx, g *consumerGroup, old *consumerMember, id string) *consumerMember {
 	next := *old
 	next.id, next.epoch, next.previousEpoch = id, 0, 0
@@ -116,8 +118,9 @@ func (m *Machine) raise(tx *coordinator.Tx, g *consumerGroup, why Rebalance) {
 	m.logger.Debug("new group epoch", "group", g.id, "epoch", g.epoch, "cause", why.Cause, "member", why.Member)
 }
 
-// refresh resolves the subscriptions again and starts a new group epoch if the result has changed. If only racks have changed, the new epoch waits until the last move
-// of the subscribed topics has ended, so that the group rebalances once instead of for each partition.
+// refresh resolves the subscriptions again and starts a new group epoch if the result has changed.
+// If only racks have changed, the new epoch waits until the last move of the subscribed topics has
+// ended, so that the group rebalances once instead of for each partition.
 func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup, by *consumerMember) {
 	changed := m.resolveAll(tx, g)
 	hashes := m.hashTopics(g)
@@ -131,7 +134,8 @@ func (m *Machine) refresh(tx *coordinator.Tx, g *consumerGroup, by *consumerMemb
 	m.raise(tx, g, Rebalance{Cause: "topics changed", Reason: changed})
 }
 
-// dropLegacy removes the record of the subscribed topics that Kafka wrote before 4.1, as the epoch record has their hash.
+// dropLegacy removes the record of the subscribed topics that Kafka wrote before 4.1, as the epoch
+// record has their hash.
 func (m *Machine) dropLegacy(tx *coordinator.Tx, g *consumerGroup) {
 	if g.legacy {
 		g.legacy = false
@@ -139,7 +143,8 @@ func (m *Machine) dropLegacy(tx *coordinator.Tx, g *consumerGroup) {
 	}
 }
 
-// retarget computes the target assignment for the group epoch and writes the changed targets to the log.
+// retarget computes the target assignment for the group epoch and writes the changed targets to the
+// log.
 func (m *Machine) retarget(tx *coordinator.Tx, g *consumerGroup) {
 	limits := m.limits()
 	c := limits.Consumer(g.id)

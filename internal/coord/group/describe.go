@@ -10,8 +10,8 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// Describe returns the description of a group of either protocol. An unknown group is in state Dead; from version 6 on (KIP-1043) it also
-// has the error GROUP_ID_NOT_FOUND.
+// Describe returns the description of a group of either protocol. An unknown group is in state
+// Dead; from version 6 on (KIP-1043) it also has the error GROUP_ID_NOT_FOUND.
 func (m *Machine) Describe(id string, version int16) kmsg.DescribeGroupsResponseGroup {
 	row := kmsg.NewDescribeGroupsResponseGroup()
 	row.Group = id
@@ -53,7 +53,8 @@ const (
 	consumerType = "consumer"
 )
 
-// List returns the groups with any of the states and types, ignoring case. An empty list matches all.
+// List returns the groups with any of the states and types, ignoring case. An empty list matches
+// all.
 func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
 	among := func(list []string, s string) bool {
 		return len(list) == 0 || slices.ContainsFunc(list, func(o string) bool { return strings.EqualFold(o, s) })
@@ -74,7 +75,8 @@ func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
 	return out
 }
 
-// ConsumerDescribe returns the description of a consumer group: GROUP_ID_NOT_FOUND for an unknown or a classic group.
+// ConsumerDescribe returns the description of a consumer group: GROUP_ID_NOT_FOUND for an unknown
+// or a classic group.
 func (m *Machine) ConsumerDescribe(id string) kmsg.ConsumerGroupDescribeResponseGroup {
 	row := kmsg.NewConsumerGroupDescribeResponseGroup()
 	row.Group = id
@@ -106,7 +108,8 @@ func (m *Machine) ConsumerDescribe(id string) kmsg.ConsumerGroupDescribeResponse
 // classicStates maps the states of consumer groups to those of classic groups.
 var classicStates = map[string]State{stateEmpty: Empty, stateAssigning: PreparingRebalance, stateReconciling: CompletingRebalance, stateStable: Stable}
 
-// describeAsClassic describes a consumer group for tools that only know DescribeGroups. Apache Kafka answers that such a group does not exist.
+// describeAsClassic describes a consumer group for tools that only know DescribeGroups. Apache
+// Kafka answers that such a group does not exist.
 func (m *Machine) describeAsClassic(row *kmsg.DescribeGroupsResponseGroup, g *consumerGroup) {
 	limits := m.limits()
 	row.State, row.ProtocolType = classicStates[g.state()].String(), consumerProtocol

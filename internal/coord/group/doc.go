@@ -1,28 +1,35 @@
-// Package group coordinates consumer groups: the classic protocol (JoinGroup, SyncGroup, Heartbeat, LeaveGroup; KIP-62, 345,
-// 394, 429, 814), the consumer protocol (ConsumerGroupHeartbeat; KIP-848, 1082, 1251), migration between the two while a group is
-// in use, and committed offsets. It is a state machine on package coordinator, with Kafka's record formats in __consumer_offsets
+// Package group coordinates consumer groups: the classic protocol (JoinGroup, SyncGroup, Heartbeat,
+// LeaveGroup; KIP-62, 345, 394, 429, 814), the consumer protocol (ConsumerGroupHeartbeat; KIP-848,
+// 1082, 1251), migration between the two while a group is in use, and committed offsets. It is a
+// state machine on package coordinator, with Kafka's record formats in __consumer_offsets
 // (docs/internals/format/consumer-offsets.md).
 //
-// Owner of state: each partition of __consumer_offsets has a [Machine] with the groups whose IDs hash to it, owned by its shard.
-// Handlers use [Service], which finds a group's partition, creates the topic on first use, and follows the metadata to run the
-// shards of the partitions that this node leads.
+// Owner of state: each partition of __consumer_offsets has a [Machine] with the groups whose IDs
+// hash to it, owned by its shard. Handlers use [Service], which finds a group's partition, creates
+// the topic on first use, and follows the metadata to run the shards of the partitions that this
+// node leads.
 //
 // Invariants:
 //
 //   - A classic member owns its assignment only in the generation for which the leader computed it.
-//   - A partition of a consumer group gets a new owner only when the previous owner has confirmed its revocation or was removed.
+//   - A partition of a consumer group gets a new owner only when the previous owner has confirmed
+//     its revocation or was removed.
 //   - Clients only receive committed state.
-//   - Members are ordered (classic members by when they joined, others by ID), so that equal inputs lead to equal groups.
+//   - Members are ordered (classic members by when they joined, others by ID), so that equal inputs
+//     lead to equal groups.
 //   - An operation is refused before it changes anything. There is no undo.
 //
-// Differences from Kafka that clients can observe: a second JoinGroup or SyncGroup of a member answers the member's first request with
-// REBALANCE_IN_PROGRESS instead of leaving it unanswered; a static consumer that joins again with its own member ID does not get
-// UNRELEASED_INSTANCE_ID; regular expressions are resolved in the heartbeat that sets them, and again in the next heartbeat after topics change, not up to ten seconds later.
+// Differences from Kafka that clients can observe: a second JoinGroup or SyncGroup of a member
+// answers the member's first request with REBALANCE_IN_PROGRESS instead of leaving it unanswered; a
+// static consumer that joins again with its own member ID does not get UNRELEASED_INSTANCE_ID;
+// regular expressions are resolved in the heartbeat that sets them, and again in the next heartbeat
+// after topics change, not up to ten seconds later.
 //
-// The consumer protocol relies on clients in one case: a consumer that has reported a partition as not owned must not take it
-// later because of an earlier response.
+// The consumer protocol relies on clients in one case: a consumer that has reported a partition as
+// not owned must not take it later because of an earlier response.
 //
-// Start reading at machine.go. Classic protocol: join.go, rebalance.go, leave.go. Consumer protocol: consumer_heartbeat.go,
-// consumer_target.go (epochs and target assignment), consumer_reconcile.go (steps of a member towards its target),
-// consumer_leave.go, consumer_classic.go (classic members in a consumer group) and migrate.go.
+// Start reading at machine.go. Classic protocol: join.go, rebalance.go, leave.go. Consumer
+// protocol: consumer_heartbeat.go, consumer_target.go (epochs and target assignment),
+// consumer_reconcile.go (steps of a member towards its target), consumer_leave.go,
+// consumer_classic.go (classic members in a consumer group) and migrate.go.
 package group

@@ -7,8 +7,9 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// epochAssignment is an assignment that also has, for each partition, the member epoch in which the member received it (KIP-1251).
-// Topics are in ascending order of ID and have at least one partition; partitions are in ascending order. It is immutable.
+// epochAssignment is an assignment that also has, for each partition, the member epoch in which the
+// member received it (KIP-1251). Topics are in ascending order of ID and have at least one
+// partition; partitions are in ascending order. It is immutable.
 type epochAssignment []epochTopic
 
 type epochTopic struct {
@@ -108,7 +109,8 @@ func (a epochAssignment) split(keep func(kafka.TopicPartition) bool) (kept, rest
 	return kept, rest
 }
 
-// add appends a partition, which must sort after the existing partitions. It modifies a, so only the function that builds a may call it.
+// add appends a partition, which must sort after the existing partitions. It modifies a, so only
+// the function that builds a may call it.
 func (a epochAssignment) add(tp kafka.TopicPartition, epoch int32) epochAssignment {
 	if len(a) == 0 || a[len(a)-1].topic != tp.Topic {
 		return append(a, epochTopic{tp.Topic, []int32{tp.Partition}, []int32{epoch}})
@@ -149,7 +151,8 @@ func unionTopic(a, b epochTopic) epochTopic {
 	return t
 }
 
-// normalized returns an assignment from a client or the log in ascending order, without duplicates and topics without partitions.
+// normalized returns an assignment from a client or the log in ascending order, without duplicates
+// and topics without partitions.
 func normalized(a assign.Assignment) assign.Assignment {
 	byTopic := slices.Clone(a)
 	slices.SortStableFunc(byTopic, func(x, y assign.TopicPartitions) int { return assign.Compare(x.Topic, y.Topic) })

@@ -7,25 +7,30 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// Committed offsets expire by KIP-211, but not before the data that they refer to. An offset is unused
+// Committed offsets expire by KIP-211, but not before the data that they refer to. An offset is
+// unused
 //
 //   - since the group became empty, if the group has no members;
-//   - since the commit, if a stable group does not subscribe to the topic, or the consumer is not a member of a group.
+//   - since the commit, if a stable group does not subscribe to the topic, or the consumer is not a
+//     member of a group.
 //
-// The offset expires when the topic's retention.ms and then offsets.retention.minutes have passed since then. The offset does not expire if the topic has
-// unlimited retention or this node still has the record, which may be much newer than the commit.
+// The offset expires when the topic's retention.ms and then offsets.retention.minutes have passed
+// since then. The offset does not expire if the topic has unlimited retention or this node still
+// has the record, which may be much newer than the commit.
 //
-// Commits of versions 2 to 4 can have an expiry time of their own. Offsets of a rebalancing classic group do not expire. A group without
-// members and offsets is removed.
+// Commits of versions 2 to 4 can have an expiry time of their own. Offsets of a rebalancing classic
+// group do not expire. A group without members and offsets is removed.
 
-// stepRecords is the number of records after which an operation leaves the rest of its work to a follow-up operation, so that other operations can run.
+// stepRecords is the number of records after which an operation leaves the rest of its work to a
+// follow-up operation, so that other operations can run.
 const stepRecords = 1000
 
 var expiryKey = coordinator.TimerKey{Kind: "expiry"}
 
 // anyGroup is a group of either protocol.
 type anyGroup interface {
-	// expiryBase returns the time at which a committed offset became unused, in milliseconds; false if the offset cannot expire now.
+	// expiryBase returns the time at which a committed offset became unused, in milliseconds; false
+	// if the offset cannot expire now.
 	expiryBase(c *committed) (since int64, ok bool)
 	// subscribesTo reports whether members may use the topic's offsets.
 	subscribesTo(topic string) bool
@@ -58,7 +63,8 @@ func (m *Machine) scheduleExpiry(tx *coordinator.Tx) {
 	}
 }
 
-// expire checks the groups whose IDs sort after the given ID. After stepRecords records, a follow-up operation continues the work.
+// expire checks the groups whose IDs sort after the given ID. After stepRecords records, a
+// follow-up operation continues the work.
 func (m *Machine) expire(tx *coordinator.Tx, after string) {
 	for _, id := range m.groupIDs() {
 		if id <= after && after != "" {

@@ -104,8 +104,8 @@ func TestDataRetention(t *testing.T) {
 	}
 }
 
-// Offsets of many groups are removed by several operations: after the deletion of their topic, also if that happened without a coordinator,
-// and when they expire.
+// Offsets of many groups are removed by several operations: after the deletion of their topic, also
+// if that happened without a coordinator, and when they expire.
 func TestManyOffsetsAreRemovedInSteps(t *testing.T) {
 	for name, end := range map[string]func(m *Machine, tx *coordinator.Tx){
 		"topic deleted": func(m *Machine, tx *coordinator.Tx) { m.TopicDeleted(tx, "t", topicID(1)) },

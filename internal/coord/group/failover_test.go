@@ -60,8 +60,9 @@ func loaded[R any](t *testing.T, do func() *coordinator.Promise[R]) (R, error) {
 	}
 }
 
-// Members, generation and offsets of a group are available at the new coordinator. The old one refuses requests as soon as its metadata
-// image has the new leader, even before it has processed the event.
+// Members, generation and offsets of a group are available at the new coordinator. The old one
+// refuses requests as soon as its metadata image has the new leader, even before it has processed
+// the event.
 func TestGroupsMoveWithTheLeader(t *testing.T) {
 	one, two := twoNodes(t)
 	first, err := loaded(t, func() *JoinPromise { return one.join("g", "", 9) })
@@ -132,7 +133,8 @@ func (s *Service) beat(member string, epoch int32, change func(*kmsg.ConsumerGro
 	return s.ConsumerHeartbeat(&ConsumerHeartbeatRequest{ConsumerGroupHeartbeatRequest: r, ClientID: "c", ClientHost: "/h"})
 }
 
-// A consumer group continues its rebalance at the new coordinator, which also notices new partitions.
+// A consumer group continues its rebalance at the new coordinator, which also notices new
+// partitions.
 func TestConsumerGroupsMoveWithTheLeader(t *testing.T) {
 	one, two := twoNodes(t)
 	id := kafka.NewTopicID()

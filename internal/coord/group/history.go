@@ -15,10 +15,12 @@ const (
 	historyGroups = 4096
 )
 
-// Rebalance is the cause and the result of a rebalance: a new generation of a classic group, or a new epoch of a consumer group.
+// Rebalance is the cause and the result of a rebalance: a new generation of a classic group, or a
+// new epoch of a consumer group.
 type Rebalance struct {
 	Time time.Time
-	// Epoch is the resulting generation or group epoch; the previous generation while a classic group is still rebalancing.
+	// Epoch is the resulting generation or group epoch; the previous generation while a classic
+	// group is still rebalancing.
 	Epoch  int32
 	Cause  string        // such as "member joined"; "" if the rebalance needs no entry of its own
 	Member string        // ID of the member that caused it; "" for none
@@ -45,13 +47,15 @@ func clientOf(id, host string) string {
 	return strings.TrimSpace(id + " at " + strings.TrimPrefix(host, "/"))
 }
 
-// history has the last rebalances of each group of a machine, oldest first. The history is not stored in the log, so a new coordinator starts with an empty history.
+// history has the last rebalances of each group of a machine, oldest first. The history is not
+// stored in the log, so a new coordinator starts with an empty history.
 type history struct {
 	groups map[string][]Rebalance
 	stats  *rebalanceCounters // shared by the machines of a node; may be nil
 }
 
-// begin adds an entry with the time of the operation, unless r has no cause. A rebalance in progress can have several causes.
+// begin adds an entry with the time of the operation, unless r has no cause. A rebalance in
+// progress can have several causes.
 func (h *history) begin(tx *coordinator.Tx, group string, epoch int32, r Rebalance) {
 	rows, known := h.groups[group]
 	if r.Cause == "" || !known && len(h.groups) >= historyGroups {
@@ -70,7 +74,8 @@ func (h *history) inProgress(group string) bool {
 	return len(rows) > 0 && rows[len(rows)-1].Took == 0
 }
 
-// end completes the entries of the rebalance in progress, if any. The duration counts from the first cause.
+// end completes the entries of the rebalance in progress, if any. The duration counts from the
+// first cause.
 func (h *history) end(tx *coordinator.Tx, group string, epoch int32) {
 	rows := h.groups[group]
 	var took time.Duration

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// newMemberJoinTimeout is how long the JoinGroup of a member that cannot send heartbeats may wait, as in Kafka.
+// newMemberJoinTimeout is how long the JoinGroup of a member that cannot send heartbeats may wait,
+// as in Kafka.
 const newMemberJoinTimeout = 5 * time.Minute
 
 // JoinRequest is a JoinGroup request with its client.
@@ -22,14 +23,16 @@ type JoinRequest struct {
 	protocols []protocol
 }
 
-// Prepare copies the protocols out of the request's frame. Only the first call has an effect, as the frame may be reused before a retry.
+// Prepare copies the protocols out of the request's frame. Only the first call has an effect, as
+// the frame may be reused before a retry.
 func (r *JoinRequest) Prepare() {
 	if r.Protocols != nil {
 		r.protocols, r.Protocols = copyProtocols(r.Protocols), nil
 	}
 }
 
-// protocolsMax limits the metadata of a member's protocols together, as a multiple of the largest record. Only the chosen protocol is stored, but all are kept in memory.
+// protocolsMax limits the metadata of a member's protocols together, as a multiple of the largest
+// record. Only the chosen protocol is stored, but all are kept in memory.
 const protocolsMax = 4
 
 // storable reports whether a group with this member can be stored, whichever protocol is chosen.
@@ -65,7 +68,8 @@ func joinError(memberID string, err *kafka.Error) *kmsg.JoinGroupResponse {
 	return resp
 }
 
-// Join adds a member to a group, or continues its membership. p is answered when the rebalance has ended.
+// Join adds a member to a group, or continues its membership. p is answered when the rebalance has
+// ended.
 func (m *Machine) Join(tx *coordinator.Tx, r *JoinRequest, p *JoinPromise) {
 	limits := m.limits()
 	session := time.Duration(r.SessionTimeoutMillis) * time.Millisecond
@@ -109,8 +113,8 @@ func (m *Machine) Join(tx *coordinator.Tx, r *JoinRequest, p *JoinPromise) {
 	}
 }
 
-// accepts reports whether group.max.size allows the member. During a rebalance only members that have joined count, so that a group that is
-// too large loses the members that join last.
+// accepts reports whether group.max.size allows the member. During a rebalance only members that
+// have joined count, so that a group that is too large loses the members that join last.
 func (g *classic) accepts(memberID string, maxSize int) bool {
 	mb := g.byID[memberID]
 	switch g.state {
@@ -122,7 +126,8 @@ func (g *classic) accepts(memberID string, maxSize int) bool {
 	return true
 }
 
-// pendingMax is the maximum number of members of a group that have received an ID and not joined with it. Further clients have to retry.
+// pendingMax is the maximum number of members of a group that have received an ID and not joined
+// with it. Further clients have to retry.
 const pendingMax = 10_000
 
 func (m *Machine) joinNew(tx *coordinator.Tx, g *classic, r *JoinRequest, p *JoinPromise) {
@@ -191,7 +196,8 @@ func (m *Machine) joinExisting(tx *coordinator.Tx, g *classic, r *JoinRequest, p
 	}
 }
 
-// joined returns the answer to a JoinGroup. The member that computes the assignment gets all members.
+// joined returns the answer to a JoinGroup. The member that computes the assignment gets all
+// members.
 func (g *classic) joined(mb *member, withMembers bool) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.MemberID = mb.id
@@ -220,8 +226,8 @@ func (m *Machine) addMember(tx *coordinator.Tx, g *classic, r *JoinRequest, id s
 		g.newMember = true
 	}
 	g.add(mb)
-	// Without heartbeats the coordinator cannot detect a closed connection. Clients that retry during a long rebalance leave unused members,
-	// which this timeout removes.
+	// Without heartbeats the coordinator cannot detect a closed connection. Clients that retry
+	// during a long rebalance leave unused members, which this timeout removes.
 	m.session(tx, g, id, newMemberJoinTimeout)
 	m.rebalanceOrComplete(tx, g, mb.causes("member joined", r.reason()))
 }
@@ -252,8 +258,8 @@ func (m *Machine) answerJoin(tx *coordinator.Tx, g *classic, mb *member, resp *k
 	g.awaiting--
 }
 
-// replaceStatic replaces the process of a static member (KIP-345). A stable group that keeps its protocol does not rebalance: only the
-// member ID changes.
+// replaceStatic replaces the process of a static member (KIP-345). A stable group that keeps its
+// protocol does not rebalance: only the member ID changes.
 func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, mb *member, id string, p *JoinPromise) {
 	oldLeader := g.leader
 	m.answerJoin(tx, g, mb, joinError(mb.id, kafka.ErrFencedInstanceID))
@@ -285,7 +291,8 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 			resp = g.joined(mb, g.leader == id)
 			resp.SkipAssignment = g.leader == id
 		} else {
-			// An older client computes an assignment if it is the leader. Reporting the previous leader's ID prevents the computation.
+			// An older client computes an assignment if it is the leader. Reporting the previous
+			// leader's ID prevents the computation.
 			resp.LeaderID = oldLeader
 		}
 		m.answerJoin(tx, g, mb, resp)

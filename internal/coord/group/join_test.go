@@ -10,7 +10,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// JoinGroup is rejected if its group could not be stored, or if its protocols together need too much memory.
+// JoinGroup is rejected if its group could not be stored, or if its protocols together need too
+// much memory.
 func TestJoinThatCannotBeStored(t *testing.T) {
 	join := func(s *script, protocols, bytes int) int16 {
 		r := kmsg.NewPtrJoinGroupRequest()
@@ -46,7 +47,8 @@ func TestJoinThatCannotBeStored(t *testing.T) {
 	}
 }
 
-// The data of JoinGroup and SyncGroup are copied once, because the request's frame may be reused before a retry.
+// The data of JoinGroup and SyncGroup are copied once, because the request's frame may be reused
+// before a retry.
 func TestJoinAndSyncCopyTheFrameOnce(t *testing.T) {
 	frame := []byte("before")
 	join := &JoinRequest{JoinGroupRequest: &kmsg.JoinGroupRequest{Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: frame}}}}

@@ -22,7 +22,8 @@ func (m *Machine) session(tx *coordinator.Tx, g *classic, id string, d time.Dura
 	tx.After(sessionKey(g.id, id), d, func(tx *coordinator.Tx) { m.expireSession(tx, g, id) })
 }
 
-// Heartbeat extends a member's session. It returns REBALANCE_IN_PROGRESS if the member has to join again.
+// Heartbeat extends a member's session. It returns REBALANCE_IN_PROGRESS if the member has to join
+// again.
 func (m *Machine) Heartbeat(tx *coordinator.Tx, r *kmsg.HeartbeatRequest) error {
 	if c := m.consumers[r.Group]; c != nil {
 		return m.heartbeatConsumer(tx, c, r)
@@ -62,7 +63,8 @@ func (m *Machine) expireSession(tx *coordinator.Tx, g *classic, id string) {
 	m.afterRemoval(tx, g, mb.causes("session expired", "no heartbeat for "+millis(mb.sessionTimeout).String()))
 }
 
-// Leave removes members from a group. Administrators name a static member by its group.instance.id alone.
+// Leave removes members from a group. Administrators name a static member by its group.instance.id
+// alone.
 func (m *Machine) Leave(tx *coordinator.Tx, r *kmsg.LeaveGroupRequest) ([]kmsg.LeaveGroupResponseMember, error) {
 	g := m.groups[r.Group]
 	leaving := r.Members
@@ -143,7 +145,8 @@ func (m *Machine) drop(tx *coordinator.Tx, g *classic, id string) {
 	g.remove(id)
 }
 
-// afterRemoval rebalances the group after the removal of a member. why has no cause if the member had not joined yet.
+// afterRemoval rebalances the group after the removal of a member. why has no cause if the member
+// had not joined yet.
 func (m *Machine) afterRemoval(tx *coordinator.Tx, g *classic, why Rebalance) {
 	switch {
 	case g.state == PreparingRebalance:

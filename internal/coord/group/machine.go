@@ -21,14 +21,17 @@ type Limits struct {
 	MaxSessionTimeout     time.Duration
 	InitialRebalanceDelay time.Duration
 	MaxSize               int // members of a group
-	// OffsetsRetention is how long unused offsets outlive their topic's retention; negative means unlimited.
+	// OffsetsRetention is how long unused offsets outlive their topic's retention; negative means
+	// unlimited.
 	OffsetsRetention      time.Duration
 	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables the checks
 	OffsetMetadataMax     int           // UTF-16 code units of a committed offset's metadata
 	RecordMaxBytes        int           // size limit of one record, from max.message.bytes of __consumer_offsets
-	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the topic does not exist.
+	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the
+	// topic does not exist.
 	DataRetention func(topic string) time.Duration
-	// HasRecord reports whether a partition may have the record at an offset. Nil is the same as false.
+	// HasRecord reports whether a partition may have the record at an offset. Nil is the same as
+	// false.
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
 	// Consumer returns the limits of a consumer group (KIP-848).
 	Consumer func(group string) ConsumerLimits
@@ -43,7 +46,8 @@ type ConsumerLimits struct {
 	MigrationPolicy   string   // bidirectional, upgrade, downgrade or disabled
 }
 
-// Machine has the groups of one partition of __consumer_offsets. It is a coordinator.Machine, without a clock, goroutines or I/O.
+// Machine has the groups of one partition of __consumer_offsets. It is a coordinator.Machine,
+// without a clock, goroutines or I/O.
 type Machine struct {
 	limits func() Limits
 	newID  func() string // returns the random part of a member ID
@@ -51,7 +55,8 @@ type Machine struct {
 	loaded func() // called after the replay; may be nil
 	topics func() Topics
 	groups map[string]*classic
-	// consumers has the groups of the consumer protocol (KIP-848). An ID is either here or in groups.
+	// consumers has the groups of the consumer protocol (KIP-848). An ID is either here or in
+	// groups.
 	consumers     map[string]*consumerGroup
 	patterns      *regex.Cache
 	offsets       map[string]*groupOffsets
@@ -60,7 +65,8 @@ type Machine struct {
 	history       history
 }
 
-// New returns an empty machine. topics returns the current topics; newID returns the random part of a member ID.
+// New returns an empty machine. topics returns the current topics; newID returns the random part of
+// a member ID.
 func New(limits func() Limits, topics func() Topics, newID func() string, logger *slog.Logger) *Machine {
 	return &Machine{
 		limits: limits, topics: topics, newID: newID, logger: logger,
@@ -133,8 +139,9 @@ func (m *Machine) log(level slog.Level, g *classic, msg string, args []any) {
 	}
 }
 
-// sweep removes, after a replay, target assignments without their member, consumer groups without any record of their own, and classic
-// groups that only existed for offsets. Compaction can leave single records of a removed group or member.
+// sweep removes, after a replay, target assignments without their member, consumer groups without
+// any record of their own, and classic groups that only existed for offsets. Compaction can leave
+// single records of a removed group or member.
 func (m *Machine) sweep() {
 	for id, g := range m.groups { // in any order
 		if g.implied && m.offsets[id] == nil {

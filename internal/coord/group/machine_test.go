@@ -37,7 +37,8 @@ type waiting struct {
 	done func() (string, bool)
 }
 
-// newMachine returns an empty machine that numbers its member IDs with ids. Consumer groups have Kafka's default limits.
+// newMachine returns an empty machine that numbers its member IDs with ids. Consumer groups have
+// Kafka's default limits.
 func newMachine(limits *Limits, topics func() Topics, ids *int) *Machine {
 	if limits.Consumer == nil {
 		limits.Consumer = func(string) ConsumerLimits {
@@ -173,7 +174,8 @@ func park[R any](s *script, name string, p *coordinator.Promise[R], print func(R
 	}})
 }
 
-// subscription returns a consumer's subscription of version 1. It ends with user data, because the coordinator must only need the start.
+// subscription returns a consumer's subscription of version 1. It ends with user data, because the
+// coordinator must only need the start.
 func subscription(topics []string) []byte {
 	b := binary.BigEndian.AppendUint16(nil, 1)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(topics)))

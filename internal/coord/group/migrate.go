@@ -12,10 +12,11 @@ import (
 	"chronik/internal/coord/group/assign"
 )
 
-// A migration replaces the records of a group in one batch, unless they exceed the maximum size of a batch. In that case a failover can keep
-// only the first records. So the record of the classic group decides: that record is removed last in an upgrade and written first in a downgrade. A
-// coordinator that finds both keeps the classic group, which has all members, and removes the records of the consumer group; see
-// loadConsumers.
+// A migration replaces the records of a group in one batch, unless they exceed the maximum size of
+// a batch. In that case a failover can keep only the first records. So the record of the classic
+// group decides: that record is removed last in an upgrade and written first in a downgrade. A
+// coordinator that finds both keeps the classic group, which has all members, and removes the
+// records of the consumer group; see loadConsumers.
 
 // The values of group.consumer.migration.policy.
 const (
@@ -25,8 +26,10 @@ const (
 	migrateDisabled  = "disabled"
 )
 
-// upgraded returns a consumer group that can replace a classic group, for a member of the consumer protocol that joins. The new group has the same members with their present assignments. The state is unchanged until the returned function is called. upgraded returns GROUP_ID_NOT_FOUND if
-// the classic group cannot be upgraded.
+// upgraded returns a consumer group that can replace a classic group, for a member of the consumer
+// protocol that joins. The new group has the same members with their present assignments. The state
+// is unchanged until the returned function is called. upgraded returns GROUP_ID_NOT_FOUND if the
+// classic group cannot be upgraded.
 func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*consumerGroup, func(*coordinator.Tx), error) {
 	g := newConsumerGroup(old.id)
 	if len(old.members) > 0 {
@@ -62,7 +65,8 @@ func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*co
 	return g, func(tx *coordinator.Tx) { m.upgrade(tx, old, g) }, nil
 }
 
-// upgradedMember converts a classic member for the consumer group, or returns the reason why the member cannot be converted.
+// upgradedMember converts a classic member for the consumer group, or returns the reason why the
+// member cannot be converted.
 func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (next *consumerMember, why string) {
 	const malformed = "the embedded consumer protocol is malformed"
 	if len(mb.protocols) == 0 {
@@ -98,7 +102,8 @@ func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (ne
 	}, ""
 }
 
-// upgrade replaces the classic group by the consumer group. Waiting requests get REBALANCE_IN_PROGRESS.
+// upgrade replaces the classic group by the consumer group. Waiting requests get
+// REBALANCE_IN_PROGRESS.
 func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 	for _, mb := range old.members {
 		m.answerJoin(tx, old, mb, joinError(mb.id, kafka.ErrRebalanceInProgress))
@@ -124,7 +129,8 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 	}
 }
 
-// downgradable reports whether only members of the classic protocol remain once the removed members are gone.
+// downgradable reports whether only members of the classic protocol remain once the removed members
+// are gone.
 func (g *consumerGroup) downgradable(removed []*consumerMember) bool {
 	staying, classic := len(g.members)-len(removed), g.classicMembers()
 	for _, mb := range removed {
@@ -140,7 +146,8 @@ func (g *consumerGroup) downgradableFor(replaced *consumerMember) bool {
 	return replaced.classic == nil && g.classicMembers() == len(g.members)-1
 }
 
-// mayDowngrade reports whether the configuration allows the classic group to replace its consumer group.
+// mayDowngrade reports whether the configuration allows the classic group to replace its consumer
+// group.
 func (m *Machine) mayDowngrade(next *classic) bool {
 	limits := m.limits()
 	policy, size := limits.Consumer(next.id).MigrationPolicy, groupRecord(next).Size()
@@ -152,8 +159,8 @@ func (m *Machine) mayDowngrade(next *classic) bool {
 	return ok
 }
 
-// downgrade replaces the consumer group by a classic group without the removed members and starts a rebalance. It returns false, without any
-// change, if the downgrade is not allowed.
+// downgrade replaces the consumer group by a classic group without the removed members and starts a
+// rebalance. It returns false, without any change, if the downgrade is not allowed.
 func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []*consumerMember, why Rebalance) bool {
 	var staying []*consumerMember
 	for _, id := range g.order {
@@ -170,8 +177,9 @@ func (m *Machine) downgrade(tx *coordinator.Tx, g *consumerGroup, removed []*con
 	return true
 }
 
-// downgradeFor is downgrade for a classic member that replaces the last member of the consumer protocol, which is a static member. The group rebalances
-// only if the subscription differs. It returns nil if the downgrade is not allowed.
+// downgradeFor is downgrade for a classic member that replaces the last member of the consumer
+// protocol, which is a static member. The group rebalances only if the subscription differs. It
+// returns nil if the downgrade is not allowed.
 func (m *Machine) downgradeFor(tx *coordinator.Tx, g *consumerGroup, replaced *consumerMember, j memberUpdate) *kmsg.JoinGroupResponse {
 	targets := maps.Clone(g.targets)
 	targets[j.next.id] = g.targets[replaced.id]
@@ -217,8 +225,9 @@ func (m *Machine) downgraded(tx *coordinator.Tx, g *consumerGroup, staying []*co
 	return next
 }
 
-// putDowngraded replaces the consumer group by the classic group. If the group has to rebalance, its record has no leader, so that a
-// coordinator that loads the record before the rebalance completes starts the rebalance again; see Loaded.
+// putDowngraded replaces the consumer group by the classic group. If the group has to rebalance,
+// its record has no leader, so that a coordinator that loads the record before the rebalance
+// completes starts the rebalance again; see Loaded.
 func (m *Machine) putDowngraded(tx *coordinator.Tx, g *consumerGroup, next *classic, rebalances bool) {
 	leader := next.leader
 	if rebalances {

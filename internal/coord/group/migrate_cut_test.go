@@ -21,7 +21,8 @@ func (s *script) line(line string) string {
 	return s.run(&datadriven.TestData{Cmd: cmd, CmdArgs: cmdArgs})
 }
 
-// cutAfter runs op and, for each number of its records, calls judge with a coordinator that loads a log with only the first ones of them.
+// cutAfter runs op and, for each number of its records, calls judge with a coordinator that loads a
+// log with only the first ones of them.
 func cutAfter(t *testing.T, prepare []string, op string, judge func(t *testing.T, s *script)) {
 	t.Helper()
 	whole := newScript(t)
@@ -63,7 +64,8 @@ func wantLine(t *testing.T, s *script, line string, texts ...string) {
 	t.Fatalf("%s: got %s, want one of %q", line, got, texts)
 }
 
-// A failover between the records of an upgrade: the members remain, and those that leave before the next upgrade do not reappear.
+// A failover between the records of an upgrade: the members remain, and those that leave before the
+// next upgrade do not reappear.
 func TestUpgradeIsCutOff(t *testing.T) {
 	cutAfter(t, twoClassic, "hb member=n", func(t *testing.T, s *script) {
 		if (s.m.groups["g"] == nil) == (s.m.consumers["g"] == nil) {
@@ -110,8 +112,8 @@ func TestDowngradeIsCutOff(t *testing.T) {
 	})
 }
 
-// A failover between the records with which several members leave: the remaining member gets all partitions once the sessions of those that
-// are still in the log have expired.
+// A failover between the records with which several members leave: the remaining member gets all
+// partitions once the sessions of those that are still in the log have expired.
 func TestLeavingIsCutOff(t *testing.T) {
 	prepare := []string{"topics t:4", "hb member=a", "hb member=b instance=b", "hb member=c instance=c", "hb member=a epoch=1 owned=(t-0)", "hb member=a epoch=3",
 		"hb member=b instance=b epoch=2 owned=()", "hb member=c instance=c epoch=3 owned=()"}
@@ -140,7 +142,8 @@ func dumpConsumers(m *Machine) string {
 	return out.String()
 }
 
-// A group is not migrated if its records would exceed the maximum size: the failed append would affect all groups of the partition.
+// A group is not migrated if its records would exceed the maximum size: the failed append would
+// affect all groups of the partition.
 func TestMigrationThatCannotBeStored(t *testing.T) {
 	s := newScript(t)
 	for _, line := range twoClassic {
@@ -160,8 +163,8 @@ func TestMigrationThatCannotBeStored(t *testing.T) {
 	}
 }
 
-// A static member returns with the consumer protocol while the classic group rebalances because another member has left. The partitions of
-// that one are assigned again.
+// A static member returns with the consumer protocol while the classic group rebalances because
+// another member has left. The partitions of that one are assigned again.
 func TestUpgradeInARebalance(t *testing.T) {
 	s := newScript(t)
 	for _, line := range []string{

@@ -11,19 +11,27 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// A partition that is created after a group has subscribed to its topic is read from offset 0, whatever auto.offset.reset is: with "latest" a
-// consumer would skip the records written before the consumer discovered the partition. The coordinator commits offset 0 when the partition appears in the metadata, or when a client fetches its committed offset, whichever is first. An existing committed offset is never replaced.
+// A partition that is created after a group has subscribed to its topic is read from offset 0,
+// whatever auto.offset.reset is: with "latest" a consumer would skip the records written before the
+// consumer discovered the partition. The coordinator commits offset 0 when the partition appears in
+// the metadata, or when a client fetches its committed offset, whichever is first. An existing
+// committed offset is never replaced.
 
-// newPartitions determines which partitions are new to the groups of a machine. It depends only on the order of metadata changes, not on
-// time.
+// newPartitions determines which partitions are new to the groups of a machine. It depends only on
+// the order of metadata changes, not on time.
 type newPartitions struct {
-	// known is the latest view of the metadata for whose partitions all groups have start offsets, except for the topics in pending; nil until the machine is loaded.
+	// known is the latest view of the metadata for whose partitions all groups have start offsets,
+	// except for the topics in pending; nil until the machine is loaded.
 	known Topics
-	// pending has the topics for which groups still need start offsets, with their first new partition.
+	// pending has the topics for which groups still need start offsets, with their first new
+	// partition.
 	pending map[string]int32
-	// mark is the last metadata offset that was written to the log for the next coordinator. A partition created after the mark is new to every group in the log that reads its topic. NoOffset if the log has no mark.
+	// mark is the last metadata offset that was written to the log for the next coordinator. A
+	// partition created after the mark is new to every group in the log that reads its topic.
+	// NoOffset if the log has no mark.
 	mark kafka.Offset
-	// due reports whether the log needs a new mark, because groups received start offsets or subscribed to partitions after the last mark.
+	// due reports whether the log needs a new mark, because groups received start offsets or
+	// subscribed to partitions after the last mark.
 	due bool
 }
 
@@ -66,8 +74,9 @@ func (n *newPartitions) update(names []string, now Topics) {
 	n.known = now
 }
 
-// reads reports whether a group reads a topic, that is, has a subscription or committed offsets for the topic. A group that never had members reads no topic, because
-// its consumers choose their partitions themselves.
+// reads reports whether a group reads a topic, that is, has a subscription or committed offsets for
+// the topic. A group that never had members reads no topic, because its consumers choose their
+// partitions themselves.
 func (m *Machine) reads(group, topic string) bool {
 	if c := m.consumers[group]; c != nil {
 		return m.offsets[group].topic(topic) != nil || c.subscribesTo(topic) ||
@@ -81,7 +90,8 @@ func (m *Machine) reads(group, topic string) bool {
 	return subscribed || m.offsets[group].topic(topic) != nil
 }
 
-// commitStarts commits offset 0 for the topic's partitions from first on, if the group reads the topic.
+// commitStarts commits offset 0 for the topic's partitions from first on, if the group reads the
+// topic.
 func (m *Machine) commitStarts(tx *coordinator.Tx, group, topic string, first int32) {
 	topics := m.topics()
 	id, _ := topics.ID(topic)
@@ -108,8 +118,8 @@ func (m *Machine) FetchStarts(tx *coordinator.Tx, group string, topics []FetchTo
 	return m.Fetch(group, topics)
 }
 
-// partitionsAdded commits the start offsets of new partitions for all groups that read the topics. now is the view of the metadata that has
-// the partitions.
+// partitionsAdded commits the start offsets of new partitions for all groups that read the topics.
+// now is the view of the metadata that has the partitions.
 func (m *Machine) partitionsAdded(tx *coordinator.Tx, names []string, now Topics) {
 	if now.Offset() <= m.newPartitions.known.Offset() {
 		return
@@ -163,7 +173,9 @@ func (m *Machine) topicsOf(group string) []string {
 
 var startsKey = coordinator.TimerKey{Kind: "starts"}
 
-// commitPending commits the pending start offsets of the groups whose IDs sort after the given ID; after stepRecords records, a follow-up operation continues the work. Finally it writes a mark if one is due.
+// commitPending commits the pending start offsets of the groups whose IDs sort after the given ID;
+// after stepRecords records, a follow-up operation continues the work. Finally it writes a mark if
+// one is due.
 func (m *Machine) commitPending(tx *coordinator.Tx, after string) {
 	if topics := slices.Sorted(maps.Keys(m.newPartitions.pending)); len(topics) > 0 {
 		if after == "" {
@@ -190,8 +202,9 @@ func (m *Machine) commitPending(tx *coordinator.Tx, after string) {
 	}
 }
 
-// subscribing must be called before a group subscribes to topics. It commits the start offsets of new partitions for the groups that
-// already read the topics, because no existing partition counts as new for the new subscriber.
+// subscribing must be called before a group subscribes to topics. It commits the start offsets of
+// new partitions for the groups that already read the topics, because no existing partition counts
+// as new for the new subscriber.
 func (m *Machine) subscribing(tx *coordinator.Tx, names []string) {
 	topics := m.topics()
 	if m.newPartitions.known == nil || !slices.ContainsFunc(names, func(name string) bool {
@@ -213,8 +226,11 @@ func (m *Machine) subscribing(tx *coordinator.Tx, names []string) {
 	m.commitPending(tx, "")
 }
 
-// The leader of a classic group assigns the partitions in its own metadata, which clients refresh every five minutes (metadata.max.age.ms).
-// So the coordinator starts a rebalance when a topic has unassigned partitions. The coordinator first waits for rejoinAfter, because clients may notice the partitions themselves. It tries up to rejoinTries times and waits four times longer each time, because the leader may still have old metadata.
+// The leader of a classic group assigns the partitions in its own metadata, which clients refresh
+// every five minutes (metadata.max.age.ms). So the coordinator starts a rebalance when a topic has
+// unassigned partitions. The coordinator first waits for rejoinAfter, because clients may notice
+// the partitions themselves. It tries up to rejoinTries times and waits four times longer each
+// time, because the leader may still have old metadata.
 const (
 	rejoinAfter = time.Second
 	rejoinTries = 4
@@ -270,8 +286,9 @@ func (m *Machine) rejoinLater(tx *coordinator.Tx, g *classic, after time.Duratio
 	})
 }
 
-// unassigned returns the first topic in grown with an unassigned partition, and a member that reads the topic. Fetch sessions make that
-// client refresh its metadata (package kafkaapi), so that member is the better leader. Both results are "" if there is no such topic.
+// unassigned returns the first topic in grown with an unassigned partition, and a member that reads
+// the topic. Fetch sessions make that client refresh its metadata (package kafkaapi), so that
+// member is the better leader. Both results are "" if there is no such topic.
 func (g *classic) unassigned(topics Topics) (topic, reader string) {
 	assigned, readers := map[string]map[int32]struct{}{}, map[string]string{}
 	for _, mb := range g.members {

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// committed is a committed offset. The struct is kept small because a node can hold the offsets of many thousand groups.
+// committed is a committed offset. The struct is kept small because a node can hold the offsets of
+// many thousand groups.
 type committed struct {
 	offset      kafka.Offset
 	commitTime  int64 // milliseconds
@@ -39,7 +40,8 @@ func (t *topicOffsets) find(partition int32) (int, bool) {
 	return slices.BinarySearchFunc(t.partitions, partition, func(c committed, p int32) int { return cmp.Compare(c.partition, p) })
 }
 
-// topic returns the offsets of a topic; nil if there are none. The slice is valid until the next change.
+// topic returns the offsets of a topic; nil if there are none. The slice is valid until the next
+// change.
 func (o *groupOffsets) topic(name string) []committed {
 	if o == nil {
 		return nil
@@ -127,7 +129,8 @@ type topicPartition struct {
 	partition int32
 }
 
-// deleteOffsets removes the offsets of a group for which drop is true, including the pending offsets of open transactions.
+// deleteOffsets removes the offsets of a group for which drop is true, including the pending
+// offsets of open transactions.
 func (m *Machine) deleteOffsets(tx *coordinator.Tx, group string, drop func(topic string, c *committed) bool) {
 	m.dropOffsets(tx, group, drop)
 	for _, p := range m.forgetPending(group, drop) {
@@ -135,7 +138,8 @@ func (m *Machine) deleteOffsets(tx *coordinator.Tx, group string, drop func(topi
 	}
 }
 
-// dropOffsets removes the committed offsets of a group for which drop is true, and returns their number.
+// dropOffsets removes the committed offsets of a group for which drop is true, and returns their
+// number.
 func (m *Machine) dropOffsets(tx *coordinator.Tx, group string, drop func(topic string, c *committed) bool) int {
 	var removed []topicPartition
 	for topic, c := range m.offsets[group].all() {
@@ -190,7 +194,8 @@ func (m *Machine) DropDeleted(tx *coordinator.Tx, exists func(kafka.TopicID) boo
 	}, removed)
 }
 
-// dropEverywhere removes offsets of all groups. After stepRecords records, a follow-up operation continues the work.
+// dropEverywhere removes offsets of all groups. After stepRecords records, a follow-up operation
+// continues the work.
 func (m *Machine) dropEverywhere(tx *coordinator.Tx, key coordinator.TimerKey, has func(*groupOffsets) bool, drop func(topic string, c *committed) bool) {
 	for _, group := range m.groupsWith(has) {
 		if tx.Appended() >= stepRecords {
@@ -201,8 +206,8 @@ func (m *Machine) dropEverywhere(tx *coordinator.Tx, key coordinator.TimerKey, h
 	}
 }
 
-// DeleteOffsets removes committed offsets, except those of topics that the group subscribes to. It returns an error code for each
-// partition, in the order of the request.
+// DeleteOffsets removes committed offsets, except those of topics that the group subscribes to. It
+// returns an error code for each partition, in the order of the request.
 func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []FetchTopic) ([][]int16, error) {
 	g := m.groupOf(group)
 	if g == nil {
@@ -226,7 +231,8 @@ func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []Fetch
 	return codes, nil
 }
 
-// FetchTopic requests committed offsets of a topic. If ID is set, offsets of a deleted topic with the same name do not match.
+// FetchTopic requests committed offsets of a topic. If ID is set, offsets of a deleted topic with
+// the same name do not match.
 type FetchTopic struct {
 	Name       string
 	ID         kafka.TopicID
@@ -250,7 +256,8 @@ type FetchedOffset struct {
 	ErrorCode   int16
 }
 
-// Fetch returns committed offsets: those of the given topics, or all offsets if topics is nil. An unknown group has none.
+// Fetch returns committed offsets: those of the given topics, or all offsets if topics is nil. An
+// unknown group has none.
 func (m *Machine) Fetch(group string, topics []FetchTopic) []FetchedTopic {
 	exists := m.groupOf(group) != nil
 	if topics == nil {
@@ -292,7 +299,8 @@ func (m *Machine) fetched(group, topic string, partition int32, c *committed) Fe
 	return f
 }
 
-// ValidateFetch checks the member ID and epoch of an OffsetFetch. Only consumer groups have member epochs.
+// ValidateFetch checks the member ID and epoch of an OffsetFetch. Only consumer groups have member
+// epochs.
 func (m *Machine) ValidateFetch(group string, memberID *string, memberEpoch int32) error {
 	g := m.consumers[group]
 	if g == nil || memberID == nil && memberEpoch < 0 {

@@ -109,7 +109,8 @@ func folded(t *testing.T, log []coordinator.Record) map[string]int64 {
 	return offsets
 }
 
-// administrators runs a random operation of an administrator or of a consumer without group membership.
+// administrators runs a random operation of an administrator or of a consumer without group
+// membership.
 func (w *world) administrators() {
 	group, topic := fmt.Sprint("s", w.rnd.IntN(4)), fmt.Sprint("t", w.rnd.IntN(3))
 	if w.rnd.IntN(4) == 0 {

@@ -203,7 +203,8 @@ func (w *world) leave(c *client) {
 	c.forget(true)
 }
 
-// forget drops all requests and responses in flight. A restarted process also forgets its member ID.
+// forget drops all requests and responses in flight. A restarted process also forgets its member
+// ID.
 func (c *client) forget(restarted bool) {
 	c.join, c.sync = nil, nil
 	if restarted {
@@ -213,8 +214,9 @@ func (c *client) forget(restarted bool) {
 	}
 }
 
-// Random histories with failovers, silent clients, missing answers and changing protocols: no partition has two owners in a generation, a
-// replay restores the state, and the group becomes stable once all clients work.
+// Random histories with failovers, silent clients, missing answers and changing protocols: no
+// partition has two owners in a generation, a replay restores the state, and the group becomes
+// stable once all clients work.
 func TestRandomHistories(t *testing.T) {
 	stable, seeds := 0, 0
 	for seed := range testkit.Seeds(t, 150, 15) {

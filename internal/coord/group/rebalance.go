@@ -26,7 +26,8 @@ func (m *Machine) rebalanceOrComplete(tx *coordinator.Tx, g *classic, why Rebala
 	m.completeIfJoined(tx, g)
 }
 
-// completeIfJoined ends the join phase if all members have joined. The first rebalance of a group always lasts for its initial delay.
+// completeIfJoined ends the join phase if all members have joined. The first rebalance of a group
+// always lasts for its initial delay.
 func (m *Machine) completeIfJoined(tx *coordinator.Tx, g *classic) {
 	if g.state == PreparingRebalance && g.previous != Empty && g.allJoined() {
 		m.completeJoin(tx, g)
@@ -78,7 +79,8 @@ func (m *Machine) completeLater(tx *coordinator.Tx, g *classic) {
 	})
 }
 
-// completeJoin ends the join phase. It removes dynamic members that have not joined and starts a generation with the others.
+// completeJoin ends the join phase. It removes dynamic members that have not joined and starts a
+// generation with the others.
 func (m *Machine) completeJoin(tx *coordinator.Tx, g *classic) {
 	tx.Cancel(joinKey(g.id))
 	m.dropLate(tx, g, "member did not join again in time", func(mb *member) bool { return mb.join == nil && mb.instance == nil })
@@ -148,7 +150,8 @@ type SyncRequest struct {
 	assignments map[string][]byte
 }
 
-// Prepare copies the assignments out of the request's frame. Only the first call has an effect, as the frame may be reused before a retry.
+// Prepare copies the assignments out of the request's frame. Only the first call has an effect, as
+// the frame may be reused before a retry.
 func (r *SyncRequest) Prepare() {
 	if r.assignments != nil {
 		return
@@ -166,7 +169,8 @@ func syncError(err *kafka.Error) *kmsg.SyncGroupResponse {
 	return resp
 }
 
-// Sync answers p with the member's assignment once the leader has sent the assignments of the generation.
+// Sync answers p with the member's assignment once the leader has sent the assignments of the
+// generation.
 func (m *Machine) Sync(tx *coordinator.Tx, r *SyncRequest, p *SyncPromise) {
 	if c := m.consumers[r.Group]; c != nil {
 		m.answerSyncConsumer(tx, c, r, p)
@@ -222,7 +226,8 @@ func (m *Machine) synced(tx *coordinator.Tx, g *classic, mb *member) {
 	}
 }
 
-// assign stores the leader's assignment. The group becomes stable at once, because answers wait for the commit of the record.
+// assign stores the leader's assignment. The group becomes stable at once, because answers wait for
+// the commit of the record.
 func (m *Machine) assign(tx *coordinator.Tx, g *classic, r *SyncRequest) {
 	for _, mb := range g.members {
 		mb.assignment = r.assignments[mb.id]

@@ -9,14 +9,16 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// recordsMax is max.message.bytes of __consumer_offsets, unless message.max.bytes is larger. The records of a group grow with its members and their
-// partitions: the limit is enough for an assignment of 400,000 partitions. Ordinary batches are smaller (coordinator.BatchBytesMax).
+// recordsMax is max.message.bytes of __consumer_offsets, unless message.max.bytes is larger. The
+// records of a group grow with its members and their partitions: the limit is enough for an
+// assignment of 400,000 partitions. Ordinary batches are smaller (coordinator.BatchBytesMax).
 const recordsMax = 16 << 20
 
 // maxMessageBytes is the topic key that limits the size of records.
 const maxMessageBytes = "max.message.bytes"
 
-// allowLargeRecords sets max.message.bytes of __consumer_offsets if an older release created the topic without that key. Older releases respect the key as well.
+// allowLargeRecords sets max.message.bytes of __consumer_offsets if an older release created the
+// topic without that key. Older releases respect the key as well.
 func (s *Service) allowLargeRecords() {
 	img := s.opts.Store.Image()
 	topic := img.Topic(kafka.OffsetsTopic)

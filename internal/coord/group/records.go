@@ -10,7 +10,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// The versions of the records that are written. The version of a key is its kind. All versions of Kafka's records can be read.
+// The versions of the records that are written. The version of a key is its kind. All versions of
+// Kafka's records can be read.
 const (
 	offsetKeyVersion0    = 0
 	offsetKeyVersion     = 1

@@ -71,7 +71,9 @@ func (s *Service) Commit(r *Commit) *coordinator.Promise[[][]int16] {
 	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([][]int16, error) { return m.Commit(tx, r) })
 }
 
-// Fetch queues an OffsetFetch of one group; see Machine.FetchStarts. For a consumer group, a memberID or memberEpoch that does not match a current member leads to UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH. Other clients send nil and a negative epoch.
+// Fetch queues an OffsetFetch of one group; see Machine.FetchStarts. For a consumer group, a
+// memberID or memberEpoch that does not match a current member leads to UNKNOWN_MEMBER_ID or
+// STALE_MEMBER_EPOCH. Other clients send nil and a negative epoch.
 func (s *Service) Fetch(group string, memberID *string, memberEpoch int32, topics []FetchTopic) *coordinator.Promise[[]FetchedTopic] {
 	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([]FetchedTopic, error) {
 		if err := m.ValidateFetch(group, memberID, memberEpoch); err != nil {

@@ -31,8 +31,9 @@ type Options struct {
 	Logger    *slog.Logger
 }
 
-// Service is the node's group coordinator: it runs the shards of __consumer_offsets that this node leads. Methods that return a promise
-// queue an operation and do not block; operations run in the order of the calls.
+// Service is the node's group coordinator: it runs the shards of __consumer_offsets that this node
+// leads. Methods that return a promise queue an operation and do not block; operations run in the
+// order of the calls.
 type Service struct {
 	opts           Options
 	runtime        *coordinator.Runtime[*Machine]
@@ -83,7 +84,8 @@ func (s *Service) limits() Limits {
 	}
 }
 
-// dataRetention returns how long a topic keeps its records; -1 if unlimited or unknown, so that no offsets expire.
+// dataRetention returns how long a topic keeps its records; -1 if unlimited or unknown, so that no
+// offsets expire.
 func (s *Service) dataRetention(name string) time.Duration {
 	topic := s.opts.Store.Image().Topic(name)
 	if topic == nil {
@@ -122,8 +124,8 @@ func (s *Service) Close() {
 	s.done.Wait()
 }
 
-// loaded updates the groups of a new shard for changes of topics while they had no coordinator. The barrier ensures that this node's
-// metadata have every topic of the replayed offsets.
+// loaded updates the groups of a new shard for changes of topics while they had no coordinator. The
+// barrier ensures that this node's metadata have every topic of the replayed offsets.
 func (s *Service) loaded(partition int32) {
 	s.done.Go(func() {
 		err := s.opts.Store.Barrier(s.ctx)
@@ -133,7 +135,8 @@ func (s *Service) loaded(partition int32) {
 		s.runtime.WaitServing(s.ctx, partition)
 		s.runtime.Notify(partition, func(m *Machine, tx *coordinator.Tx) {
 			if err == nil { // otherwise the offsets stay, which is safe: Fetch compares topic IDs
-				// Read the current image on every call: DropDeleted may continue after commits for newer topics.
+				// Read the current image on every call: DropDeleted may continue after commits for
+				// newer topics.
 				m.DropDeleted(tx, func(id kafka.TopicID) bool { return s.opts.Store.Image().TopicByID(id) != nil })
 			}
 			now := m.topics()
@@ -146,13 +149,14 @@ func (s *Service) loaded(partition int32) {
 // LeaderOf returns the broker that coordinates a group according to the metadata, or NoLeader.
 func (s *Service) LeaderOf(group string) kafka.BrokerID { return s.placement.Leader(group) }
 
-// Coordinator returns the broker that coordinates a group, and creates __consumer_offsets if necessary; see coordinator.Placement.Find. It
-// blocks.
+// Coordinator returns the broker that coordinates a group, and creates __consumer_offsets if
+// necessary; see coordinator.Placement.Find. It blocks.
 func (s *Service) Coordinator(ctx context.Context, group string) (kafka.BrokerID, error) {
 	return s.placement.Find(ctx, group)
 }
 
-// consumerLimits returns the current configuration of a consumer group, including the group's overrides.
+// consumerLimits returns the current configuration of a consumer group, including the group's
+// overrides.
 func (s *Service) consumerLimits(group string) ConsumerLimits {
 	own := s.opts.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: group})
 	c := s.opts.Config.Load().ResolveGroup(own)
@@ -162,8 +166,8 @@ func (s *Service) consumerLimits(group string) ConsumerLimits {
 	}
 }
 
-// OffsetsTopic returns the command that creates __consumer_offsets, with Kafka's settings, in a cluster with this number of registered
-// brokers.
+// OffsetsTopic returns the command that creates __consumer_offsets, with Kafka's settings, in a
+// cluster with this number of registered brokers.
 func OffsetsTopic(c *config.Config, brokers int, reason string) metadata.CreateTopic {
 	cmd := metadata.CreateTopic{
 		Name: kafka.OffsetsTopic, ID: kafka.NewTopicID(), Internal: true,

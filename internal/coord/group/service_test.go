@@ -182,7 +182,8 @@ func TestServiceTopicDeleted(t *testing.T) {
 	testkit.Eventually(t, "the offsets are removed", func() bool { return len(await(t, r.Fetch("g", nil, -1, nil))) == 0 })
 }
 
-// A service that subscribes late gets the difference between two images, neither of which has the topic.
+// A service that subscribes late gets the difference between two images, neither of which has the
+// topic.
 func TestServiceTopicDeletedWithoutEvent(t *testing.T) {
 	r := newServiceRig(t)
 	r.Service.Close()
@@ -213,7 +214,8 @@ func (r *serviceRig) commitAndDeleteTopic(t *testing.T) {
 	}
 }
 
-// They are also removed if the group had no coordinator during the deletion. Offsets of other topics remain.
+// They are also removed if the group had no coordinator during the deletion. Offsets of other
+// topics remain.
 func TestServiceTopicDeletedWithoutCoordinator(t *testing.T) {
 	r := newServiceRig(t)
 	if _, err := r.Coordinator(t.Context(), "g"); err != nil {

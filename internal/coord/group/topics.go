@@ -12,8 +12,8 @@ import (
 
 // Topics is an immutable view of the cluster's topics.
 type Topics interface {
-	// Topic returns the ID and the number of partitions of a topic and, for each partition, the racks of its replicas, sorted. racks is nil
-	// if no broker has a rack.
+	// Topic returns the ID and the number of partitions of a topic and, for each partition, the
+	// racks of its replicas, sorted. racks is nil if no broker has a rack.
 	Topic(name string) (id kafka.TopicID, partitions int, racks [][]string, ok bool)
 	// Moving reports whether replicas of a topic are being moved.
 	Moving(name string) bool
@@ -42,7 +42,8 @@ func (t imageTopics) Topic(name string) (id kafka.TopicID, partitions int, racks
 	return topic.ID, topic.Partitions.Len(), t.racks(topic), true
 }
 
-// racks returns the racks of each partition's replicas; nil if no broker has a rack. Replicas that a move adds count only when the move ends, so that the move causes one rebalance at most.
+// racks returns the racks of each partition's replicas; nil if no broker has a rack. Replicas that
+// a move adds count only when the move ends, so that the move causes one rebalance at most.
 func (t imageTopics) racks(topic *metadata.Topic) [][]string {
 	if !t.anyRack() {
 		return nil
@@ -132,8 +133,8 @@ func insertSorted(list []string, s string) []string {
 	return slices.Insert(list, i, s)
 }
 
-// TopicsChanged makes the consumer groups that subscribe to any of the topics resolve their subscriptions again with the next heartbeat.
-// Nil stands for all topics.
+// TopicsChanged makes the consumer groups that subscribe to any of the topics resolve their
+// subscriptions again with the next heartbeat. Nil stands for all topics.
 func (m *Machine) TopicsChanged(names []string) {
 	if len(names) > affectedMax {
 		names = nil
@@ -145,7 +146,8 @@ func (m *Machine) TopicsChanged(names []string) {
 	}
 }
 
-// affectedMax is the number of topics above which all groups count as affected, which is cheaper than checking.
+// affectedMax is the number of topics above which all groups count as affected, which is cheaper
+// than checking.
 const affectedMax = 64
 
 // affectedBy reports whether the group may subscribe to any of the topics.
@@ -155,8 +157,8 @@ func (g *consumerGroup) affectedBy(names []string) bool {
 
 func (s *Service) topics() Topics { return imageTopics{s.opts.Store.Image()} }
 
-// topicChanges are metadata changes that concern groups: created, deleted and extended topics and moved replicas. A broker may register
-// with another rack, which concerns all topics.
+// topicChanges are metadata changes that concern groups: created, deleted and extended topics and
+// moved replicas. A broker may register with another rack, which concerns all topics.
 type topicChanges struct {
 	names   map[string]struct{}
 	all     bool
@@ -214,14 +216,16 @@ func addName(to *map[string]struct{}, topic *metadata.Topic) {
 	(*to)[topic.Name] = struct{}{}
 }
 
-// pendingChanges has, for each partition of __consumer_offsets that this node leads, the changes that its machine has not processed. At
-// most one operation per partition is queued, so that a stalled shard needs only memory for the changes.
+// pendingChanges has, for each partition of __consumer_offsets that this node leads, the changes
+// that its machine has not processed. At most one operation per partition is queued, so that a
+// stalled shard needs only memory for the changes.
 type pendingChanges struct {
 	sync.Mutex
 	byPartition map[int32]*topicChanges
 }
 
-// topicsChanged passes changes to the groups that this node coordinates. A shard that loads later reads the current topics.
+// topicsChanged passes changes to the groups that this node coordinates. A shard that loads later
+// reads the current topics.
 func (s *Service) topicsChanged(c *topicChanges) {
 	if c.empty() {
 		return

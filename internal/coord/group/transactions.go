@@ -11,13 +11,16 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// Offsets that are committed in a transaction (TxnOffsetCommit, KIP-447) are written to the log at once, in batches of their producer. They
-// take effect with the commit marker, which the shard writes in an operation. If a partition has several committed offsets, the last one in
-// the log wins, rather than the offset that took effect last, so that a replay gives the same result.
+// Offsets that are committed in a transaction (TxnOffsetCommit, KIP-447) are written to the log at
+// once, in batches of their producer. They take effect with the commit marker, which the shard
+// writes in an operation. If a partition has several committed offsets, the last one in the log
+// wins, rather than the offset that took effect last, so that a replay gives the same result.
 
-// transactions has the open transactions that commit offsets in this partition of __consumer_offsets.
+// transactions has the open transactions that commit offsets in this partition of
+// __consumer_offsets.
 type transactions struct {
-	// written counts offset records, starting from the log end offset. The count gives each committed offset its place in the log order.
+	// written counts offset records, starting from the log end offset. The count gives each
+	// committed offset its place in the log order.
 	written   kafka.Offset
 	producers map[kafka.ProducerID]*producer
 	pending   map[groupPartition]int // number of open transactions with an offset of the partition
@@ -29,8 +32,8 @@ type groupPartition struct {
 	topicPartition
 }
 
-// producer has the same epochs as the producer's state in the partition's log, so that no operation writes a batch that the log would
-// reject.
+// producer has the same epochs as the producer's state in the partition's log, so that no operation
+// writes a batch that the log would reject.
 type producer struct {
 	epoch            kafka.ProducerEpoch
 	coordinatorEpoch int32
@@ -58,8 +61,8 @@ func (t *transactions) producer(id kafka.ProducerID) *producer {
 	return p
 }
 
-// TransactionCheck identifies a request that asks the transaction coordinator whether the producer's transaction may begin in this partition; see
-// log.TransactionCheck.
+// TransactionCheck identifies a request that asks the transaction coordinator whether the
+// producer's transaction may begin in this partition; see log.TransactionCheck.
 type TransactionCheck struct {
 	producer kafka.Producer
 	v2       bool
@@ -74,15 +77,15 @@ type TxnCommit struct {
 	check *TransactionCheck
 }
 
-// TxnCommitted is the result of a TxnCommit: either error codes as from Machine.Commit, or a check that the transaction coordinator has to confirm
-// first.
+// TxnCommitted is the result of a TxnCommit: either error codes as from Machine.Commit, or a check
+// that the transaction coordinator has to confirm first.
 type TxnCommitted struct {
 	Codes [][]int16
 	Check *TransactionCheck
 }
 
-// TxnCommit writes offsets in the producer's transaction. If the transaction is not open in this partition, it writes nothing and returns a
-// check.
+// TxnCommit writes offsets in the producer's transaction. If the transaction is not open in this
+// partition, it writes nothing and returns a check.
 func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, error) {
 	p := m.txns.producer(r.Producer.ID)
 	p.used = tx.Millis()
@@ -106,7 +109,8 @@ func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, err
 	return TxnCommitted{Codes: codes}, nil
 }
 
-// validateTxnCommit checks the member if the request names one. Otherwise the producer's epoch is the only protection against zombies.
+// validateTxnCommit checks the member if the request names one. Otherwise the producer's epoch is
+// the only protection against zombies.
 func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
 	if c := m.consumers[r.Group]; c != nil {
 		if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
@@ -151,8 +155,8 @@ func (m *Machine) keepPending(of kafka.Producer, group, topic string, c committe
 	p.offsets[at] = c
 }
 
-// EndTransaction ends a producer's transaction in this partition with the marker of its coordinator. A v2 marker has a higher epoch than
-// the transaction.
+// EndTransaction ends a producer's transaction in this partition with the marker of its
+// coordinator. A v2 marker has a higher epoch than the transaction.
 func (m *Machine) EndTransaction(tx *coordinator.Tx, of kafka.Producer, end record.EndTransaction, v2 bool) error {
 	p := m.txns.producer(of.ID)
 	p.used = tx.Millis()
@@ -204,7 +208,8 @@ func (m *Machine) unstable(group, topic string, partition int32) bool {
 	return m.txns.pending[groupPartition{group, topicPartition{topic, partition}}] > 0
 }
 
-// forgetPending removes the group's offsets in open transactions for which drop is true, and returns their partitions.
+// forgetPending removes the group's offsets in open transactions for which drop is true, and
+// returns their partitions.
 func (m *Machine) forgetPending(group string, drop func(topic string, c *committed) bool) (removed []topicPartition) {
 	for _, p := range m.txns.producers { // in any order: the result becomes tombstones of different keys
 		for at, c := range p.offsets {
@@ -228,7 +233,8 @@ func (m *Machine) replayMarker(rec coordinator.Replayed) {
 	}
 }
 
-// producersKept is how long a producer without an open transaction is kept. The partition's log forgets the producer sooner.
+// producersKept is how long a producer without an open transaction is kept. The partition's log
+// forgets the producer sooner.
 const producersKept = 48 * time.Hour
 
 func (m *Machine) expireProducers(now int64) {
@@ -239,8 +245,9 @@ func (m *Machine) expireProducers(now int64) {
 	}
 }
 
-// TxnCommit runs a TxnOffsetCommit and waits for the result. If the transaction is not open in the group's partition, TxnCommit first calls agree,
-// which requests the consent of the transaction coordinator.
+// TxnCommit runs a TxnOffsetCommit and waits for the result. If the transaction is not open in the
+// group's partition, TxnCommit first calls agree, which requests the consent of the transaction
+// coordinator.
 func (s *Service) TxnCommit(ctx context.Context, r *TxnCommit, agree func(ctx context.Context) error) ([][]int16, error) {
 	try := func() (TxnCommitted, error) {
 		return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (TxnCommitted, error) { return m.TxnCommit(tx, r) }).Wait(ctx)

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// A producer aborts its transaction on ILLEGAL_GENERATION and UNKNOWN_MEMBER_ID. Any other error about the member, such as STALE_MEMBER_EPOCH, is fatal
-// to it.
+// A producer aborts its transaction on ILLEGAL_GENERATION and UNKNOWN_MEMBER_ID. Any other error
+// about the member, such as STALE_MEMBER_EPOCH, is fatal to it.
 func TestTransactionOfStaleMember(t *testing.T) {
 	s := newScript(t)
 	s.topics = &fakeTopics{topics: map[string]fakeTopic{"t": {id: topicID('t'), partitions: 2}}}

@@ -82,7 +82,8 @@ func (t *transactions) pendingOf(group string) map[kafka.ProducerID][]string {
 	return pending
 }
 
-// Views returns the state of all groups, sorted by ID, without history and waits. Members are empty.
+// Views returns the state of all groups, sorted by ID, without history and waits. Members are
+// empty.
 func (m *Machine) Views() []View {
 	var all []View
 	limits := m.limits()
@@ -160,7 +161,8 @@ func (mb *MemberView) name() string {
 	return mb.ID
 }
 
-// assignedPartitions counts the partitions in a consumer's assignment by topic; nil if the assignment is invalid.
+// assignedPartitions counts the partitions in a consumer's assignment by topic; nil if the
+// assignment is invalid.
 func assignedPartitions(assignment []byte) map[string]int {
 	if len(assignment) == 0 {
 		return nil
@@ -176,7 +178,8 @@ func assignedPartitions(assignment []byte) map[string]int {
 	return counts
 }
 
-// View returns the state of a group; ok is false if the group does not exist. View fails if this node does not coordinate the group.
+// View returns the state of a group; ok is false if the group does not exist. View fails if this
+// node does not coordinate the group.
 func (s *Service) View(ctx context.Context, group string) (v View, ok bool, err error) {
 	p := do(s, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[*View]) {
 		var answer *View
@@ -192,13 +195,15 @@ func (s *Service) View(ctx context.Context, group string) (v View, ok bool, err 
 	return *answer, true, nil
 }
 
-// Views returns the groups that this node coordinates, omitting the groups of partitions that move during the call.
+// Views returns the groups that this node coordinates, omitting the groups of partitions that move
+// during the call.
 func (s *Service) Views(ctx context.Context) []View {
 	all, _ := s.LoadedViews(ctx)
 	return all
 }
 
-// LoadedViews is like Views. In addition, loaded reports whether a group's partition has responded; if so, a group that is not in the list does not exist.
+// LoadedViews is like Views. In addition, loaded reports whether a group's partition has responded;
+// if so, a group that is not in the list does not exist.
 func (s *Service) LoadedViews(ctx context.Context) (all []View, loaded func(group string) bool) {
 	led := s.runtime.Led()
 	promises := make([]*coordinator.Promise[[]View], len(led))

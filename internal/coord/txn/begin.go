@@ -19,8 +19,8 @@ type Init struct {
 // named reports whether the client sends its previous producer ID and epoch.
 func (r *Init) named() bool { return r.Producer.ID != kafka.NoProducerID }
 
-// Init assigns the next producer epoch to the client, after aborting any open transaction. A client that was replaced by another gets
-// PRODUCER_FENCED.
+// Init assigns the next producer epoch to the client, after aborting any open transaction. A client
+// that was replaced by another gets PRODUCER_FENCED.
 func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka.Producer]) {
 	t := m.byID[r.ID]
 	if t == nil {
@@ -60,7 +60,8 @@ func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka
 
 var errNoProducerID = kafka.ErrCoordinatorLoadInProgress.With("no producer ID is reserved")
 
-// continues reports whether the client may use the transactional ID, which is the case if the request names no producer, the current producer or its predecessor.
+// continues reports whether the client may use the transactional ID, which is the case if the
+// request names no producer, the current producer or its predecessor.
 func (t *transaction) continues(r *Init) bool {
 	switch {
 	case !r.named(), t.producer.Epoch == record.NoProducerEpoch:
@@ -73,8 +74,8 @@ func (t *transaction) continues(r *Init) bool {
 	return r.Producer.ID == t.previous && r.Producer.Epoch == t.lastEpoch && t.lastEpoch >= epochLast
 }
 
-// nextEpoch sets the producer for the answer to r: the current producer if r repeats a request, otherwise the same ID with the next epoch, or a new
-// producer ID after the last epoch.
+// nextEpoch sets the producer for the answer to r: the current producer if r repeats a request,
+// otherwise the same ID with the next epoch, or a new producer ID after the last epoch.
 func (m *Machine) nextEpoch(t *transaction, r *Init) error {
 	known := r.named() && t.producer.Epoch != record.NoProducerEpoch
 	if known && r.Producer != t.producer && t.producer.Epoch <= epochLast {
@@ -97,7 +98,8 @@ func (m *Machine) nextEpoch(t *transaction, r *Init) error {
 	return nil
 }
 
-// Add is an AddPartitionsToTxn request for one transaction. With VerifyOnly, it only checks that the partitions were added.
+// Add is an AddPartitionsToTxn request for one transaction. With VerifyOnly, it only checks that
+// the partitions were added.
 type Add struct {
 	ID         string
 	Producer   kafka.Producer
@@ -107,8 +109,9 @@ type Add struct {
 	deadline   time.Time
 }
 
-// Add answers once the transaction has the partitions in its committed state; it begins a transaction if necessary. With VerifyOnly, it
-// answers TRANSACTION_ABORTABLE if a partition is missing.
+// Add answers once the transaction has the partitions in its committed state; it begins a
+// transaction if necessary. With VerifyOnly, it answers TRANSACTION_ABORTABLE if a partition is
+// missing.
 func (m *Machine) Add(tx *coordinator.Tx, r *Add, p *coordinator.Promise[struct{}]) {
 	t := m.byID[r.ID]
 	if t == nil {

@@ -1,20 +1,26 @@
-// Package txn coordinates transactions. For each transactional ID it keeps the producer's ID and epoch and the partitions of its
-// transaction in __transaction_state, in Kafka's record formats (docs/internals/format/transaction-state.md), and writes the markers that
-// end a transaction in its partitions.
+// Package txn coordinates transactions. For each transactional ID it keeps the producer's ID and
+// epoch and the partitions of its transaction in __transaction_state, in Kafka's record formats
+// (docs/internals/format/transaction-state.md), and writes the markers that end a transaction in
+// its partitions.
 //
-// Owner of state: each partition of __transaction_state has a [Machine], owned by its shard (package coordinator). Handlers use
-// [Service]. A sender owns the markers in flight. The state of transactions in a partition's log belongs to package log.
+// Owner of state: each partition of __transaction_state has a [Machine], owned by its shard
+// (package coordinator). Handlers use [Service]. A sender owns the markers in flight. The state of
+// transactions in a partition's log belongs to package log.
 //
 // Invariants:
 //
-//   - A partition is in the transaction's committed state before the first batch of the transaction is appended to it.
-//   - The outcome is committed (PrepareCommit, PrepareAbort) before the first marker is sent, and never changes.
-//   - A transaction is complete once every marker is committed. Until then the transactional ID cannot begin another transaction.
+//   - A partition is in the transaction's committed state before the first batch of the transaction
+//     is appended to it.
+//   - The outcome is committed (PrepareCommit, PrepareAbort) before the first marker is sent, and
+//     never changes.
+//   - A transaction is complete once every marker is committed. Until then the transactional ID
+//     cannot begin another transaction.
 //   - A producer epoch belongs to one client. Epoch 32,767 is used only for fencing.
 //
-// Operations on a transaction whose markers are being written wait for up to 100 ms. After that the operations get CONCURRENT_TRANSACTIONS, on
-// which clients retry.
+// Operations on a transaction whose markers are being written wait for up to 100 ms. After that the
+// operations get CONCURRENT_TRANSACTIONS, on which clients retry.
 //
-// Start reading at transaction.go, then machine.go, begin.go and end.go. The protocol is that of KIP-98, KIP-360 and KIP-890:
-// clients of version 2 get a new epoch with each transaction, and the first batch adds its partition without a separate request.
+// Start reading at transaction.go, then machine.go, begin.go and end.go. The protocol is that of
+// KIP-98, KIP-360 and KIP-890: clients of version 2 get a new epoch with each transaction, and the
+// first batch adds its partition without a separate request.
 package txn

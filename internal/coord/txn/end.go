@@ -16,8 +16,8 @@ type End struct {
 	deadline time.Time
 }
 
-// End commits or aborts a transaction. It answers with the producer that the client has to use next, once the outcome is committed. The
-// markers are written after that.
+// End commits or aborts a transaction. It answers with the producer that the client has to use
+// next, once the outcome is committed. The markers are written after that.
 func (m *Machine) End(tx *coordinator.Tx, r *End, p *coordinator.Promise[kafka.Producer]) {
 	t := m.byID[r.ID]
 	if t == nil {
@@ -45,7 +45,8 @@ func (m *Machine) End(tx *coordinator.Tx, r *End, p *coordinator.Promise[kafka.P
 	coordinator.Answer(tx, p, next)
 }
 
-// checkEnd reports whether the request repeats the request that ended the last transaction, or returns why the request is invalid.
+// checkEnd reports whether the request repeats the request that ended the last transaction, or
+// returns why the request is invalid.
 func (t *transaction) checkEnd(r *End) (repeated bool, err error) {
 	if r.Version >= V2 {
 		// Each transaction has its own epoch.
@@ -101,7 +102,8 @@ func (t *transaction) checkProducer(p kafka.Producer) error {
 	return nil
 }
 
-// decide writes the outcome and schedules the markers. It returns the producer that the client has to use next.
+// decide writes the outcome and schedules the markers. It returns the producer that the client has
+// to use next.
 func (m *Machine) decide(tx *coordinator.Tx, t *transaction, commit bool, version Version) (kafka.Producer, error) {
 	next := t.producer
 	if version >= V2 {
@@ -136,7 +138,9 @@ func (m *Machine) decide(tx *coordinator.Tx, t *transaction, commit bool, versio
 	return next, nil
 }
 
-// abort aborts an open transaction on the coordinator's initiative and raises the epoch, which fences the client. If a new producer ID is needed and none is reserved, abort changes nothing and the caller must retry.
+// abort aborts an open transaction on the coordinator's initiative and raises the epoch, which
+// fences the client. If a new producer ID is needed and none is reserved, abort changes nothing and
+// the caller must retry.
 func (m *Machine) abort(tx *coordinator.Tx, t *transaction, reason string) {
 	if _, err := m.decide(tx, t, false, V2); err != nil {
 		m.logger.Warn("cannot abort transaction, will retry", "transactional.id", t.id, "reason", reason, "error", err)
@@ -145,7 +149,8 @@ func (m *Machine) abort(tx *coordinator.Tx, t *transaction, reason string) {
 	m.logger.Info("transaction aborted", "transactional.id", t.id, "producer", int64(t.producer.ID), "reason", reason)
 }
 
-// Marked removes partitions whose marker is written, or which were deleted. Removing the last partition completes the transaction.
+// Marked removes partitions whose marker is written, or which were deleted. Removing the last
+// partition completes the transaction.
 func (m *Machine) Marked(tx *coordinator.Tx, id string, producer kafka.Producer, topics []Topic) {
 	t := m.byID[id]
 	if t == nil || !t.preparing() || t.producer != producer {
@@ -173,7 +178,8 @@ func (m *Machine) complete(tx *coordinator.Tx, t *transaction) {
 
 func timeoutKey(id string) coordinator.TimerKey { return coordinator.TimerKey{Kind: "timeout", A: id} }
 
-// retryAbort is the delay after which a timed out transaction is aborted again if no producer ID was reserved.
+// retryAbort is the delay after which a timed out transaction is aborted again if no producer ID
+// was reserved.
 const retryAbort = 100 * time.Millisecond
 
 func (m *Machine) scheduleTimeout(tx *coordinator.Tx, t *transaction) {

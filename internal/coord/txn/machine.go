@@ -19,8 +19,8 @@ type Limits struct {
 	RecordMaxBytes int           // size limit of one record
 }
 
-// Machine has the transactional IDs of one partition of __transaction_state. It is a coordinator.Machine, without a clock, goroutines or
-// I/O.
+// Machine has the transactional IDs of one partition of __transaction_state. It is a
+// coordinator.Machine, without a clock, goroutines or I/O.
 type Machine struct {
 	limits func() Limits
 	nextID func() (kafka.ProducerID, bool) // false if no ID is reserved
@@ -30,7 +30,8 @@ type Machine struct {
 	count  uint64 // counts deferred operations, for the keys of their timers
 }
 
-// New returns an empty machine. It calls send with the markers of each transaction whose outcome is committed.
+// New returns an empty machine. It calls send with the markers of each transaction whose outcome is
+// committed.
 func New(limits func() Limits, nextID func() (kafka.ProducerID, bool), send func(Markers), logger *slog.Logger) *Machine {
 	return &Machine{limits: limits, nextID: nextID, send: send, logger: logger, byID: make(map[string]*transaction)}
 }
@@ -89,8 +90,8 @@ func (m *Machine) List(want func(*Description) bool) []Description {
 	return all
 }
 
-// deferMax is how long an operation waits for a transaction whose markers are being written. Clients that have to retry wait for 20 to 100
-// ms.
+// deferMax is how long an operation waits for a transaction whose markers are being written.
+// Clients that have to retry wait for 20 to 100 ms.
 const deferMax = 100 * time.Millisecond
 
 // deferred is an operation that waits until its transaction is complete.
@@ -100,8 +101,8 @@ type deferred struct {
 	fail  func(error)
 }
 
-// deferUntilComplete runs op once the transaction is complete. It answers p with CONCURRENT_TRANSACTIONS at the deadline, which the first
-// call sets.
+// deferUntilComplete runs op once the transaction is complete. It answers p with
+// CONCURRENT_TRANSACTIONS at the deadline, which the first call sets.
 func deferUntilComplete[R any](m *Machine, tx *coordinator.Tx, t *transaction, deadline *time.Time, p *coordinator.Promise[R], op func(*coordinator.Tx)) {
 	if deadline.IsZero() {
 		*deadline = tx.Now.Add(deferMax)
@@ -132,7 +133,8 @@ func (t *transaction) runDeferred(tx *coordinator.Tx) {
 	}
 }
 
-// expiryStep is the maximum number of tombstones of one operation, so that other operations can run in between.
+// expiryStep is the maximum number of tombstones of one operation, so that other operations can run
+// in between.
 const expiryStep = 1000
 
 var expiryKey = coordinator.TimerKey{Kind: "expiry"}
@@ -144,7 +146,8 @@ func (m *Machine) scheduleExpiry(tx *coordinator.Tx) {
 	}
 }
 
-// expire removes transactional IDs that were unused for Limits.Expiration and have no open transaction.
+// expire removes transactional IDs that were unused for Limits.Expiration and have no open
+// transaction.
 func (m *Machine) expire(tx *coordinator.Tx) {
 	before := tx.Now.Add(-m.limits().Expiration).UnixMilli()
 	var expired []*transaction

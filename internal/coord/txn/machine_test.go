@@ -85,7 +85,8 @@ func (r *rig) mark() {
 	}
 }
 
-// result returns the answer of an operation. A deferred operation gets it after deferMax at the latest.
+// result returns the answer of an operation. A deferred operation gets it after deferMax at the
+// latest.
 func result[R any](r *rig, op func(tx *coordinator.Tx, p *coordinator.Promise[R])) (R, error) {
 	r.t.Helper()
 	p := coordinator.NewPromise[R]()
@@ -213,7 +214,8 @@ func TestRequestsWaitForMarkers(t *testing.T) {
 	}
 }
 
-// A new client gets the transactional ID after its predecessor's transaction is aborted, and fences the predecessor.
+// A new client gets the transactional ID after its predecessor's transaction is aborted, and fences
+// the predecessor.
 func TestInitAborts(t *testing.T) {
 	r := newRig(t)
 	old := r.in(Ongoing, V2)
@@ -268,7 +270,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// After the last epoch the client gets a new producer ID, whatever ended the transaction, also after a failover and for a repeated request.
+// After the last epoch the client gets a new producer ID, whatever ended the transaction, also
+// after a failover and for a repeated request.
 func TestEpochsUsedUp(t *testing.T) {
 	for _, how := range []string{"commit", "timeout", "init"} {
 		t.Run(how, func(t *testing.T) {
@@ -305,7 +308,8 @@ func TestEpochsUsedUp(t *testing.T) {
 	}
 }
 
-// A repeated InitProducerId returns the same epoch, also after a failover, unless another client has received a later one.
+// A repeated InitProducerId returns the same epoch, also after a failover, unless another client
+// has received a later one.
 func TestInitRepeated(t *testing.T) {
 	r := newRig(t)
 	was := r.in(CompleteCommit, V1)

@@ -25,7 +25,8 @@ type Markers struct {
 	Commit   bool
 	Version  Version
 	Topics   []Topic
-	// Coordinator is the partition of __transaction_state, and Epoch its leader epoch. Partitions reject markers of earlier coordinators.
+	// Coordinator is the partition of __transaction_state, and Epoch its leader epoch. Partitions
+	// reject markers of earlier coordinators.
 	Coordinator int32
 	Epoch       kafka.LeaderEpoch
 }
@@ -53,8 +54,8 @@ func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
 	tx.OnCommit(func() { m.send(markers) })
 }
 
-// sender sends the markers of decided transactions to the leaders of their partitions until all are written. Markers for one broker share a
-// request if others are in flight.
+// sender sends the markers of decided transactions to the leaders of their partitions until all are
+// written. Markers for one broker share a request if others are in flight.
 type sender struct {
 	node    kafka.BrokerID
 	store   metadata.Store
@@ -71,7 +72,8 @@ type sender struct {
 	}
 }
 
-// lane separates retried markers from new markers. The partitions of retried markers may lack replicas for a long time, and a request with such markers waits for those partitions.
+// lane separates retried markers from new markers. The partitions of retried markers may lack
+// replicas for a long time, and a request with such markers waits for those partitions.
 type lane struct {
 	broker kafka.BrokerID
 	again  bool
@@ -99,7 +101,9 @@ const (
 // send sends markers to the leaders of their partitions. It does not block.
 func (s *sender) send(m Markers) { s.route(&delivery{Markers: m}, false) }
 
-// route queues markers by leader. Partitions without a leader are retried. Unknown partitions are looked up again after a barrier, with sure set; partitions that are still unknown then were deleted and need no marker.
+// route queues markers by leader. Partitions without a leader are retried. Unknown partitions are
+// looked up again after a barrier, with sure set; partitions that are still unknown then were
+// deleted and need no marker.
 func (s *sender) route(d *delivery, sure bool) {
 	if !s.current(d) {
 		return
@@ -149,8 +153,8 @@ func (d *delivery) of(topics []Topic) *delivery {
 	return &part
 }
 
-// current reports whether this node still coordinates the transaction in the same leader epoch. Otherwise the new coordinator sends the
-// markers.
+// current reports whether this node still coordinates the transaction in the same leader epoch.
+// Otherwise the new coordinator sends the markers.
 func (s *sender) current(d *delivery) bool {
 	topic := s.store.Image().Topic(kafka.TransactionStateTopic)
 	if topic == nil || s.ctx.Err() != nil {
@@ -266,15 +270,16 @@ type Writer struct {
 	Store    metadata.Store
 	Replicas *replica.Manager
 	Clock    clock.Clock
-	// Offsets ends a transaction in a partition of __consumer_offsets through its group coordinator. The returned function waits for the
-	// commit.
+	// Offsets ends a transaction in a partition of __consumer_offsets through its group
+	// coordinator. The returned function waits for the commit.
 	Offsets func(partition int32, p kafka.Producer, m record.EndTransaction, v2 bool) (wait func(context.Context) error)
 }
 
 const (
 	// writeWait is the timeout for the commit of a marker.
 	writeWait = 5 * time.Second
-	// shareWait is how long committed markers wait for the other markers of their request. The sender retries the markers that are still uncommitted then.
+	// shareWait is how long committed markers wait for the other markers of their request. The
+	// sender retries the markers that are still uncommitted then.
 	shareWait = 500 * time.Millisecond
 )
 
@@ -313,7 +318,8 @@ func (w *Writer) Write(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) *k
 	return resp
 }
 
-// await waits for the commits until the deadline. Once a marker has its result, await waits at most shareWait for the other markers.
+// await waits for the commits until the deadline. Once a marker has its result, await waits at most
+// shareWait for the other markers.
 func (w *Writer) await(ctx context.Context, waits []pending, deadline time.Time) {
 	for open := waits; len(open) > 0; {
 		within, cancel := context.WithCancel(ctx)

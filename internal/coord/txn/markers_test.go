@@ -36,8 +36,8 @@ func storeWith(topic string) metadata.Store {
 	return fixedStore{image: image}
 }
 
-// TestMarkersDoNotWaitForAStuckPartition: the markers of a request are answered soon after they are committed, although another partition of the
-// request commits nothing.
+// TestMarkersDoNotWaitForAStuckPartition: the markers of a request are answered soon after they are
+// committed, although another partition of the request commits nothing.
 func TestMarkersDoNotWaitForAStuckPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &Writer{Store: storeWith(kafka.OffsetsTopic), Clock: clock.System{},
@@ -74,8 +74,8 @@ func TestMarkersDoNotWaitForAStuckPartition(t *testing.T) {
 	})
 }
 
-// TestRepeatedMarkersDoNotDelayOthers: markers that are sent again and again to a partition without enough replicas do not use up the requests to
-// its leader.
+// TestRepeatedMarkersDoNotDelayOthers: markers that are sent again and again to a partition without
+// enough replicas do not use up the requests to its leader.
 func TestRepeatedMarkersDoNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -30,7 +30,8 @@ func (p *ProducerIDs) Take() (kafka.ProducerID, bool) {
 	return p.mu.next - 1, true
 }
 
-// Next is Take, but waits for a block. If no block can be reserved, Next returns COORDINATOR_LOAD_IN_PROGRESS, on which clients retry.
+// Next is Take, but waits for a block. If no block can be reserved, Next returns
+// COORDINATOR_LOAD_IN_PROGRESS, on which clients retry.
 func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	for {
 		if id, ok := p.Take(); ok {

@@ -15,8 +15,8 @@ import (
 const (
 	keyVersion   = 0
 	valueVersion = 1
-	// lastEpochTag is a tagged field of chronik, which Kafka ignores. Without the field, an InitProducerId that is repeated after a failover would fence
-	// its producer.
+	// lastEpochTag is a tagged field of chronik, which Kafka ignores. Without the field, an
+	// InitProducerId that is repeated after a failover would fence its producer.
 	lastEpochTag = 1000
 )
 

@@ -32,8 +32,8 @@ type Options struct {
 	Call func(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error)
 }
 
-// Service is the node's transaction coordinator: it runs the shards of __transaction_state that this node leads. Methods that return a
-// promise queue an operation and do not block.
+// Service is the node's transaction coordinator: it runs the shards of __transaction_state that
+// this node leads. Methods that return a promise queue an operation and do not block.
 type Service struct {
 	opts      Options
 	placement *coordinator.Placement[*Machine]
@@ -65,8 +65,9 @@ func NewService(o Options) *Service {
 	return s
 }
 
-// nextID returns a new producer ID; false if none is reserved. A transaction in the last epoch of its producer needs a new ID to end, and there may be
-// no client whose InitProducerId would reserve a block.
+// nextID returns a new producer ID; false if none is reserved. A transaction in the last epoch of
+// its producer needs a new ID to end, and there may be no client whose InitProducerId would reserve
+// a block.
 func (s *Service) nextID() (kafka.ProducerID, bool) {
 	id, ok := s.opts.IDs.Take()
 	if !ok {
@@ -106,19 +107,22 @@ func (s *Service) limits() Limits {
 	return Limits{Expiration: c.Transactions.IDExpiration, ExpirationScan: c.Transactions.IDExpirationScan, RecordMaxBytes: s.recordMax()}
 }
 
-// Coordinator returns the broker that coordinates a transactional ID, and creates __transaction_state if necessary. It blocks.
+// Coordinator returns the broker that coordinates a transactional ID, and creates
+// __transaction_state if necessary. It blocks.
 func (s *Service) Coordinator(ctx context.Context, id string) (kafka.BrokerID, error) {
 	return s.placement.Find(ctx, id)
 }
 
-// LeaderOf returns the broker that coordinates a transactional ID according to the metadata, or NoLeader.
+// LeaderOf returns the broker that coordinates a transactional ID according to the metadata, or
+// NoLeader.
 func (s *Service) LeaderOf(id string) kafka.BrokerID { return s.placement.Leader(id) }
 
 func do[R any](s *Service, id string, op func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R])) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, id, op)
 }
 
-// Init runs an InitProducerId. It blocks until a producer ID is reserved and the result is committed.
+// Init runs an InitProducerId. It blocks until a producer ID is reserved and the result is
+// committed.
 func (s *Service) Init(ctx context.Context, r *Init) (kafka.Producer, error) {
 	if longest := s.opts.Config.Load().Transactions.MaxTimeout; r.Timeout <= 0 || time.Duration(r.Timeout)*time.Millisecond > longest {
 		return kafka.Producer{}, kafka.ErrInvalidTransactionTimeout.With("transaction.timeout.ms is %d, must be between 1 and transaction.max.timeout.ms (%d)",
@@ -168,12 +172,14 @@ func (s *Service) Describe(id string) *coordinator.Promise[Description] {
 	})
 }
 
-// List queues a list of the transactional IDs that this node coordinates, with a promise for each partition.
+// List queues a list of the transactional IDs that this node coordinates, with a promise for each
+// partition.
 func (s *Service) List(want func(*Description) bool) []*coordinator.Promise[[]Description] {
 	return coordinator.DoAll(s.placement.Runtime, func(m *Machine) []Description { return m.List(want) })
 }
 
-// marked reports written markers to the machine. If the shard does not serve, the machine sends the markers again after loading.
+// marked reports written markers to the machine. If the shard does not serve, the machine sends the
+// markers again after loading.
 func (s *Service) marked(m *Markers, topics []Topic) {
 	s.placement.Runtime.Notify(m.Coordinator, func(machine *Machine, tx *coordinator.Tx) { machine.Marked(tx, m.ID, m.Producer, topics) }, func() {})
 }
@@ -191,7 +197,8 @@ func (s *Service) write(ctx context.Context, to kafka.BrokerID, req *kmsg.WriteT
 	return resp, resp.ReadFrom(body)
 }
 
-// Calls between nodes use Kafka's messages without a request header. Their versions are part of the protocol between nodes.
+// Calls between nodes use Kafka's messages without a request header. Their versions are part of the
+// protocol between nodes.
 const (
 	addVersion     = 5
 	markersVersion = 2
@@ -220,7 +227,8 @@ func readAddAnswer(body []byte) error {
 	return kafka.ByCode(resp.ErrorCode)
 }
 
-// AddOf returns the request for one transaction of a batched AddPartitionsToTxn. Only brokers send such requests: to verify the partitions of a v1 client, or to add the partitions of a v2 client.
+// AddOf returns the request for one transaction of a batched AddPartitionsToTxn. Only brokers send
+// such requests: to verify the partitions of a v1 client, or to add the partitions of a v2 client.
 func AddOf(t *kmsg.AddPartitionsToTxnRequestTransaction) *Add {
 	r := &Add{ID: t.TransactionalID,
 		Producer: kafka.Producer{ID: kafka.ProducerID(t.ProducerID), Epoch: kafka.ProducerEpoch(t.ProducerEpoch)}, VerifyOnly: t.VerifyOnly, Version: V2}

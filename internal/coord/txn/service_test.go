@@ -18,8 +18,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestLastEpochWithoutProducerID: the transaction in a producer's last epoch ends, by its client or by its timeout, although no client has made its
-// new coordinator reserve producer IDs.
+// TestLastEpochWithoutProducerID: the transaction in a producer's last epoch ends, by its client or
+// by its timeout, although no client has made its new coordinator reserve producer IDs.
 func TestLastEpochWithoutProducerID(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Hour, time.Millisecond} {
 		store, err := controller.Open(controller.Options{FS: vfs.NewMem(1 << 30), Dir: "/metadata", NodeID: 1, Directory: [16]byte{1}})

@@ -35,7 +35,8 @@ func StatusOf(name string) (Status, bool) {
 // Version is a client's version of the transaction protocol (the feature transaction.version).
 type Version int8
 
-// V1 clients add partitions with a request and keep their epoch. V2 clients (KIP-890) get a new epoch with each transaction.
+// V1 clients add partitions with a request and keep their epoch. V2 clients (KIP-890) get a new
+// epoch with each transaction.
 const (
 	V1 Version = 1
 	V2 Version = 2
@@ -48,7 +49,8 @@ const epochLast kafka.ProducerEpoch = math.MaxInt16 - 1
 type transaction struct {
 	id       string
 	producer kafka.Producer
-	// lastEpoch is the epoch before the current epoch, kept to detect repeated requests; NoProducerEpoch if that epoch belonged to another client.
+	// lastEpoch is the epoch before the current epoch, kept to detect repeated requests;
+	// NoProducerEpoch if that epoch belonged to another client.
 	lastEpoch kafka.ProducerEpoch
 	previous  kafka.ProducerID // the producer ID before the current ID
 	next      kafka.ProducerID // the producer ID after this transaction; NoProducerID if it does not change
@@ -58,7 +60,8 @@ type transaction struct {
 	topics    []Topic
 	started   int64 // milliseconds; -1 without a transaction
 	updated   int64
-	// uncommitted counts the InitProducerId records that are not committed. While any is uncommitted, a repeated request does not get another epoch.
+	// uncommitted counts the InitProducerId records that are not committed. While any is
+	// uncommitted, a repeated request does not get another epoch.
 	uncommitted int
 	deferred    []*deferred
 }

@@ -43,7 +43,8 @@ type Event struct {
 const (
 	// queued is the maximum number of events that wait for the file.
 	queued = 4096
-	// different is the maximum number of different refusals and failed logins in a minute. Further events are treated as equal to each other.
+	// different is the maximum number of different refusals and failed logins in a minute. Further
+	// events are treated as equal to each other.
 	different = 10_000
 )
 
@@ -81,7 +82,8 @@ func Open(path string, node int32, c clock.Clock, logger *slog.Logger) (*Log, er
 	return l, nil
 }
 
-// Add writes an event. Refusals and failed logins that repeat an event of the last minute are only counted.
+// Add writes an event. Refusals and failed logins that repeat an event of the last minute are only
+// counted.
 func (l *Log) Add(e Event) {
 	if l == nil {
 		return
@@ -106,7 +108,8 @@ func (l *Log) Add(e Event) {
 	}
 }
 
-// Stats counts the events since the start. Equal refusals and failed logins of a minute are one event.
+// Stats counts the events since the start. Equal refusals and failed logins of a minute are one
+// event.
 type Stats struct {
 	Written int64
 	Dropped int64 // because the disk was too slow or failed
@@ -152,7 +155,8 @@ func (l *Log) run() {
 	}
 }
 
-// write appends to the file. If the file was renamed or removed, as log rotation does, write creates a new file.
+// write appends to the file. If the file was renamed or removed, as log rotation does, write
+// creates a new file.
 func (l *Log) write(text []byte) {
 	if now := l.clock.Now(); now.Sub(l.checked) >= time.Second {
 		l.checked = now

@@ -23,9 +23,11 @@ func Principal(user string) string { return "User:" + user }
 // Options configure an Authenticator.
 type Options struct {
 	Security config.Security
-	// Image returns the current metadata, which have the cluster's users; nil means that the cluster has no users.
+	// Image returns the current metadata, which have the cluster's users; nil means that the
+	// cluster has no users.
 	Image func() *metadata.Image
-	// Secret determines the salts of unknown users. The secret is the same on all nodes and unknown to clients.
+	// Secret determines the salts of unknown users. The secret is the same on all nodes and unknown
+	// to clients.
 	Secret func() []byte
 	// Fetch returns the JWKS with the keys that verify tokens.
 	Fetch  func(ctx context.Context) ([]byte, error)
@@ -60,7 +62,8 @@ func New(o Options) *Authenticator {
 	return a
 }
 
-// Maintain starts an update of the issuer's keys if one is due; ctx cancels the update. Maintain must be called about once a second, and does not block.
+// Maintain starts an update of the issuer's keys if one is due; ctx cancels the update. Maintain
+// must be called about once a second, and does not block.
 func (a *Authenticator) Maintain(ctx context.Context) {
 	if a.tokens != nil {
 		a.tokens.keys.maintain(ctx)
@@ -75,7 +78,9 @@ func (a *Authenticator) FailureDelay() time.Duration { return a.opts.Security.Fa
 
 // exchange is the authentication of one client with one mechanism.
 type exchange interface {
-	// next takes a message of the client and returns the answer. The exchange ends when next returns an identity or an error. An error together with an answer does not end the exchange yet: the client must acknowledge the answer.
+	// next takes a message of the client and returns the answer. The exchange ends when next
+	// returns an identity or an error. An error together with an answer does not end the exchange
+	// yet: the client must acknowledge the answer.
 	next(ctx context.Context, message []byte) (answer []byte, who *identity, err error)
 }
 
@@ -94,7 +99,8 @@ func (a *Authenticator) begin(mechanism string) exchange {
 type Failure struct {
 	Mechanism string
 	User      string // as the client claims; may be empty
-	// Reason is for the log. It may reveal facts that clients must not learn, but no secrets. It is empty if an earlier Failure of the exchange had the reason.
+	// Reason is for the log. It may reveal facts that clients must not learn, but no secrets. It is
+	// empty if an earlier Failure of the exchange had the reason.
 	Reason string
 	Answer string // for the client
 }

@@ -39,7 +39,8 @@ type attributes []attribute
 // attributesSET makes package asn1 parse a set.
 type attributesSET attributes
 
-// keywords are the attributes that Java writes by name (RFC 2253); access rules of Kafka contain such names.
+// keywords are the attributes that Java writes by name (RFC 2253); access rules of Kafka contain
+// such names.
 var keywords = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.1": "UID", "0.9.2342.19200300.100.1.25": "DC",

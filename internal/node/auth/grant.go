@@ -6,7 +6,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Grant ties a login to the credential that the login used. A nil Grant, which users in the configuration have, is never revoked.
+// Grant ties a login to the credential that the login used. A nil Grant, which users in the
+// configuration have, is never revoked.
 type Grant struct {
 	exists func() bool
 	what   string // the credential, for the log
@@ -21,7 +22,9 @@ func (g *Grant) Revoked() error {
 	return fmt.Errorf("%s was removed", g.what)
 }
 
-// credentialGrant returns the Grant of a user of the cluster. A new password does not revoke the grant. Removing the user does, even if the user is created again before the grant is next checked.
+// credentialGrant returns the Grant of a user of the cluster. A new password does not revoke the
+// grant. Removing the user does, even if the user is created again before the grant is next
+// checked.
 func (a *Authenticator) credentialGrant(user, mechanism string, since metadata.Offset) *Grant {
 	return &Grant{what: fmt.Sprintf("the %s credential of user %q", mechanism, user), exists: func() bool {
 		c, ok := a.opts.Image().ScramCredential(user, mechanism)

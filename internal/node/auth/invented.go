@@ -12,7 +12,10 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// formOf returns the form that clients see of a user's credentials. An unknown user gets one of the existing forms, drawn in proportion to the known users with that form, in such a way that adding a user changes the form of few unknown users. Both mechanisms are drawn together, because clients can compare them.
+// formOf returns the form that clients see of a user's credentials. An unknown user gets one of the
+// existing forms, drawn in proportion to the known users with that form, in such a way that adding
+// a user changes the form of few unknown users. Both mechanisms are drawn together, because clients
+// can compare them.
 func (a *Authenticator) formOf(img *metadata.Image, user string) metadata.UserForm {
 	chosen, least := metadata.UserForm{SHA256: usualForm, SHA512: usualForm}, math.Inf(1)
 	for f, users := range img.UserForms() {
@@ -28,8 +31,9 @@ func (a *Authenticator) formOf(img *metadata.Image, user string) metadata.UserFo
 	return chosen
 }
 
-// invented returns a credential that no password matches. Like a stored credential, it is the same for a user on every call; if the form changes, so does the salt, as with a new password. A mechanism
-// that the user lacks takes the form of the other mechanism.
+// invented returns a credential that no password matches. Like a stored credential, it is the same
+// for a user on every call; if the form changes, so does the salt, as with a new password. A
+// mechanism that the user lacks takes the form of the other mechanism.
 func (m *scramMechanism) invented(user string, of metadata.UserForm) metadata.ScramCredential {
 	form := cmp.Or(of.SHA256, of.SHA512)
 	if m.name == config.ScramSHA512 {

@@ -18,11 +18,13 @@ import (
 )
 
 const (
-	// fetchPause is the minimum time between two updates that clients trigger, because clients can name unknown keys at any rate. After a failed update, failurePause applies instead.
+	// fetchPause is the minimum time between two updates that clients trigger, because clients can
+	// name unknown keys at any rate. After a failed update, failurePause applies instead.
 	fetchPause   = 10 * time.Second
 	failurePause = time.Second
 	fetchTimeout = 10 * time.Second // limits a whole update
-	// An update makes up to fetchTries requests. The pause between them begins at retryPause, and doubles.
+	// An update makes up to fetchTries requests. The pause between them begins at retryPause, and
+	// doubles.
 	fetchTries = 5
 	retryPause = 100 * time.Millisecond
 	// updateWait is how long a client waits for a due update even though the client's key is known.
@@ -32,7 +34,8 @@ const (
 	maxKeys  = 100 // per issuer
 )
 
-// keySet has the issuer's public keys. The keys are updated periodically, and when a token names an unknown key or its signature matches no key, as after a rotation.
+// keySet has the issuer's public keys. The keys are updated periodically, and when a token names an
+// unknown key or its signature matches no key, as after a rotation.
 type keySet struct {
 	refresh time.Duration
 	fetch   func(context.Context) ([]byte, error)
@@ -82,7 +85,8 @@ func (s *keySet) maintainLocked(ctx context.Context) (due bool) {
 	return true
 }
 
-// find returns the keys with an ID, or all keys if the token names none. If an update is due, find waits for the update, unless the last update failed.
+// find returns the keys with an ID, or all keys if the token names none. If an update is due, find
+// waits for the update, unless the last update failed.
 func (s *keySet) find(ctx context.Context, id string) ([]*signingKey, error) {
 	s.mu.Lock()
 	if s.maintainLocked(context.WithoutCancel(ctx)) && s.mu.err == nil {
@@ -170,7 +174,8 @@ func (s *keySet) update(ctx context.Context, began time.Time) {
 	close(done)
 }
 
-// replaceLocked installs the published keys and marks previous keys that are no longer published as withdrawn.
+// replaceLocked installs the published keys and marks previous keys that are no longer published as
+// withdrawn.
 func (s *keySet) replaceLocked(published []jose.JSONWebKey) {
 	var keys []*signingKey
 	for _, p := range published {
@@ -216,8 +221,8 @@ func (s *keySet) read(ctx context.Context) (keys []jose.JSONWebKey, err error) {
 	}
 }
 
-// parseKeys returns the public keys of a JWKS that can verify signatures. It skips keys of unknown types, which RFC 7517 allows.
-// An empty list is valid: the issuer has withdrawn all keys.
+// parseKeys returns the public keys of a JWKS that can verify signatures. It skips keys of unknown
+// types, which RFC 7517 allows. An empty list is valid: the issuer has withdrawn all keys.
 func parseKeys(text []byte) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`

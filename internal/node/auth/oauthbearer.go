@@ -15,8 +15,9 @@ import (
 	"chronik/internal/base/config"
 )
 
-// bearer is an exchange with OAUTHBEARER (RFC 7628): one message with a token. A refused token gets an answer without an error, which the
-// client acknowledges with the byte 1; only then does the authentication fail.
+// bearer is an exchange with OAUTHBEARER (RFC 7628): one message with a token. A refused token gets
+// an answer without an error, which the client acknowledges with the byte 1; only then does the
+// authentication fail.
 type bearer struct {
 	verifier *tokenVerifier
 	refused  bool
@@ -44,8 +45,8 @@ func (b *bearer) next(ctx context.Context, message []byte) ([]byte, *identity, e
 	return []byte{}, who, nil
 }
 
-// CheckToken returns the user of a token outside of a Kafka connection. OAUTHBEARER must be enabled.
-// The grant also ends when the token expires. The error is for the log.
+// CheckToken returns the user of a token outside of a Kafka connection. OAUTHBEARER must be
+// enabled. The grant also ends when the token expires. The error is for the log.
 func (a *Authenticator) CheckToken(ctx context.Context, token string) (user string, _ *Grant, _ error) {
 	who, err := a.tokens.verify(ctx, token)
 	if err != nil {
@@ -59,7 +60,8 @@ func (a *Authenticator) CheckToken(ctx context.Context, token string) (user stri
 	}}, nil
 }
 
-// parseBearer parses a client's message: n,a=ID,^Aauth=Bearer TOKEN^A^A, in which other pairs may stand beside auth.
+// parseBearer parses a client's message: n,a=ID,^Aauth=Bearer TOKEN^A^A, in which other pairs may
+// stand beside auth.
 func parseBearer(message string) (authorizationID, token string, ok bool) {
 	header, pairs, ok := strings.Cut(message, "\x01")
 	pairs, ended := strings.CutSuffix(pairs, "\x01\x01")
@@ -86,7 +88,8 @@ func parseBearer(message string) (authorizationID, token string, ok bool) {
 	return id, token, token != ""
 }
 
-// signatures are the accepted algorithms: all are asymmetric, so no secret is shared with the issuer.
+// signatures are the accepted algorithms: all are asymmetric, so no secret is shared with the
+// issuer.
 var signatures = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}
 
 // tokenVerifier verifies tokens in the form of signed JWTs.

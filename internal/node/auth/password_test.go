@@ -32,7 +32,8 @@ func (u *users) set(user, mechanism, password, salt string, iterations int) {
 	u.img, _ = u.img.Apply(u.img.Offset()+1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ScramCredentialChanged{ScramCredentialChanged: changed}}}})
 }
 
-// authenticator returns one for these users, and for alice in the configuration, whose password is secret.
+// authenticator returns one for these users, and for alice in the configuration, whose password is
+// secret.
 func (u *users) authenticator() *Authenticator {
 	return New(Options{Clock: clock.System{}, Secret: func() []byte { return []byte("cluster") }, Image: func() *metadata.Image { return u.img },
 		Security: config.Security{Users: config.Passwords{"alice": "secret"},
@@ -41,7 +42,8 @@ func (u *users) authenticator() *Authenticator {
 
 const someSalt = "a salt of the admin client"
 
-// withUsers returns an Authenticator with alice in the configuration and bob in the cluster, whose passwords are secret.
+// withUsers returns an Authenticator with alice in the configuration and bob in the cluster, whose
+// passwords are secret.
 func withUsers(testing.TB) *Authenticator {
 	u := users{metadata.Empty()}
 	u.set("bob", config.ScramSHA256, "secret", someSalt, 8192)
@@ -119,7 +121,8 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-// If a user has two passwords, PLAIN accepts only that for SCRAM-SHA-256, because the other one may be an old one.
+// If a user has two passwords, PLAIN accepts only that for SCRAM-SHA-256, because the other one may
+// be an old one.
 func TestPlainWithTwoPasswords(t *testing.T) {
 	u := users{metadata.Empty()}
 	for _, mechanism := range []string{config.ScramSHA256, config.ScramSHA512} {
@@ -132,7 +135,8 @@ func TestPlainWithTwoPasswords(t *testing.T) {
 	}
 }
 
-// A recorded proof is useless for another exchange, because the server's nonce is part of it (KAFKA-16298).
+// A recorded proof is useless for another exchange, because the server's nonce is part of it
+// (KAFKA-16298).
 func TestReplayedProof(t *testing.T) {
 	a := withUsers(t)
 	var first, final string
@@ -244,7 +248,8 @@ type fixed struct {
 
 func (f fixed) Now() time.Time { return *f.now }
 
-// The nonce must end with the one of the server, even if the proof is valid. librdkafka before 2.6.1 sends the client's part twice.
+// The nonce must end with the one of the server, even if the proof is valid. librdkafka before
+// 2.6.1 sends the client's part twice.
 func TestNonce(t *testing.T) {
 	a := withUsers(t)
 	m := a.scram[config.ScramSHA256]

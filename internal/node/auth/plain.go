@@ -36,7 +36,9 @@ func parsePlain(message []byte) (authorizationID, user, password string, ok bool
 	return string(parts[0]), string(parts[1]), string(parts[2]), true
 }
 
-// verify checks a password with the user's SCRAM credential. The check takes equally long for unknown users. If a user has two credentials, only the SCRAM-SHA-256 credential is checked: if both were accepted, a replaced password could stay valid.
+// verify checks a password with the user's SCRAM credential. The check takes equally long for
+// unknown users. If a user has two credentials, only the SCRAM-SHA-256 credential is checked: if
+// both were accepted, a replaced password could stay valid.
 func (a *Authenticator) verify(ctx context.Context, user, password string) (*Grant, error) {
 	img := a.opts.Image()
 	m, form := a.scram[config.ScramSHA256], a.formOf(img, user)
@@ -60,7 +62,8 @@ func (a *Authenticator) verify(ctx context.Context, user, password string) (*Gra
 	return stored.grant, nil
 }
 
-// CheckPassword authenticates a user outside of a Kafka connection. A failure is a *[Failure], and is returned only after the listener's failure delay.
+// CheckPassword authenticates a user outside of a Kafka connection. A failure is a *[Failure], and
+// is returned only after the listener's failure delay.
 func (a *Authenticator) CheckPassword(ctx context.Context, user, password string) (*Grant, error) {
 	grant, err := a.verify(ctx, user, password)
 	if err != nil {

@@ -48,7 +48,9 @@ type account struct {
 	grant *Grant
 }
 
-// find returns the credential of a user. An unknown user gets an invented credential, so that clients cannot find out who exists. find invents a credential for known users too, so that both cases take the same time.
+// find returns the credential of a user. An unknown user gets an invented credential, so that
+// clients cannot find out who exists. find invents a credential for known users too, so that both
+// cases take the same time.
 func (m *scramMechanism) find(img *metadata.Image, user string, form metadata.UserForm) account {
 	like := m.invented(user, form)
 	if password, ok := m.a.opts.Security.Users[user]; ok {
@@ -83,8 +85,9 @@ func (m *scramMechanism) derive(password string, salt []byte, iterations int) me
 	return metadata.ScramCredential{Salt: salt, StoredKey: h.Sum(nil), ServerKey: m.sign(salted, []byte("Server Key")), Iterations: int32(iterations)}
 }
 
-// scramExchange is an exchange with SCRAM: two messages. The library handles the first message. It would refuse the second message of librdkafka before
-// 2.6.1, which sends its own part of the nonce twice (librdkafka#4895).
+// scramExchange is an exchange with SCRAM: two messages. The library handles the first message. It
+// would refuse the second message of librdkafka before 2.6.1, which sends its own part of the nonce
+// twice (librdkafka#4895).
 type scramExchange struct {
 	mechanism *scramMechanism
 	user      string
@@ -130,8 +133,8 @@ func (e *scramExchange) begin(message string) ([]byte, *identity, error) {
 	return []byte(challenge), nil, nil
 }
 
-// verify checks the client's proof, and returns the server's signature. The proof covers the nonce, of which the server's part is new for
-// each exchange.
+// verify checks the client's proof, and returns the server's signature. The proof covers the nonce,
+// of which the server's part is new for each exchange.
 func (e *scramExchange) verify(message string, c *metadata.ScramCredential) ([]byte, error) {
 	i := strings.LastIndex(message, ",p=")
 	if i < 0 {

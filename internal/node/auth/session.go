@@ -29,7 +29,8 @@ const (
 	failed                      // accepts nothing
 )
 
-// reauthenticationPause is the minimum time between two authentications of a connection, not counting the first authentication (KIP-368).
+// reauthenticationPause is the minimum time between two authentications of a connection, not
+// counting the first authentication (KIP-368).
 const reauthenticationPause = time.Second
 
 // Session is the authentication of one connection. Only Revoked may be called concurrently.
@@ -77,8 +78,9 @@ func (s *Session) Principal() string {
 // ExpectsToken reports whether the next frame is a token without a request header.
 func (s *Session) ExpectsToken() bool { return s.bare && s.phase == authenticating }
 
-// Admit checks a request other than SaslHandshake and SaslAuthenticate. After an error the connection must be closed. supported is false
-// for an ApiVersions request of an unknown version, which the client may repeat.
+// Admit checks a request other than SaslHandshake and SaslAuthenticate. After an error the
+// connection must be closed. supported is false for an ApiVersions request of an unknown version,
+// which the client may repeat.
 func (s *Session) Admit(key int16, supported bool) error {
 	switch {
 	case s.phase == authenticated && !s.Expired():
@@ -95,7 +97,8 @@ func (s *Session) Admit(key int16, supported bool) error {
 	return errors.New("the client has not authenticated: this listener requires SASL")
 }
 
-// ErrExpired is the error of requests after the end of a session. Old clients that cannot reauthenticate open a new connection.
+// ErrExpired is the error of requests after the end of a session. Old clients that cannot
+// reauthenticate open a new connection.
 var ErrExpired = errors.New("the session has expired, and the client has not authenticated again")
 
 // Expired reports whether the client has to authenticate again.
@@ -107,8 +110,8 @@ func (s *Session) Expired() bool {
 // authenticated no longer exists.
 func (s *Session) Revoked() error { return s.grant.Load().Revoked() }
 
-// Handshake chooses the mechanism. After ErrIllegalSASLState an authenticated client can continue; after other errors the connection must be
-// closed.
+// Handshake chooses the mechanism. After ErrIllegalSASLState an authenticated client can continue;
+// after other errors the connection must be closed.
 func (s *Session) Handshake(version int16, mechanism string) error {
 	now := s.a.opts.Clock.Now()
 	switch s.phase {
@@ -139,9 +142,10 @@ func (s *Session) Handshake(version int16, mechanism string) error {
 	return nil
 }
 
-// Authenticate takes a message of the client and returns the answer. lifetime is the time after which the client has to authenticate again;
-// 0 if the session does not expire or the exchange goes on. After a *Failure without an answer, the connection must be closed; if there is an answer, it is sent
-// as if there were no error.
+// Authenticate takes a message of the client and returns the answer. lifetime is the time after
+// which the client has to authenticate again; 0 if the session does not expire or the exchange goes
+// on. After a *Failure without an answer, the connection must be closed; if there is an answer, it
+// is sent as if there were no error.
 func (s *Session) Authenticate(ctx context.Context, message []byte) (answer []byte, lifetime time.Duration, err error) {
 	if s.phase == authenticated {
 		return nil, 0, kafka.ErrIllegalSASLState.With("SaslAuthenticate without SaslHandshake")
@@ -184,7 +188,8 @@ func (s *Session) check(user string) error {
 	return nil
 }
 
-// limit sets the end of the session: the earlier of connections.max.reauth.ms and the token's expiry.
+// limit sets the end of the session: the earlier of connections.max.reauth.ms and the token's
+// expiry.
 func (s *Session) limit(who *identity) time.Duration {
 	now, most := s.a.opts.Clock.Now(), s.a.opts.Security.SessionMax
 	s.expires = who.expires

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/config"
 )
 
-// TestSessionOfOneUser: a connection belongs to the user that authenticated first, until its session expires (KIP-368).
+// TestSessionOfOneUser: a connection belongs to the user that authenticated first, until its
+// session expires (KIP-368).
 func TestSessionOfOneUser(t *testing.T) {
 	now := time.Unix(1000, 0)
 	a := New(Options{Clock: fixed{now: &now}, Secret: func() []byte { return nil }, Security: config.Security{

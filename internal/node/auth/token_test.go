@@ -186,7 +186,8 @@ func TestForgedTokens(t *testing.T) {
 	}
 }
 
-// New keys are fetched when a token names one, but clients cannot cause more than one request in ten seconds.
+// New keys are fetched when a token names one, but clients cannot cause more than one request in
+// ten seconds.
 func TestKeyRotation(t *testing.T) { synctest.Test(t, testKeyRotation) }
 
 func testKeyRotation(t *testing.T) {

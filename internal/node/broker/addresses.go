@@ -11,8 +11,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// clusterAddress returns the host and port at which other nodes reach this node. Without a configured host, the host is the local address of a
-// connection to cluster.join.
+// clusterAddress returns the host and port at which other nodes reach this node. Without a
+// configured host, the host is the local address of a connection to cluster.join.
 func (b *Broker) clusterAddress(ctx context.Context) (string, error) {
 	host, port := b.cfg.ClusterAdvertised()
 	if port == 0 {
@@ -41,8 +41,9 @@ func (b *Broker) clusterAddress(ctx context.Context) (string, error) {
 	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
 }
 
-// endpoints returns the advertised addresses. A single node leaves the host empty, so that clients get the host that they dialled. In a
-// cluster, other nodes advertise the address too, so the address must be complete.
+// endpoints returns the advertised addresses. A single node leaves the host empty, so that clients
+// get the host that they dialled. In a cluster, other nodes advertise the address too, so the
+// address must be complete.
 func (b *Broker) endpoints() []metadata.Endpoint {
 	var list []metadata.Endpoint
 	for i, l := range b.cfg.Kafka {
@@ -58,7 +59,8 @@ func (b *Broker) endpoints() []metadata.Endpoint {
 	return list
 }
 
-// clientHost returns the host of a listener, or the host of the cluster address if the listener binds all interfaces.
+// clientHost returns the host of a listener, or the host of the cluster address if the listener
+// binds all interfaces.
 func (b *Broker) clientHost(addr net.Addr) string {
 	host, _, err := config.SplitHostPort(addr.String())
 	if err == nil && host != "" && !net.ParseIP(host).IsUnspecified() {
@@ -71,7 +73,8 @@ func (b *Broker) clientHost(addr net.Addr) string {
 // advertisedWait is the timeout of a connection to an advertised address.
 const advertisedWait = 3 * time.Second
 
-// checkAdvertised connects to the configured advertised addresses and warns about addresses that this node cannot reach: clients probably cannot reach them either, and would only time out.
+// checkAdvertised connects to the configured advertised addresses and warns about addresses that
+// this node cannot reach: clients probably cannot reach them either, and would only time out.
 func (b *Broker) checkAdvertised() {
 	for i, l := range b.cfg.Kafka {
 		host, port := b.cfg.Advertised(i)

@@ -7,7 +7,8 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// compareLevel is the first cluster level at which leaders compare their replicas with the replicas on other brokers.
+// compareLevel is the first cluster level at which leaders compare their replicas with the replicas
+// on other brokers.
 const compareLevel = 2
 
 // compareReplica sends a request about the comparison of replicas to another broker.

@@ -14,10 +14,12 @@ import (
 	"chronik/internal/remote/standby"
 )
 
-// commitVersion is the version of the OffsetCommit messages between nodes, and so part of the peer protocol.
+// commitVersion is the version of the OffsetCommit messages between nodes, and so part of the peer
+// protocol.
 const commitVersion = 9
 
-// startBackups saves the metadata and the state of this node in the bucket, if a bucket is configured.
+// startBackups saves the metadata and the state of this node in the bucket, if a bucket is
+// configured.
 func (b *Broker) startBackups() {
 	if b.peers != nil {
 		b.peers.Handle(peer.CommitOffsets, func(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
@@ -112,7 +114,8 @@ func (b *Broker) commitRestored(ctx context.Context, g backup.Group) error {
 	return err
 }
 
-// commitHere commits the offsets of a group that this node coordinates, but skips partitions that already have a committed offset: if a restore is repeated, the existing offsets are newer.
+// commitHere commits the offsets of a group that this node coordinates, but skips partitions that
+// already have a committed offset: if a restore is repeated, the existing offsets are newer.
 func (b *Broker) commitHere(ctx context.Context, req *kmsg.OffsetCommitRequest) error {
 	if err := b.controller.Barrier(ctx); err != nil { // the topics may be new
 		return err

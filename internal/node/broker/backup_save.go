@@ -64,7 +64,8 @@ func (b *Broker) answerSaveReport(ctx context.Context, _ peer.Identity, _ []byte
 	return nil, b.backups.SaveReport(ctx)
 }
 
-// saveFlushed saves the metadata that name the objects of a flush, and the nodes' reports, which a restore also needs.
+// saveFlushed saves the metadata that name the objects of a flush, and the nodes' reports, which a
+// restore also needs.
 func (b *Broker) saveFlushed(ctx context.Context) error {
 	if err := b.saveMetadata(ctx); err != nil {
 		return kafka.ErrKafkaStorageError.With("the records are uploaded, but the backup that names them is not: %v", err)

@@ -61,7 +61,8 @@ func TestStartOnFullDisk(t *testing.T) {
 	n.stop(t)
 }
 
-// A node does not create a data directory below an unused mount point, but it uses existing data there.
+// A node does not create a data directory below an unused mount point, but it uses existing data
+// there.
 func TestDiskNotMounted(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem(0)

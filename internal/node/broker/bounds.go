@@ -12,7 +12,8 @@ import (
 	"chronik/internal/views/search"
 )
 
-// startBounds lets this node find the bounds of all partitions, and tell other nodes the bounds of its replicas.
+// startBounds lets this node find the bounds of all partitions, and tell other nodes the bounds of
+// its replicas.
 func (b *Broker) startBounds() {
 	o := bounds.Options{
 		Node: kafka.BrokerID(b.cfg.NodeID), Image: b.controller.Image, Clock: b.deps.Clock,
@@ -86,7 +87,9 @@ func (b *Broker) coordinatedTransactions(ctx context.Context, ids []kafka.TopicP
 	return named
 }
 
-// skippedOnOlder counts the offsets before the first record of each span by running a search, which leaders of older releases support. A group that has read everything therefore shows no lag, even during an upgrade.
+// skippedOnOlder counts the offsets before the first record of each span by running a search, which
+// leaders of older releases support. A group that has read everything therefore shows no lag, even
+// during an upgrade.
 func (b *Broker) skippedOnOlder(ctx context.Context, leader kafka.BrokerID, spans []bounds.Span) []int64 {
 	const spansMax, within = 1000, 300 * time.Millisecond
 	var parts []search.Part

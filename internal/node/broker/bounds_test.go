@@ -15,7 +15,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// A leader that starts without enough followers does not know its high watermark. Offsets of groups must not expire as if it had no records.
+// A leader that starts without enough followers does not know its high watermark. Offsets of groups
+// must not expire as if it had no records.
 func TestRecordsBeforeHighWatermarkIsKnown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -44,7 +45,8 @@ func TestRecordsBeforeHighWatermarkIsKnown(t *testing.T) {
 	}
 }
 
-// The coordinator of a group knows its lag, and which offsets still have a record, also in partitions of other nodes.
+// The coordinator of a group knows its lag, and which offsets still have a record, also in
+// partitions of other nodes.
 func TestGroupOfPartitionsOnOtherNodes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

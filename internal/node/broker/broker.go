@@ -51,28 +51,35 @@ type Deps struct {
 	Logger  *slog.Logger
 	Version string
 	Release string // the name of this release for other nodes; Version if empty
-	// Highest is the highest level that the node claims to support, so that simulations have older releases; 0 means compat.Newest.
+	// Highest is the highest level that the node claims to support, so that simulations have older
+	// releases; 0 means compat.Newest.
 	Highest compat.Level
 	// Listen opens listening sockets; nil means net.Listen.
 	Listen func(network, address string) (net.Listener, error)
-	// Dial connects to other nodes and checks advertised addresses; nil means net.Dialer.DialContext.
+	// Dial connects to other nodes and checks advertised addresses; nil means
+	// net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Bucket replaces the bucket that the configuration names; nil opens the configured bucket.
 	Bucket bucket.Bucket
-	// MirrorPoll is the longest time between two polls for changes of a followed cluster; 0 means the default of package standby.
+	// MirrorPoll is the longest time between two polls for changes of a followed cluster; 0 means
+	// the default of package standby.
 	MirrorPoll time.Duration
-	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user at a later start if there is no super user.
+	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user
+	// at a later start if there is no super user.
 	FirstUser *controller.FirstUser
-	// ResetFirstUser restores the password and all rights of FirstUser. It works only on a single node.
+	// ResetFirstUser restores the password and all rights of FirstUser. It works only on a single
+	// node.
 	ResetFirstUser bool
-	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and returns the limit; nil means no limit.
+	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and
+	// returns the limit; nil means no limit.
 	OpenFiles func(wanted int) (limit int, err error)
 	// RecoverySyncs is passed to store.Options.
 	RecoverySyncs int
-	// Unmounted returns the mount point at or above dir that /etc/fstab lists and that has nothing mounted, or ""; nil disables the check.
+	// Unmounted returns the mount point at or above dir that /etc/fstab lists and that has nothing
+	// mounted, or ""; nil disables the check.
 	Unmounted func(dir string) string
-	// Fatal is called once, with the error that prevents the node from making data durable. Nothing is acknowledged after the call, and the
-	// process must exit.
+	// Fatal is called once, with the error that prevents the node from making data durable. Nothing
+	// is acknowledged after the call, and the process must exit.
 	Fatal func(error)
 }
 
@@ -177,7 +184,8 @@ func (b *Broker) Start(ctx context.Context) error {
 	return nil
 }
 
-// openListeners is the first step: a port in use is the most likely mistake, and so is reported before any data is touched.
+// openListeners is the first step: a port in use is the most likely mistake, and so is reported
+// before any data is touched.
 func (b *Broker) openListeners(ctx context.Context) (err error) {
 	if err := b.checkProtection(); err != nil {
 		return err
@@ -240,13 +248,15 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 		b.admin.Attach(httpapi.Components{NodeID: kafka.BrokerID(b.cfg.NodeID), Metadata: b.controller})
 	}
 	b.handlers.Store = b.clientStore()
-	// The other nodes replicate metadata only to registered brokers: this broker may be new, or may have been removed while it was stopped.
+	// The other nodes replicate metadata only to registered brokers: this broker may be new, or may
+	// have been removed while it was stopped.
 	if b.peers != nil {
 		if err := b.register(ctx); err != nil {
 			return err
 		}
 	}
-	// Until the log is replayed, the image comes from the last snapshot, which may lack later configuration changes.
+	// Until the log is replayed, the image comes from the last snapshot, which may lack later
+	// configuration changes.
 	if err := b.controller.Barrier(ctx); err != nil {
 		return fmt.Errorf("replay the metadata: %w", err)
 	}
@@ -299,7 +309,8 @@ func (b *Broker) controllerOptions() controller.Options {
 	return o
 }
 
-// voterLost returns how long a voter may be down before another broker gets its vote: as long as its replicas stay.
+// voterLost returns how long a voter may be down before another broker gets its vote: as long as
+// its replicas stay.
 func (b *Broker) voterLost() time.Duration {
 	c := b.live.Load()
 	if !c.Rebalance {
@@ -388,7 +399,8 @@ func (b *Broker) serve(context.Context) error {
 	return nil
 }
 
-// followConfig applies changes of the dynamic broker configuration, which clients may send to any node.
+// followConfig applies changes of the dynamic broker configuration, which clients may send to any
+// node.
 func (b *Broker) followConfig(cursor *metadata.Cursor) {
 	defer cursor.Close()
 	for {
@@ -451,8 +463,9 @@ func (b *Broker) topicName(id [16]byte) string {
 	return kafka.TopicID(id).Hex()
 }
 
-// Serves returns the addresses that the node listens on, with the prefix tls://, sasl:// or sasl+tls:// if clients need the prefix. httpAddr is empty if HTTP is off,
-// and has the prefix https:// with TLS.
+// Serves returns the addresses that the node listens on, with the prefix tls://, sasl:// or
+// sasl+tls:// if clients need the prefix. httpAddr is empty if HTTP is off, and has the prefix
+// https:// with TLS.
 func (b *Broker) Serves() (kafkaAddrs []string, httpAddr string) {
 	for i, addr := range b.server.Addrs() {
 		kafkaAddrs = append(kafkaAddrs, b.cfg.Kafka[i].Scheme()+addr.String())

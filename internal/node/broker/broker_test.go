@@ -104,7 +104,8 @@ func (n *testNode) stop(t *testing.T) {
 	}
 }
 
-// client returns a client that does not compress, because how much segments contain would depend on the sizes of its batches.
+// client returns a client that does not compress, because how much segments contain would depend on
+// the sizes of its batches.
 func (n *testNode) client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	addrs, _ := n.Serves()

@@ -28,7 +28,9 @@ type bucketState struct {
 	shared  bool                           // a majority of the voters use this node's bucket
 }
 
-// admitBucket refuses to start a node whose bucket is not the cluster's bucket. It runs before the replicas start. The replicas keep their local copies of uploaded records until the bucket is proven to be the right one.
+// admitBucket refuses to start a node whose bucket is not the cluster's bucket. It runs before the
+// replicas start. The replicas keep their local copies of uploaded records until the bucket is
+// proven to be the right one.
 func (b *Broker) admitBucket(ctx context.Context) error {
 	b.store.HoldTiered(true)
 	b.replicas.HoldTiered(true)
@@ -60,7 +62,8 @@ func (b *Broker) admitBucket(ctx context.Context) error {
 	return nil
 }
 
-// watchOwner checks who owns the bucket before clients connect, so that a copy of a cluster refuses the clients' records from the start.
+// watchOwner checks who owns the bucket before clients connect, so that a copy of a cluster refuses
+// the clients' records from the start.
 func (b *Broker) watchOwner() {
 	b.bucketState.backups.Store(b.backups)
 	b.handlers.ClaimBucket = b.backups.Claim
@@ -139,7 +142,8 @@ func (b *Broker) BucketProblems() []string {
 	return problems
 }
 
-// LocalStart returns the first offset of a partition on this node's disk; 0 without a replica. LocalStart must not be called before Start has returned.
+// LocalStart returns the first offset of a partition on this node's disk; 0 without a replica.
+// LocalStart must not be called before Start has returned.
 func (b *Broker) LocalStart(id kafka.TopicPartition) kafka.Offset {
 	p, err := b.replicas.Partition(id)
 	if err != nil {

@@ -15,8 +15,9 @@ const (
 // errNoQuorum ends a handover: leaders cannot be elected without a majority of the voters.
 var errNoQuorum = errors.New("a majority of the voters has stopped")
 
-// Close stops the node in the reverse order of its start. It responds to the requests in progress, and writes a checkpoint, so that the
-// next start has nothing to replay. The error says what did not finish before ctx ended; acknowledged records are durable nevertheless.
+// Close stops the node in the reverse order of its start. It responds to the requests in progress,
+// and writes a checkpoint, so that the next start has nothing to replay. The error says what did
+// not finish before ctx ended; acknowledged records are durable nevertheless.
 func (b *Broker) Close(ctx context.Context) error {
 	saves := b.backups != nil && b.Ready() == nil
 	b.setState("the node is stopping")
@@ -103,8 +104,8 @@ func (b *Broker) handOver(ctx context.Context) {
 	}
 }
 
-// watchQuorum cancels a handover once a majority of the voters has stopped. A voter counts as stopped if it announced its stop or refuses connections,
-// not if it is merely disconnected.
+// watchQuorum cancels a handover once a majority of the voters has stopped. A voter counts as
+// stopped if it announced its stop or refuses connections, not if it is merely disconnected.
 func (b *Broker) watchQuorum() {
 	cancel := b.cancelHandOver.Load()
 	if cancel == nil {

@@ -16,7 +16,8 @@ import (
 	"chronik/internal/cluster/replication"
 )
 
-// joinCluster forms a cluster with the other voters or joins an existing one. A node without a cluster listener runs alone.
+// joinCluster forms a cluster with the other voters or joins an existing one. A node without a
+// cluster listener runs alone.
 func (b *Broker) joinCluster(ctx context.Context) error {
 	if err := b.openPeers(ctx); err != nil || b.peers == nil {
 		return err
@@ -43,7 +44,8 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	return nil
 }
 
-// openCluster opens the listener for other nodes, at the same time as the listeners for clients; see openListeners.
+// openCluster opens the listener for other nodes, at the same time as the listeners for clients;
+// see openListeners.
 func (b *Broker) openCluster() (err error) {
 	addr := b.cfg.ClusterAddr()
 	if addr == "" {
@@ -88,7 +90,8 @@ func (b *Broker) certificates() []*certs.Source {
 	return list
 }
 
-// openPeers creates b.peers. The peer node accepts and opens connections only after its Start, so that handlers can be registered first.
+// openPeers creates b.peers. The peer node accepts and opens connections only after its Start, so
+// that handlers can be registered first.
 func (b *Broker) openPeers(ctx context.Context) (err error) {
 	if b.clusterListener == nil {
 		return nil
@@ -109,7 +112,8 @@ func (b *Broker) openPeers(ctx context.Context) (err error) {
 	return err
 }
 
-// register registers the broker under a new broker epoch. Partitions that an earlier process of this node led get a new leader epoch.
+// register registers the broker under a new broker epoch. Partitions that an earlier process of
+// this node led get a new leader epoch.
 func (b *Broker) register(ctx context.Context) error {
 	cmd := metadata.RegisterBroker{
 		ID: kafka.BrokerID(b.cfg.NodeID), Incarnation: b.incarnation, Directory: b.store.Identity().Directory, Rack: b.cfg.Rack,
@@ -144,7 +148,8 @@ func (b *Broker) ready(ctx context.Context) error {
 	return nil
 }
 
-// syncAge returns the age of the oldest fdatasync in progress on the write-ahead logs of data and metadata.
+// syncAge returns the age of the oldest fdatasync in progress on the write-ahead logs of data and
+// metadata.
 func (b *Broker) syncAge() time.Duration { return max(b.store.SyncAge(), b.controller.SyncAge()) }
 
 // damaged returns the partitions whose local replica is known to be corrupt.
@@ -162,17 +167,21 @@ func (b *Broker) damageChanged() {
 	}
 }
 
-// leaseValid reports whether this node may serve reads and acks=1 as a leader. A single node always may.
+// leaseValid reports whether this node may serve reads and acks=1 as a leader. A single node always
+// may.
 func (b *Broker) leaseValid() bool { return b.agent == nil || b.agent.LeaseValid() }
 
 const (
-	// silentAfter is the time without a message after which a connected broker counts as failed: three pings.
+	// silentAfter is the time without a message after which a connected broker counts as failed:
+	// three pings.
 	silentAfter = 750 * time.Millisecond
-	// electionTime is the longest time that the election of a controller takes. After the lease and an election, the controller has fenced a failed broker.
+	// electionTime is the longest time that the election of a controller takes. After the lease and
+	// an election, the controller has fenced a failed broker.
 	electionTime = 2 * time.Second
 )
 
-// connectionLost reports whether a broker has recently disconnected or become silent, which this node notices before the controller fences the broker.
+// connectionLost reports whether a broker has recently disconnected or become silent, which this
+// node notices before the controller fences the broker.
 func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	if b.peers == nil {
 		return false

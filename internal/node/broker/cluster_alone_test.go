@@ -13,8 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// Without a quorum, the remaining node responds to every request in bounded time: with a result, or with a retriable error, but never with
-// one that denies the existence of a topic or group.
+// Without a quorum, the remaining node responds to every request in bounded time: with a result, or
+// with a retriable error, but never with one that denies the existence of a topic or group.
 func TestClusterWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "offsets.topic.num.partitions=3")
@@ -110,7 +110,8 @@ func TestClusterWithoutQuorum(t *testing.T) {
 	produceAll(t, c.client(), "events", 10, 20)
 }
 
-// The last node to stop does not wait for a handover, even if its process has never been connected to one of the stopped nodes.
+// The last node to stop does not wait for a handover, even if its process has never been connected
+// to one of the stopped nodes.
 func TestClusterLastNodeStopsAtOnce(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

@@ -108,7 +108,8 @@ func TestClusterTopicIsVisibleEverywhere(t *testing.T) {
 	t.Logf("longest time from creation to the first acknowledged record: %v", slowest)
 }
 
-// All nodes name the same coordinator, committed offsets survive its stop, and producer IDs are unique.
+// All nodes name the same coordinator, committed offsets survive its stop, and producer IDs are
+// unique.
 func TestClusterGroupsAndProducerIDs(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "offsets.topic.num.partitions=6")

@@ -13,8 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// After two nodes have joined a single node, __consumer_offsets has three replicas, and any node may stop. A group commits offsets all the
-// time.
+// After two nodes have joined a single node, __consumer_offsets has three replicas, and any node
+// may stop. A group commits offsets all the time.
 func TestClusterGrownFromOneNode(t *testing.T) {
 	t.Parallel()
 	cluster, addrs := freePorts(t, 3), freePorts(t, 3)

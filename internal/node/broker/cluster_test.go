@@ -20,7 +20,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// testCluster is a cluster in this process. The nodes connect over the loopback interface and have in-memory file systems.
+// testCluster is a cluster in this process. The nodes connect over the loopback interface and have
+// in-memory file systems.
 type testCluster struct {
 	t      *testing.T
 	nodes  []*testNode // nil while stopped
@@ -117,7 +118,8 @@ func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// awaitReady waits until all nodes know that all others are ready, so that clients can ask any of them for any other.
+// awaitReady waits until all nodes know that all others are ready, so that clients can ask any of
+// them for any other.
 func (c *testCluster) awaitReady() {
 	c.t.Helper()
 	testkit.Eventually(c.t, "all nodes know that all others are ready", func() bool {

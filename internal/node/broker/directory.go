@@ -22,8 +22,8 @@ const (
 func (b *Broker) metadataDir() string { return path.Join(b.cfg.DataDir, metadataDirName) }
 func (b *Broker) pidFile() string     { return path.Join(b.cfg.DataDir, pidName) }
 
-// checkMounted returns an error if the data directory would be created below the mount point of a disk that is not mounted: the node would
-// start without its data.
+// checkMounted returns an error if the data directory would be created below the mount point of a
+// disk that is not mounted: the node would start without its data.
 func (b *Broker) checkMounted() error {
 	_, err := b.deps.FS.Stat(path.Join(b.cfg.DataDir, store.IdentityName))
 	b.newData = errors.Is(err, fs.ErrNotExist)
@@ -45,8 +45,8 @@ func (b *Broker) checkMounted() error {
 // NewData reports whether Start created the data directory or found it empty.
 func (b *Broker) NewData() bool { return b.newData }
 
-// writePid writes the process file, for scripts. The directory is protected by a lock instead, so that a node on a full disk starts without
-// this file.
+// writePid writes the process file, for scripts. The directory is protected by a lock instead, so
+// that a node on a full disk starts without this file.
 func (b *Broker) writePid() {
 	b.removePid()
 	f, err := b.deps.FS.Create(b.pidFile())

@@ -10,7 +10,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// resetFirstUser gives the first user its password and all rights if the cluster was formed without a super user and still has none, or if Deps.ResetFirstUser is set. It runs before the node serves clients, and only on a single node.
+// resetFirstUser gives the first user its password and all rights if the cluster was formed without
+// a super user and still has none, or if Deps.ResetFirstUser is set. It runs before the node serves
+// clients, and only on a single node.
 func (b *Broker) resetFirstUser(ctx context.Context) error {
 	first := b.deps.FirstUser
 	who := b.controller.Image().ACLs().SuperUsers()

@@ -15,8 +15,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestGroupReadsAddedPartitions checks that a group with auto.offset.reset=latest gets every record of added partitions, whether they are
-// added while the group has members or not.
+// TestGroupReadsAddedPartitions checks that a group with auto.offset.reset=latest gets every record
+// of added partitions, whether they are added while the group has members or not.
 func TestGroupReadsAddedPartitions(t *testing.T) {
 	t.Parallel()
 	for name, protocol := range map[string]kgo.Opt{"classic": kgo.Balancers(kgo.CooperativeStickyBalancer()), "consumer": kgo.ServerSideBalancer()} {
@@ -76,7 +76,8 @@ func produceTo(t *testing.T, n *testNode, topic string, partition int32, records
 	}
 }
 
-// TestGroupLagOfDeletedRecords checks that deleted records do not count as lag, in /v1 and in the metrics.
+// TestGroupLagOfDeletedRecords checks that deleted records do not count as lag, in /v1 and in the
+// metrics.
 func TestGroupLagOfDeletedRecords(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, load(t, t.TempDir()), vfs.OS{})

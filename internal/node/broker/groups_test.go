@@ -92,7 +92,8 @@ func stableWith(t *testing.T, adm *kadm.Client, members int) func() bool {
 	}
 }
 
-// Members join and leave, and all records are consumed. After a restart of the node, the group continues at its committed offsets.
+// Members join and leave, and all records are consumed. After a restart of the node, the group
+// continues at its committed offsets.
 func TestGroupRebalancesAndRestart(t *testing.T) {
 	t.Parallel()
 	for name, balancer := range map[string]kgo.GroupBalancer{"cooperative": kgo.CooperativeStickyBalancer(), "eager": kgo.RangeBalancer()} {
@@ -157,7 +158,8 @@ func committedTotal(t *testing.T, n *testNode) (total int64) {
 	return total
 }
 
-// A member continues in the same generation after a restart of the node, because groups are stored in the log.
+// A member continues in the same generation after a restart of the node, because groups are stored
+// in the log.
 func TestMemberSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	addr := freeAddress(t)
@@ -296,7 +298,8 @@ func TestGroupAdministration(t *testing.T) {
 	}
 }
 
-// A connection that is closed while its JoinGroup waits leaves neither a goroutine (see TestMain) nor a permanent member.
+// A connection that is closed while its JoinGroup waits leaves neither a goroutine (see TestMain)
+// nor a permanent member.
 func TestJoinGroupOfClosedConnection(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, load(t, t.TempDir(), "offsets.topic.num.partitions=1", "group.min.session.timeout.ms=100", "group.initial.rebalance.delay.ms=0"), vfs.OS{})

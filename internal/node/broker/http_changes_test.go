@@ -32,7 +32,8 @@ func tokenFile(t *testing.T) string {
 	return file
 }
 
-// httpRequest sends a request with the token of alice. headers replace or, if empty, remove the usual ones.
+// httpRequest sends a request with the token of alice. headers replace or, if empty, remove the
+// usual ones.
 func (n *testNode) httpRequest(t *testing.T, request, body string, headers ...string) (status int, text string) {
 	t.Helper()
 	_, addr := n.Serves()
@@ -81,7 +82,8 @@ func (n *testNode) change(t *testing.T, request, body string) (v httpapi.ResultV
 	return v
 }
 
-// wantRefused sends "METHOD PATH [BODY]" requests that must change nothing. The values are the status, code and field of the response.
+// wantRefused sends "METHOD PATH [BODY]" requests that must change nothing. The values are the
+// status, code and field of the response.
 func (n *testNode) wantRefused(t *testing.T, requests map[string]string, headers ...string) {
 	t.Helper()
 	before := n.Image().Offset()
@@ -364,7 +366,8 @@ func TestHTTPSAndClientCertificates(t *testing.T) {
 	}
 }
 
-// With access control, the owner of a token needs the same rights as over Kafka, also for a dry run.
+// With access control, the owner of a token needs the same rights as over Kafka, also for a dry
+// run.
 func TestHTTPChangesNeedRights(t *testing.T) {
 	t.Parallel()
 	file := tokenFile(t)

@@ -24,7 +24,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// httpDocument is the OpenAPI document that nodes serve, and the operations that requests of the tests have used with success.
+// httpDocument is the OpenAPI document that nodes serve, and the operations that requests of the
+// tests have used with success.
 type httpDocument struct {
 	*openapi3.T
 	router routers.Router
@@ -32,7 +33,8 @@ type httpDocument struct {
 	used   map[string]bool
 }
 
-// documentOf loads the document of a node. Fields that it does not describe are errors, although clients must accept them.
+// documentOf loads the document of a node. Fields that it does not describe are errors, although
+// clients must accept them.
 func documentOf(t *testing.T, n *testNode) *httpDocument {
 	t.Helper()
 	_, text := n.get(t, "/v1/openapi.json")
@@ -55,7 +57,8 @@ func documentOf(t *testing.T, n *testNode) *httpDocument {
 	return &httpDocument{T: doc, router: router, used: map[string]bool{}}
 }
 
-// check validates a request and its response. The requests that a test expects to fail may be invalid.
+// check validates a request and its response. The requests that a test expects to fail may be
+// invalid.
 func (d *httpDocument) check(t *testing.T, req *http.Request, body string, resp *http.Response, answer []byte) {
 	t.Helper()
 	route, params, err := d.router.FindRoute(req)
@@ -122,7 +125,8 @@ func (d *httpDocument) events(t *testing.T, n *testNode, path, schema, last stri
 	return nil, nil
 }
 
-// TestHTTPDocument validates a successful response of each operation, and errors, against the document.
+// TestHTTPDocument validates a successful response of each operation, and errors, against the
+// document.
 func TestHTTPDocument(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "http.admin.tokens="+tokenFile(t), "rebalance.delay.ms=0", "offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1",

@@ -29,7 +29,8 @@ func TestHTTPChangesWithCordonedNode(t *testing.T) {
 	})
 }
 
-// TestResizeRestsOnItsPlan: a change of the number of replicas does not undo a move that came between its plan and its start.
+// TestResizeRestsOnItsPlan: a change of the number of replicas does not undo a move that came
+// between its plan and its start.
 func TestResizeRestsOnItsPlan(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "http.admin.tokens="+tokenFile(t), "rebalance.enable=false")

@@ -66,8 +66,8 @@ func descriptors(t *testing.T) int {
 	return len(entries)
 }
 
-// Invalid input on any port does not affect other clients. After the connections are closed, no goroutine, file descriptor or memory
-// reservation is left.
+// Invalid input on any port does not affect other clients. After the connections are closed, no
+// goroutine, file descriptor or memory reservation is left.
 func TestInvalidInputOnAllPorts(t *testing.T) {
 	c := newCluster(t, 3)
 	n := c.nodes[0]

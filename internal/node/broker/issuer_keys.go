@@ -86,7 +86,8 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// authorities returns the certificate authorities for the issuer's server; nil means the system's authorities. The file is read on every call, so that it can be replaced.
+// authorities returns the certificate authorities for the issuer's server; nil means the system's
+// authorities. The file is read on every call, so that it can be replaced.
 func (k issuerKeys) authorities() (*x509.CertPool, error) {
 	if k.CA == "" {
 		return nil, nil

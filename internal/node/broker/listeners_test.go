@@ -15,7 +15,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// A user that was created at one node can log in at all of them, and gets the addresses of the listener with the same name.
+// A user that was created at one node can log in at all of them, and gets the addresses of the
+// listener with the same name.
 func TestNamedListenersOfACluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "kafka=127.0.0.1:0,OUTSIDE=sasl://127.0.0.1:0")

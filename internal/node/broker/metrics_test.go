@@ -21,7 +21,8 @@ var update = flag.Bool("update", false, "write the files in testdata")
 // labelNames matches the labels of a sample; the first group is the name.
 var labelNames = regexp.MustCompile(`([a-z_]+)="(?:[^"\\]|\\.)*"`)
 
-// TestMetricNames compares the names, types and labels of all metrics with testdata: dashboards and alerts rely on them.
+// TestMetricNames compares the names, types and labels of all metrics with testdata: dashboards and
+// alerts rely on them.
 func TestMetricNames(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

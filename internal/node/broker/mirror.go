@@ -52,12 +52,14 @@ func (b *Broker) startMirror() {
 // Region returns how this cluster follows another one.
 func (b *Broker) Region(ctx context.Context) (*standby.Status, error) { return b.mirror.Status(ctx) }
 
-// keepsUser reports whether a user is a super user of this cluster. A super user keeps its password while this cluster follows another one.
+// keepsUser reports whether a user is a super user of this cluster. A super user keeps its password
+// while this cluster follows another one.
 func (b *Broker) keepsUser(name string) bool {
 	return slices.Contains(b.cfg.Access.SuperUsers, "User:"+name) || slices.Contains(b.controller.Image().ACLs().SuperUsers(), "User:"+name)
 }
 
-// followOffsets takes a group's offsets from the followed cluster and commits them at the group's coordinator in this cluster.
+// followOffsets takes a group's offsets from the followed cluster and commits them at the group's
+// coordinator in this cluster.
 func (b *Broker) followOffsets(ctx context.Context, g backup.Group) error {
 	coordinator, err := b.groups.Coordinator(ctx, string(g.ID))
 	switch {
@@ -75,10 +77,13 @@ func (b *Broker) followOffsets(ctx context.Context, g backup.Group) error {
 	return err
 }
 
-// renewAfter is the age at which a followed offset is committed again, so that the offset does not expire in this cluster while the group has members in the followed cluster.
+// renewAfter is the age at which a followed offset is committed again, so that the offset does not
+// expire in this cluster while the group has members in the followed cluster.
 const renewAfter = 12 * time.Hour
 
-// followHere commits offsets of a group that this node coordinates. The later of two commits wins, whichever cluster it was made in. While the group has members in this cluster, the members' commits win.
+// followHere commits offsets of a group that this node coordinates. The later of two commits wins,
+// whichever cluster it was made in. While the group has members in this cluster, the members'
+// commits win.
 func (b *Broker) followHere(ctx context.Context, g backup.Group) error {
 	if err := b.controller.Barrier(ctx); err != nil { // the topics may be new
 		return err

@@ -50,7 +50,8 @@ func (r *regions) publish(cluster string, node kafka.BrokerID, millis int64, at 
 	}
 }
 
-// state reports whether the first partition in the second cluster has an end, and differs from that of the first one.
+// state reports whether the first partition in the second cluster has an end, and differs from that
+// of the first one.
 func (r *regions) state(end kafka.Offset, differs bool) func() bool {
 	return func() bool {
 		status, err := r.b.mirror.Status(r.ctx)
@@ -58,7 +59,8 @@ func (r *regions) state(end kafka.Offset, differs bool) func() bool {
 	}
 }
 
-// The followed cluster loses records that the second one has, and writes others at their offsets. The partition stops, until an operator decides to continue without them.
+// The followed cluster loses records that the second one has, and writes others at their offsets.
+// The partition stops, until an operator decides to continue without them.
 func TestDiscard(t *testing.T) {
 	t.Parallel()
 	for _, anew := range [][]string{{"3"}, {"3", "4"}, {"3", "4", "5"}} { // in place of two lost records
@@ -106,7 +108,8 @@ func testDiscard(t *testing.T, anew []string) {
 	r.a = startNode(t, r.a.cfg, vfs.OS{})
 }
 
-// The records that the followed cluster has written in place of lost ones are in the tier, and their packs are deleted. That of the lost leader still exists.
+// The records that the followed cluster has written in place of lost ones are in the tier, and
+// their packs are deleted. That of the lost leader still exists.
 func TestDifferenceInTier(t *testing.T) {
 	t.Parallel()
 	r := newRegions(t)

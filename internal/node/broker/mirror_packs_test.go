@@ -25,7 +25,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// writer writes numbered values to the partitions of a topic until it is stopped, and notes what was acknowledged.
+// writer writes numbered values to the partitions of a topic until it is stopped, and notes what
+// was acknowledged.
 type writer struct {
 	mu      sync.Mutex
 	ends    map[int32]int64
@@ -66,8 +67,9 @@ func (w *writer) acked() map[int32]int64 {
 	return ends
 }
 
-// A cluster follows the packs of another one through restarts of both, uploads and deletions. After its promotion it has all records that were acknowledged before the lag
-// that it showed, and the other cluster accepts no more.
+// A cluster follows the packs of another one through restarts of both, uploads and deletions. After
+// its promotion it has all records that were acknowledged before the lag that it showed, and the
+// other cluster accepts no more.
 func TestFollowPacks(t *testing.T) {
 	t.Parallel()
 	for seed := range testkit.Seeds(t, 2, 1) {
@@ -146,7 +148,8 @@ func followPacks(t *testing.T, seed uint64) {
 	}
 }
 
-// Records that were deleted after the last backup do not return with a promotion, whether they are in the tier or follow it.
+// Records that were deleted after the last backup do not return with a promotion, whether they are
+// in the tier or follow it.
 func TestPromotionKeepsDeletions(t *testing.T) {
 	t.Parallel()
 	r := newRegions(t, "region.publish.interval.ms=1000")
@@ -192,7 +195,8 @@ func TestPromotionKeepsDeletions(t *testing.T) {
 	}
 }
 
-// A damaged pack stops neither the second cluster nor its promotion: it continues with the older ones, and names it in the result.
+// A damaged pack stops neither the second cluster nor its promotion: it continues with the older
+// ones, and names it in the result.
 func TestDamagedPack(t *testing.T) {
 	t.Parallel()
 	r := newRegions(t, "region.publish.interval.ms=1000")

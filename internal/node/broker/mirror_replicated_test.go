@@ -21,7 +21,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// replicate copies a directory bucket as a store would, optionally without segment objects. It deletes nothing.
+// replicate copies a directory bucket as a store would, optionally without segment objects. It
+// deletes nothing.
 func replicate(t *testing.T, from, to string, segments bool) {
 	t.Helper()
 	err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
@@ -51,7 +52,8 @@ func (r *regions) reportedEnd(n *testNode) kafka.Offset {
 	return l.End
 }
 
-// In a replicated bucket, a backup may arrive before the objects that it names. They count once they are there; a promotion reports the others as lost.
+// In a replicated bucket, a backup may arrive before the objects that it names. They count once
+// they are there; a promotion reports the others as lost.
 func TestBackupArrivesBeforeObjects(t *testing.T) {
 	t.Parallel()
 	first, second := t.TempDir(), t.TempDir()
@@ -73,7 +75,8 @@ func TestBackupArrivesBeforeObjects(t *testing.T) {
 		offset := r.a.Image().Offset()
 		testkit.Eventually(t, "a backup", func() bool { return r.a.backups.Saved() >= offset })
 	}
-	// upload returns once the second cluster has a backup with more records, but not their objects. The topic after them shows that.
+	// upload returns once the second cluster has a backup with more records, but not their objects.
+	// The topic after them shows that.
 	upload := func(from, to int) {
 		t.Helper()
 		r.produce(client, "orders", 0, from, to)

@@ -20,7 +20,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// regions are two clusters of one node each that use the same bucket. The second one follows the first.
+// regions are two clusters of one node each that use the same bucket. The second one follows the
+// first.
 type regions struct {
 	t          *testing.T
 	ctx        context.Context
@@ -84,7 +85,8 @@ func (r *regions) produce(client *kgo.Client, topic string, partition int32, fro
 	}
 }
 
-// uploaded reports whether the tier ends in the first cluster's active segment, so that nothing else will be uploaded.
+// uploaded reports whether the tier ends in the first cluster's active segment, so that nothing
+// else will be uploaded.
 func (r *regions) uploaded(topic string, partition int32, end int64) bool {
 	r.t.Helper()
 	p, err := r.a.replicas.Partition(r.a.Image().Topic(topic).TopicPartition(partition))
@@ -127,7 +129,8 @@ func tiered() map[string]*string {
 	return map[string]*string{"remote.storage.enable": new("true"), "segment.bytes": new("1048576"), "retention.ms": new("-1")}
 }
 
-// A cluster that follows another one has its topics and what is in the bucket, changes with it, refuses writes, and continues after its promotion.
+// A cluster that follows another one has its topics and what is in the bucket, changes with it,
+// refuses writes, and continues after its promotion.
 func TestFollowTier(t *testing.T) {
 	t.Parallel()
 	r := newRegions(t)

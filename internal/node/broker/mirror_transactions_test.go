@@ -17,8 +17,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// The last pack of a cluster has the marker of a committed transaction in one partition, but not in the other one, and the records of a transaction that was never decided. The cluster that
-// replaces it commits the first one in both partitions, and aborts the second one.
+// The last pack of a cluster has the marker of a committed transaction in one partition, but not in
+// the other one, and the records of a transaction that was never decided. The cluster that replaces
+// it commits the first one in both partitions, and aborts the second one.
 func TestPromotionEndsTransactions(t *testing.T) {
 	t.Parallel()
 	r := newRegions(t)
@@ -62,7 +63,8 @@ func TestPromotionEndsTransactions(t *testing.T) {
 	r.follow()
 	testkit.Eventually(t, "the topic in the second cluster", func() bool { return r.b.Image().Topic("pairs") != nil })
 
-	// Partition 0 without the open transaction's record, partition 1 without the last marker: so its log ends with a record of transaction 2.
+	// Partition 0 without the open transaction's record, partition 1 without the last marker: so
+	// its log ends with a record of transaction 2.
 	var w format.PackWriter
 	var claims []format.PackEnd
 	for p, end := range []kafka.Offset{5, 3} {
@@ -128,7 +130,8 @@ func offsetsOf(l kadm.ListedOffsets) string {
 	return fmt.Sprint(first.Offset, second.Offset)
 }
 
-// The last pack has a transaction without its marker, which is only in the tier. The cluster that replaces the other one continues at the end of the tier, and does not abort the transaction.
+// The last pack has a transaction without its marker, which is only in the tier. The cluster that
+// replaces the other one continues at the end of the tier, and does not abort the transaction.
 func TestPromotionContinuesAfterTier(t *testing.T) {
 	t.Parallel()
 	r := newRegions(t)

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/node/listener"
 )
 
-// openFiles divides the process's limit of open files, so that client connections never take descriptors that the node itself needs.
+// openFiles divides the process's limit of open files, so that client connections never take
+// descriptors that the node itself needs.
 type openFiles struct {
 	limit   int
 	store   int // segments and indexes
@@ -31,7 +32,8 @@ func openFilesWanted(c *config.Config) int {
 	return int(min(int64(c.OpenFilesMax)+int64(c.MaxConnections)+filesOfNode+2*peersMax+httpMax+filesToGrow, math.MaxInt32))
 }
 
-// shareFiles divides a limit of open files. Segments get files.open.max. If that would leave too few for clients, segments get as little as half of the files that the node itself does not need.
+// shareFiles divides a limit of open files. Segments get files.open.max. If that would leave too
+// few for clients, segments get as little as half of the files that the node itself does not need.
 func shareFiles(limit int, c *config.Config) (openFiles, error) {
 	if limit < filesMin {
 		return openFiles{}, fmt.Errorf("the limit of open files is %d, and a node needs at least %d: raise it (ulimit -n, or LimitNOFILE= in a systemd unit)", limit, filesMin)
@@ -43,7 +45,8 @@ func shareFiles(limit int, c *config.Config) (openFiles, error) {
 	return f, nil
 }
 
-// shareOpenFiles raises the limit of the process as far as needed and permitted, and divides the limit.
+// shareOpenFiles raises the limit of the process as far as needed and permitted, and divides the
+// limit.
 func (b *Broker) shareOpenFiles() (err error) {
 	limit := math.MaxInt32
 	if b.deps.OpenFiles != nil {

@@ -12,11 +12,14 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// ErrUnprotected fails a start that would leave a secured node or cluster unprotected because a setting is missing. The wrapping error names the settings that restore the protection and the settings that turn it off explicitly.
+// ErrUnprotected fails a start that would leave a secured node or cluster unprotected because a
+// setting is missing. The wrapping error names the settings that restore the protection and the
+// settings that turn it off explicitly.
 var ErrUnprotected = errors.New("see docs/operate/security.md")
 
 // protectionPrefix begins the names of empty files in the data directory, one for each protection
-// that the node last ran with. The metadata cannot replace these files, because many open clusters have users.
+// that the node last ran with. The metadata cannot replace these files, because many open clusters
+// have users.
 const protectionPrefix = "protected."
 
 // protection is a part of the configuration that must not get lost by omission.
@@ -62,7 +65,8 @@ func (b *Broker) checkProtection() error {
 	if len(errs) > 0 || !b.cfg.OmitsClusterTLS() || !b.restrictsClients() || loopback(b.cfg.ClusterAddr()) {
 		return errors.Join(errs...)
 	}
-	// Only a new node is refused. An existing member must start, or its cluster could not be upgraded and restarted; see warnClusterPort.
+	// Only a new node is refused. An existing member must start, or its cluster could not be
+	// upgraded and restarted; see warnClusterPort.
 	if _, err := b.deps.FS.Stat(path.Join(b.cfg.DataDir, store.IdentityName)); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("clients need authentication or rights, but %s; %w", b.openClusterPort(), ErrUnprotected)
 	}
@@ -100,8 +104,8 @@ func (b *Broker) recordProtection() {
 }
 
 // checkRules returns an error if the metadata show that the cluster has access control, and this
-// node's configuration does not mention access control. The check covers nodes that join, and directories of
-// releases that did not record their protection.
+// node's configuration does not mention access control. The check covers nodes that join, and
+// directories of releases that did not record their protection.
 func (b *Broker) checkRules() error {
 	rules := b.controller.Image().ACLs()
 	var has string

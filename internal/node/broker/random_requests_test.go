@@ -22,7 +22,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// randomRequests fills the fields of requests at random: with extremes, nulls, duplicates, and sometimes with names that exist.
+// randomRequests fills the fields of requests at random: with extremes, nulls, duplicates, and
+// sometimes with names that exist.
 type randomRequests struct {
 	*rand.Rand
 	topic [16]byte // the ID of an existing topic
@@ -106,8 +107,8 @@ func shortenWaits(r kmsg.Request) {
 	}
 }
 
-// Every API is called in all versions with random fields. The node must respond with a message that can be decoded, or close the connection,
-// and release the memory of the request.
+// Every API is called in all versions with random fields. The node must respond with a message that
+// can be decoded, or close the connection, and release the memory of the request.
 func TestRandomRequests(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, load(t, "/data", "partitions.max=500", "group.initial.rebalance.delay.ms=0"), vfs.NewMem(0))
@@ -174,7 +175,8 @@ func (c *rawClient) ask(r kmsg.Request) error {
 	return unknownErrors(reflect.ValueOf(resp).Elem())
 }
 
-// request sends a request and decodes the response; nil if there is none or the node closes the connection.
+// request sends a request and decodes the response; nil if there is none or the node closes the
+// connection.
 func (c *rawClient) request(r kmsg.Request) (kmsg.Response, error) {
 	if c.conn == nil {
 		conn, err := net.Dial("tcp", c.addr)
@@ -220,7 +222,8 @@ func (c *rawClient) request(r kmsg.Request) (kmsg.Response, error) {
 	return resp, nil
 }
 
-// unknownErrors returns an error if a response contains UNKNOWN_SERVER_ERROR, which marks an unhandled case.
+// unknownErrors returns an error if a response contains UNKNOWN_SERVER_ERROR, which marks an
+// unhandled case.
 func unknownErrors(v reflect.Value) error {
 	switch v.Kind() {
 	case reflect.Struct:

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// usageVersion is the version of the DescribeLogDirs messages between nodes, and so part of the peer protocol.
+// usageVersion is the version of the DescribeLogDirs messages between nodes, and so part of the
+// peer protocol.
 const usageVersion = 4
 
 // startBalancer moves replicas between brokers while this node is the controller.

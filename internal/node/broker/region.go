@@ -10,7 +10,8 @@ import (
 	"chronik/internal/remote/publish"
 )
 
-// fenceCheckMax limits how long a start waits for the bucket to say whether another cluster has taken over this cluster's directory.
+// fenceCheckMax limits how long a start waits for the bucket to say whether another cluster has
+// taken over this cluster's directory.
 const fenceCheckMax = 3 * time.Second
 
 // packBackups allows packs to be deleted only when other objects may be deleted, too.

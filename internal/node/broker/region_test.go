@@ -18,8 +18,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestPublish: a node publishes new records of tiered topics. Once another cluster owns its directory, it refuses records for them, also after a restart,
-// until publishing is turned off.
+// TestPublish: a node publishes new records of tiered topics. Once another cluster owns its
+// directory, it refuses records for them, also after a restart, until publishing is turned off.
 func TestPublish(t *testing.T) {
 	t.Parallel()
 	set := []string{"bucket=file://" + t.TempDir()}

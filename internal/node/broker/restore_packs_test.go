@@ -41,7 +41,8 @@ func restore(ctx context.Context, t *testing.T, n *testNode, directory string) *
 	return result
 }
 
-// A restored cluster has the records that were published for a second region, too. A consumer that waits for its topic there continues where its group was.
+// A restored cluster has the records that were published for a second region, too. A consumer that
+// waits for its topic there continues where its group was.
 func TestRestorePacks(t *testing.T) {
 	t.Parallel()
 	set := []string{"bucket=file://" + t.TempDir(), "backup.interval.ms=1000", "region.publish.interval.ms=1000"}
@@ -105,7 +106,8 @@ func TestRestorePacks(t *testing.T) {
 	testkit.Eventually(t, "the new cluster uses the bucket", func() bool { return found.backups.Fenced() == nil })
 }
 
-// A restored log that begins at the end of the tier knows its producers: a batch that one of them repeats is not stored again.
+// A restored log that begins at the end of the tier knows its producers: a batch that one of them
+// repeats is not stored again.
 func TestRestoreProducers(t *testing.T) {
 	t.Parallel()
 	set := []string{"bucket=file://" + t.TempDir(), "backup.interval.ms=1000"}

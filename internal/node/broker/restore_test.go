@@ -19,7 +19,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// A new node continues with the topics of a lost one from the bucket alone, and the lost one must not use the bucket any more.
+// A new node continues with the topics of a lost one from the bucket alone, and the lost one must
+// not use the bucket any more.
 func TestRestoreFromBucket(t *testing.T) {
 	t.Parallel()
 	set := []string{"bucket=file://" + t.TempDir(), "backup.interval.ms=1000"}
@@ -175,7 +176,8 @@ func TestRestoreFromBucket(t *testing.T) {
 	}
 }
 
-// The last node of a cluster has no quorum, and serves no groups. It must not replace the offsets that it has saved by none.
+// The last node of a cluster has no quorum, and serves no groups. It must not replace the offsets
+// that it has saved by none.
 func TestBackupWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	const groups = 30

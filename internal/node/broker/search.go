@@ -20,7 +20,8 @@ const (
 	searchDir = "search"
 	// searchLevel is the cluster level at and above which searches reach other nodes.
 	searchLevel = 4
-	// searchRecordBytes is the number of written bytes that count as one more record in the write load to which indexing gives way.
+	// searchRecordBytes is the number of written bytes that count as one more record in the write
+	// load to which indexing gives way.
 	searchRecordBytes = 1000
 )
 
@@ -74,7 +75,8 @@ func (b *Broker) startSearch() {
 	b.search.Start()
 }
 
-// readsAnonymously reports whether a client at this address can read records over Kafka without authentication. If so, the client may also read them over HTTP.
+// readsAnonymously reports whether a client at this address can read records over Kafka without
+// authentication. If so, the client may also read them over HTTP.
 func (b *Broker) readsAnonymously(client netip.Addr) bool {
 	for i := range b.cfg.Kafka {
 		if b.cfg.Authenticates(i) {
@@ -84,7 +86,8 @@ func (b *Broker) readsAnonymously(client netip.Addr) bool {
 	return client.IsLoopback() || len(b.cfg.OpenToNetwork()) > 0
 }
 
-// passwords returns the authenticators that check passwords over HTTP: one for each distinct set of users among the listeners.
+// passwords returns the authenticators that check passwords over HTTP: one for each distinct set of
+// users among the listeners.
 func (b *Broker) passwords() []*auth.Authenticator {
 	var all []*auth.Authenticator
 	var seen []config.Passwords

@@ -91,7 +91,8 @@ func TestSearch(t *testing.T) {
 		"Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("alice:secret"))) // there are no passwords
 }
 
-// Producers and searches do not wait for the index (the mistake of systems that index while they write): here, its first file is never written.
+// Producers and searches do not wait for the index (the mistake of systems that index while they
+// write): here, its first file is never written.
 func TestIndexWaitsAlone(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewFault(vfs.NewMem(0), clock.System{})
@@ -127,7 +128,8 @@ func TestIndexWaitsAlone(t *testing.T) {
 	}
 }
 
-// While the bucket is away, a search since a time has the records on the disk, and names the others.
+// While the bucket is away, a search since a time has the records on the disk, and names the
+// others.
 func TestSearchWithoutBucket(t *testing.T) {
 	t.Parallel()
 	bucket := filepath.Join(t.TempDir(), "bucket")

@@ -35,8 +35,9 @@ func (b *Broker) authenticator(s config.Security) *auth.Authenticator {
 		Clock: b.deps.Clock, Logger: b.log.With("component", "server")})
 }
 
-// saltSecret returns the cluster's secret. Below the cluster level that introduces the secret, the IDs of the data directories serve instead: the IDs never change, and clients
-// need the right to describe the cluster to learn them.
+// saltSecret returns the cluster's secret. Below the cluster level that introduces the secret, the
+// IDs of the data directories serve instead: the IDs never change, and clients need the right to
+// describe the cluster to learn them.
 func (b *Broker) saltSecret() []byte {
 	img := b.controller.Image()
 	if secret := img.Secret(); secret != nil {
@@ -63,7 +64,8 @@ func (b *Broker) withoutUsers() []string {
 	return list
 }
 
-// warnOpen warns about listeners that anyone on the network can use, and about listeners and access control that admit nobody.
+// warnOpen warns about listeners that anyone on the network can use, and about listeners and access
+// control that admit nobody.
 func (b *Broker) warnOpen() {
 	if closed := b.withoutUsers(); len(closed) > 0 {
 		b.log.Warn("clients cannot log in, because there are no users; set sasl.jaas.config, or add users through another listener (docs/operate/security.md)",

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestClusterSecret: the secret that determines the salts of unknown users is the same on all nodes, and after a restart.
+// TestClusterSecret: the secret that determines the salts of unknown users is the same on all
+// nodes, and after a restart.
 func TestClusterSecret(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
@@ -48,7 +49,8 @@ func TestWarningWithoutRules(t *testing.T) {
 	}
 }
 
-// TestWarningWithoutUsers: Kafka's brokers often have their users in another file than server.properties. Without them, every login fails.
+// TestWarningWithoutUsers: Kafka's brokers often have their users in another file than
+// server.properties. Without them, every login fails.
 func TestWarningWithoutUsers(t *testing.T) {
 	t.Parallel()
 	for _, users := range []config.Passwords{nil, {"alice": "secret"}} {

@@ -11,7 +11,8 @@ import (
 // cacheDir is the directory for records from the bucket, below the data directory.
 const cacheDir = "bucket-cache"
 
-// openBucket opens the bucket, if one is configured, and the reader through which partitions fetch from the bucket.
+// openBucket opens the bucket, if one is configured, and the reader through which partitions fetch
+// from the bucket.
 func (b *Broker) openBucket() (err error) {
 	if b.cfg.Bucket == "" {
 		return nil

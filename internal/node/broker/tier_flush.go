@@ -18,7 +18,8 @@ const (
 	flushPause = 100 * time.Millisecond // between two attempts, while there is no leader
 )
 
-// flushTier makes the leaders of a topic's partitions upload all records up to now, and saves a backup.
+// flushTier makes the leaders of a topic's partitions upload all records up to now, and saves a
+// backup.
 func (b *Broker) flushTier(ctx context.Context, topic *metadata.Topic) error {
 	var mu sync.Mutex
 	var errs []error
@@ -82,7 +83,8 @@ func (b *Broker) flushAt(ctx context.Context, id kafka.TopicPartition) error {
 	return err
 }
 
-// answerFlush handles the FlushTier calls of other nodes. The answer is the offset up to which the records are in the bucket.
+// answerFlush handles the FlushTier calls of other nodes. The answer is the offset up to which the
+// records are in the bucket.
 func (b *Broker) answerFlush(ctx context.Context, _ peer.Identity, body []byte) ([]byte, error) {
 	if len(body) != 20 {
 		return nil, fmt.Errorf("a FlushTier call has %d bytes, want 20", len(body))

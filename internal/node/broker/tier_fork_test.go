@@ -14,8 +14,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestForkAtTime: for a fork, a transaction that was open at its time never ended. Whoever reads committed records does not see it, also after the
-// commit in the source.
+// TestForkAtTime: for a fork, a transaction that was open at its time never ended. Whoever reads
+// committed records does not see it, also after the commit in the source.
 func TestForkAtTime(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewFault(vfs.NewMem(0), clock.System{})

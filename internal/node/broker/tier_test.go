@@ -23,7 +23,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// tieredTopic creates a topic whose closed segments leave the nodes as soon as they are in the bucket.
+// tieredTopic creates a topic whose closed segments leave the nodes as soon as they are in the
+// bucket.
 func tieredTopic(t *testing.T, client *kgo.Client, topic string, replicas int16) {
 	t.Helper()
 	set := map[string]*string{"remote.storage.enable": kmsg.StringPtr("true"), "segment.bytes": kmsg.StringPtr("1048576"), "local.retention.bytes": kmsg.StringPtr("1"), "retention.ms": kmsg.StringPtr("-1")}
@@ -75,8 +76,9 @@ func (n *testNode) partition(t *testing.T, topic string) *replica.Partition {
 	return p
 }
 
-// TestTieredTopic reads records that are only in the bucket, and compares the offsets that clients can ask for with those of Apache Kafka
-// (UnifiedLog.fetchOffsetByTimestamp, RemoteLogManager.findOffsetByTimestamp).
+// TestTieredTopic reads records that are only in the bucket, and compares the offsets that clients
+// can ask for with those of Apache Kafka (UnifiedLog.fetchOffsetByTimestamp,
+// RemoteLogManager.findOffsetByTimestamp).
 func TestTieredTopic(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewFault(vfs.NewMem(0), clock.System{})
@@ -166,8 +168,9 @@ func fetchOnce(t *testing.T, c *kgo.Client, topic string, offset int64) int16 {
 	return resp.Topics[0].Partitions[0].ErrorCode
 }
 
-// TestFetchWithoutBucket checks that a consumer of old records waits while the bucket does not answer, without an error and without a delay for
-// other partitions, and that it continues afterwards.
+// TestFetchWithoutBucket checks that a consumer of old records waits while the bucket does not
+// answer, without an error and without a delay for other partitions, and that it continues
+// afterwards.
 func TestFetchWithoutBucket(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewFault(vfs.NewMem(0), clock.System{})
@@ -232,7 +235,8 @@ func TestFetchWithoutBucket(t *testing.T) {
 	readFilled(t, reader, 0, 600)
 }
 
-// TestFetchOfLostRecords: consumers that ask at once for lost records again, as most do after such an error, do not keep the node busy.
+// TestFetchOfLostRecords: consumers that ask at once for lost records again, as most do after such
+// an error, do not keep the node busy.
 func TestFetchOfLostRecords(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem(0)
@@ -264,7 +268,8 @@ func TestFetchOfLostRecords(t *testing.T) {
 	}
 }
 
-// TestTieredCluster reads a tiered topic from followers, after failovers, and from a replica that was added later and has no old records.
+// TestTieredCluster reads a tiered topic from followers, after failovers, and from a replica that
+// was added later and has no old records.
 func TestTieredCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "bucket=file:///bucket", "log.retention.check.interval.ms=100", "rack=rackNODE")
@@ -309,7 +314,8 @@ func TestTieredCluster(t *testing.T) {
 	read(added)
 }
 
-// TestBucketNotMounted: a node starts and works while the bucket's directory is not mounted, does not create it, and uploads once it is there.
+// TestBucketNotMounted: a node starts and works while the bucket's directory is not mounted, does
+// not create it, and uploads once it is there.
 func TestBucketNotMounted(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewMem(0)
@@ -332,8 +338,8 @@ func TestBucketNotMounted(t *testing.T) {
 	testkit.Eventually(t, "closed segments are in the bucket", func() bool { return p.Tier() != nil && p.Tier().End > 0 })
 }
 
-// TestStartsWithoutBucket: tools list the first offsets of all partitions. That must not take longer with each partition whose leader epoch is in a
-// bucket that does not answer.
+// TestStartsWithoutBucket: tools list the first offsets of all partitions. That must not take
+// longer with each partition whose leader epoch is in a bucket that does not answer.
 func TestStartsWithoutBucket(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewFault(vfs.NewMem(0), clock.System{})

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Many clients request metadata of the same new topics at once, at all nodes. Each response has all topics with leaders, and the topic IDs
-// are the same everywhere.
+// Many clients request metadata of the same new topics at once, at all nodes. Each response has all
+// topics with leaders, and the topic IDs are the same everywhere.
 func TestClusterConcurrentCreation(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "num.partitions=3", "broker.lease.ms=600000")
@@ -69,8 +69,8 @@ func TestClusterConcurrentCreation(t *testing.T) {
 	}
 }
 
-// A topic is deleted and created again under the same name, repeatedly, while clients produce to it and consume it. Each new topic starts
-// empty and keeps the records acknowledged since.
+// A topic is deleted and created again under the same name, repeatedly, while clients produce to it
+// and consume it. Each new topic starts empty and keeps the records acknowledged since.
 func TestClusterTopicDeletedUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, "broker.lease.ms=600000")
@@ -102,7 +102,8 @@ func TestClusterTopicDeletedUnderLoad(t *testing.T) {
 		if err != nil {
 			t.Fatalf("round %d: create: %v", round, err)
 		}
-		// A node that lags would respond with the previous topic ID, and franz-go fails its records when the ID changes.
+		// A node that lags would respond with the previous topic ID, and franz-go fails its records
+		// when the ID changes.
 		testkit.Eventually(t, "every node has the new topic", func() bool {
 			for _, n := range c.nodes {
 				if topic := n.controller.Image().Topic("t"); topic == nil || [16]byte(topic.ID) != [16]byte(created.ID) {

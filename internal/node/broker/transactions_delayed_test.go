@@ -49,7 +49,8 @@ func (p *rawProducer) init() {
 	}
 }
 
-// repeated repeats a request while the markers of the last transaction are being written, as clients do.
+// repeated repeats a request while the markers of the last transaction are being written, as
+// clients do.
 func repeated(request func() error) error {
 	for {
 		if err := request(); err != kerr.ConcurrentTransactions {
@@ -116,8 +117,8 @@ func (p *rawProducer) add() error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// TestDelayedTransactionRequests checks that requests that arrive after the end of their transaction neither begin a transaction, which would
-// never end, nor end the next one.
+// TestDelayedTransactionRequests checks that requests that arrive after the end of their
+// transaction neither begin a transaction, which would never end, nor end the next one.
 func TestDelayedTransactionRequests(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, load(t, t.TempDir()), vfs.OS{})

@@ -19,8 +19,8 @@ import (
 // clients creates clients of a node or a cluster.
 type clients func(opts ...kgo.Opt) *kgo.Client
 
-// TestTransactions checks that read_committed consumers get exactly the committed records, and that a group continues at the offsets of its
-// last committed transaction.
+// TestTransactions checks that read_committed consumers get exactly the committed records, and that
+// a group continues at the offsets of its last committed transaction.
 func TestTransactions(t *testing.T) {
 	t.Parallel()
 	t.Run("one node", func(t *testing.T) {
@@ -28,7 +28,8 @@ func TestTransactions(t *testing.T) {
 		defer n.stop(t)
 		transactions(t, func(opts ...kgo.Opt) *kgo.Client { return n.client(t, opts...) })
 	})
-	// Clients of Apache Kafka 3.9 send AddPartitionsToTxn. With those of 4.0, the broker adds partitions; they still send topic names in Produce.
+	// Clients of Apache Kafka 3.9 send AddPartitionsToTxn. With those of 4.0, the broker adds
+	// partitions; they still send topic names in Produce.
 	for name, versions := range map[string]*kversion.Versions{"clients of 3.9": kversion.V3_9_0(), "clients of 4.0": kversion.V4_0_0()} {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t, load(t, t.TempDir()), vfs.OS{})
@@ -95,8 +96,8 @@ func transactions(t *testing.T, client clients) {
 	}
 }
 
-// copyRecords copies count records from "in" to "out" exactly once. The first member of the group aborts a transaction, and a second one
-// continues.
+// copyRecords copies count records from "in" to "out" exactly once. The first member of the group
+// aborts a transaction, and a second one continues.
 func copyRecords(t *testing.T, ctx context.Context, client clients, count int) {
 	t.Helper()
 	for done, round := 0, 0; done < count; round++ {
@@ -141,7 +142,8 @@ func newSession(client clients, id string) (*kgo.GroupTransactSession, error) {
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 }
 
-// TestOrderOfAbortedTransactions checks that Fetch returns aborted transactions sorted by first offset, as clients expect, and not by their end.
+// TestOrderOfAbortedTransactions checks that Fetch returns aborted transactions sorted by first
+// offset, as clients expect, and not by their end.
 func TestOrderOfAbortedTransactions(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, load(t, t.TempDir()), vfs.OS{})

@@ -16,7 +16,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// mount is a bucket that is replaced by an empty one just before the first upload after fails is set.
+// mount is a bucket that is replaced by an empty one just before the first upload after fails is
+// set.
 type mount struct {
 	*bucket.Mem
 	empty           *bucket.Mem

@@ -19,7 +19,9 @@ import (
 // tokenMin is the minimum length of a token: a shorter token could be guessed.
 const tokenMin = 20
 
-// allowed returns the login of a request that needs rights, or a refusal. A browser must not be able to change the cluster for another site. A browser adds no Authorization header by itself, but does send client certificates; the check of the origin refuses such requests.
+// allowed returns the login of a request that needs rights, or a refusal. A browser must not be
+// able to change the cluster for another site. A browser adds no Authorization header by itself,
+// but does send client certificates; the check of the origin refuses such requests.
 func (s *Server) allowed(r *http.Request) (*login, error) {
 	if s.opts.Tokens == "" && !s.opts.ClientCertificates {
 		what := "changes over HTTP are disabled on this node"
@@ -43,7 +45,8 @@ func (s *Server) allowed(r *http.Request) (*login, error) {
 		}
 		return nil, refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the request needs %s", need))
 	}
-	// The file is small and changes are rare: reading the file on every request revokes a removed token immediately.
+	// The file is small and changes are rare: reading the file on every request revokes a removed
+	// token immediately.
 	tokens, err := readTokens(s.opts.Tokens)
 	if err != nil {
 		s.opts.Logger.Error("tokens cannot be read; changes over HTTP are refused", "error", err)
@@ -81,7 +84,8 @@ type tokens []struct {
 	hash [sha256.Size]byte
 }
 
-// owner returns the name of the token's owner, "" for an unknown token. The running time does not depend on how much of a token is right.
+// owner returns the name of the token's owner, "" for an unknown token. The running time does not
+// depend on how much of a token is right.
 func (t tokens) owner(given string) (name string) {
 	hash := sha256.Sum256([]byte(given))
 	for i := range t {
@@ -94,7 +98,8 @@ func (t tokens) owner(given string) (name string) {
 
 const hashedPrefix = "sha256:"
 
-// readTokens reads a file with lines of the form NAME TOKEN or NAME sha256:HASH. Its errors contain no tokens.
+// readTokens reads a file with lines of the form NAME TOKEN or NAME sha256:HASH. Its errors contain
+// no tokens.
 func readTokens(file string) (tokens, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {

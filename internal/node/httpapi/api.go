@@ -74,10 +74,12 @@ func findTopic(img *metadata.Image, name string) (*metadata.Topic, error) {
 	return nil, fmt.Errorf("there is no topic %s", name)
 }
 
-// statusRefused is the status that a function passed to respond returns with a refusal. The refusal carries the real HTTP status.
+// statusRefused is the status that a function passed to respond returns with a refusal. The refusal
+// carries the real HTTP status.
 const statusRefused = -1
 
-// respond returns a handler that writes the result of get, or its error with the status, as JSON. The number of concurrent calls is limited.
+// respond returns a handler that writes the result of get, or its error with the status, as JSON.
+// The number of concurrent calls is limited.
 func (s *Server) respond(get func(*Components, *http.Request) (result any, status int, err error)) http.HandlerFunc {
 	return s.limited(s.slots, func(w http.ResponseWriter, r *http.Request) {
 		c := s.opened(w)
@@ -97,7 +99,8 @@ func (s *Server) respond(get func(*Components, *http.Request) (result any, statu
 	})
 }
 
-// opened returns the components. Until the metadata are open, opened responds with 503 and returns nil.
+// opened returns the components. Until the metadata are open, opened responds with 503 and returns
+// nil.
 func (s *Server) opened(w http.ResponseWriter) *Components {
 	if c := s.components.Load(); c != nil {
 		return c
@@ -118,7 +121,8 @@ type Problem struct {
 	Error string `json:"error"`
 	// Code is the name of Kafka's error code; only in responses to changes.
 	Code string `json:"code,omitempty"`
-	// Field is the field of the request's body, or the parameter, that was refused; absent if the error concerns no single field.
+	// Field is the field of the request's body, or the parameter, that was refused; absent if the
+	// error concerns no single field.
 	Field string `json:"field,omitempty"`
 }
 

@@ -86,7 +86,8 @@ func (f *fakeMetadata) changed(topic string, index int32, leader int32, isr ...i
 	return &pb.Record{Kind: &pb.Record_PartitionChanged{PartitionChanged: c}}
 }
 
-// three returns a cluster of three brokers with the topic orders. Broker 3 led partition 2 and is fenced.
+// three returns a cluster of three brokers with the topic orders. Broker 3 led partition 2 and is
+// fenced.
 func three() *fakeMetadata {
 	f := newFake(0)
 	f.apply("began", voters(1, 2, 3), registered(1), registered(2), registered(3))

@@ -16,7 +16,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// AuditView is the response to GET /v1/audit: the results of integrity checks of the responding node's replicas since the node started.
+// AuditView is the response to GET /v1/audit: the results of integrity checks of the responding
+// node's replicas since the node started.
 type AuditView struct {
 	Node        kafka.BrokerID  `json:"node"`
 	Running     bool            `json:"running"`      // a pass is in progress

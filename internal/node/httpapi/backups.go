@@ -10,7 +10,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// BackupsView is the response to GET /v1/backups: the clusters that can be restored from the bucket.
+// BackupsView is the response to GET /v1/backups: the clusters that can be restored from the
+// bucket.
 type BackupsView struct {
 	Bucket    string       `json:"bucket"`
 	Directory string       `json:"directory"`        // this cluster's directory in the bucket
@@ -42,14 +43,16 @@ type RestoreView struct {
 	Failed    []string   `json:"failed"`
 	// Reported is the time up to which the list in lost is complete; null if unknown.
 	Reported *time.Time `json:"reported"`
-	// AbortedIn are the topics in which the restore aborts committed transactions, because the transactions were not published completely. Empty in a plan.
+	// AbortedIn are the topics in which the restore aborts committed transactions, because the
+	// transactions were not published completely. Empty in a plan.
 	AbortedIn []string `json:"aborted_in"`
 	// EmptyTopics had no remote storage: the topics are restored, but without their records.
 	EmptyTopics    []string             `json:"empty_topics"`
 	DroppedOffsets []DroppedOffsetsView `json:"dropped_offsets"`
 	Skipped        []SkippedView        `json:"skipped"` // records in the bucket that are not restored
 	Notes          []string             `json:"notes"`   // what an operator should check
-	// Saving is true until the cluster's own backups and tiers contain everything that the restore took over.
+	// Saving is true until the cluster's own backups and tiers contain everything that the restore
+	// took over.
 	Saving bool `json:"saving"`
 }
 

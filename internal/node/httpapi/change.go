@@ -31,7 +31,8 @@ type ResultView struct {
 	Offset metadata.Offset `json:"metadata_offset"` // applied by the responding node, after the change
 	// Topic is the topic that was created.
 	Topic *CreatedView `json:"topic,omitempty"`
-	// Audit identifies the started audit. The audit is complete on a node once completed_request in GET /v1/audit has this value.
+	// Audit identifies the started audit. The audit is complete on a node once completed_request in
+	// GET /v1/audit has this value.
 	Audit string `json:"audit,omitempty"`
 	// Moves are the moves of replicas that the change starts or, for a drain, plans.
 	Moves []MoveView `json:"moves,omitempty"`
@@ -127,7 +128,8 @@ func kafkaError(code int16, message *string) error {
 	return err
 }
 
-// change is the handler of a route that changes the cluster. run is called once the request is allowed and completely understood.
+// change is the handler of a route that changes the cluster. run is called once the request is
+// allowed and completely understood.
 func change[Body any](run func(ctx context.Context, c *changeRequest, body *Body) (ResultView, error)) func(*Server) http.HandlerFunc {
 	return func(s *Server) http.HandlerFunc {
 		return s.limited(s.changes, func(w http.ResponseWriter, r *http.Request) {
@@ -159,7 +161,8 @@ func change[Body any](run func(ctx context.Context, c *changeRequest, body *Body
 	}
 }
 
-// runs returns the components of a node that serves Kafka clients. Otherwise runs responds with 503 and returns nil.
+// runs returns the components of a node that serves Kafka clients. Otherwise runs responds with 503
+// and returns nil.
 func (s *Server) runs(w http.ResponseWriter) *Components {
 	c := s.opened(w)
 	if c != nil && c.API == nil {
@@ -170,7 +173,8 @@ func (s *Server) runs(w http.ResponseWriter) *Components {
 	return c
 }
 
-// accept returns the request if the client may change the cluster, and every parameter and field is valid.
+// accept returns the request if the client may change the cluster, and every parameter and field is
+// valid.
 func (s *Server) accept(w http.ResponseWriter, r *http.Request, components *Components, body any) (*changeRequest, error) {
 	who, err := s.allowed(r)
 	if err != nil {
@@ -198,17 +202,20 @@ func (s *Server) accept(w http.ResponseWriter, r *http.Request, components *Comp
 	return c, decodeBody(w, r, body)
 }
 
-// call runs a request of Kafka's API on this node, so that HTTP and Kafka clients are subject to the same rules.
+// call runs a request of Kafka's API on this node, so that HTTP and Kafka clients are subject to
+// the same rules.
 func (c *changeRequest) call(ctx context.Context, req kmsg.Request) kmsg.Response {
 	return c.API.Call(ctx, c.client, "HTTP: "+c.client.Principal, req)
 }
 
-// needs returns a refusal if the client lacks a right on the cluster. Changes call needs before any step whose error would reveal something about the cluster.
+// needs returns a refusal if the client lacks a right on the cluster. Changes call needs before any
+// step whose error would reveal something about the cluster.
 func (c *changeRequest) needs(o acl.Operation) error {
 	return c.checkAccess(c.client, o, acl.Cluster, acl.ClusterName)
 }
 
-// node returns the broker that the path names, provided that the client has the given right on the cluster.
+// node returns the broker that the path names, provided that the client has the given right on the
+// cluster.
 func (c *changeRequest) node(right acl.Operation) (kafka.BrokerID, error) {
 	if err := c.needs(right); err != nil {
 		return 0, err
@@ -220,7 +227,8 @@ func (c *changeRequest) node(right acl.Operation) (kafka.BrokerID, error) {
 	return id, nil
 }
 
-// setConfig sets keys of a resource, or removes the keys whose value is nil. All keys are validated first, because Kafka's API would set the valid keys even if it refuses others.
+// setConfig sets keys of a resource, or removes the keys whose value is nil. All keys are validated
+// first, because Kafka's API would set the valid keys even if it refuses others.
 func (c *changeRequest) setConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]*string) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()

@@ -41,9 +41,11 @@ func changeCluster(ctx context.Context, c *changeRequest, body *ClusterChange) (
 
 // RebalanceChange is the body of PATCH /v1/rebalance.
 type RebalanceChange struct {
-	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in progress. Drains and removals continue.
+	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in
+	// progress. Drains and removals continue.
 	Enabled *bool `json:"enabled,omitempty"`
-	// Release allows the cluster to move replicas again that operators have placed. A request has either this field or enabled.
+	// Release allows the cluster to move replicas again that operators have placed. A request has
+	// either this field or enabled.
 	Release *Release `json:"release,omitempty"`
 }
 
@@ -91,7 +93,8 @@ func (c *changeRequest) cluster(ctx context.Context) (rebalance.Cluster, error) 
 
 // DrainTarget is the body of PUT /v1/nodes/{node}/drain.
 type DrainTarget struct {
-	// To is the node that takes the replicas and the vote, to replace the draining node; by default any node.
+	// To is the node that takes the replicas and the vote, to replace the draining node; by default
+	// any node.
 	To *kafka.BrokerID `json:"to,omitempty"`
 }
 
@@ -144,7 +147,8 @@ func (c *changeRequest) setDrain(ctx context.Context, id kafka.BrokerID, drain, 
 	return c.setConfig(ctx, kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), map[string]*string{metadata.DrainKey: drain, metadata.DrainToKey: to})
 }
 
-// CheckDrain returns an error that names the partitions that would stay on a node. Partitions that only wait for other nodes to return do not prevent the drain. v must be the plan of the drain.
+// CheckDrain returns an error that names the partitions that would stay on a node. Partitions that
+// only wait for other nodes to return do not prevent the drain. v must be the plan of the drain.
 func (v *BalanceView) CheckDrain(id kafka.BrokerID) error {
 	var names []string
 	reason, first := "", ""
@@ -167,7 +171,8 @@ func (v *BalanceView) CheckDrain(id kafka.BrokerID) error {
 		id, strings.Join(names, ", "), more, reason, first)
 }
 
-// ReplicasOn returns the number of replicas that the node has after the planned moves, and while one moves.
+// ReplicasOn returns the number of replicas that the node has after the planned moves, and while
+// one moves.
 func (v *BalanceView) ReplicasOn(id kafka.BrokerID) int {
 	for _, b := range v.Brokers {
 		if b.ID == id {

@@ -28,7 +28,8 @@ func TestResultOfMoves(t *testing.T) {
 	}
 }
 
-// A removal must not lose the last complete replica, also if it is only an eligible leader because the disk of the last one in sync was replaced.
+// A removal must not lose the last complete replica, also if it is only an eligible leader because
+// the disk of the last one in sync was replaced.
 func TestOnlyCopyStays(t *testing.T) {
 	p := &pb.PartitionChanged{Index: 0, Isr: &pb.BrokerList{}, Elr: &pb.BrokerList{Ids: []int32{2}}}
 	f := three()

@@ -26,9 +26,11 @@ type NewTopic struct {
 	Partitions *int32            `json:"partitions,omitempty"` // by default num.partitions
 	Replicas   *int16            `json:"replicas,omitempty"`   // by default default.replication.factor
 	Config     map[string]string `json:"config,omitempty"`
-	// ForkOf is a topic with remote storage: the new topic begins with that topic's records, and shares them in the bucket.
+	// ForkOf is a topic with remote storage: the new topic begins with that topic's records, and
+	// shares them in the bucket.
 	ForkOf string `json:"fork_of,omitempty"`
-	// At limits the fork to the records before a time, as RFC 3339 or in milliseconds since 1970. By default a fork has all records up to now.
+	// At limits the fork to the records before a time, as RFC 3339 or in milliseconds since 1970.
+	// By default a fork has all records up to now.
 	At string `json:"at,omitempty"`
 }
 
@@ -91,11 +93,13 @@ func deleteTopic(ctx context.Context, c *changeRequest, _ *noBody) (v ResultView
 	return v, kafkaError(deleted.ErrorCode, deleted.ErrorMessage)
 }
 
-// TopicChange is the body of PATCH /v1/topics/{topic}. The body must have exactly one field, because changes are committed one by one and a combination could succeed only in part.
+// TopicChange is the body of PATCH /v1/topics/{topic}. The body must have exactly one field,
+// because changes are committed one by one and a combination could succeed only in part.
 type TopicChange struct {
 	// Partitions is the new number of partitions; it can only rise.
 	Partitions *int32 `json:"partitions,omitempty"`
-	// Replicas is the new number of replicas of each partition. The response does not wait for the moves.
+	// Replicas is the new number of replicas of each partition. The response does not wait for the
+	// moves.
 	Replicas *int16 `json:"replicas,omitempty"`
 	// Config has the keys to set. null removes a key, and the topic gets the broker's default.
 	Config map[string]*string `json:"config,omitempty"`
@@ -216,7 +220,8 @@ func (c *changeRequest) move(ctx context.Context, to []kafka.BrokerID) (v Result
 	return v, err
 }
 
-// planMove returns the plan of a move, and refuses a move that would fill a disk. The controller cannot check that, because it does not know the sizes of replicas.
+// planMove returns the plan of a move, and refuses a move that would fill a disk. The controller
+// cannot check that, because it does not know the sizes of replicas.
 func (c *changeRequest) planMove(ctx context.Context, move metadata.Reassign) ([]MoveView, error) {
 	cluster, err := c.cluster(ctx)
 	if err != nil {
@@ -237,7 +242,8 @@ func (c *changeRequest) planMove(ctx context.Context, move metadata.Reassign) ([
 	return moves, nil
 }
 
-// CheckMove returns an error that names the disks that would be too full. v must be the plan of one partition's move.
+// CheckMove returns an error that names the disks that would be too full. v must be the plan of one
+// partition's move.
 func (v *BalanceView) CheckMove() error {
 	var name string
 	var reasons []string
@@ -253,7 +259,8 @@ func (v *BalanceView) CheckMove() error {
 		name, strings.Join(reasons, "; "))
 }
 
-// reassign starts moves; a move without replicas cancels the move in progress. It returns the partitions whose moves were cancelled.
+// reassign starts moves; a move without replicas cancels the move in progress. It returns the
+// partitions whose moves were cancelled.
 func (c *changeRequest) reassign(ctx context.Context, img *metadata.Image, moves []metadata.Reassign) (cancelled []string, err error) {
 	if len(moves) == 0 {
 		return nil, nil
@@ -275,7 +282,8 @@ func (c *changeRequest) reassign(ctx context.Context, img *metadata.Image, moves
 	return resultOf(img, moves, errs)
 }
 
-// resultOf returns the cancelled moves, and the first error with the number of changes that were made nevertheless: each partition succeeds or fails independently.
+// resultOf returns the cancelled moves, and the first error with the number of changes that were
+// made nevertheless: each partition succeeds or fails independently.
 func resultOf(img *metadata.Image, moves []metadata.Reassign, errs []error) (cancelled []string, err error) {
 	made, refused := 0, (*refusal)(nil)
 	for i, m := range moves {

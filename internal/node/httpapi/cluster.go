@@ -22,7 +22,8 @@ type ClusterView struct {
 	Learners   []kafka.BrokerID `json:"learners"`
 	Brokers    []BrokerView     `json:"brokers"`
 	Topics     int              `json:"topics"`
-	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as the responding node knows.
+	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as the
+	// responding node knows.
 	BucketProblems []string `json:"bucket_problems,omitempty"`
 	Health
 }
@@ -49,17 +50,19 @@ type BrokerView struct {
 	Voter     bool              `json:"voter"`
 	Draining  bool              `json:"draining"` // the broker's replicas are moving, or have moved, to other brokers
 	Cordoned  bool              `json:"cordoned"` // the broker keeps its replicas and gets no new replicas
-	// Emptied is true if an operator has emptied the broker, which then gets replicas only if no other broker can take them.
+	// Emptied is true if an operator has emptied the broker, which then gets replicas only if no
+	// other broker can take them.
 	Emptied  bool             `json:"emptied,omitempty"`
 	Offset   *metadata.Offset `json:"metadata_offset,omitempty"` // applied offset; only for the responding node
 	Level    *compat.Level    `json:"level,omitempty"`           // applied level; only for the responding node
 	Leads    int              `json:"leads"`                     // number of partitions that the broker leads
 	Replicas int              `json:"replicas"`
 	InSync   int              `json:"in_sync"`
-	// IgnoresRules is set, only for the node that responded, if that node runs without access control
-	// although the cluster has rules.
+	// IgnoresRules is set, only for the node that responded, if that node runs without access
+	// control although the cluster has rules.
 	IgnoresRules bool `json:"ignores_rules,omitempty"`
-	// OnlyCopies is the number of partitions whose acknowledged records are known to be complete only on this broker.
+	// OnlyCopies is the number of partitions whose acknowledged records are known to be complete
+	// only on this broker.
 	OnlyCopies int `json:"only_copies"`
 }
 
@@ -70,7 +73,8 @@ type ReleaseView struct {
 	Highest compat.Level `json:"highest_level"`
 }
 
-// EndpointView is an address for clients. An empty host stands for the address that the client dialled.
+// EndpointView is an address for clients. An empty host stands for the address that the client
+// dialled.
 type EndpointView struct {
 	Listener string `json:"listener"`
 	Host     string `json:"host"`
@@ -120,7 +124,8 @@ func clusterView(c *Components) ClusterView {
 	return v
 }
 
-// quorum returns the brokers that commit the metadata, and the brokers that only receive the metadata, both sorted.
+// quorum returns the brokers that commit the metadata, and the brokers that only receive the
+// metadata, both sorted.
 func quorum(img *metadata.Image, self kafka.BrokerID) (voters, learners []kafka.BrokerID) {
 	for _, v := range img.Voters() {
 		voters = append(voters, v.ID)
@@ -144,7 +149,8 @@ type brokerCounts struct {
 	alone            int // partitions whose only copy is on the broker
 }
 
-// onlyCopy reports whether no other broker is known to have all acknowledged records of the partition.
+// onlyCopy reports whether no other broker is known to have all acknowledged records of the
+// partition.
 func onlyCopy(p *metadata.Partition, id kafka.BrokerID) bool {
 	only := []kafka.BrokerID{id}
 	return slices.Equal(p.ISR, only) || len(p.ISR) == 0 && slices.Equal(p.ELR, only)
@@ -196,7 +202,8 @@ type TopicView struct {
 	Internal bool              `json:"internal"`
 	Replicas int               `json:"replicas"` // number of replicas of partition 0
 	Config   map[string]string `json:"config"`   // set on the topic itself
-	// ForkOf is the name of the topic that this topic was forked from, or that topic's ID if it was deleted.
+	// ForkOf is the name of the topic that this topic was forked from, or that topic's ID if it was
+	// deleted.
 	ForkOf string `json:"fork_of,omitempty"`
 	Health
 }
@@ -226,7 +233,8 @@ type PartitionView struct {
 	ELR            []kafka.BrokerID     `json:"elr"`
 	Target         []kafka.BrokerID     `json:"target,omitempty"` // the replicas after the reassignment in progress
 	Bucket         *BucketView          `json:"bucket,omitempty"` // absent if nothing was uploaded
-	// Placed is true if an operator has chosen the replicas, so that the cluster does not move them.
+	// Placed is true if an operator has chosen the replicas, so that the cluster does not move
+	// them.
 	Placed bool `json:"placed,omitempty"`
 }
 

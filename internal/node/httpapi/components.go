@@ -73,7 +73,8 @@ type Groups interface {
 	Rebalances() group.Rebalances
 }
 
-// Attach sets the components. It is called twice: with the metadata, and with all components just before the node serves.
+// Attach sets the components. It is called twice: with the metadata, and with all components just
+// before the node serves.
 func (s *Server) Attach(c Components) {
 	s.components.Store(&c)
 	if c.Server != nil {
@@ -90,7 +91,8 @@ func (s *Server) serving() *Components {
 	return s.components.Load()
 }
 
-// replica returns the local replica's status and a sentence about its oldest open transaction; nil if the node has no replica.
+// replica returns the local replica's status and a sentence about its oldest open transaction; nil
+// if the node has no replica.
 func (c *Components) replica(tp kafka.TopicPartition) (s *replica.Status, transaction string) {
 	if c.Replicas == nil {
 		return nil, ""
@@ -103,7 +105,8 @@ func (c *Components) replica(tp kafka.TopicPartition) (s *replica.Status, transa
 	return &status, p.OpenTransaction()
 }
 
-// followerLag is the number of records that a follower has not acknowledged as durable; -1 if the follower has acknowledged nothing in this epoch.
+// followerLag is the number of records that a follower has not acknowledged as durable; -1 if the
+// follower has acknowledged nothing in this epoch.
 func followerLag(leader *replica.Status, f *replica.FollowerStatus) int64 {
 	if f.Durable < 0 {
 		return -1

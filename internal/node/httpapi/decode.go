@@ -18,8 +18,9 @@ import (
 // bodyMax is the maximum size of a request's body.
 const bodyMax = 64 << 10
 
-// decodeBody decodes the request's JSON body into a struct. Unknown, repeated and null fields are errors, so that a misspelled change does
-// not become a different change. A struct without fields accepts no body; for other structs, a missing body means an empty object.
+// decodeBody decodes the request's JSON body into a struct. Unknown, repeated and null fields are
+// errors, so that a misspelled change does not become a different change. A struct without fields
+// accepts no body; for other structs, a missing body means an empty object.
 func decodeBody(w http.ResponseWriter, r *http.Request, into any) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bodyMax))
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {

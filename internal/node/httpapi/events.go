@@ -23,7 +23,8 @@ const (
 var EventTypes = []string{"TopicCreated", "TopicDeleted", "PartitionAssigned", "PartitionLeaderChanged", "ISRUpdated", "TierChanged", "ConfigChanged",
 	"BrokerRegistered", "BrokerFenced", "BrokerUnfenced", "BrokerStateChanged", "BrokerRemoved", "VotersChanged", "LevelRaised", "SnapshotInstalled"}
 
-// EventView is one event of GET /v1/events. Fields that do not apply to the event's type are absent.
+// EventView is one event of GET /v1/events. Fields that do not apply to the event's type are
+// absent.
 type EventView struct {
 	Type   string          `json:"type"`
 	Offset metadata.Offset `json:"metadata_offset"`
@@ -40,8 +41,9 @@ type EventView struct {
 	ResourceType string `json:"resource_type,omitempty"` // topic, broker, group, client-metrics
 	Resource     string `json:"resource,omitempty"`
 
-	// From is set in SnapshotInstalled: the following events, up to the next event with an SSE id, are the difference between the metadata
-	// at From and at Offset. Changes in between that were undone are missing.
+	// From is set in SnapshotInstalled: the following events, up to the next event with an SSE id,
+	// are the difference between the metadata at From and at Offset. Changes in between that were
+	// undone are missing.
 	From *metadata.Offset `json:"from,omitempty"`
 }
 
@@ -90,8 +92,9 @@ func eventView(event metadata.Event) EventView {
 	return v
 }
 
-// getEvents streams metadata events after the offset in Last-Event-ID or ?after=, or new events only. An offset may have several events;
-// only the last event carries the SSE id, so that a client that is disconnected earlier receives all events of the offset again when it resumes.
+// getEvents streams metadata events after the offset in Last-Event-ID or ?after=, or new events
+// only. An offset may have several events; only the last event carries the SSE id, so that a client
+// that is disconnected earlier receives all events of the offset again when it resumes.
 func (s *Server) getEvents(w http.ResponseWriter, r *http.Request) {
 	c := s.opened(w)
 	if c == nil {
@@ -124,7 +127,8 @@ func (s *Server) getEvents(w http.ResponseWriter, r *http.Request) {
 	follow(ctx, cursor, after, out)
 }
 
-// stream starts a stream of server-sent events, which ends with ctx. If there are too many streams, stream responds with 503 and returns no writer.
+// stream starts a stream of server-sent events, which ends with ctx. If there are too many streams,
+// stream responds with 503 and returns no writer.
 func (s *Server) stream(w http.ResponseWriter, r *http.Request) (ctx context.Context, out *eventWriter, end func()) {
 	if s.streams.Add(1) > streamsMax {
 		s.streams.Add(-1)

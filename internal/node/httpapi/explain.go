@@ -13,7 +13,9 @@ import (
 	"chronik/internal/remote/tier"
 )
 
-// Explanation is the response to GET /v1/explain/TOPIC/PARTITION: the state of a partition, its causes, and what it waits for. All fields except Live come from the metadata, whose snapshots keep the history of each partition.
+// Explanation is the response to GET /v1/explain/TOPIC/PARTITION: the state of a partition, its
+// causes, and what it waits for. All fields except Live come from the metadata, whose snapshots
+// keep the history of each partition.
 type Explanation struct {
 	Topic   string          `json:"topic"`
 	TopicID string          `json:"topic_id"`
@@ -61,7 +63,8 @@ type LiveView struct {
 	Lease         bool              `json:"lease"`
 	Proposed      []kafka.BrokerID  `json:"proposed_isr,omitempty"`
 	Followers     []FollowerView    `json:"followers,omitempty"` // only on the leader
-	// Storage compares this node's files with the bucket; absent if the partition has no remote storage.
+	// Storage compares this node's files with the bucket; absent if the partition has no remote
+	// storage.
 	Storage *tier.Description `json:"storage,omitempty"`
 }
 
@@ -76,7 +79,8 @@ type FollowerView struct {
 	Lagging string `json:"lagging"`
 }
 
-// explain explains a partition. local is nil if the node has no replica of the partition; transaction is a sentence about the partition's oldest open transaction.
+// explain explains a partition. local is nil if the node has no replica of the partition;
+// transaction is a sentence about the partition's oldest open transaction.
 func explain(c *Components, img *metadata.Image, t *metadata.Topic, p *metadata.Partition, local *replica.Status, transaction string) Explanation {
 	e := Explanation{
 		Topic: t.Name, TopicID: t.ID.String(), Node: c.NodeID, Offset: img.Offset(), PartitionView: partitionView(p),
@@ -152,7 +156,8 @@ func notes(node kafka.BrokerID, img *metadata.Image, t *metadata.Topic, local *r
 	return all
 }
 
-// since returns the change that began the current state: the first of the trailing changes for which same is true. complete means that the history begins with the partition's creation.
+// since returns the change that began the current state: the first of the trailing changes for
+// which same is true. complete means that the history begins with the partition's creation.
 func since(history []ChangeView, complete bool, same func(a, b ChangeView) bool) *ChangeView {
 	if len(history) == 0 {
 		return nil
@@ -192,7 +197,8 @@ type explainer struct {
 	leader    *replica.Status // nil unless the local replica leads
 }
 
-// broker describes a broker: "broker 2 is fenced since 2026-12-21T12:00:01Z (its lease has expired)".
+// broker describes a broker: "broker 2 is fenced since 2026-12-21T12:00:01Z (its lease has
+// expired)".
 func (x *explainer) broker(id kafka.BrokerID) (sentence string, live bool) {
 	b := x.img.Broker(id)
 	if b == nil {
@@ -217,7 +223,8 @@ func (x *explainer) brokers(ids []kafka.BrokerID) string {
 	return strings.Join(all, ", ")
 }
 
-// whyAbsent says why a replica is not in the in-sync set. Only the leader has the progress of its followers.
+// whyAbsent says why a replica is not in the in-sync set. Only the leader has the progress of its
+// followers.
 func (x *explainer) whyAbsent(id kafka.BrokerID) string {
 	sentence, live := x.broker(id)
 	if !live {

@@ -16,7 +16,9 @@ import (
 )
 
 const (
-	// transactionOld is the age at which an open transaction is reported even though the group has not committed all records before the transaction: members may already have read those records.
+	// transactionOld is the age at which an open transaction is reported even though the group has
+	// not committed all records before the transaction: members may already have read those
+	// records.
 	transactionOld = 5 * time.Second
 	// waitsMax limits the sentences about transactions, and the partitions in each sentence.
 	waitsMax = 10
@@ -29,7 +31,8 @@ type readPartition struct {
 	next kafka.Offset // NoOffset without a committed offset
 }
 
-// partitionsOf returns the partitions with committed offsets, and the partitions of assigned topics.
+// partitionsOf returns the partitions with committed offsets, and the partitions of assigned
+// topics.
 func partitionsOf(img *metadata.Image, v *group.View, offsets []GroupOffset) (all []readPartition) {
 	listed := map[kafka.TopicPartition]bool{}
 	add := func(t *metadata.Topic, partition int32, next kafka.Offset) {
@@ -89,7 +92,8 @@ func (c *Components) transactionWaits(ctx context.Context, v *group.View, offset
 	return waits
 }
 
-// stops returns the offsets at which open transactions block the group, by the producer of the transaction.
+// stops returns the offsets at which open transactions block the group, by the producer of the
+// transaction.
 func (c *Components) stops(ctx context.Context, read []readPartition, open []bounds.Oldest, named map[kafka.ProducerID]bounds.Named) map[kafka.ProducerID][]string {
 	before := make([]bounds.Span, len(open))
 	for i, o := range open {

@@ -24,7 +24,8 @@ type GroupList struct {
 // GroupRow is one group of a GroupList.
 type GroupRow struct {
 	Group string `json:"group"`
-	// GroupBase64 is the group ID in base64, for an ID that is not UTF-8 and so does not fit exactly in the field "group".
+	// GroupBase64 is the group ID in base64, for an ID that is not UTF-8 and so does not fit
+	// exactly in the field "group".
 	GroupBase64 string `json:"group_base64,omitempty"`
 	Type        string `json:"type"` // classic or consumer
 	State       string `json:"state"`
@@ -33,7 +34,8 @@ type GroupRow struct {
 	Lag         int64  `json:"lag"` // in records, summed over the partitions whose end is known
 }
 
-// GroupView is the response to GET /v1/groups/GROUP: the state of a group, its last rebalances, and what it waits for.
+// GroupView is the response to GET /v1/groups/GROUP: the state of a group, its last rebalances, and
+// what it waits for.
 type GroupView struct {
 	Node kafka.BrokerID `json:"node"` // the coordinator, which responded
 	GroupRow
@@ -65,12 +67,14 @@ type GroupOffset struct {
 	Time      time.Time    `json:"committed_at"`
 	Start     kafka.Offset `json:"start"` // log start offset; -1 if the leader does not respond
 	End       kafka.Offset `json:"end"`   // high watermark; -1 if the leader does not respond
-	// Lag is the number of offsets left to read, without markers and aborted records; -1 if End is unknown.
+	// Lag is the number of offsets left to read, without markers and aborted records; -1 if End is
+	// unknown.
 	Lag int64 `json:"lag"`
 }
 
-// Lag is the number of offsets between a group's position and the end of a partition. The position is the committed offset, or the log start
-// offset if that is higher. Lag is -1 if nothing is committed, because the group may then start anywhere.
+// Lag is the number of offsets between a group's position and the end of a partition. The position
+// is the committed offset, or the log start offset if that is higher. Lag is -1 if nothing is
+// committed, because the group may then start anywhere.
 func Lag(committed, start, end kafka.Offset) int64 {
 	if committed < 0 {
 		return -1
@@ -175,7 +179,8 @@ type groupLogs struct {
 	skipped map[bounds.Span]int64
 }
 
-// unread returns the span after a committed offset; the span is empty if the offset or the partition's bounds are unknown.
+// unread returns the span after a committed offset; the span is empty if the offset or the
+// partition's bounds are unknown.
 func (l *groupLogs) unread(id kafka.TopicPartition, committed kafka.Offset) bounds.Span {
 	b, ok := l.bounds[id]
 	if !ok || committed < 0 {

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/coord/group"
 )
 
-// fakeGroups coordinates the group a/b. Node 3 coordinates "theirs", and "orphan" has no coordinator.
+// fakeGroups coordinates the group a/b. Node 3 coordinates "theirs", and "orphan" has no
+// coordinator.
 type fakeGroups struct{}
 
 func (fakeGroups) LeaderOf(id string) kafka.BrokerID {

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/views/table"
 )
 
-// The routes below /iceberg are a read-only Iceberg REST catalog. Query engines find the tables of all topics there, in one namespace.
+// The routes below /iceberg are a read-only Iceberg REST catalog. Query engines find the tables of
+// all topics there, in one namespace.
 
 // catalogNamespace is the only namespace of the catalog.
 const catalogNamespace = "topics"
@@ -99,7 +100,8 @@ func catalogProblem(status int, message string) CatalogProblem {
 	return CatalogProblem{CatalogError{Message: message, Type: kind, Code: status}}
 }
 
-// catalogWriter marks the response to a client of the catalog, so that reply encodes errors in Iceberg's format.
+// catalogWriter marks the response to a client of the catalog, so that reply encodes errors in
+// Iceberg's format.
 type catalogWriter struct{ http.ResponseWriter }
 
 // Unwrap returns the underlying writer, so that http.ResponseController can set deadlines.

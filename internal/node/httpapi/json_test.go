@@ -18,7 +18,8 @@ import (
 
 var update = flag.Bool("update", false, "write the files in testdata")
 
-// TestJSON compares whole responses with testdata: other programs rely on the fields, so that only additions are allowed.
+// TestJSON compares whole responses with testdata: other programs rely on the fields, so that only
+// additions are allowed.
 func TestJSON(t *testing.T) {
 	f := three()
 	f.apply("it is back", fenced(3, false))

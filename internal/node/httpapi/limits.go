@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Limits for slow, stalled and too many clients, which would otherwise occupy memory and file descriptors. Event streams and profiles
-// have longer deadlines.
+// Limits for slow, stalled and too many clients, which would otherwise occupy memory and file
+// descriptors. Event streams and profiles have longer deadlines.
 const (
 	connectionsMax = 256              // further connections are closed at once
 	requestMax     = 30 * time.Second // time to receive a request with its body, which is ignored

@@ -41,8 +41,8 @@ func getMayStop(c *Components, r *http.Request) (any, int, error) {
 	return MayStopView{len(reasons) == 0, orEmpty(reasons)}, 0, nil
 }
 
-// mayNotStop returns what the cluster would lack without the broker: a quorum, a leader, or in-sync replicas for acks=all. A broker that was stopped
-// before must have recovered.
+// mayNotStop returns what the cluster would lack without the broker: a quorum, a leader, or in-sync
+// replicas for acks=all. A broker that was stopped before must have recovered.
 func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
 	left := 0
 	for _, v := range voters {
@@ -84,7 +84,8 @@ func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID)
 	return reasons
 }
 
-// withoutVote reports whether a voter has returned with an empty disk and has no vote yet: the vote of its former disk is lost.
+// withoutVote reports whether a voter has returned with an empty disk and has no vote yet: the vote
+// of its former disk is lost.
 func withoutVote(img *metadata.Image, b *metadata.Broker) bool {
 	return slices.ContainsFunc(img.Voters(), func(v metadata.Voter) bool { return v.ID == b.ID && v.Directory != b.Directory })
 }

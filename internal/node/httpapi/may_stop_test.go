@@ -9,8 +9,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TestOneVoterInMaintenanceAtATime: while one of three voters is down or shutting down, no other one may be stopped, because the cluster would
-// have no controller.
+// TestOneVoterInMaintenanceAtATime: while one of three voters is down or shutting down, no other
+// one may be stopped, because the cluster would have no controller.
 func TestOneVoterInMaintenanceAtATime(t *testing.T) {
 	for name, away := range map[string]*pb.BrokerFencing{"down": {Id: 2, Fenced: true}, "shutting down": {Id: 2, InControlledShutdown: true}} {
 		f := newFake(0)
@@ -48,8 +48,8 @@ func TestVoteOfALostDisk(t *testing.T) {
 	}
 }
 
-// TestNextRestartWaitsForRecovery: after a node has restarted, the next one may be stopped only once the replicas are in sync again. Otherwise
-// producers would be refused.
+// TestNextRestartWaitsForRecovery: after a node has restarted, the next one may be stopped only
+// once the replicas are in sync again. Otherwise producers would be refused.
 func TestNextRestartWaitsForRecovery(t *testing.T) {
 	f := newFake(0)
 	behind := &metadata.Partition{Leader: 1, Replicas: []kafka.BrokerID{1, 2, 3}, ISR: []kafka.BrokerID{1, 3}}
@@ -69,8 +69,8 @@ func TestNextRestartWaitsForRecovery(t *testing.T) {
 	}
 }
 
-// TestLastStoppedNodeRecoversFirst: the next node waits, although the replicas that are in sync would suffice for acks=all. A replica on a slow disk is
-// not waited for.
+// TestLastStoppedNodeRecoversFirst: the next node waits, although the replicas that are in sync
+// would suffice for acks=all. A replica on a slow disk is not waited for.
 func TestLastStoppedNodeRecoversFirst(t *testing.T) {
 	f := newFake(0)
 	f.apply("", registered(1), registered(2), registered(3), created("orders", 1))

@@ -62,7 +62,8 @@ func (s samples) simple(kind prometheus.ValueType, name, help string, value floa
 	s.send(desc, m, err)
 }
 
-// histogram adds a histogram: bucket i counts values up to bounds[i], without the values of lower buckets; the last bucket has no bound.
+// histogram adds a histogram: bucket i counts values up to bounds[i], without the values of lower
+// buckets; the last bucket has no bound.
 func (s samples) histogram(name, help string, bounds []float64, buckets []int64, sum float64, labels ...string) {
 	cumulative := make(map[float64]uint64, len(bounds))
 	var count uint64
@@ -96,9 +97,10 @@ func describe(name, help string, labels []string) (desc *prometheus.Desc, values
 // have 32 KiB, and occurs in two series for each of its partitions.
 const labelMax = 512
 
-// labelValue turns a name that a client chose, which may contain any bytes, into the value of a label.
-// Different names have different values: a byte that is not UTF-8 becomes U+FFFD and the byte in hexadecimal, as
-// do the bytes of U+FFFD itself, and the end of a long name becomes U+FFFD, a tilde and a hash.
+// labelValue turns a name that a client chose, which may contain any bytes, into the value of a
+// label. Different names have different values: a byte that is not UTF-8 becomes U+FFFD and the
+// byte in hexadecimal, as do the bytes of U+FFFD itself, and the end of a long name becomes U+FFFD,
+// a tilde and a hash.
 func labelValue(name string) string {
 	if len(name) <= labelMax && !strings.ContainsRune(name, utf8.RuneError) {
 		return name

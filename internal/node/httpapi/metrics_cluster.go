@@ -125,7 +125,8 @@ func (c *eventCounts) samples(out samples) {
 }
 
 const (
-	// lagSeriesMax bounds the time series of committed offsets in one scrape; further offsets are only counted.
+	// lagSeriesMax bounds the time series of committed offsets in one scrape; further offsets are
+	// only counted.
 	lagSeriesMax = 20_000
 	// scrapeWait bounds how long a scrape waits for coordinators.
 	scrapeWait = 2 * time.Second

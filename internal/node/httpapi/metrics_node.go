@@ -10,7 +10,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// nodeSamples collects the node's metrics. A node that does not serve yet reports only chronik_serving.
+// nodeSamples collects the node's metrics. A node that does not serve yet reports only
+// chronik_serving.
 func (s *Server) nodeSamples(out samples) {
 	c := s.serving()
 	out.gauge("chronik_serving", "1 while the node serves Kafka clients.", truth(c != nil))

@@ -220,8 +220,8 @@ func (g *generator) schema(v any) any {
 	return object{"$ref": s.Ref}
 }
 
-// allowNull allows null in the fields of responses that are pointers and always present. embedding is the schema that has the fields of an
-// embedded struct.
+// allowNull allows null in the fields of responses that are pointers and always present. embedding
+// is the schema that has the fields of an embedded struct.
 func (g *generator) allowNull(t reflect.Type, embedding *jsonschema.Schema, all jsonschema.Definitions, seen map[reflect.Type]bool) {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()

@@ -14,7 +14,9 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// planFor returns the plan that the parameters of GET /v1/rebalance describe, and the cluster state on which the plan is based. The plan is for the current cluster, or assumes a drain, the end of a drain, a lost node, another replication factor or the move of a partition.
+// planFor returns the plan that the parameters of GET /v1/rebalance describe, and the cluster state
+// on which the plan is based. The plan is for the current cluster, or assumes a drain, the end of a
+// drain, a lost node, another replication factor or the move of a partition.
 func planFor(c rebalance.Cluster, q url.Values) (rebalance.Cluster, rebalance.Plan, error) {
 	if name := q.Get("topic"); name != "" {
 		topic, err := findTopic(c.Image, name)
@@ -57,7 +59,8 @@ func planFor(c rebalance.Cluster, q url.Values) (rebalance.Cluster, rebalance.Pl
 	return c, plan, nil
 }
 
-// withDrain returns the cluster as it would be if the broker were draining, to the given broker or to any broker, or had stopped draining.
+// withDrain returns the cluster as it would be if the broker were draining, to the given broker or
+// to any broker, or had stopped draining.
 func withDrain(c rebalance.Cluster, id kafka.BrokerID, drains bool, to kafka.BrokerID) rebalance.Cluster {
 	m := &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource), ResourceName: strconv.Itoa(int(id))}
 	if drains {
@@ -69,7 +72,8 @@ func withDrain(c rebalance.Cluster, id kafka.BrokerID, drains bool, to kafka.Bro
 	return c
 }
 
-// planMove plans the move of one partition to the brokers in the parameter "to", or its cancellation with cancel=true.
+// planMove plans the move of one partition to the brokers in the parameter "to", or its
+// cancellation with cancel=true.
 func planMove(c rebalance.Cluster, topic *metadata.Topic, q url.Values) (plan rebalance.Plan, err error) {
 	index, err := strconv.ParseInt(q.Get("partition"), 10, 32)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// TestPlanForRequest: a dry run shows what the change would do, or the error with which it would be refused.
+// TestPlanForRequest: a dry run shows what the change would do, or the error with which it would be
+// refused.
 func TestPlanForRequest(t *testing.T) {
 	f := newFake(0)
 	f.apply("", registered(1), registered(2), registered(3), registered(4), created("orders", 1), &pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: 2}}},
@@ -60,7 +61,8 @@ func TestPlanForRequest(t *testing.T) {
 	}
 }
 
-// TestDrainIsNotBlamedForOthers: a node can be drained although the replicas of another one have nowhere to go.
+// TestDrainIsNotBlamedForOthers: a node can be drained although the replicas of another one have
+// nowhere to go.
 func TestDrainIsNotBlamedForOthers(t *testing.T) {
 	three, goal := kafka.BrokerID(3), rebalance.Evacuate.String()
 	v := BalanceView{Brokers: []LoadView{{ID: 3, Replicas: 1}, {ID: 4, Replicas: 1}}, Unmet: []UnmetView{{Topic: "orders", Goal: goal, Broker: &three}}}

@@ -14,10 +14,12 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// progressInterval is the time between two reports on the moves. One query of the nodes serves all streams.
+// progressInterval is the time between two reports on the moves. One query of the nodes serves all
+// streams.
 const progressInterval = time.Second
 
-// endID is the id of the last event of a progress stream. Browsers reconnect with this id, and the response 204 stops them.
+// endID is the id of the last event of a progress stream. Browsers reconnect with this id, and the
+// response 204 stops them.
 const endID = "end"
 
 // The types of events of GET /v1/rebalance/progress. The last two end the stream.
@@ -53,7 +55,8 @@ func newProgress() progress {
 	return p
 }
 
-// balance returns a plan that is at most half a progressInterval old and based on metadata at or after the offset from.
+// balance returns a plan that is at most half a progressInterval old and based on metadata at or
+// after the offset from.
 func (s *Server) balance(ctx context.Context, c *Components, from metadata.Offset) (rebalance.Cluster, BalanceView, error) {
 	p := &s.progress
 	select {
@@ -73,7 +76,8 @@ func (s *Server) balance(ctx context.Context, c *Components, from metadata.Offse
 	return p.cluster, p.view, nil
 }
 
-// getProgress streams the state of the moves until no move is left or, with the parameter node, until that node is empty.
+// getProgress streams the state of the moves until no move is left or, with the parameter node,
+// until that node is empty.
 func (s *Server) getProgress(w http.ResponseWriter, r *http.Request) {
 	c := s.runs(w)
 	if c == nil {
@@ -154,7 +158,8 @@ func (s *Server) followMoves(ctx context.Context, c *Components, node kafka.Brok
 	}
 }
 
-// sameProgress compares two views but ignores the offset, which unrelated metadata changes also raise.
+// sameProgress compares two views but ignores the offset, which unrelated metadata changes also
+// raise.
 func sameProgress(a, b ProgressView) bool {
 	a.Offset = b.Offset
 	return reflect.DeepEqual(a, b)

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// guarded applies the checks that all routes share: the check for foreign sites, and the right to describe
-// the cluster for reads. Changes and reads of records check their own rights.
+// guarded applies the checks that all routes share: the check for foreign sites, and the right to
+// describe the cluster for reads. Changes and reads of records check their own rights.
 func (s *Server) guarded(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		foreign, describes := s.foreignSite(r), s.needsDescribe(r)
@@ -98,7 +98,8 @@ func (s *Server) needsDescribe(r *http.Request) bool {
 	return s.opts.AuthorizeLoopback || !remote(r).IsLoopback()
 }
 
-// reader returns the login of a Kafka client that sends its password or OAuth token; both allow only reading. For other credentials it returns the result of [Server.allowed].
+// reader returns the login of a Kafka client that sends its password or OAuth token; both allow
+// only reading. For other credentials it returns the result of [Server.allowed].
 func (s *Server) reader(r *http.Request) (*login, error) {
 	if user, password, ok := r.BasicAuth(); ok {
 		return s.checkPassword(r, user, password)

@@ -9,7 +9,9 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// anonymous returns the request's client with the anonymous principal. It returns nil if anonymous clients may not read records, because they cannot read over Kafka either or because all reads need a login.
+// anonymous returns the request's client with the anonymous principal. It returns nil if anonymous
+// clients may not read records, because they cannot read over Kafka either or because all reads
+// need a login.
 func (s *Server) anonymous(r *http.Request) *kafkaapi.Conn {
 	if s.opts.AuthorizeLoopback || s.opts.ReadsAnonymously == nil || !s.opts.ReadsAnonymously(remote(r)) {
 		return nil

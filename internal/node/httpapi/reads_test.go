@@ -26,7 +26,8 @@ type oneStore struct {
 
 func (s oneStore) Image() *metadata.Image { return s.img }
 
-// guardedServer has tokens of alice, who is a super user, and eve, who has no rights. It does not listen.
+// guardedServer has tokens of alice, who is a super user, and eve, who has no rights. It does not
+// listen.
 func guardedServer(t testing.TB) *Server {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "tokens")
@@ -46,7 +47,8 @@ func guardedServer(t testing.TB) *Server {
 	return s
 }
 
-// TestAuthorizedReads requests every route that reads without rights. Only the node's health is public.
+// TestAuthorizedReads requests every route that reads without rights. Only the node's health is
+// public.
 func TestAuthorizedReads(t *testing.T) {
 	s := guardedServer(t)
 	get := func(path, remote, token string) int {
@@ -120,7 +122,8 @@ func TestAuthorizedReads(t *testing.T) {
 	}
 }
 
-// FuzzRequest sends requests of a client without a token. None of them reads or changes anything: the handlers would panic.
+// FuzzRequest sends requests of a client without a token. None of them reads or changes anything:
+// the handlers would panic.
 func FuzzRequest(f *testing.F) {
 	s := guardedServer(f)
 	s.components.Load().Metadata = nil

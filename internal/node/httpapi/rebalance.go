@@ -21,7 +21,8 @@ type BalanceView struct {
 	Seconds int64           `json:"planned_seconds"` // time that the planned moves take at the nodes' rate limits
 	Unmet   []UnmetView     `json:"unmet"`
 	Brokers []LoadView      `json:"brokers"`
-	// Placed lists the placements by operators that the plan leaves alone, and Released the placements that the request's parameters release. Both are absent in older releases.
+	// Placed lists the placements by operators that the plan leaves alone, and Released the
+	// placements that the request's parameters release. Both are absent in older releases.
 	Placed   *PlacedView `json:"placed,omitempty"`
 	Released *PlacedView `json:"released,omitempty"`
 }
@@ -62,10 +63,12 @@ type UnmetView struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Goal      string `json:"goal"`
-	// Broker is the broker with the replica or the disk; absent if the goal concerns several brokers.
+	// Broker is the broker with the replica or the disk; absent if the goal concerns several
+	// brokers.
 	Broker *kafka.BrokerID `json:"broker,omitempty"`
 	Reason string          `json:"reason"`
-	// WaitsFor are the nodes that can take the replica, or have its records, once they are running. If there are no such nodes, the cluster has to be changed first.
+	// WaitsFor are the nodes that can take the replica, or have its records, once they are running.
+	// If there are no such nodes, the cluster has to be changed first.
 	WaitsFor []kafka.BrokerID `json:"waits_for"`
 }
 
@@ -81,14 +84,17 @@ type LoadView struct {
 	Disk            int64          `json:"disk_bytes"`
 	DiskPeak        int64          `json:"disk_bytes_peak"`
 	DiskCapacity    int64          `json:"disk_bytes_capacity"` // 0 if unknown
-	// Vacated is how many more replicas operators have moved off the broker than onto it. While the number is positive, the cluster does not refill the broker.
+	// Vacated is how many more replicas operators have moved off the broker than onto it. While the
+	// number is positive, the cluster does not refill the broker.
 	Vacated int `json:"replicas_vacated"`
 }
 
-// planBarrier limits how long a plan waits for changes that the client may have made at other nodes.
+// planBarrier limits how long a plan waits for changes that the client may have made at other
+// nodes.
 const planBarrier = 2 * time.Second
 
-// catchUp waits for current metadata before a plan is made. It ignores errors: without a controller, the state of this node is still useful.
+// catchUp waits for current metadata before a plan is made. It ignores errors: without a
+// controller, the state of this node is still useful.
 func (c *Components) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, planBarrier)
 	defer cancel()

@@ -35,7 +35,8 @@ func (c *Components) checkAccess(who *kafkaapi.Conn, o acl.Operation, resource a
 	return r
 }
 
-// refuseClient responds with an error. Metrics and the audit log record the errors that deny access.
+// refuseClient responds with an error. Metrics and the audit log record the errors that deny
+// access.
 func (s *Server) refuseClient(w http.ResponseWriter, r *http.Request, err error) {
 	refused := refusalOf(err)
 	switch refused.status {

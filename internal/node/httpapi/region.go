@@ -13,19 +13,24 @@ import (
 
 // RegionView is the response to GET /v1/region: how this cluster follows another one.
 type RegionView struct {
-	// Follows is the followed cluster's directory in the bucket; empty if this cluster follows no other.
+	// Follows is the followed cluster's directory in the bucket; empty if this cluster follows no
+	// other.
 	Follows string `json:"follows"`
 	Cluster string `json:"cluster"` // the ID of the cluster that uses the directory now
-	// Fenced is why this cluster does not use its directory in the bucket, if it follows no other cluster.
+	// Fenced is why this cluster does not use its directory in the bucket, if it follows no other
+	// cluster.
 	Fenced   string     `json:"fenced,omitempty"`
 	Saved    *time.Time `json:"saved"` // when the other cluster last saved its metadata
 	Promotes bool       `json:"promotes"`
-	// Published is true if the followed cluster publishes its new records (region.publish.interval.ms).
+	// Published is true if the followed cluster publishes its new records
+	// (region.publish.interval.ms).
 	Published bool `json:"published"`
-	// LagSeconds is the age of the newest records that this cluster has completely; null if the followed cluster does not publish records, or no records are known to be complete.
+	// LagSeconds is the age of the newest records that this cluster has completely; null if the
+	// followed cluster does not publish records, or no records are known to be complete.
 	LagSeconds *float64 `json:"lag_seconds"`
 	LagBytes   int64    `json:"lag_bytes"` // published, but not yet in this cluster
-	// LagRecords is the number of offsets that the followed cluster is known to have and this cluster lacks.
+	// LagRecords is the number of offsets that the followed cluster is known to have and this
+	// cluster lacks.
 	LagRecords int64                 `json:"lag_records"`
 	Problems   []string              `json:"problems"`
 	Partitions []RegionPartitionView `json:"partitions"`
@@ -40,7 +45,8 @@ type RegionPartitionView struct {
 	Reported  *time.Time   `json:"reported"`
 	Missing   int64        `json:"missing_records"`
 	Waits     string       `json:"waits,omitempty"` // why the partition makes no progress
-	// Differs is true if this cluster has records that the followed cluster has lost; see chronik region discard.
+	// Differs is true if this cluster has records that the followed cluster has lost; see chronik
+	// region discard.
 	Differs bool `json:"differs,omitempty"`
 }
 
@@ -78,7 +84,8 @@ func getRegion(c *Components, r *http.Request) (any, int, error) {
 	return v, http.StatusOK, nil
 }
 
-// lagSeconds is infinite if no time is known up to which the records are complete, so that an alert on the lag fires.
+// lagSeconds is infinite if no time is known up to which the records are complete, so that an alert
+// on the lag fires.
 func lagSeconds(now time.Time, appliedMillis int64) float64 {
 	if appliedMillis == 0 {
 		return math.Inf(1)

@@ -18,16 +18,19 @@ import (
 	"chronik/internal/cluster/rebalance"
 )
 
-// Release names the partitions and nodes whose placement by an operator ends, so that the cluster may move their replicas again.
+// Release names the partitions and nodes whose placement by an operator ends, so that the cluster
+// may move their replicas again.
 type Release struct {
 	// Partitions are TOPIC for all partitions of a topic, or TOPIC/PARTITION.
 	Partitions []string `json:"partitions,omitempty"`
-	// Nodes get their share of the replicas again. The partitions that were moved off these nodes are released, too.
+	// Nodes get their share of the replicas again. The partitions that were moved off these nodes
+	// are released, too.
 	Nodes []kafka.BrokerID `json:"nodes,omitempty"`
 	All   bool             `json:"all,omitempty"`
 }
 
-// PlacedView lists the partitions that operators have placed and the nodes that operators have emptied, or the partitions and nodes that a change releases.
+// PlacedView lists the partitions that operators have placed and the nodes that operators have
+// emptied, or the partitions and nodes that a change releases.
 type PlacedView struct {
 	Topics  []PlacedTopicView `json:"topics"`
 	Emptied []kafka.BrokerID  `json:"emptied_nodes"`
@@ -55,7 +58,8 @@ func releaseOf(img *metadata.Image, q url.Values) (*Release, error) {
 	return r, nil
 }
 
-// placed returns the placed partitions and emptied nodes among the partitions and nodes that the release names.
+// placed returns the placed partitions and emptied nodes among the partitions and nodes that the
+// release names.
 func (r *Release) placed(img *metadata.Image) (PlacedView, error) {
 	v := PlacedView{Topics: []PlacedTopicView{}, Emptied: []kafka.BrokerID{}}
 	named, err := r.named(img)
@@ -83,7 +87,8 @@ func (r *Release) placed(img *metadata.Image) (PlacedView, error) {
 	return v, nil
 }
 
-// named returns the named partitions, with partition -1 for a whole topic. It refuses unknown names.
+// named returns the named partitions, with partition -1 for a whole topic. It refuses unknown
+// names.
 func (r *Release) named(img *metadata.Image) (map[kafka.TopicPartition]bool, error) {
 	if !r.All && len(r.Partitions)+len(r.Nodes) == 0 {
 		return nil, refuseField("release", "want partitions, nodes or all")

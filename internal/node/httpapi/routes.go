@@ -13,7 +13,9 @@ type route struct {
 	handler      func(*Server) http.HandlerFunc
 }
 
-// nodeRoutes are the routes outside of /v1 and /iceberg/v1. Every entry of nodeRoutes and of routes has a row in the table of docs/operate/security.md, which a test in package broker compares with real responses.
+// nodeRoutes are the routes outside of /v1 and /iceberg/v1. Every entry of nodeRoutes and of routes
+// has a row in the table of docs/operate/security.md, which a test in package broker compares with
+// real responses.
 var nodeRoutes = []route{
 	{"GET", "/{$}", func(s *Server) http.HandlerFunc { return s.inTime(s.getIndex) }},
 	{"GET", "/healthz", func(s *Server) http.HandlerFunc { return s.inTime(state(s.opts.Healthy, "healthy")) }},
@@ -27,7 +29,8 @@ var nodeRoutes = []route{
 	{"GET", "/debug/pprof/trace", profile(pprof.Trace)},
 }
 
-// routes are the routes below /v1 and /iceberg/v1. TestOpenAPI compares them with the document in openapi.json.
+// routes are the routes below /v1 and /iceberg/v1. TestOpenAPI compares them with the document in
+// openapi.json.
 var routes = []route{
 	{"GET", "/v1/openapi.json", func(s *Server) http.HandlerFunc { return s.inTime(getOpenAPI) }},
 	{"GET", "/v1/cluster", read(getCluster)},

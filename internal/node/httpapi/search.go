@@ -29,8 +29,8 @@ type SearchView struct {
 	// WithoutIndex are the topics without chronik.search=true, whose records were all read.
 	WithoutIndex []string `json:"without_index"`
 	Milliseconds float64  `json:"milliseconds"` // duration of the search
-	// Hints are sentences about parts of the query that probably do not mean what the user intended, and about
-	// records that an open transaction holds back.
+	// Hints are sentences about parts of the query that probably do not mean what the user
+	// intended, and about records that an open transaction holds back.
 	Hints []string `json:"hints,omitempty"`
 }
 
@@ -44,7 +44,8 @@ type FoundRecord struct {
 	KeyBase64   string       `json:"key_base64,omitempty"`
 	Value       *string      `json:"value"`
 	ValueBase64 string       `json:"value_base64,omitempty"`
-	// ValueSize is the full size in bytes of a value that was truncated because it is larger than 1 MiB.
+	// ValueSize is the full size in bytes of a value that was truncated because it is larger than 1
+	// MiB.
 	ValueSize int           `json:"value_size,omitempty"`
 	Headers   []FoundHeader `json:"headers,omitempty"`
 }
@@ -63,7 +64,8 @@ type CoveredView struct {
 	Partition int32        `json:"partition"`
 	From      kafka.Offset `json:"from"`
 	To        kafka.Offset `json:"to"` // exclusive
-	// Read is the number of offsets whose records were compared; the index excluded the other offsets.
+	// Read is the number of offsets whose records were compared; the index excluded the other
+	// offsets.
 	Read int64 `json:"read"`
 }
 
@@ -82,7 +84,8 @@ const (
 	searchTimeMax = 10 * time.Minute
 )
 
-// getSearch searches the topics that the request names or, if it names none, all non-internal topics that the client may read. With trace, the records are in the order of their timestamps.
+// getSearch searches the topics that the request names or, if it names none, all non-internal
+// topics that the client may read. With trace, the records are in the order of their timestamps.
 func getSearch(trace bool) func(*Server) http.HandlerFunc {
 	return func(s *Server) http.HandlerFunc {
 		return s.inTime(func(w http.ResponseWriter, r *http.Request) {

@@ -33,23 +33,28 @@ type Options struct {
 	// ClientCertificates lets a client certificate that TLS has verified authorize changes.
 	ClientCertificates bool
 	PrincipalRules     config.PrincipalRules // map client certificates to principals
-	// AuthorizeReads makes clients on other hosts need the right to describe the cluster to read anything but the node's health.
+	// AuthorizeReads makes clients on other hosts need the right to describe the cluster to read
+	// anything but the node's health.
 	AuthorizeReads bool
 	// AuthorizeLoopback extends AuthorizeReads to clients on this machine, which may be proxies.
 	AuthorizeLoopback bool
 	// Names are the names of this machine that requests without credentials may have as their host.
 	Names []string
-	// ReadsAnonymously reports whether clients at an address may read records without authentication; nil means that no client may.
+	// ReadsAnonymously reports whether clients at an address may read records without
+	// authentication; nil means that no client may.
 	ReadsAnonymously func(client netip.Addr) bool
-	// Passwords check the passwords of the Kafka listeners' users. Such a login allows only reading.
+	// Passwords check the passwords of the Kafka listeners' users. Such a login allows only
+	// reading.
 	Passwords []*auth.Authenticator
-	// Issuers check the OAuth tokens of the Kafka listeners' clients. Such a login allows only reading.
+	// Issuers check the OAuth tokens of the Kafka listeners' clients. Such a login allows only
+	// reading.
 	Issuers []*auth.Authenticator
 	// Audit records failed logins and refusals; nil for no audit log.
 	Audit *auditlog.Log
 	// TLS is the configuration for HTTPS; nil for plain HTTP.
 	TLS *tls.Config
-	// VerifyClient checks the certificate of an open connection against the current authorities. It is required for TLS with client certificates.
+	// VerifyClient checks the certificate of an open connection against the current authorities. It
+	// is required for TLS with client certificates.
 	VerifyClient func(chain []*x509.Certificate) error
 	// Ready returns why the node does not serve Kafka clients; nil while it does.
 	Ready func() error
@@ -85,7 +90,8 @@ type Server struct {
 	collect    func(samples)       // collects the samples of /metrics; replaced in tests
 }
 
-// New opens the listening socket, so that a port in use is reported here. The server responds after Start.
+// New opens the listening socket, so that a port in use is reported here. The server responds after
+// Start.
 func New(opts Options) (*Server, error) {
 	if opts.Listen == nil {
 		opts.Listen = net.Listen
@@ -141,7 +147,8 @@ func (s *Server) Start() {
 	})
 }
 
-// Close ends event streams, waits for other requests until ctx ends, and then closes their connections.
+// Close ends event streams, waits for other requests until ctx ends, and then closes their
+// connections.
 func (s *Server) Close(ctx context.Context) error {
 	s.close()
 	err := s.http.Shutdown(ctx)

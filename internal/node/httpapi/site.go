@@ -46,7 +46,8 @@ func (s *Server) foreignHost(r *http.Request) error {
 	return refuseForeign("%q is not a name of this cluster's nodes: use the IP address or localhost, or send credentials", clip(r.Host))
 }
 
-// localNames are names of this machine that no public server can resolve. The empty name comes from HTTP/1.0, which browsers do not use.
+// localNames are names of this machine that no public server can resolve. The empty name comes from
+// HTTP/1.0, which browsers do not use.
 var localNames = []string{"", "localhost", "host.docker.internal", "host.containers.internal"}
 
 func (s *Server) knownHost(host string) bool {

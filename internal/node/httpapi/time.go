@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// ParseTime parses a time that a user has given: milliseconds since 1970, a duration before now, RFC 3339 with or without seconds, or a date in UTC.
+// ParseTime parses a time that a user has given: milliseconds since 1970, a duration before now,
+// RFC 3339 with or without seconds, or a date in UTC.
 func ParseTime(text string, now time.Time) (ms int64, err error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n >= 0 {
 		return n, nil

@@ -8,8 +8,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// access decides what the client of a request may do. The read side fixes the principal and the rules, so that a request is judged by one state of
-// the metadata. The zero value allows everything: there is no access control.
+// access decides what the client of a request may do. The read side fixes the principal and the
+// rules, so that a request is judged by one state of the metadata. The zero value allows
+// everything: there is no access control.
 type access struct {
 	by        *acl.Authorizer
 	rules     *acl.Set
@@ -81,7 +82,8 @@ func (a *access) may(o acl.Operation, resource acl.Resource, name string) bool {
 // mayCluster is may for the cluster.
 func (a *access) mayCluster(o acl.Operation) bool { return a.may(o, acl.Cluster, acl.ClusterName) }
 
-// check returns an error if the client may not run the operation on a resource. The result does not depend on whether the resource exists.
+// check returns an error if the client may not run the operation on a resource. The result does not
+// depend on whether the resource exists.
 func (a *access) check(o acl.Operation, resource acl.Resource, name string) error {
 	if a.may(o, resource, name) {
 		return nil
@@ -89,7 +91,8 @@ func (a *access) check(o acl.Operation, resource acl.Resource, name string) erro
 	return a.refusal(o, resource, name)
 }
 
-// checkByID is check for a topic that the client named by its ID. The error does not contain the name.
+// checkByID is check for a topic that the client named by its ID. The error does not contain the
+// name.
 func (a *access) checkByID(o acl.Operation, name string) error {
 	if a.may(o, acl.Topic, name) {
 		return nil
@@ -124,7 +127,8 @@ func (a *access) checkConfig(o acl.Operation, kind kmsg.ConfigResourceType, name
 	return a.checkCluster(o)
 }
 
-// authorized returns the field authorized_operations of a resource (KIP-430). all is the field's value without access control.
+// authorized returns the field authorized_operations of a resource (KIP-430). all is the field's
+// value without access control.
 func (a *access) authorized(resource acl.Resource, name string, all int32) int32 {
 	if a.by == nil {
 		return all
@@ -132,7 +136,8 @@ func (a *access) authorized(resource acl.Resource, name string, all int32) int32
 	return a.by.Operations(a.rules, acl.Request{Principal: a.principal, Host: a.host, Resource: resource, Name: name})
 }
 
-// authorizedCluster returns the cluster's field authorized_operations: 0 for a client that may not describe the cluster.
+// authorizedCluster returns the cluster's field authorized_operations: 0 for a client that may not
+// describe the cluster.
 func (a *access) authorizedCluster() int32 {
 	if !a.mayCluster(acl.Describe) {
 		return 0

@@ -106,8 +106,8 @@ func (g *guarded) send(version int16, req kmsg.Request) string {
 	return string(text)
 }
 
-// request returns a request of an API in which every text is name, every topic ID is id, and every list has one element. With an ID, names of
-// topics are null.
+// request returns a request of an API in which every text is name, every topic ID is id, and every
+// list has one element. With an ID, names of topics are null.
 func request(key int16, name string, id kafka.TopicID) kmsg.Request {
 	return requestOf(key, name, name, id)
 }
@@ -137,9 +137,10 @@ func allowed(user string, resource acl.Resource, name string) acl.Rule {
 	return acl.Rule{Resource: resource, Pattern: acl.Literal, Name: name, Principal: "User:" + user, Host: acl.Any, Operation: acl.All, Permission: acl.Allow}
 }
 
-// TestWithoutRights sends every API key in every version as a user without rights (eve), and as one with all rights to a group and a transactional ID
-// but none to topics (bob). testdata/refusals has the error codes. The answer must be the same whether or not the named topic exists, for eve also the group
-// or transactional ID, and must name nothing that the request did not.
+// TestWithoutRights sends every API key in every version as a user without rights (eve), and as one
+// with all rights to a group and a transactional ID but none to topics (bob). testdata/refusals has
+// the error codes. The answer must be the same whether or not the named topic exists, for eve also
+// the group or transactional ID, and must name nothing that the request did not.
 func TestWithoutRights(t *testing.T) {
 	g := newGuarded(t, allowed("bob", acl.Group, "team"), allowed("bob", acl.TransactionalID, "team"))
 	before := g.Store.Image().Offset()
@@ -194,7 +195,8 @@ func (g *guarded) refusal(t *testing.T, key, version int16) string {
 	return result
 }
 
-// TestAsks compares the table of rights with the questions that the handlers ask for a user who may do everything but operations on the cluster.
+// TestAsks compares the table of rights with the questions that the handlers ask for a user who may
+// do everything but operations on the cluster.
 func TestAsks(t *testing.T) {
 	g := newGuarded(t, allowed("alice", acl.Topic, acl.Any), allowed("alice", acl.Group, acl.Any), allowed("alice", acl.TransactionalID, acl.Any))
 	clear(g.asked)

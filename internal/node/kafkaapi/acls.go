@@ -10,10 +10,12 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// errNoAuthorizer is the response to ACL requests without access control, as from Apache Kafka without an authorizer.
+// errNoAuthorizer is the response to ACL requests without access control, as from Apache Kafka
+// without an authorizer.
 var errNoAuthorizer = kafka.ErrSecurityDisabled.With("access control is off, all clients have full access: set acl=true or authorizer.class.name on every node")
 
-// checkACLs checks that there is access control and that the client may run the operation on the cluster.
+// checkACLs checks that there is access control and that the client may run the operation on the
+// cluster.
 func (h *Handlers) checkACLs(r *Request, o acl.Operation) error {
 	if h.Authorizer == nil {
 		return errNoAuthorizer
@@ -66,7 +68,8 @@ func invalid(err error) error {
 	return kafka.ErrInvalidRequest.With("%v", err)
 }
 
-// createACLs (key 30). Valid rules are created even if other rules are refused. A rule that exists counts as created.
+// createACLs (key 30). Valid rules are created even if other rules are refused. A rule that exists
+// counts as created.
 func (h *Handlers) createACLs(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.CreateACLsRequest)
 	return func(ctx context.Context) Response {

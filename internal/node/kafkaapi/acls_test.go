@@ -208,7 +208,8 @@ func TestQuotasOfAddresses(t *testing.T) {
 	}
 }
 
-// TestRightToWriteIsEnough: producers are idempotent by default, and the right to write to one topic allows that (KIP-679).
+// TestRightToWriteIsEnough: producers are idempotent by default, and the right to write to one
+// topic allows that (KIP-679).
 func TestRightToWriteIsEnough(t *testing.T) {
 	write := allowed("carol", acl.Topic, "secret")
 	write.Operation = acl.Write
@@ -232,7 +233,8 @@ func TestRightToWriteIsEnough(t *testing.T) {
 	g.wantCode("producer ID of a user without rights", init(), kafka.ErrClusterAuthorizationFailed)
 }
 
-// TestAutoCreationNeedsTheRight: a user who may describe a topic but not create it gets an error instead of a new topic.
+// TestAutoCreationNeedsTheRight: a user who may describe a topic but not create it gets an error
+// instead of a new topic.
 func TestAutoCreationNeedsTheRight(t *testing.T) {
 	describe := allowed("carol", acl.Topic, "new")
 	describe.Operation = acl.Describe
@@ -254,7 +256,8 @@ func TestAutoCreationNeedsTheRight(t *testing.T) {
 	}
 }
 
-// TestRefusedReassignments: Java's admin client shows the error of the request only if the response has a row for each partition.
+// TestRefusedReassignments: Java's admin client shows the error of the request only if the response
+// has a row for each partition.
 func TestRefusedReassignments(t *testing.T) {
 	g := newGuarded(t)
 	g.as("eve")
@@ -265,7 +268,8 @@ func TestRefusedReassignments(t *testing.T) {
 	}
 }
 
-// TestFetchSessionOfAnotherUser: a session has names of topics, so another user must not resume or close it.
+// TestFetchSessionOfAnotherUser: a session has names of topics, so another user must not resume or
+// close it.
 func TestFetchSessionOfAnotherUser(t *testing.T) {
 	g := newGuarded(t, allowed("carol", acl.Topic, "secret"), allowed("dave", acl.Topic, "secret"))
 	g.as("carol")
@@ -287,8 +291,8 @@ func TestFetchSessionOfAnotherUser(t *testing.T) {
 	}
 }
 
-// TestRegexMatchesAllowedTopics: a regular expression of a consumer group matches only topics that the member may describe, and others as soon as it
-// may.
+// TestRegexMatchesAllowedTopics: a regular expression of a consumer group matches only topics that
+// the member may describe, and others as soon as it may.
 func TestRegexMatchesAllowedTopics(t *testing.T) {
 	g := newGuarded(t, allowed("carol", acl.Group, "readers"), allowed("carol", acl.Topic, "orders-a"))
 	a, b := g.create("orders-a", 1), g.create("orders-b", 1)
@@ -310,7 +314,8 @@ func TestRegexMatchesAllowedTopics(t *testing.T) {
 	}
 }
 
-// TestNewConnectionsKnowTheRules: a client that connects after a rule was changed through another node is judged by it.
+// TestNewConnectionsKnowTheRules: a client that connects after a rule was changed through another
+// node is judged by it.
 func TestNewConnectionsKnowTheRules(t *testing.T) {
 	g := newGuarded(t)
 	old := g.Store.Image()

@@ -38,7 +38,8 @@ func (h *Handlers) alterConfigs(_ context.Context, r *Request) Reply {
 	}
 }
 
-// incrementalAlterConfigs (key 44, KIP-339) sets, deletes, appends to or subtracts from single values.
+// incrementalAlterConfigs (key 44, KIP-339) sets, deletes, appends to or subtracts from single
+// values.
 //
 //	1   flexible
 func (h *Handlers) incrementalAlterConfigs(_ context.Context, r *Request) Reply {
@@ -126,8 +127,8 @@ func (h *Handlers) RefreshConfig() error {
 	return nil
 }
 
-// alterList appends the operation's elements that the list lacks, or removes the elements that the list has. A list that is not set starts as
-// the key's default.
+// alterList appends the operation's elements that the list lacks, or removes the elements that the
+// list has. A list that is not set starts as the key's default.
 func alterList(k *config.Key, current map[string]string, o configOperation) string {
 	value, ok := current[o.name]
 	if !ok && k != nil {

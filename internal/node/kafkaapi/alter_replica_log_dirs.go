@@ -10,8 +10,10 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// alterReplicaLogDirs (key 34, KIP-113) moves replicas between the data directories of a node. A node has only one data directory, so the request only confirms
-// where a replica is. `kafka-reassign-partitions.sh` sends the request with the assignment that it prints for a rollback.
+// alterReplicaLogDirs (key 34, KIP-113) moves replicas between the data directories of a node. A
+// node has only one data directory, so the request only confirms where a replica is.
+// `kafka-reassign-partitions.sh` sends the request with the assignment that it prints for a
+// rollback.
 //
 //	2   flexible
 func (h *Handlers) alterReplicaLogDirs(_ context.Context, r *Request) Reply {

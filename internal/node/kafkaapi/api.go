@@ -11,8 +11,8 @@ import (
 	"chronik/internal/base/wire"
 )
 
-// Request is a decoded request. Byte slices in Body, and the strings of a Produce request, point into the connection's
-// frame; they are valid until the reply has run.
+// Request is a decoded request. Byte slices in Body, and the strings of a Produce request, point
+// into the connection's frame; they are valid until the reply has run.
 type Request struct {
 	Key      int16
 	Version  int16
@@ -21,29 +21,35 @@ type Request struct {
 	Body     kmsg.Request
 	Received time.Time // when a timeout in Body starts; zero means now
 
-	// Ready may be set by a handler. It reports, without blocking, whether the reply would return at once. The server
-	// then delays responses that are already encoded, to send several in one write. Without Ready, the server sends the encoded responses before running the reply.
+	// Ready may be set by a handler. It reports, without blocking, whether the reply would return
+	// at once. The server then delays responses that are already encoded, to send several in one
+	// write. Without Ready, the server sends the encoded responses before running the reply.
 	Ready func() bool
 
-	// Pending may be set by a handler instead of Ready, if the reply waits for one event after another. The server then runs the reply only once the reply would no longer wait, so that no goroutine of the connection has to block.
+	// Pending may be set by a handler instead of Ready, if the reply waits for one event after
+	// another. The server then runs the reply only once the reply would no longer wait, so that no
+	// goroutine of the connection has to block.
 	Pending Pending
 
-	// Detached may be set by a handler that has copied everything that it needs from Body. The server then releases the request's
-	// memory as soon as the handler returns: a JoinGroup waits for the requests of all other members, which need
-	// memory, too.
+	// Detached may be set by a handler that has copied everything that it needs from Body. The
+	// server then releases the request's memory as soon as the handler returns: a JoinGroup waits
+	// for the requests of all other members, which need memory, too.
 	Detached bool
 
-	// Mutate may be set by the server. It charges the client for created or deleted partitions, and returns an error if the client's quota is exceeded (KIP-599). A negative number takes back the charge of a Metadata request.
+	// Mutate may be set by the server. It charges the client for created or deleted partitions, and
+	// returns an error if the client's quota is exceeded (KIP-599). A negative number takes back
+	// the charge of a Metadata request.
 	Mutate func(partitions int) error
 
-	// Fetchable may be set by the server. It returns how many of maxBytes a Fetch may return; 0 if the client has exceeded its quota, so that the
-	// response must be empty.
+	// Fetchable may be set by the server. It returns how many of maxBytes a Fetch may return; 0 if
+	// the client has exceeded its quota, so that the response must be empty.
 	Fetchable func(maxBytes int) int
 
 	// OverQuota may be set by the server. A Produce then appends nothing, and returns this error.
 	OverQuota error
 
-	// Worked may be set by the server. The reply of a Fetch adds its working time, which excludes waits.
+	// Worked may be set by the server. The reply of a Fetch adds its working time, which excludes
+	// waits.
 	Worked *time.Duration
 
 	access  access
@@ -51,7 +57,8 @@ type Request struct {
 	produce *produce // reused by the next Produce request
 }
 
-// Reset prepares the Request for reuse. The response of the previous request must no longer be in use.
+// Reset prepares the Request for reuse. The response of the previous request must no longer be in
+// use.
 func (r *Request) Reset() {
 	p := r.produce
 	if p != nil {
@@ -62,10 +69,11 @@ func (r *Request) Reset() {
 
 // Pending is a reply that may have to wait. Its methods are called by one goroutine at a time.
 type Pending interface {
-	// Waits reports whether the reply would wait. If so, wake is called later, when the answer may have changed; wake must not block.
+	// Waits reports whether the reply would wait. If so, wake is called later, when the answer may
+	// have changed; wake must not block.
 	Waits(wake func()) bool
-	// Cancel is called after Waits has returned true. It returns false if wake is about to be called. Otherwise wake is not called, and the
-	// reply returns at once if its context has ended.
+	// Cancel is called after Waits has returned true. It returns false if wake is about to be
+	// called. Otherwise wake is not called, and the reply returns at once if its context has ended.
 	Cancel() bool
 }
 
@@ -88,8 +96,8 @@ type Conn struct {
 	Principal       string // "User:ANONYMOUS" without authentication
 	host            string // Remote in the form that access rules use
 
-	// deferredProduces counts Produce requests that append on the write side. Later Produce requests of the connection queue behind
-	// them.
+	// deferredProduces counts Produce requests that append on the write side. Later Produce
+	// requests of the connection queue behind them.
 	deferredProduces atomic.Int32
 }
 
@@ -99,20 +107,20 @@ type Address struct {
 	Port int32
 }
 
-// Reply is the second half of a request. It runs on the connection's write side, in request order, may block, and
-// returns the response. ctx ends with the connection or the node.
+// Reply is the second half of a request. It runs on the connection's write side, in request order,
+// may block, and returns the response. ctx ends with the connection or the node.
 type Reply func(ctx context.Context) Response
 
-// Response is a message that kmsg encodes, or an encoded body with file sections. Exactly one of Message and Payload is set, or neither if
-// Kafka sends no response (Produce with acks=0).
+// Response is a message that kmsg encodes, or an encoded body with file sections. Exactly one of
+// Message and Payload is set, or neither if Kafka sends no response (Produce with acks=0).
 type Response struct {
 	Message kmsg.Response
 	Payload *wire.Payload
 	Close   bool // close the connection after the response, if there is one
 }
 
-// handler is the first half of a request. It fixes the request's order and must not wait for other nodes, commits or
-// data.
+// handler is the first half of a request. It fixes the request's order and must not wait for other
+// nodes, commits or data.
 type handler func(h *Handlers, ctx context.Context, r *Request) Reply
 
 // ready returns a reply that does not block.

@@ -15,14 +15,16 @@ import (
 // softwareName matches valid client names and versions (KIP-511).
 var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
-// feature is a feature of the cluster: the highest level that this release supports, and the finalized level (0 if there is none).
+// feature is a feature of the cluster: the highest level that this release supports, and the
+// finalized level (0 if there is none).
 type feature struct {
 	name               string
 	highest, finalized int16
 }
 
-// features derives the features from the cluster's level, so that all nodes return the same features: group.version 1 is
-// KIP-848, transaction.version 2 is KIP-890, and LevelFeature is the cluster's level itself.
+// features derives the features from the cluster's level, so that all nodes return the same
+// features: group.version 1 is KIP-848, transaction.version 2 is KIP-890, and LevelFeature is the
+// cluster's level itself.
 func features(img *metadata.Image) []feature {
 	transactions := feature{"transaction.version", int16(txn.V2), 0}
 	if txn.Available(img) {
@@ -81,7 +83,9 @@ func (h *Handlers) apiVersions(_ context.Context, r *Request) Reply {
 // knowRightsMillis limits the delay of a new connection.
 const knowRightsMillis = 1000
 
-// knowRights waits until this node knows the users and rules that other nodes have accepted. ApiVersions is a connection's first request, so a client can connect to any node right after its user was created or got a right. Without a controller, knowRights does not wait.
+// knowRights waits until this node knows the users and rules that other nodes have accepted.
+// ApiVersions is a connection's first request, so a client can connect to any node right after its
+// user was created or got a right. Without a controller, knowRights does not wait.
 func (h *Handlers) knowRights(ctx context.Context) {
 	if h.Store.Controller() == kafka.NoLeader {
 		return

@@ -2,8 +2,9 @@ package kafkaapi
 
 import "chronik/internal/base/acl"
 
-// asks has the rights that each API asks a client for. An API may need only some of its rights, and the rights on cluster-wide operations are often
-// alternatives; Apache Kafka's handler of the key is the definition. TestAsks compares the table with the handlers.
+// asks has the rights that each API asks a client for. An API may need only some of its rights, and
+// the rights on cluster-wide operations are often alternatives; Apache Kafka's handler of the key
+// is the definition. TestAsks compares the table with the handlers.
 var asks = map[int16][]Ask{
 	0:  {{acl.Write, acl.Topic}, {acl.Write, acl.TransactionalID}},
 	1:  {{acl.Read, acl.Topic}},

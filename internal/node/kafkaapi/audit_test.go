@@ -14,8 +14,8 @@ import (
 	"chronik/internal/node/auditlog"
 )
 
-// TestChangesOf checks that exactly the APIs that change the cluster for others are in the audit log as changes. Clients of topics and groups are
-// not: their changes are the data.
+// TestChangesOf checks that exactly the APIs that change the cluster for others are in the audit
+// log as changes. Clients of topics and groups are not: their changes are the data.
 func TestChangesOf(t *testing.T) {
 	changing := []int16{19, 20, 21, 27, 30, 31, 33, 37, 42, 43, 44, 45, 47, 49, 51, 57, 64, 80, 81}
 	for _, k := range Table() {
@@ -40,7 +40,8 @@ func fill(v reflect.Value) {
 	}
 }
 
-// TestAuditOfAutoCreation: a topic that a Metadata request creates is a change, one that it describes is not.
+// TestAuditOfAutoCreation: a topic that a Metadata request creates is a change, one that it
+// describes is not.
 func TestAuditOfAutoCreation(t *testing.T) {
 	c := newCluster(t)
 	file := filepath.Join(t.TempDir(), "audit.log")

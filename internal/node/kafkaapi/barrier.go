@@ -10,18 +10,19 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// barrierMillis bounds the wait for current metadata before a handler responds that something does not exist.
+// barrierMillis bounds the wait for current metadata before a handler responds that something does
+// not exist.
 const barrierMillis = 2000
 
-// barriers records the last failed barrier. Without a controller, a connection full of requests that each need a
-// barrier would otherwise wait for every barrier to time out.
+// barriers records the last failed barrier. Without a controller, a connection full of requests
+// that each need a barrier would otherwise wait for every barrier to time out.
 type barriers struct {
 	mu     sync.Mutex
 	failed time.Time
 }
 
-// barrier waits until this node has applied all metadata committed so far. Concurrent calls share the controller's
-// rounds. After an error, unknown topics may exist, and the client must retry.
+// barrier waits until this node has applied all metadata committed so far. Concurrent calls share
+// the controller's rounds. After an error, unknown topics may exist, and the client must retry.
 func (h *Handlers) barrier(ctx context.Context) error {
 	if err := h.noController(); err != nil {
 		return err
@@ -60,10 +61,12 @@ func (h *Handlers) partition(topic string, index int32) (*replica.Partition, err
 	return h.Replicas.Partition(kafka.TopicPartition{Topic: t.ID, Partition: index})
 }
 
-// barrierOnce runs at most one barrier for a request, however many partitions it names. It can be used concurrently.
+// barrierOnce runs at most one barrier for a request, however many partitions it names. It can be
+// used concurrently.
 type barrierOnce struct {
 	mu sync.Mutex
-	// done is closed after the barrier; nil before the barrier starts. Unlike a sync.Once, a channel can be awaited on a simulated clock.
+	// done is closed after the barrier; nil before the barrier starts. Unlike a sync.Once, a
+	// channel can be awaited on a simulated clock.
 	done chan struct{}
 	err  error // why the metadata may be stale
 }
@@ -85,10 +88,10 @@ func (s *barrierOnce) wait(ctx context.Context, h *Handlers) error {
 	return s.err
 }
 
-// onPartition calls use with a partition. If the error may be due to stale metadata (unknown topic, newer leader epoch,
-// leadership not taken over yet), onPartition waits for a barrier and calls use again, so onPartition must run on the write side. If the
-// barrier fails, an unknown partition is reported as NOT_LEADER_OR_FOLLOWER, on which all clients of these APIs refresh
-// their metadata.
+// onPartition calls use with a partition. If the error may be due to stale metadata (unknown topic,
+// newer leader epoch, leadership not taken over yet), onPartition waits for a barrier and calls use
+// again, so onPartition must run on the write side. If the barrier fails, an unknown partition is
+// reported as NOT_LEADER_OR_FOLLOWER, on which all clients of these APIs refresh their metadata.
 func (h *Handlers) onPartition(ctx context.Context, s *barrierOnce, topic string, index int32, use func(*replica.Partition) error) error {
 	try := func() error {
 		p, err := h.partition(topic, index)
@@ -114,7 +117,8 @@ func unknown(code int16) bool {
 	return code == kafka.ErrUnknownTopicOrPartition.Code || code == kafka.ErrUnknownTopicID.Code
 }
 
-// maybeStale reports whether the error may disappear once this node has applied all committed metadata.
+// maybeStale reports whether the error may disappear once this node has applied all committed
+// metadata.
 func (h *Handlers) maybeStale(code int16, topic string, index int32) bool {
 	switch code {
 	case kafka.ErrUnknownTopicOrPartition.Code, kafka.ErrUnknownTopicID.Code, kafka.ErrUnknownLeaderEpoch.Code:
@@ -125,7 +129,8 @@ func (h *Handlers) maybeStale(code int16, topic string, index int32) bool {
 	return false
 }
 
-// leads reports whether the metadata names this node as the leader. The node may not have taken over yet.
+// leads reports whether the metadata names this node as the leader. The node may not have taken
+// over yet.
 func (h *Handlers) leads(topic *metadata.Topic, index int32) bool {
 	if topic == nil {
 		return false

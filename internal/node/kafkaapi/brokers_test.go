@@ -73,7 +73,8 @@ func ids(brokers []kmsg.MetadataResponseBroker) (out []int32) {
 	return out
 }
 
-// Metadata, DescribeTopicPartitions and DescribeCluster return leaders, in-sync replicas and offline replicas.
+// Metadata, DescribeTopicPartitions and DescribeCluster return leaders, in-sync replicas and
+// offline replicas.
 func TestClusterMetadata(t *testing.T) {
 	c := newCluster(t)
 	c.addBroker(2, "r2")
@@ -244,7 +245,8 @@ func TestUnreachableControllerIsNotReturned(t *testing.T) {
 	}
 }
 
-// UpdateFeatures raises the cluster's level. Other features follow it, so that only their current version is accepted.
+// UpdateFeatures raises the cluster's level. Other features follow it, so that only their current
+// version is accepted.
 func TestUpdateFeatures(t *testing.T) {
 	c := newCluster(t)
 	update := func(version int16, features ...kmsg.UpdateFeaturesRequestFeatureUpdate) string {
@@ -289,7 +291,8 @@ func TestUpdateFeatures(t *testing.T) {
 	}
 }
 
-// UnregisterBroker removes only fenced brokers, with the keys that concern their membership: a later broker with the same ID is a new one.
+// UnregisterBroker removes only fenced brokers, with the keys that concern their membership: a
+// later broker with the same ID is a new one.
 func TestUnregisterBroker(t *testing.T) {
 	c := newCluster(t)
 	c.addBroker(2, "")

@@ -10,7 +10,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// ClaimKey is a broker key that, like [FlushKey], is a request and stores nothing. The value true makes the cluster the owner of its directory in the bucket, if another history or missing objects have fenced the cluster from the bucket.
+// ClaimKey is a broker key that, like [FlushKey], is a request and stores nothing. The value true
+// makes the cluster the owner of its directory in the bucket, if another history or missing objects
+// have fenced the cluster from the bucket.
 const ClaimKey = "bucket.claim"
 
 func (c *configChange) claims() bool {

@@ -90,7 +90,8 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) er
 	return nil
 }
 
-// matchesQuota reports whether the entity has all parts of the filter and, if the filter is strict, no other parts.
+// matchesQuota reports whether the entity has all parts of the filter and, if the filter is strict,
+// no other parts.
 func matchesQuota(req *kmsg.DescribeClientQuotasRequest, e metadata.QuotaEntity) bool {
 	parts := 0
 	for _, name := range quotaTypes {
@@ -109,7 +110,8 @@ func matchesQuota(req *kmsg.DescribeClientQuotasRequest, e metadata.QuotaEntity)
 	return !req.Strict || parts == len(req.Components)
 }
 
-// quotaName returns a name in the form in which it is compared with connections: an IP address gets its canonical spelling.
+// quotaName returns a name in the form in which it is compared with connections: an IP address gets
+// its canonical spelling.
 func quotaName(entityType, name string) string {
 	if entityType == "ip" {
 		if addr, err := netip.ParseAddr(name); err == nil {

@@ -50,7 +50,8 @@ func (h *Handlers) describeCluster(_ context.Context, r *Request) Reply {
 	}
 }
 
-// unregisterBroker (key 64) removes a broker permanently. A live broker would register again, so it is refused.
+// unregisterBroker (key 64) removes a broker permanently. A live broker would register again, so it
+// is refused.
 func (h *Handlers) unregisterBroker(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.UnregisterBrokerRequest)
 	return func(ctx context.Context) Response {
@@ -97,7 +98,8 @@ func (h *Handlers) updateFeatures(_ context.Context, r *Request) Reply {
 	}
 }
 
-// raiseLevel applies the whole request or nothing. Features that have the requested version already are accepted, as in Kafka.
+// raiseLevel applies the whole request or nothing. Features that have the requested version already
+// are accepted, as in Kafka.
 func (h *Handlers) raiseLevel(ctx context.Context, r *Request, req *kmsg.UpdateFeaturesRequest) error {
 	if len(req.FeatureUpdates) == 0 {
 		return kafka.ErrInvalidRequest.With("no feature given")

@@ -5,16 +5,18 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Authorized operations as bit sets (KIP-430; bit n is Kafka's AclOperation n). Without authorization every operation
-// that Kafka supports is allowed: on topics read, write, create, delete, alter, describe, describe and alter configs;
-// on the cluster create, alter, describe, cluster action, describe and alter configs, idempotent write.
+// Authorized operations as bit sets (KIP-430; bit n is Kafka's AclOperation n). Without
+// authorization every operation that Kafka supports is allowed: on topics read, write, create,
+// delete, alter, describe, describe and alter configs; on the cluster create, alter, describe,
+// cluster action, describe and alter configs, idempotent write.
 const (
 	topicOperations   int32 = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
 	clusterOperations int32 = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
 	notRequested      int32 = -1 << 31
 )
 
-// view is the cluster as seen by one connection: the metadata, and each broker's address for the connection's listener.
+// view is the cluster as seen by one connection: the metadata, and each broker's address for the
+// connection's listener.
 type view struct {
 	img      *metadata.Image
 	listener string
@@ -34,7 +36,8 @@ func (h *Handlers) view(conn *Conn) view {
 	return v
 }
 
-// address returns the broker's address for the client. ok is false if the broker is unknown or has no such listener.
+// address returns the broker's address for the client. ok is false if the broker is unknown or has
+// no such listener.
 func (v *view) address(id kafka.BrokerID) (addr Address, rack string, ok bool) {
 	b := v.img.Broker(id)
 	if b == nil {
@@ -58,8 +61,8 @@ func (v *view) alive(id kafka.BrokerID) bool {
 	return ok && !v.img.Broker(id).Fenced
 }
 
-// controller returns the broker to send administrative requests to. Any broker accepts such requests, so the result is this broker if the
-// controller is unknown or unreachable.
+// controller returns the broker to send administrative requests to. Any broker accepts such
+// requests, so the result is this broker if the controller is unknown or unreachable.
 func (h *Handlers) controller(v *view) int32 {
 	if id := h.Store.Controller(); id != kafka.NoLeader && v.alive(id) && !h.unreachable(id) {
 		return int32(id)
@@ -94,14 +97,15 @@ func brokerIDs(ids []kafka.BrokerID) []int32 {
 	return out
 }
 
-// leaderHint is a partition's leader, for a client that sent a request to another node or with an old epoch (KIP-951).
+// leaderHint is a partition's leader, for a client that sent a request to another node or with an
+// old epoch (KIP-951).
 type leaderHint struct {
 	node  nodeEndpoint
 	epoch kafka.LeaderEpoch
 }
 
-// leaderHint returns the partition's leader. ok is false if the leader is uncertain: the client would retry at once, so this
-// node names itself only once it has taken over.
+// leaderHint returns the partition's leader. ok is false if the leader is uncertain: the client
+// would retry at once, so this node names itself only once it has taken over.
 func (h *Handlers) leaderHint(conn *Conn, topic string, partition int32) (leaderHint, bool) {
 	image := h.Store.Image()
 	t := image.Topic(topic)

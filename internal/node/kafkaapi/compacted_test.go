@@ -10,8 +10,9 @@ import (
 	"chronik/internal/base/record"
 )
 
-// A compacted topic: records without a key are refused individually. After compaction, offsets do not change, a fetch
-// from any offset continues at the next remaining record, also in a session, and timestamps find the remaining records.
+// A compacted topic: records without a key are refused individually. After compaction, offsets do
+// not change, a fetch from any offset continues at the next remaining record, also in a session,
+// and timestamps find the remaining records.
 func TestCompactedTopic(t *testing.T) {
 	c := newData(t, "log.cleaner.backoff.ms=60000")
 	topic := c.create("table", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "1", "min.cleanable.dirty.ratio", "0.01")

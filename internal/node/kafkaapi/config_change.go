@@ -23,8 +23,9 @@ type resourceKey struct {
 	name string
 }
 
-// configChange changes the configuration of one resource. Valid keys are set even if other keys are refused; the error names the refused keys. If a refused key decides which records a topic keeps, nothing is changed: half of the request
-// could delete records that the whole request would keep.
+// configChange changes the configuration of one resource. Valid keys are set even if other keys are
+// refused; the error names the refused keys. If a refused key decides which records a topic keeps,
+// nothing is changed: half of the request could delete records that the whole request would keep.
 type configChange struct {
 	h            *Handlers
 	key          resourceKey
@@ -48,7 +49,8 @@ type refusal struct {
 	err *kafka.Error
 }
 
-// alterAttempts limits how often a change is recomputed after a concurrent change of the same resource.
+// alterAttempts limits how often a change is recomputed after a concurrent change of the same
+// resource.
 const alterAttempts = 10
 
 // run validates the change and commits it. It returns once the change is in effect on this node.
@@ -90,8 +92,8 @@ func (c *configChange) run(ctx context.Context, duplicate bool) error {
 	return c.h.clientError("change configuration of "+c.key.name, err)
 }
 
-// commit computes the change from the current image and sends it to the controller, which responds with
-// INVALID_UPDATE_VERSION if the resource has changed since.
+// commit computes the change from the current image and sends it to the controller, which responds
+// with INVALID_UPDATE_VERSION if the resource has changed since.
 func (c *configChange) commit(ctx context.Context) error {
 	img := c.h.Store.Image()
 	resource := metadata.Resource{Type: metadata.ResourceType(c.key.kind), Name: c.key.name}
@@ -117,7 +119,8 @@ func (c *configChange) commit(ctx context.Context) error {
 	return c.h.Store.SetConfig(ctx, cmd, c.validateOnly)
 }
 
-// changesSuperUsers reports whether the request names the cluster's super users. A request that replaces all values without naming super.users keeps the super users.
+// changesSuperUsers reports whether the request names the cluster's super users. A request that
+// replaces all values without naming super.users keeps the super users.
 func (c *configChange) changesSuperUsers() bool {
 	return c.key.kind == kmsg.ConfigResourceTypeBroker && slices.ContainsFunc(c.operations, func(o configOperation) bool { return o.name == metadata.SuperUsersKey })
 }
@@ -168,7 +171,8 @@ func (c *configChange) checkForm() error {
 	return nil
 }
 
-// apply returns the configuration after all operations. A refused operation leaves its key unchanged.
+// apply returns the configuration after all operations. A refused operation leaves its key
+// unchanged.
 func (c *configChange) apply(img *metadata.Image, current map[string]string) map[string]string {
 	c.refused = nil
 	next := maps.Clone(current)
@@ -195,7 +199,8 @@ func (c *configChange) apply(img *metadata.Image, current map[string]string) map
 	return next
 }
 
-// value validates an operation and returns the key's new value. Kafka reports invalid broker values as INVALID_REQUEST.
+// value validates an operation and returns the key's new value. Kafka reports invalid broker values
+// as INVALID_REQUEST.
 func (c *configChange) value(img *metadata.Image, current map[string]string, o configOperation) (string, *kafka.Error) {
 	k, unknown, bad := (*config.Key)(nil), error(nil), kafka.ErrInvalidConfig
 	switch c.key.kind {
@@ -275,15 +280,16 @@ func (c *configChange) checkResource() error {
 	return unknownResource(c.key.kind)
 }
 
-// ofMember reports whether the change concerns only the membership of a registered broker. Any broker accepts such a change, because the named broker may be down.
+// ofMember reports whether the change concerns only the membership of a registered broker. Any
+// broker accepts such a change, because the named broker may be down.
 func (c *configChange) ofMember() bool {
 	id, err := strconv.ParseInt(c.key.name, 10, 32)
 	others := func(o configOperation) bool { k := config.BrokerKey(o.name); return k == nil || !k.Member }
 	return err == nil && !c.replace && len(c.operations) > 0 && !slices.ContainsFunc(c.operations, others) && c.h.Store.Image().Broker(kafka.BrokerID(id)) != nil
 }
 
-// checkTogether checks that the values are consistent and then, in Kafka's order, that the topic exists. Keys that were
-// set earlier may be unknown to this release; they do not prevent a change.
+// checkTogether checks that the values are consistent and then, in Kafka's order, that the topic
+// exists. Keys that were set earlier may be unknown to this release; they do not prevent a change.
 func (c *configChange) checkTogether(img *metadata.Image, next map[string]string) error {
 	switch c.key.kind {
 	case kmsg.ConfigResourceTypeTopic:

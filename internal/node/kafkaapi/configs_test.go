@@ -38,8 +38,8 @@ func (c *cluster) entry(v int16, kind kmsg.ConfigResourceType, name, key string)
 	return r.Configs[0]
 }
 
-// alter sends IncrementalAlterConfigs with operations such as "key=value" (set), "+key=value" (append), "-key=value"
-// (subtract), "!key" (delete).
+// alter sends IncrementalAlterConfigs with operations such as "key=value" (set), "+key=value"
+// (append), "-key=value" (subtract), "!key" (delete).
 func (c *cluster) alter(v int16, validateOnly bool, kind kmsg.ConfigResourceType, name string, operations ...string) (int16, string) {
 	c.t.Helper()
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -204,7 +204,8 @@ func TestIncrementalAlterTopicConfigs(t *testing.T) {
 	c.wantCode("default of topics", code, kafka.ErrInvalidRequest)
 }
 
-// A refused key does not affect the others, unless half of the change might delete records that all of it would keep.
+// A refused key does not affect the others, unless half of the change might delete records that all
+// of it would keep.
 func TestRefusedKeysDoNotAffectOthers(t *testing.T) {
 	c := newCluster(t)
 	for i, tc := range []struct {
@@ -262,7 +263,8 @@ func TestRefusedKeysDoNotAffectOthers(t *testing.T) {
 	}
 }
 
-// Keys that a newer release has set are described, do not prevent other changes, and can be removed.
+// Keys that a newer release has set are described, do not prevent other changes, and can be
+// removed.
 func TestUnknownConfigsCanBeRemoved(t *testing.T) {
 	c := newCluster(t)
 	c.create("t", 1)
@@ -323,7 +325,8 @@ func TestAlterConfigsReplaces(t *testing.T) {
 	})
 }
 
-// Every broker accepts keys about the membership of another one, which may be down, but none for all brokers.
+// Every broker accepts keys about the membership of another one, which may be down, but none for
+// all brokers.
 func TestAlterMember(t *testing.T) {
 	c := newCluster(t)
 	c.addBroker(2, "")
@@ -347,7 +350,8 @@ func TestAlterMember(t *testing.T) {
 	}
 }
 
-// Changes of broker configuration are in effect when the response arrives, and their source is reported.
+// Changes of broker configuration are in effect when the response arrives, and their source is
+// reported.
 func TestAlterBrokerConfigs(t *testing.T) {
 	c := newCluster(t, "message.max.bytes=1000")
 	c.create("t", 1)
@@ -398,7 +402,8 @@ func TestAlterBrokerConfigs(t *testing.T) {
 	step("", "!message.max.bytes", 1000, kmsg.ConfigSourceStaticBrokerConfig)
 }
 
-// While older nodes may be in the cluster, a key that they do not support is refused; the others are set.
+// While older nodes may be in the cluster, a key that they do not support is refused; the others
+// are set.
 func TestKeysAboveClusterLevel(t *testing.T) {
 	value := "-1"
 	c := &configChange{h: &Handlers{Config: config.NewLive(config.Default())}, key: resourceKey{topicResource, "t"}, operations: []configOperation{

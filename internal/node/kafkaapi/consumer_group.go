@@ -50,7 +50,8 @@ func (a *access) topicRights() group.Rights {
 	return group.Rights{Rules: a.rules, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
 }
 
-// checkHeartbeat checks the rights to read as a member of the group and to see the topics that the member subscribes to by name.
+// checkHeartbeat checks the rights to read as a member of the group and to see the topics that the
+// member subscribes to by name.
 func (a *access) checkHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) error {
 	if err := a.check(acl.Read, acl.Group, req.Group); err != nil {
 		return err
@@ -120,7 +121,8 @@ func (h *Handlers) consumerGroupDescribe(_ context.Context, r *Request) Reply {
 	}
 }
 
-// checkMembers returns an error if members of the group read topics that the client may not see. As in Kafka, the answer then has no members.
+// checkMembers returns an error if members of the group read topics that the client may not see. As
+// in Kafka, the answer then has no members.
 func (a *access) checkMembers(g *kmsg.ConsumerGroupDescribeResponseGroup) error {
 	if a.by == nil {
 		return nil

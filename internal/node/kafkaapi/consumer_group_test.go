@@ -177,7 +177,8 @@ func TestConsumerGroupOffsets(t *testing.T) {
 	}
 }
 
-// TestConsumerGroupFollowsTopics: members receive new partitions, and new topics that match, with a heartbeat.
+// TestConsumerGroupFollowsTopics: members receive new partitions, and new topics that match, with a
+// heartbeat.
 func TestConsumerGroupFollowsTopics(t *testing.T) {
 	c := newGroupCluster(t, false)
 	c.create("orders-1", 1)

@@ -10,7 +10,8 @@ import (
 // cordoned reports whether this node gets no new replicas (KIP-1066).
 func (h *Handlers) cordoned() bool { return h.Store.Image().Cordoned(h.NodeID) }
 
-// checkCordonedDirs checks the paths in a broker's cordoned.log.dirs. Only that broker knows its data directory.
+// checkCordonedDirs checks the paths in a broker's cordoned.log.dirs. Only that broker knows its
+// data directory.
 func (h *Handlers) checkCordonedDirs(broker, value string) error {
 	for _, dir := range config.SplitList(value) {
 		switch {

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// cordoned.log.dirs is * or the data directory of a single broker, and DescribeLogDirs reports it (KIP-1066).
+// cordoned.log.dirs is * or the data directory of a single broker, and DescribeLogDirs reports it
+// (KIP-1066).
 func TestCordonedLogDirs(t *testing.T) {
 	c := newData(t, "data=/data").cluster
 	c.addBroker(2, "")
@@ -47,7 +48,8 @@ func TestCordonedLogDirs(t *testing.T) {
 	}
 }
 
-// A client repeats AlterReplicaLogDirs while the replica is not available, and would wait in vain on a cordoned broker.
+// A client repeats AlterReplicaLogDirs while the replica is not available, and would wait in vain
+// on a cordoned broker.
 func TestAlterReplicaLogDirsOfCordonedBroker(t *testing.T) {
 	c := newData(t, "data=/data")
 	c.create("orders", 1)

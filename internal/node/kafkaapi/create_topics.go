@@ -125,7 +125,8 @@ func (a *access) refusedCreations(names map[string]int) map[string]error {
 	return refused
 }
 
-// imageForCreation returns metadata that are current enough to validate the topics that are not refused.
+// imageForCreation returns metadata that are current enough to validate the topics that are not
+// refused.
 func (h *Handlers) imageForCreation(ctx context.Context, req *kmsg.CreateTopicsRequest, refused map[string]error) *metadata.Image {
 	img := h.Store.Image()
 	if slices.ContainsFunc(req.Topics, func(t kmsg.CreateTopicsRequestTopic) bool {
@@ -141,8 +142,8 @@ func (h *Handlers) imageForCreation(ctx context.Context, req *kmsg.CreateTopicsR
 // creationPause is the time between attempts while no controller responds.
 const creationPause = 50 * time.Millisecond
 
-// createAll creates topics through the controller. If the outcome is unknown, it retries until ctx ends; the controller
-// recognises a repeated command by its topic ID.
+// createAll creates topics through the controller. If the outcome is unknown, it retries until ctx
+// ends; the controller recognises a repeated command by its topic ID.
 func (h *Handlers) createAll(ctx context.Context, commands []metadata.CreateTopic, validateOnly bool) []metadata.CreateTopicResult {
 	results := h.Store.CreateTopics(ctx, commands, validateOnly)
 	for {
@@ -162,8 +163,8 @@ func (h *Handlers) createAll(ctx context.Context, commands []metadata.CreateTopi
 	}
 }
 
-// createTopicCommand validates a topic in Kafka's order: name, existence, configuration, partitions. The controller
-// runs the checks that depend on the state of the cluster.
+// createTopicCommand validates a topic in Kafka's order: name, existence, configuration,
+// partitions. The controller runs the checks that depend on the state of the cluster.
 func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r *Request, t *kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
 	cmd := metadata.CreateTopic{Name: t.Topic, ID: kafka.NewTopicID(), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor,
 		Internal: kafka.IsInternalTopic(t.Topic), Reason: reason(r, "CreateTopics")}

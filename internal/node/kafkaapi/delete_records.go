@@ -10,7 +10,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// deleteRecords (key 21, KIP-107) raises a partition's log start offset; -1 stands for the high watermark.
+// deleteRecords (key 21, KIP-107) raises a partition's log start offset; -1 stands for the high
+// watermark.
 //
 //	2   flexible
 func (h *Handlers) deleteRecords(_ context.Context, r *Request) Reply {

@@ -41,7 +41,8 @@ func (d *deletion) find(img *metadata.Image) *metadata.Topic {
 	return img.TopicByID(d.id)
 }
 
-// missing returns the error for a topic that does not exist. staleErr is the reason why the metadata may be stale.
+// missing returns the error for a topic that does not exist. staleErr is the reason why the
+// metadata may be stale.
 func (d *deletion) missing(staleErr error) error {
 	switch {
 	case staleErr != nil:
@@ -186,8 +187,8 @@ func (h *Handlers) delete(ctx context.Context, topics []deletion) {
 	}
 }
 
-// deleteOne deletes a topic. If the outcome is unknown, it retries until ctx ends; an unknown topic ID then means
-// success.
+// deleteOne deletes a topic. If the outcome is unknown, it retries until ctx ends; an unknown topic
+// ID then means success.
 func (h *Handlers) deleteOne(ctx context.Context, id kafka.TopicID) error {
 	for tries := 0; ; tries++ {
 		err := h.Store.DeleteTopic(ctx, id)

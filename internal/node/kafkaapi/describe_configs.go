@@ -71,7 +71,8 @@ func (h *Handlers) describeConfigs(_ context.Context, r *Request) Reply {
 }
 
 // asksForHTTPAddress reports whether a client requests only the HTTP address of a broker. Like the
-// addresses in Metadata, this address needs no right: a user who may only read topics needs the address to search.
+// addresses in Metadata, this address needs no right: a user who may only read topics needs the
+// address to search.
 func asksForHTTPAddress(r *kmsg.DescribeConfigsRequestResource) bool {
 	return r.ResourceType == kmsg.ConfigResourceTypeBroker && slices.Equal(r.ConfigNames, []string{"http"})
 }
@@ -173,7 +174,8 @@ func topicEntry(img *metadata.Image, layers *config.Layers, k *config.Key, topic
 	return withClusterDefault(img, layers.Topic(k, topic.Config))
 }
 
-// withClusterDefault fills in the default of min.insync.replicas, which depends on the number of brokers.
+// withClusterDefault fills in the default of min.insync.replicas, which depends on the number of
+// brokers.
 func withClusterDefault(img *metadata.Image, e config.Entry) config.Entry {
 	if e.Key.Name != metadata.MinInsyncReplicasKey || e.Source != config.FromDefault {
 		return e
@@ -187,7 +189,9 @@ func withClusterDefault(img *metadata.Image, e config.Entry) config.Entry {
 	return e
 }
 
-// effective fills in the values that do not follow from the strongest source alone: the super users combine the cluster's list and this node's list, and the node chooses the HTTP port if the configured port is 0.
+// effective fills in the values that do not follow from the strongest source alone: the super users
+// combine the cluster's list and this node's list, and the node chooses the HTTP port if the
+// configured port is 0.
 func (h *Handlers) effective(e config.Entry) config.Entry {
 	switch {
 	case e.Key.Name == metadata.SuperUsersKey:
@@ -252,7 +256,8 @@ func configEntry(resource kmsg.ConfigResourceType, e config.Entry, req *kmsg.Des
 	return c
 }
 
-// addressConfigs returns this broker's addresses, data directory, rack and voters under Kafka's names.
+// addressConfigs returns this broker's addresses, data directory, rack and voters under Kafka's
+// names.
 func (h *Handlers) addressConfigs(img *metadata.Image, conn *Conn) []config.Entry {
 	values := map[string]string{"broker.id": strconv.Itoa(int(h.NodeID)), "log.dirs": h.Static.DataDir, "process.roles": "broker,controller",
 		"broker.rack": h.Static.Rack}

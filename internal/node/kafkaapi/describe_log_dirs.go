@@ -13,7 +13,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// describeLogDirs (key 35, KIP-113) returns the sizes of this node's replicas. A node has one data directory.
+// describeLogDirs (key 35, KIP-113) returns the sizes of this node's replicas. A node has one data
+// directory.
 //
 //	2   flexible
 //	3   an error for the whole request

@@ -11,8 +11,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// describeTopicPartitions (key 75, KIP-966) returns partitions in order of topic names, up to a limit. The next request
-// continues at the cursor in the response.
+// describeTopicPartitions (key 75, KIP-966) returns partitions in order of topic names, up to a
+// limit. The next request continues at the cursor in the response.
 func (h *Handlers) describeTopicPartitions(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeTopicPartitionsRequest)
 	return func(ctx context.Context) Response {
@@ -91,7 +91,8 @@ func split(names []string, is func(string) bool) (yes, no []string) {
 	return yes, no
 }
 
-// partitionPage returns the names to describe, sorted, and the partition at which the cursor's topic starts.
+// partitionPage returns the names to describe, sorted, and the partition at which the cursor's
+// topic starts.
 func partitionPage(img *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) (names []string, from map[string]int32, err error) {
 	after := ""
 	if req.Cursor != nil {
@@ -134,7 +135,8 @@ func absentPartitions(name string, code int16) kmsg.DescribeTopicPartitionsRespo
 	return t
 }
 
-// describePartitions describes at most room partitions. next is the first omitted partition, -1 for none.
+// describePartitions describes at most room partitions. next is the first omitted partition, -1 for
+// none.
 func (v *view) describePartitions(topic *metadata.Topic, from, room int32) (rt kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
 	rt = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	rt.Topic, rt.TopicID, rt.IsInternal, rt.AuthorizedOperations = &topic.Name, topic.ID, topic.Internal, topicOperations

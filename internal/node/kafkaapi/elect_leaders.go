@@ -18,8 +18,8 @@ const (
 	uncleanElection   = 1 // elects any live replica if there is no leader; committed records may be lost
 )
 
-// electLeaders (key 43, KIP-183). If all partitions are requested (null), only the partitions that needed an election are
-// reported.
+// electLeaders (key 43, KIP-183). If all partitions are requested (null), only the partitions that
+// needed an election are reported.
 //
 //	1   election type (KIP-460), an error for the whole request
 //	2   flexible
@@ -145,7 +145,8 @@ func (e *elections) find(one election) *metadata.Partition {
 	return nil
 }
 
-// elect requests the election from the controller, and retries if the partition has changed meanwhile.
+// elect requests the election from the controller, and retries if the partition has changed
+// meanwhile.
 func (e *elections) elect(ctx context.Context, one *election) error {
 	for tries := 0; ; tries++ {
 		topic := e.h.Store.Image().Topic(one.topic)

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A preferred election requires that the first replica is eligible. An unclean election requires that there is no
-// leader.
+// A preferred election requires that the first replica is eligible. An unclean election requires
+// that there is no leader.
 func TestElectLeaders(t *testing.T) {
 	c := newCluster(t)
 	c.addBroker(2, "")
@@ -65,7 +65,8 @@ func TestElectLeaders(t *testing.T) {
 		t.Errorf("unclean with a leader: %s", got)
 	}
 
-	// u: broker 1 leaves the in-sync replicas, then 3, the last one, fails. 1 returns and may lack records.
+	// u: broker 1 leaves the in-sync replicas, then 3, the last one, fails. 1 returns and may lack
+	// records.
 	one := "1"
 	if err := c.Store.SetConfig(t.Context(), metadata.SetConfig{Resource: metadata.Resource{Type: metadata.TopicResource, Name: "u"},
 		Values: map[string]*string{metadata.MinInsyncReplicasKey: &one}}, false); err != nil {

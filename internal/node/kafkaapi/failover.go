@@ -9,13 +9,13 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A client whose broker fails queries another broker for the new leader, often before the controller has elected a leader. A
-// response that names the failed broker costs the client its connection timeout (10 s in franz-go and Java). Such
-// responses therefore wait for the election.
+// A client whose broker fails queries another broker for the new leader, often before the
+// controller has elected a leader. A response that names the failed broker costs the client its
+// connection timeout (10 s in franz-go and Java). Such responses therefore wait for the election.
 
 const (
-	// electionMillis bounds the wait of one request: the time of a lease, or of a controller's election and the rest of
-	// a lease.
+	// electionMillis bounds the wait of one request: the time of a lease, or of a controller's
+	// election and the rest of a lease.
 	electionMillis = 2500
 	// electionPoll is the interval at which a broker that is reachable again is noticed.
 	electionPoll = 50 * time.Millisecond
@@ -40,7 +40,8 @@ func (h *Handlers) unreachableBrokers(img *metadata.Image) map[kafka.BrokerID]bo
 	return unreachable
 }
 
-// awaitElection blocks for up to electionMillis while the response would name an unreachable broker.
+// awaitElection blocks for up to electionMillis while the response would name an unreachable
+// broker.
 func (h *Handlers) awaitElection(ctx context.Context, names func(img *metadata.Image, unreachable map[kafka.BrokerID]bool) bool) {
 	img := h.Store.Image()
 	unreachable := h.unreachableBrokers(img)

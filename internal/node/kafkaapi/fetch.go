@@ -26,8 +26,8 @@ import (
 //	17  directory ID of a follower (KIP-853)
 //	18  high watermark of a follower (KIP-1166)
 //
-// The request runs on the write side: the requests of a session must run in order, and waiting for data must not block the
-// connection's read side.
+// The request runs on the write side: the requests of a session must run in order, and waiting for
+// data must not block the connection's read side.
 func (h *Handlers) fetch(_ context.Context, r *Request) Reply {
 	m := r.Body.(*kmsg.FetchRequest)
 	return func(ctx context.Context) Response {
@@ -90,7 +90,8 @@ func (f *fetch) run(ctx context.Context, fetchable func(maxBytes int) int) Respo
 	return f.encode(0, noSession)
 }
 
-// throttled returns the response to a client that has exceeded its quota. As in Apache Kafka, it is empty, and creates no session.
+// throttled returns the response to a client that has exceeded its quota. As in Apache Kafka, it is
+// empty, and creates no session.
 func (f *fetch) throttled() Response {
 	id := int32(noSession)
 	if f.session != nil {
@@ -119,7 +120,8 @@ func (f *fetch) sessionLimits() sessionLimits {
 	return sessionLimits{f.config.FetchSessionsMax, f.config.FetchSessionPartitionsMax}
 }
 
-// begin determines the partitions to read: the request's partitions, or the partitions of the request's session.
+// begin determines the partitions to read: the request's partitions, or the partitions of the
+// request's session.
 func (f *fetch) begin() error {
 	switch f.req.sessionEpoch {
 	case initialSessionEpoch, finalSessionEpoch:
@@ -168,8 +170,9 @@ func (f *fetch) resolve() {
 	}
 }
 
-// maybeStale reports whether an error may disappear once this node has applied all committed metadata. A leader that does not know its successor
-// yet lacks the newest offsets, and a consumer that gets OFFSET_OUT_OF_RANGE for such an offset skips or repeats records.
+// maybeStale reports whether an error may disappear once this node has applied all committed
+// metadata. A leader that does not know its successor yet lacks the newest offsets, and a consumer
+// that gets OFFSET_OUT_OF_RANGE for such an offset skips or repeats records.
 func (f *fetch) maybeStale() bool {
 	for i := range f.entries {
 		e := &f.entries[i]
@@ -180,9 +183,9 @@ func (f *fetch) maybeStale() bool {
 	return false
 }
 
-// catchUp waits for a barrier and reads again before unknown topics and offsets are reported. If the barrier fails, they are reported as
-// NOT_LEADER_OR_FOLLOWER, on which clients refresh their metadata; consumers treat LEADER_NOT_AVAILABLE and similar
-// errors as bugs.
+// catchUp waits for a barrier and reads again before unknown topics and offsets are reported. If
+// the barrier fails, they are reported as NOT_LEADER_OR_FOLLOWER, on which clients refresh their
+// metadata; consumers treat LEADER_NOT_AVAILABLE and similar errors as bugs.
 func (f *fetch) catchUp(ctx context.Context, minBytes, maxBytes int) (enough bool) {
 	staleErr := f.barrier.wait(ctx, f.h)
 	f.resolve()
@@ -195,7 +198,8 @@ func (f *fetch) catchUp(ctx context.Context, minBytes, maxBytes int) (enough boo
 	return enough
 }
 
-// read reads until there is enough data, an error, or a timeout. It returns false if the connection ended.
+// read reads until there is enough data, an error, or a timeout. It returns false if the connection
+// ended.
 func (f *fetch) read(ctx context.Context) bool {
 	maxBytes := min(f.req.maxBytes, int(f.config.FetchMaxBytes))
 	minBytes := min(f.req.minBytes, maxBytes)
@@ -259,7 +263,8 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 	e.full, e.more, e.pending = res.Full, res.More, res.Pending
 }
 
-// hints adds the current leaders and their endpoints for clients that used another node or an old epoch (KIP-951).
+// hints adds the current leaders and their endpoints for clients that used another node or an old
+// epoch (KIP-951).
 func (f *fetch) hints() {
 	if f.req.version < 16 {
 		return

@@ -36,7 +36,8 @@ type fetchEntry struct {
 	topic string // the topic's name; empty if the ID is unknown
 	fetchParams
 
-	// refused is set if the entry failed without reading the partition. As in Kafka, such entries come last in the response and do not end the wait.
+	// refused is set if the entry failed without reading the partition. As in Kafka, such entries
+	// come last in the response and do not end the wait.
 	refused         bool
 	unchanged       bool // nothing new for the session: omitted from the response
 	code            int16
@@ -56,7 +57,8 @@ type fetchEntry struct {
 	size            int  // of records, in bytes
 	full            bool // data remains beyond maxBytes
 	more            bool // data remains that only the next fetch can return
-	// pending is set while data is being downloaded from the bucket, or cannot be downloaded. The response then waits unless it has other records.
+	// pending is set while data is being downloaded from the bucket, or cannot be downloaded. The
+	// response then waits unless it has other records.
 	pending bool
 }
 
@@ -82,11 +84,13 @@ func (e *fetchEntry) fail(err error) {
 	e.code = kafka.CodeOf(err)
 }
 
-// fetchPartitionsMax bounds the partitions of one request. Each partition uses more memory here than on the wire.
+// fetchPartitionsMax bounds the partitions of one request. Each partition uses more memory here
+// than on the wire.
 const fetchPartitionsMax = 200_000
 
-// newFetchRequest converts a decoded request, using entries as buffer. For a duplicate partition the last parameters
-// apply. It returns INVALID_REQUEST for more than fetchPartitionsMax partitions.
+// newFetchRequest converts a decoded request, using entries as buffer. For a duplicate partition
+// the last parameters apply. It returns INVALID_REQUEST for more than fetchPartitionsMax
+// partitions.
 func newFetchRequest(m *kmsg.FetchRequest, entries []fetchEntry) (*fetchRequest, error) {
 	r := &fetchRequest{
 		version:      m.Version,

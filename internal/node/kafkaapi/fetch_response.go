@@ -26,9 +26,9 @@ type nodeEndpoint struct {
 	rack *string
 }
 
-// encode writes everything but the records into one buffer. Records become file sections, which go from the page cache
-// to the socket; records without a file are copied. Releasing the payload releases the records and returns the entries to
-// the pool.
+// encode writes everything but the records into one buffer. Records become file sections, which go
+// from the page cache to the socket; records without a file are copied. Releasing the payload
+// releases the records and returns the entries to the pool.
 func (r *fetchResponse) encode(entriesOf *fetchEntries) (*wire.Payload, error) {
 	w := payloadWriter{buf: make([]byte, 0, 64+128*min(len(r.entries), 64))}
 	flexible := r.version >= 12
@@ -95,8 +95,8 @@ func releaseRecords(entries []fetchEntry) {
 // topicGroup is a run of entries of one topic.
 type topicGroup struct{ entries []int }
 
-// groups groups consecutive entries of the same topic: first the entries that were read, then the refused entries.
-// Entries without changes for the session are omitted.
+// groups groups consecutive entries of the same topic: first the entries that were read, then the
+// refused entries. Entries without changes for the session are omitted.
 func (r *fetchResponse) groups() []topicGroup {
 	order := make([]int, 0, min(len(r.entries), 64))
 	for _, refused := range [...]bool{false, true} {
@@ -153,7 +153,8 @@ func (r *fetchResponse) encodePartition(w *payloadWriter, e *fetchEntry) error {
 	return nil
 }
 
-// codeFor returns the entry's error code for the request's version: KAFKA_STORAGE_ERROR exists from version 6.
+// codeFor returns the entry's error code for the request's version: KAFKA_STORAGE_ERROR exists from
+// version 6.
 func (r *fetchResponse) codeFor(e *fetchEntry) int16 {
 	if r.version < 6 && e.code == kafka.ErrKafkaStorageError.Code {
 		return kafka.ErrNotLeaderOrFollower.Code
@@ -255,7 +256,8 @@ func (w *payloadWriter) noTags(flexible bool) {
 	}
 }
 
-// copiedMax is the size at which records in memory are sent in place instead of being copied into the response.
+// copiedMax is the size at which records in memory are sent in place instead of being copied into
+// the response.
 const copiedMax = 64 << 10
 
 func (w *payloadWriter) records(e *fetchEntry) (err error) {

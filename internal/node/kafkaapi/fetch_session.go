@@ -10,7 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// fetchKey identifies a partition in a fetch session: by topic ID from version 13, by name before (KIP-516).
+// fetchKey identifies a partition in a fetch session: by topic ID from version 13, by name before
+// (KIP-516).
 type fetchKey struct {
 	id        kafka.TopicID // zero before version 13
 	name      string        // empty from version 13
@@ -25,8 +26,8 @@ type fetchParams struct {
 	lastFetchedEpoch   kafka.LeaderEpoch
 }
 
-// sessionPartition is a partition of a fetch session: the client's parameters and the values that it last received. The
-// partitions of a session are kept in the order in which they are read.
+// sessionPartition is a partition of a fetch session: the client's parameters and the values that
+// it last received. The partitions of a session are kept in the order in which they are read.
 type sessionPartition struct {
 	key             fetchKey
 	topic           string // the name, once resolved; kept when the topic is deleted
@@ -37,7 +38,8 @@ type sessionPartition struct {
 	prev, next      *sessionPartition
 }
 
-// fetchSession is an incremental fetch session (KIP-227). All fields are guarded by the cache's mutex.
+// fetchSession is an incremental fetch session (KIP-227). All fields are guarded by the cache's
+// mutex.
 type fetchSession struct {
 	id                 int32
 	epoch              int32  // of the next request
@@ -48,7 +50,8 @@ type fetchSession struct {
 	newPartitionsSince time.Time        // when a topic got partitions that the client may not know; zero for none
 	created            time.Time
 	lastUsed           time.Time
-	// evictable is set if the session was old enough at its last use to be replaced by a larger session.
+	// evictable is set if the session was old enough at its last use to be replaced by a larger
+	// session.
 	evictable bool
 }
 
@@ -95,14 +98,16 @@ func (s *fetchSession) remove(k fetchKey) {
 	}
 }
 
-// rotate moves a partition that was just read to the end, so that the limit on the response's size does not starve other partitions.
+// rotate moves a partition that was just read to the end, so that the limit on the response's size
+// does not starve other partitions.
 func (s *fetchSession) rotate(p *sessionPartition) {
 	p.unlink()
 	s.pushBack(p)
 }
 
-// fetchSessions is the node's session cache; the zero value is empty. It limits the number of sessions, evicting stale
-// or smaller sessions as Kafka does, and the total number of partitions of all sessions.
+// fetchSessions is the node's session cache; the zero value is empty. It limits the number of
+// sessions, evicting stale or smaller sessions as Kafka does, and the total number of partitions of
+// all sessions.
 type fetchSessions struct {
 	mu struct {
 		sync.Mutex
@@ -131,8 +136,9 @@ func (c *fetchSessions) dropLocked(s *fetchSession) {
 	c.mu.partitions -= len(s.partitions)
 }
 
-// resume applies an incremental request to its session and calls the function each for all partitions of the session in reading order. If the
-// session is empty afterwards, it is closed, and resume returns nil without an error.
+// resume applies an incremental request to its session and calls the function each for all
+// partitions of the session in reading order. If the session is empty afterwards, it is closed, and
+// resume returns nil without an error.
 func (c *fetchSessions) resume(r *fetchRequest, limits sessionLimits, now time.Time, each func(*sessionPartition)) (*fetchSession, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -163,7 +169,8 @@ func (c *fetchSessions) resume(r *fetchRequest, limits sessionLimits, now time.T
 		return nil, nil
 	}
 	if c.mu.partitions > limits.partitions && len(s.partitions) > before {
-		// The client starts over with a full fetch, and without a session if there is still no space.
+		// The client starts over with a full fetch, and without a session if there is still no
+		// space.
 		c.dropLocked(s)
 		return nil, kafka.ErrFetchSessionIDNotFound
 	}
@@ -180,8 +187,8 @@ func (c *fetchSessions) touchLocked(s *fetchSession, now time.Time) {
 	s.evictable = now.Sub(s.created) > sessionEvictionMin
 }
 
-// create creates a session from a full fetch and its results. It returns the session's ID, or noSession if there is no
-// space. The partitions keep the order of the entries.
+// create creates a session from a full fetch and its results. It returns the session's ID, or
+// noSession if there is no space. The partitions keep the order of the entries.
 func (c *fetchSessions) create(r *fetchRequest, entries []fetchEntry, limits sessionLimits, now time.Time) int32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -212,8 +219,9 @@ func (c *fetchSessions) create(r *fetchRequest, entries []fetchEntry, limits ses
 	return s.id
 }
 
-// evictLocked makes space for a session of the given size. It removes the least recently used session if it was idle
-// for two minutes, or else the smallest session that is older than two minutes, if that session is smaller than the new session.
+// evictLocked makes space for a session of the given size. It removes the least recently used
+// session if it was idle for two minutes, or else the smallest session that is older than two
+// minutes, if that session is smaller than the new session.
 func (c *fetchSessions) evictLocked(size int, now time.Time) bool {
 	var oldest, smallest *fetchSession
 	for _, s := range c.mu.byID {
@@ -235,9 +243,9 @@ func (c *fetchSessions) evictLocked(size int, now time.Time) bool {
 	return true
 }
 
-// finish records the result of an incremental fetch in the session and marks the entries to omit as unchanged. began is
-// the time when the entries were resolved. It returns INVALID_FETCH_SESSION_EPOCH, and records nothing, if another
-// request has used the session since.
+// finish records the result of an incremental fetch in the session and marks the entries to omit as
+// unchanged. began is the time when the entries were resolved. It returns
+// INVALID_FETCH_SESSION_EPOCH, and records nothing, if another request has used the session since.
 func (c *fetchSessions) finish(s *fetchSession, r *fetchRequest, entries []fetchEntry, began, now time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -281,20 +289,22 @@ func (p *sessionPartition) changed(e *fetchEntry) bool {
 	return changed
 }
 
-// Clients refresh their metadata every few minutes (metadata.max.age.ms). Until then the leader of a classic group
-// assigns only the partitions that it knows, even if the coordinator makes the group rebalance. When a topic of a fetch
-// session gets partitions that the client may not know, the session therefore returns NOT_LEADER_OR_FOLLOWER once:
-// consumers refresh their metadata and fetch again.
+// Clients refresh their metadata every few minutes (metadata.max.age.ms). Until then the leader of
+// a classic group assigns only the partitions that it knows, even if the coordinator makes the
+// group rebalance. When a topic of a fetch session gets partitions that the client may not know,
+// the session therefore returns NOT_LEADER_OR_FOLLOWER once: consumers refresh their metadata and
+// fetch again.
 
 const (
-	// newPartitionsDelay gives the new partitions time to reach the node from which the client requests its metadata.
+	// newPartitionsDelay gives the new partitions time to reach the node from which the client
+	// requests its metadata.
 	newPartitionsDelay = 300 * time.Millisecond
 	// metadataAgeMax is Kafka's default of metadata.max.age.ms.
 	metadataAgeMax = 5 * time.Minute
 )
 
-// countPartitions sets the topic's number of partitions. For a new session it also determines how many the client
-// knows: the partitions created with the topic or longer than metadataAgeMax ago.
+// countPartitions sets the topic's number of partitions. For a new session it also determines how
+// many the client knows: the partitions created with the topic or longer than metadataAgeMax ago.
 func (e *fetchEntry) countPartitions(topic *metadata.Topic, now time.Time) {
 	e.partitionCount = int32(topic.Partitions.Len())
 	if e.knownPartitions != 0 {

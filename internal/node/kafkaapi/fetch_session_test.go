@@ -67,7 +67,8 @@ func TestSessionReturnsOnlyChanges(t *testing.T) {
 	if _, sent, _ := incremental(t, &c, sessionRequest(id, 2), data); sent != "0" {
 		t.Fatalf("sent %q", sent)
 	}
-	// The partition that was read is the last now. Its watermark is known, and it has records again.
+	// The partition that was read is the last now. Its watermark is known, and it has records
+	// again.
 	if order, sent, _ := incremental(t, &c, sessionRequest(id, 3), data); order != "120" || sent != "0" {
 		t.Fatalf("order %q, sent %q", order, sent)
 	}

@@ -256,7 +256,8 @@ func TestFetchDeletedTopics(t *testing.T) {
 	c.wantCode("fetch by a Kafka replica", c.fetchCall(12, req).Topics[0].Partitions[0].ErrorCode, kafka.ErrNotLeaderOrFollower)
 }
 
-// Acknowledged records are committed after a restart, in a new leader epoch, and appends continue after them.
+// Acknowledged records are committed after a restart, in a new leader epoch, and appends continue
+// after them.
 func TestDataSurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	c := startData(t, vfs.OS{}, dir, 1)

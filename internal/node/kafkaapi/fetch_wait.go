@@ -8,15 +8,15 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// With few records and a high min.bytes, a fetch pauses between reads instead of reading after each commit. The pause
-// grows with the number of partitions.
+// With few records and a high min.bytes, a fetch pauses between reads instead of reading after each
+// commit. The pause grows with the number of partitions.
 const (
 	fetchPause             = 5 * time.Millisecond
 	fetchPausePerPartition = 20 * time.Microsecond
 )
 
-// await reads whenever records arrive, until there is enough data, an error, or a timeout. It returns false if the
-// connection ended.
+// await reads whenever records arrive, until there is enough data, an error, or a timeout. It
+// returns false if the connection ended.
 func (f *fetch) await(ctx context.Context, wait time.Duration, minBytes, maxBytes int) bool {
 	timer := f.h.Clock.NewTimer(wait)
 	defer timer.Stop()
@@ -56,7 +56,8 @@ func (f *fetch) hasRecords() bool {
 	return false
 }
 
-// pending reports whether records are being downloaded from the bucket. Downloads delay only a response without other records.
+// pending reports whether records are being downloaded from the bucket. Downloads delay only a
+// response without other records.
 func (f *fetch) pending() bool {
 	for i := range f.entries {
 		if f.entries[i].pending {
@@ -66,11 +67,13 @@ func (f *fetch) pending() bool {
 	return false
 }
 
-// quietWaits is how long partitions must have been silent, as a multiple of the client's maximum wait, to count as no longer written. With 1, a client that reads the same records twice would wait only once.
+// quietWaits is how long partitions must have been silent, as a multiple of the client's maximum
+// wait, to count as no longer written. With 1, a client that reads the same records twice would
+// wait only once.
 const quietWaits = 4
 
-// recordsAreOld reports whether the records found are much older than the client's maximum wait, so that waiting for more is
-// pointless: the client reads the end of a log that is no longer written.
+// recordsAreOld reports whether the records found are much older than the client's maximum wait, so
+// that waiting for more is pointless: the client reads the end of a log that is no longer written.
 func (f *fetch) recordsAreOld(wait time.Duration) bool {
 	if !f.hasRecords() {
 		return false
@@ -83,8 +86,8 @@ func (f *fetch) recordsAreOld(wait time.Duration) bool {
 	return true
 }
 
-// mustReturn reports whether the response must not wait: there is an error, a diverging epoch, a closer replica, or
-// nothing to wait for.
+// mustReturn reports whether the response must not wait: there is an error, a diverging epoch, a
+// closer replica, or nothing to wait for.
 func (f *fetch) mustReturn() bool {
 	waiting := false
 	for i := range f.entries {
@@ -100,11 +103,12 @@ func (f *fetch) mustReturn() bool {
 	return !waiting
 }
 
-// readOnce reads all partitions in order, up to maxBytes in total. It reports whether there is enough to respond:
-// minBytes, or as much as fits. The first batch is returned even if it exceeds all limits, so that a consumer always
-// makes progress.
+// readOnce reads all partitions in order, up to maxBytes in total. It reports whether there is
+// enough to respond: minBytes, or as much as fits. The first batch is returned even if it exceeds
+// all limits, so that a consumer always makes progress.
 //
-// A response contains whole batches, so a partition with more data than its limit rarely reaches the limit exactly. Such a partition counts as full.
+// A response contains whole batches, so a partition with more data than its limit rarely reaches
+// the limit exactly. Such a partition counts as full.
 func (f *fetch) readOnce(minBytes, maxBytes int) (enough bool) {
 	defer f.work(f.workBegins())
 	left, first := max(0, maxBytes), true

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// A response is sent once it has min.bytes, or as much as the limits allow, although whole batches rarely fill a limit.
+// A response is sent once it has min.bytes, or as much as the limits allow, although whole batches
+// rarely fill a limit.
 func TestFetchMinBytes(t *testing.T) {
 	c := newData(t)
 	full, empty, long := c.create("full", 2), c.create("empty", 1), c.create("long", 1, "segment.bytes", "1048576")

@@ -22,8 +22,8 @@ const (
 // findCoordinatorMillis bounds a FindCoordinator request.
 const findCoordinatorMillis = 5_000
 
-// findCoordinator (key 10). The first request creates the coordinator's topic and waits for it; Kafka returns
-// COORDINATOR_NOT_AVAILABLE meanwhile.
+// findCoordinator (key 10). The first request creates the coordinator's topic and waits for it;
+// Kafka returns COORDINATOR_NOT_AVAILABLE meanwhile.
 //
 //	1   type
 //	4   several keys (KIP-699)

@@ -18,13 +18,16 @@ import (
 	"chronik/internal/remote/tier"
 )
 
-// CreateTopics with these keys in a topic's configuration creates a fork: a topic that begins with the records of another topic. The keys are not stored. Without ForkAtKey, the fork has all records up to now.
+// CreateTopics with these keys in a topic's configuration creates a fork: a topic that begins with
+// the records of another topic. The keys are not stored. Without ForkAtKey, the fork has all
+// records up to now.
 const (
 	ForkOfKey = "fork.of" // the name of the source
 	ForkAtKey = "fork.at" // the fork has the records before this time; see ParseForkTime
 )
 
-// ParseForkTime parses a time as RFC 3339, with or without seconds, or as milliseconds since 1970. The result is in milliseconds since 1970.
+// ParseForkTime parses a time as RFC 3339, with or without seconds, or as milliseconds since 1970.
+// The result is in milliseconds since 1970.
 func ParseForkTime(text string) (int64, error) {
 	if ms, err := strconv.ParseInt(text, 10, 64); err == nil && ms >= 0 {
 		return ms, nil
@@ -46,8 +49,9 @@ type fork struct {
 	before int64 // milliseconds since 1970
 }
 
-// forkOf turns a request for a fork into a request for a topic like the source, without the keys for forks. The fork is nil for any other request. The
-// records of a fork do not expire unless the request says so: many records are older than the source's retention.
+// forkOf turns a request for a fork into a request for a topic like the source, without the keys
+// for forks. The fork is nil for any other request. The records of a fork do not expire unless the
+// request says so: many records are older than the source's retention.
 func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic) (*fork, error) {
 	given := map[string]*string{}
 	for _, c := range t.Configs {
@@ -109,13 +113,16 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 	return f, nil
 }
 
-// forkAttempts limits how often a fork is prepared, because the source's oldest records may expire during an attempt.
+// forkAttempts limits how often a fork is prepared, because the source's oldest records may expire
+// during an attempt.
 const forkAttempts = 5
 
-// unforkMax limits how long the response waits for the deletion of the manifests that a failed fork has written.
+// unforkMax limits how long the response waits for the deletion of the manifests that a failed fork
+// has written.
 const unforkMax = time.Second
 
-// createForks creates topics, and forks one after another. forks has one element for each command, nil for a topic that is not a fork.
+// createForks creates topics, and forks one after another. forks has one element for each command,
+// nil for a topic that is not a fork.
 func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTopic, forks []*fork, validateOnly bool) []metadata.CreateTopicResult {
 	results := make([]metadata.CreateTopicResult, len(commands))
 	var plain []metadata.CreateTopic

@@ -15,7 +15,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// newGroupCluster returns a cluster with a group coordinator on in-memory logs. Unless bare, __consumer_offsets exists.
+// newGroupCluster returns a cluster with a group coordinator on in-memory logs. Unless bare,
+// __consumer_offsets exists.
 func newGroupCluster(t *testing.T, bare bool) *cluster {
 	c := newCluster(t, "group.initial.rebalance.delay.ms=1", "offsets.topic.num.partitions=3")
 	c.coordinate()

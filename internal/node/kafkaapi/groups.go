@@ -109,12 +109,12 @@ func (h *Handlers) deleteGroups(_ context.Context, r *Request) Reply {
 	}
 }
 
-// groupOperations are the operations that Kafka supports on a group: read, delete, describe, describe and alter configs
-// (KIP-430).
+// groupOperations are the operations that Kafka supports on a group: read, delete, describe,
+// describe and alter configs (KIP-430).
 const groupOperations int32 = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-// groupError returns the code for a coordinator's error and logs unexpected errors. If the wait was cancelled, the
-// client must find the coordinator again.
+// groupError returns the code for a coordinator's error and logs unexpected errors. If the wait was
+// cancelled, the client must find the coordinator again.
 func (h *Handlers) groupError(what, group string, err error) int16 {
 	var known *kafka.Error
 	switch {
@@ -126,8 +126,9 @@ func (h *Handlers) groupError(what, group string, err error) int16 {
 	return kafka.CodeOf(err)
 }
 
-// atCoordinator waits for an operation. If this node refused the operation because another broker coordinates the group, atCoordinator waits
-// for a barrier and tries again: the client may have newer metadata from another node.
+// atCoordinator waits for an operation. If this node refused the operation because another broker
+// coordinates the group, atCoordinator waits for a barrier and tries again: the client may have
+// newer metadata from another node.
 func atCoordinator[R any](ctx context.Context, h *Handlers, p *coordinator.Promise[R], again func() *coordinator.Promise[R]) (R, error) {
 	v, err := p.Wait(ctx)
 	if !coordinator.NeverBegun(err) || h.barrier(ctx) != nil {

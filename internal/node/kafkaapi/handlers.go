@@ -38,10 +38,12 @@ type Handlers struct {
 	APIs []Key
 	// Tier moves segments to the bucket; nil without a bucket.
 	Tier *tier.Manager
-	// FlushTier uploads all records of a topic to the bucket, and FlushPartition the records of one partition; both are nil without a bucket.
+	// FlushTier uploads all records of a topic to the bucket, and FlushPartition the records of one
+	// partition; both are nil without a bucket.
 	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
 	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
-	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a bucket.
+	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a
+	// bucket.
 	ClaimBucket func(ctx context.Context) error
 	// Authorizer decides what clients may do; nil allows everything. See NewAuthorizer.
 	Authorizer *acl.Authorizer
@@ -54,8 +56,8 @@ type Handlers struct {
 	asked         func(Ask) // for tests
 }
 
-// Dispatch starts the request and returns its reply for the connection's write side. The caller has checked key and
-// version against [Table].
+// Dispatch starts the request and returns its reply for the connection's write side. The caller has
+// checked key and version against [Table].
 func (h *Handlers) Dispatch(ctx context.Context, r *Request) Reply {
 	k := lookup(r.Key)
 	if k == nil {

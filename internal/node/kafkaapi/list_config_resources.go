@@ -16,8 +16,8 @@ import (
 var listedResources = []int8{int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.ConfigResourceTypeBroker), int8(kmsg.ConfigResourceTypeBrokerLogger),
 	int8(kmsg.ConfigResourceTypeClientMetrics), int8(kmsg.ConfigResourceTypeGroupConfig)}
 
-// listConfigResources (key 74) returns the topics, the brokers, and the groups and client metrics subscriptions with a
-// configuration.
+// listConfigResources (key 74) returns the topics, the brokers, and the groups and client metrics
+// subscriptions with a configuration.
 //
 //	0   client metrics only (KIP-714)
 //	1   other types (KIP-1142)

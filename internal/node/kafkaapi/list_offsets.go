@@ -56,7 +56,8 @@ func (h *Handlers) listOffsets(_ context.Context, r *Request) Reply {
 	}
 }
 
-// startsMillis limits the time for all special offsets of a request. The offsets are known at once, but their leader epochs may be in the bucket; after the limit, the epochs are omitted.
+// startsMillis limits the time for all special offsets of a request. The offsets are known at once,
+// but their leader epochs may be in the bucket; after the limit, the epochs are omitted.
 const startsMillis = 3000
 
 // searchMillis returns the time for all searches by time.
@@ -166,7 +167,8 @@ func (l *listOffsets) find(ctx context.Context, topic string, in *kmsg.ListOffse
 	return found, err
 }
 
-// timestampVersion returns the first version that supports the timestamp. Negative timestamps are special offsets.
+// timestampVersion returns the first version that supports the timestamp. Negative timestamps are
+// special offsets.
 func timestampVersion(timestamp int64) int16 {
 	switch timestamp {
 	case replica.TimestampLatest, replica.TimestampEarliest:

@@ -28,7 +28,8 @@ func (h *Handlers) loggerEntries(name string) ([]config.Entry, error) {
 	return entries, nil
 }
 
-// changeLoggers changes log levels of this node, either all of them or none, until the node stops. It refuses the same requests as Kafka.
+// changeLoggers changes log levels of this node, either all of them or none, until the node stops.
+// It refuses the same requests as Kafka.
 func (c *configChange) changeLoggers() error {
 	if c.replace {
 		return kafka.ErrInvalidRequest.With("use IncrementalAlterConfigs for loggers")

@@ -17,8 +17,8 @@ import (
 // autoCreateMillis bounds the creation of topics by a Metadata request.
 const autoCreateMillis = 5_000
 
-// metadata (key 3). If it creates topics, it responds once clients can produce to them: after an error, clients would back off for
-// 100 ms.
+// metadata (key 3). If it creates topics, it responds once clients can produce to them: after an
+// error, clients would back off for 100 ms.
 //
 //	0   an empty list means all topics
 //	1   null means all topics
@@ -34,10 +34,13 @@ func (h *Handlers) metadata(_ context.Context, r *Request) Reply {
 	}
 }
 
-// fencedListedMax is how long responses to librdkafka still list a fenced broker, about as long as Apache Kafka does.
+// fencedListedMax is how long responses to librdkafka still list a fenced broker, about as long as
+// Apache Kafka does.
 const fencedListedMax = 9 * time.Second
 
-// stillListed reports whether the response to this client lists a fenced broker. If that broker was the group's coordinator, a transactional producer of librdkafka looks for the new coordinator only while the old coordinator is listed, and otherwise waits forever
+// stillListed reports whether the response to this client lists a fenced broker. If that broker was
+// the group's coordinator, a transactional producer of librdkafka looks for the new coordinator
+// only while the old coordinator is listed, and otherwise waits forever
 // (confluentinc/librdkafka#5511).
 func (h *Handlers) stillListed(c *Conn, b *metadata.Broker) bool {
 	return strings.Contains(c.SoftwareName+c.SoftwareVersion, "rdkafka") && h.Clock.Now().Sub(b.Since) < fencedListedMax
@@ -59,8 +62,9 @@ func (h *Handlers) describeMetadata(ctx context.Context, r *Request, req *kmsg.M
 	})
 	v := h.view(r.Conn)
 	for b := range v.img.Brokers() {
-		// This node is listed even while fenced. After a failure of all nodes this node may know only one other broker, which
-		// stays down; a client that receives only that broker never reconnects.
+		// This node is listed even while fenced. After a failure of all nodes this node may know
+		// only one other broker, which stays down; a client that receives only that broker never
+		// reconnects.
 		if addr, rack, ok := v.address(b.ID); ok && (!b.Fenced || b.ID == h.NodeID || h.stillListed(r.Conn, b)) {
 			mb := kmsg.NewMetadataResponseBroker()
 			mb.NodeID, mb.Host, mb.Port, mb.Rack = int32(b.ID), addr.Host, addr.Port, orNull(rack)
@@ -158,7 +162,8 @@ type requestedTopics struct {
 	staleErr   error                        // why the metadata may be stale
 }
 
-// code returns the error for an unknown topic. If the metadata may be stale, the error is one on which all clients retry.
+// code returns the error for an unknown topic. If the metadata may be stale, the error is one on
+// which all clients retry.
 func (a *requestedTopics) code(absent int16) int16 {
 	if a.staleErr != nil && unknown(absent) {
 		return kafka.ErrLeaderNotAvailable.Code
@@ -166,7 +171,8 @@ func (a *requestedTopics) code(absent int16) int16 {
 	return absent
 }
 
-// findTopics returns the requested topics. As in Kafka, names are ignored if any topic is requested by ID.
+// findTopics returns the requested topics. As in Kafka, names are ignored if any topic is requested
+// by ID.
 func findTopics(img *metadata.Image, rights *access, req *kmsg.MetadataRequest) (a requestedTopics) {
 	seen := map[string]bool{}
 	byID := false
@@ -213,8 +219,9 @@ func (a *access) mayCreateTopic(name string) bool {
 	return a.mayCluster(acl.Create) || a.may(acl.Create, acl.Topic, name)
 }
 
-// metadataTopics looks up the requested topics and creates missing topics. Either way it takes one round trip to the
-// controller: the response to a creation brings this node up to date, like a barrier.
+// metadataTopics looks up the requested topics and creates missing topics. Either way it takes one
+// round trip to the controller: the response to a creation brings this node up to date, like a
+// barrier.
 func (h *Handlers) metadataTopics(ctx context.Context, r *Request, req *kmsg.MetadataRequest) requestedTopics {
 	find := func() requestedTopics { return findTopics(h.Store.Image(), &r.access, req) }
 	found := find()
@@ -243,8 +250,8 @@ func (h *Handlers) mayCreate(r *Request, req *kmsg.MetadataRequest) bool {
 	return h.Config.Load().AutoCreateTopics && (r.Version < 4 || req.AllowAutoTopicCreation)
 }
 
-// autoCreate creates the missing topics. It returns an error if the outcome of a creation is unknown. Other failures
-// follow from the name, see absent.
+// autoCreate creates the missing topics. It returns an error if the outcome of a creation is
+// unknown. Other failures follow from the name, see absent.
 func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (staleErr error) {
 	ctx, cancel := h.within(ctx, autoCreateMillis)
 	defer cancel()
@@ -295,7 +302,9 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 	return staleErr
 }
 
-// absent returns the error for a name without a topic. INVALID_TOPIC_EXCEPTION ends consumers, so that error is only for names that no topic can ever have, and not for names that collide with another topic.
+// absent returns the error for a name without a topic. INVALID_TOPIC_EXCEPTION ends consumers, so
+// that error is only for names that no topic can ever have, and not for names that collide with
+// another topic.
 func absent(name string) int16 {
 	if err := kafka.CheckTopicName(name); err != nil {
 		return kafka.CodeOf(err)

@@ -37,7 +37,8 @@ func (h *Handlers) clientError(what string, err error) error {
 	return kafka.ErrUnknownServerError.With("%s: %v", what, err)
 }
 
-// waitApplied returns once this node's partitions match its metadata, so that clients can use the partitions that the response names.
+// waitApplied returns once this node's partitions match its metadata, so that clients can use the
+// partitions that the response names.
 func (h *Handlers) waitApplied(ctx context.Context) error {
 	if h.Replicas == nil {
 		return nil

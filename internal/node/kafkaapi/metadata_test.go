@@ -22,7 +22,8 @@ func metadataRequest(version int16, names ...string) *kmsg.MetadataRequest {
 	return req
 }
 
-// TestAutoCreationNeedsQuota: a topic that the client's quota does not allow is reported as missing, and not created.
+// TestAutoCreationNeedsQuota: a topic that the client's quota does not allow is reported as
+// missing, and not created.
 func TestAutoCreationNeedsQuota(t *testing.T) {
 	c := newCluster(t, "num.partitions=3")
 	left := 4
@@ -48,7 +49,8 @@ func TestAutoCreationNeedsQuota(t *testing.T) {
 	}
 }
 
-// TestFailedAutoCreationIsFree: the quota counts only topics that the request has created. Clients repeat requests for missing topics.
+// TestFailedAutoCreationIsFree: the quota counts only topics that the request has created. Clients
+// repeat requests for missing topics.
 func TestFailedAutoCreationIsFree(t *testing.T) {
 	c := newCluster(t)
 	c.create("orders_eu", 1)
@@ -148,7 +150,8 @@ func TestMetadataAutoCreation(t *testing.T) {
 	}
 }
 
-// A name that collides with a topic is unknown. INVALID_TOPIC_EXCEPTION would end consumers that read other topics, too.
+// A name that collides with a topic is unknown. INVALID_TOPIC_EXCEPTION would end consumers that
+// read other topics, too.
 func TestMetadataOfCollidingName(t *testing.T) {
 	c := newCluster(t)
 	c.create("orders_eu", 1)

@@ -141,8 +141,8 @@ func (c *commit) refuse(err error) {
 	}
 }
 
-// makeRetriable replaces errors for unknown partitions, which may be due to stale metadata, with an error on which all
-// clients retry.
+// makeRetriable replaces errors for unknown partitions, which may be due to stale metadata, with an
+// error on which all clients retry.
 func (c *commit) makeRetriable() {
 	for i := range c.resp.Topics {
 		for j := range c.resp.Topics[i].Partitions {

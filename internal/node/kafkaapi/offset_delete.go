@@ -43,7 +43,8 @@ func (h *Handlers) offsetDelete(_ context.Context, r *Request) Reply {
 	}
 }
 
-// splitOffsetDelete separates known and unknown partitions. into contains the response rows of the known partitions.
+// splitOffsetDelete separates known and unknown partitions. into contains the response rows of the
+// known partitions.
 func (h *Handlers) splitOffsetDelete(req *kmsg.OffsetDeleteRequest, a *access) (
 	resp *kmsg.OffsetDeleteResponse, ask []group.FetchTopic, into [][]*kmsg.OffsetDeleteResponseTopicPartition, unknown bool,
 ) {

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// offsetForLeaderEpoch (key 23) returns the end offset of a leader epoch. Consumers and replicas use it to find where
-// their log diverges from the leader's (KIP-101, KIP-320).
+// offsetForLeaderEpoch (key 23) returns the end offset of a leader epoch. Consumers and replicas
+// use it to find where their log diverges from the leader's (KIP-101, KIP-320).
 //
 //	2   the client's own leader epoch
 //	3   replica ID
@@ -43,7 +43,8 @@ func (h *Handlers) offsetForLeaderEpoch(_ context.Context, r *Request) Reply {
 	}
 }
 
-// epochMillis bounds the wait for the ends of all epochs that only the bucket knows. Then the client gets OFFSET_NOT_AVAILABLE and asks again.
+// epochMillis bounds the wait for the ends of all epochs that only the bucket knows. Then the
+// client gets OFFSET_NOT_AVAILABLE and asks again.
 const epochMillis = 10_000
 
 func (h *Handlers) epochEnd(ctx context.Context, barrier *barrierOnce, topic string,

@@ -15,7 +15,8 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// produce (key 0). Version 3 is the first with record batches; see table.go for the versions before.
+// produce (key 0). Version 3 is the first with record batches; see table.go for the versions
+// before.
 //
 //	3   transactional ID
 //	5   log start offset
@@ -26,8 +27,9 @@ import (
 //	11, 12  errors and rules of transactions (KIP-890)
 //	13  topic IDs (KIP-516)
 //
-// The handler appends on the read side, which keeps the order of the connection's requests, and awaits the acknowledgement on
-// the write side. Partitions that this node may not know yet are appended there, too; see produce_deferred.go.
+// The handler appends on the read side, which keeps the order of the connection's requests, and
+// awaits the acknowledgement on the write side. Partitions that this node may not know yet are
+// appended there, too; see produce_deferred.go.
 func (h *Handlers) produce(_ context.Context, r *Request) Reply {
 	p := r.produce
 	if p == nil {

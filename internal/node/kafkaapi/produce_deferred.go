@@ -9,15 +9,18 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A partition that is unknown, or not led by this node, may have been created through another node a moment ago. Kafka
-// returns an error, and the client retries after a pause. Here the write side waits for a barrier and appends then.
-// Later requests of the connection queue behind the deferred request, which keeps their order; a retrying client cannot guarantee that.
+// A partition that is unknown, or not led by this node, may have been created through another node
+// a moment ago. Kafka returns an error, and the client retries after a pause. Here the write side
+// waits for a barrier and appends then. Later requests of the connection queue behind the deferred
+// request, which keeps their order; a retrying client cannot guarantee that.
 
 // partitionIndex is the position of a partition in the request.
 type partitionIndex struct{ topic, partition int }
 
-// maybeStale reports whether the error may disappear once this node has applied all committed metadata. After an election, the former leader
-// may send producers here before this node knows the result. The producers would then pause before retrying, which delays all partitions that they write to on this node.
+// maybeStale reports whether the error may disappear once this node has applied all committed
+// metadata. After an election, the former leader may send producers here before this node knows the
+// result. The producers would then pause before retrying, which delays all partitions that they
+// write to on this node.
 func (p *produce) maybeStale(topic *metadata.Topic, answer *kmsg.ProduceResponseTopicPartition) bool {
 	if answer.ErrorCode != kafka.ErrNotLeaderOrFollower.Code {
 		return unknown(answer.ErrorCode)
@@ -29,7 +32,8 @@ func (p *produce) maybeStale(topic *metadata.Topic, answer *kmsg.ProduceResponse
 	return err == nil && partition.MayLead()
 }
 
-// countDeferred makes later requests of the connection queue behind this request if the request appends on the write side.
+// countDeferred makes later requests of the connection queue behind this request if the request
+// appends on the write side.
 func (p *produce) countDeferred() {
 	if p.deferred() && p.r.Conn != nil {
 		p.r.Conn.deferredProduces.Add(1)

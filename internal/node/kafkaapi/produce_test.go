@@ -18,7 +18,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Every version of Produce stores, and every version of Fetch returns, the same bytes, with files and in memory.
+// Every version of Produce stores, and every version of Fetch returns, the same bytes, with files
+// and in memory.
 func TestProduceAndFetchEveryVersion(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []*dataCluster{newData(t), startData(t, vfs.OS{}, dir, 1)} {
@@ -292,7 +293,8 @@ func TestProduceSharesCommit(t *testing.T) {
 	}
 }
 
-// BenchmarkProduce runs 128 connections that send 1 KiB at a time with acks=all and fsync, without the network.
+// BenchmarkProduce runs 128 connections that send 1 KiB at a time with acks=all and fsync, without
+// the network.
 func BenchmarkProduce(b *testing.B) {
 	c := startData(b, vfs.OS{}, b.TempDir(), 1)
 	topic := c.create("orders", 1)

@@ -14,8 +14,10 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Before the first batch of a transaction is appended to a partition, the transaction's coordinator must confirm that
-// the partition belongs to the open transaction (v1 clients have added the partition) or add the partition (v2 clients, KIP-890). That request waits, so it runs on the write side.
+// Before the first batch of a transaction is appended to a partition, the transaction's coordinator
+// must confirm that the partition belongs to the open transaction (v1 clients have added the
+// partition) or add the partition (v2 clients, KIP-890). That request waits, so it runs on the
+// write side.
 
 // errBegins means that the coordinator must be asked before the append.
 var errBegins = errors.New("a transaction begins in this partition")
@@ -31,7 +33,8 @@ func producerOf(b record.Batch) kafka.Producer {
 	return kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}
 }
 
-// begin returns errBegins unless the transaction is open in the partition or its coordinator has agreed.
+// begin returns errBegins unless the transaction is open in the partition or its coordinator has
+// agreed.
 func (p *produce) begin(partition *replica.Partition, batch record.Batch) error {
 	if !p.h.Static.Transactions.Verify && p.req.Version < producedV2 {
 		return nil // v1 clients have added the partition themselves
@@ -43,7 +46,8 @@ func (p *produce) begin(partition *replica.Partition, batch record.Batch) error 
 	return errBegins
 }
 
-// beginTransaction asks the coordinator about all partitions in which a transaction begins, and appends to those partitions.
+// beginTransaction asks the coordinator about all partitions in which a transaction begins, and
+// appends to those partitions.
 func (p *produce) beginTransaction(ctx context.Context) {
 	begins := p.begins
 	p.begins = nil
@@ -113,7 +117,8 @@ func (p *produce) topicName(i int) string {
 	return p.req.Topics[i].Topic
 }
 
-// unanswered reports whether the producer has to try again, because the coordinator has not decided.
+// unanswered reports whether the producer has to try again, because the coordinator has not
+// decided.
 func unanswered(err error) bool {
 	code := kafka.CodeOf(err)
 	return code == kafka.ErrNotEnoughReplicas.Code || code == kafka.ErrConcurrentTransactions.Code

@@ -2,7 +2,8 @@ package kafkaapi
 
 import "sync/atomic"
 
-// produceProgress records the progress of Waits, which awaits the acknowledgements of a request one after the other.
+// produceProgress records the progress of Waits, which awaits the acknowledgements of a request one
+// after the other.
 type produceProgress struct {
 	next    int    // index of the first append in produce.waits without a result
 	awaited bool   // the partition awaits that append and will call Acknowledged

@@ -15,7 +15,8 @@ import (
 const (
 	// metadataTopic is the name that clients use for the controller's log.
 	metadataTopic = "__cluster_metadata"
-	// quorumListener is the listener of the addresses at which voters reach each other. Java clients require capital letters.
+	// quorumListener is the listener of the addresses at which voters reach each other. Java
+	// clients require capital letters.
 	quorumListener = "CLUSTER"
 	// removeVoterMillis limits a RemoveRaftVoter request, which has no timeout of its own.
 	removeVoterMillis = 15_000
@@ -101,7 +102,8 @@ func timestamp(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// addRaftVoter (key 80, KIP-853). The voter's address comes from the broker's registration, not from the request.
+// addRaftVoter (key 80, KIP-853). The voter's address comes from the broker's registration, not
+// from the request.
 //
 //	1   AckWhenCommitted (KIP-1186)
 func (h *Handlers) addRaftVoter(_ context.Context, r *Request) Reply {
@@ -115,7 +117,8 @@ func (h *Handlers) addRaftVoter(_ context.Context, r *Request) Reply {
 	}
 }
 
-// removeRaftVoter (key 81, KIP-853). The controller does not make the broker a voter again by itself.
+// removeRaftVoter (key 81, KIP-853). The controller does not make the broker a voter again by
+// itself.
 func (h *Handlers) removeRaftVoter(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.RemoveRaftVoterRequest)
 	return func(ctx context.Context) Response {

@@ -5,10 +5,10 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// Consumers read from a replica in their rack (KIP-392) if brokers have racks. The rule is that of Apache Kafka's
-// rack-aware selector: the leader if it is in the client's rack; otherwise the in-sync replica in that rack with the
-// highest log end offset, if it has the requested offset; otherwise the leader. Kafka disables this unless
-// replica.selector.class is set.
+// Consumers read from a replica in their rack (KIP-392) if brokers have racks. The rule is that of
+// Apache Kafka's rack-aware selector: the leader if it is in the client's rack; otherwise the
+// in-sync replica in that rack with the highest log end offset, if it has the requested offset;
+// otherwise the leader. Kafka disables this unless replica.selector.class is set.
 
 // readReplicas selects replicas for one Fetch request. The zero value selects none.
 type readReplicas struct {
@@ -29,7 +29,8 @@ func (h *Handlers) readReplicas(conn *Conn, r *fetchRequest) readReplicas {
 	return readReplicas{view: v, rack: r.rack}
 }
 
-// choose returns the replica to read from instead of this node, the leader. NoLeader means this node.
+// choose returns the replica to read from instead of this node, the leader. NoLeader means this
+// node.
 func (r *readReplicas) choose(e *fetchEntry) kafka.BrokerID {
 	if r.rack == "" {
 		return kafka.NoLeader

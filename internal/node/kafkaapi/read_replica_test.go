@@ -18,8 +18,8 @@ func (c *dataCluster) fetchFrom(version int16, req *kmsg.FetchRequest, rack stri
 	return c.fetchCall(version, req).Topics[0].Partitions[0]
 }
 
-// The leader refers a consumer to the in-sync replica in its rack that has the offset (KIP-392, version 11). Otherwise
-// it returns records itself.
+// The leader refers a consumer to the in-sync replica in its rack that has the offset (KIP-392,
+// version 11). Otherwise it returns records itself.
 func TestLeaderReturnsReplicaInRack(t *testing.T) {
 	c := newData(t)
 	c.addBroker(2, "r2")
@@ -148,7 +148,8 @@ func TestFetchFromFollower(t *testing.T) {
 	c.wantCode("a newer epoch", c.fetchFrom(12, fenced, "").ErrorCode, kafka.ErrUnknownLeaderEpoch)
 }
 
-// Tools that look for hanging transactions on a broker ask it for the producers of all its replicas.
+// Tools that look for hanging transactions on a broker ask it for the producers of all its
+// replicas.
 func TestDescribeProducersOfFollower(t *testing.T) {
 	c := newData(t)
 	c.addBroker(2, "r2")

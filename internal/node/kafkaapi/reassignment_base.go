@@ -9,11 +9,13 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// baseTag is chronik's own tagged field (KIP-482) of a partition in AlterPartitionReassignments: the partition epoch that the move is based on,
-// as INT32. Kafka has no such field, and numbers its tags from 0. Older releases ignore the field.
+// baseTag is chronik's own tagged field (KIP-482) of a partition in AlterPartitionReassignments:
+// the partition epoch that the move is based on, as INT32. Kafka has no such field, and numbers its
+// tags from 0. Older releases ignore the field.
 const baseTag = 10_000
 
-// SetBase makes a move conditional: it is refused with INVALID_UPDATE_VERSION unless the partition still has this epoch.
+// SetBase makes a move conditional: it is refused with INVALID_UPDATE_VERSION unless the partition
+// still has this epoch.
 func SetBase(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) {
 	if base != metadata.AnyPartitionEpoch {
 		p.UnknownTags.Set(baseTag, binary.BigEndian.AppendUint32(nil, uint32(base)))

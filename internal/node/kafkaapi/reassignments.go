@@ -10,8 +10,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// alterPartitionReassignments (key 45, KIP-455). The response does not wait for the moves; listPartitionReassignments reports them.
-// The replicas count as placed by an operator (metadata.Partition.Placed).
+// alterPartitionReassignments (key 45, KIP-455). The response does not wait for the moves;
+// listPartitionReassignments reports them. The replicas count as placed by an operator
+// (metadata.Partition.Placed).
 //
 //	1   AllowReplicationFactorChange (KIP-860)
 func (h *Handlers) alterPartitionReassignments(_ context.Context, r *Request) Reply {
@@ -82,7 +83,8 @@ func (h *Handlers) doAlterPartitionReassignments(ctx context.Context, r *Request
 	return resp
 }
 
-// refusedReassignments repeats the error of the request for each partition. Java clients report an UnknownServerException otherwise.
+// refusedReassignments repeats the error of the request for each partition. Java clients report an
+// UnknownServerException otherwise.
 func refusedReassignments(req *kmsg.AlterPartitionAssignmentsRequest, err error) []kmsg.AlterPartitionAssignmentsResponseTopic {
 	topics := make([]kmsg.AlterPartitionAssignmentsResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {
@@ -95,7 +97,8 @@ func refusedReassignments(req *kmsg.AlterPartitionAssignmentsRequest, err error)
 	return topics
 }
 
-// listPartitionReassignments (key 46, KIP-455) returns the partitions whose replicas are moving, of all topics if none is named.
+// listPartitionReassignments (key 46, KIP-455) returns the partitions whose replicas are moving, of
+// all topics if none is named.
 func (h *Handlers) listPartitionReassignments(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.ListPartitionReassignmentsRequest)
 	return func(ctx context.Context) Response {
@@ -125,7 +128,8 @@ func (h *Handlers) listPartitionReassignments(_ context.Context, r *Request) Rep
 	}
 }
 
-// appendReassignments adds a topic with its moving partitions among the given partitions; nil means all partitions.
+// appendReassignments adds a topic with its moving partitions among the given partitions; nil means
+// all partitions.
 func appendReassignments(rows []kmsg.ListPartitionReassignmentsResponseTopic, topic *metadata.Topic, partitions []int32) []kmsg.ListPartitionReassignmentsResponseTopic {
 	row := kmsg.ListPartitionReassignmentsResponseTopic{Topic: topic.Name}
 	add := func(p *metadata.Partition) {

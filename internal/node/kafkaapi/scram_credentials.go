@@ -10,7 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// describeUserScramCredentials (key 50, KIP-554) returns mechanisms and iterations, never keys. Null or no users means all.
+// describeUserScramCredentials (key 50, KIP-554) returns mechanisms and iterations, never keys.
+// Null or no users means all.
 func (h *Handlers) describeUserScramCredentials(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	return func(ctx context.Context) Response {
@@ -72,7 +73,8 @@ func endsConnections(req *kmsg.AlterUserSCRAMCredentialsRequest) (ends bool) {
 	return ends
 }
 
-// alterUserScramCredentials (key 51, KIP-554). Clients send the salted password, from which this node derives the keys to store.
+// alterUserScramCredentials (key 51, KIP-554). Clients send the salted password, from which this
+// node derives the keys to store.
 func (h *Handlers) alterUserScramCredentials(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	return func(ctx context.Context) Response {
@@ -98,8 +100,8 @@ func (h *Handlers) alterUserScramCredentials(_ context.Context, r *Request) Repl
 	}
 }
 
-// changeCredentials removes repeated users from the command, and returns an error for each remaining change. A user that the request names more than
-// once is not changed.
+// changeCredentials removes repeated users from the command, and returns an error for each
+// remaining change. A user that the request names more than once is not changed.
 func (h *Handlers) changeCredentials(ctx context.Context, r *Request, cmd *metadata.ChangeScramCredentials) []error {
 	key := func(c metadata.ScramChange) metadata.ScramUser {
 		if cmd.EndConnections {

@@ -6,7 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ACL and SASL requests get the same responses as from Apache Kafka without an authorizer and authentication.
+// ACL and SASL requests get the same responses as from Apache Kafka without an authorizer and
+// authentication.
 func TestSecurityIsDisabled(t *testing.T) {
 	c := newCluster(t)
 	every(c, 29, func(v int16) {

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// While the disk does not respond, records are neither acknowledged nor visible, and neither is their duplicate.
+// While the disk does not respond, records are neither acknowledged nor visible, and neither is
+// their duplicate.
 func TestSlowDisk(t *testing.T) {
 	fs := vfs.NewFault(vfs.NewMem(0), clock.System{})
 	c := startData(t, fs, "/data", 1)

@@ -91,7 +91,8 @@ type isolated struct{ metadata.Store }
 
 func (isolated) Barrier(context.Context) error { return metadata.ErrClosed }
 
-// A consumer may have an offset from the next leader, which the former one lacks. OFFSET_OUT_OF_RANGE would make it start again.
+// A consumer may have an offset from the next leader, which the former one lacks.
+// OFFSET_OUT_OF_RANGE would make it start again.
 func TestFormerLeaderDoesNotResetConsumers(t *testing.T) {
 	c := newData(t)
 	topic := c.create("orders", 1)
@@ -108,8 +109,8 @@ func TestFormerLeaderDoesNotResetConsumers(t *testing.T) {
 	}
 }
 
-// Requests of one connection are stored in order, although the first ones arrive before this node knows the topic and
-// the later ones after.
+// Requests of one connection are stored in order, although the first ones arrive before this node
+// knows the topic and the later ones after.
 func TestDeferredProduceKeepsOrder(t *testing.T) {
 	c := newData(t)
 	old := c.Store.Image()
@@ -352,8 +353,9 @@ func theDeadAreNotNamed(t *testing.T) {
 	}
 }
 
-// A node that does not know that it coordinates a group waits for a barrier before it returns NOT_COORDINATOR. Without
-// a controller it returns NOT_COORDINATOR, on which all clients look for the coordinator again.
+// A node that does not know that it coordinates a group waits for a barrier before it returns
+// NOT_COORDINATOR. Without a controller it returns NOT_COORDINATOR, on which all clients look for
+// the coordinator again.
 func TestNotCoordinatorWaitsForBarrier(t *testing.T) {
 	synctest.Test(t, groupsBehind)
 }

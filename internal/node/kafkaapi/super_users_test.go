@@ -12,7 +12,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// TestSuperUsers changes the cluster's super users as kafka-configs and chronik acl super do. One who can log in always remains.
+// TestSuperUsers changes the cluster's super users as kafka-configs and chronik acl super do. One
+// who can log in always remains.
 func TestSuperUsers(t *testing.T) {
 	c := newCluster(t, "acl=true")
 	c.Authorizer = NewAuthorizer(c.Static.Access)

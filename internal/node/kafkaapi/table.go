@@ -13,10 +13,11 @@ type Key struct {
 // Name returns Kafka's name of the API.
 func (k *Key) Name() string { return kmsg.NameForKey(k.Key) }
 
-// table defines the APIs and versions. ApiVersions, the version checks and docs/reference/kafka-api.md are derived from the table.
+// table defines the APIs and versions. ApiVersions, the version checks and
+// docs/reference/kafka-api.md are derived from the table.
 //
-// Produce is advertised from version 0, because old librdkafka disables compression otherwise (KAFKA-18659). The server
-// responds to versions below 3 with UNSUPPORTED_VERSION.
+// Produce is advertised from version 0, because old librdkafka disables compression otherwise
+// (KAFKA-18659). The server responds to versions below 3 with UNSUPPORTED_VERSION.
 var table = []Key{
 	api(0, 0, 13, (*Handlers).produce),
 	api(1, 4, 18, (*Handlers).fetch),

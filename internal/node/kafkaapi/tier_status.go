@@ -8,12 +8,15 @@ import (
 	"chronik/internal/remote/tier"
 )
 
-// TierStatusKey is a read-only topic key with the state of tiered storage as JSON, a [TierStatus]. DescribeConfigs returns the key only on explicit request. Each broker describes the partitions that it leads.
+// TierStatusKey is a read-only topic key with the state of tiered storage as JSON, a [TierStatus].
+// DescribeConfigs returns the key only on explicit request. Each broker describes the partitions
+// that it leads.
 const TierStatusKey = "remote.log.status"
 
 // TierStatus is the value of TierStatusKey.
 type TierStatus struct {
-	// ForkOf is the name of the topic that this topic was forked from, or that topic's ID if it was deleted.
+	// ForkOf is the name of the topic that this topic was forked from, or that topic's ID if it was
+	// deleted.
 	ForkOf     string             `json:"fork_of,omitempty"`
 	Partitions []tier.Description `json:"partitions"`
 }
@@ -38,7 +41,8 @@ func (h *Handlers) tierStatus(img *metadata.Image, t *metadata.Topic) config.Ent
 	return config.Entry{Key: k, Value: string(value), Set: true, Source: config.FromDefault}
 }
 
-// ForkSource returns the name of the topic that a fork was made from, or its ID if it was deleted; empty if t is not a fork.
+// ForkSource returns the name of the topic that a fork was made from, or its ID if it was deleted;
+// empty if t is not a fork.
 func ForkSource(img *metadata.Image, t *metadata.Topic) string {
 	if t.ForkOf.IsZero() {
 		return ""

@@ -31,7 +31,8 @@ func assigned(name string, partitions ...int32) kmsg.CreateTopicsRequestTopic {
 	return topic
 }
 
-// TestDefaultPartitionsAreCharged: the quota of a client counts the partitions that a topic has by default.
+// TestDefaultPartitionsAreCharged: the quota of a client counts the partitions that a topic has by
+// default.
 func TestDefaultPartitionsAreCharged(t *testing.T) {
 	c := newCluster(t, "num.partitions=3")
 	req := kmsg.NewPtrCreateTopicsRequest()

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/coord/txn"
 )
 
-// initProducerID (key 22, KIP-98) returns a producer ID for an idempotent producer, or the next epoch for a transactional producer.
+// initProducerID (key 22, KIP-98) returns a producer ID for an idempotent producer, or the next
+// epoch for a transactional producer.
 //
 //	2   flexible
 //	3   the producer's current ID and epoch (KIP-360); ignored without a transactional ID, as in Kafka
@@ -41,7 +42,8 @@ func (h *Handlers) initProducerID(_ context.Context, r *Request) Reply {
 // producerIDMillis bounds an InitProducerId request.
 const producerIDMillis = 5_000
 
-// checkProducer checks the right to use the transactional ID or, without one, to produce at all: a producer is idempotent by default, so the right to write to a topic is enough (KIP-679).
+// checkProducer checks the right to use the transactional ID or, without one, to produce at all: a
+// producer is idempotent by default, so the right to write to a topic is enough (KIP-679).
 func (a *access) checkProducer(transactionalID *string) error {
 	if transactionalID != nil {
 		return a.check(acl.Write, acl.TransactionalID, *transactionalID)
@@ -52,7 +54,8 @@ func (a *access) checkProducer(transactionalID *string) error {
 	return a.refusal(acl.IdempotentWrite, acl.Cluster, "")
 }
 
-// checkTransaction checks the rights to use the transactional ID and to commit offsets of the group.
+// checkTransaction checks the rights to use the transactional ID and to commit offsets of the
+// group.
 func (a *access) checkTransaction(transactionalID, group string) error {
 	if err := a.check(acl.Write, acl.TransactionalID, transactionalID); err != nil {
 		return err
@@ -96,8 +99,9 @@ func (h *Handlers) newProducer(ctx context.Context, a *access, req *kmsg.InitPro
 	return p, err
 }
 
-// addPartitionsToTxn (key 24). If a partition is unknown, no partition is added, and the other partitions get OPERATION_NOT_ATTEMPTED. Clients cannot add internal
-// topics: AddOffsetsToTxn adds the partition with a group's offsets.
+// addPartitionsToTxn (key 24). If a partition is unknown, no partition is added, and the other
+// partitions get OPERATION_NOT_ATTEMPTED. Clients cannot add internal topics: AddOffsetsToTxn adds
+// the partition with a group's offsets.
 //
 //	2   PRODUCER_FENCED
 //	3   flexible
@@ -157,7 +161,8 @@ func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request) Reply {
 	}
 }
 
-// exists reports whether the partition exists, waiting for a barrier first if this node does not know the partition.
+// exists reports whether the partition exists, waiting for a barrier first if this node does not
+// know the partition.
 func (h *Handlers) exists(ctx context.Context, barrier *barrierOnce, topic string, index int32) bool {
 	known := func() bool {
 		t := h.Store.Image().Topic(topic)
@@ -222,7 +227,8 @@ func (h *Handlers) addOffsetsToTxn(_ context.Context, r *Request) Reply {
 	}
 }
 
-// offsetsPartition returns the group's partition of __consumer_offsets, and creates the topic if needed.
+// offsetsPartition returns the group's partition of __consumer_offsets, and creates the topic if
+// needed.
 func (h *Handlers) offsetsPartition(ctx context.Context, group string) ([]txn.Topic, error) {
 	if _, err := h.Groups.Coordinator(ctx, group); err != nil {
 		return nil, err
@@ -231,7 +237,8 @@ func (h *Handlers) offsetsPartition(ctx context.Context, group string) ([]txn.To
 	return []txn.Topic{{Name: kafka.OffsetsTopic, Partitions: []int32{coordinator.PartitionFor(group, n)}}}, nil
 }
 
-// endTxn (key 26) commits or aborts a transaction. It responds once the outcome is committed; the markers follow.
+// endTxn (key 26) commits or aborts a transaction. It responds once the outcome is committed; the
+// markers follow.
 //
 //	2   PRODUCER_FENCED
 //	3   flexible
@@ -262,8 +269,8 @@ func (h *Handlers) endTxn(_ context.Context, r *Request) Reply {
 	}
 }
 
-// transactionError returns the code for a transaction coordinator's error. Versions below fencedFrom do not have
-// PRODUCER_FENCED and get INVALID_PRODUCER_EPOCH.
+// transactionError returns the code for a transaction coordinator's error. Versions below
+// fencedFrom do not have PRODUCER_FENCED and get INVALID_PRODUCER_EPOCH.
 func (h *Handlers) transactionError(what, id string, version, fencedFrom int16, err error) int16 {
 	code := h.groupError(what, id, err)
 	if code == kafka.ErrProducerFenced.Code && version < fencedFrom {
@@ -272,8 +279,8 @@ func (h *Handlers) transactionError(what, id string, version, fencedFrom int16, 
 	return code
 }
 
-// checkTransactions returns an error while the cluster's level does not allow transactions. All clients treat this
-// error as fatal; on UNSUPPORTED_VERSION some retry forever.
+// checkTransactions returns an error while the cluster's level does not allow transactions. All
+// clients treat this error as fatal; on UNSUPPORTED_VERSION some retry forever.
 func (h *Handlers) checkTransactions() error {
 	if txn.Available(h.Store.Image()) {
 		return nil
@@ -281,7 +288,8 @@ func (h *Handlers) checkTransactions() error {
 	return kafka.ErrTransactionalIDAuthorizationFailed.With("transactions need cluster level 1: upgrade all nodes, then run `chronik cluster upgrade`")
 }
 
-// transactionVersion returns the client's transaction protocol. v2From is the first request version of v2 clients.
+// transactionVersion returns the client's transaction protocol. v2From is the first request version
+// of v2 clients.
 func transactionVersion(version, v2From int16) txn.Version {
 	if version >= v2From {
 		return txn.V2

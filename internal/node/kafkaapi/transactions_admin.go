@@ -121,8 +121,8 @@ func (h *Handlers) describeTransactions(_ context.Context, r *Request) Reply {
 	}
 }
 
-// describeProducers (key 61, KIP-664) returns the producers of this broker's replicas. Clients ask the leader unless they look for hanging
-// transactions on a certain broker.
+// describeProducers (key 61, KIP-664) returns the producers of this broker's replicas. Clients ask
+// the leader unless they look for hanging transactions on a certain broker.
 func (h *Handlers) describeProducers(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeProducersRequest)
 	return func(ctx context.Context) Response {
@@ -165,8 +165,8 @@ func (h *Handlers) describeProducers(_ context.Context, r *Request) Reply {
 	}
 }
 
-// writeTxnMarkers (key 27) ends transactions in partitions that this node leads. Only tools that abort hanging
-// transactions send this request (KIP-664); coordinators write markers themselves.
+// writeTxnMarkers (key 27) ends transactions in partitions that this node leads. Only tools that
+// abort hanging transactions send this request (KIP-664); coordinators write markers themselves.
 func (h *Handlers) writeTxnMarkers(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.WriteTxnMarkersRequest)
 	if !r.access.mayCluster(acl.Alter) && !r.access.mayCluster(acl.ClusterAction) {

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/coord/txn"
 )
 
-// txnOffsetCommit (key 28) commits offsets in a transaction. The first commit of a transaction is confirmed by the transaction coordinator.
+// txnOffsetCommit (key 28) commits offsets in a transaction. The first commit of a transaction is
+// confirmed by the transaction coordinator.
 //
 //	2   leader epoch (KIP-320)
 //	3   member (KIP-447)

@@ -17,8 +17,8 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// Authentication runs on the read side, so that it decides the principal of exactly the requests after it. Requests that are already in progress
-// are not affected.
+// Authentication runs on the read side, so that it decides the principal of exactly the requests
+// after it. Requests that are already in progress are not affected.
 
 func isSASL(key int16) bool { return key == auth.HandshakeKey || key == auth.AuthenticateKey }
 
@@ -61,8 +61,8 @@ func (c *connection) acceptToken() error {
 	return nil
 }
 
-// answer returns the reply with a result of the session. After a failure, it sends the response with a delay, to slow down password guessing, and closes
-// the connection.
+// answer returns the reply with a result of the session. After a failure, it sends the response
+// with a delay, to slow down password guessing, and closes the connection.
 func (c *connection) answer(m kmsg.Response, err error) kafkaapi.Reply {
 	if err == nil {
 		c.admitted()
@@ -100,7 +100,9 @@ func (c *connection) admitted() {
 
 const alterCredentialsKey = 51
 
-// endIfRevoked closes the connection if the client's credential no longer exists. The read side and the write side call it for each request, so that no request is dispatched or answered once the node knows of the removal.
+// endIfRevoked closes the connection if the client's credential no longer exists. The read side and
+// the write side call it for each request, so that no request is dispatched or answered once the
+// node knows of the removal.
 func (c *connection) endIfRevoked() {
 	if c.session == nil {
 		return
@@ -162,7 +164,8 @@ func (c *connection) logFailure(err error) {
 	c.server.opts.Audit.Add(event)
 }
 
-// auditCertificate records a refused client certificate as a failed login of the principal that it claims, if any.
+// auditCertificate records a refused client certificate as a failed login of the principal that it
+// claims, if any.
 func (c *connection) auditCertificate(claimed []*x509.Certificate, why error) {
 	event := auditlog.Event{Kind: auditlog.FailedLogin, Remote: acl.HostOf(c.api.Remote), Errors: []string{why.Error()},
 		Listener: c.api.Listener, Mechanism: "certificate"}
@@ -172,7 +175,8 @@ func (c *connection) auditCertificate(claimed []*x509.Certificate, why error) {
 	c.server.opts.Audit.Add(event)
 }
 
-// logins counts the authentications of a listener, by mechanism. Clients that fail before they name a valid mechanism are counted in the last element.
+// logins counts the authentications of a listener, by mechanism. Clients that fail before they name
+// a valid mechanism are counted in the last element.
 type logins []login
 
 type login struct {

@@ -70,7 +70,8 @@ func apiVersions(version int16) *kmsg.ApiVersionsRequest {
 	return r
 }
 
-// A new connection accepts ApiVersions once and SaslHandshake. Everything else closes it, without reaching the handlers.
+// A new connection accepts ApiVersions once and SaslHandshake. Everything else closes it, without
+// reaching the handlers.
 func TestRequestsBeforeAuthentication(t *testing.T) {
 	var dispatched atomic.Int32
 	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -146,7 +147,8 @@ func TestUnsupportedMechanism(t *testing.T) {
 	c.closed()
 }
 
-// A wrong password is answered after a delay, the same for unknown users, and the connection is closed.
+// A wrong password is answered after a delay, the same for unknown users, and the connection is
+// closed.
 func TestFailedAuthentication(t *testing.T) {
 	const delay = 50 * time.Millisecond
 	log := &lines{}
@@ -243,7 +245,8 @@ func TestRequestLimitBeforeAuthentication(t *testing.T) {
 	c.ask(3, produce(9, "t", make([]byte, 1<<20)))
 }
 
-// A client authenticates again on the same connection (KIP-368). Requests that are already in progress keep their principal.
+// A client authenticates again on the same connection (KIP-368). Requests that are already in
+// progress keep their principal.
 func TestReauthentication(t *testing.T) {
 	clock, release := newManualClock(), make(chan struct{})
 	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -374,7 +377,8 @@ func TestPrincipalOfCertificate(t *testing.T) {
 	}
 }
 
-// A refused certificate is a failed login in the audit log, with the principal that the client claims.
+// A refused certificate is a failed login in the audit log, with the principal that the client
+// claims.
 func TestAuditOfCertificates(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	pool := certificate(t, dir, "Duke")
@@ -405,7 +409,8 @@ func TestAuditOfCertificates(t *testing.T) {
 	}
 }
 
-// FuzzAuthentication sends bytes to a listener with SASL. Without the password, no request reaches the handlers.
+// FuzzAuthentication sends bytes to a listener with SASL. Without the password, no request reaches
+// the handlers.
 func FuzzAuthentication(f *testing.F) {
 	network := newPipes()
 	s := start(f, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -445,7 +450,8 @@ func FuzzAuthentication(f *testing.F) {
 	})
 }
 
-// A refused token is answered without an error code; the authentication fails when the client has acknowledged it.
+// A refused token is answered without an error code; the authentication fails when the client has
+// acknowledged it.
 func TestRefusedToken(t *testing.T) {
 	log := &lines{}
 	s := start(t, empty, func(o *Options) {

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// Certificates are the TLS files of another listener of the node, such as the HTTP listener. Every use checks whether the files have changed.
+// Certificates are the TLS files of another listener of the node, such as the HTTP listener. Every
+// use checks whether the files have changed.
 type Certificates struct {
 	files    *tlsFiles
 	checking sync.Mutex

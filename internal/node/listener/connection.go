@@ -21,7 +21,9 @@ import (
 	"chronik/internal/node/quota"
 )
 
-// connection is a client connection. The read loop owns the fields from reader to session, and the goroutine that has the turn owns the fields from current to linger. Both share the atomics with each other and with the sweeper.
+// connection is a client connection. The read loop owns the fields from reader to session, and the
+// goroutine that has the turn owns the fields from current to linger. Both share the atomics with
+// each other and with the sweeper.
 type connection struct {
 	server   *Server
 	listener *listener
@@ -203,8 +205,8 @@ func (c *connection) drain() {
 	_ = c.socket.SetReadDeadline(time.Unix(1, 0))
 }
 
-// closeGracefully closes the connection after the client had time to receive the responses. Closing a socket with unread requests sends a
-// reset, after which the client could lose the responses.
+// closeGracefully closes the connection after the client had time to receive the responses. Closing
+// a socket with unread requests sends a reset, after which the client could lose the responses.
 func (c *connection) closeGracefully() {
 	half, ok := c.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {

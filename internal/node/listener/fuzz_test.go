@@ -11,7 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// FuzzConnection sends bytes on a new connection and closes it. The server must release all memory afterwards.
+// FuzzConnection sends bytes on a new connection and closes it. The server must release all memory
+// afterwards.
 func FuzzConnection(f *testing.F) {
 	r := rand.New(rand.NewPCG(21, 22))
 	for key := range int16(128) {

@@ -190,7 +190,8 @@ func produce(version int16, topic string, records []byte) *kmsg.ProduceRequest {
 	return r
 }
 
-// manualClock is a clock that only Advance moves. It waits for the receivers of ticks, so that they miss none.
+// manualClock is a clock that only Advance moves. It waits for the receivers of ticks, so that they
+// miss none.
 type manualClock struct {
 	mu     sync.Mutex
 	now    time.Time

@@ -79,7 +79,8 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 	return w.b.Write(p)
 }
 
-// A frame that claims 2^26 tagged fields or 2^31 array elements is refused without allocating memory for them, also before authentication.
+// A frame that claims 2^26 tagged fields or 2^31 array elements is refused without allocating
+// memory for them, also before authentication.
 func TestInvalidCounts(t *testing.T) {
 	for _, authentication := range []bool{false, true} {
 		s, first := start(t, empty, nil), kmsg.Request(heartbeat("g"))
@@ -105,7 +106,8 @@ func TestInvalidCounts(t *testing.T) {
 	}
 }
 
-// A frame with a valid count of minimal elements is refused if it would take much more memory once decoded.
+// A frame with a valid count of minimal elements is refused if it would take much more memory once
+// decoded.
 func TestAmplification(t *testing.T) {
 	s := start(t, empty, nil)
 	const n = 30_000
@@ -227,8 +229,8 @@ func TestAnnouncedFramesNeedNoMemory(t *testing.T) {
 	dial(t, s).ask(1, produce(9, "t", make([]byte, 1<<20)))
 }
 
-// A stalled large request occupies the budget for large ones. Small requests are served meanwhile, and the stalled client is disconnected once
-// another large request waits.
+// A stalled large request occupies the budget for large ones. Small requests are served meanwhile,
+// and the stalled client is disconnected once another large request waits.
 func TestStalledLargeFrame(t *testing.T) {
 	clock := newManualClock()
 	s := start(t, empty, func(o *Options) {
@@ -302,7 +304,8 @@ func TestSlowLargeFrame(t *testing.T) {
 	}
 }
 
-// Frames stay in memory until their responses are sent. Further requests wait until memory is released.
+// Frames stay in memory until their responses are sent. Further requests wait until memory is
+// released.
 func TestRequestsInFlightLimit(t *testing.T) {
 	gate := make(chan struct{})
 	s := start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -370,7 +373,8 @@ func TestUnreadResponse(t *testing.T) {
 	testkit.Eventually(t, "its memory is released", func() bool { return s.Stats().ConnectionsOpen == 1 && s.Stats().ResponseBytesHeld == 0 })
 }
 
-// A client reads a response very slowly while its large requests are queued. It is disconnected only when other requests wait for memory.
+// A client reads a response very slowly while its large requests are queued. It is disconnected
+// only when other requests wait for memory.
 func TestQueuedRequestsOfSlowReader(t *testing.T) {
 	clock := newManualClock()
 	large := make([]byte, 32<<20)

@@ -88,7 +88,8 @@ func (s *Server) accept(l *listener) {
 		if errors.Is(err, net.ErrClosed) || s.ctx.Err() != nil {
 			return
 		}
-		// The process has probably reached its limit of open files. New connections wait in the kernel's queue.
+		// The process has probably reached its limit of open files. New connections wait in the
+		// kernel's queue.
 		if now := s.opts.Clock.Now(); now.Sub(warned) >= acceptWarning {
 			s.opts.Logger.Error("connections cannot be accepted; is the limit of open files (ulimit -n) too low?", "listener", l.Name, "error", err)
 			warned = now
@@ -172,8 +173,8 @@ func (l *ConnectionLimits) total() int {
 	return l.Total
 }
 
-// reached returns the limit that one more connection from ip would exceed, "" if there is none. open and fromIP are the open connections, in
-// total and from ip.
+// reached returns the limit that one more connection from ip would exceed, "" if there is none.
+// open and fromIP are the open connections, in total and from ip.
 func (l *ConnectionLimits) reached(open, fromIP int, ip netip.Addr) string {
 	if open >= l.total() {
 		if l.Total > l.total() {

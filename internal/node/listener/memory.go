@@ -6,13 +6,15 @@ import (
 	"chronik/internal/base/wire"
 )
 
-// Encoded responses above countedBytes count against ResponsesInFlightBytes until they are written, except sections of files. Beyond this limit,
-// the sweeper disconnects clients that do not read their responses, and replies whose responses may be large wait.
+// Encoded responses above countedBytes count against ResponsesInFlightBytes until they are written,
+// except sections of files. Beyond this limit, the sweeper disconnects clients that do not read
+// their responses, and replies whose responses may be large wait.
 
 // responsesPoll is the interval at which waiting replies check the limit.
 const responsesPoll = 100 * time.Millisecond
 
-// awaitResponses waits while encoded responses exceed the limit, if the response to the request may be large.
+// awaitResponses waits while encoded responses exceed the limit, if the response to the request may
+// be large.
 func (c *connection) awaitResponses(it *inflight) {
 	for c.server.responsesOver() && c.responseGrows(it.key) {
 		c.flush() // the connection's own responses count, too
@@ -26,10 +28,12 @@ func (c *connection) awaitResponses(it *inflight) {
 	}
 }
 
-// encodersMax bounds the responses that may be large and are encoded concurrently, because a response counts against the limit only once it is encoded.
+// encodersMax bounds the responses that may be large and are encoded concurrently, because a
+// response counts against the limit only once it is encoded.
 const encodersMax = 4
 
-// encodeSlot waits for a slot to encode a response that may be large, and returns the function that releases it.
+// encodeSlot waits for a slot to encode a response that may be large, and returns the function that
+// releases it.
 func (c *connection) encodeSlot(it *inflight) (done func()) {
 	for {
 		c.awaitResponses(it)
@@ -66,7 +70,9 @@ func (s *Server) responsesOver() bool {
 	return s.responses.Used() > s.opts.Limits.ResponsesInFlightBytes
 }
 
-// responseGrows reports whether the size of responses depends on the cluster or the request. Records of a Fetch are not copied, so the connection's last Fetch response predicts the size of the next response.
+// responseGrows reports whether the size of responses depends on the cluster or the request.
+// Records of a Fetch are not copied, so the connection's last Fetch response predicts the size of
+// the next response.
 func (c *connection) responseGrows(key int16) bool {
 	switch key {
 	case produceKey, apiVersionsKey, offsetCommitKey, findCoordinatorKey, joinGroupKey, heartbeatKey, leaveGroupKey, syncGroupKey, initProducerIDKey,
@@ -90,7 +96,8 @@ const (
 	consumerGroupHeartbeatKey = 68
 )
 
-// reservePayload counts the bytes of a payload that are in memory, and returns the function that releases them.
+// reservePayload counts the bytes of a payload that are in memory, and returns the function that
+// releases them.
 func (c *connection) reservePayload(key int16, p *wire.Payload) (release func()) {
 	held := int64(0)
 	for i := range p.Parts {
@@ -110,8 +117,9 @@ func (c *connection) reservePayload(key int16, p *wire.Payload) (release func())
 	}
 }
 
-// decodedMemory is the budget for decoded requests, which stay in memory until their responses are encoded. A quarter of the budget is reserved for
-// small requests on connections without other requests in progress, so that small requests are served while large requests wait.
+// decodedMemory is the budget for decoded requests, which stay in memory until their responses are
+// encoded. A quarter of the budget is reserved for small requests on connections without other
+// requests in progress, so that small requests are served while large requests wait.
 type decodedMemory struct {
 	large *wire.Budget // for all requests
 	small *wire.Budget
@@ -129,8 +137,8 @@ func largeDecoded(limit int64) int64 { return limit - limit/4 }
 
 func (d *decodedMemory) used() int64 { return d.large.Used() + d.small.Used() }
 
-// acquire reserves n bytes and returns the budget to release them to. alone reports whether the connection has no other request in progress. waited
-// is true if the large budget was used up.
+// acquire reserves n bytes and returns the budget to release them to. alone reports whether the
+// connection has no other request in progress. waited is true if the large budget was used up.
 func (d *decodedMemory) acquire(n int64, alone bool, done <-chan struct{}) (from *wire.Budget, waited bool, err error) {
 	if from = d.large; from.TryAcquire(n) {
 		return from, false, nil

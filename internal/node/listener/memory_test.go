@@ -13,7 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// largeResponses responds to Metadata with n bytes, to Fetch with a payload of n bytes, and to other requests with an empty response.
+// largeResponses responds to Metadata with n bytes, to Fetch with a payload of n bytes, and to
+// other requests with an empty response.
 func largeResponses(n int) fake {
 	text := string(make([]byte, 32<<10-1))
 	return func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -35,8 +36,9 @@ func largeResponses(n int) fake {
 	}
 }
 
-// Memory for responses stays near its limit when clients request large responses and do not read them. Other clients are served, and get large
-// responses once the stalled clients are disconnected.
+// Memory for responses stays near its limit when clients request large responses and do not read
+// them. Other clients are served, and get large responses once the stalled clients are
+// disconnected.
 func TestUnreadLargeResponses(t *testing.T) {
 	for name, request := range map[string]kmsg.Request{"messages": manyTopics(0), "payloads": minimalFetch()} {
 		t.Run(name, func(t *testing.T) {
@@ -82,7 +84,8 @@ func manyTopics(n int) *kmsg.MetadataRequest {
 	return r
 }
 
-// Waiting requests may use up the budget for decoded requests. Small requests of other clients are still served.
+// Waiting requests may use up the budget for decoded requests. Small requests of other clients are
+// still served.
 func TestLargeDecodedRequests(t *testing.T) {
 	gate := make(chan struct{})
 	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -119,7 +122,8 @@ func TestLargeDecodedRequests(t *testing.T) {
 	testkit.Eventually(t, "all memory is released", func() bool { return s.Stats().DecodedBytesHeld == 0 })
 }
 
-// At the limit of connections, those that have sent no request are closed after some seconds, not only after the idle time.
+// At the limit of connections, those that have sent no request are closed after some seconds, not
+// only after the idle time.
 func TestSilentConnectionsAtTheLimit(t *testing.T) {
 	clock := newManualClock()
 	s := start(t, empty, func(o *Options) {
@@ -157,8 +161,8 @@ func TestSlowCloseCountsOnce(t *testing.T) {
 	}
 }
 
-// Large requests may wait for each other, such as JoinGroup. Their memory is released as soon as the handlers have copied what they need: the
-// last one could not be read otherwise.
+// Large requests may wait for each other, such as JoinGroup. Their memory is released as soon as
+// the handlers have copied what they need: the last one could not be read otherwise.
 func TestDetachedRequestsReleaseMemory(t *testing.T) {
 	const members = 20
 	var joined atomic.Int32
@@ -199,8 +203,8 @@ func TestDetachedRequestsReleaseMemory(t *testing.T) {
 	testkit.Eventually(t, "all memory is released", func() bool { st := s.Stats(); return st.RequestBytesHeld == 0 && st.DecodedBytesHeld == 0 })
 }
 
-// Many clients send the beginning of a large request before any sends the rest. The beginnings must not take up the memory that the first
-// whole request needs.
+// Many clients send the beginning of a large request before any sends the rest. The beginnings must
+// not take up the memory that the first whole request needs.
 func TestConcurrentLargeFrames(t *testing.T) {
 	s := start(t, empty, func(o *Options) {
 		o.Limits.RequestBytes = 3 << 20
@@ -228,8 +232,9 @@ func TestConcurrentLargeFrames(t *testing.T) {
 	testkit.Eventually(t, "all memory is released", func() bool { return s.Stats().RequestBytesHeld == 0 })
 }
 
-// Many clients never send the rest of their large requests. Memory stays within the limit, small and medium requests of other clients are
-// served, and large requests are served once the stalled clients are disconnected.
+// Many clients never send the rest of their large requests. Memory stays within the limit, small
+// and medium requests of other clients are served, and large requests are served once the stalled
+// clients are disconnected.
 func TestStalledLargeFrames(t *testing.T) {
 	clock := newManualClock()
 	s := start(t, empty, func(o *Options) {
@@ -270,7 +275,8 @@ func TestStalledLargeFrames(t *testing.T) {
 	}
 }
 
-// The timeout of a request does not include the time in which it waited for memory: its records would be appended, and the response be an error.
+// The timeout of a request does not include the time in which it waited for memory: its records
+// would be appended, and the response be an error.
 func TestTimeoutBeginsAfterTheWaitForMemory(t *testing.T) {
 	clock, received := newManualClock(), make(chan time.Time, 1)
 	s := start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {

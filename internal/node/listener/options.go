@@ -18,8 +18,9 @@ import (
 type Handlers interface {
 	// Lookup returns the advertised versions of an API key.
 	Lookup(key int16) (minVersion, maxVersion int16, ok bool)
-	// Dispatch runs the first half of a request and returns the second half. Dispatch is called in the order of the connection's requests, and must
-	// not wait for other nodes, commits or data. The server calls every Reply exactly once, so that the Reply can release resources; if the
+	// Dispatch runs the first half of a request and returns the second half. Dispatch is called in
+	// the order of the connection's requests, and must not wait for other nodes, commits or data.
+	// The server calls every Reply exactly once, so that the Reply can release resources; if the
 	// connection is closed, the context has ended.
 	Dispatch(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply
 }
@@ -60,13 +61,15 @@ type TLSOptions struct {
 	MaxVersion   uint16 // 0 for the newest
 }
 
-// Limits bound the resources that clients can use, except the number of connections. The configuration has their defaults.
+// Limits bound the resources that clients can use, except the number of connections. The
+// configuration has their defaults.
 type Limits struct {
 	RequestBytes          int32 // size of one request
 	PreAuthRequestBytes   int32 // size of one request before authentication, on listeners with SASL
 	RequestsInFlightBytes int64 // frames of all requests in progress
 	DecodedInFlightBytes  int64 // memory allocated to decode the requests in progress
-	// ResponsesInFlightBytes limits encoded responses above 4 KiB. Beyond the limit, slow readers are disconnected.
+	// ResponsesInFlightBytes limits encoded responses above 4 KiB. Beyond the limit, slow readers
+	// are disconnected.
 	ResponsesInFlightBytes int64
 	QueuedReplies          int // per connection
 	// Idle is how long a connection may have no request in progress; negative for no limit.

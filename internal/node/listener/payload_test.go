@@ -83,7 +83,8 @@ func TestFileSectionsUseSendfile(t *testing.T) {
 	testPayload(t, func(s *Server) *client { return dial(t, s) }, nil, true)
 }
 
-// When a file turns out to be too short, the length of the response has been sent, so that the connection must be closed.
+// When a file turns out to be too short, the length of the response has been sent, so that the
+// connection must be closed.
 func TestShortFileClosesConnection(t *testing.T) {
 	f, _ := segment(t, 1000)
 	released := make(chan struct{})

@@ -17,15 +17,17 @@ import (
 const (
 	produceKey     = 0
 	apiVersionsKey = 18
-	// minProduceVersion is the lowest supported version of Produce. Lower versions are advertised, because old versions of librdkafka do not
-	// compress otherwise (KAFKA-18659), but the response is UNSUPPORTED_VERSION.
+	// minProduceVersion is the lowest supported version of Produce. Lower versions are advertised,
+	// because old versions of librdkafka do not compress otherwise (KAFKA-18659), but the response
+	// is UNSUPPORTED_VERSION.
 	minProduceVersion = 3
 )
 
 // pausedFrame is the largest request, in bytes, that is kept in memory during a pause.
 const pausedFrame = 16 << 10
 
-// readLoop reads and dispatches requests until the connection is closed or a request is invalid: the bytes after an invalid request may not be a request.
+// readLoop reads and dispatches requests until the connection is closed or a request is invalid:
+// the bytes after an invalid request may not be a request.
 func (c *connection) readLoop() {
 	for !c.draining.Load() {
 		c.awaitQuota()
@@ -79,7 +81,8 @@ type refusal struct {
 // maxLoggedID is the logged part of a client ID, in bytes.
 const maxLoggedID = 100
 
-// logRefusal logs a refused request; repetitions are logged at debug level. h is nil if there is no request header.
+// logRefusal logs a refused request; repetitions are logged at debug level. h is nil if there is no
+// request header.
 func (c *connection) logRefusal(h *wire.Header, message string, err error) {
 	kind := refusal{client: c.clientID, key: -1, error: fmt.Sprint(c.api.Remote, err)}
 	if h != nil {
@@ -113,7 +116,8 @@ func (c *connection) limitFrames() {
 	c.reader.SetLimit(limit)
 }
 
-// accept checks, decodes and dispatches c.frame, and takes ownership of the frame unless the result is an error.
+// accept checks, decodes and dispatches c.frame, and takes ownership of the frame unless the result
+// is an error.
 func (c *connection) accept() error {
 	if c.session != nil && c.session.ExpectsToken() {
 		return c.acceptToken()
@@ -241,7 +245,8 @@ func (c *connection) log(level slog.Level, message string, err error) {
 		"client", c.clientID, "error", err)
 }
 
-// newInflight returns an inflight with an empty request. An inflight for Produce is reused after recycle.
+// newInflight returns an inflight with an empty request. An inflight for Produce is reused after
+// recycle.
 func (s *Server) newInflight(key int16) *inflight {
 	if key != produceKey {
 		return &inflight{request: kafkaapi.Request{Body: kmsg.RequestForKey(key)}}

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// responders are the goroutines that take the turn of connections whose replies have stopped waiting, such as all Produce requests of a group
-// commit. They never block.
+// responders are the goroutines that take the turn of connections whose replies have stopped
+// waiting, such as all Produce requests of a group commit. They never block.
 type responders struct {
 	mu struct {
 		sync.Mutex
@@ -19,7 +19,8 @@ type responders struct {
 	done sync.WaitGroup
 }
 
-// respondersShare is the number of connections that a responder takes at once. More connections are shared among several responders.
+// respondersShare is the number of connections that a responder takes at once. More connections are
+// shared among several responders.
 const respondersShare = 4
 
 func (r *responders) init() { r.work = sync.NewCond(&r.mu.Mutex) }

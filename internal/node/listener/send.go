@@ -20,7 +20,8 @@ const (
 	sendfileBytes = 4 << 20 // per system call
 )
 
-// sender writes to one socket. It keeps the functions for syscall.RawConn, because a new closure for each call would be an allocation.
+// sender writes to one socket. It keeps the functions for syscall.RawConn, because a new closure
+// for each call would be an allocation.
 type sender struct {
 	c      *connection
 	p      []byte
@@ -120,8 +121,9 @@ func (s *sender) writeOnce(fd uintptr) bool {
 	}
 }
 
-// file writes length bytes of a file from offset: with sendfile, which does not change the position of f, or through a buffer on TLS
-// connections. It returns an error if the file ends early, because the response header contains the length.
+// file writes length bytes of a file from offset: with sendfile, which does not change the position
+// of f, or through a buffer on TLS connections. It returns an error if the file ends early, because
+// the response header contains the length.
 func (s *sender) file(f *os.File, offset, length int64) error {
 	s.c.writing.Store(true)
 	defer s.c.writing.Store(false)
@@ -135,7 +137,8 @@ func (s *sender) file(f *os.File, offset, length int64) error {
 	for length > 0 {
 		s.off, s.n = offset, int(min(length, sendfileBytes))
 		var sent error
-		// During Control, f is not closed, so that its descriptor cannot be reused for another file.
+		// During Control, f is not closed, so that its descriptor cannot be reused for another
+		// file.
 		err := raw.Control(func(fd uintptr) {
 			s.source = int(fd)
 			sent = s.c.raw.Write(s.sendfileFunc)

@@ -45,7 +45,8 @@ type Server struct {
 	}
 }
 
-// New opens the listening sockets, so that a port in use is reported here. Connections are accepted after Start.
+// New opens the listening sockets, so that a port in use is reported here. Connections are accepted
+// after Start.
 func New(opts Options) (*Server, error) {
 	if opts.Limits.WriteStall == 0 {
 		opts.Limits.WriteStall = opts.Limits.Idle
@@ -112,9 +113,11 @@ func (s *Server) Start() {
 	}
 }
 
-// Shutdown stops accepting connections and reading requests, and waits until the requests in progress have their responses. After half of
-// the time until ctx ends, or after two seconds, it cancels the contexts of replies that still wait, and writes their responses. When ctx
-// ends, it closes the remaining connections and returns an error. All goroutines have ended when Shutdown returns.
+// Shutdown stops accepting connections and reading requests, and waits until the requests in
+// progress have their responses. After half of the time until ctx ends, or after two seconds, it
+// cancels the contexts of replies that still wait, and writes their responses. When ctx ends, it
+// closes the remaining connections and returns an error. All goroutines have ended when Shutdown
+// returns.
 func (s *Server) Shutdown(ctx context.Context) error {
 	for _, c := range s.stopAccepting() {
 		c.drain()
@@ -144,7 +147,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return fmt.Errorf("connections closed before all responses were sent: %w", ctx.Err())
 }
 
-// repliesWait is the time in which replies may finish during a shutdown before their contexts are canceled.
+// repliesWait is the time in which replies may finish during a shutdown before their contexts are
+// canceled.
 const repliesWait = 2 * time.Second
 
 // Close closes all connections and returns when all goroutines have ended.

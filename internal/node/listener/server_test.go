@@ -56,7 +56,8 @@ func TestResponseOrder(t *testing.T) {
 	}
 }
 
-// A response is sent before the reply to the next request blocks, also if both requests arrived together.
+// A response is sent before the reply to the next request blocks, also if both requests arrived
+// together.
 func TestResponseIsSentBeforeNextReplyBlocks(t *testing.T) {
 	gate := make(chan struct{})
 	for _, ready := range []func() bool{nil, func() bool { return false }} {

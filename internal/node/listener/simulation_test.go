@@ -41,7 +41,8 @@ func (p *pipes) dial() net.Conn {
 	return near
 }
 
-// The server works without sockets and on simulated time. No goroutine blocks in a system call, which would stop the simulated clock.
+// The server works without sockets and on simulated time. No goroutine blocks in a system call,
+// which would stop the simulated clock.
 func TestSimulation(t *testing.T) {
 	f, content := segment(t, 100_000)
 	synctest.Test(t, func(t *testing.T) {

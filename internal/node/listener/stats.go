@@ -42,8 +42,9 @@ type APIStats struct {
 	Name        string
 	Requests    int64 // with a response
 	Unsupported int64 // refused because the API key or version is not supported
-	// Latency counts requests by the time from reading the frame to writing the response: bucket i counts latencies of at most
-	// LatencyBounds[i] that do not belong to a lower bucket; the last bucket has no bound.
+	// Latency counts requests by the time from reading the frame to writing the response: bucket i
+	// counts latencies of at most LatencyBounds[i] that do not belong to a lower bucket; the last
+	// bucket has no bound.
 	Latency    [len(LatencyBounds) + 1]int64
 	LatencySum float64 // seconds
 }

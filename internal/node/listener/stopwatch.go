@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// stopwatch adds up the time in which the write side of a connection works for a client whose processing time is limited.
+// stopwatch adds up the time in which the write side of a connection works for a client whose
+// processing time is limited.
 type stopwatch struct {
 	clock clock.Clock
 	on    bool

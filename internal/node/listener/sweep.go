@@ -9,8 +9,9 @@ import (
 // sweepInterval is the interval at which all connections are checked.
 const sweepInterval = time.Second
 
-// These limits apply while other requests wait for memory. After frameGrace, a partially received request must arrive at a pace that completes
-// it within frameEnd. A client whose unread responses or queued requests occupy memory must read responsePace bytes in each responseGrace.
+// These limits apply while other requests wait for memory. After frameGrace, a partially received
+// request must arrive at a pace that completes it within frameEnd. A client whose unread responses
+// or queued requests occupy memory must read responsePace bytes in each responseGrace.
 const (
 	frameGrace    = 2 * time.Second
 	frameEnd      = 10 * time.Second
@@ -25,7 +26,8 @@ type sweepState struct {
 	written   int64
 	writtenAt time.Time // the last change of written, or the start of a write
 	blocked   int64     // bytes written at blockedAt
-	// blockedAt is when other requests began to wait for memory that the client occupies; zero if no request waits.
+	// blockedAt is when other requests began to wait for memory that the client occupies; zero if
+	// no request waits.
 	blockedAt   time.Time
 	request     int64 // number of the partially received request
 	requestAt   time.Time
@@ -34,9 +36,10 @@ type sweepState struct {
 	revoked     bool  // the credential was revoked at the previous sweep
 }
 
-// sweep closes connections that are idle, whose client does not read its responses, or that occupy memory for which other connections wait. While the
-// limit of connections is reached, sweep also closes connections that have never sent a request. The sweeper replaces deadlines on every read and write, which
-// would need a timer for each request.
+// sweep closes connections that are idle, whose client does not read its responses, or that occupy
+// memory for which other connections wait. While the limit of connections is reached, sweep also
+// closes connections that have never sent a request. The sweeper replaces deadlines on every read
+// and write, which would need a timer for each request.
 func (s *Server) sweep() {
 	defer s.goroutines.Done()
 	ticker := s.opts.Clock.NewTicker(sweepInterval)
@@ -121,7 +124,8 @@ func (c *connection) silent(now time.Time) bool {
 	return c.read.Load() == 0 && now.Sub(c.opened) >= c.server.opts.Limits.Handshake
 }
 
-// unauthenticated reports whether the client of a listener with SASL has not authenticated within the time of a handshake.
+// unauthenticated reports whether the client of a listener with SASL has not authenticated within
+// the time of a handshake.
 func (c *connection) unauthenticated(now time.Time) bool {
 	return c.session != nil && !c.authenticated.Load() && now.Sub(c.opened) >= c.server.opts.Limits.Handshake
 }
@@ -157,7 +161,8 @@ func (c *connection) responseStalled(now time.Time) bool {
 	return limit >= 0 && now.Sub(st.writtenAt) >= limit
 }
 
-// responseBlocks reports whether the client reads its responses too slowly while other requests wait for memory that these responses, or the requests queued behind them, occupy.
+// responseBlocks reports whether the client reads its responses too slowly while other requests
+// wait for memory that these responses, or the requests queued behind them, occupy.
 func (c *connection) responseBlocks(now time.Time, framesWaiting, responsesOver bool) bool {
 	st := &c.sweep
 	occupies := responsesOver && c.copied.Load() > 0 || framesWaiting && c.read.Load() > c.done.Load()+1

@@ -17,9 +17,11 @@ import (
 
 const (
 	// pauseMax bounds the time in which a connection is not read, so that the client's next request
-	// does not time out. While a client would have to pause for longer than pauseMax, requests that would use more of the quota are refused; otherwise the quota would not hold.
+	// does not time out. While a client would have to pause for longer than pauseMax, requests that
+	// would use more of the quota are refused; otherwise the quota would not hold.
 	pauseMax = 30 * time.Second
-	// throttleMax bounds the throttle time in a response, because removing a quota cannot shorten a time that the client has already received.
+	// throttleMax bounds the throttle time in a response, because removing a quota cannot shorten a
+	// time that the client has already received.
 	throttleMax = 15 * time.Second
 	// pauseCheck is the interval at which a paused connection looks for changed quotas.
 	pauseCheck = time.Second
@@ -69,8 +71,9 @@ func (c *connection) chargeProduce(it *inflight, size int) error {
 	return nil
 }
 
-// limitFetch returns the function that limits the size of a Fetch response to the rest of the quota. A client that has used up its quota gets an empty response,
-// which does not count, and pauses until it can fetch one second's quota at once. The function runs on the write side.
+// limitFetch returns the function that limits the size of a Fetch response to the rest of the
+// quota. A client that has used up its quota gets an empty response, which does not count, and
+// pauses until it can fetch one second's quota at once. The function runs on the write side.
 func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 	return func(maxBytes int) int {
 		now := c.server.opts.Clock.Now()
@@ -82,11 +85,13 @@ func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 	}
 }
 
-// strictMutations are the first versions in which clients understand THROTTLING_QUOTA_EXCEEDED (KIP-599), by API key.
+// strictMutations are the first versions in which clients understand THROTTLING_QUOTA_EXCEEDED
+// (KIP-599), by API key.
 var strictMutations = map[int16]int16{19: 6, 20: 5, 37: 3} // CreateTopics, DeleteTopics, CreatePartitions
 
-// limitMutations returns the function that charges the client for created and deleted partitions. Clients that do not understand the error
-// pause instead, as long as pausing can enforce the quota. The function runs on the write side.
+// limitMutations returns the function that charges the client for created and deleted partitions.
+// Clients that do not understand the error pause instead, as long as pausing can enforce the quota.
+// The function runs on the write side.
 func (c *connection) limitMutations(it *inflight, strict bool) func(partitions int) error {
 	return func(partitions int) error {
 		now := c.server.opts.Clock.Now()
@@ -104,8 +109,9 @@ func (c *connection) limitMutations(it *inflight, strict bool) func(partitions i
 
 const metadataKey = 3
 
-// limitCreations returns the function that charges the client for topics that its Metadata request creates. As in Apache Kafka, the client does not pause if
-// its quota is exceeded: the topic is missing, and the client asks again. The function runs on the write side.
+// limitCreations returns the function that charges the client for topics that its Metadata request
+// creates. As in Apache Kafka, the client does not pause if its quota is exceeded: the topic is
+// missing, and the client asks again. The function runs on the write side.
 func (c *connection) limitCreations(it *inflight) func(partitions int) error {
 	return func(partitions int) error {
 		now := c.server.opts.Clock.Now()
@@ -121,7 +127,8 @@ func mutationsExceeded(wait time.Duration) error {
 	return kafka.ErrThrottlingQuotaExceeded.With("the quota controller_mutation_rate is exceeded; retry in %v", wait.Round(time.Millisecond))
 }
 
-// chargeTime applies the quota of processing time after a request was dispatched. The write side's work for the request is charged with its response.
+// chargeTime applies the quota of processing time after a request was dispatched. The write side's
+// work for the request is charged with its response.
 func (c *connection) chargeTime(it *inflight) {
 	if it.timed() {
 		now := c.server.opts.Clock.Now()
@@ -129,8 +136,9 @@ func (c *connection) chargeTime(it *inflight) {
 	}
 }
 
-// timed reports whether the processing time of the request counts for a quota. As in Apache Kafka, the time of a Produce with acks=0 does not count: without a
-// response, the client cannot learn how long to wait.
+// timed reports whether the processing time of the request counts for a quota. As in Apache Kafka,
+// the time of a Produce with acks=0 does not count: without a response, the client cannot learn how
+// long to wait.
 func (it *inflight) timed() bool {
 	return it.quotas.Limited(quota.Requests) && it.answered()
 }
@@ -146,7 +154,9 @@ func (c *connection) pause(it *inflight, r quota.Resource, amount float64, now t
 }
 
 // wait makes the client wait: the response says for how long, and no request is read from the
-// connection in that time (KIP-219). wait returns the time before pauseMax and throttleMax are applied. The pause after a request without a response is unbounded, because refusing the next request would lose its records.
+// connection in that time (KIP-219). wait returns the time before pauseMax and throttleMax are
+// applied. The pause after a request without a response is unbounded, because refusing the next
+// request would lose its records.
 func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now time.Time) time.Duration {
 	if r == quota.Requests {
 		d = min(d, time.Second) // KIP-124
@@ -170,7 +180,8 @@ func (c *connection) wait(it *inflight, r quota.Resource, d time.Duration, now t
 	}
 }
 
-// liftPause ends the pause if the quotas that caused it have changed, and reports whether the pause was ended.
+// liftPause ends the pause if the quotas that caused it have changed, and reports whether the pause
+// was ended.
 func (c *connection) liftPause() bool {
 	until := c.pausedUntil.Load()
 	return until > 0 && c.server.quotas.Changed(c.pausedBy.Load(), c.server.clientQuotas()) && c.pausedUntil.CompareAndSwap(until, 0)
@@ -196,8 +207,8 @@ func (c *connection) awaitQuota() {
 	}
 }
 
-// throttle sets the response's throttle time. It first charges the client for fetched bytes, and for the time that the write side has worked since the previous
-// response.
+// throttle sets the response's throttle time. It first charges the client for fetched bytes, and
+// for the time that the write side has worked since the previous response.
 func (c *connection) throttle(it *inflight, response *kafkaapi.Response) {
 	if it.quotas == nil {
 		return
@@ -223,7 +234,8 @@ func (c *connection) throttle(it *inflight, response *kafkaapi.Response) {
 	}
 }
 
-// admitRate returns why a new connection exceeds the connection rate of its IP address; "" if the connection is within the rate.
+// admitRate returns why a new connection exceeds the connection rate of its IP address; "" if the
+// connection is within the rate.
 func (s *Server) admitRate(ip netip.Addr) string {
 	if s.quotas.Admit(s.clientQuotas(), ip, s.opts.Clock.Now()) {
 		return ""
@@ -231,7 +243,8 @@ func (s *Server) admitRate(ip netip.Addr) string {
 	return "connection_creation_rate of the address"
 }
 
-// paceConnections waits after a new connection while connections arrive faster than max.connection.creation.rate. Further connections wait in the kernel's queue.
+// paceConnections waits after a new connection while connections arrive faster than
+// max.connection.creation.rate. Further connections wait in the kernel's queue.
 func (s *Server) paceConnections() {
 	rate := s.opts.ConnectionLimits().Rate
 	if rate == 0 || rate == math.MaxInt32 {

@@ -80,7 +80,8 @@ func TestThrottledProducer(t *testing.T) {
 	})
 }
 
-// A consumer that has used its quota gets an empty response with the time to wait, and then as much as fits.
+// A consumer that has used its quota gets an empty response with the time to wait, and then as much
+// as fits.
 func TestThrottledConsumer(t *testing.T) {
 	const rate = 100_000
 	consume := func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -151,7 +152,8 @@ func TestThrottledMutations(t *testing.T) {
 	}
 }
 
-// Topics that a Metadata request creates count, too. The client does not wait: it may only want to produce to topics that exist.
+// Topics that a Metadata request creates count, too. The client does not wait: it may only want to
+// produce to topics that exist.
 func TestThrottledAutoCreation(t *testing.T) {
 	create := func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
 		return func(context.Context) kafkaapi.Response {
@@ -218,7 +220,8 @@ func throttleOf(m kmsg.Response) int32 {
 	return m.(*kmsg.FetchResponse).ThrottleMillis
 }
 
-// Sending a response counts as well, with the next one. The time in which the client does not read it does not.
+// Sending a response counts as well, with the next one. The time in which the client does not read
+// it does not.
 func TestTimeOfSending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := stopwatch{clock: clock.System{}, on: true}
@@ -247,7 +250,8 @@ func (c slowCipher) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A producer without responses cannot learn how long to wait, so that its processing time does not count.
+// A producer without responses cannot learn how long to wait, so that its processing time does not
+// count.
 func TestRequestTimeWithoutResponse(t *testing.T) {
 	slow := func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
 		if r.Key != produceKey {

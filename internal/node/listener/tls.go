@@ -53,7 +53,8 @@ func (f *tlsFiles) serverConfig() *tls.Config {
 
 func (f *tlsFiles) minVersion() uint16 { return max(tls.VersionTLS12, f.opts.MinVersion) }
 
-// config returns the same configuration until the files change, so that clients can resume their sessions.
+// config returns the same configuration until the files change, so that clients can resume their
+// sessions.
 func (f *tlsFiles) config() *tls.Config {
 	files := f.source.Current()
 	if c := f.current.Load(); c != nil && c.files == files {
@@ -82,7 +83,8 @@ func (f *tlsFiles) refresh(now time.Time) {
 // clientCertificate is the verified certificate of a connection.
 type clientCertificate struct {
 	chain []*x509.Certificate
-	// files has the authorities that accepted the certificate. The sweeper owns the field after the handshake.
+	// files has the authorities that accepted the certificate. The sweeper owns the field after the
+	// handshake.
 	files *certs.Loaded
 }
 

@@ -79,7 +79,8 @@ func TestTLSServerName(t *testing.T) {
 	}
 }
 
-// Failed handshakes are logged at most once a minute for each client, and not at all if the client only opened a connection.
+// Failed handshakes are logged at most once a minute for each client, and not at all if the client
+// only opened a connection.
 func TestFailedHandshakesAreLogged(t *testing.T) {
 	dir := t.TempDir()
 	certificate(t, dir, "first")

@@ -2,9 +2,11 @@ package listener
 
 import "chronik/internal/node/kafkaapi"
 
-// A connection's responses are sent by one goroutine at a time, which has the turn: the read loop after a request, a responder after a reply has
-// stopped waiting, or the write loop, which alone may block. Work that arrives meanwhile is left to the goroutine that has the turn. So most
-// Produce requests need no goroutine but the read loop and a responder, which responds to all requests of a group commit.
+// A connection's responses are sent by one goroutine at a time, which has the turn: the read loop
+// after a request, a responder after a reply has stopped waiting, or the write loop, which alone
+// may block. Work that arrives meanwhile is left to the goroutine that has the turn. So most
+// Produce requests need no goroutine but the read loop and a responder, which responds to all
+// requests of a group commit.
 
 // wake makes sure that a goroutine looks at the connection's replies. It does not block.
 func (c *connection) wake() {
@@ -34,7 +36,8 @@ func (c *connection) enqueue(it *inflight) {
 	}
 }
 
-// takeTurn responds until all replies wait. If the next step may block and mayBlock is false, it passes the turn to the write loop.
+// takeTurn responds until all replies wait. If the next step may block and mayBlock is false, it
+// passes the turn to the write loop.
 func (c *connection) takeTurn(mayBlock bool) {
 	for {
 		turns := c.turns.Load()
@@ -80,8 +83,9 @@ func (c *connection) writeLoop() {
 	c.server.forget(c)
 }
 
-// advance runs the replies in order and writes their responses, several at once if possible, until nothing is left to do or a reply waits. It
-// returns false if the next step may block, unless mayBlock is set. After the connection is closed, the replies still run, so that they can release
+// advance runs the replies in order and writes their responses, several at once if possible, until
+// nothing is left to do or a reply waits. It returns false if the next step may block, unless
+// mayBlock is set. After the connection is closed, the replies still run, so that they can release
 // their resources.
 func (c *connection) advance(mayBlock bool) bool {
 	for !c.finished.Load() {
@@ -124,7 +128,8 @@ func (c *connection) advance(mayBlock bool) bool {
 	return true
 }
 
-// state reports whether a reply waits, in which case wake will be called, and whether running the reply may block.
+// state reports whether a reply waits, in which case wake will be called, and whether running the
+// reply may block.
 func (c *connection) state(r *kafkaapi.Request, key int16) (waits, blocks bool) {
 	if r.Pending == nil {
 		return false, r.Ready == nil || c.responseGrows(key) || !r.Ready()
@@ -136,7 +141,8 @@ func (c *connection) state(r *kafkaapi.Request, key int16) (waits, blocks bool) 
 	return waits, false
 }
 
-// flushed writes the encoded responses. It returns false if that would block, unless mayBlock is set.
+// flushed writes the encoded responses. It returns false if that would block, unless mayBlock is
+// set.
 func (c *connection) flushed(mayBlock bool) bool {
 	if c.out == nil || mayBlock {
 		c.flush()

@@ -63,7 +63,8 @@ func goroutinesIn(function string) int {
 	return strings.Count(string(b[:runtime.Stack(b, true)]), function+"(")
 }
 
-// Requests that wait for the same event, as those of a group commit do, are answered without a goroutine for each connection.
+// Requests that wait for the same event, as those of a group commit do, are answered without a
+// goroutine for each connection.
 func TestPendingRepliesNeedNoWriteLoop(t *testing.T) {
 	var mu sync.Mutex
 	var events []*event
@@ -223,7 +224,8 @@ type endless struct{ clock.System }
 
 func (endless) NewTimer(time.Duration) clock.Timer { return clock.System{}.NewTimer(time.Hour) }
 
-// A reply that waits is canceled when the client disconnects or the server shuts down, so that its resources are released.
+// A reply that waits is canceled when the client disconnects or the server shuts down, so that its
+// resources are released.
 func TestPendingRepliesAreCanceled(t *testing.T) {
 	for _, shutdown := range []bool{false, true} {
 		t.Run(fmt.Sprint("shutdown ", shutdown), func(t *testing.T) {
@@ -267,7 +269,8 @@ func TestPendingRepliesAreCanceled(t *testing.T) {
 	}
 }
 
-// A full queue does not keep the server from ending: the read loop waits for space in it, and the replies for an event that never comes.
+// A full queue does not keep the server from ending: the read loop waits for space in it, and the
+// replies for an event that never comes.
 func TestPendingRepliesAreCanceledInAFullQueue(t *testing.T) {
 	var ended, dispatched atomic.Int32
 	s := start(t, func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
@@ -298,7 +301,8 @@ func TestPendingRepliesAreCanceledInAFullQueue(t *testing.T) {
 	}
 }
 
-// The last response of a connection blocks no responder, although the client does not read those before it.
+// The last response of a connection blocks no responder, although the client does not read those
+// before it.
 func TestLastResponseBlocksNoResponder(t *testing.T) {
 	events := make(chan *event, 100)
 	text := strings.Repeat("x", 30_000)

@@ -13,8 +13,9 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// acceptUnsupported handles a request with an unsupported API key or version. If the response in the client's version has an error field, the
-// client gets UNSUPPORTED_VERSION. Otherwise the returned error closes the connection, as Apache Kafka does for all APIs but ApiVersions.
+// acceptUnsupported handles a request with an unsupported API key or version. If the response in
+// the client's version has an error field, the client gets UNSUPPORTED_VERSION. Otherwise the
+// returned error closes the connection, as Apache Kafka does for all APIs but ApiVersions.
 func (c *connection) acceptUnsupported(h *wire.Header, known bool, minVersion, maxVersion int16) error {
 	it := &inflight{key: h.Key, version: h.Version, correlationID: h.CorrelationID, began: c.server.opts.Clock.Now()}
 	it.request.Conn = &c.api
@@ -44,7 +45,8 @@ func (c *connection) acceptUnsupported(h *wire.Header, known bool, minVersion, m
 	return nil
 }
 
-// unsupportedApiVersions returns the supported versions of ApiVersions, with which the client retries (KIP-511).
+// unsupportedApiVersions returns the supported versions of ApiVersions, with which the client
+// retries (KIP-511).
 func unsupportedApiVersions(minVersion, maxVersion int16) kmsg.Response {
 	r := kmsg.NewPtrApiVersionsResponse()
 	r.ErrorCode = kafka.ErrUnsupportedVersion.Code
@@ -54,8 +56,9 @@ func unsupportedApiVersions(minVersion, maxVersion int16) kmsg.Response {
 	return r
 }
 
-// unsupported encodes a response in the request's version, with the error for each item of the request. It returns nil if the response has no
-// error field in this version: the client would take the response for a success.
+// unsupported encodes a response in the request's version, with the error for each item of the
+// request. It returns nil if the response has no error field in this version: the client would take
+// the response for a success.
 func (c *connection) unsupported(it *inflight, h *wire.Header) ([]byte, error) {
 	request := kmsg.RequestForKey(h.Key)
 	if request == nil || h.Version < 0 || h.Version > request.MaxVersion() {

@@ -51,7 +51,8 @@ func (table) Lookup(key int16) (minVersion, maxVersion int16, ok bool) {
 	return 0, 0, false
 }
 
-// A request with an unsupported key or version gets UNSUPPORTED_VERSION in a response of its own version, or the connection is closed.
+// A request with an unsupported key or version gets UNSUPPORTED_VERSION in a response of its own
+// version, or the connection is closed.
 func TestUnsupportedVersions(t *testing.T) {
 	s := start(t, nil, func(o *Options) { o.Handlers = table{empty} })
 	withResponse := map[int16]bool{}
@@ -200,7 +201,8 @@ func TestUnsupportedFetchVersions(t *testing.T) {
 	c.ask(9, heartbeat("g"))
 }
 
-// Refused requests are logged with client and version. Repeated ones are only counted, and client IDs are quoted and shortened.
+// Refused requests are logged with client and version. Repeated ones are only counted, and client
+// IDs are quoted and shortened.
 func TestRefusedRequestsAreLogged(t *testing.T) {
 	log, clock := &lines{}, newManualClock()
 	s := start(t, empty, func(o *Options) {

@@ -15,7 +15,8 @@ const (
 	countedBytes = 4 << 10  // encoded responses up to this size do not count against the limit
 )
 
-// respond runs a reply, and encodes a message or writes a payload. It reports whether the connection must be closed after the response.
+// respond runs a reply, and encodes a message or writes a payload. It reports whether the
+// connection must be closed after the response.
 func (c *connection) respond(it *inflight) (last bool) {
 	var response kafkaapi.Response
 	c.work.on = it.timed()
@@ -114,7 +115,8 @@ func (c *connection) flush() {
 	c.sent()
 }
 
-// tryFlush is like flush, but does not block. If the socket does not accept all bytes at once, tryFlush returns false and the rest stays in the buffer.
+// tryFlush is like flush, but does not block. If the socket does not accept all bytes at once,
+// tryFlush returns false and the rest stays in the buffer.
 func (c *connection) tryFlush() bool {
 	if c.out == nil || c.broken.Load() {
 		c.flush()
@@ -131,7 +133,8 @@ func (c *connection) tryFlush() bool {
 	return true
 }
 
-// flushMore writes the encoded responses, and lets the kernel wait for more data before it sends an incomplete packet.
+// flushMore writes the encoded responses, and lets the kernel wait for more data before it sends an
+// incomplete packet.
 func (c *connection) flushMore() { c.flushBuffer(true) }
 
 func (c *connection) flushBuffer(more bool) {
@@ -168,7 +171,8 @@ func (c *connection) check(err error) {
 	c.abort()
 }
 
-// end closes the connection after the responses written so far. Queued replies run, but their responses are dropped.
+// end closes the connection after the responses written so far. Queued replies run, but their
+// responses are dropped.
 func (c *connection) end() {
 	if c.broken.Load() {
 		return

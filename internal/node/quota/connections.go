@@ -7,10 +7,12 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// connections is the resource of new connections. Its identity has the IP address as the user, or nothing for all addresses.
+// connections is the resource of new connections. Its identity has the IP address as the user, or
+// nothing for all addresses.
 const connections = resources
 
-// Admit reports whether a new connection from an IP address is within the quota of that address, and counts the connection only if so, so that retries do not make a refused client wait longer.
+// Admit reports whether a new connection from an IP address is within the quota of that address,
+// and counts the connection only if so, so that retries do not make a refused client wait longer.
 func (t *Tracker) Admit(q *metadata.Quotas, ip netip.Addr, now time.Time) bool {
 	if q == nil || q.Len() == 0 {
 		return true
@@ -30,7 +32,8 @@ func (t *Tracker) Admit(q *metadata.Quotas, ip netip.Addr, now time.Time) bool {
 	return true
 }
 
-// Accepted counts a new connection and returns the time to wait before the next connection, so that there are no more than rate each second.
+// Accepted counts a new connection and returns the time to wait before the next connection, so that
+// there are no more than rate each second.
 func (t *Tracker) Accepted(rate float64, now time.Time) time.Duration {
 	return t.pause(&limit{rate: rate, of: identity{resource: connections}}, 1, now)
 }

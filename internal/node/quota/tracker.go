@@ -33,7 +33,8 @@ type Tracker struct {
 	}
 }
 
-// identity is a client whose use is measured. A quota for a user applies to all its client IDs together, and a quota for a client ID to all its users together.
+// identity is a client whose use is measured. A quota for a user applies to all its client IDs
+// together, and a quota for a client ID to all its users together.
 type identity struct {
 	resource       Resource
 	user, clientID string
@@ -62,7 +63,8 @@ type limit struct {
 	usage atomic.Pointer[usage]
 }
 
-// Client returns the quotas of a user and client ID. It returns last, the result of the previous call, if nothing has changed.
+// Client returns the quotas of a user and client ID. It returns last, the result of the previous
+// call, if nothing has changed.
 func (t *Tracker) Client(last *Client, q *metadata.Quotas, user, clientID string) *Client {
 	if q == nil || q.Len() == 0 {
 		return nil
@@ -102,7 +104,9 @@ func (t *Tracker) Changed(c *Client, q *metadata.Quotas) bool {
 	return false
 }
 
-// Update forgets the clients' use in excess of quotas that were removed or changed, so that the excess does not count if such a quota is set again. It does nothing if q is the same as in the last call.
+// Update forgets the clients' use in excess of quotas that were removed or changed, so that the
+// excess does not count if such a quota is set again. It does nothing if q is the same as in the
+// last call.
 func (t *Tracker) Update(q *metadata.Quotas, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,13 +132,14 @@ func (t *Tracker) Use(c *Client, r Resource, amount float64, now time.Time) time
 	return t.pause(&c.limits[r], amount, now)
 }
 
-// Left returns how much of a resource the client can use before it must pause. The client must have a quota for the resource.
+// Left returns how much of a resource the client can use before it must pause. The client must have
+// a quota for the resource.
 func (t *Tracker) Left(c *Client, r Resource, now time.Time) float64 {
 	return t.left(&c.limits[r], now)
 }
 
-// Wait returns how long the client must wait before it can use an amount of a resource at once, or what its quota allows in a second if that is less. The
-// client must have a quota for the resource.
+// Wait returns how long the client must wait before it can use an amount of a resource at once, or
+// what its quota allows in a second if that is less. The client must have a quota for the resource.
 func (t *Tracker) Wait(c *Client, r Resource, amount float64, now time.Time) time.Duration {
 	l := &c.limits[r]
 	return l.over(t.add(l, 0, now) + min(amount, l.rate))

@@ -92,7 +92,8 @@ func TestSharedQuotas(t *testing.T) {
 	}
 }
 
-// Clients cannot make a node remember any number of client IDs, and those in use keep their measurement.
+// Clients cannot make a node remember any number of client IDs, and those in use keep their
+// measurement.
 func TestForgottenClients(t *testing.T) {
 	q := image(t, metadata.ProducerByteRateQuota, map[metadata.QuotaEntity]float64{{ClientID: eachName}: 1})
 	tracker, now := New(start), start

@@ -5,11 +5,13 @@ import (
 	"time"
 )
 
-// burst is the time whose quota a client can use at once, as with Kafka's defaults of quota.window.num and quota.window.size.seconds.
+// burst is the time whose quota a client can use at once, as with Kafka's defaults of
+// quota.window.num and quota.window.size.seconds.
 const burst = 10 * time.Second
 
-// usage is a leaky bucket: the level rises with the use and falls with the rate of the quota. Above burst, the client pauses. Kafka sums
-// up the use of the last ten seconds instead, and so forgets large requests before they are paid for.
+// usage is a leaky bucket: the level rises with the use and falls with the rate of the quota. Above
+// burst, the client pauses. Kafka sums up the use of the last ten seconds instead, and so forgets
+// large requests before they are paid for.
 type usage struct {
 	mu      sync.Mutex
 	level   float64
@@ -18,7 +20,8 @@ type usage struct {
 	removed bool
 }
 
-// add adds an amount and returns the new level. ok is false if the usage was removed from its tracker.
+// add adds an amount and returns the new level. ok is false if the usage was removed from its
+// tracker.
 func (u *usage) add(amount, rate float64, at time.Duration) (level float64, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -40,7 +43,8 @@ func (u *usage) drain(at time.Duration) {
 	}
 }
 
-// remove marks the usage as removed if its level is 0, and reports whether the usage is removed. A removed usage is invalid.
+// remove marks the usage as removed if its level is 0, and reports whether the usage is removed. A
+// removed usage is invalid.
 func (u *usage) remove(at time.Duration) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

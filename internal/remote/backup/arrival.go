@@ -13,10 +13,13 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A store replicates objects in any order, so a backup may arrive before the objects of its tiers. A partition keeps its tier until these objects have arrived: otherwise it would drop its own copy of these records, and a promotion would not report them as lost.
+// A store replicates objects in any order, so a backup may arrive before the objects of its tiers.
+// A partition keeps its tier until these objects have arrived: otherwise it would drop its own copy
+// of these records, and a promotion would not report them as lost.
 
 const (
-	// arrivalMax is the time after which an object counts as lost, so that it does not hold up later ones for ever.
+	// arrivalMax is the time after which an object counts as lost, so that it does not hold up
+	// later ones for ever.
 	arrivalMax = time.Hour
 	// arrivalUsual is the time for which a missing object is not reported as a problem.
 	arrivalUsual = time.Minute
@@ -78,7 +81,9 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 	return nil
 }
 
-// holdAll keeps the tiers as they were when this cluster took over the directory: the promotion ends transactions according to them. A tier grows only by the objects found at the takeover, and only if all earlier objects have arrived.
+// holdAll keeps the tiers as they were when this cluster took over the directory: the promotion
+// ends transactions according to them. A tier grows only by the objects found at the takeover, and
+// only if all earlier objects have arrived.
 func (f *Follower) holdAll(c *copier, img *metadata.Image) {
 	f.awaited = nil
 	found := f.from.continued()
@@ -96,7 +101,10 @@ func (f *Follower) holdAll(c *copier, img *metadata.Image) {
 	}
 }
 
-// check returns the key of an object that is missing from the newest tier of a partition; empty if that tier can be used. If an object is missing, usable is an earlier tier that is complete by now, or nil, and next is the tier to wait for. With steady uploads, the newest tier may never be complete.
+// check returns the key of an object that is missing from the newest tier of a partition; empty if
+// that tier can be used. If an object is missing, usable is an earlier tier that is complete by
+// now, or nil, and next is the tier to wait for. With steady uploads, the newest tier may never be
+// complete.
 func (f *Follower) check(ctx context.Context, id kafka.TopicPartition, own *metadata.Tier, newest awaited) (key string, usable *metadata.Tier, next awaited, err error) {
 	var from kafka.Offset
 	if own != nil {

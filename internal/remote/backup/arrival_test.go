@@ -10,7 +10,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// A partition gets the tiers whose objects have arrived, also if the newest one is never complete. A lost object holds it up for an hour.
+// A partition gets the tiers whose objects have arrived, also if the newest one is never complete.
+// A lost object holds it up for an hour.
 func TestTiersWaitForObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, f := following(t)
@@ -47,7 +48,8 @@ func TestTiersWaitForObjects(t *testing.T) {
 	})
 }
 
-// A promotion ends transactions according to the tiers, so objects that arrive after its first step change nothing.
+// A promotion ends transactions according to the tiers, so objects that arrive after its first step
+// change nothing.
 func TestTiersStayAfterTakeOver(t *testing.T) {
 	a, b, f := following(t)
 	b.wantLike(a, f)

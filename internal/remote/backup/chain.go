@@ -36,13 +36,16 @@ type Entry struct {
 	Offset     metadata.Offset `json:"offset"`  // of the image
 	Topics     int             `json:"topics"`
 	Partitions int             `json:"partitions"`
-	// Transactions is the ID of the topic with the states of transactions, hexadecimal: packs have its records, too. Empty if there is none.
+	// Transactions is the ID of the topic with the states of transactions, hexadecimal: packs have
+	// its records, too. Empty if there is none.
 	Transactions string `json:"transactions,omitempty"`
 	// Retention is the default for topics that do not configure retention; nil if it is unknown.
 	Retention *Retention `json:"retention,omitempty"`
-	// Claim is the ID of the claim whose record is the last one of the image; empty if there is none.
+	// Claim is the ID of the claim whose record is the last one of the image; empty if there is
+	// none.
 	Claim string `json:"claim,omitempty"`
-	// Restoring is the number of the backup from which the cluster is being restored; 0 if it is complete.
+	// Restoring is the number of the backup from which the cluster is being restored; 0 if it is
+	// complete.
 	Restoring int64  `json:"restoring,omitempty"`
 	Bytes     int    `json:"bytes"`  // of the snapshot
 	Sum       string `json:"sha256"` // of the snapshot
@@ -63,7 +66,9 @@ func (c *chain) prefix() string { return c.directory + backupsElement }
 
 func (c *chain) key(number int64) string { return fmt.Sprintf("%s%020d", c.prefix(), number) }
 
-// newest returns the last backup, nil if there is none. known is a backup that was found before, or nil. If known is set, the store lists only later backups, and newest returns known if there are none.
+// newest returns the last backup, nil if there is none. known is a backup that was found before, or
+// nil. If known is set, the store lists only later backups, and newest returns known if there are
+// none.
 func (c *chain) newest(ctx context.Context, known *Entry) (*Entry, error) {
 	number, after := int64(0), ""
 	if known != nil {
@@ -150,7 +155,8 @@ func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
 	return e, rest, nil
 }
 
-// add writes the next backup. It returns the entry that has the number: another writer's entry if that writer was first.
+// add writes the next backup. It returns the entry that has the number: another writer's entry if
+// that writer was first.
 func (c *chain) add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, error) {
 	snapshot := img.EncodeSnapshot()
 	e.Version, e.Offset, e.Topics, e.Partitions = version, img.Offset(), img.TopicCount(), img.PartitionCount()

@@ -17,7 +17,11 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Copies of a cluster's disks have the ID of the cluster, so the owners of a backup cannot tell them apart. Claims do. A claim is a small numbered object with a random ID that was committed to the metadata first. A number is written once, and only the history whose metadata have the ID of the newest claim may use the directory. A crash or a lost response changes nothing about this rule.
+// Copies of a cluster's disks have the ID of the cluster, so the owners of a backup cannot tell
+// them apart. Claims do. A claim is a small numbered object with a random ID that was committed to
+// the metadata first. A number is written once, and only the history whose metadata have the ID of
+// the newest claim may use the directory. A crash or a lost response changes nothing about this
+// rule.
 
 const (
 	claimBytesMax = 4 << 10
@@ -38,7 +42,8 @@ type claim struct {
 	Node    kafka.BrokerID `json:"node"`
 	Written int64          `json:"written"` // milliseconds since 1970
 	Backup  int64          `json:"backup"`  // the number of the newest backup at that time
-	// Settled is false while the original cluster may still run and take the directory back: the writer has started from a disk that was not closed, which may be a snapshot.
+	// Settled is false while the original cluster may still run and take the directory back: the
+	// writer has started from a disk that was not closed, which may be a snapshot.
 	Settled bool `json:"settled"`
 
 	damaged error // why the object cannot be decoded; then only Number is set
@@ -69,7 +74,8 @@ func (c claims) numbers(ctx context.Context) (all []int64, err error) {
 	return all, nil
 }
 
-// newest returns the last claim, nil if there is none. known is a claim that was found before, or nil.
+// newest returns the last claim, nil if there is none. known is a claim that was found before, or
+// nil.
 func (c claims) newest(ctx context.Context, known *claim) (*claim, error) {
 	all, err := c.numbers(ctx)
 	if err != nil {
@@ -169,7 +175,8 @@ func (s *Service) commit(ctx context.Context, cmd metadata.ClaimBucket) (string,
 	return hex.EncodeToString(cmd.Claim.ID[:]), nil
 }
 
-// claim writes the claim after the newest one that this node has seen. It fails if another history has the newest claim afterwards.
+// claim writes the claim after the newest one that this node has seen. It fails if another history
+// has the newest claim afterwards.
 func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) error {
 	next := claim{Version: version, Number: 1, Node: s.o.NodeID, Written: s.o.Clock.Now().UnixMilli(), Settled: settled}
 	if h := s.history(); h.claim != nil {
@@ -202,7 +209,8 @@ func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) err
 	return all.prune(ctx, next.Number)
 }
 
-// claimForBackup claims the directory for the current metadata. So a copy that was made before the changes in a backup cannot use the directory after that backup.
+// claimForBackup claims the directory for the current metadata. So a copy that was made before the
+// changes in a backup cannot use the directory after that backup.
 func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
 	img := s.o.Store.Image()
 	if img.Level() < metadata.ClaimLevel || s.history().claimed >= img.Offset() {

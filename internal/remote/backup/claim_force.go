@@ -10,7 +10,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Claim makes this history of the cluster the owner of the directory, although another history or a restored cluster has written there, or objects are missing. It does nothing if this history is the owner already.
+// Claim makes this history of the cluster the owner of the directory, although another history or a
+// restored cluster has written there, or objects are missing. It does nothing if this history is
+// the owner already.
 func (s *Service) Claim(ctx context.Context) error {
 	if !s.takeTurn(ctx) {
 		return fmt.Errorf("wait for the bucket: %w", ctx.Err())
@@ -63,7 +65,8 @@ func (s *Service) Claim(ctx context.Context) error {
 	return s.Fenced()
 }
 
-// takeBack makes this cluster the owner again after another cluster has replaced it. last is the other cluster's newest backup. takeBack returns the backup that is newest afterwards.
+// takeBack makes this cluster the owner again after another cluster has replaced it. last is the
+// other cluster's newest backup. takeBack returns the backup that is newest afterwards.
 func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, error) {
 	img := s.o.Store.Image()
 	if img.Level() < metadata.ClaimLevel {
@@ -92,7 +95,8 @@ func (s *Service) takeBack(ctx context.Context, c *chain, last *Entry) (*Entry, 
 	return s.look(ctx, c, 0)
 }
 
-// abandoned returns an error if the owner of the directory seems to run. The owner's nodes write a report in each interval, once the restore has ended.
+// abandoned returns an error if the owner of the directory seems to run. The owner's nodes write a
+// report in each interval, once the restore has ended.
 func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	all, err := reports(ctx, c.bucket, c.directory)
 	if err != nil {
@@ -112,7 +116,8 @@ func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 	return nil
 }
 
-// overtake raises the leader epochs until one more rise puts them well above the epochs in last, a backup of another history that may have raised its epochs too. last may be nil.
+// overtake raises the leader epochs until one more rise puts them well above the epochs in last, a
+// backup of another history that may have raised its epochs too. last may be nil.
 func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil {
 		return nil

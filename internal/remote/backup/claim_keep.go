@@ -16,7 +16,9 @@ const (
 	probationMargin = 2 * time.Second
 )
 
-// keepClaim renews the claim between backups, on the controller's node: soon after an upload or a start, so that earlier copies of the disks are recognized, and against a copy that has started beside this cluster.
+// keepClaim renews the claim between backups, on the controller's node: soon after an upload or a
+// start, so that earlier copies of the disks are recognized, and against a copy that has started
+// beside this cluster.
 func (s *Service) keepClaim(ctx context.Context) {
 	for ctx.Err() == nil {
 		pause, wake := s.o.Config.Load().BackupInterval, s.renew
@@ -96,7 +98,8 @@ func (s *Service) object(ctx context.Context, c *chain) error {
 	}
 	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.directory)
 	defer signal(s.changed) // the copy may have written the newest backup
-	// The start of the copy has raised its leader epochs. Unless this cluster's epochs rise above them, the copy's uploads, packs and table commits count as the later ones.
+	// The start of the copy has raised its leader epochs. Unless this cluster's epochs rise above
+	// them, the copy's uploads, packs and table commits count as the later ones.
 	err := s.claim(ctx, c, true, s.contested != h.claim.Number)
 	if !errors.Is(err, errNoQuorum) {
 		s.contested = h.claim.Number
@@ -104,7 +107,9 @@ func (s *Service) object(ctx context.Context, c *chain) error {
 	return err
 }
 
-// settles reports whether this node's next claim is final. A snapshot of a running node looks like the disk of a killed node, so after such a start the original cluster gets time to object. An orderly restart does not end that time.
+// settles reports whether this node's next claim is final. A snapshot of a running node looks like
+// the disk of a killed node, so after such a start the original cluster gets time to object. An
+// orderly restart does not end that time.
 func (s *Service) settles() bool {
 	h := s.history()
 	probation := s.o.Config.Load().BackupInterval*3/2 + probationMargin

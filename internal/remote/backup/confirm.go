@@ -8,7 +8,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Confirm reads from the bucket which cluster owns the directory, and returns an error if another cluster does, like [Service.Fenced]. Any object written before the call is visible to a cluster that takes the directory over later.
+// Confirm reads from the bucket which cluster owns the directory, and returns an error if another
+// cluster does, like [Service.Fenced]. Any object written before the call is visible to a cluster
+// that takes the directory over later.
 func (s *Service) Confirm(ctx context.Context) error {
 	c := &chain{s.o.Bucket, s.o.Store.Image().BucketDirectory()}
 	if _, err := s.look(ctx, c, 0); err != nil {
@@ -39,12 +41,14 @@ func (s *Service) interval() time.Duration {
 	return c.BackupInterval
 }
 
-// newest returns the last backup in the directory, and an error if another cluster owns the directory. It does not ask the bucket if Confirm has done so a moment ago.
+// newest returns the last backup in the directory, and an error if another cluster owns the
+// directory. It does not ask the bucket if Confirm has done so a moment ago.
 func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
 	s.mu.Lock()
 	last, owned = s.mu.last, s.ownedLocked()
 	age := s.o.Clock.Now().UnixMilli() - s.mu.confirmed
-	// Copies of the cluster rely on the original looking at the bucket within one and a half intervals.
+	// Copies of the cluster rely on the original looking at the bucket within one and a half
+	// intervals.
 	limit := min(s.interval(), s.o.Config.Load().BackupInterval/4)
 	recent := s.mu.failed == nil && s.mu.directory == c.directory && age >= 0 && age < limit.Milliseconds()
 	s.mu.Unlock()

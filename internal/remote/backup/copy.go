@@ -17,13 +17,16 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// copier makes the metadata of this cluster match a backup. All steps can be repeated. In a restore, the steps only add missing items. In a cluster that follows another cluster, they also change items that differ, and remove items that the followed cluster no longer has.
+// copier makes the metadata of this cluster match a backup. All steps can be repeated. In a
+// restore, the steps only add missing items. In a cluster that follows another cluster, they also
+// change items that differ, and remove items that the followed cluster no longer has.
 type copier struct {
 	store  metadata.Store
 	from   *source
 	result *Result
 	static *config.Config // of this node; nil for the defaults
-	// held are the tiers that partitions get while the objects of the backup's tier have not all arrived. A nil tier means that the partition keeps its current tier.
+	// held are the tiers that partitions get while the objects of the backup's tier have not all
+	// arrived. A nil tier means that the partition keeps its current tier.
 	held map[kafka.TopicPartition]*metadata.Tier
 	// follows is true if this cluster follows the source, and false in a restore.
 	follows bool
@@ -58,7 +61,8 @@ func (c *copier) changes(have, want map[string]string) map[string]*string {
 	return values
 }
 
-// config copies the configuration of all brokers and of groups. The configuration of single brokers is skipped: it belongs to the other cluster's nodes.
+// config copies the configuration of all brokers and of groups. The configuration of single brokers
+// is skipped: it belongs to the other cluster's nodes.
 func (c *copier) config(ctx context.Context) error {
 	brokers := metadata.Resource{Type: metadata.BrokerResource}
 	resources := map[metadata.Resource]bool{brokers: true}
@@ -93,7 +97,8 @@ func (c *copier) setConfig(ctx context.Context, resource metadata.Resource, name
 	return c.result.fail("configuration of "+name, c.store.SetConfig(ctx, metadata.SetConfig{Resource: resource, Values: values, Reason: c.reason()}, false))
 }
 
-// access copies rules, users and quotas. Super users of a followed cluster become super users of this cluster only at its promotion.
+// access copies rules, users and quotas. Super users of a followed cluster become super users of
+// this cluster only at its promotion.
 func (c *copier) access(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{c.rules, c.users, c.superUsers, c.quotas} {
 		if err := step(ctx); err != nil {
@@ -231,7 +236,8 @@ func (c *copier) topics(ctx context.Context) error {
 	return nil
 }
 
-// nameTaken returns why a topic with records in the bucket cannot be restored; nil if it can, or has been.
+// nameTaken returns why a topic with records in the bucket cannot be restored; nil if it can, or
+// has been.
 func nameTaken(img *metadata.Image, topic *metadata.Topic) []string {
 	if img.Topic(topic.Name) == nil || img.TopicByID(topic.ID) != nil || !tiers(topic) {
 		return nil
@@ -277,7 +283,8 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 	return c.result.fail("topic "+topic.Name, results[0].Err)
 }
 
-// producerIDs skips the producer IDs of the other cluster: its records contain them. A cluster that follows also leaves room for IDs that the followed cluster allocates later.
+// producerIDs skips the producer IDs of the other cluster: its records contain them. A cluster that
+// follows also leaves room for IDs that the followed cluster allocates later.
 func (c *copier) producerIDs(ctx context.Context) error {
 	next := c.from.img.NextProducerID()
 	if c.store.Image().Level() >= metadata.RegionLevel {
@@ -294,5 +301,6 @@ func (c *copier) producerIDs(ctx context.Context) error {
 	return nil
 }
 
-// producerIDRoom is the number of producer IDs that the followed cluster can allocate before this one skips more.
+// producerIDRoom is the number of producer IDs that the followed cluster can allocate before this
+// one skips more.
 const producerIDRoom kafka.ProducerID = 1 << 40

@@ -9,7 +9,8 @@ import (
 
 // This file updates the topics that a following cluster has already.
 
-// deleteTopics deletes topics that the followed cluster no longer has. Topics without records in the bucket are only placeholders for later records, and have different IDs in the two clusters.
+// deleteTopics deletes topics that the followed cluster no longer has. Topics without records in
+// the bucket are only placeholders for later records, and have different IDs in the two clusters.
 func (c *copier) deleteTopics(ctx context.Context) error {
 	for topic := range c.store.Image().Topics() {
 		if topic.Internal {
@@ -73,7 +74,10 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 	return c.result.fail("partitions of "+there.Name, c.store.MirrorPartitions(ctx, change))
 }
 
-// droppedTiers takes over the deletions in the bucket that the other cluster has not finished. Only deleting a topic starts such a deletion, so droppedTiers creates and deletes a topic with the same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet, or is being restored.
+// droppedTiers takes over the deletions in the bucket that the other cluster has not finished. Only
+// deleting a topic starts such a deletion, so droppedTiers creates and deletes a topic with the
+// same ID. Nothing uses the bucket meanwhile, because this cluster does not own the directory yet,
+// or is being restored.
 func (c *copier) droppedTiers(ctx context.Context) error {
 	for d := range c.from.img.DroppedTiers() {
 		missing := func(fork *metadata.Topic) bool { return c.store.Image().TopicByID(fork.ID) == nil }

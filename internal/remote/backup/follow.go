@@ -15,15 +15,17 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Follower reads the backups of a cluster that this cluster follows, and brings this cluster to their state. One goroutine uses it.
+// Follower reads the backups of a cluster that this cluster follows, and brings this cluster to
+// their state. One goroutine uses it.
 type Follower struct {
 	// Keeps reports whether a user keeps the credentials that were set in this cluster.
 	Keeps func(user string) bool
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
 	Clock  clock.Clock
-	// Lacks returns the key of an object that a tier needs for its records from an offset on, and that is not in the bucket; empty if there is none. It is
-	// called concurrently. nil: all objects count as present.
+	// Lacks returns the key of an object that a tier needs for its records from an offset on, and
+	// that is not in the bucket; empty if there is none. It is called concurrently. nil: all
+	// objects count as present.
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
@@ -135,7 +137,8 @@ func (f *Follower) readReports(ctx context.Context) ([]*Report, error) {
 	return sortedReports(slices.Collect(maps.Values(known))), nil
 }
 
-// Copy makes this cluster's metadata match the last backup that was read, and returns the items that could not be copied. It does nothing if that backup was copied before.
+// Copy makes this cluster's metadata match the last backup that was read, and returns the items
+// that could not be copied. It does nothing if that backup was copied before.
 func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	if f.from == nil || f.copied == f.from.entry.Number || f.from.entry.Cluster == f.store.Image().ClusterID() && f.from.entry.Restoring == 0 {
 		return nil, nil
@@ -155,7 +158,8 @@ func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	return c.result.Failed, nil
 }
 
-// Log returns the followed cluster's last report of a partition, and its time in milliseconds since 1970. ok is false if there is no such report.
+// Log returns the followed cluster's last report of a partition, and its time in milliseconds
+// since 1970. ok is false if there is no such report.
 func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) {
 	if f.from == nil {
 		return l, 0, false
@@ -165,7 +169,10 @@ func (f *Follower) Log(id kafka.TopicPartition) (l Log, written int64, ok bool) 
 	return l, f.from.times[at], ok && l.End > l.Start
 }
 
-// Groups returns the groups whose offsets have changed since the last call, limited to topics that were copied from the followed cluster. end returns the end of the records in this cluster: offsets above it are lowered to it, and their time by a millisecond, so that they count as older than the same offset later. Forget makes Groups return a group again.
+// Groups returns the groups whose offsets have changed since the last call, limited to topics that
+// were copied from the followed cluster. end returns the end of the records in this cluster:
+// offsets above it are lowered to it, and their time by a millisecond, so that they count as older
+// than the same offset later. Forget makes Groups return a group again.
 func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) []Group {
 	if f.from == nil {
 		return nil
@@ -215,7 +222,9 @@ func sortOffsets(offsets []Offset) {
 	})
 }
 
-// TakeOver makes this cluster the owner of the directory. Until Finish, another cluster would be restored from the last backup of the followed cluster. It fails if a newer backup exists than the last one that was read.
+// TakeOver makes this cluster the owner of the directory. Until Finish, another cluster would be
+// restored from the last backup of the followed cluster. It fails if a newer backup exists than the
+// last one that was read.
 func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 	last, img := f.from.entry, f.store.Image()
 	next := Entry{Number: last.Number + 1, Cluster: img.ClusterID(), Owners: append(slices.Clone(last.Owners), img.ClusterID()), Written: now,
@@ -264,9 +273,11 @@ func (f *Follower) add(ctx context.Context, e Entry) error {
 // Ownership says which cluster uses a directory in the bucket.
 type Ownership struct {
 	Owner string // the ID of the cluster that owns it
-	// Source is the cluster that has written the records: the owner, or the cluster that the owner is about to replace.
+	// Source is the cluster that has written the records: the owner, or the cluster that the owner
+	// is about to replace.
 	Source string
-	// Transactions is the ID of the source's topic with the states of transactions; zero if packs do not have them.
+	// Transactions is the ID of the source's topic with the states of transactions; zero if packs
+	// do not have them.
 	Transactions kafka.TopicID
 	// Saved is the time of the source's last backup, in milliseconds since 1970.
 	Saved int64

@@ -11,13 +11,15 @@ import (
 // errPromoted ends a copy that a slow node began before another node promoted the cluster.
 var errPromoted = errors.New("this cluster does not follow the other one any more")
 
-// followingStore changes the metadata only while the cluster follows a directory. Copying after a promotion would undo the changes that clients have made since.
+// followingStore changes the metadata only while the cluster follows a directory. Copying after a
+// promotion would undo the changes that clients have made since.
 type followingStore struct {
 	metadata.Store
 	directory string
 }
 
-// check is called after the change was computed: if the cluster still follows now, it also followed during the computation.
+// check is called after the change was computed: if the cluster still follows now, it also followed
+// during the computation.
 func (s *followingStore) check() error {
 	if s.Image().Follows() != s.directory {
 		return errPromoted

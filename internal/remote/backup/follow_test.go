@@ -143,7 +143,8 @@ func (c *testCluster) wantLike(a *testCluster, f *Follower) {
 	}
 }
 
-// A cluster that follows another one gets what that has, loses what it loses, and keeps only its super users.
+// A cluster that follows another one gets what that has, loses what it loses, and keeps only its
+// super users.
 func TestFollower(t *testing.T) {
 	a, b, f := following(t)
 	b.wantLike(a, f)
@@ -175,7 +176,8 @@ func TestFollower(t *testing.T) {
 	}
 }
 
-// promotedMeanwhile is a cluster that another node promotes, and in which a client then creates a topic, when the configuration is copied.
+// promotedMeanwhile is a cluster that another node promotes, and in which a client then creates a
+// topic, when the configuration is copied.
 type promotedMeanwhile struct {
 	*testCluster
 	done bool
@@ -208,7 +210,8 @@ func TestCopyEndsWithPromotion(t *testing.T) {
 	}
 }
 
-// A backup of the lost cluster that arrives while this one is restored adds what was uploaded until then.
+// A backup of the lost cluster that arrives while this one is restored adds what was uploaded until
+// then.
 func TestRestoreWithLaterBackup(t *testing.T) {
 	store := mem()
 	a, b := newClusterAt(t, store, "a", 6, 1), newClusterAt(t, store, "b", 6, 1)
@@ -256,7 +259,8 @@ func TestFollowDamagedReport(t *testing.T) {
 	}
 }
 
-// The objects of a deleted topic are removed after a restore, but not if a fork that needs them could not be restored.
+// The objects of a deleted topic are removed after a restore, but not if a fork that needs them
+// could not be restored.
 func TestRestoreOfDeletedSource(t *testing.T) {
 	for _, nameTaken := range []bool{false, true} {
 		store, ctx := mem(), t.Context()

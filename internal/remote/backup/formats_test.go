@@ -6,7 +6,8 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins the objects of docs/internals/format/backup.md. A Group is also the body of the peer method FollowOffsets.
+// TestFormats pins the objects of docs/internals/format/backup.md. A Group is also the body of the
+// peer method FollowOffsets.
 func TestFormats(t *testing.T) {
 	golden.JSON[Entry](t, "backup")
 	golden.JSON[Entry](t, "backup with retention")

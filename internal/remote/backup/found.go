@@ -17,7 +17,9 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Found describes how the objects in the bucket differ from the objects that a backup names. Uploads are committed in the metadata, so the last backup of a lost cluster lacks its last uploads.
+// Found describes how the objects in the bucket differ from the objects that a backup names.
+// Uploads are committed in the metadata, so the last backup of a lost cluster lacks its last
+// uploads.
 type Found struct {
 	Version int         `json:"version"`
 	Tiers   []FoundTier `json:"tiers"`   // tiers that continue the backup's tiers; newer topics first
@@ -56,14 +58,16 @@ type Search struct {
 	Directory string
 	Image     *metadata.Image // of the backup
 	Saved     int64           // when the backup was written, in milliseconds since 1970
-	// Write permits writing the manifests of the found tiers. Without Write, these manifests do not exist.
+	// Write permits writing the manifests of the found tiers. Without Write, these manifests do not
+	// exist.
 	Write bool
 }
 
 // Finder answers a Search.
 type Finder func(context.Context, Search) (*Found, error)
 
-// search returns the objects that the bucket has beyond the source. If take is false, all are reported as skipped.
+// search returns the objects that the bucket has beyond the source. If take is false, all are
+// reported as skipped.
 func (s *source) search(ctx context.Context, find Finder, directory string, take, write bool) (*Found, error) {
 	if find == nil {
 		return &Found{Version: version}, nil
@@ -96,7 +100,10 @@ func FinalPacksKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".packs.json"
 }
 
-// find sets the objects that a promotion takes beyond the backup. They are chosen once, after this cluster has become the owner and before logs are completed: the other cluster may upload more until it notices the takeover, and a tier must not grow over the markers that end its transactions here.
+// find sets the objects that a promotion takes beyond the backup. They are chosen once, after this
+// cluster has become the owner and before logs are completed: the other cluster may upload more
+// until it notices the takeover, and a tier must not grow over the markers that end its
+// transactions here.
 func (f *Follower) find(ctx context.Context, from *source) error {
 	img, b := f.store.Image(), f.chain.bucket
 	if f.found != nil || img.Promotes() == "" {
@@ -243,7 +250,8 @@ func (s *source) addPartitions(topic *metadata.Topic, count int32) {
 	}
 }
 
-// ParseTopicID decodes a hexadecimal topic ID from an object of this package; zero if it is invalid.
+// ParseTopicID decodes a hexadecimal topic ID from an object of this package; zero if it is
+// invalid.
 func ParseTopicID(digits string) (id kafka.TopicID) {
 	if b, err := hex.DecodeString(digits); err == nil && len(b) == len(id) {
 		id = kafka.TopicID(b)

@@ -74,7 +74,8 @@ func (g guarded) Download(ctx context.Context, key string, offset, length int64)
 	return bucket.Download(ctx, g.Bucket, key, offset, length)
 }
 
-// Deletable returns a metadata offset: objects that the metadata no longer name at this offset may be deleted. It equals Saved once no other history can take the directory back.
+// Deletable returns a metadata offset: objects that the metadata no longer name at this offset may
+// be deleted. It equals Saved once no other history can take the directory back.
 func (s *Service) Deletable() metadata.Offset {
 	h := s.history()
 	if !h.settled && s.o.Store.Image().Level() >= metadata.ClaimLevel {
@@ -83,7 +84,9 @@ func (s *Service) Deletable() metadata.Offset {
 	return h.saved()
 }
 
-// Proven reports whether the bucket, when it last answered, was this cluster's. Only then may replicas delete their copies of uploaded records. A cluster that follows another cluster needs only that cluster's backups.
+// Proven reports whether the bucket, when it last answered, was this cluster's. Only then may
+// replicas delete their copies of uploaded records. A cluster that follows another cluster needs
+// only that cluster's backups.
 func (s *Service) Proven() bool {
 	img := s.o.Store.Image()
 	s.mu.Lock()
@@ -97,7 +100,8 @@ func (s *Service) Proven() bool {
 	return s.ownedLocked() == nil && !s.mu.restoring
 }
 
-// Problem returns why this cluster cannot use the bucket until an operator acts; nil if there is no such reason. A failure of the store is not such a reason.
+// Problem returns why this cluster cannot use the bucket until an operator acts; nil if there is no
+// such reason. A failure of the store is not such a reason.
 func (s *Service) Problem() error {
 	img := s.o.Store.Image()
 	s.mu.Lock()

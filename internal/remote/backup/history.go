@@ -12,7 +12,8 @@ import (
 )
 
 var (
-	// ErrSuperseded means that a copy of this cluster's disks, or the original cluster, has written to the directory in the bucket since the copy was made.
+	// ErrSuperseded means that a copy of this cluster's disks, or the original cluster, has written
+	// to the directory in the bucket since the copy was made.
 	ErrSuperseded = errors.New("the bucket has a newer history of this cluster: these nodes run on a copy or on data that were rolled back, or a copy of them has used the bucket")
 	// ErrIncomplete means that the bucket lacks objects that this cluster has written.
 	ErrIncomplete = errors.New("the bucket is not the one that this cluster has used, or an incomplete copy of it")
@@ -46,13 +47,15 @@ type history struct {
 	complete bool            // the bucket was seen to have the last uploads
 	emptied  bool            // the bucket had backups, and has none any more
 
-	// owned says that this process has seen a claim that was made after its start, ownedAt since when, and settled that such a claim was settled.
+	// owned says that this process has seen a claim that was made after its start, ownedAt since
+	// when, and settled that such a claim was settled.
 	owned   bool
 	ownedAt time.Time
 	settled bool
 }
 
-// saved returns the offset of the metadata in the newest backup; 0 unless that backup is of this history.
+// saved returns the offset of the metadata in the newest backup; 0 unless that backup is of this
+// history.
 func (h *history) saved() metadata.Offset {
 	if h.backup == nil || h.foreign != "" || h.err != nil {
 		return 0
@@ -66,7 +69,8 @@ func (s *Service) history() history {
 	return s.mu.history
 }
 
-// look reads the newest backup and the newest claim, unless a look has begun less than maxAge before the call, and returns the backup. Fenced then reports the conclusion.
+// look reads the newest backup and the newest claim, unless a look has begun less than maxAge
+// before the call, and returns the backup. Fenced then reports the conclusion.
 func (s *Service) look(ctx context.Context, c *chain, maxAge time.Duration) (*Entry, error) {
 	since := s.o.Clock.Now().Add(-maxAge)
 	if !s.takeLook(ctx) {
@@ -111,7 +115,8 @@ func (s *Service) takeLook(ctx context.Context) bool {
 	}
 }
 
-// added notes the backup under the number that this node has tried to write; own says that the backup has this node's image. It returns ErrFenced if another cluster owns the directory.
+// added notes the backup under the number that this node has tried to write; own says that the
+// backup has this node's image. It returns ErrFenced if another cluster owns the directory.
 func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool) error {
 	if !s.takeLook(ctx) {
 		return ctx.Err()
@@ -246,7 +251,8 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	if why == "" && s.differed && !h.certain {
 		why = "it differed at an earlier start"
 	}
-	// A claim replaces the backups before it, and the backups of histories whose claims it has superseded.
+	// A claim replaces the backups before it, and the backups of histories whose claims it has
+	// superseded.
 	replaced := h.claim != nil && (last.Number <= h.claim.Backup || last.Claim != "")
 	differs := why != "" && !replaced
 	if differs {
@@ -264,7 +270,8 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	return nil
 }
 
-// foreign returns why a backup is not of this history; empty if nothing shows that. certain means that the backup has a claim of this history, or the registration of this process.
+// foreign returns why a backup is not of this history; empty if nothing shows that. certain means
+// that the backup has a claim of this history, or the registration of this process.
 func (s *Service) foreign(ctx context.Context, c *chain, e *Entry) (why string, certain bool, err error) {
 	if e.Claim != "" {
 		if err := s.awaitRecord(ctx, e.Claim); err != nil {
@@ -292,7 +299,8 @@ func (s *Service) foreign(ctx context.Context, c *chain, e *Entry) (why string, 
 	return "", was != nil && is != nil && was.Incarnation == is.Incarnation, nil
 }
 
-// image returns the metadata of a backup; nil if the backup is damaged. Damage must not prevent the next backup.
+// image returns the metadata of a backup; nil if the backup is damaged. Damage must not prevent the
+// next backup.
 func (c *chain) image(ctx context.Context, e *Entry) (*metadata.Image, error) {
 	_, img, err := c.read(ctx, e.Number)
 	if unread := (*bucket.Error)(nil); errors.As(err, &unread) {

@@ -9,7 +9,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// divergence returns why the metadata img cannot have followed from the metadata of a backup; empty if they can. saved is nil if the backup is damaged. divergence recognizes other histories at older releases and levels, which have no claims.
+// divergence returns why the metadata img cannot have followed from the metadata of a backup; empty
+// if they can. saved is nil if the backup is damaged. divergence recognizes other histories at
+// older releases and levels, which have no claims.
 func divergence(e *Entry, saved, img *metadata.Image) string {
 	if e.Offset > img.Offset() {
 		return fmt.Sprintf("it has the metadata up to offset %d, and this cluster fewer", e.Offset)
@@ -35,7 +37,8 @@ func divergence(e *Entry, saved, img *metadata.Image) string {
 	return ""
 }
 
-// changedOtherwise reports whether the last change of p up to the metadata offset at differs from the last change of was. Each start of the partition's leader is such a change.
+// changedOtherwise reports whether the last change of p up to the metadata offset at differs from
+// the last change of was. Each start of the partition's leader is such a change.
 func changedOtherwise(was, p *metadata.Partition, at metadata.Offset) bool {
 	for _, change := range slices.Backward(p.History) {
 		if change.Offset <= at && len(was.History) > 0 {
@@ -57,7 +60,8 @@ func later(a, b *metadata.Tier) bool {
 // uploadsChecked limits the partitions whose last upload is looked for in the bucket.
 const uploadsChecked = 32
 
-// missing describes which of this cluster's objects the bucket lacks; empty if none. Objects uploaded before the newest backup count as present: package tier deals with single lost objects.
+// missing describes which of this cluster's objects the bucket lacks; empty if none. Objects
+// uploaded before the newest backup count as present: package tier deals with single lost objects.
 func (s *Service) missing(ctx context.Context, c *chain, h *history) (string, error) {
 	img := s.o.Store.Image()
 	claims := img.Claims()

@@ -28,7 +28,8 @@ type Saved struct {
 	// the backup that a restore uses: an earlier backup while a restore is in progress
 	Source  *Entry
 	Objects bool // objects of topics exist; they may be newer than the backup
-	// Restored is the result of this cluster's restore from the directory; nil if it has not finished, or there was none.
+	// Restored is the result of this cluster's restore from the directory; nil if it has not
+	// finished, or there was none.
 	Restored *Result
 	Unsaved  bool // this cluster has not yet saved the records that it took over
 }

@@ -58,7 +58,8 @@ type Offset struct {
 	Committed int64        `json:"committed"` // milliseconds since 1970
 }
 
-// Text is a string from a client, which may not be valid UTF-8. Invalid text is encoded in JSON as an object with the field base64.
+// Text is a string from a client, which may not be valid UTF-8. Invalid text is encoded in JSON as
+// an object with the field base64.
 type Text string
 
 type encodedText struct {
@@ -88,7 +89,8 @@ func nodePrefix(directory string, node kafka.BrokerID) string {
 	return fmt.Sprintf("%s%s%010d/", directory, reportsElement, node)
 }
 
-// writeReport writes a report, deletes the node's earlier reports, and returns the key. last is the key of the only earlier report; empty if it is not known.
+// writeReport writes a report, deletes the node's earlier reports, and returns the key. last is the
+// key of the only earlier report; empty if it is not known.
 func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
 	r.Version = version
 	var content bytes.Buffer
@@ -120,7 +122,8 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 	return key, b.Delete(ctx, old...)
 }
 
-// isReport distinguishes the key of a report from the key of a foreign object in the same directory.
+// isReport distinguishes the key of a report from the key of a foreign object in the same
+// directory.
 func isReport(key string) bool {
 	written, ok := strings.CutSuffix(key[strings.LastIndexByte(key, '/')+1:], ".json.gz")
 	return ok && len(written) == 20 && strings.Trim(written, "0123456789") == ""
@@ -200,7 +203,8 @@ type merged struct {
 	offsets map[Text]map[place]Offset // by group, then topic name
 }
 
-// merge combines reports. Where two nodes know a partition, the later leader counts, and for a group the last commit of each partition.
+// merge combines reports. Where two nodes know a partition, the later leader counts, and for a
+// group the last commit of each partition.
 func merge(all []*Report) *merged {
 	m := &merged{logs: map[place]Log{}, names: map[string]string{}, offsets: map[Text]map[place]Offset{}}
 	for _, r := range all {

@@ -37,11 +37,12 @@ type reported struct {
 	postponed bool                // the node could not report its logs and groups
 }
 
-// handOverMin is the least time for which a node still reports a group that another one coordinates.
+// handOverMin is the least time for which a node still reports a group that another one
+// coordinates.
 const handOverMin = 5 * time.Minute
 
-// report writes the report of this node, once in backup.interval.ms, when the offsets of groups have changed, or when
-// more logs have records. It takes at most a tenth of the time.
+// report writes the report of this node, once in backup.interval.ms, when the offsets of groups
+// have changed, or when more logs have records. It takes at most a tenth of the time.
 func (s *Service) report(ctx context.Context, directory string) error {
 	began, last := s.o.Clock.Now(), &s.reported
 	passed := began.Sub(last.at)
@@ -106,7 +107,9 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 	return nil
 }
 
-// unreported returns the groups of the last report that may be in no newer report: this node still loads them, they have no coordinator, or their new coordinator may not have written its report yet.
+// unreported returns the groups of the last report that may be in no newer report: this node still
+// loads them, they have no coordinator, or their new coordinator may not have written its report
+// yet.
 func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
 	handOver := max(handOverMin, 3*s.o.Config.Load().BackupInterval)
 	left := map[Text]time.Time{}
@@ -129,7 +132,8 @@ func (s *Service) unreported(local *Local, now time.Time) (kept []Group) {
 	return kept
 }
 
-// withFormer returns logs plus the logs of this node's last report that may be in no newer report: they have no leader, or the new leader may not have written its report yet.
+// withFormer returns logs plus the logs of this node's last report that may be in no newer report:
+// they have no leader, or the new leader may not have written its report yet.
 func (s *Service) withFormer(logs []Log, now time.Time) []Log {
 	img, handOver := s.o.Store.Image(), max(handOverMin, 3*s.o.Config.Load().BackupInterval)
 	led, former := make(map[place]bool, len(logs)), map[place]time.Time{}

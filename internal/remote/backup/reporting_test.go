@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// A node reports a group until it knows that the group is gone, or another node has had time to report it.
+// A node reports a group until it knows that the group is gone, or another node has had time to
+// report it.
 func TestReportKeepsGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := mem()

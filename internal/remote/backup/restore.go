@@ -39,7 +39,8 @@ type Packed struct {
 	Written    int64        // the time, in milliseconds since 1970
 }
 
-// end returns where a partition ends in the packs that continue its tier, and what is known of its log.
+// end returns where a partition ends in the packs that continue its tier, and what is known of its
+// log.
 func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Offset, l Log, written int64) {
 	at := place{id.Topic.Hex(), id.Partition}
 	end, l, written = tier.End, s.known.logs[at], s.times[at]
@@ -93,7 +94,8 @@ func (c *chain) source(ctx context.Context, number int64) (*source, error) {
 	return s, nil
 }
 
-// report merges the reports of the nodes into s. Reports of removed nodes do not count, except those of a replaced cluster whose groups this cluster may not have saved yet.
+// report merges the reports of the nodes into s. Reports of removed nodes do not count, except
+// those of a replaced cluster whose groups this cluster may not have saved yet.
 func (s *source) report(all []*Report) {
 	replaced := func(r *Report) bool { return r.Cluster != "" && r.Cluster != s.saved.Cluster }
 	all = slices.DeleteFunc(all, func(r *Report) bool {
@@ -118,7 +120,8 @@ func (s *source) report(all []*Report) {
 	}
 }
 
-// inspect returns a backup, extended by the newer data in the bucket as far as this cluster can use it.
+// inspect returns a backup, extended by the newer data in the bucket as far as this cluster can use
+// it.
 func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source, error) {
 	from, err := c.source(ctx, number)
 	if err != nil {
@@ -157,7 +160,8 @@ func (s *source) topics() func(yield func(*metadata.Topic) bool) {
 	}
 }
 
-// beginRestore lets package standby restore the cluster, which owns the directory: the cluster follows the lost cluster and is promoted, so that it also gets the records in packs.
+// beginRestore lets package standby restore the cluster, which owns the directory: the cluster
+// follows the lost cluster and is promoted, so that it also gets the records in packs.
 func (s *Service) beginRestore(ctx context.Context, c *chain) error {
 	// read first: a restore that has ended since has changed the configuration
 	img := s.o.Store.Image()
@@ -178,7 +182,8 @@ func (s *Service) beginRestore(ctx context.Context, c *chain) error {
 		metadata.FollowsKey: &c.directory, metadata.PromoteKey: new(from.Owner()), metadata.RestoresKey: new("true")}}, false)
 }
 
-// restore creates what a backup contains and this cluster lacks. It can be repeated. Below metadata.RestoreLevel, it does without packs.
+// restore creates what a backup contains and this cluster lacks. It can be repeated. Below
+// metadata.RestoreLevel, it does without packs.
 func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
 	from, err := s.inspect(ctx, c, number)
 	if err != nil {
@@ -217,7 +222,8 @@ func writeResult(ctx context.Context, c *chain, cluster string, r *Result) error
 
 func resultKey(directory, cluster string) string { return directory + "/restores/" + cluster + ".json" }
 
-// fail notes an item that could not be restored. A temporary error instead ends the restore, which is then repeated.
+// fail notes an item that could not be restored. A temporary error instead ends the restore, which
+// is then repeated.
 func (r *Result) fail(what string, err error) error {
 	if err == nil {
 		return nil
@@ -229,7 +235,8 @@ func (r *Result) fail(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// restoreGroups commits the offsets of groups in topics whose records were restored. Offsets beyond the restored records are lowered to their end.
+// restoreGroups commits the offsets of groups in topics whose records were restored. Offsets beyond
+// the restored records are lowered to their end.
 func (s *Service) restoreGroups(ctx context.Context, from *source, r *Result) error {
 	img := s.o.Store.Image()
 	for _, id := range slices.Sorted(maps.Keys(from.known.offsets)) {

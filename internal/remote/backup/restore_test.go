@@ -19,7 +19,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// testCluster decides commands like the real controller, which is node 1. Its nodes share the image.
+// testCluster decides commands like the real controller, which is node 1. Its nodes share the
+// image.
 type testCluster struct {
 	metadata.Store // methods that no test uses panic
 	t              *testing.T
@@ -103,7 +104,8 @@ func (c *testCluster) wantRestored() {
 	}
 }
 
-// newLost returns a bucket with the backup of a cluster that had a topic, and a group on its second node.
+// newLost returns a bucket with the backup of a cluster that had a topic, and a group on its second
+// node.
 func newLost(t *testing.T) *bucket.Mem {
 	b := mem()
 	c := newCluster(t, b, "lost", 1, 2)
@@ -125,7 +127,8 @@ func newLost(t *testing.T) *bucket.Mem {
 	return b
 }
 
-// A restore may fail half-way and begin again, on this node or on another one. Until it is complete, nothing that it reads may be replaced.
+// A restore may fail half-way and begin again, on this node or on another one. Until it is
+// complete, nothing that it reads may be replaced.
 func TestRestoreContinues(t *testing.T) {
 	b := newLost(t)
 	c := newCluster(t, b, "new", 1, 2)
@@ -149,7 +152,8 @@ func TestRestoreContinues(t *testing.T) {
 	c.wantRestored()
 }
 
-// If the new cluster is lost as well before it was restored, another one is restored from the same backup.
+// If the new cluster is lost as well before it was restored, another one is restored from the same
+// backup.
 func TestRestoreAfterUnfinishedRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newLost(t)
@@ -172,7 +176,8 @@ func TestRestoreAfterUnfinishedRestore(t *testing.T) {
 	})
 }
 
-// Of two new clusters that begin at the same time, one is restored. The other one does not take the directory away from it.
+// Of two new clusters that begin at the same time, one is restored. The other one does not take the
+// directory away from it.
 func TestTwoRestoresAtOnce(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		b := newLost(t)
@@ -207,7 +212,8 @@ func TestTwoRestoresAtOnce(t *testing.T) {
 	}
 }
 
-// In a replicated bucket, backups of the lost cluster may arrive after another one has replaced it. They neither take the directory away from that one nor undo its changes.
+// In a replicated bucket, backups of the lost cluster may arrive after another one has replaced it.
+// They neither take the directory away from that one nor undo its changes.
 func TestLateBackup(t *testing.T) {
 	b := newLost(t)
 	c, lost := newCluster(t, b, "new", 1), newCluster(t, b, "lost", 1)
@@ -287,7 +293,8 @@ type setBack struct {
 
 func (c setBack) Now() time.Time { return time.Now().Add(-c.by) }
 
-// What a cluster knew before its clock was set back counts no longer than otherwise, and it asks the bucket again.
+// What a cluster knew before its clock was set back counts no longer than otherwise, and it asks
+// the bucket again.
 func TestFencedAfterClockChange(t *testing.T) {
 	c := newCluster(t, mem(), "old", 1)
 	s := c.nodes[1]
@@ -303,7 +310,8 @@ func TestFencedAfterClockChange(t *testing.T) {
 	}
 }
 
-// Nodes that were removed know only old offsets. Those of the image, and nodes that are newer than it, count.
+// Nodes that were removed know only old offsets. Those of the image, and nodes that are newer than
+// it, count.
 func TestReportsOfRemovedNodes(t *testing.T) {
 	b := mem()
 	c := newCluster(t, b, "old", 1)
@@ -322,7 +330,8 @@ func TestReportsOfRemovedNodes(t *testing.T) {
 	}
 }
 
-// Backups of a large cluster, whose metadata change all the time, leave most of the time for other work.
+// Backups of a large cluster, whose metadata change all the time, leave most of the time for other
+// work.
 func TestSlowBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := mem()

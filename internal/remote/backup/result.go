@@ -25,7 +25,8 @@ type Result struct {
 	// Failed are the items that could not be restored.
 	Failed   []string `json:"failed"`
 	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while it runs
-	// Reported is the time up to which Lost is complete, in milliseconds since 1970; 0 if a node has left no report.
+	// Reported is the time up to which Lost is complete, in milliseconds since 1970; 0 if a node
+	// has left no report.
 	Reported int64     `json:"reported,omitempty"`
 	Empty    []string  `json:"empty,omitempty"`   // topics whose records were not in the bucket
 	Dropped  []Dropped `json:"dropped,omitempty"` // by group
@@ -33,7 +34,8 @@ type Result struct {
 	Notes    []string  `json:"notes,omitempty"`   // what an operator should check
 	// Aborted are the topics with committed transactions that were not published completely.
 	Aborted []string `json:"aborted,omitempty"`
-	// Ends are the ends of the tiered logs that the cluster has taken over; nil in a plan, and in the results of releases without level 8.
+	// Ends are the ends of the tiered logs that the cluster has taken over; nil in a plan, and in
+	// the results of releases without level 8.
 	Ends []Log `json:"ends,omitzero"`
 }
 
@@ -46,7 +48,8 @@ type Lost struct {
 	Reported  int64        `json:"reported"` // when the original leader reported To, in milliseconds since 1970
 }
 
-// Dropped names the topics in which the offsets of a group are not restored, because the records of these topics are not.
+// Dropped names the topics in which the offsets of a group are not restored, because the records of
+// these topics are not.
 type Dropped struct {
 	Group  Text     `json:"group"`
 	Topics []string `json:"topics"`
@@ -177,7 +180,8 @@ func (s *source) nameOf(id, name string) string {
 	return nameOr(cmp.Or(name, s.known.names[id]), id)
 }
 
-// accountNewer adds the records of partitions that the backup does not have yet, as far as reports and packs name them. Partitions that were named before the backup was written have been deleted.
+// accountNewer adds the records of partitions that the backup does not have yet, as far as reports
+// and packs name them. Partitions that were named before the backup was written have been deleted.
 func (s *source) accountNewer(r *Result) {
 	all := slices.Collect(maps.Keys(s.packs))
 	for at := range s.known.logs {
@@ -250,7 +254,8 @@ func (to target) usualReplicas() int {
 	return min(int(n), to.img.BrokerCount())
 }
 
-// replicas returns how many replicas a topic gets: as many as it had, or the usual number if its cluster was too small for that, or if the number is not known.
+// replicas returns how many replicas a topic gets: as many as it had, or the usual number if its
+// cluster was too small for that, or if the number is not known.
 func (s *source) replicas(topic *metadata.Topic, to target) int {
 	n := topic.Partitions.At(0).ReplicationFactor()
 	if usual := to.usualReplicas(); n == 0 || s.img.BrokerCount() < usual {

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/config"
 )
 
-// Retention is the default retention of a cluster's topics. It may come from configuration files, which are lost with the nodes.
+// Retention is the default retention of a cluster's topics. It may come from configuration files,
+// which are lost with the nodes.
 type Retention struct {
 	Millis int64 `json:"ms"`
 	Bytes  int64 `json:"bytes"`
@@ -18,7 +19,9 @@ func retentionOf(c *config.Config) *Retention {
 	return &Retention{c.Topic.RetentionMillis, c.Topic.RetentionBytes}
 }
 
-// withRetention returns the other cluster's configuration of all brokers, plus its default retention where that retention keeps more records than the static configuration of this node. Otherwise this cluster would delete the only copy of old records.
+// withRetention returns the other cluster's configuration of all brokers, plus its default
+// retention where that retention keeps more records than the static configuration of this node.
+// Otherwise this cluster would delete the only copy of old records.
 func withRetention(dynamic map[string]string, there *Retention, static *config.Config) map[string]string {
 	if there == nil {
 		return dynamic

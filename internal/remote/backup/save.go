@@ -12,7 +12,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// SaveLevel is the level from which nodes save their reports on request, and a restore takes objects that the last backup does not name.
+// SaveLevel is the level from which nodes save their reports on request, and a restore takes
+// objects that the last backup does not name.
 const SaveLevel compat.Level = 8
 
 const (
@@ -51,7 +52,8 @@ func (s *Service) SaveReport(ctx context.Context) error {
 	})
 }
 
-// atOnce calls write between two steps of Run, if this cluster may write to its directory. It repeats write if the error matches the parameter again.
+// atOnce calls write between two steps of Run, if this cluster may write to its directory. It
+// repeats write if the error matches the parameter again.
 func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) error) (err error) {
 	img := s.o.Store.Image()
 	switch {
@@ -81,7 +83,8 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 	return err
 }
 
-// takeTurn returns false if ctx ends first. It uses a channel, because a mutex cannot be awaited with a deadline.
+// takeTurn returns false if ctx ends first. It uses a channel, because a mutex cannot be awaited
+// with a deadline.
 func (s *Service) takeTurn(ctx context.Context) bool {
 	select {
 	case s.turn <- struct{}{}:

@@ -26,7 +26,8 @@ type Options struct {
 	Config *config.Live
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
-	// Report returns the logs and groups of this node; false while it is cut off from the cluster, and so serves none.
+	// Report returns the logs and groups of this node; false while it is cut off from the cluster,
+	// and so serves none.
 	Report func(ctx context.Context) (Local, bool)
 	// Commit stores the offsets of a group without members, on any node.
 	Commit func(ctx context.Context, g Group) error
@@ -34,13 +35,17 @@ type Options struct {
 	Published func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]Packed, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
-	// HasUpload reports whether the bucket has the last upload of a tier; if nil, all uploads count as present.
+	// HasUpload reports whether the bucket has the last upload of a tier; if nil, all uploads count
+	// as present.
 	HasUpload func(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error)
-	// Shared returns an error unless most voters have the same bucket; if nil, the bucket counts as shared.
+	// Shared returns an error unless most voters have the same bucket; if nil, the bucket counts as
+	// shared.
 	Shared func() error
 	// Unclean means that the last process of this data directory did not stop in order.
 	Unclean bool
-	// Differed means that the newest backup was of another history when a process of this data directory last looked; SetDiffered stores it. Later changes of the metadata may hide the difference.
+	// Differed means that the newest backup was of another history when a process of this data
+	// directory last looked; SetDiffered stores it. Later changes of the metadata may hide the
+	// difference.
 	Differed    bool
 	SetDiffered func(bool) error
 	// Changed is called when Proven or Problem may have another result; it may be nil.
@@ -49,7 +54,8 @@ type Options struct {
 	Logger  *slog.Logger
 }
 
-// Service saves the metadata and the state of the node in the bucket at an interval, and restores a cluster if the metadata ask for it.
+// Service saves the metadata and the state of the node in the bucket at an interval, and restores a
+// cluster if the metadata ask for it.
 type Service struct {
 	o  Options
 	mu struct {
@@ -83,18 +89,22 @@ var ErrFenced = errors.New("another cluster was restored from this one and owns 
 
 var (
 	errOwnerUnknown = errors.New("it is not known which cluster owns the directory in the bucket")
-	// errRestoring protects objects of topics that do not exist yet: forks share them with topics that were restored before.
+	// errRestoring protects objects of topics that do not exist yet: forks share them with topics
+	// that were restored before.
 	errRestoring = errors.New("the cluster is being restored from the bucket")
 )
 
 const (
-	// knownFor is the least time for which the last known owner of the directory is trusted. A cluster that could not reach the bucket for longer may have lost the directory.
+	// knownFor is the least time for which the last known owner of the directory is trusted. A
+	// cluster that could not reach the bucket for longer may have lost the directory.
 	knownFor = 5 * time.Minute
 	// retryPause is the longest pause after a failure.
 	retryPause = 5 * time.Second
-	// slowBackup is the time beyond which backups are written less often, so that they take at most a tenth of the time.
+	// slowBackup is the time beyond which backups are written less often, so that they take at most
+	// a tenth of the time.
 	slowBackup = 100 * time.Millisecond
-	// takeOverPause is the time after which a cluster whose restore has not finished may lose the directory to another cluster.
+	// takeOverPause is the time after which a cluster whose restore has not finished may lose the
+	// directory to another cluster.
 	takeOverPause = 5 * time.Minute
 )
 
@@ -104,7 +114,8 @@ func New(o Options) *Service {
 	return &Service{o: o, turn: slot(), looking: slot(), changed: slot(), renew: slot(), differed: o.Differed}
 }
 
-// Fenced returns an error if this cluster must neither write to its directory in the bucket nor delete objects there.
+// Fenced returns an error if this cluster must neither write to its directory in the bucket nor
+// delete objects there.
 func (s *Service) Fenced() error {
 	directory, unshared := s.o.Store.Image().BucketDirectory(), s.shared()
 	s.mu.Lock()
@@ -133,7 +144,8 @@ func (s *Service) ownedLocked() error {
 	return nil
 }
 
-// lostLocked is ownedLocked for callers that refuse records once the directory is lost: a cluster that has not taken the directory over yet has lost nothing.
+// lostLocked is ownedLocked for callers that refuse records once the directory is lost: a cluster
+// that has not taken the directory over yet has lost nothing.
 func (s *Service) lostLocked() error {
 	err := s.ownedLocked()
 	if err != nil && s.mu.last != nil && !slices.Contains(s.mu.last.Owners, s.o.Store.Image().ClusterID()) {
@@ -145,7 +157,8 @@ func (s *Service) lostLocked() error {
 	return nil
 }
 
-// Saved returns the offset of the metadata in this cluster's newest backup, as far as this node knows; 0 if there is none.
+// Saved returns the offset of the metadata in this cluster's newest backup, as far as this node
+// knows; 0 if there is none.
 func (s *Service) Saved() metadata.Offset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -187,7 +200,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// WatchDirectory signals that the configuration of all brokers has changed, and so maybe the directory in the bucket.
+// WatchDirectory signals that the configuration of all brokers has changed, and so maybe the
+// directory in the bucket.
 func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed chan<- struct{}) {
 	for {
 		batch, err := cursor.Next(ctx)
@@ -256,7 +270,8 @@ func (s *Service) step(ctx context.Context) error {
 	return s.report(ctx, c.directory)
 }
 
-// learn notes the newest backup in a directory. It returns ErrFenced if another cluster owns the directory.
+// learn notes the newest backup in a directory. It returns ErrFenced if another cluster owns the
+// directory.
 func (s *Service) learn(directory string, last *Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,7 +287,8 @@ func (s *Service) learnLocked(directory string, last *Entry) {
 	}
 }
 
-// lead does the controller's part: it takes over the directory of another cluster, restores from it, and saves the metadata.
+// lead does the controller's part: it takes over the directory of another cluster, restores from
+// it, and saves the metadata.
 func (s *Service) lead(ctx context.Context, c *chain, last *Entry) error {
 	img := s.o.Store.Image()
 	next := Entry{Number: 1, Cluster: img.ClusterID(), Owners: []string{img.ClusterID()}, Written: s.o.Clock.Now().UnixMilli()}
@@ -316,7 +332,10 @@ func (s *Service) lead(ctx context.Context, c *chain, last *Entry) error {
 	return err
 }
 
-// restored reports whether this cluster has replaced the cluster that owned its directory: then it has tiers, and the bucket has the result. If the newest backup does not say so, it is a backup of the replaced cluster that arrived late in a replicated bucket. Restoring that backup would undo all later changes. A restore that is not complete has no result, but perhaps tiers.
+// restored reports whether this cluster has replaced the cluster that owned its directory: then it
+// has tiers, and the bucket has the result. If the newest backup does not say so, it is a backup of
+// the replaced cluster that arrived late in a replicated bucket. Restoring that backup would undo
+// all later changes. A restore that is not complete has no result, but perhaps tiers.
 func restored(ctx context.Context, c *chain, img *metadata.Image) (bool, error) {
 	if !hasTiers(img) {
 		return false, nil
@@ -339,7 +358,9 @@ func hasTiers(img *metadata.Image) bool {
 	return false
 }
 
-// takeOver makes this cluster the owner of the directory by writing next. If another new cluster was faster, this cluster returns to its own directory, so that its next attempt does not take the directory away from the other cluster.
+// takeOver makes this cluster the owner of the directory by writing next. If another new cluster
+// was faster, this cluster returns to its own directory, so that its next attempt does not take the
+// directory away from the other cluster.
 func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entry) error {
 	var err error
 	if last.Restoring != 0 && next.Written-last.Written < takeOverPause.Milliseconds() {

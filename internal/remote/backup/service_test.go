@@ -21,8 +21,8 @@ type testStore struct {
 func (s *testStore) Image() *metadata.Image     { return s.image }
 func (s *testStore) Controller() kafka.BrokerID { return 2 }
 
-// TestFencedWhileRestoring: until all topics are restored, nobody may delete objects, because forks that are restored last share them. What was
-// known of another directory does not count.
+// TestFencedWhileRestoring: until all topics are restored, nobody may delete objects, because forks
+// that are restored last share them. What was known of another directory does not count.
 func TestFencedWhileRestoring(t *testing.T) {
 	ctx, b := t.Context(), mem()
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "new", Level: 4}}}}})

@@ -34,13 +34,16 @@ type SharingOptions struct {
 	Logger  *slog.Logger
 }
 
-// Sharing finds out which brokers have the bucket of this node. Names cannot tell: one directory may have two names, and two directories the same name. So the node writes a probe, an object with a random key, and asks each new process of the other nodes to look for it.
+// Sharing finds out which brokers have the bucket of this node. Names cannot tell: one directory
+// may have two names, and two directories the same name. So the node writes a probe, an object with
+// a random key, and asks each new process of the other nodes to look for it.
 type Sharing struct {
 	o    SharingOptions
 	wake chan struct{}
 	mu   struct {
 		sync.Mutex
-		// sights has the last answer of each broker. An answer counts until the broker's next process has answered.
+		// sights has the last answer of each broker. An answer counts until the broker's next
+		// process has answered.
 		sights map[kafka.BrokerID]sight
 	}
 }
@@ -93,7 +96,9 @@ func NewSharing(o SharingOptions) *Sharing {
 	return s
 }
 
-// Admit returns an error if this node must not start: topics use the bucket, and the node has none, or a different bucket than a node that is known to have the right one. It tells the other nodes why.
+// Admit returns an error if this node must not start: topics use the bucket, and the node has none,
+// or a different bucket than a node that is known to have the right one. It tells the other nodes
+// why.
 func (s *Sharing) Admit(ctx context.Context) error {
 	img := s.o.Store.Image()
 	topic := UsesBucket(img)
@@ -183,7 +188,8 @@ func (s *Sharing) sights() map[kafka.BrokerID]sight {
 	return maps.Clone(s.mu.sights)
 }
 
-// unsure returns the brokers to ask: those whose process has not found a probe. A broker that has missed a probe is asked again, because a directory may be mounted later.
+// unsure returns the brokers to ask: those whose process has not found a probe. A broker that has
+// missed a probe is asked again, because a directory may be mounted later.
 func (s *Sharing) unsure(img *metadata.Image, fenced bool) (ask []*metadata.Broker) {
 	if s.o.Call == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a follower may be unable to write
 		return nil
@@ -337,7 +343,8 @@ func (s *Sharing) Majority() error {
 	return fmt.Errorf("broker %d writes nothing, because %w: %s", s.o.NodeID, errMinority, problem)
 }
 
-// Unanimous reports whether most voters and all live brokers have the bucket of this node, so that each of them can read the records that a replica deletes.
+// Unanimous reports whether most voters and all live brokers have the bucket of this node, so that
+// each of them can read the records that a replica deletes.
 func (s *Sharing) Unanimous() bool {
 	sights := s.sights()
 	for b := range s.o.Store.Image().Brokers() {
@@ -348,7 +355,8 @@ func (s *Sharing) Unanimous() bool {
 	return s.Majority() == nil
 }
 
-// Problems returns which brokers have another bucket. A missing or failing bucket is a problem only if a topic needs it: nodes get their first bucket one after another.
+// Problems returns which brokers have another bucket. A missing or failing bucket is a problem only
+// if a topic needs it: nodes get their first bucket one after another.
 func (s *Sharing) Problems() (problems []string) {
 	img, sights := s.o.Store.Image(), s.sights()
 	topic := sync.OnceValue(func() string { return UsesBucket(img) })

@@ -9,13 +9,16 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// A cluster that has replaced another cluster has the newest records on its disks, and in the packs of the other cluster. It then uploads them to its tiers, saves a backup, and writes an object that marks them as saved. Until then those packs stay, and a restore of this cluster uses them.
+// A cluster that has replaced another cluster has the newest records on its disks, and in the packs
+// of the other cluster. It then uploads them to its tiers, saves a backup, and writes an object
+// that marks them as saved. Until then those packs stay, and a restore of this cluster uses them.
 
 func savedKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".saved.json"
 }
 
-// Takeover returns the result of a cluster's restore or promotion in a directory, nil if there is none, and whether the cluster has yet to save the records that it took over.
+// Takeover returns the result of a cluster's restore or promotion in a directory, nil if there is
+// none, and whether the cluster has yet to save the records that it took over.
 func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (r *Result, unsaved bool, err error) {
 	if r, err = readResult(ctx, b, resultKey(directory, cluster)); r == nil {
 		return nil, false, err

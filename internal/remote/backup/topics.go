@@ -15,7 +15,8 @@ const (
 	topicsPause = 5 * time.Second
 )
 
-// watchTopics signals soon after a topic was created or configured. The objects of a topic do not say how it is configured, and without objects, a restore could not even name the topic.
+// watchTopics signals soon after a topic was created or configured. The objects of a topic do not
+// say how it is configured, and without objects, a restore could not even name the topic.
 func (s *Service) watchTopics(ctx context.Context, cursor *metadata.Cursor, changed chan<- struct{}) {
 	defer cursor.Close()
 	var last time.Time

@@ -12,8 +12,9 @@ import (
 // checkPrefix has the keys of objects that are written only to test the store.
 const checkPrefix = "check/"
 
-// Verify returns an error if the bucket cannot be used: it creates an object, checks that it cannot be created again, and deletes it. An
-// error with ErrUnavailable says nothing about the configuration.
+// Verify returns an error if the bucket cannot be used: it creates an object, checks that it cannot
+// be created again, and deletes it. An error with ErrUnavailable says nothing about the
+// configuration.
 func Verify(ctx context.Context, b Bucket) error {
 	key := checkPrefix + rand.Text()
 	err := b.Create(ctx, key, strings.NewReader("test"), 4)
@@ -38,7 +39,8 @@ func overwrites(b Bucket) error {
 		Advice: "use a store with conditional writes, or accept this one with bucket.conditional.writes=false"}
 }
 
-// check tests before the first write that the store does not overwrite objects, neither with one request nor with the end of an upload.
+// check tests before the first write that the store does not overwrite objects, neither with one
+// request nor with the end of an upload.
 func (s *s3Bucket) check(ctx context.Context) error {
 	if s.overwriting {
 		return nil

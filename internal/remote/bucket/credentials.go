@@ -12,8 +12,8 @@ var (
 	errBadCredentials = errors.New("the credentials file is not usable")
 )
 
-// keys provides the credentials: those of the machine's role if instance is set, else those of the environment or of the shared credentials
-// file. Only instance asks a metadata service.
+// keys provides the credentials: those of the machine's role if instance is set, else those of the
+// environment or of the shared credentials file. Only instance asks a metadata service.
 type keys struct {
 	instance bool
 	metadata string // the address of the metadata service; "" for the usual one
@@ -46,5 +46,6 @@ func (k *keys) RetrieveWithCredContext(cc *credentials.CredContext) (credentials
 
 func (k *keys) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
 
-// IsExpired is false for keys without an expiry time: they are read again after the store has refused them.
+// IsExpired is false for keys without an expiry time: they are read again after the store has
+// refused them.
 func (k *keys) IsExpired() bool { return k.from == nil || k.expires && k.from.IsExpired() }

@@ -18,8 +18,9 @@ import (
 // uploads is the directory of unfinished files below the bucket's directory. Keys cannot name it.
 const uploads = ".uploads"
 
-// dir keeps each object in a file below a directory, which can be on a network file system that several nodes use. A file is written
-// and synced in the directory uploads and then renamed, which fails if the object exists.
+// dir keeps each object in a file below a directory, which can be on a network file system that
+// several nodes use. A file is written and synced in the directory uploads and then renamed, which
+// fails if the object exists.
 type dir struct {
 	fs   vfs.FS
 	root string

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Download implements Downloader. It opens the file once: on a network file system, each open costs a request.
+// Download implements Downloader. It opens the file once: on a network file system, each open costs
+// a request.
 func (d *dir) Download(ctx context.Context, key string, offset, length int64) io.ReadCloser {
 	return &fileDownload{d: d, ctx: ctx, key: key, at: offset, left: length}
 }

@@ -75,7 +75,8 @@ func (l *listing) entries(below string) ([]entry, error) {
 	for _, name := range names {
 		key := path.Join(below, name)
 		asFile := strings.HasPrefix(key, l.prefix) && key > l.after
-		// A directory matters if the keys below it are greater than after, or if after is one of them.
+		// A directory matters if the keys below it are greater than after, or if after is one of
+		// them.
 		asDir := (strings.HasPrefix(key+"/", l.prefix) || strings.HasPrefix(l.prefix, key+"/")) && (key+"/" > l.after || strings.HasPrefix(l.after, key+"/"))
 		if foreign(key) || !asFile && !asDir { // uploads, and NFS's remains of deleted files, begin with a dot
 			continue

@@ -25,7 +25,8 @@ func openMem(t *testing.T, fsys vfs.FS) Bucket {
 	return b
 }
 
-// TestDirAfterPowerLoss cuts the power during random operations. What was acknowledged is there afterwards, and every object is whole.
+// TestDirAfterPowerLoss cuts the power during random operations. What was acknowledged is there
+// afterwards, and every object is whole.
 func TestDirAfterPowerLoss(t *testing.T) {
 	for seed := range testkit.Seeds(t, 300, 30) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -78,7 +79,8 @@ func TestDirAfterPowerLoss(t *testing.T) {
 	}
 }
 
-// TestDirFailures checks the kinds of the file system's errors, and that a failed sync is not taken for success.
+// TestDirFailures checks the kinds of the file system's errors, and that a failed sync is not taken
+// for success.
 func TestDirFailures(t *testing.T) {
 	disk := vfs.NewMem(0)
 	if err := disk.MkdirAll("/bucket"); err != nil {

@@ -64,7 +64,8 @@ func (m *Mem) SetFaults(f Faults) {
 	m.mu.faults = f
 }
 
-// Calls returns the number of calls of a method so far, by the Op of its errors: "create", "replace", "read", "stat", "list", "delete", "sweep".
+// Calls returns the number of calls of a method so far, by the Op of its errors: "create",
+// "replace", "read", "stat", "list", "delete", "sweep".
 func (m *Mem) Calls(op string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()

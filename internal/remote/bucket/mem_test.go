@@ -13,7 +13,8 @@ import (
 
 func TestMem(t *testing.T) { testBucket(t, NewMem(clock.System{}, 1)) }
 
-// TestMemFails creates objects under each fault and checks that the errors say what they must, and what each fault leaves behind.
+// TestMemFails creates objects under each fault and checks that the errors say what they must, and
+// what each fault leaves behind.
 func TestMemFails(t *testing.T) {
 	ctx := testkit.Context(t, time.Minute)
 	for _, test := range []struct {

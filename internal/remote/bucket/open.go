@@ -25,7 +25,8 @@ func ConfigFrom(c *config.Config) Config {
 	return Config{URL: c.Bucket, Endpoint: s.Endpoint, Region: s.Region, Instance: s.Instance, CA: s.CA, Overwriting: !s.Conditional}
 }
 
-// Open opens a bucket. It sends no request, so it succeeds while the store is not available, or a directory not mounted.
+// Open opens a bucket. It sends no request, so it succeeds while the store is not available, or a
+// directory not mounted.
 func Open(c Config) (Bucket, error) {
 	if c.FS == nil {
 		c.FS = vfs.OS{}

@@ -22,19 +22,21 @@ import (
 const (
 	// partsMax is S3's limit of the parts of an object.
 	partsMax = 10_000
-	// partsInMemory bounds the parts that all uploads of a bucket hold in memory, and partsInFlight those of one upload.
+	// partsInMemory bounds the parts that all uploads of a bucket hold in memory, and partsInFlight
+	// those of one upload.
 	partsInMemory = 8
 	partsInFlight = 4
 
-	// An operation is retried for retryLong without progress. It is tried retryAtLeast times, even if each try takes longer.
+	// An operation is retried for retryLong without progress. It is tried retryAtLeast times, even
+	// if each try takes longer.
 	retryLong    = 30 * time.Second
 	retryAtLeast = 3
 	retryFirst   = 100 * time.Millisecond // the pause after the first try, doubled with each try
 	retryMax     = 5 * time.Second
 )
 
-// s3Bucket is a bucket in an S3-compatible store. The library's own retries and checksums are off: the former lose track of conditional writes, the
-// latter are unknown to many stores.
+// s3Bucket is a bucket in an S3-compatible store. The library's own retries and checksums are off:
+// the former lose track of conditional writes, the latter are unknown to many stores.
 type s3Bucket struct {
 	client      *minio.Core
 	credentials *credentials.Credentials
@@ -86,7 +88,8 @@ func openS3(c Config, name, prefix string) (*s3Bucket, error) {
 	return s, nil
 }
 
-// httpTransport returns a transport for large bodies. It uses HTTP/1.1, whose connections transfer in parallel.
+// httpTransport returns a transport for large bodies. It uses HTTP/1.1, whose connections transfer
+// in parallel.
 func httpTransport(ca string) (*http.Transport, error) {
 	t := &http.Transport{
 		Proxy: func(r *http.Request) (*url.URL, error) {
@@ -138,7 +141,8 @@ type retries struct {
 	renewed bool
 }
 
-// again waits before the next try. It returns false if the error is not temporary, or if the operation has taken too long.
+// again waits before the next try. It returns false if the error is not temporary, or if the
+// operation has taken too long.
 func (s *s3Bucket) again(ctx context.Context, r *retries, err *Error) bool {
 	if r.tries == 0 {
 		r.begun = s.clock.Now()

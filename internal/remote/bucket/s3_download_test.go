@@ -31,7 +31,8 @@ func openObject(t *testing.T, serve http.HandlerFunc) Bucket {
 	return b
 }
 
-// TestDownloadResumes checks that a download continues from the byte that it has reached when connections break off and the store answers 503.
+// TestDownloadResumes checks that a download continues from the byte that it has reached when
+// connections break off and the store answers 503.
 func TestDownloadResumes(t *testing.T) {
 	content := random(3 << 20)
 	var mu sync.Mutex
@@ -67,7 +68,8 @@ func TestDownloadResumes(t *testing.T) {
 	}
 }
 
-// TestStoreIgnoresRanges checks that a store which always answers with the whole object is used for nothing else.
+// TestStoreIgnoresRanges checks that a store which always answers with the whole object is used for
+// nothing else.
 func TestStoreIgnoresRanges(t *testing.T) {
 	content := random(100_000)
 	b := openObject(t, func(w http.ResponseWriter, _ *http.Request) {

@@ -137,7 +137,8 @@ func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 	}
 }
 
-// renew prepares another try after an error that comes from old credentials, or from a region that is not known yet.
+// renew prepares another try after an error that comes from old credentials, or from a region that
+// is not known yet.
 func (s *s3Bucket) renew(e *Error) bool {
 	var r *refusal
 	if !errors.As(e, &r) {

@@ -37,7 +37,8 @@ func setCredentials(t *testing.T, key, secret string) {
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
 }
 
-// TestS3ExplainsRefusals checks that the errors for a refused request say what to do, and do not show the secret.
+// TestS3ExplainsRefusals checks that the errors for a refused request say what to do, and do not
+// show the secret.
 func TestS3ExplainsRefusals(t *testing.T) {
 	setCredentials(t, "the-key", "the-secret")
 	for _, test := range []struct {
@@ -73,7 +74,8 @@ func TestS3ExplainsRefusals(t *testing.T) {
 	}
 }
 
-// TestS3RefusesOverwritingStore checks that a store that ignores the condition is not used, unless the configuration accepts it.
+// TestS3RefusesOverwritingStore checks that a store that ignores the condition is not used, unless
+// the configuration accepts it.
 func TestS3RefusesOverwritingStore(t *testing.T) {
 	setCredentials(t, "key", "secret")
 	conditions := 0
@@ -111,7 +113,8 @@ func TestS3RefusesOverwritingStore(t *testing.T) {
 	}
 }
 
-// TestNoNewChecksums checks that requests have none of the checksums and encodings that only some stores know.
+// TestNoNewChecksums checks that requests have none of the checksums and encodings that only some
+// stores know.
 func TestNoNewChecksums(t *testing.T) {
 	setCredentials(t, "key", "secret")
 	b := openStub(t, func(w http.ResponseWriter, r *http.Request) {
@@ -178,7 +181,8 @@ func TestCredentials(t *testing.T) {
 	stat(openStub(t, handler, Config{Region: "us-east-1"}), "from-environment")
 }
 
-// TestCredentialsAreReadAgain checks that new credentials are used once the store refuses the old ones.
+// TestCredentialsAreReadAgain checks that new credentials are used once the store refuses the old
+// ones.
 func TestCredentialsAreReadAgain(t *testing.T) {
 	setCredentials(t, "old", "s")
 	b := openStub(t, func(w http.ResponseWriter, r *http.Request) {
@@ -206,7 +210,8 @@ func TestCredentialsAreReadAgain(t *testing.T) {
 	}
 }
 
-// TestInstanceCredentials checks, with a metadata service of its own, that only bucket.credentials=instance asks it.
+// TestInstanceCredentials checks, with a metadata service of its own, that only
+// bucket.credentials=instance asks it.
 func TestInstanceCredentials(t *testing.T) {
 	setCredentials(t, "", "")
 	for _, name := range []string{"AWS_CONTAINER_AUTHORIZATION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",

@@ -172,7 +172,8 @@ func openFaultyIn(t *testing.T, store string) (*s3Bucket, *proxy) {
 	return b, p
 }
 
-// limits is a clock whose running timers end when the test wants, so that a slow machine does not look like a stuck request.
+// limits is a clock whose running timers end when the test wants, so that a slow machine does not
+// look like a stuck request.
 type limits struct {
 	clock.System
 	mu      sync.Mutex
@@ -260,7 +261,8 @@ func TestS3Retries(t *testing.T) {
 	}
 }
 
-// TestS3KeepsOthersObject checks that a lost response is not taken for success if another writer was faster.
+// TestS3KeepsOthersObject checks that a lost response is not taken for success if another writer
+// was faster.
 func TestS3KeepsOthersObject(t *testing.T) {
 	b, p := openFaulty(t)
 	ctx := testkit.Context(t, time.Minute)
@@ -276,7 +278,8 @@ func TestS3KeepsOthersObject(t *testing.T) {
 	}
 }
 
-// TestS3RandomFaults writes, reads, lists and deletes under random faults, and compares with what was written.
+// TestS3RandomFaults writes, reads, lists and deletes under random faults, and compares with what
+// was written.
 func TestS3RandomFaults(t *testing.T) {
 	b, p := openFaulty(t)
 	ctx := testkit.Context(t, 5*time.Minute)
@@ -321,7 +324,8 @@ func TestS3RandomFaults(t *testing.T) {
 	}
 }
 
-// TestS3Away checks that an absent store is an error that names it, within the time for retries, and that the bucket works afterwards.
+// TestS3Away checks that an absent store is an error that names it, within the time for retries,
+// and that the bucket works afterwards.
 func TestS3Away(t *testing.T) {
 	b, p := openFaulty(t)
 	b.retryFor = 300 * time.Millisecond
@@ -342,7 +346,8 @@ func TestS3Away(t *testing.T) {
 	put(t.Context(), t, b, "away", "x")
 }
 
-// TestS3SlowBody checks that a transfer may take longer than the limit for a request without progress.
+// TestS3SlowBody checks that a transfer may take longer than the limit for a request without
+// progress.
 func TestS3SlowBody(t *testing.T) {
 	b, p := openFaulty(t)
 	content := random(64 << 10)
@@ -392,7 +397,8 @@ func TestS3CancelUpload(t *testing.T) {
 	}
 }
 
-// TestS3DamagedUpload checks that the store refuses content that was damaged on the way, and that it is sent again.
+// TestS3DamagedUpload checks that the store refuses content that was damaged on the way, and that
+// it is sent again.
 func TestS3DamagedUpload(t *testing.T) {
 	b, p := openFaultyIn(t, s3.Names()[0])
 	for _, size := range []int{1000, onceMax + 1} {

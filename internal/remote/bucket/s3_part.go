@@ -22,9 +22,11 @@ type part struct {
 const (
 	// smallMax is the size up to which an object does not wait for the memory of large parts.
 	smallMax = 256 << 10
-	// onceMax is the size up to which an object is created with one request. It has room for the sections that follow the batches of a segment that has the size of a part.
+	// onceMax is the size up to which an object is created with one request. It has room for the
+	// sections that follow the batches of a segment that has the size of a part.
 	onceMax = PartSize + 256<<10
-	// readStep is how much is read at a time. It is hashed while it is in the processor's caches, and a request that needs the processor waits for one step at most.
+	// readStep is how much is read at a time. It is hashed while it is in the processor's caches,
+	// and a request that needs the processor waits for one step at most.
 	readStep = 64 << 10
 	// sendStep is how much of a part is sent at a time if it is sent slowly.
 	sendStep = 64 << 10
@@ -78,8 +80,9 @@ func ended(content io.Reader) error {
 	return nil
 }
 
-// fill reads the content of a part. Its checksum is MD5, which is signed like other headers: some stores do not check the SHA-256 of parts, and all compute
-// MD5 anyway, for the ETag. A bucket with Object Lock demands a checksum over TLS, too.
+// fill reads the content of a part. Its checksum is MD5, which is signed like other headers: some
+// stores do not check the SHA-256 of parts, and all compute MD5 anyway, for the ETag. A bucket with
+// Object Lock demands a checksum over TLS, too.
 func (s *s3Bucket) fill(p *part, content io.Reader) error {
 	hash := md5.New()
 	for rest := p.content; len(rest) > 0; {
@@ -98,7 +101,9 @@ func (s *s3Bucket) fill(p *part, content io.Reader) error {
 	return nil
 }
 
-// body returns the content of a part for a request. It is sent as slowly as it was read. So a limit for the content also spreads the work of the network and of the store, which would delay other requests if it came in one burst.
+// body returns the content of a part for a request. It is sent as slowly as it was read. So a limit
+// for the content also spreads the work of the network and of the store, which would delay other
+// requests if it came in one burst.
 func (s *s3Bucket) body(ctx context.Context, p *part) io.Reader {
 	content := bytes.NewReader(p.content)
 	if int64(len(p.content)) <= smallMax {

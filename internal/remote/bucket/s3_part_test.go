@@ -38,7 +38,8 @@ func (r *pacedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestPacedContent checks that content which is read slowly is also sent slowly, instead of in bursts.
+// TestPacedContent checks that content which is read slowly is also sent slowly, instead of in
+// bursts.
 func TestPacedContent(t *testing.T) {
 	content := random(2_000_000)
 	b := openObject(t, func(w http.ResponseWriter, r *http.Request) {

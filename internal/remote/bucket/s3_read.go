@@ -47,7 +47,8 @@ func (s *s3Bucket) stat(ctx context.Context, op, key string) (info minio.ObjectI
 	return info, err
 }
 
-// List also omits keys that a store returns although they are not greater than after. Otherwise callers that skip from directory to directory would never end.
+// List also omits keys that a store returns although they are not greater than after. Otherwise
+// callers that skip from directory to directory would never end.
 func (s *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		for o, err := range s.list(ctx, prefix, after, s.page) {
@@ -61,12 +62,15 @@ func (s *s3Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[Obj
 	}
 }
 
-// follows reports whether a key is after another one in the order of S3 or in the order of SeaweedFS.
+// follows reports whether a key is after another one in the order of S3 or in the order of
+// SeaweedFS.
 func follows(key, after string) bool {
 	return key > after || slices.Compare(strings.Split(key, "/"), strings.Split(after, "/")) > 0
 }
 
-// list yields the store's listing, unfiltered. It asks for objects after a key only together with the prefix of a whole directory, because SeaweedFS leaves out objects otherwise. It continues after the last object if a request fails.
+// list yields the store's listing, unfiltered. It asks for objects after a key only together with
+// the prefix of a whole directory, because SeaweedFS leaves out objects otherwise. It continues
+// after the last object if a request fails.
 func (s *s3Bucket) list(ctx context.Context, prefix, after string, page int) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		all := s.prefix + prefix

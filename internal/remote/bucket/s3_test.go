@@ -34,7 +34,8 @@ func TestS3(t *testing.T) {
 				t.Errorf("the steps %q of the check fail", failed)
 			}
 			if name == "seaweedfs" {
-				// On a busy machine a request can wait for a new volume, and take effect after it was repeated.
+				// On a busy machine a request can wait for a new volume, and take effect after it
+				// was repeated.
 				b.transport.stall = 2 * time.Minute
 				testBucket(t, byDirectory{b})
 				return

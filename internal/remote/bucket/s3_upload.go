@@ -122,7 +122,8 @@ func gone(err error) bool {
 	return errors.As(err, &r) && r.Code == minio.NoSuchUpload
 }
 
-// complete makes an object of the parts. The parts are gone if an earlier request has done so and its response was lost.
+// complete makes an object of the parts. The parts are gone if an earlier request has done so and
+// its response was lost.
 func (w *write) complete(ctx context.Context, id string, parts []minio.CompletePart) error {
 	for r := (retries{}); ; {
 		_, err := w.s.client.CompleteMultipartUpload(ctx, w.s.name, w.full, id, parts, w.options())

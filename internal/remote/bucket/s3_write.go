@@ -79,7 +79,8 @@ func (w *write) once(ctx context.Context, p *part) error {
 	}
 }
 
-// free returns ErrExists if the object exists and the store has no conditional writes. Another node can create it in between.
+// free returns ErrExists if the object exists and the store has no conditional writes. Another node
+// can create it in between.
 func (w *write) free(ctx context.Context) error {
 	if !w.s.overwriting {
 		return nil
@@ -97,7 +98,9 @@ func (w *write) exists() error {
 	return &Error{Op: "create", Bucket: w.s.Name(), Key: w.key, Kind: ErrExists}
 }
 
-// done inspects an object that exists. It returns true if this write created the object, in a request whose response was lost, and ErrExists if another write did. It returns false if the object is gone.
+// done inspects an object that exists. It returns true if this write created the object, in a
+// request whose response was lost, and ErrExists if another write did. It returns false if the
+// object is gone.
 func (w *write) done(ctx context.Context) (bool, error) {
 	info, err := w.s.stat(ctx, "create", w.key)
 	switch {
@@ -147,7 +150,8 @@ func (s *s3Bucket) Delete(ctx context.Context, keys ...string) error {
 	return nil
 }
 
-// delete deletes up to deleteMax objects, and tries again with those that the store has not deleted.
+// delete deletes up to deleteMax objects, and tries again with those that the store has not
+// deleted.
 func (s *s3Bucket) delete(ctx context.Context, batch []minio.ObjectInfo) error {
 	for r := (retries{}); ; {
 		var left []minio.ObjectInfo
@@ -175,7 +179,8 @@ func (s *s3Bucket) delete(ctx context.Context, batch []minio.ObjectInfo) error {
 // Google Cloud Storage.
 var withoutDeleteMany = []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}
 
-// absent reports whether an object was not there to be deleted. S3 does not report this, but other stores do.
+// absent reports whether an object was not there to be deleted. S3 does not report this, but other
+// stores do.
 func absent(err error) bool { return minio.ToErrorResponse(err).Code == minio.NoSuchKey }
 
 // deleteEach is deleteMany with a request for each object.

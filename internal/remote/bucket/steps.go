@@ -22,9 +22,9 @@ type Step struct {
 	Took  time.Duration
 }
 
-// Check tries all operations that tiered storage needs, with objects that it deletes, and calls report after each one. A transfer of size bytes
-// measures the rate. It continues after errors, so that all missing permissions are found at once, but without an object there is nothing to
-// read.
+// Check tries all operations that tiered storage needs, with objects that it deletes, and calls
+// report after each one. A transfer of size bytes measures the rate. It continues after errors, so
+// that all missing permissions are found at once, but without an object there is nothing to read.
 func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 	small, large := checkPrefix+rand.Text(), checkPrefix+rand.Text()
 	step := func(name string, transferred int64, do func() error) bool {

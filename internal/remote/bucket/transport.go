@@ -21,9 +21,11 @@ import (
 )
 
 const (
-	// stallMax is how long a request may take without sending or receiving a byte. A whole transfer has no limit.
+	// stallMax is how long a request may take without sending or receiving a byte. A whole transfer
+	// has no limit.
 	stallMax = 30 * time.Second
-	// stallOfCompleteMax is stallMax for the end of a large upload, when a store may copy all parts before it responds.
+	// stallOfCompleteMax is stallMax for the end of a large upload, when a store may copy all parts
+	// before it responds.
 	stallOfCompleteMax = 10 * time.Minute
 )
 
@@ -32,7 +34,8 @@ var (
 	errLost    = errors.New("the connection was closed before the response")
 )
 
-// transport ends requests that make no progress, and records the clock skew and the retry time from the store's responses. It corrects requests and responses where the library and a store disagree.
+// transport ends requests that make no progress, and records the clock skew and the retry time from
+// the store's responses. It corrects requests and responses where the library and a store disagree.
 type transport struct {
 	under                  *http.Transport
 	credentials            *credentials.Credentials

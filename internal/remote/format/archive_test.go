@@ -26,7 +26,8 @@ func (stopped) Now() time.Time { return time.Unix(1_800_000_000, 0) }
 
 var partition = kafka.TopicPartition{Topic: kafka.TopicID{1, 2, 3}, Partition: 7}
 
-// newLog returns a log with several segments, leader epochs and producers, and with an aborted transaction from offset 2 on.
+// newLog returns a log with several segments, leader epochs and producers, and with an aborted
+// transaction from offset 2 on.
 func newLog(t testing.TB, batches, size int) *log.Log {
 	t.Helper()
 	l, err := log.Open(log.Options{FS: vfs.NewMem(0), Dir: "p", Partition: partition, Clock: stopped{}, Config: log.Config{SegmentBytes: int64(batches/3+1) * int64(size+100)}})
@@ -82,7 +83,8 @@ func write(t testing.TB, l *log.Log, from kafka.Offset) ([]byte, Object) {
 	return b, w.Object(SegmentKey("cluster", partition, s.Start, s.End, 1, ID{5}))
 }
 
-// TestSegment writes the closed segments of logs, from their start and from within, and reads them again.
+// TestSegment writes the closed segments of logs, from their start and from within, and reads them
+// again.
 func TestSegment(t *testing.T) {
 	for _, size := range []int{10, 3000, 100_000, 700_000} {
 		l := newLog(t, 25, size)
@@ -147,7 +149,8 @@ func checkSegment(t *testing.T, l *log.Log, b []byte, o Object, from kafka.Offse
 	}
 }
 
-// TestWriterVerifies: what differs from the checksums or changes while it is read never becomes a complete object.
+// TestWriterVerifies: what differs from the checksums or changes while it is read never becomes a
+// complete object.
 func TestWriterVerifies(t *testing.T) {
 	l := newLog(t, 25, 3000)
 	s, _, _ := l.SealedFrom(0)
@@ -221,7 +224,8 @@ func readEverything(b []byte) error {
 	return nil
 }
 
-// FuzzOpen opens arbitrary footers and sections, with valid checksums where the fuzzer does not find them.
+// FuzzOpen opens arbitrary footers and sections, with valid checksums where the fuzzer does not
+// find them.
 func FuzzOpen(f *testing.F) {
 	l := newLog(f, 25, 30)
 	b, _ := write(f, l, 0)

@@ -35,7 +35,8 @@ func PartitionPrefix(cluster string, p kafka.TopicPartition) string {
 	return TopicPrefix(cluster, p.Topic) + strconv.Itoa(int(p.Partition)) + "/"
 }
 
-// NewSegmentKey returns a new key for an object with the records in [start, end), written by the leader of an epoch.
+// NewSegmentKey returns a new key for an object with the records in [start, end), written by the
+// leader of an epoch.
 func NewSegmentKey(cluster string, p kafka.TopicPartition, start, end kafka.Offset, epoch kafka.LeaderEpoch) string {
 	var id ID
 	_, _ = rand.Read(id[:]) // crypto/rand.Read never fails

@@ -14,9 +14,11 @@ import (
 
 const (
 	manifestVersion = 1
-	// ManifestObjectsMax is the number of objects that a manifest lists itself. Beyond it, they move to an older manifest.
+	// ManifestObjectsMax is the number of objects that a manifest lists itself. Beyond it, they
+	// move to an older manifest.
 	ManifestObjectsMax = 1000
-	// ManifestBytesMax limits the size of a manifest. There is room for a million objects in older manifests.
+	// ManifestBytesMax limits the size of a manifest. There is room for a million objects in older
+	// manifests.
 	ManifestBytesMax = 16 << 20
 )
 
@@ -36,7 +38,8 @@ type Manifest struct {
 // Object describes a segment object.
 type Object struct {
 	Key string `json:"key"`
-	// Start and End are the offsets that belong to the partition. The object itself may have more if it is shared with another topic.
+	// Start and End are the offsets that belong to the partition. The object itself may have more
+	// if it is shared with another topic.
 	Start        kafka.Offset `json:"start"`
 	End          kafka.Offset `json:"end"`
 	Bytes        int64        `json:"bytes"`                  // of record batches
@@ -46,7 +49,8 @@ type Object struct {
 	Aborted      bool         `json:"aborted,omitempty"`      // there are records of aborted transactions
 	Transactions bool         `json:"transactions,omitempty"` // there are records of transactions, or markers
 	Untimed      bool         `json:"untimed,omitempty"`      // there may be batches without a timestamp beside others
-	// Undecided are the transactions that were open where a fork ended. For the fork they count as aborted, whatever happened later in the source.
+	// Undecided are the transactions that were open where a fork ended. For the fork they count as
+	// aborted, whatever happened later in the source.
 	Undecided []Undecided `json:"undecided,omitempty"`
 }
 
@@ -67,8 +71,8 @@ type Older struct {
 	MaxTimestamp int64        `json:"maxTimestamp"`
 }
 
-// Epochs are the leader epochs of an object's records, ascending, each with the offset of its first record there. In JSON an epoch is an
-// array of two numbers.
+// Epochs are the leader epochs of an object's records, ascending, each with the offset of its first
+// record there. In JSON an epoch is an array of two numbers.
 type Epochs []kafka.EpochOffset
 
 // MarshalJSON encodes the epochs as pairs.
@@ -118,7 +122,8 @@ func (m *Manifest) End() kafka.Offset {
 	return 0
 }
 
-// Totals returns the number of objects and the bytes of their record batches, also of older manifests.
+// Totals returns the number of objects and the bytes of their record batches, also of older
+// manifests.
 func (m *Manifest) Totals() (objects int, bytes int64) {
 	for _, o := range m.Older {
 		objects += o.Objects
@@ -130,7 +135,9 @@ func (m *Manifest) Totals() (objects int, bytes int64) {
 	return objects + len(m.Objects), bytes
 }
 
-// Extend returns a manifest that continues m: without the objects that end at or below start, and with the object o. If the list would become too long, its objects move to a manifest of their own: then older is not nil, and has to be written before next.
+// Extend returns a manifest that continues m: without the objects that end at or below start, and
+// with the object o. If the list would become too long, its objects move to a manifest of their
+// own: then older is not nil, and has to be written before next.
 func (m *Manifest) Extend(start kafka.Offset, o Object) (next, older *Manifest) {
 	next = &Manifest{}
 	*next = *m
@@ -193,7 +200,8 @@ func contentID(b []byte) ID {
 	return ID(sum[:16])
 }
 
-// DecodeManifest decodes the manifest with an ID. It returns an error if the content does not match the ID.
+// DecodeManifest decodes the manifest with an ID. It returns an error if the content does not match
+// the ID.
 func DecodeManifest(id ID, b []byte) (*Manifest, error) {
 	if contentID(b) != id {
 		return nil, fmt.Errorf("manifest %s is damaged: its content does not match its name", id)

@@ -19,7 +19,8 @@ func emptyManifest() *Manifest {
 	return &Manifest{Cluster: "cluster", Topic: "orders", TopicID: partition.Topic.Hex(), Partition: partition.Partition, LeaderEpoch: 3, Written: 1_800_000_000_000}
 }
 
-// TestManifest extends a manifest far beyond the objects that one lists, with a moving start, and checks that the chain stays complete.
+// TestManifest extends a manifest far beyond the objects that one lists, with a moving start, and
+// checks that the chain stays complete.
 func TestManifest(t *testing.T) {
 	m := emptyManifest()
 	older := map[string]*Manifest{}
@@ -59,7 +60,8 @@ func TestManifest(t *testing.T) {
 	}
 }
 
-// TestManifestIsChecked: a manifest that does not describe one chain of objects is refused, even if it has the right name.
+// TestManifestIsChecked: a manifest that does not describe one chain of objects is refused, even if
+// it has the right name.
 func TestManifestIsChecked(t *testing.T) {
 	good, _ := emptyManifest().Extend(0, object(5, 10))
 	good, _ = good.Extend(0, object(10, 20))
@@ -108,7 +110,8 @@ func TestKeys(t *testing.T) {
 func TestFormats(t *testing.T) {
 	l := newLog(t, 8, 10)
 	b, o := write(t, l, 0)
-	// Earlier releases wrote the producers as of a later offset, if they no longer had the snapshot.
+	// Earlier releases wrote the producers as of a later offset, if they no longer had the
+	// snapshot.
 	if err := readEverything(golden.Stored(t, "segment object", b)); err != nil {
 		t.Error(err)
 	}

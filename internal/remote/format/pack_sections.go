@@ -9,7 +9,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Both sections of a pack list partitions by topic: the topic's ID, the number of items, and for each item the distance of its partition from the previous item's partition. Numbers are varints.
+// Both sections of a pack list partitions by topic: the topic's ID, the number of items, and for
+// each item the distance of its partition from the previous item's partition. Numbers are varints.
 
 var errPackSection = errors.New("a section of the pack is malformed")
 

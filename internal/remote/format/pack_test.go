@@ -17,7 +17,8 @@ import (
 	"chronik/test/golden"
 )
 
-// pack writes logs from the given offsets on, each as several partitions, and returns the pack with what it must contain.
+// pack writes logs from the given offsets on, each as several partitions, and returns the pack with
+// what it must contain.
 func pack(t testing.TB, w *PackWriter, logs []*log.Log, from kafka.Offset, maxBytes int) ([]byte, *Pack) {
 	t.Helper()
 	want := &Pack{Cluster: "cluster", Node: 4, Written: 1_800_000_000_123}
@@ -177,7 +178,8 @@ func TestListPacks(t *testing.T) {
 	}
 }
 
-// FuzzPack opens arbitrary footers and sections, with valid checksums where the fuzzer does not find them.
+// FuzzPack opens arbitrary footers and sections, with valid checksums where the fuzzer does not
+// find them.
 func FuzzPack(f *testing.F) {
 	b, _ := pack(f, &PackWriter{}, []*log.Log{newLog(f, 8, 30), newLog(f, 7, 30)}, 0, 500)
 	f.Add(b, true)

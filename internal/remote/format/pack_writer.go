@@ -16,7 +16,8 @@ type PackSource interface {
 	ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error)
 }
 
-// PackWriter builds a pack in memory. The zero value is ready to use; Reset prepares a used writer for the next pack, and keeps its memory.
+// PackWriter builds a pack in memory. The zero value is ready to use; Reset prepares a used writer
+// for the next pack, and keeps its memory.
 type PackWriter struct {
 	buf     []byte
 	entries []PackEntry
@@ -32,7 +33,9 @@ func (w *PackWriter) Len() int { return len(w.buf) }
 // Cap returns the bytes of memory that the writer keeps for batches.
 func (w *PackWriter) Cap() int { return cap(w.buf) }
 
-// Add adds the batches of a partition from an offset on, about maxBytes at most but at least one, and returns the offset to continue from. It returns from if the log has no batch below limit. Calls for the same partition follow one another, in the order of the offsets.
+// Add adds the batches of a partition from an offset on, about maxBytes at most but at least one,
+// and returns the offset to continue from. It returns from if the log has no batch below limit.
+// Calls for the same partition follow one another, in the order of the offsets.
 func (w *PackWriter) Add(log PackSource, p kafka.TopicPartition, epoch kafka.LeaderEpoch, from, limit kafka.Offset, maxBytes int) (kafka.Offset, error) {
 	at := len(w.buf)
 	b, next, err := log.ReadCopy(w.buf, from, min(maxBytes, PackEntryBytes), limit, true)
@@ -78,7 +81,8 @@ func (w *PackWriter) include(e *PackEntry, b []byte) error {
 	return nil
 }
 
-// Finish returns the content of the pack with the given head and ends, which need not be sorted. The content is valid until the next Reset.
+// Finish returns the content of the pack with the given head and ends, which need not be sorted.
+// The content is valid until the next Reset.
 func (w *PackWriter) Finish(cluster string, node kafka.BrokerID, millis int64, ends []PackEnd) ([]byte, error) {
 	p := &Pack{Cluster: cluster, Node: node, Written: millis, Bytes: int64(len(w.buf)), Entries: w.entries, Ends: ends}
 	if !slices.IsSortedFunc(w.entries, func(a, b PackEntry) int {

@@ -23,7 +23,8 @@ const (
 	indexSize   = 32 // of an entry
 	abortedSize = 32
 	epochSize   = 12
-	// tailBytes is how much Open reads first: nearly always enough for the footer and the sections that Open needs.
+	// tailBytes is how much Open reads first: nearly always enough for the footer and the sections
+	// that Open needs.
 	tailBytes = 192 << 10
 	// sectionBytesMax limits what one section takes in memory.
 	sectionBytesMax = 128 << 20
@@ -123,7 +124,8 @@ func (i Interval) End() int64 { return i.Position + i.Length }
 type Segment struct {
 	Footer
 	Intervals []Interval // all batches, ascending
-	// Aborted are the aborted transactions with records in the object, in the order of their markers, which may follow after its end.
+	// Aborted are the aborted transactions with records in the object, in the order of their
+	// markers, which may follow after its end.
 	Aborted []log.AbortedTransaction
 	Epochs  Epochs
 }
@@ -167,14 +169,15 @@ func Open(r io.ReaderAt, size int64) (*Segment, error) {
 	return s, nil
 }
 
-// Object describes the object under a key, for a manifest. Whether it has records of transactions, or batches without a timestamp, is not known, so Transactions and Untimed are both set.
+// Object describes the object under a key, for a manifest. Whether it has records of transactions,
+// or batches without a timestamp, is not known, so Transactions and Untimed are both set.
 func (s *Segment) Object(key string, size int64) Object {
 	return Object{Key: key, Start: s.Start, End: s.End, Bytes: s.Bytes, Size: size, MaxTimestamp: s.MaxTimestamp,
 		Epochs: s.Epochs, Aborted: len(s.Aborted) > 0, Transactions: true, Untimed: true}
 }
 
-// ReadProducers returns the state of the producers at the object's end (docs/internals/format/producer-snapshot.md), without open transactions;
-// empty if there are none.
+// ReadProducers returns the state of the producers at the object's end
+// (docs/internals/format/producer-snapshot.md), without open transactions; empty if there are none.
 func (s *Segment) ReadProducers(r io.ReaderAt) ([]byte, error) {
 	b := make([]byte, s.sections[sectionProducers].length)
 	if err := readAt(r, b, s.Bytes); err != nil {
@@ -209,7 +212,8 @@ func (s *Segment) Find(offset kafka.Offset) int {
 	return max(0, sort.Search(len(s.Intervals), func(i int) bool { return s.Intervals[i].Offset > offset })-1)
 }
 
-// FindTime returns the first interval that has a record with at least the given timestamp; ok is false if there is none.
+// FindTime returns the first interval that has a record with at least the given timestamp; ok is
+// false if there is none.
 func (s *Segment) FindTime(millis int64) (i int, ok bool) {
 	for i := range s.Intervals {
 		if s.Intervals[i].MaxTimestamp >= millis {
@@ -219,10 +223,12 @@ func (s *Segment) FindTime(millis int64) (i int, ok bool) {
 	return 0, false
 }
 
-// Check returns why b is not the content of an interval; nil if it is. The checksum of the interval covers the checksums of the batches, which the writer has verified.
+// Check returns why b is not the content of an interval; nil if it is. The checksum of the interval
+// covers the checksums of the batches, which the writer has verified.
 func (s *Segment) Check(i int, b []byte) error { return s.CheckSummed(i, b, Sum(0, b)) }
 
-// Sum adds bytes to the checksum of an interval, which is 0 at first. It costs much less while the bytes are in the processor's caches.
+// Sum adds bytes to the checksum of an interval, which is 0 at first. It costs much less while the
+// bytes are in the processor's caches.
 func Sum(sum uint32, b []byte) uint32 { return crc32c.Update(sum, b) }
 
 // CheckSummed is Check for b with a known checksum.

@@ -19,7 +19,8 @@ type Source interface {
 	EpochsIn(from, to kafka.Offset) []kafka.EpochOffset
 }
 
-// Range is the part of a partition's log that becomes an object. All of it must be below the last stable offset.
+// Range is the part of a partition's log that becomes an object. All of it must be below the last
+// stable offset.
 type Range struct {
 	Partition  kafka.TopicPartition
 	Start, End kafka.Offset
@@ -30,7 +31,8 @@ type Range struct {
 // readBytes is how much a Writer reads at once. Only a larger batch takes more memory.
 const readBytes = 512 << 10
 
-// Writer produces a segment object. It is an io.Reader of Size bytes. Before it returns a batch it verifies the checksum. Memory: one read.
+// Writer produces a segment object. It is an io.Reader of Size bytes. Before it returns a batch it
+// verifies the checksum. Memory: one read.
 type Writer struct {
 	source Source
 	r      Range

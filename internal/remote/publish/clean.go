@@ -15,9 +15,11 @@ import (
 const (
 	// groupPeriod is the time over which packs are deleted together.
 	groupPeriod = 5 * time.Minute
-	// settledMin is the time for which packs stay after the tier has their records, because a follower may still need them.
+	// settledMin is the time for which packs stay after the tier has their records, because a
+	// follower may still need them.
 	settledMin = 10 * time.Minute
-	// uploadAge is the age at which the tier has to upload the records of packs. This limits the number of packs.
+	// uploadAge is the age at which the tier has to upload the records of packs. This limits the
+	// number of packs.
 	uploadAge = time.Hour
 	// uploadsAtOnce limits the segments that one round closes.
 	uploadsAtOnce = 20
@@ -114,12 +116,14 @@ func (r *Publisher) settled(g *group) bool {
 	}
 }
 
-// covered reports whether nobody needs packs for the records of a partition below end: the tier has them, or will never get them.
+// covered reports whether nobody needs packs for the records of a partition below end: the tier has
+// them, or will never get them.
 func covered(img *metadata.Image, id kafka.TopicPartition, end kafka.Offset) bool {
 	return !uploads(img, id) || tierOf(img, id).End >= end
 }
 
-// upload lets the tier upload the records of old packs that this node leads. Their segments may otherwise stay open for days.
+// upload lets the tier upload the records of old packs that this node leads. Their segments may
+// otherwise stay open for days.
 func (r *Publisher) upload(g *group) {
 	now := r.now()
 	if now.UnixMilli()-g.first < uploadAge.Milliseconds() || now.Sub(g.uploading) < settledMin {
@@ -178,7 +182,9 @@ type sighting struct {
 	metadata metadata.Offset
 }
 
-// sweep deletes the packs of nodes that do not publish any more, once the tier has their records. It also deletes the packs of earlier owners of the directory, once this cluster has saved the records that it took over.
+// sweep deletes the packs of nodes that do not publish any more, once the tier has their records.
+// It also deletes the packs of earlier owners of the directory, once this cluster has saved the
+// records that it took over.
 func (r *Publisher) sweep(ctx context.Context) error {
 	now, img := r.now(), r.o.Metadata.Image()
 	newest := map[string]format.PackObject{} // by prefix of the node

@@ -1,13 +1,20 @@
-// Package publish publishes the newest records of tiered partitions in the bucket, so that a cluster in a second region can follow some seconds behind
-// (docs/features/region.md).
+// Package publish publishes the newest records of tiered partitions in the bucket, so that a
+// cluster in a second region can follow some seconds behind (docs/features/region.md).
 //
-// At each interval, a node writes a pack (docs/internals/format/pack.md) with the records that were committed since its last pack in all partitions that it leads. Invariants:
+// At each interval, a node writes a pack (docs/internals/format/pack.md) with the records that were
+// committed since its last pack in all partitions that it leads. Invariants:
 //
-//   - The packs in the bucket and the tier have all records up to the published end of a partition. So a new leader begins where the ends in the
-//     newest packs of all nodes say, or at the end of the tier. Overlaps are harmless, because committed records never change.
-//   - A pack is deleted only after the tier has had its records for a while, and the newest backup of the metadata has that tier.
-//   - Records count as published once the cluster was still the owner of its directory after they were written. A cluster that takes over the directory does so before it lists the packs. So it sees all published records.
-//   - Two clusters never both accept records: once another cluster owns the directory, this cluster refuses records, as long as it is configured to publish.
+//   - The packs in the bucket and the tier have all records up to the published end of a partition.
+//     So a new leader begins where the ends in the newest packs of all nodes say, or at the end of
+//     the tier. Overlaps are harmless, because committed records never change.
+//   - A pack is deleted only after the tier has had its records for a while, and the newest backup
+//     of the metadata has that tier.
+//   - Records count as published once the cluster was still the owner of its directory after they
+//     were written. A cluster that takes over the directory does so before it lists the packs. So
+//     it sees all published records.
+//   - Two clusters never both accept records: once another cluster owns the directory, this cluster
+//     refuses records, as long as it is configured to publish.
 //
-// One goroutine does everything, and [Publisher.Status] may be called by others. Start reading at publisher.go, then resolve.go, write.go and clean.go.
+// One goroutine does everything, and [Publisher.Status] may be called by others. Start reading at
+// publisher.go, then resolve.go, write.go and clean.go.
 package publish

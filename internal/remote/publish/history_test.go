@@ -16,8 +16,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestHistories publishes partitions through changes of leaders, restarts and failures of the bucket, while the tier and the backups make progress at
-// times. After each step, the packs and the tier of the newest backup must have every published record.
+// TestHistories publishes partitions through changes of leaders, restarts and failures of the
+// bucket, while the tier and the backups make progress at times. After each step, the packs and the
+// tier of the newest backup must have every published record.
 func TestHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 12, 4) {
 		synctest.Test(t, func(t *testing.T) {
@@ -139,7 +140,8 @@ func (w *world) open(o format.PackObject) *content {
 	return c
 }
 
-// check compares the packs with the committed records. It returns the published end of each partition.
+// check compares the packs with the committed records. It returns the published end of each
+// partition.
 func (w *world) check() (published [partitions]kafka.Offset) {
 	packs := w.read()
 	newest := map[kafka.BrokerID]*content{}
@@ -202,7 +204,8 @@ func (w *world) checkLag(p int, published kafka.Offset) {
 	}
 }
 
-// settle lets everything recover. Then all committed records are published, and packs go once the tier has their records.
+// settle lets everything recover. Then all committed records are published, and packs go once the
+// tier has their records.
 func (w *world) settle() {
 	w.setFaults(bucket.Faults{})
 	w.refresh()

@@ -21,11 +21,13 @@ type progress struct {
 	decides bool
 
 	known bool // start and end are known
-	// the packs, including those of earlier leaders, have the records from start to end that the tier lacks
+	// the packs, including those of earlier leaders, have the records from start to end that the
+	// tier lacks
 	start, end kafka.Offset
 	next       kafka.Offset // the value of end once the next pack is written
 	target     kafka.Offset // the end that the current round has to reach
-	// inherited is the end of the records that earlier leaders may have committed. The high watermark of a new leader is lower at first.
+	// inherited is the end of the records that earlier leaders may have committed. The high
+	// watermark of a new leader is lower at first.
 	inherited kafka.Offset
 
 	tier metadata.Tier
@@ -34,14 +36,16 @@ type progress struct {
 		at  metadata.Offset
 	}
 	saved kafka.Offset // the end of the tier in a backup
-	// since is the metadata offset of the tier that the packs continue. Their records do not count as published before a backup has that tier.
+	// since is the metadata offset of the tier that the packs continue. Their records do not count
+	// as published before a backup has that tier.
 	since     metadata.Offset
 	logStart  kafka.Offset
 	uploading time.Time    // when the tier was last told to upload the records
 	high      kafka.Offset // the high watermark
 }
 
-// staleMax is the time for which a node keeps listing the end of a partition that it no longer leads, although the tier has the records. The new leader continues from that end.
+// staleMax is the time for which a node keeps listing the end of a partition that it no longer
+// leads, although the tier has the records. The new leader continues from that end.
 const staleMax = 10 * time.Minute
 
 // Publishes reports whether the records of a topic are published.
@@ -49,7 +53,9 @@ func Publishes(c *config.Topic) bool {
 	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact
 }
 
-// decides reports whether a topic has the states of transactions. They are published with the records, because they say which transactions are committed, and in which partitions. Only recent states count, and they never go to the tier.
+// decides reports whether a topic has the states of transactions. They are published with the
+// records, because they say which transactions are committed, and in which partitions. Only recent
+// states count, and they never go to the tier.
 func decides(topic string) bool { return topic == kafka.TransactionStateTopic }
 
 // follow finds out which partitions this node leads, and their offsets.
@@ -75,7 +81,8 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		}
 		x.decides = decides(p.Topic())
 		tier := tierOf(img, id)
-		// The next epoch of the same leader continues its log. A tier that ends earlier than before was deleted, and with it the records in packs.
+		// The next epoch of the same leader continues its log. A tier that ends earlier than before
+		// was deleted, and with it the records in packs.
 		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End {
 			x.known = false
 		}

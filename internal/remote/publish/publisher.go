@@ -39,7 +39,8 @@ type Partition interface {
 
 // Backups is the part of backup.Service that a Publisher uses.
 type Backups interface {
-	// Fenced returns an error if this cluster must not write to its directory: backup.ErrFenced if another cluster owns the directory.
+	// Fenced returns an error if this cluster must not write to its directory: backup.ErrFenced if
+	// another cluster owns the directory.
 	Fenced() error
 	// Confirm reads from the bucket whether this cluster owns its directory.
 	Confirm(ctx context.Context) error
@@ -59,7 +60,8 @@ type Options struct {
 	Upload func(id kafka.TopicPartition) error
 	// Pace waits until n more bytes may be written to the bucket.
 	Pace func(ctx context.Context, n int64) error
-	// Refuse makes the node refuse records for tiered topics with an error; nil makes it accept them again.
+	// Refuse makes the node refuse records for tiered topics with an error; nil makes it accept
+	// them again.
 	Refuse func(error)
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -152,7 +154,8 @@ func (r *Publisher) interval() time.Duration {
 
 func (r *Publisher) now() time.Time { return r.o.Clock.Now() }
 
-// round does the work that is due. While publish is false, it only deletes packs that are not needed.
+// round does the work that is due. While publish is false, it only deletes packs that are not
+// needed.
 func (r *Publisher) round(ctx context.Context, publish bool) error {
 	img := r.o.Metadata.Image()
 	if img.Level() < metadata.RegionLevel || img.Follows() != "" {
@@ -189,7 +192,8 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 	return r.clean(ctx, publish)
 }
 
-// Check makes the node refuse records from the start if another cluster owns the directory. Run it before clients connect.
+// Check makes the node refuse records from the start if another cluster owns the directory. Run it
+// before clients connect.
 func (r *Publisher) Check(ctx context.Context) {
 	if r.interval() > 0 {
 		_ = r.owns(ctx, true) // Run checks again
@@ -210,7 +214,8 @@ func (r *Publisher) owns(ctx context.Context, publish bool) error {
 	return err
 }
 
-// fence refuses records while another cluster owns the directory and this cluster is configured to publish. If the owner is not known, the last known owner counts.
+// fence refuses records while another cluster owns the directory and this cluster is configured to
+// publish. If the owner is not known, the last known owner counts.
 func (r *Publisher) fence(publish bool, err error) {
 	fenced := publish && errors.Is(err, backup.ErrFenced)
 	if fenced == r.refused || !fenced && publish && err != nil {

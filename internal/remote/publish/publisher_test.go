@@ -67,7 +67,8 @@ func TestUncleanElection(t *testing.T) {
 	})
 }
 
-// TestFenced: once another cluster owns the directory, a node refuses records and writes nothing more, until publishing ends.
+// TestFenced: once another cluster owns the directory, a node refuses records and writes nothing
+// more, until publishing ends.
 func TestFenced(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.produce(0, 5, 0)
@@ -96,7 +97,8 @@ func TestFenced(t *testing.T) {
 	})
 }
 
-// TestBacklog: packs have a limited size, and a partition does not wait until a larger one is published.
+// TestBacklog: packs have a limited size, and a partition does not wait until a larger one is
+// published.
 func TestBacklog(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.pass(time.Minute)
@@ -125,7 +127,8 @@ func TestBacklog(t *testing.T) {
 	})
 }
 
-// TestSweep: the controller deletes the packs of a node that is gone once the tier has the records, and those of former owners of the directory.
+// TestSweep: the controller deletes the packs of a node that is gone once the tier has the records,
+// and those of former owners of the directory.
 func TestSweep(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		var empty format.PackWriter
@@ -194,7 +197,8 @@ func TestSweepAfterTakeover(t *testing.T) {
 	})
 }
 
-// TestClockSetBack: a node whose clock was ahead before its last start deletes its packs as others do, not only when that time has come.
+// TestClockSetBack: a node whose clock was ahead before its last start deletes its packs as others
+// do, not only when that time has come.
 func TestClockSetBack(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.nodes[0].stop()
@@ -236,7 +240,8 @@ func TestCopyDisabled(t *testing.T) {
 	})
 }
 
-// TestFailoverKeepsClaims: after the leader has changed, the packs still say that everything was published before. Without records, only the newest one would stay.
+// TestFailoverKeepsClaims: after the leader has changed, the packs still say that everything was
+// published before. Without records, only the newest one would stay.
 func TestFailoverKeepsClaims(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.pass(time.Minute)
@@ -257,7 +262,8 @@ func TestFailoverKeepsClaims(t *testing.T) {
 	})
 }
 
-// TestUnknownDecisions: the states of transactions are not all published again after a pack that did not know how far they were.
+// TestUnknownDecisions: the states of transactions are not all published again after a pack that
+// did not know how far they were.
 func TestUnknownDecisions(t *testing.T) {
 	x := &progress{epoch: 1}
 	start, end := x.continueDecisions([]format.PackEnd{{LeaderEpoch: 1, HighWatermark: 1}}, nil, replica.Snapshot{HighWatermark: 50})

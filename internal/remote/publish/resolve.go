@@ -14,7 +14,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// skipBytes limits how much of the tier a new leader publishes again. At this size or more it skips these records. A following cluster then continues at the end of the tier, which costs it the records before that end.
+// skipBytes limits how much of the tier a new leader publishes again. At this size or more it skips
+// these records. A following cluster then continues at the end of the tier, which costs it the
+// records before that end.
 const skipBytes = 64 << 20
 
 // begin reads the packs that this node has published earlier, once for each place.
@@ -64,7 +66,8 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 	return nil
 }
 
-// open reads the index of a pack; nil if the pack is damaged, in which case other packs and the tier must suffice.
+// open reads the index of a pack; nil if the pack is damaged, in which case other packs and the
+// tier must suffice.
 func (r *Publisher) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
 	pack, err := format.OpenPack(bucket.NewReader(ctx, r.o.Bucket, o.Key), o.Size)
 	if e := (*bucket.Error)(nil); err == nil || errors.As(err, &e) {
@@ -138,7 +141,8 @@ func (r *Publisher) readEnds(ctx context.Context, published map[kafka.TopicParti
 	}
 }
 
-// continuation returns the published range of a partition, according to the packs of all nodes and the tier. Records are published again if it is not certain that they were published.
+// continuation returns the published range of a partition, according to the packs of all nodes and
+// the tier. Records are published again if it is not certain that they were published.
 func (x *progress) continuation(published []format.PackEnd) (start, end, inherited kafka.Offset, err error) {
 	l, err := x.p.Log()
 	if err != nil {
@@ -182,7 +186,8 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	return start, end, endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart), nil
 }
 
-// continueDecisions is continuation for states of transactions. Without packs, only new states are published.
+// continueDecisions is continuation for states of transactions. Without packs, only new states are
+// published.
 func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader, bounds replica.Snapshot) (start, end kafka.Offset) {
 	start = bounds.HighWatermark
 	for _, e := range published { // a leader that did not know the end reports 0
@@ -196,7 +201,8 @@ func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader,
 	return start, max(start, end)
 }
 
-// endOfEpoch returns where the records of an epoch and earlier epochs end in a log; the log's first offset if it has no such records.
+// endOfEpoch returns where the records of an epoch and earlier epochs end in a log; the log's first
+// offset if it has no such records.
 func endOfEpoch(e kafka.EpochOffset, first kafka.Offset) kafka.Offset {
 	if e.Offset == kafka.NoOffset {
 		return first

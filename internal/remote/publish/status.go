@@ -23,7 +23,8 @@ func (r *Publisher) Refusal() error {
 	return r.mu.refusal
 }
 
-// Failure returns the error of the last attempt to publish; nil if the attempt succeeded, or if this node does not publish.
+// Failure returns the error of the last attempt to publish; nil if the attempt succeeded, or if
+// this node does not publish.
 func (r *Publisher) Failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -25,8 +25,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// world is a cluster with a topic, for histories: real logs and publishers, and a bucket that fails. What the tier, the metadata and the backups do is
-// simulated. It runs in a bubble of synctest, so the minutes and hours of its clock cost nothing.
+// world is a cluster with a topic, for histories: real logs and publishers, and a bucket that
+// fails. What the tier, the metadata and the backups do is simulated. It runs in a bubble of
+// synctest, so the minutes and hours of its clock cost nothing.
 type world struct {
 	t       testing.TB
 	rng     *rand.Rand

@@ -14,10 +14,13 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// packBytes is the size at which the next pack begins. With its last batch and its index, a pack is small enough for one request: a store writes an object of several parts twice.
+// packBytes is the size at which the next pack begins. With its last batch and its index, a pack is
+// small enough for one request: a store writes an object of several parts twice.
 const packBytes = bucket.PartSize * 3 / 4
 
-// publish writes packs until they have the records that were committed when the round began. It writes at least one pack, so that the lag of a follower is known, unless this node leads nothing. complete is false if a partition's log could not be read.
+// publish writes packs until they have the records that were committed when the round began. It
+// writes at least one pack, so that the lag of a follower is known, unless this node leads nothing.
+// complete is false if a partition's log could not be read.
 func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time.Time) (complete bool, err error) {
 	r.mu.Lock()
 	led := r.sortedLocked(func(x *progress) bool { return x.p != nil })
@@ -70,7 +73,8 @@ func behind(led []*progress) []*progress {
 	return waiting
 }
 
-// add adds about n bytes of a partition to the next pack. After an error, the pack may have some of these bytes.
+// add adds about n bytes of a partition to the next pack. After an error, the pack may have some of
+// these bytes.
 func (r *Publisher) add(x *progress, n int) error {
 	l, err := x.p.Log()
 	if err != nil {
@@ -166,7 +170,9 @@ func (p *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// deleteOver deletes packs without records that newer packs replace. It is called after confirming that this cluster still owns the directory, so a cluster that takes over later lists the newer packs.
+// deleteOver deletes packs without records that newer packs replace. It is called after confirming
+// that this cluster still owns the directory, so a cluster that takes over later lists the newer
+// packs.
 func (r *Publisher) deleteOver(ctx context.Context) {
 	if len(r.over) == 0 {
 		return
@@ -177,7 +183,9 @@ func (r *Publisher) deleteOver(ctx context.Context) {
 	r.over = nil
 }
 
-// saysLess reports whether the previous pack said that a partition is completely published, and the new pack does not. Followers then still need the previous pack: it shows that transactions are complete up to its time.
+// saysLess reports whether the previous pack said that a partition is completely published, and the
+// new pack does not. Followers then still need the previous pack: it shows that transactions are
+// complete up to its time.
 func saysLess(now, before []format.PackEnd) bool {
 	for _, old := range before {
 		i, found := slices.BinarySearchFunc(now, old.Partition, func(e format.PackEnd, id kafka.TopicPartition) int { return e.Partition.Compare(id) })

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// append appends the batches of an entry that the log does not have, and reports whether there were any. Errors concern only this partition.
+// append appends the batches of an entry that the log does not have, and reports whether there were
+// any. Errors concern only this partition.
 func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batches []byte) bool {
 	if !follows(p, e) { // the entry before could not be appended
 		return false
@@ -36,7 +37,8 @@ func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batche
 	return err == nil
 }
 
-// failed notes why a partition does not continue. Unless the log differs from the followed cluster's, the next look tries again.
+// failed notes why a partition does not continue. Unless the log differs from the followed
+// cluster's, the next look tries again.
 func (r *reader) failed(p *led, err error) {
 	if errors.Is(err, kafka.ErrFencedLeaderEpoch) {
 		r.broken[p.ID()] = &brokenLog{p.epoch, err}
@@ -45,7 +47,8 @@ func (r *reader) failed(p *led, err error) {
 	p.waits = err.Error()
 }
 
-// split returns the leader epoch of the last batch before an offset, NoLeaderEpoch if there is none, and the batches from there on.
+// split returns the leader epoch of the last batch before an offset, NoLeaderEpoch if there is
+// none, and the batches from there on.
 func split(batches []byte, at kafka.Offset) (before kafka.LeaderEpoch, rest []byte) {
 	before = kafka.NoLeaderEpoch
 	for len(batches) > 0 {

@@ -12,13 +12,16 @@ import (
 )
 
 const (
-	// arrivalObjects is the number of a tier's newest objects that may still be on their way to a replicated bucket.
+	// arrivalObjects is the number of a tier's newest objects that may still be on their way to a
+	// replicated bucket.
 	arrivalObjects = 64
-	// arrivalPolls is how long a promotion waits for these objects, as a multiple of Options.Poll: by default a minute.
+	// arrivalPolls is how long a promotion waits for these objects, as a multiple of Options.Poll:
+	// by default a minute.
 	arrivalPolls = 12
 )
 
-// lacks implements backup.Follower.Lacks. A damaged manifest counts as arrived: it is rebuilt like any other damaged manifest.
+// lacks implements backup.Follower.Lacks. A damaged manifest counts as arrived: it is rebuilt like
+// any other damaged manifest.
 func lacks(ctx context.Context, b bucket.Bucket, directory string, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {
 	key := format.ManifestKey(directory, id, tier.Manifest)
 	content, err := bucket.ReadAll(ctx, b, key, format.ManifestBytesMax)

@@ -9,7 +9,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// claims say up to which times partitions are published, in ascending order of the leader epochs. They do not depend on the order in which the packs were read, nor on which of them is the newest: all nodes have to decide alike, including a node that has just started, or that looks less often.
+// claims say up to which times partitions are published, in ascending order of the leader epochs.
+// They do not depend on the order in which the packs were read, nor on which of them is the newest:
+// all nodes have to decide alike, including a node that has just started, or that looks less often.
 type claims map[kafka.TopicPartition][]claim
 
 // claim sums up the packs of one leader for a partition.
@@ -41,7 +43,8 @@ func (c claims) add(p *format.Pack) {
 	}
 }
 
-// until returns the time before which everything that was committed in a partition is published. A leader that does not know its successor yet cannot vouch for the time after the successor began.
+// until returns the time before which everything that was committed in a partition is published. A
+// leader that does not know its successor yet cannot vouch for the time after the successor began.
 func (c claims) until(id kafka.TopicPartition) int64 {
 	until, next := int64(0), int64(math.MaxInt64)
 	for _, x := range slices.Backward(c[id]) {

@@ -11,7 +11,10 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at the last offset of this log, because it lost records in an unclean election or was restored. before is the leader epoch of that record in the followed cluster, if the entry has it. The comparison is only needed if the followed cluster's leader has changed since: an epoch belongs to one log.
+// compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at the last
+// offset of this log, because it lost records in an unclean election or was restored. before is the
+// leader epoch of that record in the followed cluster, if the entry has it. The comparison is only
+// needed if the followed cluster's leader has changed since: an epoch belongs to one log.
 func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, before kafka.LeaderEpoch) error {
 	end, here := p.LogEnd(), p.LastEpoch()
 	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here {
@@ -26,7 +29,8 @@ func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, befor
 	return difference(end-1, before, here)
 }
 
-// compareEnds finds the logs in which the followed cluster has lost records and has written fewer new ones. Then there is nothing to append, so compare is not called.
+// compareEnds finds the logs in which the followed cluster has lost records and has written fewer
+// new ones. Then there is nothing to append, so compare is not called.
 func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*led) error {
 	compared := map[kafka.TopicPartition]kafka.EpochOffset{}
 	defer func() { r.compared = compared }()
@@ -57,7 +61,8 @@ func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*
 	return ctx.Err()
 }
 
-// difference returns FENCED_LEADER_EPOCH if a record is known to have another leader epoch in the followed cluster.
+// difference returns FENCED_LEADER_EPOCH if a record is known to have another leader epoch in the
+// followed cluster.
 func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 	if there == kafka.NoLeaderEpoch || here == kafka.NoLeaderEpoch || there == here {
 		return nil
@@ -66,8 +71,9 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 		"To keep its records, promote this cluster; to continue without them, run `chronik region discard`", offset, there, here)
 }
 
-// epochThere returns the leader epoch that a record has in the followed cluster; NoLeaderEpoch if neither the tier nor a pack has it. The tier counts first: packs of a leader that was
-// lost in an unclean election can exist for longer than those of its successor.
+// epochThere returns the leader epoch that a record has in the followed cluster; NoLeaderEpoch if
+// neither the tier nor a pack has it. The tier counts first: packs of a leader that was lost in an
+// unclean election can exist for longer than those of its successor.
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
 	if epoch, err := p.TieredEpoch(ctx, offset); err != nil || epoch != kafka.NoLeaderEpoch {
 		return epoch, err

@@ -19,7 +19,10 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// The leaders of the partitions of a transaction publish at different times. So that a promotion leaves each transaction in all of its partitions or in none, a marker that commits a transaction is appended only when everything that the transaction wrote is published. For this purpose, packs have the states of transactions: when each was committed, and its partitions.
+// The leaders of the partitions of a transaction publish at different times. So that a promotion
+// leaves each transaction in all of its partitions or in none, a marker that commits a transaction
+// is appended only when everything that the transaction wrote is published. For this purpose, packs
+// have the states of transactions: when each was committed, and its partitions.
 
 // decisions are the committed transactions of the followed cluster.
 type decisions struct {
@@ -50,9 +53,11 @@ type place struct {
 const (
 	// clocksMax is how far the clocks of the followed cluster's nodes may be apart.
 	clocksMax = time.Second
-	// decisionsBefore is how far back from the newest pack a starting node reads packs for transactions. Earlier transactions are complete by now, unless a partition is not published.
+	// decisionsBefore is how far back from the newest pack a starting node reads packs for
+	// transactions. Earlier transactions are complete by now, unless a partition is not published.
 	decisionsBefore = 2 * time.Minute
-	// overdueAfter is how long transactions wait for a partition that is not published because it has no leader. Packs with their states exist for at least that long.
+	// overdueAfter is how long transactions wait for a partition that is not published because it
+	// has no leader. Packs with their states exist for at least that long.
 	overdueAfter = 10 * time.Minute
 	// The states of a transaction in its records (docs/internals/format/transaction-state.md).
 	prepareCommit, completeCommit = 2, 4
@@ -84,7 +89,8 @@ func (d *decisions) sum() {
 	d.least = max(d.least, d.overdue())
 }
 
-// complete returns the time up to which this cluster has everything, if it has a pack that was written at a time.
+// complete returns the time up to which this cluster has everything, if it has a pack that was
+// written at a time.
 func (d *decisions) complete(written int64) int64 {
 	if !d.states {
 		return written
@@ -189,7 +195,8 @@ func (d *decisions) add(key, value []byte) {
 	d.all[producer] = slices.Insert(list, i, one)
 }
 
-// settle finds transactions of which everything is published, and forgets the transactions that no marker can need any more.
+// settle finds transactions of which everything is published, and forgets the transactions that no
+// marker can need any more.
 func (d *decisions) settle(img *metadata.Image) {
 	for producer, list := range d.all {
 		for _, x := range list {
@@ -215,7 +222,8 @@ func (d *decisions) commits(producer kafka.Producer, millis int64) bool {
 	return !d.states || millis <= d.least
 }
 
-// of returns the transaction that a marker with the given time has committed; nil if no pack has its state.
+// of returns the transaction that a marker with the given time has committed; nil if no pack has
+// its state.
 func (d *decisions) of(producer kafka.Producer, millis int64) (x *decision) {
 	for _, next := range d.all[producer] {
 		if x == nil || next.at <= millis {
@@ -225,7 +233,9 @@ func (d *decisions) of(producer kafka.Producer, millis int64) (x *decision) {
 	return x
 }
 
-// ended returns how the transaction that is open in a partition has ended; known is false if the packs do not tell. Clients without KIP-890 use one epoch for all their transactions: then the open transaction is the first one whose marker is missing here.
+// ended returns how the transaction that is open in a partition has ended; known is false if the
+// packs do not tell. Clients without KIP-890 use one epoch for all their transactions: then the
+// open transaction is the first one whose marker is missing here.
 func (d *decisions) ended(producer kafka.Producer, at place, written int64) (commit, known bool) {
 	next := kafka.Producer{ID: producer.ID, Epoch: producer.Epoch + 1}
 	for _, x := range d.all[next] {

@@ -103,7 +103,8 @@ func (r *reader) committed(producer kafka.ProducerID, at int64) bool {
 	return r.decided.commits(kafka.Producer{ID: producer, Epoch: 1}, 1000*at)
 }
 
-// A partition of which nothing is known to be published holds up transactions, whatever the order in which partitions are visited.
+// A partition of which nothing is known to be published holds up transactions, whatever the order
+// in which partitions are visited.
 func TestUnknownPartition(t *testing.T) {
 	for range 20 {
 		p := newPublisher(t)
@@ -115,7 +116,8 @@ func TestUnknownPartition(t *testing.T) {
 	}
 }
 
-// The packs of a lost node name a partition that nobody has published since. That neither aborts the transactions of the others nor stops them for ever.
+// The packs of a lost node name a partition that nobody has published since. That neither aborts
+// the transactions of the others nor stops them for ever.
 func TestPartitionWithoutLeader(t *testing.T) {
 	p := newPublisher(t)
 	p.pack(1, 1000, nil, all(right, 1))
@@ -139,7 +141,8 @@ func TestPartitionWithoutLeader(t *testing.T) {
 	}
 }
 
-// After a failover in the followed cluster, the newest packs say less than those before. A node that has seen all of them and one that has just started must decide alike.
+// After a failover in the followed cluster, the newest packs say less than those before. A node
+// that has seen all of them and one that has just started must decide alike.
 func TestNodesDecideAlike(t *testing.T) {
 	p := newPublisher(t)
 	early, late := p.reader(), p.reader()

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// discard removes the records that the followed cluster has lost, if an operator has decided so (metadata.DiscardsKey). The logs then continue like the logs of the other cluster.
+// discard removes the records that the followed cluster has lost, if an operator has decided so
+// (metadata.DiscardsKey). The logs then continue like the logs of the other cluster.
 func (r *reader) discard(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
 	if !img.Discards() {
 		return nil
@@ -33,7 +34,8 @@ func (r *reader) discard(ctx context.Context, img *metadata.Image, all map[kafka
 	return nil
 }
 
-// commonEnd returns the offset up to which a log matches the followed cluster's log: below it, the records of both have the same leader epochs.
+// commonEnd returns the offset up to which a log matches the followed cluster's log: below it, the
+// records of both have the same leader epochs.
 func (r *reader) commonEnd(ctx context.Context, p *led) (kafka.Offset, error) {
 	l, err := p.Log()
 	if err != nil {

@@ -15,11 +15,14 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// finalPacks lists the packs that a promotion uses. The nodes of the replaced cluster may write more until they notice the takeover, and all nodes here have to decide alike which transactions are committed.
+// finalPacks lists the packs that a promotion uses. The nodes of the replaced cluster may write
+// more until they notice the takeover, and all nodes here have to decide alike which transactions
+// are committed.
 type finalPacks struct {
 	Version int         `json:"version"`
 	Packs   []finalPack `json:"packs"` // in the order of their times
-	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier owner.
+	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
+	// owner.
 	Inherited *inherited `json:"inherited,omitempty"`
 }
 
@@ -32,7 +35,8 @@ type finalPack struct {
 type inherited struct {
 	// Transactions is the ID of that owner's topic with the states of transactions, hexadecimal.
 	Transactions string `json:"transactions"`
-	// Ends are where the replaced cluster continued with records of its own; nil if it took all records.
+	// Ends are where the replaced cluster continued with records of its own; nil if it took all
+	// records.
 	Ends []backup.Log `json:"ends"`
 	ends map[place]kafka.Offset
 }
@@ -69,7 +73,8 @@ func (s *Service) choosePacks(ctx context.Context, directory, cluster string) er
 	return nil
 }
 
-// packsOf returns the packs with a cluster's newest records. With inherit, these are the packs that the cluster has taken over, if it has neither saved their records nor published packs of its own.
+// packsOf returns the packs with a cluster's newest records. With inherit, these are the packs that
+// the cluster has taken over, if it has neither saved their records nor published packs of its own.
 func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, inherit bool) (*finalPacks, error) {
 	packs, err := format.ListPacks(ctx, b, directory, cluster)
 	if err != nil {
@@ -119,7 +124,8 @@ func inheritedBy(ctx context.Context, b bucket.Bucket, directory, cluster string
 	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), from, nil
 }
 
-// limit removes from a pack the records that the replaced cluster did not take: that cluster may have other records at these offsets. in may be nil.
+// limit removes from a pack the records that the replaced cluster did not take: that cluster may
+// have other records at these offsets. in may be nil.
 func (in *inherited) limit(p *format.Pack) {
 	if in == nil || in.Ends == nil {
 		return

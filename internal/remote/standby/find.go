@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// listedMax is the number of a partition's objects after which the listing skips ahead to about the same number of newest objects.
+	// listedMax is the number of a partition's objects after which the listing skips ahead to about
+	// the same number of newest objects.
 	listedMax = 1000
 	// findsAtOnce is the number of partitions whose objects are read at a time.
 	findsAtOnce = 32
@@ -34,7 +35,8 @@ type listing struct {
 	beyond    []segment              // that end after tier
 	manifests []bucket.Object
 	jumped    bool // the listing has left out objects
-	// the last range in present stands for the omitted objects, and ends where the next object begins
+	// the last range in present stands for the omitted objects, and ends where the next object
+	// begins
 	open bool
 
 	name    string // of the topic
@@ -82,7 +84,8 @@ func Find(ctx context.Context, b bucket.Bucket, q backup.Search) (*backup.Found,
 	return collect(all), nil
 }
 
-// collect joins the findings of all partitions. Of two new topics with one name, the later one comes first.
+// collect joins the findings of all partitions. Of two new topics with one name, the later one
+// comes first.
 func collect(all []*listing) *backup.Found {
 	names, written := map[kafka.TopicID]string{}, map[kafka.TopicID]int64{}
 	for _, l := range all {

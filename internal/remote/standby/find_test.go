@@ -45,7 +45,8 @@ func TestFindInLongTier(t *testing.T) {
 	}
 }
 
-// A cluster may have written records of its own where inherited packs have those that it did not take.
+// A cluster may have written records of its own where inherited packs have those that it did not
+// take.
 func TestLimitInherited(t *testing.T) {
 	id, states := kafka.TopicPartition{Topic: kafka.TopicID{1}}, kafka.TopicPartition{Topic: kafka.TopicID{2}}
 	pack := &format.Pack{Entries: []format.PackEntry{{Partition: id, End: 10}, {Partition: id, Start: 20, End: 30}, {Partition: states, End: 99}},

@@ -30,7 +30,9 @@ const (
 
 // continueTier finds the objects that follow the saved tier.
 //
-// An object has only records below the last stable offset, so it is valid whether or not its upload was committed. But an object from an earlier leader epoch than the backup's was never committed and never will be, and may come from a cluster that was replaced.
+// An object has only records below the last stable offset, so it is valid whether or not its upload
+// was committed. But an object from an earlier leader epoch than the backup's was never committed
+// and never will be, and may come from a cluster that was replaced.
 func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
 	later, err := l.laterManifests(ctx, b, q.Directory)
 	if err != nil {
@@ -66,7 +68,8 @@ func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Se
 	return l.extend(ctx, b, q, base, objects)
 }
 
-// laterManifests returns the newest manifests that reach beyond the saved tier, and notes the topic's name and the time from them.
+// laterManifests returns the newest manifests that reach beyond the saved tier, and notes the
+// topic's name and the time from them.
 func (l *listing) laterManifests(ctx context.Context, b bucket.Bucket, directory string) (later []*format.Manifest, err error) {
 	saved := format.ManifestKey(directory, l.id, l.tier.Manifest)
 	slices.SortFunc(l.manifests, func(a, b bucket.Object) int { return b.Modified.Compare(a.Modified) })
@@ -102,14 +105,16 @@ func readManifest(ctx context.Context, b bucket.Bucket, key string) (*format.Man
 	return nil, nil
 }
 
-// chain returns the intact objects that follow the saved tier and one another, and the leader epoch of the last one. If two objects begin at the same offset, the later leader's object counts.
+// chain returns the intact objects that follow the saved tier and one another, and the leader epoch
+// of the last one. If two objects begin at the same offset, the later leader's object counts.
 func (l *listing) chain(ctx context.Context, b bucket.Bucket, later []*format.Manifest) (objects []format.Object, epoch kafka.LeaderEpoch, err error) {
 	slices.SortFunc(l.beyond, func(a, b segment) int {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(b.End, a.End))
 	})
 	at, epoch := l.tier.End, l.epoch
 	for _, s := range l.beyond {
-		// Uploads to an empty tier begin where the log does. Only a manifest can tell that from a gap.
+		// Uploads to an empty tier begin where the log does. Only a manifest can tell that from a
+		// gap.
 		begins := l.tier.Empty() && len(objects) == 0 && s.Start > at &&
 			slices.ContainsFunc(later, func(m *format.Manifest) bool { return m.Start() == s.Start })
 		if s.Start != at && !begins || s.Epoch < epoch {
@@ -167,7 +172,8 @@ func (l *listing) skip(from kafka.Offset, later []*format.Manifest, reason strin
 	}
 }
 
-// extend makes the manifest of the saved tier with more objects. Its content, and so its name, follows from the objects alone, so that another attempt writes the same manifest.
+// extend makes the manifest of the saved tier with more objects. Its content, and so its name,
+// follows from the objects alone, so that another attempt writes the same manifest.
 func (l *listing) extend(ctx context.Context, b bucket.Bucket, q backup.Search, base *format.Manifest, objects []format.Object) error {
 	t := backup.FoundTier{Topic: l.id.Topic.Hex(), Partition: l.id.Partition, From: objects[0].Start, Start: l.tier.Start, LeaderEpoch: l.epoch}
 	if l.tier.Empty() {

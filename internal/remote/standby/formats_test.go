@@ -6,7 +6,8 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins the bodies of the peer method RegionStatus, and the list of final packs in the bucket.
+// TestFormats pins the bodies of the peer method RegionStatus, and the list of final packs in the
+// bucket.
 func TestFormats(t *testing.T) {
 	golden.Check(t, "requests", []byte(askNode+" "+askCluster))
 	golden.JSON[NodeStatus](t, "status of a node")

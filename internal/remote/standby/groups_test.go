@@ -19,7 +19,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// A commit that fails, because a coordinator still loads, does not cost the later groups their offsets.
+// A commit that fails, because a coordinator still loads, does not cost the later groups their
+// offsets.
 func TestGroupsAfterFailedCommit(t *testing.T) {
 	id, b := kafka.TopicPartition{Topic: kafka.TopicID{1}}, bucket.NewMem(clock.System{}, 1)
 	image, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{

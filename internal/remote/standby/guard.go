@@ -10,7 +10,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Guard returns the metadata for requests of clients. While this cluster follows another cluster, the guard refuses changes to anything that is copied from there. Replicas, nodes and the configuration of single brokers belong to this cluster.
+// Guard returns the metadata for requests of clients. While this cluster follows another cluster,
+// the guard refuses changes to anything that is copied from there. Replicas, nodes and the
+// configuration of single brokers belong to this cluster.
 func Guard(s metadata.Store, keeps func(user string) bool) metadata.Store { return &guard{s, keeps} }
 
 // ownKeys are the keys of all brokers that do not come from the followed cluster.

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// gap is a partition that appears only in the packs, or only in the metadata. A promotion would lose its records.
+// gap is a partition that appears only in the packs, or only in the metadata. A promotion would
+// lose its records.
 type gap struct {
 	text  string // empty if there is none
 	since time.Time
@@ -20,7 +21,8 @@ type gap struct {
 // gapAfter is the least age of a gap that is reported. Each new topic is a gap for an interval.
 const gapAfter = time.Minute
 
-// noteApplied updates the times up to which this node has everything that the followed cluster has acknowledged.
+// noteApplied updates the times up to which this node has everything that the followed cluster has
+// acknowledged.
 func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*format.Pack, all map[kafka.TopicPartition]*led) {
 	if newest == nil { // the packs could not be read
 		return
@@ -60,7 +62,8 @@ func (r *reader) published(img *metadata.Image, id kafka.TopicPartition) bool {
 	return id.Topic == r.own.Transactions || img.Partition(id) != nil && img.TopicByID(id.Topic).Uploads()
 }
 
-// publishedUntil returns the time before which all records of the partitions in the packs are published, whichever nodes have led them.
+// publishedUntil returns the time before which all records of the partitions in the packs are
+// published, whichever nodes have led them.
 func (r *reader) publishedUntil(img *metadata.Image) int64 {
 	millis := int64(math.MaxInt64)
 	for id, until := range r.decided.until {

@@ -11,7 +11,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// following returns the metadata of a cluster that follows another one with the partitions left and right.
+// following returns the metadata of a cluster that follows another one with the partitions left and
+// right.
 func following(config ...*pb.ConfigEntry) *metadata.Image {
 	one := func() *pb.Partition { return &pb.Partition{Replicas: []int32{1}, Isr: []int32{1}, LeaderPlusOne: 2} }
 	image, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{
@@ -22,7 +23,8 @@ func following(config ...*pb.ConfigEntry) *metadata.Image {
 	return image
 }
 
-// shown lets a node look at the packs. It returns the second up to which it says that it has everything.
+// shown lets a node look at the packs. It returns the second up to which it says that it has
+// everything.
 func (p *publisher) shown(r *reader, img *metadata.Image) (seconds int64, gap string) {
 	p.t.Helper()
 	p.look(r)

@@ -13,14 +13,16 @@ import (
 	"chronik/internal/remote/backup"
 )
 
-// leader runs on the controller's node: it copies the metadata and the offsets of groups, and promotes the cluster. Its state can be lost at any time.
+// leader runs on the controller's node: it copies the metadata and the offsets of groups, and
+// promotes the cluster. Its state can be lost at any time.
 type leader struct {
 	s       *Service
 	from    *backup.Follower // nil while this node does not control a cluster that follows another
 	refused string           // why the last promotion was refused
 	failed  []string         // items that could not be copied
 	listed  bool             // the final packs are chosen
-	// since when no log differs from the followed cluster's, while records are discarded; zero if a log differs
+	// since when no log differs from the followed cluster's, while records are discarded; zero if a
+	// log differs
 	same    time.Time
 	asked   time.Time // since when the cluster is to be promoted; zero if it is not
 	renewed time.Time // when the offsets of all groups were last committed
@@ -101,7 +103,8 @@ func (l *leader) publish(status *Status) {
 	l.s.mu.status = status
 }
 
-// renewEvery is the time after which the offsets of unchanged groups are committed again: a group may have had members here, or its offsets may be about to expire.
+// renewEvery is the time after which the offsets of unchanged groups are committed again: a group
+// may have had members here, or its offsets may be about to expire.
 const renewEvery = 10 * time.Minute
 
 // groups commits offsets of groups that have changed.
@@ -124,7 +127,8 @@ func (l *leader) groups(ctx context.Context, nodes []*NodeStatus) error {
 	return nil
 }
 
-// leaders returns the state of each partition as its current leader reports it. A former leader may still report its last look.
+// leaders returns the state of each partition as its current leader reports it. A former leader may
+// still report its last look.
 func leaders(nodes []*NodeStatus) map[kafka.TopicPartition]Partition {
 	led := map[kafka.TopicPartition]Partition{}
 	for _, n := range nodes {
@@ -179,7 +183,8 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 	return status
 }
 
-// mirrored returns the partitions whose records come from the followed cluster, with their leader epochs.
+// mirrored returns the partitions whose records come from the followed cluster, with their leader
+// epochs.
 func mirrored(img *metadata.Image) map[kafka.TopicPartition]kafka.LeaderEpoch {
 	all := map[kafka.TopicPartition]kafka.LeaderEpoch{}
 	for topic := range img.Topics() {

@@ -30,7 +30,8 @@ func TestLeaders(t *testing.T) {
 	}
 }
 
-// A backup of the lost cluster may arrive in a replicated bucket while another one is being restored. The restore continues with it.
+// A backup of the lost cluster may arrive in a replicated bucket while another one is being
+// restored. The restore continues with it.
 func TestLateBackup(t *testing.T) {
 	keys := []*pb.ConfigEntry{{Key: metadata.FollowsKey, Value: "lost"}, {Key: metadata.PromoteKey, Value: "lost"}, {Key: metadata.RestoresKey, Value: "true"}}
 	image, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{

@@ -11,10 +11,12 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// wrongMax is how often an object must be read with wrong content before it counts as damaged: the content may have been corrupted between the store and this node.
+// wrongMax is how often an object must be read with wrong content before it counts as damaged: the
+// content may have been corrupted between the store and this node.
 const wrongMax = 3
 
-// isDamaged is called with the name of an object, or of a part of one, that had the wrong content. It reports whether the object counts as damaged; otherwise, the caller reads it again.
+// isDamaged is called with the name of an object, or of a part of one, that had the wrong content.
+// It reports whether the object counts as damaged; otherwise, the caller reads it again.
 func (r *reader) isDamaged(name string) bool {
 	if r.wrong == nil {
 		r.wrong = map[string]int{}
@@ -23,7 +25,8 @@ func (r *reader) isDamaged(name string) bool {
 	return r.wrong[name] >= wrongMax
 }
 
-// open returns the index of a pack. If the index is damaged, the next look skips the pack: older packs and the tier must suffice.
+// open returns the index of a pack. If the index is damaged, the next look skips the pack: older
+// packs and the tier must suffice.
 func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
 	if p := r.packs[o.Key]; p != nil {
 		return p, nil
@@ -45,7 +48,9 @@ func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, e
 	return p, nil
 }
 
-// apply appends the records in the packs, and returns the number of bytes that are left. It reads only packs that a partition needs: from the newest pack back to the pack that continues the partition's log.
+// apply appends the records in the packs, and returns the number of bytes that are left. It reads
+// only packs that a partition needs: from the newest pack back to the pack that continues the
+// partition's log.
 func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
 	first := len(objects)
 	missing := map[kafka.TopicPartition]bool{}
@@ -85,7 +90,9 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 	return r.applyPacks(ctx, use, all)
 }
 
-// applyPacks appends the entries of open packs, and returns the number of bytes that are left. It keeps that number in the node's status up to date: after an outage applyPacks runs for a long time.
+// applyPacks appends the entries of open packs, and returns the number of bytes that are left. It
+// keeps that number in the node's status up to date: after an outage applyPacks runs for a long
+// time.
 func (r *reader) applyPacks(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (behind int64, err error) {
 	lacking := make([]int64, len(objects))
 	for i, o := range objects {
@@ -119,7 +126,8 @@ func (r *reader) lacking(o format.PackObject, all map[kafka.TopicPartition]*led)
 	return bytes
 }
 
-// lacks reports whether an entry has records for a partition; p is nil if this node does not lead it.
+// lacks reports whether an entry has records for a partition; p is nil if this node does not lead
+// it.
 func (r *reader) lacks(p *led, e *format.PackEntry) bool {
 	return p != nil && e.End > p.LogEnd() && r.usable(p)
 }
@@ -144,7 +152,8 @@ func (r *reader) noteStarts(ctx context.Context, objects []format.PackObject, al
 	return nil
 }
 
-// valid returns the part of an entry's batches that no later leader has written anew, and where it ends. After an unclean election, the rest is lost in the followed cluster.
+// valid returns the part of an entry's batches that no later leader has written anew, and where it
+// ends. After an unclean election, the rest is lost in the followed cluster.
 func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offset) {
 	end := e.End
 	for _, s := range r.starts[e.Partition] {
@@ -164,7 +173,8 @@ func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offse
 	}
 }
 
-// follows reports whether an entry has the next records of a partition. Records that the followed cluster has deleted in between are not a gap.
+// follows reports whether an entry has the next records of a partition. Records that the followed
+// cluster has deleted in between are not a gap.
 func follows(p *led, e *format.PackEntry) bool {
 	end := p.LogEnd()
 	return e.End > end && (e.Start <= end || e.Start <= p.claim.LogStart)

@@ -23,7 +23,8 @@ func (b *wrongContent) ReadAt(ctx context.Context, key string, p []byte, offset 
 	return n, err
 }
 
-// A pack that once arrives with other content is read again: without it, a promotion could lose records, and the nodes would decide differently about transactions.
+// A pack that once arrives with other content is read again: without it, a promotion could lose
+// records, and the nodes would decide differently about transactions.
 func TestWrongContent(t *testing.T) {
 	p := newPublisher(t)
 	p.pack(1, 1000, []state{{7, prepareCommit, 995}}, all(states, 1))

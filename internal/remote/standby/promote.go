@@ -15,10 +15,13 @@ import (
 // promotePoll is the longest pause between two looks while the cluster is being promoted.
 const promotePoll = 200 * time.Millisecond
 
-// promote replaces the followed cluster by this cluster. Each step is derived from the bucket and the metadata:
+// promote replaces the followed cluster by this cluster. Each step is derived from the bucket and
+// the metadata:
 //
-//  1. This cluster becomes the owner of the directory, which fences the other cluster. Its tiers get the objects that follow the tiers of the last backup (find.go).
-//  2. The leaders list the packs once more, append all records, and end open transactions (records.go, transactions.go).
+//  1. This cluster becomes the owner of the directory, which fences the other cluster. Its tiers
+//     get the objects that follow the tiers of the last backup (find.go).
+//  2. The leaders list the packs once more, append all records, and end open transactions
+//     (records.go, transactions.go).
 //  3. Records that the other cluster has deleted after its last backup are deleted here, too.
 //  4. The result and a complete backup are written.
 //  5. The cluster stops following: all partitions begin new leader epochs, and accept writes.
@@ -73,7 +76,9 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	return nil
 }
 
-// keepDeletions raises the starts of the tiers to the log starts that the packs name: the tiers are copied from a backup, which may be older. A leader deletes the records after a tier once the tier is empty; done is false until then.
+// keepDeletions raises the starts of the tiers to the log starts that the packs name: the tiers are
+// copied from a backup, which may be older. A leader deletes the records after a tier once the tier
+// is empty; done is false until then.
 func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) (done bool, err error) {
 	led := leaders(nodes)
 	done = true
@@ -97,7 +102,8 @@ func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes [
 	return done, nil
 }
 
-// damagedPacks says which packs could not be read. A node's newest pack may be the only object that says how many records there were.
+// damagedPacks says which packs could not be read. A node's newest pack may be the only object that
+// says how many records there were.
 func damagedPacks(nodes []*NodeStatus) (failed []string) {
 	for _, n := range nodes {
 		for _, key := range n.Damaged {

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// Published returns the ranges of a cluster's partitions according to the newest pack of each node, for the plan and the result of a restore by a cluster at the given level.
+// Published returns the ranges of a cluster's partitions according to the newest pack of each node,
+// for the plan and the result of a restore by a cluster at the given level.
 func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]backup.Packed, error) {
 	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
 	if err != nil {

@@ -20,14 +20,15 @@ const (
 	readBytes = 16 << 20
 	// appendWait is how long a node waits for its followers after a pack.
 	appendWait = 10 * time.Second
-	// restartAfter is the time after which a partition continues at the end of the tier if the pack with its next records is missing. A replicated bucket may
-	// have it later.
+	// restartAfter is the time after which a partition continues at the end of the tier if the pack
+	// with its next records is missing. A replicated bucket may have it later.
 	restartAfter = 10 * time.Second
 	// missingFor is the time for which a promotion waits for such packs.
 	missingFor = time.Minute
 )
 
-// reader appends records of the followed cluster to the partitions that this node leads. Its state can be lost at any time.
+// reader appends records of the followed cluster to the partitions that this node leads. Its state
+// can be lost at any time.
 type reader struct {
 	s        *Service
 	source   string                                       // the cluster whose packs are read
@@ -175,7 +176,9 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 	return r.chosen.objects(), nil
 }
 
-// owner reads the ownership of the directory, and notes whether the packs have the states of transactions. Below metadata.RestoreLevel these states do not count: older nodes of this cluster would decide otherwise.
+// owner reads the ownership of the directory, and notes whether the packs have the states of
+// transactions. Below metadata.RestoreLevel these states do not count: older nodes of this cluster
+// would decide otherwise.
 func (r *reader) owner(ctx context.Context, img *metadata.Image) (backup.Ownership, error) {
 	own, err := backup.ReadOwnership(ctx, r.s.o.Bucket, img.Follows())
 	if err != nil {
@@ -197,7 +200,8 @@ func (r *reader) led() map[kafka.TopicPartition]*led {
 	return all
 }
 
-// claims reads the newest pack of each node, and sets the claims of the partitions from them. It returns the packs of nodes that lead a partition.
+// claims reads the newest pack of each node, and sets the claims of the partitions from them. It
+// returns the packs of nodes that lead a partition.
 func (r *reader) claims(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (map[kafka.BrokerID]*format.Pack, error) {
 	newest := map[kafka.BrokerID]format.PackObject{}
 	for _, o := range objects {

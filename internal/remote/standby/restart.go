@@ -9,7 +9,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// restart lets partitions continue at the end of the tier if no pack has their next records. To do so, a partition begins a new leader epoch.
+// restart lets partitions continue at the end of the tier if no pack has their next records. To do
+// so, a partition begins a new leader epoch.
 func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
 	now := r.s.o.Clock.Now()
 	for id, p := range all {

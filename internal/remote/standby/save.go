@@ -18,11 +18,14 @@ const (
 	takenOver = "records that were taken over"
 	// savesAtOnce is the number of partitions that are flushed at a time.
 	savesAtOnce = 32
-	// saveLimit ends an attempt to save the records that were taken over. The next attempt continues the work.
+	// saveLimit ends an attempt to save the records that were taken over. The next attempt
+	// continues the work.
 	saveLimit = 10 * time.Minute
 )
 
-// saver lets a cluster that has replaced another cluster upload the records that it took from packs, and save its groups. Clients do not wait for the saver, which runs on the controller's node.
+// saver lets a cluster that has replaced another cluster upload the records that it took from
+// packs, and save its groups. Clients do not wait for the saver, which runs on the controller's
+// node.
 type saver struct {
 	s    *Service
 	done string // the directory in which nothing is left to save

@@ -29,7 +29,8 @@ type Options struct {
 	Partitions func() []*replica.Partition
 	// Call sends a request to the Handle of another node.
 	Call func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
-	// Commit stores offsets of a group on its coordinator if they are newer than the coordinator's offsets and the group has no members.
+	// Commit stores offsets of a group on its coordinator if they are newer than the coordinator's
+	// offsets and the group has no members.
 	Commit func(ctx context.Context, g backup.Group) error
 	// Keeps reports whether a user keeps the credentials that were set in this cluster.
 	Keeps func(user string) bool
@@ -58,7 +59,8 @@ type Service struct {
 }
 
 const (
-	// defaultPoll is the longest time between two looks at the bucket. Looks are as frequent as the packs of the followed cluster, but at least pollMin apart.
+	// defaultPoll is the longest time between two looks at the bucket. Looks are as frequent as the
+	// packs of the followed cluster, but at least pollMin apart.
 	defaultPoll = 5 * time.Second
 	pollMin     = time.Second
 	// retryPause is the pause after a failure.
@@ -88,7 +90,8 @@ func (s *Service) Run(ctx context.Context) {
 // errAgain ends a look after which there is more to do at once.
 var errAgain = errors.New("more to do")
 
-// repeat calls look at the interval of the packs, and at once if the configuration of the cluster changes.
+// repeat calls look at the interval of the packs, and at once if the configuration of the cluster
+// changes.
 func (s *Service) repeat(ctx context.Context, what string, look func(context.Context, *metadata.Image) error) {
 	changed := make(chan struct{}, 1)
 	var watch sync.WaitGroup
@@ -127,7 +130,9 @@ func (s *Service) repeat(ctx context.Context, what string, look func(context.Con
 	}
 }
 
-// publishInterval returns the followed cluster's publish interval; 0 unless its metadata have it. The times of packs overstate it, because each pack replaces its predecessor if the predecessor has no records.
+// publishInterval returns the followed cluster's publish interval; 0 unless its metadata have it.
+// The times of packs overstate it, because each pack replaces its predecessor if the predecessor
+// has no records.
 func publishInterval(img *metadata.Image) time.Duration {
 	all := img.Config(metadata.Resource{Type: metadata.BrokerResource})
 	millis, err := strconv.ParseInt(all["region.publish.interval.ms"], 10, 32)

@@ -17,7 +17,8 @@ import (
 // NodeStatus is what one node knows of the followed cluster.
 type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
-	// Applied has, for each node of the followed cluster that leads partitions, the time of its newest pack whose records this node has, in milliseconds since 1970.
+	// Applied has, for each node of the followed cluster that leads partitions, the time of its
+	// newest pack whose records this node has, in milliseconds since 1970.
 	Applied map[kafka.BrokerID]int64 `json:"applied"`
 	// Behind are the bytes in packs that this node still has to append.
 	Behind     int64       `json:"behind"`
@@ -46,7 +47,8 @@ type Partition struct {
 	Waits    string `json:"waits,omitempty"` // why the partition does not continue
 	// Differs: this log has records that the followed cluster has lost.
 	Differs bool `json:"differs,omitempty"`
-	// Start is the offset below which the followed cluster has deleted the records, limited to the records that this node has. LocalStart is the first offset in the local files.
+	// Start is the offset below which the followed cluster has deleted the records, limited to the
+	// records that this node has. LocalStart is the first offset in the local files.
 	Start      kafka.Offset `json:"start,omitempty"`
 	LocalStart kafka.Offset `json:"localStart,omitempty"`
 }
@@ -58,7 +60,8 @@ type Status struct {
 	// when that cluster's metadata were last saved, in milliseconds since 1970
 	Saved   int64 `json:"saved"`
 	Updated int64 `json:"updated"` // the time of this status
-	// Applied is the time up to which all published records are here; 0 if the other cluster publishes none.
+	// Applied is the time up to which all published records are here; 0 if the other cluster
+	// publishes none.
 	Applied   int64    `json:"applied"`
 	Behind    int64    `json:"behind"` // bytes that are published and not here
 	Promotes  string   `json:"promotes,omitempty"`
@@ -72,14 +75,16 @@ type Behind struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
 	End       kafka.Offset `json:"end"`
-	// Known is the highest end that the followed cluster has reported, Reported the time of that report, in milliseconds since 1970.
+	// Known is the highest end that the followed cluster has reported, Reported the time of that
+	// report, in milliseconds since 1970.
 	Known    kafka.Offset `json:"known"`
 	Reported int64        `json:"reported"`
 	Waits    string       `json:"waits,omitempty"`
 	Differs  bool         `json:"differs,omitempty"` // see Partition
 }
 
-// Missing returns the number of offsets that the followed cluster is known to have and this cluster lacks.
+// Missing returns the number of offsets that the followed cluster is known to have and this cluster
+// lacks.
 func (b *Behind) Missing() int64 { return int64(max(0, b.Known-b.End)) }
 
 // Requests to Handle.
@@ -178,7 +183,8 @@ func (s *Service) nodes(ctx context.Context, img *metadata.Image) (all []*NodeSt
 	return all, problems
 }
 
-// appliedBy returns the time up to which all nodes have everything that was published, and whether anything is published.
+// appliedBy returns the time up to which all nodes have everything that was published, and whether
+// anything is published.
 func appliedBy(all []*NodeStatus) (millis int64, published bool) {
 	oldest := map[kafka.BrokerID]int64{}
 	for _, n := range all {
@@ -194,7 +200,8 @@ func appliedBy(all []*NodeStatus) (millis int64, published bool) {
 	return slices.Min(slices.Collect(maps.Values(oldest))), true
 }
 
-// AppliedUntil returns the time up to which this node has everything that was published, in milliseconds since 1970, and whether anything is published.
+// AppliedUntil returns the time up to which this node has everything that was published, in
+// milliseconds since 1970, and whether anything is published.
 func (n *NodeStatus) AppliedUntil() (millis int64, published bool) {
 	return appliedBy([]*NodeStatus{n})
 }

@@ -13,8 +13,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// A promotion aborts transactions that are not published completely, because a node of the followed cluster could not publish. But the tier may have
-// the marker that commits one of them, and the tier does not change any more. Such a transaction is committed in all partitions.
+// A promotion aborts transactions that are not published completely, because a node of the followed
+// cluster could not publish. But the tier may have the marker that commits one of them, and the
+// tier does not change any more. Such a transaction is committed in all partitions.
 
 // learnTiered finds these transactions, once, when all nodes use the same packs.
 func (r *reader) learnTiered(ctx context.Context) error {

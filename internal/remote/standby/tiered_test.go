@@ -29,7 +29,8 @@ type imageStore struct {
 func (s imageStore) Image() *metadata.Image        { return s.image }
 func (s imageStore) Barrier(context.Context) error { return nil }
 
-// A transaction is not published completely, but the tier of one partition has its marker. The promotion commits it, because it cannot change the tier.
+// A transaction is not published completely, but the tier of one partition has its marker. The
+// promotion commits it, because it cannot change the tier.
 func TestCommittedInTier(t *testing.T) {
 	for _, known := range []bool{true, false} { // the state of the transaction
 		for end, committed := range map[int64]bool{5: false, 6: true} {

@@ -16,12 +16,14 @@ import (
 // commitWait is how long a promotion waits for the in-sync replicas of a partition.
 const commitWait = 30 * time.Second
 
-// complete prepares the partitions that this node leads for a promotion, once all packs are appended: it ends open transactions, and waits until the in-sync replicas have everything.
+// complete prepares the partitions that this node leads for a promotion, once all packs are
+// appended: it ends open transactions, and waits until the in-sync replicas have everything.
 func (r *reader) complete(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
 	var markers map[kafka.Producer]bool
 	for id, p := range all {
 		if p.ahead {
-			// the log continues at the end of the tier: the markers there may have ended its transactions
+			// the log continues at the end of the tier: the markers there may have ended its
+			// transactions
 			continue
 		}
 		if since, waits := r.late[id]; p.behind() && r.usable(p) && !(waits && r.s.o.Clock.Now().Sub(since) > missingFor) {
@@ -45,7 +47,9 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 						return err
 					}
 				}
-				// The marker of a transaction has the next epoch of the producer (KIP-890). The markers of an older client have the same epoch in all its transactions, and prove nothing.
+				// The marker of a transaction has the next epoch of the producer (KIP-890). The
+				// markers of an older client have the same epoch in all its transactions, and prove
+				// nothing.
 				commit = markers[kafka.Producer{ID: t.ID, Epoch: t.Epoch + 1}]
 			}
 			if err := p.endTransaction(t.Producer, commit, r.s.o.Clock.Now()); err != nil {
@@ -65,7 +69,9 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 	return nil
 }
 
-// markers returns the transactions that were committed in a partition, by the producer of their markers. If a transaction was committed in one partition, its other partitions get a commit marker, too.
+// markers returns the transactions that were committed in a partition, by the producer of their
+// markers. If a transaction was committed in one partition, its other partitions get a commit
+// marker, too.
 func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[kafka.Producer]bool, error) {
 	decided := map[kafka.Producer]bool{}
 	for _, o := range objects {
@@ -90,7 +96,8 @@ func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[
 	return decided, nil
 }
 
-// endTransaction appends a marker in the leader epoch of this node, which is above the epochs of the records.
+// endTransaction appends a marker in the leader epoch of this node, which is above the epochs of
+// the records.
 func (p *led) endTransaction(producer kafka.Producer, commit bool, now time.Time) error {
 	end := record.EndTransaction{Type: record.ControlAbort}
 	if commit {
@@ -119,8 +126,9 @@ func (r *reader) holds(p *led) bool {
 	return ok
 }
 
-// settle returns the batches before the first marker of a transaction that is not published completely, and where they end. Once the followed cluster publishes no more, such
-// transactions are aborted instead.
+// settle returns the batches before the first marker of a transaction that is not published
+// completely, and where they end. Once the followed cluster publishes no more, such transactions
+// are aborted instead.
 func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka.Offset, error) {
 	for rest := batches; len(rest) > 0; {
 		b, next, err := record.Next(rest)
@@ -155,7 +163,8 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 	return batches, end, nil
 }
 
-// abortedTopics returns the topics with committed transactions that are not published completely. Every node finds the transactions whose states are in packs, also after a change of the leaders.
+// abortedTopics returns the topics with committed transactions that are not published completely.
+// Every node finds the transactions whose states are in packs, also after a change of the leaders.
 func (r *reader) abortedTopics() []string {
 	topics := slices.Collect(maps.Keys(r.aborted))
 	for _, list := range r.decided.all {

@@ -18,7 +18,10 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// cache keeps parts of objects: the newest in memory, the others in files. It forgets the least recently used ones. A part that a consumer has read to the end while it was in memory is not written to a file, so that a fast consumer does not cost the disk anything. The cache is empty at each start, because nothing is synced.
+// cache keeps parts of objects: the newest in memory, the others in files. It forgets the least
+// recently used ones. A part that a consumer has read to the end while it was in memory is not
+// written to a file, so that a fast consumer does not cost the disk anything. The cache is empty at
+// each start, because nothing is synced.
 type cache struct {
 	fs     vfs.FS
 	dir    string
@@ -81,9 +84,11 @@ const (
 	memoryBytes = 64 << 20
 	// sentMax is the number of files in responses beyond which records are copied.
 	sentMax = 64
-	// heldMax is the number of responses from memory beyond which parts move to files, because a response keeps the whole part until the client has taken it.
+	// heldMax is the number of responses from memory beyond which parts move to files, because a
+	// response keeps the whole part until the client has taken it.
 	heldMax = 16
-	// wantedFor is how long a part that nobody has used counts as downloaded ahead. Its consumer may have gone away.
+	// wantedFor is how long a part that nobody has used counts as downloaded ahead. Its consumer
+	// may have gone away.
 	wantedFor = 30 * time.Second
 )
 
@@ -139,7 +144,8 @@ func (c *cache) forget(p *cachedPart) {
 	}
 }
 
-// spill adds a part to the parts in memory, and makes room for it: it drops the oldest parts that a consumer has read to the end, then moves others to files.
+// spill adds a part to the parts in memory, and makes room for it: it drops the oldest parts that a
+// consumer has read to the end, then moves others to files.
 func (c *cache) spill(p *cachedPart) {
 	c.memory.Lock()
 	c.memory.parts = append(c.memory.parts, p)
@@ -169,7 +175,8 @@ func (c *cache) drop(p *cachedPart) {
 	c.forget(p)
 }
 
-// toFile moves a part from memory to a file. It returns false if another call does so, or if that failed: then the part has to be downloaded again.
+// toFile moves a part from memory to a file. It returns false if another call does so, or if that
+// failed: then the part has to be downloaded again.
 func (c *cache) toFile(p *cachedPart) bool {
 	if !p.filing.CompareAndSwap(false, true) {
 		return false
@@ -235,7 +242,8 @@ func (c *cache) expect(p *cachedPart) {
 	c.missLocked()
 }
 
-// missLocked stops counting parts whose consumers have gone away. Otherwise these parts would stop read-ahead for all other consumers.
+// missLocked stops counting parts whose consumers have gone away. Otherwise these parts would stop
+// read-ahead for all other consumers.
 func (c *cache) missLocked() {
 	n, now := 0, c.clock.Now()
 	for ; n < len(c.memory.late) && (c.memory.late[n].missed.Load() || now.Sub(c.memory.late[n].since) > wantedFor); n++ {
@@ -258,7 +266,8 @@ func (c *cache) use(p *cachedPart) bool {
 	return first
 }
 
-// crowded reports whether so much was downloaded ahead that more would not stay in memory until readers use it.
+// crowded reports whether so much was downloaded ahead that more would not stay in memory until
+// readers use it.
 func (c *cache) crowded() bool {
 	full := func() bool {
 		return c.unread.Load()+c.coming.Load()*3/2 > min(memoryBytes, c.least)*3/4 // parts do not fill their buffers

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// block is the memory that holds a part. It can be reused when neither the cache nor a response uses it.
+// block is the memory that holds a part. It can be reused when neither the cache nor a response
+// uses it.
 type block struct {
 	batches []byte
 	buffer  []byte // the pool's buffer that contains batches; nil if batches is on the heap
@@ -41,7 +42,8 @@ func (b *block) size() int64 { return int64(max(cap(b.batches), len(b.buffer))) 
 const (
 	// bufferBytes is the size of a buffer. An interval can be larger than a part.
 	bufferBytes = partBytes + partBytes/4
-	// buffersMax bounds the buffers: those of the cache, of responses and of downloads. Further downloads wait.
+	// buffersMax bounds the buffers: those of the cache, of responses and of downloads. Further
+	// downloads wait.
 	buffersMax = 80
 	// freeMax is the number of free buffers beyond which their memory is released.
 	freeMax = 16
@@ -49,7 +51,8 @@ const (
 	smallBytes = bufferBytes / 8
 )
 
-// pool has the buffers. They are outside the heap, because the garbage collector lets the heap grow to a multiple of what is in use.
+// pool has the buffers. They are outside the heap, because the garbage collector lets the heap grow
+// to a multiple of what is in use.
 type pool struct {
 	used chan struct{} // has a token for each buffer in use
 	mu   sync.Mutex

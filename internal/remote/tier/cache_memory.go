@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// lru maps keys to values and forgets the least recently used ones beyond a number of bytes. It can be used concurrently.
+// lru maps keys to values and forgets the least recently used ones beyond a number of bytes. It can
+// be used concurrently.
 type lru[K comparable, V any] struct {
 	mu      sync.Mutex
 	limit   int64 // bytes
@@ -31,7 +32,8 @@ func (c *lru[K, V]) get(k K) (value V, ok bool) {
 	return e.Value.(*lruEntry[K, V]).value, true
 }
 
-// put adds or replaces a value and returns the forgotten values. It keeps the new value even if this alone exceeds the limit.
+// put adds or replaces a value and returns the forgotten values. It keeps the new value even if
+// this alone exceeds the limit.
 func (c *lru[K, V]) put(k K, v V, size int64) (forgotten []V) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

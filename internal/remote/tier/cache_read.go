@@ -188,7 +188,8 @@ func (p *cachedPart) find(f io.ReaderAt, q cut) (found, error) {
 	return end, nil
 }
 
-// locate returns the position of the batch with an offset, or of the next batch if no batch contains the offset.
+// locate returns the position of the batch with an offset, or of the next batch if no batch
+// contains the offset.
 func (p *cachedPart) locate(h *headers, offset kafka.Offset) (int64, error) {
 	i := sort.Search(len(p.places), func(i int) bool { return p.places[i].offset > offset })
 	for at := p.places[max(i-1, 0)].position; at < p.size; {

@@ -40,7 +40,8 @@ func (h *history) readStarts() {
 	}
 }
 
-// TestDamagedCache checks that records are downloaded again if their files in the cache were deleted, cut or changed.
+// TestDamagedCache checks that records are downloaded again if their files in the cache were
+// deleted, cut or changed.
 func TestDamagedCache(t *testing.T) {
 	change := func(position int64) func(*testing.T, vfs.FS, string) {
 		return func(t *testing.T, fs vfs.FS, name string) {
@@ -90,7 +91,8 @@ func TestCacheNotWritable(t *testing.T) {
 	h.readAll(0, func() int { return 5000 })
 }
 
-// TestSlowClients checks that clients which do not take their responses keep little memory: beyond heldMax responses, the others are from files.
+// TestSlowClients checks that clients which do not take their responses keep little memory: beyond
+// heldMax responses, the others are from files.
 func TestSlowClients(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	h.add(20, 20_000, 0, nil)
@@ -122,7 +124,8 @@ func TestSlowClients(t *testing.T) {
 	}
 }
 
-// TestReadPartsGoFirst checks that memory for new parts is that of parts which a consumer has read, and that those are not written to files.
+// TestReadPartsGoFirst checks that memory for new parts is that of parts which a consumer has read,
+// and that those are not written to files.
 func TestReadPartsGoFirst(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	c := h.reader.cache
@@ -157,7 +160,8 @@ type laterClock struct {
 
 func (c *laterClock) Now() time.Time { return c.System.Now().Add(c.by) }
 
-// TestConsumersGoAway checks that what was downloaded for consumers which have gone away does not end the reading ahead for others, and leaves the memory first.
+// TestConsumersGoAway checks that what was downloaded for consumers which have gone away does not
+// end the reading ahead for others, and leaves the memory first.
 func TestConsumersGoAway(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	h.add(180, 50_000, 0, nil)
@@ -207,7 +211,8 @@ func TestBuffersAreBounded(t *testing.T) {
 	}
 }
 
-// TestGaps reads a log that was compacted before it was tiered. One object has no records at all, and none are at the end.
+// TestGaps reads a log that was compacted before it was tiered. One object has no records at all,
+// and none are at the end.
 func TestGaps(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	gap := func() {

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Description says which part of a partition is in the bucket, which is on this node, and why the rest is not in the bucket.
+// Description says which part of a partition is in the bucket, which is on this node, and why the
+// rest is not in the bucket.
 type Description struct {
 	Partition   int32        `json:"partition"`
 	Start       kafka.Offset `json:"start_offset"`       // of the whole log
@@ -18,14 +19,15 @@ type Description struct {
 	LocalBytes  int64        `json:"local_bytes"`
 	BucketBytes int64        `json:"bucket_bytes"`
 	Objects     int32        `json:"bucket_objects"`
-	// WaitingBytes are the bytes on this node that are not in the bucket. Waits is the reason, and is set only on the leader.
+	// WaitingBytes are the bytes on this node that are not in the bucket. Waits is the reason, and
+	// is set only on the leader.
 	WaitingBytes int64  `json:"waiting_bytes"`
 	Waits        string `json:"waits,omitempty"`
 	Failing      bool   `json:"failing"` // the last upload failed
 }
 
-// Describe describes a partition. ok is false if it has no remote storage and nothing in the bucket. m is nil on a node without a bucket.
-// Describe may open files.
+// Describe describes a partition. ok is false if it has no remote storage and nothing in the
+// bucket. m is nil on a node without a bucket. Describe may open files.
 func (m *Manager) Describe(p *replica.Partition) (d Description, ok bool) {
 	t := p.Tier()
 	if t == nil && !p.Config().RemoteStorage {

@@ -1,12 +1,15 @@
 // Package tier moves the older part of partitions' logs to a bucket and reads it from there.
 //
-// Reading: [Reader] serves the records that are no longer in the files of this node. Start reading at read.go, then read_parts.go and cache.go.
+// Reading: [Reader] serves the records that are no longer in the files of this node. Start reading
+// at read.go, then read_parts.go and cache.go.
 //
-// Writing: [Manager] uploads the closed segments of led partitions and deletes expired objects. Invariants:
+// Writing: [Manager] uploads the closed segments of led partitions and deletes expired objects.
+// Invariants:
 //
-//   - A partition's objects form one chain of offsets: an upload begins where the tier ends. One metadata record commits an upload, if neither the leader epoch nor the manifest has changed.
-//   - An object is deleted only if no committed manifest can name it, now or later, and no fork uses it. If the outcome of a commit is unknown,
-//     everything stays until a listing can tell.
+//   - A partition's objects form one chain of offsets: an upload begins where the tier ends. One
+//     metadata record commits an upload, if neither the leader epoch nor the manifest has changed.
+//   - An object is deleted only if no committed manifest can name it, now or later, and no fork
+//     uses it. If the outcome of a commit is unknown, everything stays until a listing can tell.
 //   - The tier's start moves before objects are deleted.
 //
 // Start reading at manager.go, then turn.go, upload.go, expire.go and sweep.go.

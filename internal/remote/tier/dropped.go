@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// dropRetry is the time between two looks for objects of a deleted topic. After a failure, the next look follows soon.
+	// dropRetry is the time between two looks for objects of a deleted topic. After a failure, the
+	// next look follows soon.
 	dropRetry = 10 * time.Minute
 	// dropSettle is the time after which no upload of a deleted topic can be in progress any more.
 	dropSettle = time.Hour
@@ -26,8 +27,9 @@ type dropping struct {
 	forks int // that had records in the topic's objects at the last look
 }
 
-// dropTopics removes the objects of deleted topics while this node is the controller. The metadata list these topics until nothing is left. Once a
-// day it also removes the parts of interrupted uploads, which are not listed but cost space.
+// dropTopics removes the objects of deleted topics while this node is the controller. The metadata
+// list these topics until nothing is left. Once a day it also removes the parts of interrupted
+// uploads, which are not listed but cost space.
 func (m *Manager) dropTopics() {
 	t := m.o.Clock.NewTicker(m.o.Config.Load().RemoteTaskInterval)
 	defer t.Stop()
@@ -83,7 +85,8 @@ func (m *Manager) dropNext(img *metadata.Image, d metadata.DroppedTier, s *dropp
 	}
 }
 
-// drop deletes the objects of a topic that no fork uses, and removes the topic from the metadata's list if no object is left.
+// drop deletes the objects of a topic that no fork uses, and removes the topic from the metadata's
+// list if no object is left.
 func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.DroppedTier) error {
 	if err := m.fenced(); err != nil {
 		return err

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// expire applies the retention of the whole log to the objects: first the tier's start moves, then the objects are deleted. Only committed objects count, and the local records that follow them.
+// expire applies the retention of the whole log to the objects: first the tier's start moves, then
+// the objects are deleted. Only committed objects count, and the local records that follow them.
 func (r *turn) expire(ctx context.Context) error {
 	tier, c := r.tier(), r.config
 	if tier.Empty() {
@@ -80,7 +81,8 @@ func (l *retention) expires(o *format.Object, lastTime int64) bool {
 	return l.millis >= 0 && l.now.UnixMilli()-lastTime > l.millis || l.bytes >= 0 && l.excess >= o.Bytes
 }
 
-// lastTime returns the largest timestamp of an object's records. If some have none, the time of the upload counts, too.
+// lastTime returns the largest timestamp of an object's records. If some have none, the time of the
+// upload counts, too.
 func (r *turn) lastTime(ctx context.Context, o *format.Object) (int64, error) {
 	if o.MaxTimestamp >= 0 && !o.Untimed || r.config.RetentionMillis < 0 {
 		return o.MaxTimestamp, nil
@@ -104,8 +106,9 @@ func (r *turn) move(ctx context.Context, from, to metadata.Tier, reason string) 
 	return err
 }
 
-// withdraw removes all records from the bucket, because remote.storage.enable ended. The tier then is empty and ends at the first offset that all
-// replicas have, where the log starts from now on. So everything can be uploaded if the topic gets remote storage again.
+// withdraw removes all records from the bucket, because remote.storage.enable ended. The tier then
+// is empty and ends at the first offset that all replicas have, where the log starts from now on.
+// So everything can be uploaded if the topic gets remote storage again.
 func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 	if !r.config.RemoteDeleteOnDisable {
 		return nil
@@ -145,7 +148,8 @@ func (r *turn) withdraw(ctx context.Context, tier metadata.Tier) error {
 // deleteMax is the number of objects that one request deletes.
 const deleteMax = 1000
 
-// remove schedules the deletion of objects that the tier no longer contains. Objects of other topics, and objects that forks use, stay.
+// remove schedules the deletion of objects that the tier no longer contains. Objects of other
+// topics, and objects that forks use, stay.
 func (r *turn) remove(objects []format.Object) {
 	img := r.m.o.Metadata.Image()
 	prefix, shares := format.PartitionPrefix(img.BucketDirectory(), r.id), img.SharesOf(r.id)

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// TestFenced: once another cluster has the directory in the bucket, nothing is written or deleted there. Without the fence, the same work is done.
+// TestFenced: once another cluster has the directory in the bucket, nothing is written or deleted
+// there. Without the fence, the same work is done.
 func TestFenced(t *testing.T) {
 	for name, work := range map[string]func(*world){
 		"uploads": func(w *world) { w.produce(60, 0) },
@@ -51,7 +52,8 @@ func TestFenced(t *testing.T) {
 	}
 }
 
-// TestFencedDuringUpload: an object that was begun before the fence is not committed, and the partition says why.
+// TestFencedDuringUpload: an object that was begun before the fence is not committed, and the
+// partition says why.
 func TestFencedDuringUpload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)

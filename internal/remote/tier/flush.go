@@ -8,7 +8,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Flush closes the active segment and returns once all records before the new segment are in the bucket. The caller limits the time by ctx. The error is NOT_LEADER_OR_FOLLOWER if another node leads the partition.
+// Flush closes the active segment and returns once all records before the new segment are in the
+// bucket. The caller limits the time by ctx. The error is NOT_LEADER_OR_FOLLOWER if another node
+// leads the partition.
 func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Offset, error) {
 	p, epoch := m.led(id)
 	switch {
@@ -41,7 +43,8 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 	return end, nil
 }
 
-// Upload closes the active segment of a partition that this node leads, so that its records are uploaded soon.
+// Upload closes the active segment of a partition that this node leads, so that its records are
+// uploaded soon.
 func (m *Manager) Upload(id kafka.TopicPartition) error {
 	p, _ := m.led(id)
 	if p == nil {
@@ -54,7 +57,8 @@ func (m *Manager) Upload(id kafka.TopicPartition) error {
 	return nil
 }
 
-// Pace waits until another part of the node may write n bytes to the bucket. Such writes share the rate limit of uploads.
+// Pace waits until another part of the node may write n bytes to the bucket. Such writes share the
+// rate limit of uploads.
 func (m *Manager) Pace(ctx context.Context, n int64) error {
 	return m.pace.wait(ctx, m, n, m.rate(true))
 }

@@ -16,22 +16,25 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// Fork describes a topic that begins with the records of another topic and shares that topic's objects.
+// Fork describes a topic that begins with the records of another topic and shares that topic's
+// objects.
 type Fork struct {
 	Source *metadata.Topic
 	Name   string
 	ID     kafka.TopicID
-	// Before is a time in milliseconds since 1970: the fork ends before the first batch with a record of that time or later. Transactions that are
-	// open there count as aborted.
+	// Before is a time in milliseconds since 1970: the fork ends before the first batch with a
+	// record of that time or later. Transactions that are open there count as aborted.
 	Before int64
-	// Upload uploads the records that a partition has now. It is called for partitions whose part in the bucket does not reach the time.
+	// Upload uploads the records that a partition has now. It is called for partitions whose part
+	// in the bucket does not reach the time.
 	Upload func(context.Context, kafka.TopicPartition) error
 }
 
 // forksMax is the number of partitions that a fork prepares at the same time.
 const forksMax = 16
 
-// Fork writes the manifests of a fork, and returns the tiers that its partitions start with. If the topic is not created, Unfork deletes the manifests.
+// Fork writes the manifests of a fork, and returns the tiers that its partitions start with. If the
+// topic is not created, Unfork deletes the manifests.
 func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -114,7 +117,8 @@ func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
 	return p.write(ctx, tier, undecided)
 }
 
-// find loads the source's tier and returns the end of its records before the time. found is false if later records may follow the tier.
+// find loads the source's tier and returns the end of its records before the time. found is false
+// if later records may follow the tier.
 func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found bool, err error) {
 	meta := p.m.o.Metadata.Image().Partition(p.from)
 	switch {
@@ -150,7 +154,8 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 	return p.tier.End, false, nil
 }
 
-// objects yields the source's objects, except those in older manifests without a record whose timestamp is at least millis.
+// objects yields the source's objects, except those in older manifests without a record whose
+// timestamp is at least millis.
 func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[format.Object, error] {
 	return func(yield func(format.Object, error) bool) {
 		m := *p.manifest
@@ -163,7 +168,9 @@ func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[f
 	}
 }
 
-// batches yields the batches of an object from the first interval with a timestamp of at least millis. A batch is valid until the next. Each request reads more than the one before, because most callers need only the first batches.
+// batches yields the batches of an object from the first interval with a timestamp of at least
+// millis. A batch is valid until the next. Each request reads more than the one before, because
+// most callers need only the first batches.
 func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis int64) iter.Seq2[record.Batch, error] {
 	return func(yield func(record.Batch, error) bool) {
 		r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
@@ -203,7 +210,8 @@ func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis 
 	}
 }
 
-// latest returns the largest timestamp of an object's batches before its end; NoTimestamp if there is none.
+// latest returns the largest timestamp of an object's batches before its end; NoTimestamp if there
+// is none.
 func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, error) {
 	r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
 	s, err := format.Open(r, o.Size)
@@ -236,7 +244,8 @@ func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, 
 // intervalsMax is the largest number of intervals that are read with one request.
 const intervalsMax = bucket.PartSize / format.IndexStep
 
-// write writes the fork's manifests. It shares only objects with the source, not manifests, which are deleted when newer manifests replace them.
+// write writes the fork's manifests. It shares only objects with the source, not manifests, which
+// are deleted when newer manifests replace them.
 func (p *forkedPartition) write(ctx context.Context, tier metadata.Tier, undecided []format.Undecided) (metadata.Tier, error) {
 	directory := p.m.o.Metadata.Image().BucketDirectory()
 	next := &format.Manifest{Cluster: directory, Topic: p.f.Name, TopicID: p.to.Topic.Hex(),

@@ -20,8 +20,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestFork forks a topic at random times. A fork has exactly the records before its time, and keeps them when the source's records expire and the
-// source is deleted. Transactions that were open count as aborted. After the last fork, nothing is left in the bucket.
+// TestFork forks a topic at random times. A fork has exactly the records before its time, and keeps
+// them when the source's records expire and the source is deleted. Transactions that were open
+// count as aborted. After the last fork, nothing is left in the bucket.
 func TestFork(t *testing.T) {
 	for seed := range testkit.Seeds(t, 20, 5) {
 		synctest.Test(t, func(t *testing.T) {

@@ -17,8 +17,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestHistories uploads a partition's log through failovers, restarts and failures of the bucket and the controller. After each step the objects
-// of the tier must exist and form one chain, and every committed record must be in the tier or in the leader's log. In the end, the bucket has
+// TestHistories uploads a partition's log through failovers, restarts and failures of the bucket
+// and the controller. After each step the objects of the tier must exist and form one chain, and
+// every committed record must be in the tier or in the leader's log. In the end, the bucket has
 // exactly what the tier names.
 func TestHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 16, 4) {
@@ -123,7 +124,8 @@ func (w *world) content(key string) []byte {
 	return b
 }
 
-// check compares the tier with the bucket and the leader's log. The bucket must also have what the newest backup of the metadata names.
+// check compares the tier with the bucket and the leader's log. The bucket must also have what the
+// newest backup of the metadata names.
 func (w *world) check() {
 	if img := w.backup.Load(); img != nil && !img.Partition(w.id).Tier.Empty() {
 		saved := *img.Partition(w.id).Tier

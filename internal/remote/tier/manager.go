@@ -35,7 +35,8 @@ type Partition interface {
 	Topic() string
 	Config() *config.Topic
 	Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bool)
-	// LastStable returns the last stable offset, or an error if this node does not lead in the epoch.
+	// LastStable returns the last stable offset, or an error if this node does not lead in the
+	// epoch.
 	LastStable(epoch kafka.LeaderEpoch) (kafka.Offset, error)
 	LocalStart() kafka.Offset
 	// HighestStart returns the highest local start of all replicas, as far as this node knows.
@@ -56,11 +57,16 @@ type ManagerOptions struct {
 	Broker     kafka.BrokerID
 	Config     *config.Live
 	Written    func() int64 // bytes that producers and leaders have written to this node so far; nil if it does not matter
-	// Fenced returns an error unless the node has proof that its cluster owns the directory in the bucket; after an error, nothing may be written or deleted there. Barred returns the same error only if waiting does not help. A nil function never fails.
+	// Fenced returns an error unless the node has proof that its cluster owns the directory in the
+	// bucket; after an error, nothing may be written or deleted there. Barred returns the same
+	// error only if waiting does not help. A nil function never fails.
 	Fenced, Barred func() error
-	// Confirm asks the bucket who owns the directory. It returns nil if the cluster was still the owner after all earlier writes had arrived. The field may be nil.
+	// Confirm asks the bucket who owns the directory. It returns nil if the cluster was still the
+	// owner after all earlier writes had arrived. The field may be nil.
 	Confirm func(context.Context) error
-	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted that these metadata may name, because the cluster could be restored from them. Saved is nil if there are no backups.
+	// Saved returns the offset of the metadata in the cluster's newest backup. Nothing is deleted
+	// that these metadata may name, because the cluster could be restored from them. Saved is nil
+	// if there are no backups.
 	Saved  func() metadata.Offset
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -69,23 +75,29 @@ type ManagerOptions struct {
 const (
 	// checkInterval is the time between two looks for closed segments.
 	checkInterval = time.Second
-	// turnRetryMin is the first pause after a failure. It doubles up to remote.log.manager.task.interval.ms.
+	// turnRetryMin is the first pause after a failure. It doubles up to
+	// remote.log.manager.task.interval.ms.
 	turnRetryMin = time.Second
-	// uploadAgeMax is the age at which an uploaded object is not committed any more, so that a listing can recognize abandoned objects.
+	// uploadAgeMax is the age at which an uploaded object is not committed any more, so that a
+	// listing can recognize abandoned objects.
 	uploadAgeMax = 12 * time.Hour
 	// abandonedAge is the age at which an object that no manifest lists is deleted.
 	abandonedAge = 24 * time.Hour
 	// sweepInterval is the time between two listings of a partition's objects.
 	sweepInterval = 24 * time.Hour
-	// sweepSpread is the time over which the first listings are distributed after a node has become the leader of many partitions.
+	// sweepSpread is the time over which the first listings are distributed after a node has become
+	// the leader of many partitions.
 	sweepSpread = time.Hour
-	// supersededAge is the time for which a manifest stays after another one has replaced it, because other nodes may be about to read it.
+	// supersededAge is the time for which a manifest stays after another one has replaced it,
+	// because other nodes may be about to read it.
 	supersededAge = 5 * time.Minute
 )
 
-// Manager uploads closed segments of the partitions that this node leads, and removes expired objects from the bucket. On the controller's node it also removes the objects of deleted topics.
+// Manager uploads closed segments of the partitions that this node leads, and removes expired
+// objects from the bucket. On the controller's node it also removes the objects of deleted topics.
 //
-// One goroutine looks for work. A limited number of workers do the work. Each handles one partition at a time, and at most one segment before the next partition has its turn.
+// One goroutine looks for work. A limited number of workers do the work. Each handles one partition
+// at a time, and at most one segment before the next partition has its turn.
 type Manager struct {
 	o         ManagerOptions
 	log       *slog.Logger
@@ -141,7 +153,8 @@ type progress struct {
 	written *written     // an object that is not committed
 	stamp   int64        // the time in the last manifest, so that no two are equal
 	retired []superseded // ascending by time
-	// lostSince is when the bucket was first seen to lack a manifest; zero if no manifest is missing.
+	// lostSince is when the bucket was first seen to lack a manifest; zero if no manifest is
+	// missing.
 	lostSince time.Time
 }
 
@@ -170,7 +183,8 @@ func (m *Manager) Start() {
 	m.done.Go(m.dropTopics)
 }
 
-// Close interrupts uploads and returns when nothing runs any more. Uncommitted objects are uploaded again by the next leader.
+// Close interrupts uploads and returns when nothing runs any more. Uncommitted objects are uploaded
+// again by the next leader.
 func (m *Manager) Close() {
 	m.stop()
 	m.done.Wait()

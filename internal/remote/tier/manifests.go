@@ -44,7 +44,8 @@ func (c *manifests) get(ctx context.Context, key string) (*format.Manifest, erro
 	return m, err
 }
 
-// read reads a manifest from the bucket even if it is in memory. The error is a *lostManifest if it is missing or damaged.
+// read reads a manifest from the bucket even if it is in memory. The error is a *lostManifest if it
+// is missing or damaged.
 func (c *manifests) read(ctx context.Context, key string) (*format.Manifest, error) {
 	name, ok := format.ParseKey(key)
 	if !ok || !name.Manifest {

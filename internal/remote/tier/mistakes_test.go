@@ -229,7 +229,8 @@ func (w *world) pause() {
 	}
 }
 
-// TestDeletedDuringTheFirstUpload: records that are deleted while their object is written do not return with it.
+// TestDeletedDuringTheFirstUpload: records that are deleted while their object is written do not
+// return with it.
 func TestDeletedDuringTheFirstUpload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
@@ -272,7 +273,8 @@ func (w *world) clockAhead() {
 	}
 }
 
-// loseManifests: a bucket that has lost the list of a partition's objects, or damaged it, still has the objects.
+// loseManifests: a bucket that has lost the list of a partition's objects, or damaged it, still has
+// the objects.
 func (w *world) loseManifests() {
 	ctx := context.Background()
 	for _, lose := range []func(key string) bool{

@@ -11,17 +11,24 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// While producers write, uploads leave the disk, the network and the processors to the producers. The segments of partitions that grow alike are closed at the same time, so uploads would come in bursts; uploads are spread instead, as long as they keep up.
+// While producers write, uploads leave the disk, the network and the processors to the producers.
+// The segments of partitions that grow alike are closed at the same time, so uploads would come in
+// bursts; uploads are spread instead, as long as they keep up.
 const (
-	// steadyRate, in bytes per second, and steadyShare of the rate at which the node's logs are written: the higher one is the limit for uploads that keep up.
+	// steadyRate, in bytes per second, and steadyShare of the rate at which the node's logs are
+	// written: the higher one is the limit for uploads that keep up.
 	steadyRate, steadyShare = 8 << 20, 1.25
-	// urgentRate and urgentShare are the same limits for uploads that are behind. With a second region, records are uploaded twice.
+	// urgentRate and urgentShare are the same limits for uploads that are behind. With a second
+	// region, records are uploaded twice.
 	urgentRate, urgentShare = 32 << 20, 3
-	// urgentFor is how long all uploads are urgent after one was urgent. Uploads take turns, so a slow one would hold up the others.
+	// urgentFor is how long all uploads are urgent after one was urgent. Uploads take turns, so a
+	// slow one would hold up the others.
 	urgentFor = time.Second
-	// steadyMax is the number of uploads that may be slow at the same time. More would take all of the bucket's memory for parts, and leave none for tables and backups.
+	// steadyMax is the number of uploads that may be slow at the same time. More would take all of
+	// the bucket's memory for parts, and leave none for tables and backups.
 	steadyMax = 3
-	// creditMax is the time for which an unused rate remains. It makes up for timers that fire late.
+	// creditMax is the time for which an unused rate remains. It makes up for timers that fire
+	// late.
 	creditMax = 5 * time.Millisecond
 )
 
@@ -41,7 +48,8 @@ func (m *Manager) rate(urgent bool) int64 {
 	return min(rate, max(steadyRate, int64(steadyShare*float64(written))))
 }
 
-// awaited reports whether a flush waits for the turn of a partition, or other partitions wait for their turns.
+// awaited reports whether a flush waits for the turn of a partition, or other partitions wait for
+// their turns.
 func (m *Manager) awaited(id kafka.TopicPartition) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

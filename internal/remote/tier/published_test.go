@@ -24,8 +24,8 @@ func (w *world) transact() {
 	w.replicate(leader, leader.log.LogEnd())
 }
 
-// TestTransactionsArePublishedFirst: a second region must not find the end of a transaction in the tier before all nodes have published what belongs to
-// it.
+// TestTransactionsArePublishedFirst: a second region must not find the end of a transaction in the
+// tier before all nodes have published what belongs to it.
 func TestTransactionsArePublishedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)

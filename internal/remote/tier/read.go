@@ -33,7 +33,10 @@ type ReaderOptions struct {
 
 // Reader reads tiered records for the partitions of this node. It implements replica.Remote.
 //
-// It finds a record in three steps: the manifest of the tier lists the objects, the end of an object says where its batches are, and a range of batches is downloaded to the cache, from which it is sent. Nothing is downloaded twice at a time, and a download continues when nobody waits for it any more: the client asks again.
+// It finds a record in three steps: the manifest of the tier lists the objects, the end of an
+// object says where its batches are, and a range of batches is downloaded to the cache, from which
+// it is sent. Nothing is downloaded twice at a time, and a download continues when nobody waits for
+// it any more: the client asks again.
 type Reader struct {
 	o         ReaderOptions
 	cache     *cache

@@ -17,7 +17,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestDamagedObjects checks that nothing damaged is served, and that the client gets an error that does not reset it.
+// TestDamagedObjects checks that nothing damaged is served, and that the client gets an error that
+// does not reset it.
 func TestDamagedObjects(t *testing.T) {
 	for seed := range testkit.Seeds(t, 5, 2) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -41,7 +42,8 @@ func TestDamagedObjects(t *testing.T) {
 	}
 }
 
-// TestDamagedPart checks that a consumer of a large object gets all records before a damaged part, and then an error.
+// TestDamagedPart checks that a consumer of a large object gets all records before a damaged part,
+// and then an error.
 func TestDamagedPart(t *testing.T) {
 	for seed := range testkit.Seeds(t, 5, 2) {
 		r := rand.New(rand.NewPCG(seed, 2))
@@ -93,7 +95,8 @@ func (b *wrongContent) ReadAt(ctx context.Context, key string, p []byte, offset 
 	return n, err
 }
 
-// TestWrongContent checks that consumers wait while the store, or something before it, returns other content for some seconds. Many end after CORRUPT_MESSAGE.
+// TestWrongContent checks that consumers wait while the store, or something before it, returns
+// other content for some seconds. Many end after CORRUPT_MESSAGE.
 func TestWrongContent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t, orders, nil)
@@ -111,7 +114,8 @@ func TestWrongContent(t *testing.T) {
 	})
 }
 
-// TestOutage checks that consumers do not get an error for the first wrong answers of a store that was away for minutes.
+// TestOutage checks that consumers do not get an error for the first wrong answers of a store that
+// was away for minutes.
 func TestOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t, orders, nil)
@@ -147,7 +151,8 @@ func TestMissingObject(t *testing.T) {
 	}
 }
 
-// TestOtherTopic checks that a topic with the same partition and offsets as a deleted one does not get its records from the cache.
+// TestOtherTopic checks that a topic with the same partition and offsets as a deleted one does not
+// get its records from the cache.
 func TestOtherTopic(t *testing.T) {
 	old := newHistory(t, orders, nil)
 	old.add(20, 1000, 0, nil)

@@ -14,7 +14,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// downloads runs jobs: one at a time for each key, remote.log.reader.threads in total, and jobs that clients wait for first. A failed job can be repeated after a pause.
+// downloads runs jobs: one at a time for each key, remote.log.reader.threads in total, and jobs
+// that clients wait for first. A failed job can be repeated after a pause.
 type downloads struct {
 	o    *ReaderOptions
 	ctx  context.Context
@@ -59,11 +60,14 @@ const (
 const (
 	downloadRetryMin = 500 * time.Millisecond
 	downloadRetryMax = 10 * time.Second
-	// jobsMax limits the jobs that wait or have failed. Further jobs are not started: the client asks again.
+	// jobsMax limits the jobs that wait or have failed. Further jobs are not started: the client
+	// asks again.
 	jobsMax = 10_000
-	// reportedFailures is the number of attempts after which clients get an error, if the failure will not disappear by itself.
+	// reportedFailures is the number of attempts after which clients get an error, if the failure
+	// will not disappear by itself.
 	reportedFailures = 2
-	// damagedFailures is the same for damaged objects. Consumers may end after CORRUPT_MESSAGE, so the attempts must outlast a temporary fault of the store.
+	// damagedFailures is the same for damaged objects. Consumers may end after CORRUPT_MESSAGE, so
+	// the attempts must outlast a temporary fault of the store.
 	damagedFailures = 6
 )
 
@@ -73,8 +77,8 @@ func newDownloads(ctx context.Context, o *ReaderOptions) *downloads {
 	return d
 }
 
-// start starts a job that a client waits for, unless it is running or has just failed. It returns errPending, or an error for the client.
-// wake, which may be nil, is signalled at the job's end.
+// start starts a job that a client waits for, unless it is running or has just failed. It returns
+// errPending, or an error for the client. wake, which may be nil, is signalled at the job's end.
 func (d *downloads) start(key string, wake chan<- struct{}, do func(context.Context) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -205,7 +209,8 @@ func (d *downloads) finish(j *job, err error) {
 	signal(wake)
 }
 
-// progress wakes the waiters of a running job, because a part that they may want has arrived. They then ask again.
+// progress wakes the waiters of a running job, because a part that they may want has arrived. They
+// then ask again.
 func (d *downloads) progress(key string) {
 	d.mu.Lock()
 	var wake []chan<- struct{}
@@ -216,7 +221,8 @@ func (d *downloads) progress(key string) {
 	signal(wake)
 }
 
-// aheadFor returns how many spans to download ahead of a reader, given n so far: more if the reader has had to wait for a running job.
+// aheadFor returns how many spans to download ahead of a reader, given n so far: more if the reader
+// has had to wait for a running job.
 func (d *downloads) aheadFor(key string, n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -246,7 +252,8 @@ func (d *downloads) warn(j *job, err error) {
 	}
 }
 
-// clientError returns the error that clients get after a failure. While the bucket is away they wait. Consumers retry after KAFKA_STORAGE_ERROR.
+// clientError returns the error that clients get after a failure. While the bucket is away they
+// wait. Consumers retry after KAFKA_STORAGE_ERROR.
 func (d *downloads) clientError(j *job) error {
 	var damaged *damagedError
 	isDamaged := errors.As(j.err, &damaged)
@@ -259,7 +266,8 @@ func (d *downloads) clientError(j *job) error {
 	return kafka.ErrKafkaStorageError.With("cannot read from the bucket: %v", j.err)
 }
 
-// pace waits until the next n bytes may be downloaded (remote.log.manager.fetch.max.bytes.per.second).
+// pace waits until the next n bytes may be downloaded
+// (remote.log.manager.fetch.max.bytes.per.second).
 func (d *downloads) pace(n int64) error {
 	rate := d.o.Config.Load().RemoteFetchBytesPerSecond
 	if rate == math.MaxInt64 {

@@ -19,8 +19,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestReadHistories reads a partition on changing nodes, while it is uploaded, deleted and led by others, and the bucket fails. Consumers must get
-// each record that was not deleted, once and in order.
+// TestReadHistories reads a partition on changing nodes, while it is uploaded, deleted and led by
+// others, and the bucket fails. Consumers must get each record that was not deleted, once and in
+// order.
 func TestReadHistories(t *testing.T) {
 	tiered := 0
 	for seed := range testkit.Seeds(t, 16, 4) {
@@ -154,7 +155,8 @@ func (c *consumer) readTier(r *Reader, tier *metadata.Tier, local kafka.Offset) 
 		}
 		return err
 	})
-	// A node that does not know the current tier may look for an object or a manifest that was deleted. Consumers ask again after this error.
+	// A node that does not know the current tier may look for an object or a manifest that was
+	// deleted. Consumers ask again after this error.
 	if errors.Is(err, kafka.ErrRequestTimedOut) || errors.Is(err, kafka.ErrKafkaStorageError) && *tier != c.w.tier() {
 		return nil, c.next, nil
 	}

@@ -16,7 +16,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// head is the newest manifest of a partition that was needed. It remains valid for the offsets that it lists until they expire or the tier is emptied, so an upload does not make readers of old records load another manifest. Only a lost object causes a reload.
+// head is the newest manifest of a partition that was needed. It remains valid for the offsets that
+// it lists until they expire or the tier is emptied, so an upload does not make readers of old
+// records load another manifest. Only a lost object causes a reload.
 type head struct {
 	id         format.ID
 	generation int32
@@ -41,7 +43,8 @@ func (r *Reader) object(l replica.RemoteLog, offset kafka.Offset, wake chan<- st
 		return nil, r.loadHead(l, id, wake)
 	}
 	if id := format.ID(l.Tier.Manifest); h.id != id && h.losses != r.downloads.losses.Load() {
-		// A repair may have replaced the lost object. If the current manifest cannot be read, the cached manifest still serves.
+		// A repair may have replaced the lost object. If the current manifest cannot be read, the
+		// cached manifest still serves.
 		if err := r.loadHead(l, id, wake); !r.downloads.hasFailed(format.ManifestKey(r.o.Directory(), l.Partition, id)) {
 			return nil, err
 		}
@@ -117,7 +120,8 @@ func (r *Reader) damaged(key string, err error) error {
 func (e *damagedError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.object, e.err) }
 func (e *damagedError) Unwrap() error { return e.err }
 
-// lost reports whether an error means that the bucket does not have an object, or has it with other content.
+// lost reports whether an error means that the bucket does not have an object, or has it with other
+// content.
 func lost(err error) bool {
 	var damaged *damagedError
 	return errors.As(err, &damaged) || errors.Is(err, bucket.ErrNotFound)
@@ -147,7 +151,8 @@ func (r *Reader) openAhead(o *format.Object, next request) {
 	})
 }
 
-// open reads the end of an object. It downloads a small object whole, which saves the second request. It does not use the part in q.
+// open reads the end of an object. It downloads a small object whole, which saves the second
+// request. It does not use the part in q.
 func (r *Reader) open(ctx context.Context, o *format.Object, q request) (*format.Segment, error) {
 	if s, ok := r.segments.get(o.Key); ok {
 		return s, nil

@@ -12,8 +12,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// part is a range of an object that is verified, cached and sent at once: whole intervals, as many as fit into partBytes. Parts are small so that their
-// memory stays in the processor's caches. One request downloads all parts of a span.
+// part is a range of an object that is verified, cached and sent at once: whole intervals, as many
+// as fit into partBytes. Parts are small so that their memory stays in the processor's caches. One
+// request downloads all parts of a span.
 type part struct {
 	object      *format.Object
 	segment     *format.Segment
@@ -24,7 +25,8 @@ type part struct {
 // partBytes is the size of a part, unless one interval is larger.
 const partBytes = 1 << 20
 
-// partOf returns the part with an interval. A span consists of the intervals that begin in the same upload part (bucket.PartSize) of the object.
+// partOf returns the part with an interval. A span consists of the intervals that begin in the same
+// upload part (bucket.PartSize) of the object.
 func partOf(o *format.Object, s *format.Segment, interval int) part {
 	first, end := interval, interval
 	n := s.Intervals[interval].Position / bucket.PartSize
@@ -72,7 +74,8 @@ func (p part) length() int64 { return p.segment.Intervals[p.last].End() - p.posi
 // rest returns the number of bytes up to the end of the span.
 func (p part) rest() int64 { return p.segment.Intervals[p.end].End() - p.position() }
 
-// partKey identifies a part. The key of an object contains the topic's ID and a UUID, so no other topic or object ever has it.
+// partKey identifies a part. The key of an object contains the topic's ID and a UUID, so no other
+// topic or object ever has it.
 type partKey struct {
 	object   string
 	position int64
@@ -80,7 +83,8 @@ type partKey struct {
 
 func (p part) key() partKey { return partKey{p.object.Key, p.position()} }
 
-// span returns the name of the download. It is the same for all parts of a span, so that none of them is downloaded twice at a time.
+// span returns the name of the download. It is the same for all parts of a span, so that none of
+// them is downloaded twice at a time.
 func (p part) span() string {
 	return p.object.Key + "@" + strconv.FormatInt(p.position()/bucket.PartSize, 10)
 }
@@ -113,7 +117,9 @@ func (r *Reader) downloadAhead(q request) {
 	}
 }
 
-// fetch downloads a part and the following parts of its span, up to the first cached one. Each part can be read as soon as it has arrived. The caller has added the parts to cache.coming. If a client has to wait for a span that is downloaded ahead, fetch increases the read-ahead.
+// fetch downloads a part and the following parts of its span, up to the first cached one. Each part
+// can be read as soon as it has arrived. The caller has added the parts to cache.coming. If a
+// client has to wait for a span that is downloaded ahead, fetch increases the read-ahead.
 func (r *Reader) fetch(ctx context.Context, q request) error {
 	p, left := q.part, q.rest()
 	defer func() { r.cache.coming.Add(-left) }()
@@ -154,7 +160,8 @@ func (r *Reader) fetch(ctx context.Context, q request) error {
 	}
 }
 
-// spansAhead returns how many spans to download ahead of a reader, given n so far. With a near store, more spans would only take memory.
+// spansAhead returns how many spans to download ahead of a reader, given n so far. With a near
+// store, more spans would only take memory.
 func (r *Reader) spansAhead(name string, n int) int {
 	if r.streams.near() {
 		return 1
@@ -177,7 +184,8 @@ func (r *Reader) fetchPart(ctx context.Context, content io.Reader, p part) (*blo
 	return buf, nil
 }
 
-// arriving is how much is read at a time, so that it is verified while it is in the processor's caches.
+// arriving is how much is read at a time, so that it is verified while it is in the processor's
+// caches.
 const arriving = 128 << 10
 
 // fetchInterval reads an interval to its place in the part, and verifies it.
@@ -236,10 +244,12 @@ func (r *Reader) store(p part, b *block, ahead int) error {
 	return r.cache.put(p.key(), b, next, ahead)
 }
 
-// aheadMax is the most spans that are downloaded ahead of a sequential reader. The number begins at one, and doubles when the reader has to wait for a distant store.
+// aheadMax is the most spans that are downloaded ahead of a sequential reader. The number begins at
+// one, and doubles when the reader has to wait for a distant store.
 const aheadMax = 4
 
-// readAhead is called when a reader has reached part p. It starts the download of the spans after p's span, up to the records that are in local files. Small objects count by their size.
+// readAhead is called when a reader has reached part p. It starts the download of the spans after
+// p's span, up to the records that are in local files. Small objects count by their size.
 func (r *Reader) readAhead(q *replica.RemoteRead, p part, reached *cachedPart) {
 	next := request{ahead: reached.ahead, whole: r.o.Clock.Now().Sub(reached.since) < streamIdle}
 	left, o := int64(next.ahead)*bucket.PartSize, p.object

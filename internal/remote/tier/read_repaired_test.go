@@ -13,7 +13,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// relist lets the tier name new manifests with the same offsets, as a repair does. The first object is in an older manifest, whose key it returns.
+// relist lets the tier name new manifests with the same offsets, as a repair does. The first object
+// is in an older manifest, whose key it returns.
 func (h *history) relist(written int64) string {
 	h.t.Helper()
 	create := func(m format.Manifest) (format.ID, string) {
@@ -31,7 +32,8 @@ func (h *history) relist(written int64) string {
 	return key
 }
 
-// TestReadAfterRepair: a reader that has the manifest from before a repair does not keep asking for what that names.
+// TestReadAfterRepair: a reader that has the manifest from before a repair does not keep asking for
+// what that names.
 func TestReadAfterRepair(t *testing.T) {
 	for name, lose := range map[string]func(h *history, older string) string{
 		"an older manifest": func(_ *history, older string) string { return older },
@@ -64,7 +66,8 @@ func TestReadAfterRepair(t *testing.T) {
 	}
 }
 
-// TestReadBeforeRepair: while the current manifest is lost, a reader serves what its earlier one lists.
+// TestReadBeforeRepair: while the current manifest is lost, a reader serves what its earlier one
+// lists.
 func TestReadBeforeRepair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t, orders, nil)

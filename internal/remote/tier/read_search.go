@@ -10,8 +10,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// OffsetForTimestamp implements replica.Remote. It reads single intervals, not whole parts, and does not put them into the cache:
-// a client may ask for thousands of partitions and read none.
+// OffsetForTimestamp implements replica.Remote. It reads single intervals, not whole parts, and
+// does not put them into the cache: a client may ask for thousands of partitions and read none.
 func (r *Reader) OffsetForTimestamp(ctx context.Context, l replica.RemoteLog, millis int64, from, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
 	if millis == replica.TimestampMax {
 		var err error
@@ -34,7 +34,8 @@ func (r *Reader) OffsetForTimestamp(ctx context.Context, l replica.RemoteLog, mi
 	return kafka.TimestampOffset{}, false, nil
 }
 
-// maxTimestamp returns the largest timestamp of the objects with records from an offset on; NoTimestamp if there is none.
+// maxTimestamp returns the largest timestamp of the objects with records from an offset on;
+// NoTimestamp if there is none.
 func (r *Reader) maxTimestamp(ctx context.Context, l replica.RemoteLog, from kafka.Offset) (int64, error) {
 	latest := int64(record.NoTimestamp)
 	err := r.await(ctx, func(wake chan<- struct{}) error {
@@ -58,7 +59,8 @@ func (r *Reader) maxTimestamp(ctx context.Context, l replica.RemoteLog, from kaf
 	return latest, nil
 }
 
-// objects yields the objects of a tier from an offset on that may have records with a timestamp of at least millis.
+// objects yields the objects of a tier from an offset on that may have records with a timestamp of
+// at least millis.
 func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Offset, millis int64) iter.Seq2[*format.Object, error] {
 	return func(yield func(*format.Object, error) bool) {
 		for at := from; at < l.Tier.End; {
@@ -82,7 +84,8 @@ func (r *Reader) objects(ctx context.Context, l replica.RemoteLog, from kafka.Of
 	}
 }
 
-// skipOlder advances at past the older manifests that have no record with a timestamp of at least millis.
+// skipOlder advances at past the older manifests that have no record with a timestamp of at least
+// millis.
 func skipOlder(m *format.Manifest, at kafka.Offset, millis int64) kafka.Offset {
 	for i := range m.Older {
 		if o := &m.Older[i]; o.Start <= at && at < o.End && o.MaxTimestamp < millis && o.End < m.End() {
@@ -92,7 +95,8 @@ func skipOlder(m *format.Manifest, at kafka.Offset, millis int64) kafka.Offset {
 	return at
 }
 
-// searchObject returns the first record of an object with an offset of at least from and a timestamp of at least millis.
+// searchObject returns the first record of an object with an offset of at least from and a
+// timestamp of at least millis.
 func (r *Reader) searchObject(ctx context.Context, o *format.Object, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
 	var s *format.Segment
 	err = r.await(ctx, func(wake chan<- struct{}) (err error) {

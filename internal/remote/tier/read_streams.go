@@ -11,12 +11,18 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// A store serves a whole object for a fraction of what the same bytes cost in ranges: it sends the file without copying it. So a consumer that reads on gets one request for the rest of an object. The spans are still separate downloads, each begun when the consumer has reached the previous span. Between two spans the request is idle, and the connection's buffers fill up. If the consumer stays away, the request ends.
+// A store serves a whole object for a fraction of what the same bytes cost in ranges: it sends the
+// file without copying it. So a consumer that reads on gets one request for the rest of an object.
+// The spans are still separate downloads, each begun when the consumer has reached the previous
+// span. Between two spans the request is idle, and the connection's buffers fill up. If the
+// consumer stays away, the request ends.
 
 const (
-	// streamIdle is how long a request waits for the next span. A consumer that needs longer for a span gets ranges.
+	// streamIdle is how long a request waits for the next span. A consumer that needs longer for a
+	// span gets ranges.
 	streamIdle = 2 * time.Second
-	// streamsIdleMax is the number of idle requests beyond which the oldest one ends, because each can fill some MB of the kernel's buffers.
+	// streamsIdleMax is the number of idle requests beyond which the oldest one ends, because each
+	// can fill some MB of the kernel's buffers.
 	streamsIdleMax = 8
 )
 
@@ -43,7 +49,8 @@ type stream struct {
 	then func()      // starts the download of the following span
 }
 
-// open returns a request that begins with a part: a request that is idle there, or a new one. A new request goes to the end of the object if whole is true.
+// open returns a request that begins with a part: a request that is idle there, or a new one. A new
+// request goes to the end of the object if whole is true.
 func (s *streams) open(ctx context.Context, b bucket.Bucket, p part, whole bool) *stream {
 	next := p.position() + p.rest()
 	if t := s.resume(p.object.Key, p.position(), next); t != nil {
@@ -60,7 +67,8 @@ func (s *streams) open(ctx context.Context, b bucket.Bucket, p part, whole bool)
 	return t
 }
 
-// resume returns the request that is idle at the position from, to read up to the position to; nil if there is none.
+// resume returns the request that is idle at the position from, to read up to the position to; nil
+// if there is none.
 func (s *streams) resume(object string, from, to int64) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +82,8 @@ func (s *streams) resume(object string, from, to int64) *stream {
 	return nil
 }
 
-// follow arranges for then to be called once a running request has read the span before p. It returns false if no request continues at p.
+// follow arranges for then to be called once a running request has read the span before p. It
+// returns false if no request continues at p.
 func (s *streams) follow(p part, then func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,7 +105,8 @@ func (t *stream) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// pause is called when a span was read. It returns false if the request does not go on after the span.
+// pause is called when a span was read. It returns false if the request does not go on after the
+// span.
 func (t *stream) pause() bool {
 	if t.end == t.at {
 		return false
@@ -162,9 +172,11 @@ func (s *streams) close() {
 }
 
 const (
-	// nearDelay is the time to the first byte of a response up to which a store is near: one connection is as fast as several.
+	// nearDelay is the time to the first byte of a response up to which a store is near: one
+	// connection is as fast as several.
 	nearDelay = 5 * time.Millisecond
-	// nearFor is how long one such response counts. While a store is busy, all responses take longer, and parallel ranges would only add to its work.
+	// nearFor is how long one such response counts. While a store is busy, all responses take
+	// longer, and parallel ranges would only add to its work.
 	nearFor = time.Hour
 )
 

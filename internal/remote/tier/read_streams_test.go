@@ -43,7 +43,8 @@ func (c *storeClock) expire() {
 	}
 }
 
-// objectStore has the objects of a bucket. Each request takes a time of the clock until the first byte.
+// objectStore has the objects of a bucket. Each request takes a time of the clock until the first
+// byte.
 type objectStore struct {
 	bucket.Bucket
 	clock storeClock
@@ -106,8 +107,9 @@ func (b *body) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// TestWholeObjects checks that a consumer of the whole history gets each object of a near store with one request, and ranges from a distant one. A store
-// that has to load the records from its disk is near nevertheless.
+// TestWholeObjects checks that a consumer of the whole history gets each object of a near store
+// with one request, and ranges from a distant one. A store that has to load the records from its
+// disk is near nevertheless.
 func TestWholeObjects(t *testing.T) {
 	for s, near := range map[*objectStore]bool{{delay: time.Millisecond}: true, {delay: time.Millisecond, load: 30 * time.Millisecond}: true, {delay: 30 * time.Millisecond}: false} {
 		h := newHistory(t, orders, nil)
@@ -126,7 +128,8 @@ func TestWholeObjects(t *testing.T) {
 	}
 }
 
-// TestConsumerPauses checks that the request of a consumer which does not go on ends, and that the consumer can continue later.
+// TestConsumerPauses checks that the request of a consumer which does not go on ends, and that the
+// consumer can continue later.
 func TestConsumerPauses(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	s := h.from(&objectStore{})
@@ -146,7 +149,8 @@ func TestConsumerPauses(t *testing.T) {
 	h.readAll(res.Next, func() int { return 1 << 20 })
 }
 
-// TestSlowConsumer checks that a consumer which needs long for what was downloaded does not keep a request waiting.
+// TestSlowConsumer checks that a consumer which needs long for what was downloaded does not keep a
+// request waiting.
 func TestSlowConsumer(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	s := h.from(&objectStore{})
@@ -168,7 +172,8 @@ func TestSlowConsumer(t *testing.T) {
 	}
 }
 
-// TestIdleRequestsAreBounded checks that the request which has waited longest ends if there are too many.
+// TestIdleRequestsAreBounded checks that the request which has waited longest ends if there are too
+// many.
 func TestIdleRequestsAreBounded(t *testing.T) {
 	s := &objectStore{Bucket: bucket.NewMem(clock.System{}, 0)}
 	all := streams{clock: &s.clock}

@@ -187,7 +187,8 @@ func (h *history) readAll(from kafka.Offset, maxBytes func() int) {
 
 var orders = kafka.TopicPartition{Topic: kafka.TopicID{1}, Partition: 3}
 
-// TestReadEverything reads small and large objects from any offset on with any limit, also with a cache that is too small.
+// TestReadEverything reads small and large objects from any offset on with any limit, also with a
+// cache that is too small.
 func TestReadEverything(t *testing.T) {
 	for seed := range testkit.Seeds(t, 25, 5) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -205,7 +206,8 @@ func TestReadEverything(t *testing.T) {
 	}
 }
 
-// TestSequentialRead checks that consumers that read together download everything once, in few requests.
+// TestSequentialRead checks that consumers that read together download everything once, in few
+// requests.
 func TestSequentialRead(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	for range 2 { // all of it stays in memory, so that a reader may be late
@@ -231,7 +233,8 @@ func TestSequentialRead(t *testing.T) {
 	}
 }
 
-// TestDistantStore checks that a reader which has to wait for a distant store gets more downloads at a time.
+// TestDistantStore checks that a reader which has to wait for a distant store gets more downloads
+// at a time.
 func TestDistantStore(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	h.add(1000, 50_000, 0, nil)
@@ -293,7 +296,8 @@ func TestDownloadContinues(t *testing.T) {
 	}
 }
 
-// TestBucketAway checks that readers wait while the bucket does not answer, and continue afterwards.
+// TestBucketAway checks that readers wait while the bucket does not answer, and continue
+// afterwards.
 func TestBucketAway(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	h.add(10, 100, 0, nil)
@@ -313,7 +317,8 @@ func TestBucketAway(t *testing.T) {
 	h.readAll(0, func() int { return 1 << 20 })
 }
 
-// TestAborted checks that each read has the aborted transactions of its records, also if they end in a later object.
+// TestAborted checks that each read has the aborted transactions of its records, also if they end
+// in a later object.
 func TestAborted(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	txn := func(b *record.Builder) { b.ProducerID, b.Transactional, b.BaseSequence = 7, true, 0 }
@@ -400,7 +405,8 @@ func TestSearches(t *testing.T) {
 	}
 }
 
-// TestSearchWithoutWaiting checks that a search by time whose context has ended says what the manifest knows, and sends no request.
+// TestSearchWithoutWaiting checks that a search by time whose context has ended says what the
+// manifest knows, and sends no request.
 func TestSearchWithoutWaiting(t *testing.T) {
 	h := newHistory(t, orders, nil)
 	h.add(20, 1000, 0, nil)

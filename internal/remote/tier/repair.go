@@ -15,15 +15,19 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// lostManifest is the error of a manifest that the bucket does not have any more, or has with other content.
+// lostManifest is the error of a manifest that the bucket does not have any more, or has with other
+// content.
 type lostManifest struct{ error }
 
 func (e *lostManifest) Unwrap() error { return e.error }
 
-// repairAfter is the time for which a manifest has to be lost before it is replaced. A store that fails may deny for a while that it has an object.
+// repairAfter is the time for which a manifest has to be lost before it is replaced. A store that
+// fails may deny for a while that it has an object.
 const repairAfter = time.Minute
 
-// repair replaces a lost manifest by a new one, which it derives from the names and the ends of the objects. Without a manifest, nothing more could be uploaded or deleted, and no consumer could read from the bucket.
+// repair replaces a lost manifest by a new one, which it derives from the names and the ends of the
+// objects. Without a manifest, nothing more could be uploaded or deleted, and no consumer could
+// read from the bucket.
 func (r *turn) repair(ctx context.Context, lost *lostManifest) error {
 	now := r.m.now()
 	if r.lostSince.IsZero() {
@@ -144,7 +148,9 @@ func (r *turn) open(ctx context.Context, s *segment) error {
 	return nil
 }
 
-// chain returns the objects that follow one another up to the end of the tier, and where their records begin. Failed uploads may have left others: of two objects that begin at the same offset, the later leader's object counts.
+// chain returns the objects that follow one another up to the end of the tier, and where their
+// records begin. Failed uploads may have left others: of two objects that begin at the same offset,
+// the later leader's object counts.
 func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Offset) {
 	// by start: objects from which the chain to the tier's end is complete
 	best := map[kafka.Offset]*segment{}

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// TestRestorable: the cluster may be lost at any time, and then begins again with the tier in its newest backup. So all that this one names must
-// exist, however old it is.
+// TestRestorable: the cluster may be lost at any time, and then begins again with the tier in its
+// newest backup. So all that this one names must exist, however old it is.
 func TestRestorable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
@@ -55,7 +55,8 @@ func TestRestorable(t *testing.T) {
 	})
 }
 
-// TestRestorableForks: the objects of a deleted topic that a fork uses stay until a backup knows that the fork was deleted as well, and then go soon.
+// TestRestorableForks: the objects of a deleted topic that a fork uses stay until a backup knows
+// that the fork was deleted as well, and then go soon.
 func TestRestorableForks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)

@@ -21,7 +21,8 @@ func (s Status) reason() string {
 	return "uploads are in progress, or a transaction is open"
 }
 
-// Status returns the status of a partition; ok is false if this node does not lead it or it has no remote storage.
+// Status returns the status of a partition; ok is false if this node does not lead it or it has no
+// remote storage.
 func (m *Manager) Status(id kafka.TopicPartition) (s Status, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -31,7 +32,8 @@ func (m *Manager) Status(id kafka.TopicPartition) (s Status, ok bool) {
 	return Status{}, false
 }
 
-// Stats are the counters of a Manager since its start, and sums over the partitions that this node leads.
+// Stats are the counters of a Manager since its start, and sums over the partitions that this node
+// leads.
 type Stats struct {
 	Objects  int64 // uploaded and committed
 	Bytes    int64 // of record batches in them

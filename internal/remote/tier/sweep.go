@@ -12,9 +12,14 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// sweep lists the partition's objects and schedules the deletion of leftovers from failed uploads and deletions.
+// sweep lists the partition's objects and schedules the deletion of leftovers from failed uploads
+// and deletions.
 //
-// Committed objects follow one another. So an object that begins before the end of the tier and is not in its manifest will never be in a manifest: it can be deleted at once. An object that begins at the tier's end or later may be the next to be committed, unless it is older than any upload can be. Objects of a later leader epoch are left alone, because this node may be the last to notice that it does not lead.
+// Committed objects follow one another. So an object that begins before the end of the tier and is
+// not in its manifest will never be in a manifest: it can be deleted at once. An object that begins
+// at the tier's end or later may be the next to be committed, unless it is older than any upload
+// can be. Objects of a later leader epoch are left alone, because this node may be the last to
+// notice that it does not lead.
 func (r *turn) sweep(ctx context.Context) error {
 	if err := r.m.o.Metadata.Barrier(ctx); err != nil {
 		return err
@@ -54,7 +59,9 @@ func (r *turn) sweep(ctx context.Context) error {
 	return nil
 }
 
-// announce logs the deletion of records that a replaced cluster has uploaded and this cluster has not taken. A cluster that still ran may have uploaded them after the restore has chosen its objects.
+// announce logs the deletion of records that a replaced cluster has uploaded and this cluster has
+// not taken. A cluster that still ran may have uploaded them after the restore has chosen its
+// objects.
 func (r *turn) announce(key string) {
 	name, _ := format.ParseKey(key)
 	if !name.Manifest && name.End > r.tier().Start && name.Epoch+metadata.PromotedEpochs/2 < r.epoch {
@@ -100,8 +107,9 @@ func (s *sweeper) leftOver(ctx context.Context, o bucket.Object) (bool, error) {
 	return !listed, err
 }
 
-// abandonedManifest reports whether a manifest that is not in use will never be committed. Its age alone cannot tell, because this node's clock may be
-// wrong: the next leader may just have written it.
+// abandonedManifest reports whether a manifest that is not in use will never be committed. Its age
+// alone cannot tell, because this node's clock may be wrong: the next leader may just have written
+// it.
 func (s *sweeper) abandonedManifest(ctx context.Context, key string) (bool, error) {
 	m, err := s.r.m.manifests.read(ctx, key)
 	var failed *bucket.Error
@@ -112,7 +120,8 @@ func (s *sweeper) abandonedManifest(ctx context.Context, key string) (bool, erro
 	return err == nil && m.LeaderEpoch <= s.r.epoch, nil
 }
 
-// listed reports whether the tier contains an object that begins at start. The calls come in the order of the starts.
+// listed reports whether the tier contains an object that begins at start. The calls come in the
+// order of the starts.
 func (s *sweeper) listed(ctx context.Context, key string, start kafka.Offset) (bool, error) {
 	if s.part == nil || start < s.from || start >= s.to {
 		s.part, s.from, s.to = s.manifest, 0, s.tier.End

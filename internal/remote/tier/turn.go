@@ -28,7 +28,8 @@ type turn struct {
 // errNotLeader ends a turn.
 var errNotLeader = errors.New("this node does not lead the partition any more")
 
-// turn does the work that is due for a partition, but uploads one object at most. more says that there is another object to upload.
+// turn does the work that is due for a partition, but uploads one object at most. more says that
+// there is another object to upload.
 func (m *Manager) turn(t *task) (more bool, err error) {
 	r := &turn{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
 	end := t.p.LogEnd()
@@ -45,7 +46,9 @@ func (m *Manager) turn(t *task) (more bool, err error) {
 	return more, r.ended(r.repaired(m.ctx, err))
 }
 
-// run does the work of a turn. end is the log end before the turn. A failure before the upload does not prevent the upload: a full disk, on which no segment can be closed, has space again once the closed segments are in the bucket.
+// run does the work of a turn. end is the log end before the turn. A failure before the upload does
+// not prevent the upload: a full disk, on which no segment can be closed, has space again once the
+// closed segments are in the bucket.
 func (r *turn) run(t *task, end kafka.Offset) (more bool, err error) {
 	m := r.m
 	var failed error
@@ -90,7 +93,8 @@ func (r *turn) leads() bool {
 	return led && epoch == r.epoch
 }
 
-// reconfigured reports whether the topic's configuration has changed during the turn, which may have waited long for the bucket.
+// reconfigured reports whether the topic's configuration has changed during the turn, which may
+// have waited long for the bucket.
 func (r *turn) reconfigured() bool { return *r.p.Config() != *r.config }
 
 // tier returns the partition's current tier; the zero value if there is none.
@@ -119,7 +123,8 @@ var (
 	errUnknown = errors.New("it is unknown whether the change of the tier was committed")
 )
 
-// change commits a tier. If an outcome is unknown it repeats the command until the outcome is known or the leader epoch ends.
+// change commits a tier. If an outcome is unknown it repeats the command until the outcome is known
+// or the leader epoch ends.
 func (r *turn) change(ctx context.Context, cmd metadata.ChangeTier) error {
 	cmd.Partition, cmd.LeaderEpoch = r.id, r.epoch
 	doubt := false
@@ -149,7 +154,8 @@ func sameRange(a, b metadata.Tier) bool {
 	return a.Start == b.Start && a.End == b.End && a.Manifest == b.Manifest
 }
 
-// refuses reports whether an error of ChangeTier means that the command had no effect and never will.
+// refuses reports whether an error of ChangeTier means that the command had no effect and never
+// will.
 func refuses(err error) bool {
 	for _, e := range []error{kafka.ErrFencedLeaderEpoch, kafka.ErrInvalidUpdateVersion, kafka.ErrInvalidRequest, kafka.ErrUnknownTopicID,
 		kafka.ErrUnknownTopicOrPartition, kafka.ErrUnsupportedVersion} {

@@ -33,7 +33,10 @@ func (s *superseded) due(m *Manager, now time.Time) bool {
 	return !now.Before(s.until) && m.saved(s.since)
 }
 
-// upload uploads and commits the next closed segment below the last stable offset. It continues exactly where the tier ends, also if an earlier leader's segment ended within one of this node's. more is true if a segment was committed; waits is true if a closed segment has to stay here for now.
+// upload uploads and commits the next closed segment below the last stable offset. It continues
+// exactly where the tier ends, also if an earlier leader's segment ended within one of this node's.
+// more is true if a segment was committed; waits is true if a closed segment has to stay here for
+// now.
 func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 	if !r.uploads() {
 		r.report(0)
@@ -59,10 +62,13 @@ func (r *turn) upload(ctx context.Context) (more, waits bool, err error) {
 	return more, !more, err
 }
 
-// publishMargin is added to the time in which all nodes publish what was committed: for the bucket, and for their clocks.
+// publishMargin is added to the time in which all nodes publish what was committed: for the bucket,
+// and for their clocks.
 const publishMargin = 2 * time.Second
 
-// ahead reports whether a closed segment may have the end of a transaction that other nodes have not published for a second region yet. If this cluster were lost now, the following cluster would find the transaction committed in the tier, and nowhere else.
+// ahead reports whether a closed segment may have the end of a transaction that other nodes have
+// not published for a second region yet. If this cluster were lost now, the following cluster would
+// find the transaction committed in the tier, and nowhere else.
 func (r *turn) ahead(s log.Sealed) bool {
 	every := r.m.o.Config.Load().RegionPublishInterval
 	if every == 0 || r.since(r.log.LastWritten(s.Segment)) >= 2*every+publishMargin {
@@ -71,10 +77,12 @@ func (r *turn) ahead(s log.Sealed) bool {
 	return slices.ContainsFunc(r.log.ProducerStates(), func(p log.ProducerState) bool { return p.CoordinatorEpoch >= 0 })
 }
 
-// since returns the time since a segment was written. A time in the future means that the clock was set back; the segment does not wait for that time.
+// since returns the time since a segment was written. A time in the future means that the clock was
+// set back; the segment does not wait for that time.
 func (r *turn) since(written time.Time) time.Duration { return r.m.now().Sub(written).Abs() }
 
-// sealIdle closes the active segment if nothing was written to it for segment.ms. Otherwise the last records before a pause would stay out of the bucket until the next record arrives.
+// sealIdle closes the active segment if nothing was written to it for segment.ms. Otherwise the
+// last records before a pause would stay out of the bucket until the next record arrives.
 func (r *turn) sealIdle() error {
 	if !r.uploads() {
 		return nil
@@ -142,7 +150,8 @@ func (r *turn) write(ctx context.Context, s log.Sealed) (*written, error) {
 	return &written{w.Object(key), began}, nil
 }
 
-// commit adds the written object to the partition's manifest and commits the manifest. done is false if the tier was changed meanwhile, so that the object does not continue the tier.
+// commit adds the written object to the partition's manifest and commits the manifest. done is
+// false if the tier was changed meanwhile, so that the object does not continue the tier.
 func (r *turn) commit(ctx context.Context) (done bool, err error) {
 	o := r.written
 	for {
@@ -187,7 +196,8 @@ func (r *turn) commit(ctx context.Context) (done bool, err error) {
 	}
 }
 
-// extend writes the manifest with one more object. It returns the old manifest, and the tier that names the new manifest.
+// extend writes the manifest with one more object. It returns the old manifest, and the tier that
+// names the new manifest.
 func (r *turn) extend(ctx context.Context, tier metadata.Tier, o format.Object) (old *format.Manifest, next metadata.Tier, err error) {
 	if old, err = r.manifest(ctx, tier); err != nil {
 		return nil, next, err
@@ -212,7 +222,8 @@ func (r *turn) extend(ctx context.Context, tier metadata.Tier, o format.Object) 
 	return old, next, err
 }
 
-// removeBelow deletes the objects of a replaced manifest that end at or before the start of the tier.
+// removeBelow deletes the objects of a replaced manifest that end at or before the start of the
+// tier.
 func (r *turn) removeBelow(start kafka.Offset, old *format.Manifest) {
 	var gone []format.Object
 	for _, o := range old.Objects {
@@ -236,7 +247,8 @@ func (r *turn) retire(old metadata.Tier) {
 	r.deleteAfter(supersededAge, key)
 }
 
-// deleteAfter schedules the deletion of objects that the current metadata do not name. They are deleted after age has passed, once no backup needs them.
+// deleteAfter schedules the deletion of objects that the current metadata do not name. They are
+// deleted after age has passed, once no backup needs them.
 func (r *turn) deleteAfter(age time.Duration, keys ...string) {
 	until, since := r.m.now().Add(age), r.m.o.Metadata.Image().Offset()
 	i := sort.Search(len(r.retired), func(i int) bool { return r.retired[i].until.After(until) })

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// TestDamagedSegment: a leader that finds a damaged batch in a closed segment begins a scrub, so that another one leads soon. That one continues.
+// TestDamagedSegment: a leader that finds a damaged batch in a closed segment begins a scrub, so
+// that another one leads soon. That one continues.
 func TestDamagedSegment(t *testing.T) {
 	t.Run("first", func(t *testing.T) { testDamagedSegment(t, false) })
 	t.Run("after other failures", func(t *testing.T) { testDamagedSegment(t, true) })
@@ -52,7 +53,8 @@ func testDamagedSegment(t *testing.T, fails bool) {
 	})
 }
 
-// TestFullDisk: closed segments are uploaded from a disk on which no other one can be closed. Otherwise it would never have space again.
+// TestFullDisk: closed segments are uploaded from a disk on which no other one can be closed.
+// Otherwise it would never have space again.
 func TestFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
@@ -83,7 +85,8 @@ type setBack struct {
 
 func (c setBack) Now() time.Time { return time.Now().Add(-c.by) }
 
-// TestClockSetBack: segments from before the clock was set back seem to come from the future. Their transactions are published all the same.
+// TestClockSetBack: segments from before the clock was set back seem to come from the future. Their
+// transactions are published all the same.
 func TestClockSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)

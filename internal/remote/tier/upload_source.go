@@ -10,13 +10,15 @@ import (
 )
 
 const (
-	// coldAge is the time after its last write from which a segment is probably not cached any more, and not kept in the cache.
+	// coldAge is the time after its last write from which a segment is probably not cached any
+	// more, and not kept in the cache.
 	coldAge = 5 * time.Minute
 	// dropBytes is the size of the steps in which a cold segment is dropped from the page cache.
 	dropBytes = 8 << 20
 )
 
-// source passes an object to the bucket at the configured rate, as long as this node leads the partition.
+// source passes an object to the bucket at the configured rate, as long as this node leads the
+// partition.
 type source struct {
 	ctx         context.Context
 	r           *turn
@@ -42,7 +44,8 @@ func (s *source) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// urgent reports whether the upload is behind: the partition has at least another segment's worth of bytes to upload, or a flush or another partition waits.
+// urgent reports whether the upload is behind: the partition has at least another segment's worth
+// of bytes to upload, or a flush or another partition waits.
 func (s *source) urgent() bool {
 	return s.r.log.SizeFrom(s.segment.End) >= s.segment.Bytes || s.r.m.awaited(s.r.id)
 }

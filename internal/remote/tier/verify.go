@@ -49,7 +49,8 @@ type VerifyOptions struct {
 	Topic string // empty for all
 	Read  bool   // read all objects and compare their checksums
 	From  string // Verified.Next of the previous part
-	// Enough is the time after which the part ends. It may take longer by the time for one object or one listing.
+	// Enough is the time after which the part ends. It may take longer by the time for one object
+	// or one listing.
 	Enough time.Duration
 }
 
@@ -62,8 +63,9 @@ type verifier struct {
 	v     Verified
 }
 
-// Verify compares the objects in the bucket with the manifests and the metadata: a part at a time, in the order of topic IDs and partitions. Every
-// node can do it. After the last partition it looks for objects of unknown topics.
+// Verify compares the objects in the bucket with the manifests and the metadata: a part at a time,
+// in the order of topic IDs and partitions. Every node can do it. After the last partition it looks
+// for objects of unknown topics.
 func (m *Manager) Verify(ctx context.Context, o VerifyOptions) (Verified, error) {
 	if err := m.o.Metadata.Barrier(ctx); err != nil {
 		return Verified{}, err
@@ -142,7 +144,8 @@ func (c *verifier) report(id kafka.TopicPartition, kind FindingKind, key, format
 	c.v.Findings = append(c.v.Findings, f)
 }
 
-// partition verifies the objects from an offset on. It returns the offset to continue from, 0 if it is done.
+// partition verifies the objects from an offset on. It returns the offset to continue from, 0 if it
+// is done.
 func (c *verifier) partition(ctx context.Context, id kafka.TopicPartition, from kafka.Offset) (kafka.Offset, error) {
 	tier := c.tier(id)
 	dir := c.img.BucketDirectory()
@@ -258,7 +261,8 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 	return nil
 }
 
-// missingOrDamaged reports whether an error is about the object itself: that it is missing, or else damaged. Other errors are temporary.
+// missingOrDamaged reports whether an error is about the object itself: that it is missing, or else
+// damaged. Other errors are temporary.
 func missingOrDamaged(err error) (missing, temporary bool) {
 	e := (*bucket.Error)(nil)
 	if !errors.As(err, &e) {

@@ -27,8 +27,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// world is a cluster with one partition, for histories: real logs, managers and decisions of the controller, and a bucket that fails. It runs in
-// a bubble of synctest, so the minutes and days of its clock cost nothing.
+// world is a cluster with one partition, for histories: real logs, managers and decisions of the
+// controller, and a bucket that fails. It runs in a bubble of synctest, so the minutes and days of
+// its clock cost nothing.
 type world struct {
 	t          testing.TB
 	rng        *rand.Rand
@@ -173,7 +174,8 @@ func valueOf(t testing.TB, b record.Batch) string {
 	return ""
 }
 
-// elect makes a node the leader of a new epoch, also if it leads already, as after a restart. The others lose what was not committed.
+// elect makes a node the leader of a new epoch, also if it leads already, as after a restart. The
+// others lose what was not committed.
 func (w *world) elect(n *testNode) {
 	w.controller.apply(&pb.Record{Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{TopicId: w.id.Topic[:],
 		LeaderPlusOne: new(int32(n.broker) + 1), NextLeaderEpoch: true}}})
@@ -197,7 +199,8 @@ func (w *world) refresh() {
 	}
 }
 
-// deleteLocally applies local retention: the leader deletes up to the end of the tier, the others follow it, as far as they know the tier.
+// deleteLocally applies local retention: the leader deletes up to the end of the tier, the others
+// follow it, as far as they know the tier.
 func (w *world) deleteLocally() {
 	leader := w.leader()
 	leader.learn(w.controller.current())
@@ -322,7 +325,8 @@ func (n *testNode) ForgetTier(ctx context.Context, id kafka.TopicID) error {
 	return n.change(ctx, decide.ForgetTier{ID: id})
 }
 
-// change runs a command. Its outcome may remain unknown: it was run and the answer was lost, it was not run, or it will be.
+// change runs a command. Its outcome may remain unknown: it was run and the answer was lost, it was
+// not run, or it will be.
 func (n *testNode) change(ctx context.Context, cmd any) error {
 	c := n.w.controller
 	select {

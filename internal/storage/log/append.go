@@ -8,10 +8,15 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Append appends validated batches as the leader in epoch. It assigns their offsets in place, checks the sequence numbers of
-// their producers, rolls the segment if necessary, and writes once, to the page cache. The caller may reuse batches.
+// Append appends validated batches as the leader in epoch. It assigns their offsets in place,
+// checks the sequence numbers of their producers, rolls the segment if necessary, and writes once,
+// to the page cache. The caller may reuse batches.
 //
-// Errors: OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE, TRANSACTION_COORDINATOR_FENCED, RECORD_LIST_TOO_LARGE (larger than a segment), CORRUPT_MESSAGE; ErrNotAtEnd if a newer epoch has begun. An error of the file system, such as ENOSPC, is returned wrapped, and nothing of the append remains; the error is ErrFailed if part of the append may remain.
+// Errors: OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE,
+// TRANSACTION_COORDINATOR_FENCED, RECORD_LIST_TOO_LARGE (larger than a segment), CORRUPT_MESSAGE;
+// ErrNotAtEnd if a newer epoch has begun. An error of the file system, such as ENOSPC, is returned
+// wrapped, and nothing of the append remains; the error is ErrFailed if part of the append may
+// remain.
 func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Placement, error) {
 	if err := l.split(batches); err != nil {
 		return Placement{}, err
@@ -55,8 +60,8 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 	return p, err
 }
 
-// AppendAt appends batches that have offsets, as a follower. The error is ErrNotAtEnd unless they begin exactly at the end,
-// with an epoch not below the last one.
+// AppendAt appends batches that have offsets, as a follower. The error is ErrNotAtEnd unless they
+// begin exactly at the end, with an epoch not below the last one.
 func (l *Log) AppendAt(batches []byte) (Placement, error) {
 	if err := l.split(batches); err != nil {
 		return Placement{}, err
@@ -141,7 +146,8 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	if full := l.commit(s); full {
 		var err error
 		if l.w.indexBuf, err = l.flushIndex(s, l.w.indexBuf); err != nil {
-			// The append has succeeded. The entries stay in memory and are written with the next ones.
+			// The append has succeeded. The entries stay in memory and are written with the next
+			// ones.
 			l.o.Logger.Warn("cannot write index entries; retrying with the next ones", "partition", l.o.Name, "error", err)
 		}
 	}
@@ -178,7 +184,8 @@ func (l *Log) recovering() bool {
 	return l.mu.recovering
 }
 
-// commit adds written batches to the log's state. full reports whether the index entries in memory should be written.
+// commit adds written batches to the log's state. full reports whether the index entries in memory
+// should be written.
 func (l *Log) commit(s *segment) (full bool) {
 	now := int64(0)
 	if slices.ContainsFunc(l.w.batches, record.Batch.HasProducerID) {

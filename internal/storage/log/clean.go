@@ -64,12 +64,13 @@ type lastOfProducer struct {
 	epoch  kafka.ProducerEpoch
 }
 
-// Clean compacts the log once, as far as the limits and the memory for keys permit: up to some offset, only the last record of
-// each key is kept. Offsets do not change, and batches only lose records. Reads, appends and everything else continue;
-// truncation and deletion take precedence. Only one compaction runs at a time.
+// Clean compacts the log once, as far as the limits and the memory for keys permit: up to some
+// offset, only the last record of each key is kept. Offsets do not change, and batches only lose
+// records. Reads, appends and everything else continue; truncation and deletion take precedence.
+// Only one compaction runs at a time.
 //
-// The options bound memory and I/O, except for larger single batches. Groups of segments are replaced from the oldest on, each
-// durably, so that a crash keeps part of the work.
+// The options bound memory and I/O, except for larger single batches. Groups of segments are
+// replaced from the oldest on, each durably, so that a crash keeps part of the work.
 func (l *Log) Clean(o *CleanOptions) (CleanResult, error) {
 	l.cleaning <- struct{}{}
 	defer func() { <-l.cleaning }()
@@ -184,7 +185,8 @@ func (c *cleaner) mapControl(b record.Batch) error {
 	return err
 }
 
-// lastOfProducers returns the batch that compaction must keep for each producer with state: the last batch carries the sequence number, and the last marker the epoch.
+// lastOfProducers returns the batch that compaction must keep for each producer with state: the
+// last batch carries the sequence number, and the last marker the epoch.
 func (l *Log) lastOfProducers() map[kafka.ProducerID]lastOfProducer {
 	l.mu.Lock()
 	defer l.mu.Unlock()

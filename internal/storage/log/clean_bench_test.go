@@ -19,8 +19,9 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkClean compacts a log of 256 MiB on disk: records of 100 bytes with 100,000 keys, 100 per batch. MB/s refers to the
-// log, which is read twice. MB/cpu-s is the same per second of processor time, which does not depend on other load.
+// BenchmarkClean compacts a log of 256 MiB on disk: records of 100 bytes with 100,000 keys, 100 per
+// batch. MB/s refers to the log, which is read twice. MB/cpu-s is the same per second of processor
+// time, which does not depend on other load.
 func BenchmarkClean(b *testing.B) {
 	for _, codec := range []record.Codec{record.None, record.LZ4, record.Zstd} {
 		b.Run(codec.String(), func(b *testing.B) {

@@ -16,8 +16,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestCleanConcurrently compacts a log repeatedly during appends, reads, scrubs, syncs, searches by time, deletions from
-// its start and occasional truncations. Every read must return what was written at its offsets.
+// TestCleanConcurrently compacts a log repeatedly during appends, reads, scrubs, syncs, searches by
+// time, deletions from its start and occasional truncations. Every read must return what was
+// written at its offsets.
 func TestCleanConcurrently(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 4000, IndexIntervalBytes: 500}))
 	stop := make(chan struct{})

@@ -9,8 +9,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestCleanDuringATruncation checks that compaction keeps the segment of a logged truncation until it is done, because a
-// recovery in between needs the position in it.
+// TestCleanDuringATruncation checks that compaction keeps the segment of a logged truncation until
+// it is done, because a recovery in between needs the position in it.
 func TestCleanDuringATruncation(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l, o := small(t, fs)

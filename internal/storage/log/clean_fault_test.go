@@ -11,9 +11,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestCleanWithFaults makes each modifying file system call of a compaction fail once, with EIO or ENOSPC, writes also
-// after some bytes. Reads stay correct. Either the log continues and can be compacted, or it rejects changes until it is
-// reopened, which restores it.
+// TestCleanWithFaults makes each modifying file system call of a compaction fail once, with EIO or
+// ENOSPC, writes also after some bytes. Reads stay correct. Either the log continues and can be
+// compacted, or it rejects changes until it is reopened, which restores it.
 func TestCleanWithFaults(t *testing.T) {
 	for _, op := range []vfs.Operation{vfs.OpCreate, vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename, vfs.OpRemove, vfs.OpRead, vfs.OpOpen, vfs.OpStat} {
 		for _, failure := range []error{syscall.EIO, syscall.ENOSPC} {
@@ -73,7 +73,8 @@ func cleanAndFail(t *testing.T, op vfs.Operation, at int, failure error) (failed
 	return hit
 }
 
-// TestSwapWaitsForSpace checks that a compacted segment is swapped in once the directory has space for names again.
+// TestSwapWaitsForSpace checks that a compacted segment is swapped in once the directory has space
+// for names again.
 func TestSwapWaitsForSpace(t *testing.T) {
 	fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
 	l, _ := small(t, fault)

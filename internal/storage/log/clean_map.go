@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// keyHash is the hash of a key: 128 bits of its SHA-256, so that collisions are infeasible, even on purpose.
+// keyHash is the hash of a key: 128 bits of its SHA-256, so that collisions are infeasible, even on
+// purpose.
 type keyHash struct{ high, low uint64 }
 
 func hashKey(key []byte) keyHash {
@@ -19,14 +20,18 @@ func hashKey(key []byte) keyHash {
 // offsetMapEntryBytes is the memory per key, independent of its length.
 const offsetMapEntryBytes = 24
 
-// offsetMap holds the last offset of each key in a part of the log. Its memory is bounded, including the old table while it grows; when the map is full, the part ends. The map starts small because a small table fits in the processor's caches, and most logs have far fewer keys than records.
+// offsetMap holds the last offset of each key in a part of the log. Its memory is bounded,
+// including the old table while it grows; when the map is full, the part ends. The map starts small
+// because a small table fits in the processor's caches, and most logs have far fewer keys than
+// records.
 type offsetMap struct {
 	slots []offsetSlot
 	n     int
 	limit int // maximum n of this table
 	most  int // maximum number of slots
 	load  float64
-	// latest is the offset up to which the map covers all records with keys. Later records are kept.
+	// latest is the offset up to which the map covers all records with keys. Later records are
+	// kept.
 	latest kafka.Offset
 }
 
@@ -37,7 +42,8 @@ type offsetSlot struct {
 
 const offsetMapSlots = 4096 // initial size
 
-// newOffsetMap returns a map of at most the given size, and no larger than needed for the number of keys.
+// newOffsetMap returns a map of at most the given size, and no larger than needed for the number of
+// keys.
 func newOffsetMap(bytes int64, load float64, keys int64) *offsetMap {
 	most := max(bytes/offsetMapEntryBytes, 2)
 	if need := int64(float64(keys)/load) + 2; need > 0 && need < most {

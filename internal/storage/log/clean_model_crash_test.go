@@ -8,8 +8,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// cleanAndDie compacts while the process dies at one of its file operations, or the power fails. The next start may die, too.
-// The compaction up to then counts, and everything else is unchanged.
+// cleanAndDie compacts while the process dies at one of its file operations, or the power fails.
+// The next start may die, too. The compaction up to then counts, and everything else is unchanged.
 func (c *compactor) cleanAndDie(rt *rapid.T) {
 	c.hw = c.l.LogEnd()
 	o := cleanUpTo(c.l, c.now, c.hw)

@@ -395,8 +395,8 @@ func mapKeys[V any](m map[kafka.Offset]V) func(func(kafka.Offset) bool) {
 	}
 }
 
-// TestCleanModel repeatedly compacts logs with random records, producers and transactions, between other changes. The last
-// values and all offsets stay, and nothing is removed too early.
+// TestCleanModel repeatedly compacts logs with random records, producers and transactions, between
+// other changes. The last values and all offsets stay, and nothing is removed too early.
 func TestCleanModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newCompactor(rt)

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// cleanSyncBytes is the number of bytes between syncs of a new segment: few enough that a sync does not delay the WAL's syncs much.
+// cleanSyncBytes is the number of bytes between syncs of a new segment: few enough that a sync does
+// not delay the WAL's syncs much.
 const cleanSyncBytes = 8 << 20
 
 // cleanOutput is the segment written by a compaction, under temporary names.
@@ -98,7 +99,9 @@ func (o *cleanOutput) flush() error {
 	return o.data.Datasync()
 }
 
-// finish writes the buffered batches, the index and the aborted transactions, and syncs the files and their directory. A segment is never empty: if no batch is kept, finish writes the header of the last batch.
+// finish writes the buffered batches, the index and the aborted transactions, and syncs the files
+// and their directory. A segment is never empty: if no batch is kept, finish writes the header of
+// the last batch.
 func (o *cleanOutput) finish() (data, index vfs.File, err error) {
 	l, s := o.c.l, o.seg
 	if s.size == 0 {
@@ -158,7 +161,8 @@ func (o *cleanOutput) write(final string, b []byte) (vfs.File, error) {
 	return file, nil
 }
 
-// discard removes the output's files. Files that cannot be removed now are removed when the log is opened.
+// discard removes the output's files. Files that cannot be removed now are removed when the log is
+// opened.
 func (o *cleanOutput) discard() {
 	if o.failed {
 		return

@@ -10,7 +10,8 @@ import (
 
 // CleanLimits bounds the part of a log that may be compacted.
 type CleanLimits struct {
-	// Committed is the high watermark. Nothing at or above it, or above the last stable offset, is compacted.
+	// Committed is the high watermark. Nothing at or above it, or above the last stable offset, is
+	// compacted.
 	Committed kafka.Offset
 	// Durable is the state from which a recovery would begin. Nothing below it is replayed.
 	Durable Checkpoint
@@ -25,7 +26,8 @@ type Cleanable struct {
 	To         kafka.Offset // end of the segments that may be compacted now
 	DirtyBytes int64        // of the segments from From to To
 	TotalBytes int64        // including the earlier segments
-	// Overdue is the time by which the oldest uncompacted record exceeds MaxLag, in milliseconds, or 0.
+	// Overdue is the time by which the oldest uncompacted record exceeds MaxLag, in milliseconds,
+	// or 0.
 	Overdue int64
 	// Waiting is the size of the dirty segments that could be compacted with a later Durable.
 	Waiting int64
@@ -35,7 +37,8 @@ type Cleanable struct {
 	generation uint64
 }
 
-// Ratio returns the share of the log that was never compacted, for comparison with min.cleanable.dirty.ratio.
+// Ratio returns the share of the log that was never compacted, for comparison with
+// min.cleanable.dirty.ratio.
 func (c *Cleanable) Ratio() float64 { return ratio(c.DirtyBytes, c.TotalBytes) }
 
 // RatioAhead returns Ratio including the waiting segments.
@@ -50,7 +53,9 @@ func ratio(dirty, total int64) float64 {
 	return float64(dirty) / float64(total)
 }
 
-// Cleanable returns the range that may be compacted: sealed segments completely below the last stable offset and the recovery state. Segments with a record younger than min.compaction.lag.ms, and later ones, are excluded.
+// Cleanable returns the range that may be compacted: sealed segments completely below the last
+// stable offset and the recovery state. Segments with a record younger than min.compaction.lag.ms,
+// and later ones, are excluded.
 func (l *Log) Cleanable(limits *CleanLimits) (Cleanable, error) {
 	l.mu.Lock()
 	if err := l.usableLocked(false); err != nil {
@@ -85,7 +90,8 @@ func (l *Log) Cleanable(limits *CleanLimits) (Cleanable, error) {
 				return c, err
 			}
 		}
-		// A segment that ends exactly at the durable state is excluded, because that state can be the end of one segment or the start of the next.
+		// A segment that ends exactly at the durable state is excluded, because that state can be
+		// the end of one segment or the start of the next.
 		if c.generation != limits.Durable.Generation || end >= limits.Durable.EndOffset {
 			if dirty && end < logEnd {
 				c.Waiting += size

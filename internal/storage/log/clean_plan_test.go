@@ -13,8 +13,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestCleanable checks that segments are not compacted if they are young in record time, above the high watermark, the start of
-// an open transaction or the durable checkpoint, after such a segment, or active.
+// TestCleanable checks that segments are not compacted if they are young in record time, above the
+// high watermark, the start of an open transaction or the durable checkpoint, after such a segment,
+// or active.
 func TestCleanable(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 300}))
 	for i := range 50 { // about three per segment, a second apart
@@ -81,8 +82,9 @@ func TestCleanable(t *testing.T) {
 	}
 }
 
-// TestCleanFails checks that nothing changes if a file cannot be written, and that no files are left over. If the files cannot
-// be renamed, the log rejects changes, stays readable, and is complete after reopening.
+// TestCleanFails checks that nothing changes if a file cannot be written, and that no files are
+// left over. If the files cannot be renamed, the log rejects changes, stays readable, and is
+// complete after reopening.
 func TestCleanFails(t *testing.T) {
 	mem := vfs.NewMem(0)
 	fault := vfs.NewFault(mem, clock.System{})

@@ -7,8 +7,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// cleanReader reads sealed segments for a compaction. It verifies the checksum of each interval, which covers all of its bytes,
-// before it uses the content.
+// cleanReader reads sealed segments for a compaction. It verifies the checksum of each interval,
+// which covers all of its bytes, before it uses the content.
 type cleanReader struct {
 	l   *Log
 	o   *CleanOptions
@@ -17,8 +17,8 @@ type cleanReader struct {
 	n int64
 }
 
-// each calls visit for the batches in the intervals that end above offset from. A batch is valid during the call. The error is
-// a *Corruption if the bytes are damaged.
+// each calls visit for the batches in the intervals that end above offset from. A batch is valid
+// during the call. The error is a *Corruption if the bytes are damaged.
 func (r *cleanReader) each(s *segment, generation uint64, from kafka.Offset, visit func(record.Batch) error) error {
 	file, err := s.data.acquire()
 	if err != nil {
@@ -104,8 +104,8 @@ func (r *cleanReader) interval(c *scrub, i int, b []byte, visit func(record.Batc
 	return nil
 }
 
-// damaged verifies an interval again and reports it if it is damaged. It always returns an error; the next compaction reads the
-// interval again.
+// damaged verifies an interval again and reports it if it is damaged. It always returns an error;
+// the next compaction reads the interval again.
 func (r *cleanReader) damaged(c *scrub, i int, err error) error {
 	if !c.valid() {
 		return ErrOvertaken

@@ -8,7 +8,9 @@ import (
 	"chronik/internal/base/record"
 )
 
-// rewrite replaces the segments, from the log's first up to the end of the key map's range, by their compacted form. Consecutive segments are merged as long as the result does not exceed segment.bytes.
+// rewrite replaces the segments, from the log's first up to the end of the key map's range, by
+// their compacted form. Consecutive segments are merged as long as the result does not exceed
+// segment.bytes.
 func (c *cleaner) rewrite() error {
 	l := c.l
 	for i, s := range c.plan.segments {
@@ -45,7 +47,8 @@ func (c *cleaner) rewrite() error {
 	return c.replace()
 }
 
-// fits reports whether a segment can be merged into the current output within the limits of rollIfNeeded.
+// fits reports whether a segment can be merged into the current output within the limits of
+// rollIfNeeded.
 func (c *cleaner) fits(s *segment, size int64, end kafka.Offset) (bool, error) {
 	l, out := c.l, c.out.seg
 	if err := l.load(s); err != nil {
@@ -94,7 +97,8 @@ func (c *cleaner) batch(b record.Batch) error {
 	return o.took(o.buf[at:])
 }
 
-// judge decides what to keep of a batch, like Kafka's Cleaner, and sets c.keep, c.discard and c.expired.
+// judge decides what to keep of a batch, like Kafka's Cleaner, and sets c.keep, c.discard and
+// c.expired.
 func (c *cleaner) judge(b record.Batch) error {
 	horizon, has := b.DeleteHorizon()
 	c.expired = has && horizon <= c.now

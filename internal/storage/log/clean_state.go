@@ -9,7 +9,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The cleaner's state (docs/internals/format/cleaner.md) records how far a log was compacted. If the state is lost, the log counts as never compacted, which only costs a pass over the whole log.
+// The cleaner's state (docs/internals/format/cleaner.md) records how far a log was compacted. If
+// the state is lost, the log counts as never compacted, which only costs a pass over the whole log.
 const (
 	cleanerName = "cleaner"
 	cleanerSize = 40
@@ -19,11 +20,12 @@ var cleanerFormat = vfs.Format{Magic: "chronCLN", Version: 1, HeaderSize: cleane
 
 // cleanerState is guarded by Log.mu.
 type cleanerState struct {
-	// firstDirty is the offset below which no key has two records. It must never be too high: a tombstone may be removed only
-	// if no older record of its key is left.
+	// firstDirty is the offset below which no key has two records. It must never be too high: a
+	// tombstone may be removed only if no older record of its key is left.
 	firstDirty kafka.Offset
-	// deletesBelow is the offset after the last tombstone or marker that was removed after its retention time. A replica that
-	// ends below it may have the deleted records, and cannot receive the tombstone.
+	// deletesBelow is the offset after the last tombstone or marker that was removed after its
+	// retention time. A replica that ends below it may have the deleted records, and cannot receive
+	// the tombstone.
 	deletesBelow kafka.Offset
 	dirty        bool // differs from the file
 }
@@ -53,7 +55,9 @@ func decodeCleaner(b []byte) (c cleanerState, generation uint64, err error) {
 
 func (l *Log) cleanerPath() string { return path.Join(l.o.Dir, cleanerName) }
 
-// openCleaner reads the state. If the state is from another generation, the log may have been truncated since, so that only deletesBelow is valid: those deletions were below the high watermark.
+// openCleaner reads the state. If the state is from another generation, the log may have been
+// truncated since, so that only deletesBelow is valid: those deletions were below the high
+// watermark.
 func (l *Log) openCleaner() error {
 	if !l.mu.dirMade {
 		return nil

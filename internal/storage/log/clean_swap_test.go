@@ -51,8 +51,9 @@ func more(t testing.TB, l *Log) {
 	}
 }
 
-// TestReplacedSegmentIsNotOpenedAgain checks that a user of a replaced segment does not open the file that now has its path,
-// neither to read it nor to overwrite its index, and that the replaced files do not stay open.
+// TestReplacedSegmentIsNotOpenedAgain checks that a user of a replaced segment does not open the
+// file that now has its path, neither to read it nor to overwrite its index, and that the replaced
+// files do not stay open.
 func TestReplacedSegmentIsNotOpenedAgain(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l, _ := small(t, fs)
@@ -105,8 +106,8 @@ func openIndexes(l *Log) error {
 	return err
 }
 
-// TestSwapIsNotRepeated checks that a completed swap is not repeated after a power loss that follows the deletion
-// of its segment.
+// TestSwapIsNotRepeated checks that a completed swap is not repeated after a power loss that
+// follows the deletion of its segment.
 func TestSwapIsNotRepeated(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l, o := small(t, fs)
@@ -139,8 +140,8 @@ func TestSwapIsNotRepeated(t *testing.T) {
 	}
 }
 
-// compactAndDie compacts a log with expired tombstones and dies at a file operation. wanted has the last values, from the state
-// to open.
+// compactAndDie compacts a log with expired tombstones and dies at a file operation. wanted has the
+// last values, from the state to open.
 func compactAndDie(t *testing.T, at int64, rng *rand.Rand) (fs *vfs.Mem, o Options, wanted map[string]found, died bool) {
 	t.Helper()
 	fs = vfs.NewMem(0)
@@ -185,8 +186,8 @@ func checkCompacted(t *testing.T, o Options, wanted map[string]found, what strin
 	noneLeftOver(t, o.FS, o.Dir)
 }
 
-// TestCleanDies kills the process at each file operation of a compaction, with and without a power loss. The next start dies at
-// each of its operations, too, followed by a power loss.
+// TestCleanDies kills the process at each file operation of a compaction, with and without a power
+// loss. The next start dies at each of its operations, too, followed by a power loss.
 func TestCleanDies(t *testing.T) {
 	for at := int64(1); ; at++ {
 		died := false
@@ -241,8 +242,9 @@ func withHorizon(t testing.TB, batch []byte, horizon int64) record.Batch {
 	return out
 }
 
-// TestCleanKeepsUncoveredTombstones has a follower with values from before its leader was compacted, followed by a tombstone
-// with an expired horizon. As long as the key map does not cover the tombstone, both are kept.
+// TestCleanKeepsUncoveredTombstones has a follower with values from before its leader was
+// compacted, followed by a tombstone with an expired horizon. As long as the key map does not cover
+// the tombstone, both are kept.
 func TestCleanKeepsUncoveredTombstones(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 100_000, IndexIntervalBytes: 1}))
 	add := func(batch record.Batch) {
@@ -282,8 +284,8 @@ func TestCleanKeepsUncoveredTombstones(t *testing.T) {
 	t.Error("too many passes")
 }
 
-// TestCleanedBeforeAReset checks that the compaction state from before a reset is not used afterwards, nor the file that a
-// crash left, however often the log is opened.
+// TestCleanedBeforeAReset checks that the compaction state from before a reset is not used
+// afterwards, nor the file that a crash left, however often the log is opened.
 func TestCleanedBeforeAReset(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l, o := small(t, fs)
@@ -310,8 +312,8 @@ func TestCleanedBeforeAReset(t *testing.T) {
 	}
 }
 
-// TestSwapOfAnEarlierLog checks that an interrupted swap is not completed if the partition was deleted and recreated under the
-// same ID, and a power loss restores the earlier directory.
+// TestSwapOfAnEarlierLog checks that an interrupted swap is not completed if the partition was
+// deleted and recreated under the same ID, and a power loss restores the earlier directory.
 func TestSwapOfAnEarlierLog(t *testing.T) {
 	for _, whole := range []bool{false, true} {
 		fs := vfs.NewMem(0)

@@ -44,7 +44,8 @@ type found struct {
 	value  string
 }
 
-// readRecords returns all records by offset, like a read_committed consumer; tombstones have an empty value.
+// readRecords returns all records by offset, like a read_committed consumer; tombstones have an
+// empty value.
 func readRecords(t fataler, l *Log, visit func(offset kafka.Offset, key string, value []byte, b record.Batch)) {
 	t.Helper()
 	expect := l.LogStart()
@@ -150,8 +151,9 @@ func noneLeftOver(t fataler, fs vfs.FS, dir string) {
 	}
 }
 
-// TestClean checks that the last record of each key is kept with its offset, that the number of segments shrinks, and that the
-// log is the same after reopening and continues compaction where it ended.
+// TestClean checks that the last record of each key is kept with its offset, that the number of
+// segments shrinks, and that the log is the same after reopening and continues compaction where it
+// ended.
 func TestClean(t *testing.T) {
 	for _, codec := range []record.Codec{record.None, record.Zstd, record.Gzip} {
 		t.Run(codec.String(), func(t *testing.T) {
@@ -205,8 +207,8 @@ func TestClean(t *testing.T) {
 	}
 }
 
-// TestCleanKeepsIdentity checks that a batch keeps base and last offset, epoch, producer and sequence numbers, whatever it
-// loses.
+// TestCleanKeepsIdentity checks that a batch keeps base and last offset, epoch, producer and
+// sequence numbers, whatever it loses.
 func TestCleanKeepsIdentity(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 600, IndexIntervalBytes: 1}))
 	before := map[kafka.Offset]record.Batch{}
@@ -236,8 +238,8 @@ func TestCleanKeepsIdentity(t *testing.T) {
 	}
 }
 
-// TestCleanProducers checks that the last batch of a producer is kept, if necessary without records, so that its next sequence
-// number is known even without snapshots.
+// TestCleanProducers checks that the last batch of a producer is kept, if necessary without
+// records, so that its next sequence number is known even without snapshots.
 func TestCleanProducers(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o := options(fs, Config{SegmentBytes: 500, IndexIntervalBytes: 1})
@@ -288,8 +290,9 @@ func TestCleanProducers(t *testing.T) {
 	}
 }
 
-// TestCleanTombstones checks that a tombstone is kept, with its timestamp, for delete.retention.ms after the compaction that
-// removed the older records of its key. The next compaction removes it and raises DeletesRemovedBelow.
+// TestCleanTombstones checks that a tombstone is kept, with its timestamp, for delete.retention.ms
+// after the compaction that removed the older records of its key. The next compaction removes it
+// and raises DeletesRemovedBelow.
 func TestCleanTombstones(t *testing.T) {
 	for _, codec := range []record.Codec{record.None, record.LZ4} {
 		l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 700, IndexIntervalBytes: 100}))
@@ -341,7 +344,8 @@ func TestCleanTombstones(t *testing.T) {
 	}
 }
 
-// TestCleanPasses checks that a compaction ends where the key map is full, and the next one continues.
+// TestCleanPasses checks that a compaction ends where the key map is full, and the next one
+// continues.
 func TestCleanPasses(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 3000, IndexIntervalBytes: 300}))
 	for round := range 3 {
@@ -384,7 +388,8 @@ func TestCleanPasses(t *testing.T) {
 	verifyClean(t, l)
 }
 
-// TestCleanKeepsRollMillis checks that merged segments respect the time span that retention allows for one.
+// TestCleanKeepsRollMillis checks that merged segments respect the time span that retention allows
+// for one.
 func TestCleanKeepsRollMillis(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 100_000, SegmentMillis: 10, RollMillis: 250}))
 	for i := range 11 {
@@ -432,8 +437,8 @@ func TestCleanReaders(t *testing.T) {
 	}
 }
 
-// TestOffsetMap checks that the map has the last offset of every key, uses at least two thirds of its memory, reports when it
-// is full, and then still updates its keys.
+// TestOffsetMap checks that the map has the last offset of every key, uses at least two thirds of
+// its memory, reports when it is full, and then still updates its keys.
 func TestOffsetMap(t *testing.T) {
 	for _, entries := range []int{2, 100, 5000, 40_000, 100_000} {
 		m := newOffsetMap(int64(entries)*offsetMapEntryBytes, 0.9, 1<<40)

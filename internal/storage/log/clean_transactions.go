@@ -8,8 +8,9 @@ import (
 	"chronik/internal/base/record"
 )
 
-// cleanedTransactions tracks the transactions during a pass over the log from its start. It determines which batches were
-// aborted, and which markers have no records left, like Kafka's CleanedTransactionMetadata.
+// cleanedTransactions tracks the transactions during a pass over the log from its start. It
+// determines which batches were aborted, and which markers have no records left, like Kafka's
+// CleanedTransactionMetadata.
 type cleanedTransactions struct {
 	toCome    []AbortedTransaction // not reached yet, by first offset
 	aborted   map[kafka.ProducerID]*abortedSeen
@@ -52,7 +53,8 @@ func (t *cleanedTransactions) batch(b record.Batch) (aborted bool) {
 	return false
 }
 
-// marker handles a control batch. done reports that no record of its transaction is left; otherwise kept is the marker's entry for the transaction index, if the transaction was aborted.
+// marker handles a control batch. done reports that no record of its transaction is left; otherwise
+// kept is the marker's entry for the transaction index, if the transaction was aborted.
 func (t *cleanedTransactions) marker(b record.Batch, m *marker) (done bool, kept *AbortedTransaction) {
 	t.upTo(b.LastOffset())
 	if b.Count() == 0 {

@@ -43,9 +43,10 @@ func (x *transactions) more() {
 
 func (x *transactions) has(offset kafka.Offset) bool { return everythingRaw(x.t, x.l)[offset] }
 
-// TestCleanTransactions checks that aborted records are removed at once, and that a marker is kept as long as a batch of its
-// transaction, and then for delete.retention.ms. An open transaction blocks compaction. With the listed aborted transactions, a
-// read_committed consumer sees no aborted record.
+// TestCleanTransactions checks that aborted records are removed at once, and that a marker is kept
+// as long as a batch of its transaction, and then for delete.retention.ms. An open transaction
+// blocks compaction. With the listed aborted transactions, a read_committed consumer sees no
+// aborted record.
 func TestCleanTransactions(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 700, IndexIntervalBytes: 100}))
 	x := &transactions{t: t, l: l, sequence: map[kafka.ProducerID]int32{}}
@@ -76,7 +77,8 @@ func TestCleanTransactions(t *testing.T) {
 	if err != nil || len(aborted) != 1 || aborted[0].FirstOffset != dropped || aborted[0].LastOffset != abort {
 		t.Errorf("aborted transactions %+v, %v", aborted, err)
 	}
-	// In a second pass, the first and the third transaction have no records, and their markers get a delete horizon.
+	// In a second pass, the first and the third transaction have no records, and their markers get
+	// a delete horizon.
 	x.end(4, record.ControlCommit)
 	x.more()
 	mustClean(t, l, cleanAll(l, 6000))
@@ -103,7 +105,8 @@ func TestCleanTransactions(t *testing.T) {
 	verifyClean(t, l)
 }
 
-// TestCleanAbortedAhead checks that an aborted transaction stays listed if its records are compacted and its marker is above.
+// TestCleanAbortedAhead checks that an aborted transaction stays listed if its records are
+// compacted and its marker is above.
 func TestCleanAbortedAhead(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o := options(fs, Config{SegmentBytes: 500, IndexIntervalBytes: 100})

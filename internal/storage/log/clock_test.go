@@ -19,8 +19,9 @@ func (c *countingClock) Now() time.Time {
 	return c.System.Now()
 }
 
-// Reading the clock takes more time than the rest of a small append's bookkeeping: only idempotent producers and batches without timestamps need it.
-// The one reading that every append has is that of the file system's clock, in beginAppend.
+// Reading the clock takes more time than the rest of a small append's bookkeeping: only idempotent
+// producers and batches without timestamps need it. The one reading that every append has is that
+// of the file system's clock, in beginAppend.
 func TestAppendDoesNotReadTheClock(t *testing.T) {
 	c := &countingClock{}
 	o := options(vfs.NewMem(0), Config{})

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestConcurrent appends during reads, searches, syncs, snapshots, verification and deletions, with few open files.
+// TestConcurrent appends during reads, searches, syncs, snapshots, verification and deletions, with
+// few open files.
 func TestConcurrent(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o := options(fs, Config{SegmentBytes: 3000, IndexIntervalBytes: 200})

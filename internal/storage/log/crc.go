@@ -7,7 +7,11 @@ import (
 	"chronik/internal/base/record"
 )
 
-// The CRC-32C of two concatenated byte strings follows from the CRC of each and the length of the second one: a CRC is a remainder of polynomials over GF(2), and appending n bytes multiplies by x^(8n). So an interval's checksum is combined from the checksums of its batches. A large batch's checksum is combined from the CRC of its first bytes and the CRC stored in the batch, which has just been verified.
+// The CRC-32C of two concatenated byte strings follows from the CRC of each and the length of the
+// second one: a CRC is a remainder of polynomials over GF(2), and appending n bytes multiplies by
+// x^(8n). So an interval's checksum is combined from the checksums of its batches. A large batch's
+// checksum is combined from the CRC of its first bytes and the CRC stored in the batch, which has
+// just been verified.
 
 const crcPolynomial = 0x82f63b78 // Castagnoli, reflected: bit 31 is x^0
 
@@ -31,7 +35,8 @@ func crcMultiply(a, b uint32) uint32 {
 	return product
 }
 
-// crcShifts has x^(8n) modulo the polynomial for n below crcShiftMax, which is enough for most batches.
+// crcShifts has x^(8n) modulo the polynomial for n below crcShiftMax, which is enough for most
+// batches.
 var crcShifts = sync.OnceValue(func() *[crcShiftMax]uint32 {
 	t := &[crcShiftMax]uint32{0: 1 << 31}
 	for n := 1; n < len(t); n++ {

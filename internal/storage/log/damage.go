@@ -10,8 +10,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Damage is a range of the log whose bytes have changed since they were written, found by a read, a scrub or when the log was opened.
-// It is not served.
+// Damage is a range of the log whose bytes have changed since they were written, found by a read, a
+// scrub or when the log was opened. It is not served.
 type Damage struct {
 	File     string
 	Position int64 // of the first byte
@@ -20,7 +20,8 @@ type Damage struct {
 	End      kafka.Offset // exclusive
 	// Differs means that the checksums are valid, but most other replicas have other records.
 	Differs bool
-	// Mendable means that only the bytes are lost: their checksum and the state that the log derived from them are intact. See [Log.Mend].
+	// Mendable means that only the bytes are lost: their checksum and the state that the log
+	// derived from them are intact. See [Log.Mend].
 	Mendable bool
 	Reason   string
 }
@@ -36,8 +37,8 @@ func (l *Log) Damaged() []Damage {
 	return all
 }
 
-// addDamage adds a range and reports whether it is new. It ignores the range if the log was truncated since generation, or the
-// segment has left the log.
+// addDamage adds a range and reports whether it is new. It ignores the range if the log was
+// truncated since generation, or the segment has left the log.
 func (l *Log) addDamage(s *segment, generation uint64, d Damage) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -70,7 +71,9 @@ func (l *Log) closeDamaged(s *segment, generation uint64, d Damage) {
 	}
 }
 
-// refuse returns the error of a read from an offset in a damaged range. The code is CORRUPT_MESSAGE, because consumers react to KAFKA_STORAGE_ERROR by looking for another leader, and retry forever without reporting it to the application.
+// refuse returns the error of a read from an offset in a damaged range. The code is
+// CORRUPT_MESSAGE, because consumers react to KAFKA_STORAGE_ERROR by looking for another leader,
+// and retry forever without reporting it to the application.
 func (l *Log) refuse(from kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,7 +89,8 @@ func (l *Log) refuse(from kafka.Offset) error {
 	return nil
 }
 
-// refuseGap returns the error of a read that passes over the offsets in [from, to), if some of them are missing because of damage.
+// refuseGap returns the error of a read that passes over the offsets in [from, to), if some of them
+// are missing because of damage.
 func (l *Log) refuseGap(from, to kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,9 +153,13 @@ func (s *segment) cutDamageLocked(position int64, end kafka.Offset) {
 	s.damaged = kept
 }
 
-// A log also opens if bytes below the checkpoint are damaged. The bytes become a damaged range, which is not served; the records before and after the range are. The state of producers, transactions and epochs that came from the damaged batches is lost, unless a snapshot includes it.
+// A log also opens if bytes below the checkpoint are damaged. The bytes become a damaged range,
+// which is not served; the records before and after the range are. The state of producers,
+// transactions and epochs that came from the damaged batches is lost, unless a snapshot includes
+// it.
 
-// openDamaged opens the active segment although its last interval is damaged. err describes the damage.
+// openDamaged opens the active segment although its last interval is damaged. err describes the
+// damage.
 func (l *Log) openDamaged(s *segment, e *entry, position int64, err error) error {
 	var broken *Corruption
 	if l.o.Checkpoint == nil || !errors.As(err, &broken) {
@@ -173,8 +181,8 @@ func (s *segment) endDamage(next kafka.Offset) {
 	}
 }
 
-// damagedRest marks the range from the last valid batch to the checkpoint as damaged. Its index entry has an invalid checksum,
-// so that the damage is detected after the next start, too.
+// damagedRest marks the range from the last valid batch to the checkpoint as damaged. Its index
+// entry has an invalid checksum, so that the damage is detected after the next start, too.
 func (l *Log) damagedRest(s *segment, position int64, err error) error {
 	var broken *Corruption
 	if l.o.Checkpoint == nil || !errors.As(err, &broken) || errors.Is(err, fs.ErrNotExist) {
@@ -192,7 +200,8 @@ func (l *Log) damagedRest(s *segment, position int64, err error) error {
 	return nil
 }
 
-// skipDamage moves a place that is in a damaged range to the end of that range. It also returns the end of the undamaged bytes that follow.
+// skipDamage moves a place that is in a damaged range to the end of that range. It also returns the
+// end of the undamaged bytes that follow.
 func (l *Log) skipDamage(at place, size int64) (from place, end int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -221,8 +230,9 @@ func (l *Log) afterDamage(s *segment, offset kafka.Offset) (place, bool) {
 	return place{}, false
 }
 
-// ReplayDamaged marks the offsets from first to end (exclusive) as damaged during recovery, because bytes that the WAL refers
-// to have changed since they were synced. Replay continues after them. ErrNotAtEnd is returned as by Replay.
+// ReplayDamaged marks the offsets from first to end (exclusive) as damaged during recovery, because
+// bytes that the WAL refers to have changed since they were synced. Replay continues after them.
+// ErrNotAtEnd is returned as by Replay.
 func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, end kafka.Offset, reason string) (Damage, error) {
 	first = max(first, base) // a compacted range may begin its segment after a gap
 	if err := l.moveTo(base, position, first); err != nil {
@@ -249,7 +259,8 @@ func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, en
 	return d, nil
 }
 
-// reach extends the file of a segment to a size, so that later writes land at their original positions.
+// reach extends the file of a segment to a size, so that later writes land at their original
+// positions.
 func (l *Log) reach(s *segment, size int64) error {
 	file, err := s.data.acquire()
 	if err != nil {

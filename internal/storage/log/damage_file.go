@@ -12,8 +12,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The file "damage" (docs/internals/format/damage.md) has the known damaged ranges, so that a replica with missing records does not count as complete
-// after a restart. Opening a log checks the ranges again, because the files may have been restored.
+// The file "damage" (docs/internals/format/damage.md) has the known damaged ranges, so that a
+// replica with missing records does not count as complete after a restart. Opening a log checks the
+// ranges again, because the files may have been restored.
 const (
 	damageName  = "damage"
 	damageFixed = 32
@@ -119,7 +120,8 @@ func (l *Log) openDamage(names []string) error {
 	return nil
 }
 
-// writeDamage makes the known damage durable if it differs from the file. The caller holds the maintenance slot.
+// writeDamage makes the known damage durable if it differs from the file. The caller holds the
+// maintenance slot.
 func (l *Log) writeDamage() error {
 	l.mu.Lock()
 	var all []damageIn
@@ -155,7 +157,8 @@ func (l *Log) writeDamage() error {
 	return nil
 }
 
-// saveDamage is writeDamage for damage that was found without a change of the log. If the write fails, the next sync repeats it.
+// saveDamage is writeDamage for damage that was found without a change of the log. If the write
+// fails, the next sync repeats it.
 func (l *Log) saveDamage() {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()

@@ -9,9 +9,13 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The checksum of an interval does not say which of its batches has changed. The batches before the damage can be proven intact one by one: a valid CRC, the expected offset and the leader epoch from the history together cover all bytes of a batch.
+// The checksum of an interval does not say which of its batches has changed. The batches before the
+// damage can be proven intact one by one: a valid CRC, the expected offset and the leader epoch
+// from the history together cover all bytes of a batch.
 
-// prove returns the size of the proven batches at the start of b, and the offset after them. bad reports that the next batch has changed. If the next batch is intact but follows a gap, nothing is proven: the offset of an earlier batch may have changed so that it closes another gap.
+// prove returns the size of the proven batches at the start of b, and the offset after them. bad
+// reports that the next batch has changed. If the next batch is intact but follows a gap, nothing
+// is proven: the offset of an earlier batch may have changed so that it closes another gap.
 func (l *Log) prove(b []byte, expect kafka.Offset) (size int64, next kafka.Offset, bad bool) {
 	for len(b) > 0 {
 		batch, rest, err := record.Next(b)
@@ -45,7 +49,8 @@ func (l *Log) damageStart(s *segment, file vfs.File, e *entry) place {
 	return start
 }
 
-// intactBelow reports whether the bytes from the start of an interval up to a batch in it are intact.
+// intactBelow reports whether the bytes from the start of an interval up to a batch in it are
+// intact.
 func (l *Log) intactBelow(s *segment, file vfs.File, start, end int64) (bool, error) {
 	e, err := l.entryFrom(s, start)
 	if err != nil {
@@ -58,7 +63,8 @@ func (l *Log) intactBelow(s *segment, file vfs.File, start, end int64) (bool, er
 	return err == nil, err
 }
 
-// endsBeforeDamage reports whether the wanted bytes end in an interval before its known damage, and the batches up to there are proven intact.
+// endsBeforeDamage reports whether the wanted bytes end in an interval before its known damage, and
+// the batches up to there are proven intact.
 func (v *verification) endsBeforeDamage(e *entry) bool {
 	v.l.mu.Lock()
 	i := slices.IndexFunc(v.s.damaged, func(d Damage) bool { return v.wanted.to <= d.Position && d.Position < e.end() })

@@ -84,8 +84,8 @@ func (l *Log) replaceFile(name string, content []byte) error {
 	return l.syncDirName()
 }
 
-// replaceIfDirty replaces a small file if dirty is set, unless the log has no directory yet. Log.mu guards dirty and the state that
-// encode reads.
+// replaceIfDirty replaces a small file if dirty is set, unless the log has no directory yet. Log.mu
+// guards dirty and the state that encode reads.
 func (l *Log) replaceIfDirty(name string, dirty *bool, encode func() []byte) error {
 	l.mu.Lock()
 	if !*dirty || !l.mu.dirMade {
@@ -104,7 +104,8 @@ func (l *Log) replaceIfDirty(name string, dirty *bool, encode func() []byte) err
 	return err
 }
 
-// readFile returns the content of a small file, or nil without an error if the file does not exist. If the file cannot be read, the result is an empty slice, which no format accepts.
+// readFile returns the content of a small file, or nil without an error if the file does not exist.
+// If the file cannot be read, the result is an empty slice, which no format accepts.
 func (l *Log) readFile(name string) ([]byte, error) {
 	b, err := vfs.ReadFile(l.o.FS, name)
 	if errors.Is(err, syscall.EIO) {
@@ -144,7 +145,8 @@ func (l *Log) changesOf(s *segment) uint32 {
 	return s.changes
 }
 
-// syncNames makes the names of a segment's files and of the partition's directory durable. changes is the segment's change count from before the sync of its data.
+// syncNames makes the names of a segment's files and of the partition's directory durable. changes
+// is the segment's change count from before the sync of its data.
 func (l *Log) syncNames(s *segment, changes uint32) error {
 	l.mu.Lock()
 	synced := s.changesSynced >= changes

@@ -1,17 +1,27 @@
-// Package log manages the files of one partition: segments in Kafka's batch format, an index for each, the aborted
-// transactions, the history of leader epochs and snapshots of the producer state. It does not know the write-ahead log: package
-// store decides what is durable and when an append is acknowledged.
+// Package log manages the files of one partition: segments in Kafka's batch format, an index for
+// each, the aborted transactions, the history of leader epochs and snapshots of the producer state.
+// It does not know the write-ahead log: package store decides what is durable and when an append is
+// acknowledged.
 //
-// State: all mutable state is in [Log].mu, which guards fields and is never held during I/O. The caller serializes changes (append, truncate, start an epoch, reset); reads are concurrent. Syncs, retention, snapshots and the swap of compacted segments exclude each other and truncation through the log's maintenance slot.
+// State: all mutable state is in [Log].mu, which guards fields and is never held during I/O. The
+// caller serializes changes (append, truncate, start an epoch, reset); reads are concurrent. Syncs,
+// retention, snapshots and the swap of compacted segments exclude each other and truncation through
+// the log's maintenance slot.
 //
 // Invariants:
 //
-//   - A segment contains batches, one after another, and nothing else. Compaction leaves gaps between their offsets.
-//   - Bytes below the end never change, except by a truncation, which increments the generation, and when compacted segments
-//     replace others, which increments swaps. Offsets never change. Damaged bytes may get their original values again (mend.go).
-//   - An index is derived from its segment and can always be rebuilt. Its checksums detect bytes that changed on the disk. Reads verify the checksums, except for bytes that were written or verified recently and are still in the page cache (trust.go, read_verify.go). Damage is reported and not served.
-//   - Only the bytes that the checkpoint declares synced are trusted: an opened log ends at the checkpoint, and replay continues from there.
+//   - A segment contains batches, one after another, and nothing else. Compaction leaves gaps
+//     between their offsets.
+//   - Bytes below the end never change, except by a truncation, which increments the generation,
+//     and when compacted segments replace others, which increments swaps. Offsets never change.
+//     Damaged bytes may get their original values again (mend.go).
+//   - An index is derived from its segment and can always be rebuilt. Its checksums detect bytes
+//     that changed on the disk. Reads verify the checksums, except for bytes that were written or
+//     verified recently and are still in the page cache (trust.go, read_verify.go). Damage is
+//     reported and not served.
+//   - Only the bytes that the checkpoint declares synced are trusted: an opened log ends at the
+//     checkpoint, and replay continues from there.
 //
-// Start reading at log.go (state), then append.go, read.go and recover.go; for compaction at clean.go, then swap.go. The
-// formats are in docs/internals/format.
+// Start reading at log.go (state), then append.go, read.go and recover.go; for compaction at
+// clean.go, then swap.go. The formats are in docs/internals/format.
 package log

@@ -22,8 +22,8 @@ func (h epochHistory) last() kafka.EpochOffset {
 	return h[len(h)-1]
 }
 
-// assign adds an epoch that begins at an offset, and removes contradicting entries: an epoch without records is replaced. It
-// reports whether the history changed.
+// assign adds an epoch that begins at an offset, and removes contradicting entries: an epoch
+// without records is replaced. It reports whether the history changed.
 func (h *epochHistory) assign(e kafka.EpochOffset) bool {
 	if last := h.last(); len(*h) > 0 && last.Epoch == e.Epoch && e.Offset >= last.Offset {
 		return false
@@ -43,7 +43,9 @@ func (h *epochHistory) truncateEnd(end kafka.Offset) bool {
 	return changed
 }
 
-// truncateStart removes the epochs that end at or below start. The epoch that contains start keeps its original offset, so that it differs from an epoch that begins at the log's end. Lookups take the log's start into account.
+// truncateStart removes the epochs that end at or below start. The epoch that contains start keeps
+// its original offset, so that it differs from an epoch that begins at the log's end. Lookups take
+// the log's start into account.
 func (h *epochHistory) truncateStart(start kafka.Offset) bool {
 	n := sort.Search(len(*h), func(i int) bool { return (*h)[i].Offset > start })
 	if n <= 1 {
@@ -53,7 +55,8 @@ func (h *epochHistory) truncateStart(start kafka.Offset) bool {
 	return true
 }
 
-// endOf returns the largest epoch that is not above the requested one, and the start of the next epoch, like Kafka's OffsetForLeaderEpoch (KIP-279).
+// endOf returns the largest epoch that is not above the requested one, and the start of the next
+// epoch, like Kafka's OffsetForLeaderEpoch (KIP-279).
 func (h epochHistory) endOf(epoch kafka.LeaderEpoch, logStart, logEnd kafka.Offset) kafka.EpochOffset {
 	none := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: kafka.NoOffset}
 	if epoch == kafka.NoLeaderEpoch || len(h) == 0 {
@@ -89,7 +92,8 @@ const (
 
 var epochsFormat = vfs.Format{Magic: "chronEPO", Version: 1, HeaderSize: epochsHeaderSize, Order: binary.BigEndian}
 
-// encode returns the content of the file. The generation shows whether the file includes the last truncation.
+// encode returns the content of the file. The generation shows whether the file includes the last
+// truncation.
 func (h epochHistory) encode(generation uint64) []byte {
 	b := append(make([]byte, 0, epochsHeaderSize+len(h)*epochsEntrySize+4), epochsFormat.Magic...)
 	b = binary.BigEndian.AppendUint16(b, epochsFormat.Version)
@@ -126,13 +130,16 @@ func decodeEpochs(b []byte) (h epochHistory, generation uint64, err error) {
 
 func (l *Log) epochsPath() string { return path.Join(l.o.Dir, epochsName) }
 
-// syncEpochs writes the history if it changed. A log without a directory has at most one entry, which the store keeps, so that
-// empty partitions have no files. The caller holds the maintenance slot.
+// syncEpochs writes the history if it changed. A log without a directory has at most one entry,
+// which the store keeps, so that empty partitions have no files. The caller holds the maintenance
+// slot.
 func (l *Log) syncEpochs() error {
 	return l.replaceIfDirty(l.epochsPath(), &l.mu.epochsDirty, func() []byte { return l.mu.epochs.encode(l.mu.generation) })
 }
 
-// LastRecordEpoch returns the leader epoch of the last record of a log that is not open. ok is false if the log must be opened to find the epoch: the epoch file is missing, damaged, or not as of the checkpoint.
+// LastRecordEpoch returns the leader epoch of the last record of a log that is not open. ok is
+// false if the log must be opened to find the epoch: the epoch file is missing, damaged, or not as
+// of the checkpoint.
 func LastRecordEpoch(fsys vfs.FS, dir string, c *Checkpoint) (epoch kafka.LeaderEpoch, ok bool) {
 	b, err := vfs.ReadFile(fsys, path.Join(dir, epochsName))
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestFailedWrite checks that an append that fails half-way leaves nothing, and that the next one gets its offset and position.
+// TestFailedWrite checks that an append that fails half-way leaves nothing, and that the next one
+// gets its offset and position.
 func TestFailedWrite(t *testing.T) {
 	mem := vfs.NewMem(0)
 	fault := vfs.NewFault(mem, clock.System{})
@@ -56,8 +57,8 @@ func TestFailedWrite(t *testing.T) {
 	}
 }
 
-// A failed append is the last write to a segment that is synced already. Its bytes must not return after a power loss, because they would be part of the
-// sealed segment.
+// A failed append is the last write to a segment that is synced already. Its bytes must not return
+// after a power loss, because they would be part of the sealed segment.
 func TestFailedWriteBeforePowerLoss(t *testing.T) {
 	mem := vfs.NewMem(0)
 	fault := vfs.NewFault(mem, clock.System{})
@@ -91,7 +92,8 @@ func TestFailedWriteBeforePowerLoss(t *testing.T) {
 	}
 }
 
-// TestFailedSync checks that the error of a sync is returned, and that the state does not count as synced.
+// TestFailedSync checks that the error of a sync is returned, and that the state does not count as
+// synced.
 func TestFailedSync(t *testing.T) {
 	for _, suffix := range []string{dataSuffix, indexSuffix, epochsName} {
 		fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
@@ -146,8 +148,9 @@ func filled(t *testing.T, fs vfs.FS) (Options, Checkpoint, []byte) {
 	return o, c, all
 }
 
-// TestBitFlips flips one bit in every file. Opening or verifying the log must report the file, and reads must be correct. If
-// the bit is in a segment, which only a check detects, a read may also fail.
+// TestBitFlips flips one bit in every file. Opening or verifying the log must report the file, and
+// reads must be correct. If the bit is in a segment, which only a check detects, a read may also
+// fail.
 func TestBitFlips(t *testing.T) {
 	mem := vfs.NewMem(0)
 	o, _, all := filled(t, mem)

@@ -7,11 +7,11 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Files is a bounded set of open files, shared by the logs of a node. Files are opened on demand, and closed if too many are
-// open and they are not in use.
+// Files is a bounded set of open files, shared by the logs of a node. Files are opened on demand,
+// and closed if too many are open and they are not in use.
 //
-// A file with unsynced writes is synced before it is closed, because the kernel reports a failed writeback only to descriptors
-// that were open at that time (fsync(2)).
+// A file with unsynced writes is synced before it is closed, because the kernel reports a failed
+// writeback only to descriptors that were open at that time (fsync(2)).
 type Files struct {
 	fs     vfs.FS
 	limit  int
@@ -20,7 +20,8 @@ type Files struct {
 	mu struct {
 		sync.Mutex
 		open int
-		// Open files that are not in use, least recently used first: dirty holds the files with unsynced writes, and clean the others.
+		// Open files that are not in use, least recently used first: dirty holds the files with
+		// unsynced writes, and clean the others.
 		clean, dirty ring
 		flushing     chan struct{} // closed when the running flush of dirty files ends; nil if none is running
 		closed       bool
@@ -30,8 +31,9 @@ type Files struct {
 	}
 }
 
-// NewFiles returns a set that keeps at most limit files open, unless more are in use. failed, which may be nil, is called if
-// the sync before closing a file fails; the next sync of that file fails, too.
+// NewFiles returns a set that keeps at most limit files open, unless more are in use. failed, which
+// may be nil, is called if the sync before closing a file fails; the next sync of that file fails,
+// too.
 func NewFiles(fs vfs.FS, limit int, failed func(error)) *Files {
 	f := &Files{fs: fs, limit: max(limit, 8), failed: failed}
 	f.mu.clean.init()
@@ -76,7 +78,9 @@ func (f *Files) handle(path string) handle {
 	return handle{files: f, path: path, syncing: make(chan struct{}, 1)}
 }
 
-// sync makes earlier writes durable. After a failed sync, the kernel marks the pages clean and reports the error once. Therefore syncs are serialized, and none succeeds after a failed one. opened is false if the file could not be opened.
+// sync makes earlier writes durable. After a failed sync, the kernel marks the pages clean and
+// reports the error once. Therefore syncs are serialized, and none succeeds after a failed one.
+// opened is false if the file could not be opened.
 func (h *handle) sync() (opened bool, err error) {
 	h.syncing <- struct{}{}
 	defer func() { <-h.syncing }()
@@ -111,7 +115,8 @@ func (h *handle) acquire() (vfs.File, error) {
 	return h.open(func() (vfs.File, error) { return h.files.fs.OpenReadWrite(h.path) })
 }
 
-// create creates and acquires the file. An existing file is a leftover and is truncated, unless keep is set.
+// create creates and acquires the file. An existing file is a leftover and is truncated, unless
+// keep is set.
 func (h *handle) create(keep bool) (vfs.File, error) {
 	return h.open(func() (vfs.File, error) {
 		if file, err := h.files.fs.Create(h.path); err == nil {
@@ -191,7 +196,8 @@ func (h *handle) adopt(file vfs.File) {
 	f.makeRoom()
 }
 
-// retire calls remove and waits until no goroutine is opening the path for this handle, so that another file may take the path.
+// retire calls remove and waits until no goroutine is opening the path for this handle, so that
+// another file may take the path.
 func (h *handle) retire() {
 	f := h.files
 	f.mu.Lock()
@@ -263,7 +269,8 @@ func (h *handle) remove() {
 	closeAll(victims)
 }
 
-// forget closes the file without a sync unless it is in use. The caller must not need any unsynced write.
+// forget closes the file without a sync unless it is in use. The caller must not need any unsynced
+// write.
 func (h *handle) forget() {
 	h.files.mu.Lock()
 	victims := h.dropLocked()

@@ -6,11 +6,12 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// flushFiles is how many dirty files are synced concurrently if no clean ones can be closed. File systems commit concurrent
-// syncs together.
+// flushFiles is how many dirty files are synced concurrently if no clean ones can be closed. File
+// systems commit concurrent syncs together.
 const flushFiles = 32
 
-// ring is a list of idle files, least recently used first. It does not allocate. Guarded by Files.mu.
+// ring is a list of idle files, least recently used first. It does not allocate. Guarded by
+// Files.mu.
 type ring struct {
 	root handle
 	n    int
@@ -48,7 +49,8 @@ func (h *handle) unlinkLocked() {
 	h.in, h.next, h.prev = nil, nil, nil
 }
 
-// makeRoom closes idle files until at most limit are open. If only dirty files are left, the first caller syncs some of them, and other callers wait for these syncs.
+// makeRoom closes idle files until at most limit are open. If only dirty files are left, the first
+// caller syncs some of them, and other callers wait for these syncs.
 func (f *Files) makeRoom() {
 	for {
 		f.mu.Lock()

@@ -5,7 +5,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// Fingerprint identifies a batch: equal batches have equal fingerprints. The CRC covers everything after the fields that are listed here.
+// Fingerprint identifies a batch: equal batches have equal fingerprints. The CRC covers everything
+// after the fields that are listed here.
 type Fingerprint struct {
 	Base  kafka.Offset
 	Next  kafka.Offset // after the last record
@@ -17,7 +18,9 @@ type Fingerprint struct {
 // deleteHorizon is the attribute that compaction sets when it rewrites a batch (KIP-534).
 const deleteHorizon = 1 << 6
 
-// Fingerprints returns the fingerprints of up to n batches that begin in [from, to). gaps reports whether records are missing there, as after a compaction. It reads only the headers; Scrub and VerifyRange check that the records match the headers.
+// Fingerprints returns the fingerprints of up to n batches that begin in [from, to). gaps reports
+// whether records are missing there, as after a compaction. It reads only the headers; Scrub and
+// VerifyRange check that the records match the headers.
 func (l *Log) Fingerprints(from, to kafka.Offset, n int) (all []Fingerprint, gaps bool, err error) {
 	for {
 		swaps, generation := l.state()
@@ -98,7 +101,8 @@ func (f *fingerprints) add(b record.Batch) {
 	f.left--
 }
 
-// MarkDamaged makes the batches in [first, end), or the gap there, a damaged range, because other replicas have other records.
+// MarkDamaged makes the batches in [first, end), or the gap there, a damaged range, because other
+// replicas have other records.
 func (l *Log) MarkDamaged(first, end kafka.Offset, reason string) (Damage, bool, error) {
 	swaps, generation := l.state()
 	at, err := l.locate(first)

@@ -8,24 +8,32 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// File systems that tell the disk which blocks are free (the mount option discard) hold up all syncs for a fifth of a second when a gigabyte is deleted at once. So a large file is deleted in steps: its name first, and then its blocks from the end, while it is still open. If the process exits meanwhile, the file system frees the rest.
+// File systems that tell the disk which blocks are free (the mount option discard) hold up all
+// syncs for a fifth of a second when a gigabyte is deleted at once. So a large file is deleted in
+// steps: its name first, and then its blocks from the end, while it is still open. If the process
+// exits meanwhile, the file system frees the rest.
 const (
 	// freeAtOnce is the size up to which a file is deleted at once.
 	freeAtOnce = 4 << 20
-	// freeStep is also the alignment of steps. The kernel zeroes the rest of a folio that a truncation cuts, even if a socket has yet to send these bytes.
+	// freeStep is also the alignment of steps. The kernel zeroes the rest of a folio that a
+	// truncation cuts, even if a socket has yet to send these bytes.
 	freeStep = cachePiece
 	// freePause and freePauseMax are the bounds of the pause after a step.
 	freePause    = 4 * time.Millisecond
 	freePauseMax = 200 * time.Millisecond
-	// freeIdle is the ratio of a pause to the duration of the step before it. Syncs wait during a step.
+	// freeIdle is the ratio of a pause to the duration of the step before it. Syncs wait during a
+	// step.
 	freeIdle = 20
-	// freeWithin limits the pauses: at the present rate, all remaining blocks would be freed in this time. So the more is deleted, the higher the rate.
+	// freeWithin limits the pauses: at the present rate, all remaining blocks would be freed in
+	// this time. So the more is deleted, the higher the rate.
 	freeWithin = 10 * time.Second
-	// freeMax is the number of files that can wait to be freed in steps. Further files are deleted at once.
+	// freeMax is the number of files that can wait to be freed in steps. Further files are deleted
+	// at once.
 	freeMax = 128
 )
 
-// deleteNames calls remove, which removes the names of segments' files, and lets the files' blocks be freed in steps once nobody reads them.
+// deleteNames calls remove, which removes the names of segments' files, and lets the files' blocks
+// be freed in steps once nobody reads them.
 func (l *Log) deleteNames(segments []*segment, remove func() error) error {
 	var held []*handle
 	for _, s := range segments {
@@ -84,7 +92,8 @@ func (f *Files) appendLarge(large []vfs.File, name string) []vfs.File {
 	return large
 }
 
-// discardAfter discards the files if their removal succeeded, and otherwise closes them. It returns err, the result of the removal.
+// discardAfter discards the files if their removal succeeded, and otherwise closes them. It returns
+// err, the result of the removal.
 func (f *Files) discardAfter(err error, files []vfs.File) error {
 	for _, file := range files {
 		if err == nil {
@@ -96,7 +105,8 @@ func (f *Files) discardAfter(err error, files []vfs.File) error {
 	return err
 }
 
-// discard takes over the last descriptor of a removed file, and closes it after freeing the file's blocks in steps, if possible.
+// discard takes over the last descriptor of a removed file, and closes it after freeing the file's
+// blocks in steps, if possible.
 func (f *Files) discard(file vfs.File) {
 	size, err := file.Size()
 	f.mu.Lock()
@@ -134,7 +144,8 @@ func (f *Files) free() {
 	}
 }
 
-// shrink truncates an unlinked file step by step and returns its remaining size. After an error, closing the file frees more blocks at once.
+// shrink truncates an unlinked file step by step and returns its remaining size. After an error,
+// closing the file frees more blocks at once.
 func (f *Files) shrink(file vfs.File) int64 {
 	size, err := file.Size()
 	if err != nil || f.ended() || vfs.HasName(file) || !f.syncRemoval(file.Name()) { // another name may be a user's backup
@@ -162,7 +173,8 @@ func (f *Files) freed(step int64, took time.Duration) time.Duration {
 	return max(freePause, min(freeIdle*took, freeWithin/time.Duration(f.mu.freeingBytes/freeStep+1), freePauseMax))
 }
 
-// Hurry sets whether the space of deleted files is needed so urgently that freeing it may delay syncs.
+// Hurry sets whether the space of deleted files is needed so urgently that freeing it may delay
+// syncs.
 func (f *Files) Hurry(hurry bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -182,7 +194,8 @@ func (f *Files) ended() bool {
 	return f.mu.closed
 }
 
-// syncRemoval makes the removal of a name durable: after a power loss the name must not lead to a truncated file.
+// syncRemoval makes the removal of a name durable: after a power loss the name must not lead to a
+// truncated file.
 func (f *Files) syncRemoval(name string) bool {
 	dir := path.Dir(name)
 	err := f.fs.SyncDir(dir)

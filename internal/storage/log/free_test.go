@@ -13,7 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// truncations is a disk that records to which sizes files are truncated, and when one of them is closed.
+// truncations is a disk that records to which sizes files are truncated, and when one of them is
+// closed.
 type truncations struct {
 	vfs.OS
 	mu     sync.Mutex
@@ -80,8 +81,8 @@ func largeLog(t *testing.T, disk vfs.FS) (l *Log, size int64) {
 	return l, size
 }
 
-// TestDeletesInSteps deletes a log with a large segment that is being read. (A file system that tells the disk which blocks are free holds up all
-// syncs while a large file is deleted at once.)
+// TestDeletesInSteps deletes a log with a large segment that is being read. (A file system that
+// tells the disk which blocks are free holds up all syncs while a large file is deleted at once.)
 func TestDeletesInSteps(t *testing.T) {
 	disk := &truncations{}
 	l, size := largeLog(t, disk)
@@ -153,7 +154,8 @@ func TestRemovesFileInSteps(t *testing.T) {
 	disk.inSteps(t, size)
 }
 
-// Syncs wait while a disk frees blocks, so it gets little of its time for that, unless the space is needed or the deleted files pile up.
+// Syncs wait while a disk frees blocks, so it gets little of its time for that, unless the space is
+// needed or the deleted files pile up.
 func TestPauseAfterFreeing(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {

@@ -12,8 +12,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// FuzzIndex replaces the index of a valid segment by arbitrary bytes. The log must open and serve the right content, except for
-// an entry with a valid checksum, which is trusted.
+// FuzzIndex replaces the index of a valid segment by arbitrary bytes. The log must open and serve
+// the right content, except for an entry with a valid checksum, which is trusted.
 func FuzzIndex(f *testing.F) {
 	f.Add([]byte{}, 0)
 	f.Add([]byte{1}, 40)
@@ -122,8 +122,8 @@ func FuzzSmallFiles(f *testing.F) {
 	})
 }
 
-// FuzzSegmentRecovery writes bytes after the end of a segment, or over it, and opens it without a checkpoint. Earlier batches
-// must be kept, and what is found after them must be complete.
+// FuzzSegmentRecovery writes bytes after the end of a segment, or over it, and opens it without a
+// checkpoint. Earlier batches must be kept, and what is found after them must be complete.
 func FuzzSegmentRecovery(f *testing.F) {
 	f.Add([]byte("garbage"), uint64(1))
 	next := plain(3, 10, 1)

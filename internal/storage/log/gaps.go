@@ -8,22 +8,28 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Compaction leaves gaps between batches, before the first one of a segment and after the last one, so the log's end may be above the end of its last batch. A sender of batches with gaps states where its range begins, so that missing data is not mistaken for a gap.
+// Compaction leaves gaps between batches, before the first one of a segment and after the last one,
+// so the log's end may be above the end of its last batch. A sender of batches with gaps states
+// where its range begins, so that missing data is not mistaken for a gap.
 
 // CompactedRange is a part of another replica's log, offsets From to Next, which may have gaps.
 type CompactedRange struct {
 	From kafka.Offset // the end of the log to which it is appended
 	Next kafka.Offset // exclusive: the offset after the last batch, or above
-	// Epochs are the leader epochs that begin in [From, Next), ascending. They cannot be derived from the batches if the first
-	// records of an epoch were removed. A follower that assumed a later start would, as a leader, let others keep records that
-	// are not in the log.
+	// Epochs are the leader epochs that begin in [From, Next), ascending. They cannot be derived
+	// from the batches if the first records of an epoch were removed. A follower that assumed a
+	// later start would, as a leader, let others keep records that are not in the log.
 	Epochs []kafka.EpochOffset
-	// Deletes is the offset below which the other log may lack removed tombstones and control records (Log.DeletesRemovedBelow). After the append, this log lacks these records, too, up to its end.
+	// Deletes is the offset below which the other log may lack removed tombstones and control
+	// records (Log.DeletesRemovedBelow). After the append, this log lacks these records, too, up to
+	// its end.
 	Deletes kafka.Offset
 	Batches []byte // empty if compaction removed all batches
 }
 
-// AppendCompacted appends a part of another replica's log. The error is ErrNotAtEnd unless the range begins exactly at this log's end with an epoch not below the last one, and CORRUPT_MESSAGE if the range is inconsistent.
+// AppendCompacted appends a part of another replica's log. The error is ErrNotAtEnd unless the
+// range begins exactly at this log's end with an epoch not below the last one, and CORRUPT_MESSAGE
+// if the range is inconsistent.
 func (l *Log) AppendCompacted(s *CompactedRange) (Placement, error) {
 	if err := l.usable(false); err != nil {
 		return Placement{}, err
@@ -43,7 +49,8 @@ func (l *Log) AppendCompacted(s *CompactedRange) (Placement, error) {
 	return l.skip(s.Next)
 }
 
-// ReplayCompacted repeats the append of a compacted range during recovery, at its original position; see [Log.Replay].
+// ReplayCompacted repeats the append of a compacted range during recovery, at its original
+// position; see [Log.Replay].
 func (l *Log) ReplayCompacted(s *CompactedRange, base kafka.Offset, position int64) (Placement, error) {
 	if len(s.Batches) > 0 {
 		return l.replay(s.Batches, s, base, position, replayBytes)
@@ -57,8 +64,8 @@ func (l *Log) ReplayCompacted(s *CompactedRange, base kafka.Offset, position int
 	return l.skip(s.Next)
 }
 
-// wasReplaced reports whether a segment is missing because a truncation had left it without batches after a gap. The next
-// segment replaced it, and nothing was written to it afterwards.
+// wasReplaced reports whether a segment is missing because a truncation had left it without batches
+// after a gap. The next segment replaced it, and nothing was written to it afterwards.
 func (l *Log) wasReplaced(base kafka.Offset, position int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -66,12 +73,15 @@ func (l *Log) wasReplaced(base kafka.Offset, position int64) bool {
 	return l.mu.recovering && position == 0 && base < l.mu.end && (s == nil || s.base < base || s.size == 0)
 }
 
-// ReplayCompactedReference is ReplayCompacted for batches that are already in the segment; see [Log.ReplayReference].
+// ReplayCompactedReference is ReplayCompacted for batches that are already in the segment; see
+// [Log.ReplayReference].
 func (l *Log) ReplayCompactedReference(s *CompactedRange, base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
 	return l.replayReference(s, base, position, length, crc)
 }
 
-// checkNumbered checks batches with offsets from another replica: the batches must be complete, and continue the log and each other, except for the gaps of a compacted range, in ascending leader epochs.
+// checkNumbered checks batches with offsets from another replica: the batches must be complete, and
+// continue the log and each other, except for the gaps of a compacted range, in ascending leader
+// epochs.
 func (l *Log) checkNumbered(s *CompactedRange) error {
 	l.mu.Lock()
 	next, epoch := l.mu.end, l.mu.epochs.last().Epoch
@@ -124,9 +134,9 @@ func (l *Log) checkEmpty(s *CompactedRange) error {
 	return nil
 }
 
-// checkCompacted checks the start and the epochs of a compacted range. first is the offset of its first batch, or its end.
-// During recovery the log may already include the gap before it, because the segment was rolled and synced before the append
-// was logged.
+// checkCompacted checks the start and the epochs of a compacted range. first is the offset of its
+// first batch, or its end. During recovery the log may already include the gap before it, because
+// the segment was rolled and synced before the append was logged.
 func (l *Log) checkCompacted(s *CompactedRange, first kafka.Offset) error {
 	l.mu.Lock()
 	end, recovering := l.mu.end, l.mu.recovering
@@ -148,7 +158,8 @@ func (l *Log) checkCompacted(s *CompactedRange, first kafka.Offset) error {
 	return nil
 }
 
-// assignEpochsLocked adds the epochs of the compacted range that begin at or below an offset to the history.
+// assignEpochsLocked adds the epochs of the compacted range that begin at or below an offset to the
+// history.
 func (l *Log) assignEpochsLocked(to kafka.Offset) {
 	for len(l.w.epochs) > 0 && l.w.epochs[0].Offset <= to {
 		if l.mu.epochs.assign(l.w.epochs[0]) {
@@ -187,7 +198,8 @@ func (l *Log) skipLocked(next kafka.Offset) {
 	l.noteMissingDeletesLocked()
 }
 
-// noteMissingDeletesLocked records that the appended range may lack tombstones and markers that compaction removed.
+// noteMissingDeletesLocked records that the appended range may lack tombstones and markers that
+// compaction removed.
 func (l *Log) noteMissingDeletesLocked() {
 	if to := min(l.w.deletes, l.mu.end); to > l.mu.cleaner.deletesBelow {
 		l.mu.cleaner.deletesBelow, l.mu.cleaner.dirty = to, true
@@ -231,24 +243,27 @@ func (l *Log) EpochsIn(from, to kafka.Offset) []kafka.EpochOffset {
 	return found
 }
 
-// Swaps returns a counter that increases whenever segments leave the log: replaced by compacted ones, deleted or truncated.
-// Information about the log from before and after a change is not consistent.
+// Swaps returns a counter that increases whenever segments leave the log: replaced by compacted
+// ones, deleted or truncated. Information about the log from before and after a change is not
+// consistent.
 func (l *Log) Swaps() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.swaps
 }
 
-// DeletesRemovedBelow returns the offset after the last tombstone or control record that compaction has removed; 0 if there is
-// none. A replica whose log ends below it may have the deleted records, or the open transaction, and cannot receive the removed
-// record. It must be reset.
+// DeletesRemovedBelow returns the offset after the last tombstone or control record that compaction
+// has removed; 0 if there is none. A replica whose log ends below it may have the deleted records,
+// or the open transaction, and cannot receive the removed record. It must be reset.
 func (l *Log) DeletesRemovedBelow() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.cleaner.deletesBelow
 }
 
-// VerifyRange compares the bytes that hold the offsets in [from, to), and the gaps there, with the checksums of the index. This is necessary because a batch's own CRC does not cover its base offset, and a changed offset would look like a gap. The error matches CORRUPT_MESSAGE.
+// VerifyRange compares the bytes that hold the offsets in [from, to), and the gaps there, with the
+// checksums of the index. This is necessary because a batch's own CRC does not cover its base
+// offset, and a changed offset would look like a gap. The error matches CORRUPT_MESSAGE.
 func (l *Log) VerifyRange(from, to kafka.Offset) error {
 	for {
 		swaps := l.Swaps()
@@ -274,7 +289,8 @@ func (l *Log) checkRange(from, to kafka.Offset) error {
 	return nil
 }
 
-// checkIn checks the intervals of one segment, from the interval that contains offset from or precedes the gap there.
+// checkIn checks the intervals of one segment, from the interval that contains offset from or
+// precedes the gap there.
 func (l *Log) checkIn(s *segment, from, to kafka.Offset) error {
 	if err := l.load(s); err != nil {
 		return err

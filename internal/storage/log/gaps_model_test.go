@@ -17,8 +17,8 @@ func gap(rt *rapid.T) kafka.Offset {
 	return kafka.Offset(rapid.SampledFrom([]int{0, 0, 1, 2, 7, 100}).Draw(rt, "gap"))
 }
 
-// appendCompacted appends what a leader has left: batches with gaps before and between them, or none, and leader epochs whose
-// first records, or all, were removed.
+// appendCompacted appends what a leader has left: batches with gaps before and between them, or
+// none, and leader epochs whose first records, or all, were removed.
 func (m *machine) appendCompacted(rt *rapid.T) {
 	s := CompactedRange{From: m.end}
 	epoch, next := m.epoch(), m.end

@@ -36,8 +36,9 @@ func mustAppendCompacted(t testing.TB, l *Log, s CompactedRange) Placement {
 	return p
 }
 
-// TestReadsInGaps has gaps before, between and after batches, in several segments, some of them without a batch. A read at any offset
-// returns the next batch that ends above it, or none, and an offset to continue at that increases.
+// TestReadsInGaps has gaps before, between and after batches, in several segments, some of them
+// without a batch. A read at any offset returns the next batch that ends above it, or none, and an
+// offset to continue at that increases.
 func TestReadsInGaps(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o := options(fs, Config{SegmentBytes: 600, IndexIntervalBytes: 100})
@@ -99,7 +100,8 @@ func TestReadsInGaps(t *testing.T) {
 	o.Checkpoint = &c
 	l = openFresh(t, o)
 	check(l)
-	// Truncate at every offset: the log ends exactly there, or at the start of the batch that contains it.
+	// Truncate at every offset: the log ends exactly there, or at the start of the batch that
+	// contains it.
 	for to := end; to >= 0; to-- {
 		want := to
 		for _, b := range batches {
@@ -124,7 +126,8 @@ func TestReadsInGaps(t *testing.T) {
 	}
 }
 
-// TestTimestampsInGaps checks that searches by time skip batches without records, although they have a timestamp.
+// TestTimestampsInGaps checks that searches by time skip batches without records, although they
+// have a timestamp.
 func TestTimestampsInGaps(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{IndexIntervalBytes: 1}))
 	first := placed(5, 0, plain(2, 10, 1000))
@@ -143,8 +146,8 @@ func TestTimestampsInGaps(t *testing.T) {
 	}
 }
 
-// TestChangedBaseOffsetIsNoGap checks that a changed base offset is detected, although it looks like a gap and the batch's own CRC does
-// not cover it.
+// TestChangedBaseOffsetIsNoGap checks that a changed base offset is detected, although it looks
+// like a gap and the batch's own CRC does not cover it.
 func TestChangedBaseOffsetIsNoGap(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l := openFresh(t, options(fs, Config{IndexIntervalBytes: 100}))
@@ -174,7 +177,8 @@ func TestChangedBaseOffsetIsNoGap(t *testing.T) {
 	}
 }
 
-// TestRefusedCompactedRanges checks that a compacted range is accepted only at the log's end and if it is consistent.
+// TestRefusedCompactedRanges checks that a compacted range is accepted only at the log's end and if
+// it is consistent.
 func TestRefusedCompactedRanges(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{}))
 	mustAppendCompacted(t, l, CompactedRange{From: 0, Next: 10, Epochs: []kafka.EpochOffset{{Epoch: 2, Offset: 0}}})
@@ -201,9 +205,9 @@ func TestRefusedCompactedRanges(t *testing.T) {
 	}
 }
 
-// TestSegmentEmptiedByATruncation has a truncation that leaves a segment without batches after a gap. The log then skips more
-// offsets than the segment's index can store, so another segment replaces it, and a recovery from the truncation must work
-// without it.
+// TestSegmentEmptiedByATruncation has a truncation that leaves a segment without batches after a
+// gap. The log then skips more offsets than the segment's index can store, so another segment
+// replaces it, and a recovery from the truncation must work without it.
 func TestSegmentEmptiedByATruncation(t *testing.T) {
 	for _, before := range []int{6, 0} {
 		segmentLeftEmpty(t, before)

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// An index file (docs/internals/format/index.md) has a header and an entry of fixed size for each interval of the segment. It is the
-// offset index, the time index and the checksums in one file.
+// An index file (docs/internals/format/index.md) has a header and an entry of fixed size for each
+// interval of the segment. It is the offset index, the time index and the checksums in one file.
 const (
 	indexEntrySize  = 32
 	indexHeaderSize = 32
@@ -21,7 +21,8 @@ const (
 // indexFormat covers only the header: the entries follow, each with its own checksum.
 var indexFormat = vfs.Format{Magic: "chronIDX", Version: 1, HeaderSize: indexHeaderSize - 4, Order: binary.BigEndian}
 
-// entry describes an interval: consecutive complete batches. The intervals of a segment are contiguous.
+// entry describes an interval: consecutive complete batches. The intervals of a segment are
+// contiguous.
 type entry struct {
 	base         uint32 // offset of the first batch, relative to the segment's base
 	position     uint32 // of its first byte
@@ -45,7 +46,8 @@ func (e *entry) append(dst []byte, base kafka.Offset, ordinal int) []byte {
 	return binary.BigEndian.AppendUint32(dst, entryCheck(dst[at:], base, ordinal))
 }
 
-// entryCheck returns the CRC-32C of an entry's fields, starting from a value derived from the segment and the position.
+// entryCheck returns the CRC-32C of an entry's fields, starting from a value derived from the
+// segment and the position.
 func entryCheck(b []byte, base kafka.Offset, ordinal int) uint32 {
 	seed := uint32(base) ^ uint32(base>>32) ^ bits.RotateLeft32(uint32(ordinal), 16)
 	return crc32c.Update(seed, b[:indexEntrySize-4])
@@ -198,7 +200,9 @@ func readEntry(s *segment, file vfs.File, ordinal int, buf []byte) (entry, error
 	return entryIn(s, b, ordinal)
 }
 
-// searchEntries returns the last of the first n entries for which before holds, and its position; -1 if there is none. before must hold for a prefix of the entries. The last steps search one block in memory.
+// searchEntries returns the last of the first n entries for which before holds, and its position;
+// -1 if there is none. before must hold for a prefix of the entries. The last steps search one
+// block in memory.
 func searchEntries(s *segment, file vfs.File, n int, before func(entry) bool) (found entry, at int, err error) {
 	back := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(back)

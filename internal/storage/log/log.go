@@ -23,10 +23,12 @@ type Log struct {
 	w          writer
 	notRenamed map[string]bool // compacted files that are not renamed yet; only for read-only logs
 
-	// maintenance is a one-slot semaphore, held during the I/O of operations that exclude each other: syncs, snapshots, deleting segments and truncation. Appends do not take it.
+	// maintenance is a one-slot semaphore, held during the I/O of operations that exclude each
+	// other: syncs, snapshots, deleting segments and truncation. Appends do not take it.
 	maintenance chan struct{}
 
-	// cleaning is a one-slot semaphore, held by Clean for its whole duration. Close and Delete wait for Clean to give up. The slot is taken before maintenance.
+	// cleaning is a one-slot semaphore, held by Clean for its whole duration. Close and Delete wait
+	// for Clean to give up. The slot is taken before maintenance.
 	cleaning chan struct{}
 
 	// indexing is a one-slot semaphore, held while an index file is written.
@@ -185,7 +187,8 @@ func (l *Log) Epochs() []kafka.EpochOffset {
 	return slices.Clone(l.mu.epochs)
 }
 
-// EndOffsetForEpoch returns the largest epoch that is not above the requested one, and its end (KIP-101, KIP-279); NoLeaderEpoch and NoOffset if the epoch is unknown.
+// EndOffsetForEpoch returns the largest epoch that is not above the requested one, and its end
+// (KIP-101, KIP-279); NoLeaderEpoch and NoOffset if the epoch is unknown.
 func (l *Log) EndOffsetForEpoch(epoch kafka.LeaderEpoch) kafka.EpochOffset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -213,14 +216,17 @@ func (l *Log) Producers() int {
 	return len(l.mu.producers.byID)
 }
 
-// OnHighWatermark updates the high watermark: transactions that ended below it do not limit the last stable offset.
+// OnHighWatermark updates the high watermark: transactions that ended below it do not limit the
+// last stable offset.
 func (l *Log) OnHighWatermark(hw kafka.Offset) {
 	l.mu.Lock()
 	l.mu.producers.replicatedTo(hw)
 	l.mu.Unlock()
 }
 
-// FirstUnstable returns the first offset of a transaction that is open or ended above the high watermark; NoOffset if there is none. The last stable offset is the minimum of this offset and the high watermark (KIP-98).
+// FirstUnstable returns the first offset of a transaction that is open or ended above the high
+// watermark; NoOffset if there is none. The last stable offset is the minimum of this offset and
+// the high watermark (KIP-98).
 func (l *Log) FirstUnstable() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -298,9 +304,10 @@ func (l *Log) Delete() error {
 // retryPause is the delay between attempts of retry.
 const retryPause = 100 * time.Millisecond
 
-// retry repeats do while it fails for lack of space or because too many files are open. It is for changes that must not be left
-// incomplete, because the files and the log's state would differ. It returns ErrClosed if the log is closed meanwhile; opening
-// the log again completes the change. During recovery it does not retry, because the recovery is repeated as a whole.
+// retry repeats do while it fails for lack of space or because too many files are open. It is for
+// changes that must not be left incomplete, because the files and the log's state would differ. It
+// returns ErrClosed if the log is closed meanwhile; opening the log again completes the change.
+// During recovery it does not retry, because the recovery is repeated as a whole.
 func (l *Log) retry(do func() error) error {
 	for warned := false; ; warned = true {
 		err := do()

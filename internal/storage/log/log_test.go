@@ -192,7 +192,8 @@ func TestRollByTime(t *testing.T) {
 	for _, at := range []int64{5000, 5500, 6000, 6001, 100, 7002} {
 		mustAppend(t, l, plain(1, 1, at), 0)
 	}
-	// 6001 is more than 1000 after 5000; 100 is earlier and does not roll; 7002 is more than 1000 after 6001.
+	// 6001 is more than 1000 after 5000; 100 is earlier and does not roll; 7002 is more than 1000
+	// after 6001.
 	if got := l.Segments(); got != 3 {
 		t.Errorf("%d segments", got)
 	}
@@ -313,7 +314,8 @@ type fataler interface {
 
 func testLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }
 
-// TestCheckpointAfterRoll checks that a state at the end of a segment does not depend on that segment.
+// TestCheckpointAfterRoll checks that a state at the end of a segment does not depend on that
+// segment.
 func TestCheckpointAfterRoll(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o := options(fs, Config{})
@@ -342,8 +344,8 @@ func TestCheckpointAfterRoll(t *testing.T) {
 	verifyClean(t, l)
 }
 
-// TestOpenAfterDeletion checks that a recovery that deletes segments below the log's start and dies before its checkpoint
-// does not prevent the next one.
+// TestOpenAfterDeletion checks that a recovery that deletes segments below the log's start and dies
+// before its checkpoint does not prevent the next one.
 func TestOpenAfterDeletion(t *testing.T) {
 	o := options(vfs.NewMem(0), Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 4096})
 	for _, start := range []kafka.Offset{5, 4} {

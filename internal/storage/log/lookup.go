@@ -15,11 +15,13 @@ type place struct {
 	offset   kafka.Offset
 }
 
-// locate returns the start of the batch that contains offset target, or of the next one if target is in a gap, or the end of
-// the last segment if there is none. target must be between the log's start and its end.
+// locate returns the start of the batch that contains offset target, or of the next one if target
+// is in a gap, or the end of the last segment if there is none. target must be between the log's
+// start and its end.
 func (l *Log) locate(target kafka.Offset) (place, error) { return l.lookUp(target, false) }
 
-// lookUp implements locate. For a read it verifies the headers that it uses, because a corrupted offset could make the reader skip records.
+// lookUp implements locate. For a read it verifies the headers that it uses, because a corrupted
+// offset could make the reader skip records.
 func (l *Log) lookUp(target kafka.Offset, read bool) (place, error) {
 	l.mu.Lock()
 	segments, generation := l.mu.segments, l.mu.generation
@@ -79,7 +81,8 @@ func (l *Log) knownLocked(s *segment, target kafka.Offset) (place, bool) {
 	return place{s, b.position, b.offset}, ok && b.base == s.base
 }
 
-// locateIn returns the first batch of a segment that ends above target, or the end of the segment if there is none. from is the position at which the scan began.
+// locateIn returns the first batch of a segment that ends above target, or the end of the segment
+// if there is none. from is the position at which the scan began.
 func (l *Log) locateIn(s *segment, target kafka.Offset, size int64) (p place, from int64, err error) {
 	e, err := l.searchIndex(s, func(e entry) bool { return s.base+kafka.Offset(e.base) <= target })
 	if err != nil {
@@ -119,7 +122,8 @@ func (l *Log) locatePosition(s *segment, position int64, once bool) (place, erro
 	return p, nil
 }
 
-// scanTo scans the batches from an entry on, and returns the first one for which found returns true.
+// scanTo scans the batches from an entry on, and returns the first one for which found returns
+// true.
 func (l *Log) scanTo(s *segment, e entry, size int64, once bool, found func(record.Batch, int64) bool) (place, error) {
 	file, err := s.data.acquire()
 	if err != nil {
@@ -149,8 +153,8 @@ func (l *Log) intervalBytes() int64 {
 	return l.mu.config.IndexIntervalBytes
 }
 
-// searchIndex returns the last entry for which before holds, or the start of the segment if there is none. before must hold for
-// a prefix of the entries. A damaged index is rebuilt first.
+// searchIndex returns the last entry for which before holds, or the start of the segment if there
+// is none. before must hold for a prefix of the entries. A damaged index is rebuilt first.
 func (l *Log) searchIndex(s *segment, before func(entry) bool) (entry, error) {
 	e, _, err := l.searchOrdinal(s, before)
 	return e, err
@@ -207,7 +211,8 @@ func (l *Log) searchIndexOnce(s *segment, before func(entry) bool) (entry, int, 
 	return searchEntries(s, file, written, before)
 }
 
-// lastBefore returns the largest i below n for which before holds; -1 if there is none. before must hold for a prefix.
+// lastBefore returns the largest i below n for which before holds; -1 if there is none. before must
+// hold for a prefix.
 func lastBefore(n int, before func(int) bool) int {
 	low, high := -1, n
 	for high-low > 1 {
@@ -257,7 +262,8 @@ func (l *Log) rebuildIndex(s *segment, why *Corruption) error {
 	l.indexing <- struct{}{}
 	defer func() { <-l.indexing }()
 	l.mu.Lock()
-	// Only the entries in the file are rebuilt; the entries in memory are kept. An index that was never loaded ends where the segment does.
+	// Only the entries in the file are rebuilt; the entries in memory are kept. An index that was
+	// never loaded ends where the segment does.
 	to := s.size
 	if s.loaded {
 		to = s.index.open.start
@@ -297,7 +303,8 @@ func (l *Log) rebuildIndex(s *segment, why *Corruption) error {
 	return nil
 }
 
-// overwriteIndex replaces the content of the index file in place, so that open descriptors see the new content. If the process dies during the write, the index is damaged and will be rebuilt.
+// overwriteIndex replaces the content of the index file in place, so that open descriptors see the
+// new content. If the process dies during the write, the index is damaged and will be rebuilt.
 func (s *segment) overwriteIndex(b []byte) error {
 	file, err := s.indexFile.create(true)
 	if err != nil {
@@ -339,7 +346,9 @@ func (l *Log) buildIndex(s *segment, to, intervalBytes int64) (*segment, error) 
 	}
 }
 
-// recentBatches holds the positions of the last batches, so that reads near the end of the log, which are the most common, need no lookup. Its memory grows with the batches: most logs of a node are idle.
+// recentBatches holds the positions of the last batches, so that reads near the end of the log,
+// which are the most common, need no lookup. Its memory grows with the batches: most logs of a node
+// are idle.
 type recentBatches struct {
 	ring []batchPlace // up to recentMax
 	n    int          // number of batches ever added; ring[(n-1)%recentMax] is the newest
@@ -365,7 +374,8 @@ func (r *recentBatches) add(p batchPlace) {
 
 func (r *recentBatches) clear() { r.n = 0 }
 
-// find returns the batch that contains offset, or the next batch if offset is in a gap. It returns false if that batch is not in the ring.
+// find returns the batch that contains offset, or the next batch if offset is in a gap. It returns
+// false if that batch is not in the ring.
 func (r *recentBatches) find(offset kafka.Offset) (batchPlace, bool) {
 	low, high := max(0, r.n-recentMax), r.n
 	if low == high || r.ring[low%recentMax].offset > offset {

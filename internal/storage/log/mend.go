@@ -14,7 +14,9 @@ import (
 // ErrNotMended means that the bytes of another replica cannot replace a damaged range.
 var ErrNotMended = errors.New("not mended")
 
-// Mend overwrites a damaged range with the same batches from another replica, and syncs them. The checksum in the index proves that the batches are the original bytes, so any replica may supply them. Nothing else changes. A crash leaves the range damaged or mended.
+// Mend overwrites a damaged range with the same batches from another replica, and syncs them. The
+// checksum in the index proves that the batches are the original bytes, so any replica may supply
+// them. Nothing else changes. A crash leaves the range damaged or mended.
 func (l *Log) Mend(d Damage, batches []byte) error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -58,7 +60,8 @@ func (l *Log) notMended(first, end kafka.Offset) error {
 	return fmt.Errorf("offsets %d to %d of %s: %w", first, end-1, l.o.Name, ErrNotMended)
 }
 
-// overwrite writes the batches if they restore the checksum of their interval, which may have grown since the damage was found.
+// overwrite writes the batches if they restore the checksum of their interval, which may have grown
+// since the damage was found.
 func (l *Log) overwrite(s *segment, d Damage, batches []byte) error {
 	e, err := l.searchIndex(s, func(e entry) bool { return int64(e.position) <= d.Position })
 	if err == nil {
@@ -98,7 +101,8 @@ func (l *Log) overwrite(s *segment, d Damage, batches []byte) error {
 	return err
 }
 
-// sameHeaders reports whether a damaged copy has the same batch headers and control records as the intact batches.
+// sameHeaders reports whether a damaged copy has the same batch headers and control records as the
+// intact batches.
 func sameHeaders(damaged, batches []byte) bool {
 	for len(batches) > 0 {
 		b, rest, err := record.Next(batches)
@@ -128,7 +132,8 @@ func (s *span) add(from, to int64) {
 	s.to = max(s.to, to)
 }
 
-// entryFrom returns the first interval of a segment that begins at or after a position, or else the open interval.
+// entryFrom returns the first interval of a segment that begins at or after a position, or else the
+// open interval.
 func (l *Log) entryFrom(s *segment, position int64) (found entry, err error) {
 	l.mu.Lock()
 	n, open := s.index.written+len(s.index.tail), s.index.open
@@ -145,7 +150,8 @@ func (l *Log) entryFrom(s *segment, position int64) (found entry, err error) {
 	return found, err
 }
 
-// passedOverLocked records that state was derived from the segment without its damaged ranges. Restoring only their bytes would not repair that state, so the ranges are no longer mendable.
+// passedOverLocked records that state was derived from the segment without its damaged ranges.
+// Restoring only their bytes would not repair that state, so the ranges are no longer mendable.
 func (s *segment) passedOverLocked() {
 	s.damaged = slices.Clone(s.damaged)
 	for i := range s.damaged {

@@ -22,7 +22,8 @@ func scrubbed(t *testing.T, l *Log) []Damage {
 	return l.Damaged()
 }
 
-// TestMend flips a bit anywhere in an open log. Only the original bytes mend it, and they survive a power loss.
+// TestMend flips a bit anywhere in an open log. Only the original bytes mend it, and they survive a
+// power loss.
 func TestMend(t *testing.T) {
 	mem := vfs.NewMem(0)
 	o, _, all := filled(t, mem)
@@ -61,7 +62,8 @@ func TestMend(t *testing.T) {
 	}
 }
 
-// TestMendNeedsDerivedState: the state of producers may lack damage that was there when the log was opened.
+// TestMendNeedsDerivedState: the state of producers may lack damage that was there when the log was
+// opened.
 func TestMendNeedsDerivedState(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o, _, all := filled(t, fs)
@@ -79,7 +81,8 @@ func TestMendNeedsDerivedState(t *testing.T) {
 	}
 }
 
-// TestMendAfterReplay: opening a log reads the headers after the last snapshot, whether they are damaged or not.
+// TestMendAfterReplay: opening a log reads the headers after the last snapshot, whether they are
+// damaged or not.
 func TestMendAfterReplay(t *testing.T) {
 	const producerID = 50
 	for position, want := range map[int64]error{producerID: ErrNotMended, record.HeaderSize + 20: nil} {
@@ -102,7 +105,8 @@ func TestMendAfterReplay(t *testing.T) {
 	}
 }
 
-// TestSealedSegmentIsCut cuts a segment at the end of each batch, which is no gap, and after that. Retention and a repair do not need its index.
+// TestSealedSegmentIsCut cuts a segment at the end of each batch, which is no gap, and after that.
+// Retention and a repair do not need its index.
 func TestSealedSegmentIsCut(t *testing.T) {
 	mem := vfs.NewMem(0)
 	o, _, all := filled(t, mem)
@@ -144,7 +148,8 @@ func TestSealedSegmentIsCut(t *testing.T) {
 	}
 }
 
-// TestEmptiedSegmentIsNoGap empties a segment of which a part was known to be damaged. Nothing passes over its offsets.
+// TestEmptiedSegmentIsNoGap empties a segment of which a part was known to be damaged. Nothing
+// passes over its offsets.
 func TestEmptiedSegmentIsNoGap(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o, _, all := filled(t, fs)

@@ -11,11 +11,14 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A log also opens if files with synced records are missing or too short. The missing records become a damaged range.
+// A log also opens if files with synced records are missing or too short. The missing records
+// become a damaged range.
 //
-// A sealed segment without a file keeps its index, by which later starts recognize the loss. If all files are missing, an index without entries is written for that purpose.
+// A sealed segment without a file keeps its index, by which later starts recognize the loss. If all
+// files are missing, an index without entries is written for that purpose.
 
-// restore returns the base offsets of all segments, including those whose file is missing, and separately the base offsets of the missing segments.
+// restore returns the base offsets of all segments, including those whose file is missing, and
+// separately the base offsets of the missing segments.
 func (l *Log) restore(c *Checkpoint, names []string, bases []kafka.Offset) (all, lost []kafka.Offset, err error) {
 	if c.EndOffset <= c.LogStart {
 		return bases, nil, nil
@@ -56,7 +59,8 @@ func (l *Log) missing(base kafka.Offset, reason string) error {
 	return &Corruption{File: path.Join(l.o.Dir, fileName(base, dataSuffix)), Offset: base, Reason: reason}
 }
 
-// restoreActive creates the missing file of the checkpoint's segment, because later appends refer to positions in that file.
+// restoreActive creates the missing file of the checkpoint's segment, because later appends refer
+// to positions in that file.
 func (l *Log) restoreActive(c *Checkpoint) error {
 	broken := l.missing(c.Segment, fmt.Sprintf("file missing, but %d bytes were synced", c.Position))
 	if l.o.ReadOnly {
@@ -73,7 +77,8 @@ func (l *Log) restoreActive(c *Checkpoint) error {
 	return file.Close()
 }
 
-// extend grows the file of the active segment to its synced size, because later appends refer to positions in that file. It returns the number of synced bytes that were present.
+// extend grows the file of the active segment to its synced size, because later appends refer to
+// positions in that file. It returns the number of synced bytes that were present.
 func (l *Log) extend(s *segment, file vfs.File, size, synced int64) (int64, error) {
 	if size >= synced {
 		return synced, nil
@@ -115,7 +120,8 @@ func (l *Log) ensureFile(s *segment) error {
 	return err
 }
 
-// pass marks the interval of a segment in which a read found damage, and returns its start; false for other errors.
+// pass marks the interval of a segment in which a read found damage, and returns its start; false
+// for other errors.
 func (l *Log) pass(s *segment, err error) (place, bool) {
 	var broken *Corruption
 	if !errors.As(err, &broken) || broken.File != s.data.path {
@@ -127,7 +133,8 @@ func (l *Log) pass(s *segment, err error) (place, bool) {
 	return place{s, d.Position, s.base}, l.addDamage(s, generation, d)
 }
 
-// intervalAt returns the interval that contains a position; the whole segment if the index has no such interval.
+// intervalAt returns the interval that contains a position; the whole segment if the index has no
+// such interval.
 func (l *Log) intervalAt(s *segment, position int64) Damage {
 	l.mu.Lock()
 	open, size, end, n := s.index.open, s.size, s.end, s.index.written+len(s.index.tail)
@@ -160,7 +167,9 @@ func (l *Log) intervalAt(s *segment, position int64) Damage {
 	return Damage{Position: int64(e.position), Length: int64(e.length), First: s.base + kafka.Offset(e.base), End: next}
 }
 
-// checkSize returns an error if a sealed segment was cut at the end of a batch, which would otherwise look like a gap: the index has more entries than fit the file, and the batches end early. entries is the number that fit.
+// checkSize returns an error if a sealed segment was cut at the end of a batch, which would
+// otherwise look like a gap: the index has more entries than fit the file, and the batches end
+// early. entries is the number that fit.
 func (l *Log) checkSize(s *segment, size int64, entries int) error {
 	file, err := s.indexFile.acquire()
 	if notExist(err) {

@@ -12,8 +12,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestMissingSegments removes or cuts files with synced records. The log opens, rejects reads of the missing offsets and serves all others. It
-// accepts appends, knows the damage after another start, and can be truncated below it and filled again.
+// TestMissingSegments removes or cuts files with synced records. The log opens, rejects reads of
+// the missing offsets and serves all others. It accepts appends, knows the damage after another
+// start, and can be truncated below it and filled again.
 func TestMissingSegments(t *testing.T) {
 	mem := vfs.NewMem(0)
 	o, c, all := filled(t, mem)

@@ -48,8 +48,8 @@ func (m *machine) appendPlain(rt *rapid.T) {
 	m.took(batch, p)
 }
 
-// appendIdempotent sends the next sequence number, a duplicate, a gap, or an old or new epoch, and derives the expected result
-// from the list of sent batches.
+// appendIdempotent sends the next sequence number, a duplicate, a gap, or an old or new epoch, and
+// derives the expected result from the list of sent batches.
 func (m *machine) appendIdempotent(rt *rapid.T) {
 	m.compare()
 	id := m.producer + kafka.ProducerID(rapid.IntRange(1, 3).Draw(rt, "producer"))

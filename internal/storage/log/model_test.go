@@ -42,7 +42,8 @@ type sent struct {
 	abort bool
 }
 
-// machine compares a log with a model through crashes. It acts as the store and keeps a WAL that survives them.
+// machine compares a log with a model through crashes. It acts as the store and keeps a WAL that
+// survives them.
 type machine struct {
 	rt  *rapid.T
 	fs  *vfs.Mem
@@ -93,7 +94,8 @@ func (m *machine) check(err error) {
 	}
 }
 
-// open opens the log like the store: at the checkpoint or the base of the last truncation, followed by replay.
+// open opens the log like the store: at the checkpoint or the base of the last truncation, followed
+// by replay.
 func (m *machine) open(unclean bool) {
 	from, ops := m.checkpoint, m.wal
 	for i := range m.wal {

@@ -15,7 +15,8 @@ type Oldest struct {
 	Time  int64 // its largest timestamp in milliseconds; the time of its last change if no record has one
 }
 
-// OldestOf describes the oldest segment of a log that is not open. ok is false if the log must be opened to find out.
+// OldestOf describes the oldest segment of a log that is not open. ok is false if the log must be
+// opened to find out.
 func OldestOf(fsys vfs.FS, dir string, c *Checkpoint) (o Oldest, ok bool) {
 	names, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -52,7 +53,8 @@ func OldestOf(fsys vfs.FS, dir string, c *Checkpoint) (o Oldest, ok bool) {
 	return o, ok
 }
 
-// largestTimestamp returns the largest timestamp of a segment from the last entry of its index; false if that entry does not end where the segment does.
+// largestTimestamp returns the largest timestamp of a segment from the last entry of its index;
+// false if that entry does not end where the segment does.
 func largestTimestamp(fsys vfs.FS, name string, base kafka.Offset, size int64) (millis int64, ok bool) {
 	file, err := fsys.Open(name)
 	if err != nil {

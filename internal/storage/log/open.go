@@ -13,8 +13,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Open opens a log, which may be new. It determines the end, the epochs and the producers, and writes nothing. Until
-// FinishRecovery, only reads and replay are possible.
+// Open opens a log, which may be new. It determines the end, the epochs and the producers, and
+// writes nothing. Until FinishRecovery, only reads and replay are possible.
 func Open(o Options) (*Log, error) {
 	l := newLog(o)
 	if err := l.open(); err != nil {
@@ -67,7 +67,8 @@ func (l *Log) open() error {
 	return l.loadProducers(true)
 }
 
-// openSegments opens the segments up to the checkpoint's segment. Later segments are left to replay.
+// openSegments opens the segments up to the checkpoint's segment. Later segments are left to
+// replay.
 func (l *Log) openSegments(names []string, bases []kafka.Offset) error {
 	c := l.o.Checkpoint
 	position := int64(-1) // end of the valid part
@@ -134,7 +135,8 @@ func (l *Log) checkEnd() error {
 	return nil
 }
 
-// syncAndDrop syncs the files that an unclean process left and drops them from the page cache, so that reads return the bytes on the disk.
+// syncAndDrop syncs the files that an unclean process left and drops them from the page cache, so
+// that reads return the bytes on the disk.
 func (l *Log) syncAndDrop(bases []kafka.Offset) error {
 	for _, base := range bases {
 		file, err := l.o.FS.OpenReadWrite(path.Join(l.o.Dir, fileName(base, dataSuffix)))
@@ -155,8 +157,8 @@ func (l *Log) syncAndDrop(bases []kafka.Offset) error {
 	return nil
 }
 
-// openActive reads the active segment up to position: its index, the last interval, whose checksum must match, and the batches
-// after it. position -1 accepts every valid batch.
+// openActive reads the active segment up to position: its index, the last interval, whose checksum
+// must match, and the batches after it. position -1 accepts every valid batch.
 func (l *Log) openActive(s *segment, position int64) error {
 	file, err := s.data.acquire()
 	if err != nil {
@@ -228,8 +230,8 @@ func (l *Log) openActive(s *segment, position int64) error {
 	}
 }
 
-// readIndexEnd returns the number of entries of an index file that end at or below size, and the last of them. A missing file
-// has no entries.
+// readIndexEnd returns the number of entries of an index file that end at or below size, and the
+// last of them. A missing file has no entries.
 func (l *Log) readIndexEnd(s *segment, size int64) (written int, last entry, err error) {
 	file, err := s.indexFile.acquire()
 	if notExist(err) {
@@ -264,7 +266,8 @@ func (l *Log) readIndexEnd(s *segment, size int64) (written int, last entry, err
 	return n + 1, last, nil
 }
 
-// verifyInterval compares an interval of a segment with its entry, checks each batch, and returns the offset after it.
+// verifyInterval compares an interval of a segment with its entry, checks each batch, and returns
+// the offset after it.
 func (l *Log) verifyInterval(s *segment, file vfs.File, e *entry, buf []byte) (kafka.Offset, error) {
 	expect := s.base + kafka.Offset(e.base)
 	if err := beginsWithBatch(s, file, e); err != nil {
@@ -297,7 +300,8 @@ func (l *Log) verifyInterval(s *segment, file vfs.File, e *entry, buf []byte) (k
 	return expect, nil
 }
 
-// beginsWithBatch checks the header at the start of a large interval before the whole interval is read into memory, because a damaged range can be an interval of any size.
+// beginsWithBatch checks the header at the start of a large interval before the whole interval is
+// read into memory, because a damaged range can be an interval of any size.
 func beginsWithBatch(s *segment, file vfs.File, e *entry) error {
 	if e.length <= scrubChunk {
 		return nil
@@ -308,7 +312,8 @@ func beginsWithBatch(s *segment, file vfs.File, e *entry) error {
 	return err
 }
 
-// openEpochs reads the history of leader epochs. If the file is missing or damaged, the history is rebuilt from the batches as far as possible.
+// openEpochs reads the history of leader epochs. If the file is missing or damaged, the history is
+// rebuilt from the batches as far as possible.
 func (l *Log) openEpochs() error {
 	b, err := l.readFile(l.epochsPath())
 	if err != nil {
@@ -334,8 +339,8 @@ func (l *Log) openEpochs() error {
 		l.mu.epochs = found
 	}
 	dirty := rebuild || generation != l.mu.generation
-	// Epochs that begin at or after the end come from the checkpoint's owner, because the file may be newer, or older than the
-	// last truncation.
+	// Epochs that begin at or after the end come from the checkpoint's owner, because the file may
+	// be newer, or older than the last truncation.
 	end := l.mu.end
 	if l.o.Checkpoint == nil {
 		end++

@@ -7,8 +7,9 @@ import (
 	"chronik/internal/base/record"
 )
 
-// check returns why a leader must reject a batch from a producer in state p, which already includes the earlier batches of the
-// same append. The rules and errors are those of Kafka's ProducerAppendInfo.
+// check returns why a leader must reject a batch from a producer in state p, which already includes
+// the earlier batches of the same append. The rules and errors are those of Kafka's
+// ProducerAppendInfo.
 func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin) error {
 	if b.Control() && m == nil {
 		return nil // does not end a transaction
@@ -63,7 +64,8 @@ type staged struct {
 	p  producer
 }
 
-// stage checks a leader's batches against the producers' states, and leaves the new states in l.w.staged. If a batch repeats one of its producer's last five, stage returns the original.
+// stage checks a leader's batches against the producers' states, and leaves the new states in
+// l.w.staged. If a batch repeats one of its producer's last five, stage returns the original.
 func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Origin) (duplicate *producedBatch, err error) {
 	l.w.staged = l.w.staged[:0]
 	for i, b := range batches {
@@ -100,7 +102,8 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 		if err := p.check(l, b, markers[i], origin); err != nil {
 			return nil, err
 		}
-		// Update the state that the checks of the next batch need. The transactions are updated when the append is written.
+		// Update the state that the checks of the next batch need. The transactions are updated
+		// when the append is written.
 		p.setEpoch(b.ProducerEpoch())
 		switch m := markers[i]; {
 		case m != nil:

@@ -88,7 +88,8 @@ type transaction struct {
 	last  kafka.Offset // of the marker; NoOffset while open
 }
 
-// producers is the producer state of a partition up to offset end, like Kafka's ProducerStateManager. Guarded by Log.mu.
+// producers is the producer state of a partition up to offset end, like Kafka's
+// ProducerStateManager. Guarded by Log.mu.
 type producers struct {
 	byID         map[kafka.ProducerID]*producer
 	ongoing      []transaction // by first
@@ -128,8 +129,8 @@ func (s *producers) begin(id kafka.ProducerID, first kafka.Offset) {
 	s.ongoing = insertTransaction(s.ongoing, transaction{id: id, first: first, last: kafka.NoOffset})
 }
 
-// complete ends a producer's open transaction with a marker at an offset. It returns the last stable offset after the marker,
-// assuming that everything is replicated.
+// complete ends a producer's open transaction with a marker at an offset. It returns the last
+// stable offset after the marker, assuming that everything is replicated.
 func (s *producers) complete(id kafka.ProducerID, first, marker kafka.Offset) (lastStable kafka.Offset) {
 	lastStable = marker + 1
 	for _, t := range s.ongoing {
@@ -156,7 +157,8 @@ func (s *producers) replicatedTo(offset kafka.Offset) {
 	}
 }
 
-// firstUnstable returns the first offset of a transaction that is open or not replicated; NoOffset if there is none.
+// firstUnstable returns the first offset of a transaction that is open or not replicated; NoOffset
+// if there is none.
 func (s *producers) firstUnstable() kafka.Offset {
 	first := kafka.NoOffset
 	if len(s.ongoing) > 0 {
@@ -180,7 +182,8 @@ func (s *producers) expire(nowMillis, ageMillis int64) int {
 	return n
 }
 
-// apply applies a batch that is in the log, for followers, replay and rebuilding. It accepts every batch that the leader accepted, including batches of an older epoch.
+// apply applies a batch that is in the log, for followers, replay and rebuilding. It accepts every
+// batch that the leader accepted, including batches of an older epoch.
 func (s *producers) apply(b record.Batch, m *marker, nowMillis int64) (aborted *AbortedTransaction) {
 	defer func() { s.end = b.NextOffset() }()
 	id := b.ProducerID()
@@ -225,7 +228,8 @@ type marker struct {
 	millis int64
 }
 
-// readMarker decodes a control batch. It returns nil for other batches, and for a control batch that ends no transaction.
+// readMarker decodes a control batch. It returns nil for other batches, and for a control batch
+// that ends no transaction.
 func (l *Log) readMarker(b record.Batch) (*marker, error) {
 	if !b.Control() || !b.HasProducerID() {
 		return nil, nil

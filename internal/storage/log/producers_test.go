@@ -162,7 +162,8 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-// TestSnapshotsKept checks that the last two snapshots and that of the segment's start are kept, and that those after a truncation are removed.
+// TestSnapshotsKept checks that the last two snapshots and that of the segment's start are kept,
+// and that those after a truncation are removed.
 func TestSnapshotsKept(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l := openFresh(t, options(fs, Config{}))

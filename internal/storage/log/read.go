@@ -31,12 +31,18 @@ func (s *Slice) Release() {
 	}
 }
 
-// Crowded reports whether so many files are in use that the caller should copy the bytes it needs and release the slice at once.
+// Crowded reports whether so many files are in use that the caller should copy the bytes it needs
+// and release the slice at once.
 func (s *Slice) Crowded() bool { return s.handle != nil && s.handle.files.crowded() }
 
-// Read returns complete batches for sendfile, starting with the batch that contains offset from, or with the next batch if from is in a gap. It returns up to maxBytes, below limit (the high watermark or the last stable offset), from one segment. With atLeastOne, the first batch may be larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above its end.
+// Read returns complete batches for sendfile, starting with the batch that contains offset from, or
+// with the next batch if from is in a gap. It returns up to maxBytes, below limit (the high
+// watermark or the last stable offset), from one segment. With atLeastOne, the first batch may be
+// larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above
+// its end.
 //
-// The batches are verified, unless they are trusted (trust.go). The result ends before a damaged range; a read that begins in such a range gets CORRUPT_MESSAGE.
+// The batches are verified, unless they are trusted (trust.go). The result ends before a damaged
+// range; a read that begins in such a range gets CORRUPT_MESSAGE.
 func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (Slice, error) {
 	for suspect := 0; ; {
 		generation := l.Generation()
@@ -76,7 +82,8 @@ func (l *Log) addHint(s *Slice, generation uint64) {
 	}
 }
 
-// read is Read without the verification of the batches. With once, the search for the end adds nothing to the page cache: its read-ahead would bring in most of the log.
+// read is Read without the verification of the batches. With once, the search for the end adds
+// nothing to the page cache: its read-ahead would bring in most of the log.
 func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (Slice, error) {
 	for {
 		swaps := l.Swaps()
@@ -110,10 +117,14 @@ func (l *Log) state() (swaps, generation uint64) {
 	return l.mu.swaps, l.mu.generation
 }
 
-// readOnceMin is the read size, in bytes, from which ReadCopy adds nothing to the page cache. Copying a log to another node or to the bucket would otherwise evict the pages that consumers read. Smaller reads are usually at the log's end.
+// readOnceMin is the read size, in bytes, from which ReadCopy adds nothing to the page cache.
+// Copying a log to another node or to the bucket would otherwise evict the pages that consumers
+// read. Smaller reads are usually at the log's end.
 const readOnceMin = 64 << 10
 
-// ReadCopy appends the batches that Read would find to dst, as a copy, because a truncation may still remove them. next is the offset to continue from: no batch between the returned batches and next remains in the log. next is above from unless from has reached limit.
+// ReadCopy appends the batches that Read would find to dst, as a copy, because a truncation may
+// still remove them. next is the offset to continue from: no batch between the returned batches and
+// next remains in the log. next is above from unless from has reached limit.
 func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error) {
 	for suspect := 0; ; {
 		generation := l.Generation()
@@ -139,7 +150,8 @@ func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.
 	}
 }
 
-// find returns the start and the end of a read, and whether maxBytes limited it. start.s is nil if there is nothing to read.
+// find returns the start and the end of a read, and whether maxBytes limited it. start.s is nil if
+// there is nothing to read.
 func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne, once bool) (start, stop place, full bool, err error) {
 	l.mu.Lock()
 	logStart, end, closed, empty := l.mu.logStart, l.mu.end, l.mu.closed, len(l.mu.segments) == 0
@@ -185,8 +197,9 @@ func (l *Log) find(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 	return start, stop, full, nil
 }
 
-// before returns where to continue after a read that found nothing below limit. If the next batch is above limit, only a gap is
-// left below, although a hint may have given a lower offset for the place.
+// before returns where to continue after a read that found nothing below limit. If the next batch
+// is above limit, only a gap is left below, although a hint may have given a lower offset for the
+// place.
 func (l *Log) before(at place, from, limit kafka.Offset) (place, error) {
 	generation := l.Generation()
 	var head [record.HeaderSize]byte
@@ -203,7 +216,8 @@ func (l *Log) atLogEnd(at place) bool {
 	return at.s == l.activeLocked() && at.position == at.s.size
 }
 
-// findEnd returns the batch boundary where a read from start ends, and whether maxBytes determined it.
+// findEnd returns the batch boundary where a read from start ends, and whether maxBytes determined
+// it.
 func (l *Log) findEnd(start place, maxBytes int64, limit kafka.Offset, atLeastOne, once bool) (end place, full bool, err error) {
 	l.mu.Lock()
 	stop := soundEndLocked(start)

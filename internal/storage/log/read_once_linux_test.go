@@ -11,7 +11,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A copy of a log adds little to the page cache. A single ordinary read for each part would bring in all of it, by read-ahead.
+// A copy of a log adds little to the page cache. A single ordinary read for each part would bring
+// in all of it, by read-ahead.
 func TestReadCopyBypassesCache(t *testing.T) {
 	const size, part = 16 << 20, 400 << 10
 	for _, batchBytes := range []int{4300, part + 4300} {

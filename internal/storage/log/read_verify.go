@@ -9,7 +9,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// errSuspect means that a read has used bytes that it could not verify, and has to be repeated. If the bytes are damaged, the log has already recorded the damage.
+// errSuspect means that a read has used bytes that it could not verify, and has to be repeated. If
+// the bytes are damaged, the log has already recorded the damage.
 var errSuspect = errors.New("the bytes do not match their checksum")
 
 // suspectMax is the number of times that a read is repeated after errSuspect. Each of its lookups
@@ -21,7 +22,8 @@ const verifyChunk = 128 << 10
 
 var verifyBuffers = sync.Pool{New: func() any { return new([verifyChunk]byte) }}
 
-// verify checks the bytes in [from, to) of a segment before they are used, unless they are trusted. generation is the log's generation from before the positions were looked up.
+// verify checks the bytes in [from, to) of a segment before they are used, unless they are trusted.
+// generation is the log's generation from before the positions were looked up.
 func (l *Log) verify(s *segment, generation uint64, from, to int64) error {
 	if from >= to || l.o.ReadOnly { // tools show damaged batches
 		return nil
@@ -69,7 +71,8 @@ func (l *Log) readVerified(slice *Slice, generation uint64, b []byte) error {
 	return err
 }
 
-// examine looks for the damage that has made a read fail with err. For a scan, read.to may be left unset.
+// examine looks for the damage that has made a read fail with err. For a scan, read.to may be left
+// unset.
 func (l *Log) examine(s *segment, generation uint64, read span, err error) error {
 	if err == nil { // avoid the allocation below
 		return nil
@@ -88,7 +91,8 @@ func (l *Log) examine(s *segment, generation uint64, read span, err error) error
 	return err
 }
 
-// verifyScanned checks the headers that a scan has used, up to the header of the batch at position last. It leaves known damage to the caller.
+// verifyScanned checks the headers that a scan has used, up to the header of the batch at position
+// last. It leaves known damage to the caller.
 func (l *Log) verifyScanned(s *segment, generation uint64, from, last int64) error {
 	l.mu.Lock()
 	to := min(last+1, soundEndLocked(place{s: s, position: from}).position)
@@ -117,7 +121,8 @@ type verification struct {
 	at   int64  // position of buf
 }
 
-// run returns the range of the verified intervals, or errSuspect at the first interval that does not match its checksum.
+// run returns the range of the verified intervals, or errSuspect at the first interval that does
+// not match its checksum.
 func (v *verification) run() (done span, err error) {
 	l, s := v.l, v.s
 	first, ordinal, err := l.searchOrdinal(s, func(e entry) bool { return int64(e.position) <= v.wanted.from })
@@ -167,7 +172,8 @@ func (v *verification) failed(err error) error {
 	return errSuspect
 }
 
-// matches reports whether an interval can be read and matches its checksum. It reads up to end at most.
+// matches reports whether an interval can be read and matches its checksum. It reads up to end at
+// most.
 func (v *verification) matches(e *entry, end int64) bool {
 	crc := uint32(0)
 	for at := int64(e.position); at < e.end(); {

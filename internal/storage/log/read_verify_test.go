@@ -271,7 +271,8 @@ func TestTimestampsVerify(t *testing.T) {
 	}
 }
 
-// TestTruncationKeepsDamage: the checksum of an interval that is cut is not taken from changed bytes.
+// TestTruncationKeepsDamage: the checksum of an interval that is cut is not taken from changed
+// bytes.
 func TestTruncationKeepsDamage(t *testing.T) {
 	p := newPagedLog(t, 10, 10, 10)
 	p.flip(15, 1)

@@ -12,9 +12,9 @@ import (
 
 func checksum(b []byte) uint32 { return crc32c.Sum(b) }
 
-// Replay repeats an append from the WAL during recovery: batches with offsets, at their original position (Base and Position of
-// the placement). ErrNotAtEnd means that the log ends elsewhere or the epoch is below the last one: the operation is older than
-// the log's state and must be skipped.
+// Replay repeats an append from the WAL during recovery: batches with offsets, at their original
+// position (Base and Position of the placement). ErrNotAtEnd means that the log ends elsewhere or
+// the epoch is below the last one: the operation is older than the log's state and must be skipped.
 func (l *Log) Replay(batches []byte, base kafka.Offset, position int64) (Placement, error) {
 	return l.replay(batches, nil, base, position, replayBytes)
 }
@@ -33,8 +33,8 @@ func (l *Log) replay(batches []byte, s *CompactedRange, base kafka.Offset, posit
 	return l.write(batches, mode)
 }
 
-// ReplayReference accepts bytes in the segment that the WAL identifies by position and checksum. It returns ErrNotAtEnd like
-// Replay, and a *Corruption if the bytes do not match.
+// ReplayReference accepts bytes in the segment that the WAL identifies by position and checksum. It
+// returns ErrNotAtEnd like Replay, and a *Corruption if the bytes do not match.
 func (l *Log) ReplayReference(base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
 	return l.replayReference(nil, base, position, length, crc)
 }
@@ -70,7 +70,8 @@ func (l *Log) replayReference(s *CompactedRange, base kafka.Offset, position, le
 // maxReference bounds the bytes of one reference.
 const maxReference = 1 << 30
 
-// reaches checks that an append at the given place, with offset first, is the next one; ErrNotAtEnd if not.
+// reaches checks that an append at the given place, with offset first, is the next one; ErrNotAtEnd
+// if not.
 func (l *Log) reaches(base kafka.Offset, position int64, first kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,7 +102,8 @@ func (l *Log) moveTo(base kafka.Offset, position int64, first kafka.Offset) erro
 	return l.rollAt(base)
 }
 
-// FinishRecovery ends replay: it truncates the files to the log's end, and allows appends. These changes need not be durable, because the next recovery would repeat them.
+// FinishRecovery ends replay: it truncates the files to the log's end, and allows appends. These
+// changes need not be durable, because the next recovery would repeat them.
 func (l *Log) FinishRecovery() error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -174,7 +176,8 @@ func (l *Log) removeStrays(keep map[string]bool) error {
 	return nil
 }
 
-// cut truncates a segment's files to the log's state. A truncated file must be synced, because the size of a sealed segment is the size of its file.
+// cut truncates a segment's files to the log's state. A truncated file must be synced, because the
+// size of a sealed segment is the size of its file.
 func (l *Log) cut(s *segment) error {
 	l.mu.Lock()
 	size, entries := s.size, int64(s.index.written)
@@ -210,8 +213,8 @@ func cutFile(h *handle, size int64) (changed bool, err error) {
 	return true, file.Truncate(size)
 }
 
-// referenceWindow is a part of a segment that was read ahead. Small appends by reference are consecutive, and a recovery reads
-// them from a cold disk.
+// referenceWindow is a part of a segment that was read ahead. Small appends by reference are
+// consecutive, and a recovery reads them from a cold disk.
 type referenceWindow struct {
 	name string
 	at   int64
@@ -220,7 +223,8 @@ type referenceWindow struct {
 
 const referenceWindowBytes = 1 << 20
 
-// readReference returns up to length bytes, fewer at the end of the file. The bytes are valid until the next call. Replay does not modify them.
+// readReference returns up to length bytes, fewer at the end of the file. The bytes are valid until
+// the next call. Replay does not modify them.
 func (l *Log) readReference(name string, position, length int64) ([]byte, error) {
 	w := &l.w.window
 	if w.name == name && position >= w.at && position+length <= w.at+int64(len(w.buf)) {

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// refusedBatch is a valid client batch that was refused, for example for lack of replicas. The client sends it again.
+// refusedBatch is a valid client batch that was refused, for example for lack of replicas. The
+// client sends it again.
 type refusedBatch struct {
 	epoch    kafka.ProducerEpoch
 	sequence int32
@@ -21,7 +22,9 @@ const refusedKept = 2 * time.Minute
 // refusedMax is the number of refused batches at which expired entries are removed.
 const refusedMax = 1000
 
-// NoteRefused records that a client's batch was refused temporarily. A producer without state in this log may begin with any sequence number, because its state may have expired. If a later batch were accepted first, the refused batch would be out of order forever.
+// NoteRefused records that a client's batch was refused temporarily. A producer without state in
+// this log may begin with any sequence number, because its state may have expired. If a later batch
+// were accepted first, the refused batch would be out of order forever.
 func (l *Log) NoteRefused(b record.Batch) {
 	if !b.HasProducerID() || b.BaseSequence() < 0 {
 		return
@@ -46,7 +49,8 @@ func (l *Log) NoteRefused(b record.Batch) {
 
 func (r *refusedBatch) old(now int64) bool { return now-r.at > refusedKept.Milliseconds() }
 
-// checkFirst rejects the first batch of a producer if an earlier batch was refused and its retry is still expected.
+// checkFirst rejects the first batch of a producer if an earlier batch was refused and its retry is
+// still expected.
 func (l *Log) checkFirst(b record.Batch) error {
 	l.mu.Lock()
 	r, ok := l.mu.refused[b.ProducerID()]

@@ -18,7 +18,8 @@ type setClock struct {
 
 func (c *setClock) Now() time.Time { return c.now }
 
-// TestRefusedBatchIsNotOvertaken checks that a producer without state here begins with the batch that was refused first.
+// TestRefusedBatchIsNotOvertaken checks that a producer without state here begins with the batch
+// that was refused first.
 func TestRefusedBatchIsNotOvertaken(t *testing.T) {
 	o := options(vfs.NewMem(0), Config{})
 	at := &setClock{now: time.Unix(1_000_000, 0)}

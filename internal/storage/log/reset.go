@@ -13,11 +13,14 @@ type ResetState struct {
 	Offset kafka.Offset
 	// Epochs are the leader epochs that began at or below Offset.
 	Epochs []kafka.EpochOffset
-	// Producers is a snapshot of the producer state at Offset (docs/internals/format/producer-snapshot.md); empty if there is none.
+	// Producers is a snapshot of the producer state at Offset
+	// (docs/internals/format/producer-snapshot.md); empty if there is none.
 	Producers []byte
 }
 
-// ResetState returns the initial state for a replica that will receive this log's batches from its start. The state excludes the effect of these batches: for a producer, it holds only the state left by batches below the log's start.
+// ResetState returns the initial state for a replica that will receive this log's batches from its
+// start. The state excludes the effect of these batches: for a producer, it holds only the state
+// left by batches below the log's start.
 func (l *Log) ResetState() (ResetState, error) {
 	l.mu.Lock()
 	start, end := l.mu.logStart, l.mu.end
@@ -41,7 +44,9 @@ func (l *Log) ResetState() (ResetState, error) {
 	return b, nil
 }
 
-// before returns the producer state at an earlier offset, as far as it can be derived. The result excludes the effect of later batches. aborted lists the transactions aborted since then; those that were open at the offset are open in the result.
+// before returns the producer state at an earlier offset, as far as it can be derived. The result
+// excludes the effect of later batches. aborted lists the transactions aborted since then; those
+// that were open at the offset are open in the result.
 func (s *producers) before(offset kafka.Offset, aborted []AbortedTransaction) producers {
 	state := producers{end: offset, byID: map[kafka.ProducerID]*producer{}}
 	for id, p := range s.byID {
@@ -71,8 +76,8 @@ func (s *producers) before(offset kafka.Offset, aborted []AbortedTransaction) pr
 	return state
 }
 
-// Begin sets the initial state of an empty log, after Reset or during recovery. The error is CORRUPT_MESSAGE if the state is
-// invalid; then the log is unchanged.
+// Begin sets the initial state of an empty log, after Reset or during recovery. The error is
+// CORRUPT_MESSAGE if the state is invalid; then the log is unchanged.
 func (l *Log) Begin(b ResetState) error {
 	state, epochs, err := b.check()
 	if err != nil {

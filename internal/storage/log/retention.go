@@ -8,8 +8,9 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// SetLogStart raises the log's start; nothing below it is served. An offset at or below the current start is ignored, one above
-// the end is OFFSET_OUT_OF_RANGE. Call DropBelowLogStart once the change is durable.
+// SetLogStart raises the log's start; nothing below it is served. An offset at or below the current
+// start is ignored, one above the end is OFFSET_OUT_OF_RANGE. Call DropBelowLogStart once the
+// change is durable.
 func (l *Log) SetLogStart(offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -28,8 +29,8 @@ func (l *Log) SetLogStart(offset kafka.Offset) error {
 	return nil
 }
 
-// DropBelowLogStart deletes the segments completely below the log's start, except the active one, and returns the bytes freed.
-// Readers keep the files open until they are done.
+// DropBelowLogStart deletes the segments completely below the log's start, except the active one,
+// and returns the bytes freed. Readers keep the files open until they are done.
 func (l *Log) DropBelowLogStart() (int64, error) {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -62,7 +63,11 @@ func (l *Log) DropBelowLogStart() (int64, error) {
 	return freed, nil
 }
 
-// RetentionStart returns the log start according to retention: the offset after the oldest segments that end at or below limit (the high watermark) and exceed the retention time (milliseconds) or the size of the log (bytes); negative values mean no limit. It returns the current start if nothing is to be deleted. If the result is the log's end, the active segment is included: call Roll before DropBelowLogStart. now is wall-clock time.
+// RetentionStart returns the log start according to retention: the offset after the oldest segments
+// that end at or below limit (the high watermark) and exceed the retention time (milliseconds) or
+// the size of the log (bytes); negative values mean no limit. It returns the current start if
+// nothing is to be deleted. If the result is the log's end, the active segment is included: call
+// Roll before DropBelowLogStart. now is wall-clock time.
 func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.Offset) (kafka.Offset, error) {
 	l.mu.Lock()
 	start := l.mu.logStart
@@ -83,7 +88,8 @@ func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.
 		if end > limit {
 			break
 		}
-		// The newest segment, or one whose records are missing: it is deleted with the next segment.
+		// The newest segment, or one whose records are missing: it is deleted with the next
+		// segment.
 		if size == 0 {
 			continue
 		}
@@ -98,8 +104,8 @@ func (l *Log) RetentionStart(now time.Time, retention, bytes int64, limit kafka.
 	return start, nil
 }
 
-// lastTime returns the largest timestamp of a loaded segment in milliseconds. If the segment begins without a timestamp, the
-// modification time of its file counts, too.
+// lastTime returns the largest timestamp of a loaded segment in milliseconds. If the segment begins
+// without a timestamp, the modification time of its file counts, too.
 func (l *Log) lastTime(s *segment) int64 {
 	l.mu.Lock()
 	largest := s.maxTimestamp

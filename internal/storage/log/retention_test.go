@@ -17,7 +17,8 @@ type ago struct {
 
 func (c ago) Now() time.Time { return time.Now().Add(-c.by) }
 
-// TestRetentionWithoutTimestamps checks that records without timestamps are as old as the last write to their segment.
+// TestRetentionWithoutTimestamps checks that records without timestamps are as old as the last
+// write to their segment.
 func TestRetentionWithoutTimestamps(t *testing.T) {
 	const hour = 3600 * 1000
 	fs := vfs.NewMem(0)
@@ -45,7 +46,8 @@ func TestRetentionWithoutTimestamps(t *testing.T) {
 	want("opened two hours later", openFresh(t, o), time.Now().Add(2*time.Hour), 3)
 }
 
-// Records without a timestamp do not expire with old records beside them, and producers of both kinds do not cause a segment for each batch.
+// Records without a timestamp do not expire with old records beside them, and producers of both
+// kinds do not cause a segment for each batch.
 func TestRetentionOfMixedTimestamps(t *testing.T) {
 	const hour = 3600 * 1000
 	old := time.Now().UnixMilli() - 100*hour

@@ -9,10 +9,15 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// maxSegmentOffsets bounds the offsets of a segment, because the index stores them relative to its base.
+// maxSegmentOffsets bounds the offsets of a segment, because the index stores them relative to its
+// base.
 const maxSegmentOffsets = math.MaxInt32
 
-// rollIfNeeded starts a new segment if the active one cannot take size bytes with the offsets first to last. As in Kafka the limits are size, time between records (segment.ms) and offsets that the index can store, and also Config.RollBytes and RollMillis. A gap before first belongs to the old segment. Records without a timestamp need a segment that begins with such a record; see lastTime. timed is whether the first batch has a timestamp.
+// rollIfNeeded starts a new segment if the active one cannot take size bytes with the offsets first
+// to last. As in Kafka the limits are size, time between records (segment.ms) and offsets that the
+// index can store, and also Config.RollBytes and RollMillis. A gap before first belongs to the old
+// segment. Records without a timestamp need a segment that begins with such a record; see lastTime.
+// timed is whether the first batch has a timestamp.
 func (l *Log) rollIfNeeded(size, timestamp int64, timed bool, first, last kafka.Offset) (rolled bool, err error) {
 	l.mu.Lock()
 	c := l.mu.config
@@ -41,7 +46,8 @@ func (l *Log) rollIfNeeded(size, timestamp int64, timed bool, first, last kafka.
 	return true, l.rollAt(first)
 }
 
-// CutUntimed splits batches before the first batch without a timestamp, if they begin with a batch that has one. An append goes into one segment, so the rest needs an append of its own.
+// CutUntimed splits batches before the first batch without a timestamp, if they begin with a batch
+// that has one. An append goes into one segment, so the rest needs an append of its own.
 func CutUntimed(batches []byte) (head, rest []byte) {
 	for rest = batches; ; {
 		b, more, err := record.Next(rest)
@@ -55,7 +61,8 @@ func CutUntimed(batches []byte) (head, rest []byte) {
 	}
 }
 
-// loadRollTimestamp reads the timestamp of the first batch of a segment that this process did not create.
+// loadRollTimestamp reads the timestamp of the first batch of a segment that this process did not
+// create.
 func (l *Log) loadRollTimestamp(s *segment) error {
 	l.mu.Lock()
 	known := s.rollKnown || s.size == 0
@@ -73,7 +80,8 @@ func (l *Log) loadRollTimestamp(s *segment) error {
 	return nil
 }
 
-// Roll starts a new segment at the log's end, unless the active segment begins there. The caller serializes Roll with appends.
+// Roll starts a new segment at the log's end, unless the active segment begins there. The caller
+// serializes Roll with appends.
 func (l *Log) Roll() error {
 	if err := l.usable(false); err != nil {
 		return err
@@ -88,7 +96,8 @@ func (l *Log) Roll() error {
 	return l.roll()
 }
 
-// roll seals the active segment and creates the next one at the log's end. It replaces an empty active segment.
+// roll seals the active segment and creates the next one at the log's end. It replaces an empty
+// active segment.
 func (l *Log) roll() error {
 	if err := l.makeDir(); err != nil {
 		return err
@@ -137,7 +146,8 @@ func (l *Log) roll() error {
 	return nil
 }
 
-// seal completes a segment: it writes the index, and during recovery truncates the files to the segment's end.
+// seal completes a segment: it writes the index, and during recovery truncates the files to the
+// segment's end.
 func (l *Log) seal(s *segment, recovering bool) error {
 	var err error
 	if l.w.indexBuf, err = l.flushIndex(s, l.w.indexBuf); err != nil && (!recovering || !vfs.Temporary(err)) {

@@ -35,8 +35,8 @@ type scanner struct {
 	back []byte
 }
 
-// newScanner scans file, which the caller keeps open, from position to end. The first batch there begins at offset expect or
-// above.
+// newScanner scans file, which the caller keeps open, from position to end. The first batch there
+// begins at offset expect or above.
 func newScanner(path string, file vfs.File, position, end int64, expect kafka.Offset) *scanner {
 	s := scanners.Get().(*scanner)
 	*s = scanner{path: path, file: file, position: position, end: end, expect: expect, back: s.back, chunk: scanChunk}
@@ -53,7 +53,8 @@ func (s *scanner) corrupt(format string, args ...any) error {
 	return &Corruption{File: s.path, Position: s.position, Offset: s.expect, Reason: fmt.Sprintf(format, args...)}
 }
 
-// next returns the header of the next batch, valid until the next call, and its position; nil at the end.
+// next returns the header of the next batch, valid until the next call, and its position; nil at
+// the end.
 func (s *scanner) next() (record.Batch, int64, error) {
 	if s.position >= s.end {
 		return nil, s.position, nil
@@ -103,7 +104,8 @@ func (s *scanner) fill() error {
 	return err
 }
 
-// readMaybeOnce is readFull. With once it adds nothing to the page cache, if the file supports that.
+// readMaybeOnce is readFull. With once it adds nothing to the page cache, if the file supports
+// that.
 func readMaybeOnce(file vfs.File, path string, b []byte, at int64, once bool) error {
 	if w, ok := file.(*watchedFile); ok {
 		w.beforeRead(at, int64(len(b)))
@@ -153,7 +155,8 @@ type batchReader struct {
 	whole []byte
 }
 
-// nextWhole returns the next batch with its records, valid until the next call; nil at the end. It does not check the CRC.
+// nextWhole returns the next batch with its records, valid until the next call; nil at the end. It
+// does not check the CRC.
 func (r *batchReader) nextWhole() (record.Batch, int64, error) {
 	b, p, err := r.next()
 	if b == nil || err != nil {

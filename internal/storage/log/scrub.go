@@ -14,8 +14,8 @@ import (
 // scrubChunk is the number of bytes that a scrub reads at once. It reads larger intervals whole.
 const scrubChunk = 1 << 20
 
-// cachePiece is the unit in which a scrub drops cached pages, in bytes. The kernel may cache pages in aligned folios of up to
-// this size, and drops only complete ones.
+// cachePiece is the unit in which a scrub drops cached pages, in bytes. The kernel may cache pages
+// in aligned folios of up to this size, and drops only complete ones.
 const cachePiece = 2 << 20
 
 // scrubEntries is the number of index entries read at once.
@@ -30,9 +30,14 @@ type ScrubOptions struct {
 	Buf   []byte // reusable buffer; may be nil
 }
 
-// Scrub compares every interval of the segments with its checksum. It may run concurrently with everything else: it holds no lock during reads, and ignores data that was truncated or deleted meanwhile.
+// Scrub compares every interval of the segments with its checksum. It may run concurrently with
+// everything else: it holds no lock during reads, and ignores data that was truncated or deleted
+// meanwhile.
 //
-// Scrub drops sealed segments from the page cache piece by piece just before it reads them, so that it checks the disk and not the memory. This brings used pages back into the cache; unused pages were read once and are evicted first. The active segment is read through the cache, and from the disk once it is sealed.
+// Scrub drops sealed segments from the page cache piece by piece just before it reads them, so that
+// it checks the disk and not the memory. This brings used pages back into the cache; unused pages
+// were read once and are evicted first. The active segment is read through the cache, and from the
+// disk once it is sealed.
 func (l *Log) Scrub(o *ScrubOptions) error {
 	l.mu.Lock()
 	segments := slices.Clone(l.mu.segments)
@@ -112,7 +117,9 @@ func (c *scrub) valid() bool {
 	return !c.l.mu.closed && c.l.mu.generation == c.generation && slices.Contains(c.l.mu.segments, c.s)
 }
 
-// whole handles the error of a segment that cannot be examined. If the file is missing, or neither the file nor an index can be read, the whole segment is damaged. Any other error, such as too many open files or a full disk, does not concern the content and ends the pass.
+// whole handles the error of a segment that cannot be examined. If the file is missing, or neither
+// the file nor an index can be read, the whole segment is damaged. Any other error, such as too
+// many open files or a full disk, does not concern the content and ends the pass.
 func (c *scrub) whole(err error) error {
 	c.l.mu.Lock()
 	size, end := c.s.size, c.s.end
@@ -136,7 +143,8 @@ func (c *scrub) report(d Damage) {
 	}
 }
 
-// gather collects the next entries, including those in memory and the open interval; none at the end.
+// gather collects the next entries, including those in memory and the open interval; none at the
+// end.
 func (c *scrub) gather() error {
 	l, s, x := c.l, c.s, &c.s.index
 	c.entries, c.ends = c.entries[:0], c.ends[:0]
@@ -173,7 +181,8 @@ func (c *scrub) gather() error {
 	return c.read(first, min(written-first, cmp.Or(c.most, scrubEntries)), written, end)
 }
 
-// read reads n entries from the index file. The following entry, if any, gives the end offset of the last one.
+// read reads n entries from the index file. The following entry, if any, gives the end offset of
+// the last one.
 func (c *scrub) read(first, n, written int, end kafka.Offset) error {
 	file, err := c.s.indexFile.acquire()
 	if err != nil {
@@ -250,8 +259,8 @@ func (c *scrub) check() error {
 
 func pieceEnd(at int64) int64 { return (at + cachePiece - 1) / cachePiece * cachePiece }
 
-// again reads an interval a second time, from the disk, before reporting damage, because the memory may be at fault. It returns errors that do not
-// concern the content.
+// again reads an interval a second time, from the disk, before reporting damage, because the memory
+// may be at fault. It returns errors that do not concern the content.
 func (c *scrub) again(e *entry, end kafka.Offset) error {
 	from := int64(e.position) / cachePiece * cachePiece
 	_ = c.file.DropCache(from, pieceEnd(e.end())-from)

@@ -6,8 +6,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// rotten returns a log whose first segment has changed on the disk, in the first byte of each interval, while the page cache
-// has the original content. That byte shares its page with the previous interval.
+// rotten returns a log whose first segment has changed on the disk, in the first byte of each
+// interval, while the page cache has the original content. That byte shares its page with the
+// previous interval.
 func rotten(t *testing.T) (l *Log, intervals int) {
 	mem := vfs.NewMem(0)
 	l = openFresh(t, options(mem, Config{SegmentBytes: 5 << 20}))

@@ -15,8 +15,8 @@ type Sealed struct {
 	Position   int64        // of the first batch in the segment
 }
 
-// SealedFrom returns the rest of the closed segment that contains offset from. ok is false if from is in the active segment or outside of the
-// log.
+// SealedFrom returns the rest of the closed segment that contains offset from. ok is false if from
+// is in the active segment or outside of the log.
 func (l *Log) SealedFrom(from kafka.Offset) (s Sealed, ok bool, err error) {
 	l.mu.Lock()
 	i := l.segmentIndexLocked(from)
@@ -57,7 +57,8 @@ func (l *Log) SizeFrom(offset kafka.Offset) int64 {
 	return n
 }
 
-// LastWritten returns when a segment was last written to; the current time if the segment has left the log.
+// LastWritten returns when a segment was last written to; the current time if the segment has left
+// the log.
 func (l *Log) LastWritten(segment kafka.Offset) time.Time {
 	info, err := l.o.FS.Stat(l.segmentPath(segment, dataSuffix))
 	if err != nil {
@@ -66,7 +67,8 @@ func (l *Log) LastWritten(segment kafka.Offset) time.Time {
 	return info.Modified
 }
 
-// ActiveWritten returns when the active segment was last written to; ok is false if it has no records.
+// ActiveWritten returns when the active segment was last written to; ok is false if it has no
+// records.
 func (l *Log) ActiveWritten() (at time.Time, ok bool) {
 	l.mu.Lock()
 	s := l.activeLocked()
@@ -79,7 +81,8 @@ func (l *Log) ActiveWritten() (at time.Time, ok bool) {
 	return l.LastWritten(base), true
 }
 
-// DropCached drops the cached pages of a part of a segment. This is an optimization: errors are ignored.
+// DropCached drops the cached pages of a part of a segment. This is an optimization: errors are
+// ignored.
 func (l *Log) DropCached(segment kafka.Offset, from, to int64) {
 	l.mu.Lock()
 	i := l.segmentIndexLocked(segment)
@@ -95,7 +98,11 @@ func (l *Log) DropCached(segment kafka.Offset, from, to int64) {
 	}
 }
 
-// ProducersAt returns a snapshot of the producer state at an offset (docs/internals/format/producer-snapshot.md) for a log that continues there without later records; nil if there are no producers. All transactions that began before the offset must be decided, and count as ended. At the start of a segment the state is exact; elsewhere it lacks the producers that have written many batches since.
+// ProducersAt returns a snapshot of the producer state at an offset
+// (docs/internals/format/producer-snapshot.md) for a log that continues there without later
+// records; nil if there are no producers. All transactions that began before the offset must be
+// decided, and count as ended. At the start of a segment the state is exact; elsewhere it lacks the
+// producers that have written many batches since.
 func (l *Log) ProducersAt(offset kafka.Offset) ([]byte, error) {
 	state, err := l.snapshotAt(offset)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestProducersAt: the state at the start of a segment is the one that the producers had there, although they went on.
+// TestProducersAt: the state at the start of a segment is the one that the producers had there,
+// although they went on.
 func TestProducersAt(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 3000}))
 	sequence := int32(0)

@@ -18,8 +18,8 @@ type SegmentFile struct {
 // Name returns the file's path.
 func (s *SegmentFile) Name() string { return s.path }
 
-// Sync makes the bytes written before the call durable, and the file's name if necessary. It succeeds if the file was deleted
-// meanwhile. An error is fatal to the process.
+// Sync makes the bytes written before the call durable, and the file's name if necessary. It
+// succeeds if the file was deleted meanwhile. An error is fatal to the process.
 func (s *SegmentFile) Sync() error {
 	return s.log.retry(func() error {
 		changes := s.log.changesOf(s.seg)
@@ -87,7 +87,8 @@ func (l *Log) newSegment(base kafka.Offset) *segment {
 
 func (s *segment) abortedPath() string { return s.abortedName }
 
-// segmentPath returns the path of a segment's file. For a read-only log it may be the compacted file that was not renamed yet.
+// segmentPath returns the path of a segment's file. For a read-only log it may be the compacted
+// file that was not renamed yet.
 func (l *Log) segmentPath(base kafka.Offset, suffix string) string {
 	name := path.Join(l.o.Dir, fileName(base, suffix))
 	if l.notRenamed[name] {
@@ -96,7 +97,8 @@ func (l *Log) segmentPath(base kafka.Offset, suffix string) string {
 	return name
 }
 
-// segmentIndexLocked returns the index of the last segment that begins at or below offset; -1 if there is none.
+// segmentIndexLocked returns the index of the last segment that begins at or below offset; -1 if
+// there is none.
 func (l *Log) segmentIndexLocked(offset kafka.Offset) int {
 	segments := l.mu.segments
 	return sort.Search(len(segments), func(i int) bool { return segments[i].base > offset }) - 1
@@ -109,7 +111,9 @@ func (l *Log) activeLocked() *segment {
 	return nil
 }
 
-// sealedLocked reports whether the synced state ends after the segment. If so, syncs skip the segment, and nothing may be appended to it. The last segment can be sealed if a power loss came before the name of the next segment was synced.
+// sealedLocked reports whether the synced state ends after the segment. If so, syncs skip the
+// segment, and nothing may be appended to it. The last segment can be sealed if a power loss came
+// before the name of the next segment was synced.
 func (l *Log) sealedLocked(s *segment) bool { return s.base < l.mu.synced.Segment }
 
 // addLocked adds an appended batch to the segment's state.

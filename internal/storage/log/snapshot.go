@@ -12,12 +12,15 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A producer snapshot (docs/internals/format/producer-snapshot.md) is the producer state at an offset.
+// A producer snapshot (docs/internals/format/producer-snapshot.md) is the producer state at an
+// offset.
 const (
 	snapshotHeaderSize = 32
-	// snapshotsKept is the number of newest snapshots that are kept regardless of their offsets; see unneededSnapshotsLocked.
+	// snapshotsKept is the number of newest snapshots that are kept regardless of their offsets;
+	// see unneededSnapshotsLocked.
 	snapshotsKept = 2
-	// pendingMax limits the total size of the snapshots that wait for the next sync, in bytes. The newest snapshot is always kept.
+	// pendingMax limits the total size of the snapshots that wait for the next sync, in bytes. The
+	// newest snapshot is always kept.
 	pendingMax = 1 << 20
 )
 
@@ -106,13 +109,15 @@ func (l *Log) snapshotPath(offset kafka.Offset) string {
 	return path.Join(l.o.Dir, fileName(offset, snapshotSuffix))
 }
 
-// pendingSnapshot is a snapshot taken at the start of a segment or after a truncation. The next sync writes it.
+// pendingSnapshot is a snapshot taken at the start of a segment or after a truncation. The next
+// sync writes it.
 type pendingSnapshot struct {
 	offset kafka.Offset
 	bytes  []byte
 }
 
-// Snapshot writes and syncs the producer state at the log's end. It does nothing if a snapshot exists for that offset, or if the log has no files.
+// Snapshot writes and syncs the producer state at the log's end. It does nothing if a snapshot
+// exists for that offset, or if the log has no files.
 func (l *Log) Snapshot() error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -170,7 +175,9 @@ func (l *Log) writeSnapshots() error {
 	}
 }
 
-// pruneSnapshots removes the unneeded snapshots. The caller holds the maintenance slot. After an error the snapshots stay listed, because a truncation must remove all snapshots above the new end.
+// pruneSnapshots removes the unneeded snapshots. The caller holds the maintenance slot. After an
+// error the snapshots stay listed, because a truncation must remove all snapshots above the new
+// end.
 func (l *Log) pruneSnapshots() error {
 	l.mu.Lock()
 	gone := l.unneededSnapshotsLocked()
@@ -187,7 +194,10 @@ func (l *Log) pruneSnapshots() error {
 	return nil
 }
 
-// unneededSnapshotsLocked returns the offsets of the snapshots that can be removed. The log keeps the newest snapshots, the snapshot at the start of each segment, and the last snapshot at or below the log's start. As in Kafka, the producer state is restored from these after a truncation. Producers whose records were all deleted survive only in snapshots.
+// unneededSnapshotsLocked returns the offsets of the snapshots that can be removed. The log keeps
+// the newest snapshots, the snapshot at the start of each segment, and the last snapshot at or
+// below the log's start. As in Kafka, the producer state is restored from these after a truncation.
+// Producers whose records were all deleted survive only in snapshots.
 func (l *Log) unneededSnapshotsLocked() (gone []kafka.Offset) {
 	all, start := l.mu.snapshots, l.mu.logStart
 	for i, o := range all[:max(len(all)-snapshotsKept, 0)] {
@@ -209,7 +219,8 @@ func (l *Log) removeSnapshots(offsets []kafka.Offset) error {
 	return nil
 }
 
-// loadProducers restores the producer state at the log's end from the newest valid snapshot and the following batches.
+// loadProducers restores the producer state at the log's end from the newest valid snapshot and the
+// following batches.
 func (l *Log) loadProducers(opening bool) error {
 	l.mu.Lock()
 	end := l.mu.end
@@ -243,7 +254,11 @@ func (l *Log) loadProducers(opening bool) error {
 	return nil
 }
 
-// newestSnapshot returns the state of the newest valid snapshot up to the log's end; the zero value if there is none. When the log is opened, newestSnapshot drops the snapshots that may belong to another history because a power loss undid their removal: snapshots above the end and, unless records were synced since, snapshots from before the last reset. A sync of later records has made the removal durable.
+// newestSnapshot returns the state of the newest valid snapshot up to the log's end; the zero value
+// if there is none. When the log is opened, newestSnapshot drops the snapshots that may belong to
+// another history because a power loss undid their removal: snapshots above the end and, unless
+// records were synced since, snapshots from before the last reset. A sync of later records has made
+// the removal durable.
 func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 	l.mu.Lock()
 	offsets := slices.Clone(l.mu.snapshots)
@@ -271,7 +286,8 @@ func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 			return producers{}, err
 		case empty && at < generation: // a snapshot of a later generation is from the next truncation
 			l.dropSnapshot(o)
-		// The following batches are deleted, perhaps with the marker of a transaction that is open in this snapshot.
+		// The following batches are deleted, perhaps with the marker of a transaction that is open
+		// in this snapshot.
 		case o < first:
 		case s.byID != nil && newest.byID == nil:
 			newest = s
@@ -283,8 +299,8 @@ func (l *Log) newestSnapshot(opening bool) (newest producers, err error) {
 	return newest, nil
 }
 
-// readSnapshot returns the state of the snapshot at an offset and the generation in which it was taken; the zero value if it is damaged or was
-// removed.
+// readSnapshot returns the state of the snapshot at an offset and the generation in which it was
+// taken; the zero value if it is damaged or was removed.
 func (l *Log) readSnapshot(o kafka.Offset) (s producers, generation uint64, err error) {
 	var b []byte
 	l.mu.Lock()

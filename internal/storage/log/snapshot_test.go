@@ -16,8 +16,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestTruncationKeepsProducers truncates logs to any offset, after records were deleted, the log was opened again, also after a power loss, or was
-// compacted. The producers are in the state that they had at that offset, those whose records were all deleted included.
+// TestTruncationKeepsProducers truncates logs to any offset, after records were deleted, the log
+// was opened again, also after a power loss, or was compacted. The producers are in the state that
+// they had at that offset, those whose records were all deleted included.
 func TestTruncationKeepsProducers(t *testing.T) {
 	for seed := range testkit.Seeds(t, 200, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -104,7 +105,8 @@ func (h *snapshotHistory) step() {
 	}
 }
 
-// produce appends a record of a producer, one of a transaction, or the end of a transaction. Each producer is active only for a while.
+// produce appends a record of a producer, one of a transaction, or the end of a transaction. Each
+// producer is active only for a while.
 func (h *snapshotHistory) produce() {
 	id := kafka.ProducerID(int(h.l.LogEnd())/15*3 + h.rng.IntN(3))
 	p := h.l.mu.producers.get(id)
@@ -195,7 +197,8 @@ func TestSnapshotsBeforeReset(t *testing.T) {
 	}
 }
 
-// A snapshot does not count if records between it and the first segment are deleted: a transaction that is open there would never end.
+// A snapshot does not count if records between it and the first segment are deleted: a transaction
+// that is open there would never end.
 func TestSnapshotBeforeDeletedRecords(t *testing.T) {
 	l := openFresh(t, options(vfs.NewMem(0), Config{SegmentBytes: 300}))
 	for i := range int32(40) {
@@ -235,7 +238,8 @@ func TestSnapshotBeforeDeletedRecords(t *testing.T) {
 	}
 }
 
-// A snapshot that could not be removed is removed by a later truncation, because it would describe another history.
+// A snapshot that could not be removed is removed by a later truncation, because it would describe
+// another history.
 func TestSnapshotsThatCannotBeRemoved(t *testing.T) {
 	mem := vfs.NewMem(0)
 	fault := vfs.NewFault(mem, clock.System{})

@@ -11,7 +11,11 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Compaction replaces several segments with one (docs/internals/format/cleaner.md). The new files and their temporary names are synced first. Then the swap file, which describes the replacement, is made durable: before this step nothing has changed, and after it the replacement will be completed. Then the files are renamed, the replaced files are removed, and finally the swap file is removed. Each step is durable before the next. Opening a log completes the remaining steps.
+// Compaction replaces several segments with one (docs/internals/format/cleaner.md). The new files
+// and their temporary names are synced first. Then the swap file, which describes the replacement,
+// is made durable: before this step nothing has changed, and after it the replacement will be
+// completed. Then the files are renamed, the replaced files are removed, and finally the swap file
+// is removed. Each step is durable before the next. Opening a log completes the remaining steps.
 const (
 	swapName  = "swap"
 	swapFixed = 48
@@ -109,12 +113,13 @@ func (l *Log) moveFiles(p *swapPlan) error {
 	if err := removeFile(fs, l.swapPath()); err != nil {
 		return err
 	}
-	// Sync before any other change in the directory: a completed swap must not be repeated on later files.
+	// Sync before any other change in the directory: a completed swap must not be repeated on later
+	// files.
 	return fs.SyncDir(l.o.Dir)
 }
 
-// finishSwap completes an interrupted swap when the log is opened, and returns the names in the directory afterwards. Compacted
-// files without a swap file are removed by FinishRecovery.
+// finishSwap completes an interrupted swap when the log is opened, and returns the names in the
+// directory afterwards. Compacted files without a swap file are removed by FinishRecovery.
 func (l *Log) finishSwap(names []string) ([]string, error) {
 	if !slices.Contains(names, swapName) {
 		return names, nil
@@ -128,7 +133,8 @@ func (l *Log) finishSwap(names []string) ([]string, error) {
 		return nil, &Corruption{File: l.swapPath(), Offset: kafka.NoOffset, Reason: err.Error()}
 	}
 	if c := l.o.Checkpoint; c != nil && c.Generation != p.generation {
-		// The swap file is from before a reset, or from an earlier log of the same partition whose directory reappeared after a power loss. The segments in that directory are leftovers.
+		// The swap file is from before a reset, or from an earlier log of the same partition whose
+		// directory reappeared after a power loss. The segments in that directory are leftovers.
 		return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == swapName }), nil
 	}
 	data := l.finalPath(p.base, dataSuffix)
@@ -143,8 +149,9 @@ func (l *Log) finishSwap(names []string) ([]string, error) {
 		return nil, &Corruption{File: data, Offset: p.base, Reason: fmt.Sprintf("the compacted segment has %d bytes, want %d", info.Size, p.size)}
 	}
 	if !l.o.ReadOnly {
-		// The last process may have been killed before it synced the name of the swap file. Without this sync, a power loss
-		// could leave some of the files renamed and no swap file to complete the rest.
+		// The last process may have been killed before it synced the name of the swap file. Without
+		// this sync, a power loss could leave some of the files renamed and no swap file to
+		// complete the rest.
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 			return nil, err
 		}
@@ -171,8 +178,8 @@ func (l *Log) finishSwap(names []string) ([]string, error) {
 // ErrOvertaken ends a compaction whose segments have left the log.
 var ErrOvertaken = errors.New("the log was truncated, reset or partly deleted meanwhile")
 
-// swap replaces inputs by the compacted segment out, whose files are written and synced. Readers keep the old files open until
-// they are done.
+// swap replaces inputs by the compacted segment out, whose files are written and synced. Readers
+// keep the old files open until they are done.
 func (l *Log) swap(out *segment, inputs []*segment, generation uint64, data, index vfs.File) error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -195,7 +202,8 @@ func (l *Log) swap(out *segment, inputs []*segment, generation uint64, data, ind
 		}
 		return l.fail(fmt.Errorf("%w; %w", err, ErrFailed))
 	}
-	// From here on, the swap will be completed. The new segment is read through the open files, because they are renamed later.
+	// From here on, the swap will be completed. The new segment is read through the open files,
+	// because they are renamed later.
 	out.data.adopt(data)
 	out.indexFile.adopt(index)
 	l.mu.Lock()
@@ -217,7 +225,8 @@ func (l *Log) swap(out *segment, inputs []*segment, generation uint64, data, ind
 	return nil
 }
 
-// replaceableLocked returns the position of the segments in the log. They must be unchanged, consecutive and synced.
+// replaceableLocked returns the position of the segments in the log. They must be unchanged,
+// consecutive and synced.
 func (l *Log) replaceableLocked(inputs []*segment, generation uint64) (int, error) {
 	if err := l.usableLocked(false); err != nil {
 		return 0, err

@@ -8,8 +8,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestAbortedTransactionsOfADeletedSegment checks that a reader that requests the aborted transactions for a part of a segment
-// can detect that the segment, or the whole log, was deleted meanwhile.
+// TestAbortedTransactionsOfADeletedSegment checks that a reader that requests the aborted
+// transactions for a part of a segment can detect that the segment, or the whole log, was deleted
+// meanwhile.
 func TestAbortedTransactionsOfADeletedSegment(t *testing.T) {
 	for what, remove := range map[string]func(l *Log) error{
 		"deleted": func(l *Log) error {
@@ -54,8 +55,8 @@ func TestAbortedTransactionsOfADeletedSegment(t *testing.T) {
 	}
 }
 
-// TestLeftoverTransactionIndex checks that a transaction index left by a failed compaction is not used for the segment of the
-// next one.
+// TestLeftoverTransactionIndex checks that a transaction index left by a failed compaction is not
+// used for the segment of the next one.
 func TestLeftoverTransactionIndex(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l, o := small(t, fs)

@@ -20,7 +20,9 @@ func (l *Log) syncedLocked() Checkpoint {
 	if len(l.mu.segments) == 0 {
 		c.Segment, c.Position, c.EndOffset = l.mu.end, 0, l.mu.end
 	}
-	// A sealed segment that is synced to its end may be deleted before the next segment has a synced byte. So the state is reported as the start of the next segment, unless the file may be longer on the disk, from before a truncation.
+	// A sealed segment that is synced to its end may be deleted before the next segment has a
+	// synced byte. So the state is reported as the start of the next segment, unless the file may
+	// be longer on the disk, from before a truncation.
 	for i, s := range l.mu.segments[:max(len(l.mu.segments)-1, 0)] {
 		if next := l.mu.segments[i+1].base; s.base == c.Segment && s.size == c.Position && next == c.EndOffset && s.changes == s.changesSynced {
 			c.Segment, c.Position = next, 0
@@ -62,8 +64,8 @@ func (l *Log) Sync() (Checkpoint, error) {
 	}
 }
 
-// SyncData syncs the data and the names of all segments with unsynced bytes. It writes nothing else, so it needs no space, and
-// does not change Synced. An error is fatal to the process.
+// SyncData syncs the data and the names of all segments with unsynced bytes. It writes nothing
+// else, so it needs no space, and does not change Synced. An error is fatal to the process.
 func (l *Log) SyncData() error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -82,9 +84,9 @@ func (l *Log) SyncData() error {
 	return nil
 }
 
-// SyncOldest syncs the oldest segment with unsynced bytes (data, index and name), the epoch history and the pending snapshots, and
-// returns the synced state. more reports whether there are other unsynced segments, or a gap before the log's end. An error is
-// fatal to the process.
+// SyncOldest syncs the oldest segment with unsynced bytes (data, index and name), the epoch history
+// and the pending snapshots, and returns the synced state. more reports whether there are other
+// unsynced segments, or a gap before the log's end. An error is fatal to the process.
 func (l *Log) SyncOldest() (c Checkpoint, more bool, err error) {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -169,15 +171,16 @@ func (l *Log) syncSegment(s *segment) error {
 	return l.syncAborted(s)
 }
 
-// dropSegments is the number of segments that DropBehind examines, counted from the end. The pages of older segments were dropped before, or were not written by this process.
+// dropSegments is the number of segments that DropBehind examines, counted from the end. The pages
+// of older segments were dropped before, or were not written by this process.
 const dropSegments = 4
 
-// dropOverlap is how far before the last position DropBehind begins, in bytes: file systems cache pages in folios of up to
-// that size and drop only complete ones.
+// dropOverlap is how far before the last position DropBehind begins, in bytes: file systems cache
+// pages in folios of up to that size and drop only complete ones.
 const dropOverlap = 2 << 20
 
-// DropBehind drops the cached pages of all but the last keep bytes of the log. Unsynced pages stay. This is an optimization:
-// errors are ignored.
+// DropBehind drops the cached pages of all but the last keep bytes of the log. Unsynced pages stay.
+// This is an optimization: errors are ignored.
 func (l *Log) DropBehind(keep int64) {
 	type stretch struct {
 		s        *segment

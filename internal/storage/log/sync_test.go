@@ -54,7 +54,8 @@ func (s *forgetful) take() []drop {
 	return drops
 }
 
-// TestDropBehind checks that everything but the last bytes is dropped once, also across segments, and can still be read.
+// TestDropBehind checks that everything but the last bytes is dropped once, also across segments,
+// and can still be read.
 func TestDropBehind(t *testing.T) {
 	const keep, overlap = 5 << 10, dropOverlap
 	fs := &forgetful{Mem: vfs.NewMem(0)}
@@ -102,8 +103,9 @@ func TestDropBehind(t *testing.T) {
 	}
 }
 
-// TestSyncOfADeletedPartition checks that syncing a segment while its partition is deleted succeeds although the directory is
-// gone. With thousands of partitions this is bound to happen, and a failed sync would end the process.
+// TestSyncOfADeletedPartition checks that syncing a segment while its partition is deleted succeeds
+// although the directory is gone. With thousands of partitions this is bound to happen, and a
+// failed sync would end the process.
 func TestSyncOfADeletedPartition(t *testing.T) {
 	fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
 	l := openFresh(t, options(fault, Config{SegmentBytes: 1 << 20, IndexIntervalBytes: 4096}))

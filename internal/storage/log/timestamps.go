@@ -8,8 +8,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// OffsetForTimestamp returns the first record at or after the log's start and below limit whose timestamp is at least millis;
-// false if there is none.
+// OffsetForTimestamp returns the first record at or after the log's start and below limit whose
+// timestamp is at least millis; false if there is none.
 func (l *Log) OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
 	for suspect := 0; ; {
 		start, swaps, generation := l.LogStart(), l.Swaps(), l.Generation()
@@ -20,7 +20,8 @@ func (l *Log) OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.Timest
 	}
 }
 
-// overtaken reports whether a segment was deleted or replaced during a search, which must then be repeated.
+// overtaken reports whether a segment was deleted or replaced during a search, which must then be
+// repeated.
 func (l *Log) overtaken(start kafka.Offset, swaps uint64, err error) bool {
 	return l.Swaps() != swaps || (errors.Is(err, ErrClosed) || errors.Is(err, kafka.ErrOffsetOutOfRange)) && l.LogStart() > start
 }
@@ -56,8 +57,8 @@ func (l *Log) offsetForTimestamp(millis int64, limit kafka.Offset) (kafka.Timest
 	return kafka.TimestampOffset{}, false, nil
 }
 
-// searchTimestamp returns the first record of a segment with a timestamp of at least millis. The index skips the intervals
-// whose largest timestamp so far is lower.
+// searchTimestamp returns the first record of a segment with a timestamp of at least millis. The
+// index skips the intervals whose largest timestamp so far is lower.
 func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafka.TimestampOffset, bool, error) {
 	l.mu.Lock()
 	size, generation := s.size, l.mu.generation
@@ -107,8 +108,8 @@ func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafk
 	}
 }
 
-// MaxTimestamp returns the first record with the largest timestamp (ListOffsets -3, KIP-734); false if no record has a
-// timestamp.
+// MaxTimestamp returns the first record with the largest timestamp (ListOffsets -3, KIP-734); false
+// if no record has a timestamp.
 func (l *Log) MaxTimestamp() (kafka.TimestampOffset, bool, error) {
 	for suspect := 0; ; {
 		start, swaps, generation := l.LogStart(), l.Swaps(), l.Generation()

@@ -7,7 +7,9 @@ import (
 	"chronik/internal/base/record"
 )
 
-// TransactionCheck is the request for a coordinator's consent to begin a producer's transaction in this partition (KIP-890). Without the check, a batch that arrives after the marker of its transaction would begin a transaction that never ends.
+// TransactionCheck is the request for a coordinator's consent to begin a producer's transaction in
+// this partition (KIP-890). Without the check, a batch that arrives after the marker of its
+// transaction would begin a transaction that never ends.
 type TransactionCheck struct {
 	producer kafka.Producer
 	v2       bool        // the producer gets a new epoch for each transaction
@@ -17,7 +19,9 @@ type TransactionCheck struct {
 // Agreed reports whether the coordinator has agreed.
 func (c *TransactionCheck) Agreed() bool { return c.done.Load() }
 
-// BeginTransactionCheck begins a check, or joins the check of another request of the producer. It returns nil if the producer has an open transaction here. Query the coordinator only after this call.
+// BeginTransactionCheck begins a check, or joins the check of another request of the producer. It
+// returns nil if the producer has an open transaction here. Query the coordinator only after this
+// call.
 func (l *Log) BeginTransactionCheck(p kafka.Producer, v2 bool) *TransactionCheck {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -35,7 +39,8 @@ func (l *Log) BeginTransactionCheck(p kafka.Producer, v2 bool) *TransactionCheck
 	return v
 }
 
-// EndTransactionCheck ends a check with the coordinator's answer. A marker that arrived meanwhile voids the answer.
+// EndTransactionCheck ends a check with the coordinator's answer. A marker that arrived meanwhile
+// voids the answer.
 func (l *Log) EndTransactionCheck(v *TransactionCheck, agreed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,7 +53,8 @@ func (l *Log) EndTransactionCheck(v *TransactionCheck, agreed bool) {
 	}
 }
 
-// checkBegins rejects a client batch that would begin a transaction without the coordinator's consent.
+// checkBegins rejects a client batch that would begin a transaction without the coordinator's
+// consent.
 func (l *Log) checkBegins(p *producer, b record.Batch) error {
 	l.mu.Lock()
 	verify := l.mu.config.VerifyTransactions
@@ -69,7 +75,9 @@ func (l *Log) checkBegins(p *producer, b record.Batch) error {
 	return nil
 }
 
-// endCheckLocked removes a check that a batch in the log has decided: the transaction is open, or its marker has arrived. The marker of the previous transaction of a version 2 producer has the epoch of the next transaction, and does not void the check.
+// endCheckLocked removes a check that a batch in the log has decided: the transaction is open, or
+// its marker has arrived. The marker of the previous transaction of a version 2 producer has the
+// epoch of the next transaction, and does not void the check.
 func (l *Log) endCheckLocked(b record.Batch, m *marker) {
 	v := l.mu.checks[b.ProducerID()]
 	if v == nil || m != nil && v.v2 && b.ProducerEpoch() == v.producer.Epoch || m == nil && !b.Transactional() {
@@ -78,8 +86,8 @@ func (l *Log) endCheckLocked(b record.Batch, m *marker) {
 	delete(l.mu.checks, b.ProducerID())
 }
 
-// repeats reports whether a coordinator's marker is already in the log. A version 2 marker has a higher epoch than its
-// transaction.
+// repeats reports whether a coordinator's marker is already in the log. A version 2 marker has a
+// higher epoch than its transaction.
 func (p *producer) repeats(b record.Batch, m *marker, origin record.Origin) bool {
 	return m != nil && origin == record.FromTransactionCoordinator && b.ProducerEpoch() == p.epoch && p.txnFirst == kafka.NoOffset
 }

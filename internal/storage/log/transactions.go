@@ -10,7 +10,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A transaction index (docs/internals/format/index.md) lists the transactions whose abort markers are in the segment. The file exists only if there are such transactions, and can be rebuilt from the log.
+// A transaction index (docs/internals/format/index.md) lists the transactions whose abort markers
+// are in the segment. The file exists only if there are such transactions, and can be rebuilt from
+// the log.
 const (
 	abortedHeaderSize = 24
 	abortedEntrySize  = 32
@@ -50,7 +52,8 @@ func decodeAborted(b []byte, base kafka.Offset) ([]AbortedTransaction, error) {
 	return list, nil
 }
 
-// AbortedTransactions returns the aborted transactions with records in [from, to), in the order of their markers.
+// AbortedTransactions returns the aborted transactions with records in [from, to), in the order of
+// their markers.
 func (l *Log) AbortedTransactions(from, to kafka.Offset) ([]AbortedTransaction, error) {
 	l.mu.Lock()
 	segments := slices.Clone(l.mu.segments[max(0, l.segmentIndexLocked(from)):])
@@ -122,12 +125,14 @@ func (l *Log) rebuildAborted(s *segment) ([]AbortedTransaction, error) {
 	return slices.DeleteFunc(all, func(a AbortedTransaction) bool { return a.LastOffset < s.base }), err
 }
 
-// syncAborted writes a segment's transaction index if it changed. The caller holds the maintenance slot.
+// syncAborted writes a segment's transaction index if it changed. The caller holds the maintenance
+// slot.
 func (l *Log) syncAborted(s *segment) error {
 	return l.replaceIfDirty(s.abortedPath(), &s.abortedDirty, func() []byte { return encodeAborted(s.aborted, s.base) })
 }
 
-// applyFrom applies the batches in [from, end) to state, and returns the transactions that they abort.
+// applyFrom applies the batches in [from, end) to state, and returns the transactions that they
+// abort.
 func (l *Log) applyFrom(state *producers, from, end kafka.Offset) ([]AbortedTransaction, error) {
 	var aborted []AbortedTransaction
 	now := l.o.Clock.Now().UnixMilli()

@@ -7,8 +7,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// StartEpoch records that a leader epoch begins at offset, which must be the log's end. It is idempotent. The error is
-// ErrNotAtEnd for an older epoch or another offset.
+// StartEpoch records that a leader epoch begins at offset, which must be the log's end. It is
+// idempotent. The error is ErrNotAtEnd for an older epoch or another offset.
 func (l *Log) StartEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -28,7 +28,11 @@ func (l *Log) StartEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
 	return nil
 }
 
-// StateAt returns the state after TruncateTo(offset), except for the generation, which the truncation increments. For a durable truncation, call Sync, log this state, and truncate. Recovery opens the log in this state, whether or not the files were truncated, and truncates again. The state refers to a position in a segment, so compaction replaces no segment until the truncation. The caller serializes StateAt with appends.
+// StateAt returns the state after TruncateTo(offset), except for the generation, which the
+// truncation increments. For a durable truncation, call Sync, log this state, and truncate.
+// Recovery opens the log in this state, whether or not the files were truncated, and truncates
+// again. The state refers to a position in a segment, so compaction replaces no segment until the
+// truncation. The caller serializes StateAt with appends.
 func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -65,7 +69,8 @@ func (l *Log) StateAt(offset kafka.Offset) (Checkpoint, error) {
 	return c, nil
 }
 
-// TruncateTo removes all batches that end above offset, so the new end, which it returns, may be lower. It always increments the generation. An offset below the log's start resets the log.
+// TruncateTo removes all batches that end above offset, so the new end, which it returns, may be
+// lower. It always increments the generation. An offset below the log's start resets the log.
 func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
@@ -128,7 +133,10 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	return at.offset, nil
 }
 
-// cutAt returns the place where the log must end to be truncated to an offset: the start of the batch that contains the offset. If the offset is in a gap, the place is the end of the last batch below it, and the log ends exactly at the offset, because the removed offsets must not be reused. The place has no segment if no batch is left.
+// cutAt returns the place where the log must end to be truncated to an offset: the start of the
+// batch that contains the offset. If the offset is in a gap, the place is the end of the last batch
+// below it, and the log ends exactly at the offset, because the removed offsets must not be reused.
+// The place has no segment if no batch is left.
 func (l *Log) cutAt(offset kafka.Offset) (place, error) {
 	l.mu.Lock()
 	i := l.segmentIndexLocked(offset)
@@ -158,7 +166,8 @@ func (l *Log) cutAt(offset kafka.Offset) (place, error) {
 	return at, nil
 }
 
-// empty truncates a log that has no batches below offset: it removes all batches and makes offset the log's end.
+// empty truncates a log that has no batches below offset: it removes all batches and makes offset
+// the log's end.
 func (l *Log) empty(offset kafka.Offset) error {
 	l.mu.Lock()
 	start, epochs := l.mu.logStart, l.mu.epochs
@@ -231,7 +240,8 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 	}
 }
 
-// truncate ends the log at a batch boundary. The caller holds the maintenance slot, and serializes the call with appends.
+// truncate ends the log at a batch boundary. The caller holds the maintenance slot, and serializes
+// the call with appends.
 func (l *Log) truncate(at place, cut *segment) error {
 	l.mu.Lock()
 	i := slices.Index(l.mu.segments, at.s)
@@ -289,7 +299,8 @@ func (l *Log) truncate(at place, cut *segment) error {
 	})
 }
 
-// truncateEpochsLocked removes the epochs that begin at or after end, or all epochs if the log becomes empty, because the first epoch begins no earlier than the log.
+// truncateEpochsLocked removes the epochs that begin at or after end, or all epochs if the log
+// becomes empty, because the first epoch begins no earlier than the log.
 func (l *Log) truncateEpochsLocked(end kafka.Offset) {
 	if end <= l.mu.logStart {
 		l.mu.epochs = nil

@@ -7,8 +7,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestTruncateIntoASealedSegment truncates a segment whose aborted transactions have not been loaded, and continues with
-// another history. Only the transactions aborted after the truncation may be listed.
+// TestTruncateIntoASealedSegment truncates a segment whose aborted transactions have not been
+// loaded, and continues with another history. Only the transactions aborted after the truncation
+// may be listed.
 func TestTruncateIntoASealedSegment(t *testing.T) {
 	fs := vfs.NewMem(0)
 	o := options(fs, Config{SegmentBytes: 100_000, IndexIntervalBytes: 1})

@@ -9,17 +9,24 @@ import (
 )
 
 const (
-	// trustFor is the longest time for which bytes are served without verification. It limits a risk that the log cannot detect: another program reads evicted pages back into the page cache.
+	// trustFor is the longest time for which bytes are served without verification. It limits a
+	// risk that the log cannot detect: another program reads evicted pages back into the page
+	// cache.
 	trustFor = 5 * time.Minute
-	// quietAfter is how long after an append the log begins to check the file's modification time. Reading that time between frequent appends would make each append update the inode.
+	// quietAfter is how long after an append the log begins to check the file's modification time.
+	// Reading that time between frequent appends would make each append update the inode.
 	quietAfter = 50 * time.Millisecond
-	// ownWithin is the longest time from the start of an append to the modification time that it sets.
+	// ownWithin is the longest time from the start of an append to the modification time that it
+	// sets.
 	ownWithin = quietAfter / 2
 	// verifiedMax is the number of separate verified ranges that a segment remembers.
 	verifiedMax = 16
 )
 
-// trust tracks the bytes of a segment that need no verification: bytes that this process has recently written or verified, as long as they stay in the page cache and no other program writes to the file (docs/internals/decisions/verified-reads.md). Times are the file system's, in nanoseconds since 1970. Guarded by Log.mu.
+// trust tracks the bytes of a segment that need no verification: bytes that this process has
+// recently written or verified, as long as they stay in the page cache and no other program writes
+// to the file (docs/internals/decisions/verified-reads.md). Times are the file system's, in
+// nanoseconds since 1970. Guarded by Log.mu.
 type trust struct {
 	// Everything from these positions on was written by this process.
 	older, newer mark
@@ -58,7 +65,8 @@ func (t *trust) quiet(now int64) bool {
 	return !t.appending && !recent(t.wrote, now, quietAfter)
 }
 
-// revoke ends the trust in all bytes. One missing page is reason enough, because read-ahead brings in the following pages unnoticed.
+// revoke ends the trust in all bytes. One missing page is reason enough, because read-ahead brings
+// in the following pages unnoticed.
 func (t *trust) revoke() { t.older, t.newer, t.verified = mark{}, mark{}, nil }
 
 // changed revokes the trust and invalidates the verifications in progress.
@@ -131,7 +139,9 @@ func (l *Log) checkModified(s *segment, file vfs.File) {
 	}
 }
 
-// beginAppend is called before a write at the end of a segment. It checks the trust first, because the write overwrites the modification time, and reads the last page from the disk if it was evicted.
+// beginAppend is called before a write at the end of a segment. It checks the trust first, because
+// the write overwrites the modification time, and reads the last page from the disk if it was
+// evicted.
 func (l *Log) beginAppend(s *segment, file vfs.File, position int64) {
 	now, t := l.nowNanos(), &s.trust
 	l.mu.Lock()
@@ -146,7 +156,8 @@ func (l *Log) beginAppend(s *segment, file vfs.File, position int64) {
 	l.mu.Unlock()
 }
 
-// endAppend is called after the write. Writes during recovery gain no trust, because they lie between bytes that come from the disk.
+// endAppend is called after the write. Writes during recovery gain no trust, because they lie
+// between bytes that come from the disk.
 func (l *Log) endAppend(s *segment, position int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

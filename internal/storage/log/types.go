@@ -11,18 +11,19 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Config is the part of a topic's configuration that concerns the files. It may change while the log is open
-// ([Log.Reconfigure]).
+// Config is the part of a topic's configuration that concerns the files. It may change while the
+// log is open ([Log.Reconfigure]).
 type Config struct {
 	SegmentBytes  int64 // segment.bytes: maximum size of a segment
 	SegmentMillis int64 // segment.ms, in record time
-	// RollBytes and RollMillis further limit the size and the time span of a segment, so that retention, which deletes whole
-	// segments, keeps little more than configured; 0 for no limit. A larger batch gets a segment of its own.
+	// RollBytes and RollMillis further limit the size and the time span of a segment, so that
+	// retention, which deletes whole segments, keeps little more than configured; 0 for no limit. A
+	// larger batch gets a segment of its own.
 	RollBytes          int64
 	RollMillis         int64
 	IndexIntervalBytes int64 // index.interval.bytes: size of the intervals with an index entry and a checksum
-	// VerifyTransactions rejects client batches that begin a transaction without the coordinator's consent
-	// (transaction.partition.verification.enable); see TransactionCheck.
+	// VerifyTransactions rejects client batches that begin a transaction without the coordinator's
+	// consent (transaction.partition.verification.enable); see TransactionCheck.
 	VerifyTransactions bool
 }
 
@@ -40,18 +41,25 @@ type Options struct {
 	// Found is called, without a lock, for damage that a read has found. It may be nil.
 	Found func(Damage)
 
-	// Checkpoint is the last state that is known to be synced. The log opens exactly there. Later bytes in the files are ignored until replay accepts them or FinishRecovery truncates them. If nil, the end is found in the files, trusting every valid batch: this is for tools, and for a partition that was never checkpointed and is not replayed. Leader epochs that begin at or after EndOffset are ignored, too; the owner of the checkpoint must store them.
+	// Checkpoint is the last state that is known to be synced. The log opens exactly there. Later
+	// bytes in the files are ignored until replay accepts them or FinishRecovery truncates them. If
+	// nil, the end is found in the files, trusting every valid batch: this is for tools, and for a
+	// partition that was never checkpointed and is not replayed. Leader epochs that begin at or
+	// after EndOffset are ignored, too; the owner of the checkpoint must store them.
 	Checkpoint *Checkpoint
-	// Unclean says that the last process did not shut down cleanly. Then the files after the checkpoint are synced and dropped
-	// from the page cache before they are read.
+	// Unclean says that the last process did not shut down cleanly. Then the files after the
+	// checkpoint are synced and dropped from the page cache before they are read.
 	Unclean bool
-	// Rewrites says that replay will write everything after the checkpoint again, so these bytes are never read and need no sync first, even if Unclean is set.
+	// Rewrites says that replay will write everything after the checkpoint again, so these bytes
+	// are never read and need no sync first, even if Unclean is set.
 	Rewrites bool
-	// ReadOnly is for tools: Open changes nothing, and does not complete an interrupted swap of compacted segments.
+	// ReadOnly is for tools: Open changes nothing, and does not complete an interrupted swap of
+	// compacted segments.
 	ReadOnly bool
 }
 
-// Checkpoint is a state of a log in which every byte is synced. The zero value describes an empty log.
+// Checkpoint is a state of a log in which every byte is synced. The zero value describes an empty
+// log.
 type Checkpoint struct {
 	Segment    kafka.Offset // base offset of the active segment
 	Position   int64        // its synced size, in bytes
@@ -74,7 +82,8 @@ type Placement struct {
 	EndOffset     kafka.Offset // exclusive
 	MaxTimestamp  int64        // milliseconds
 	LogAppendTime int64        // milliseconds, if the topic uses append time; else -1
-	// Duplicate means that nothing was written, because an idempotent producer repeated one of its last five batches. Offsets and LogAppendTime are those of the original batch.
+	// Duplicate means that nothing was written, because an idempotent producer repeated one of its
+	// last five batches. Offsets and LogAppendTime are those of the original batch.
 	Duplicate bool
 }
 
@@ -83,11 +92,13 @@ type AbortedTransaction struct {
 	ProducerID  kafka.ProducerID
 	FirstOffset kafka.Offset
 	LastOffset  kafka.Offset // of the abort marker
-	// LastStable is the last stable offset after the marker. A read that ends at or before it needs no later entries.
+	// LastStable is the last stable offset after the marker. A read that ends at or before it needs
+	// no later entries.
 	LastStable kafka.Offset
 }
 
-// Corruption reports damaged bytes in a file. It matches KAFKA_STORAGE_ERROR. Damaged bytes are never served.
+// Corruption reports damaged bytes in a file. It matches KAFKA_STORAGE_ERROR. Damaged bytes are
+// never served.
 type Corruption struct {
 	File     string
 	Position int64        // in the file, bytes
@@ -103,9 +114,11 @@ func (c *Corruption) Unwrap() error { return kafka.ErrKafkaStorageError }
 
 // Errors that callers distinguish.
 var (
-	// ErrNotAtEnd is returned for an append that does not begin exactly at the log's end, or has an epoch below the last one.
+	// ErrNotAtEnd is returned for an append that does not begin exactly at the log's end, or has an
+	// epoch below the last one.
 	ErrNotAtEnd = errors.New("not at the end of the log")
-	// ErrFailed is returned by every change after an append that could neither be completed nor undone.
+	// ErrFailed is returned by every change after an append that could neither be completed nor
+	// undone.
 	ErrFailed = errors.New("the log has failed and is read-only until it is reopened")
 	// ErrRecovering is returned by operations that must wait for FinishRecovery.
 	ErrRecovering = errors.New("the log is being recovered")

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// MayContinue reports whether the files of a log that is not open may have bytes after checkpoint c.
+// MayContinue reports whether the files of a log that is not open may have bytes after checkpoint
+// c.
 func MayContinue(fsys vfs.FS, dir string, c Checkpoint) bool {
 	longer := func(base kafka.Offset, size int64) bool {
 		info, err := fsys.Stat(path.Join(dir, fileName(base, dataSuffix)))
@@ -19,7 +20,8 @@ func MayContinue(fsys vfs.FS, dir string, c Checkpoint) bool {
 	return longer(c.Segment, c.Position) || c.EndOffset != c.Segment && longer(c.EndOffset, 0)
 }
 
-// ReplayUnlogged accepts the batches of a leader epoch that follow the log's end in its files, up to the first incomplete batch, and returns their size. It is the last step of a replay.
+// ReplayUnlogged accepts the batches of a leader epoch that follow the log's end in its files, up
+// to the first incomplete batch, and returns their size. It is the last step of a replay.
 func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch) (bytes int64, err error) {
 	for {
 		l.mu.Lock()
@@ -51,7 +53,8 @@ func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch) (bytes int64, err error) {
 	}
 }
 
-// unloggedAt returns the batch at a position if it is complete and continues the log in the given epoch, and nil otherwise.
+// unloggedAt returns the batch at a position if it is complete and continues the log in the given
+// epoch, and nil otherwise.
 func (l *Log) unloggedAt(base kafka.Offset, position int64, epoch kafka.LeaderEpoch) (record.Batch, error) {
 	name := path.Join(l.o.Dir, fileName(base, dataSuffix))
 	buf, err := l.readReference(name, position, record.HeaderSize)

@@ -10,7 +10,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Verify compares every byte up to the log's end with the checksums of the indexes and batches, and checks the small files. It calls found for each fault. It serves `log verify` for a stopped node; a running node uses [Log.Scrub]. The error is an I/O error, not damage.
+// Verify compares every byte up to the log's end with the checksums of the indexes and batches, and
+// checks the small files. It calls found for each fault. It serves `log verify` for a stopped node;
+// a running node uses [Log.Scrub]. The error is an I/O error, not damage.
 func (l *Log) Verify(ctx context.Context, found func(*Corruption)) error {
 	l.mu.Lock()
 	segments := slices.Clone(l.mu.segments)

@@ -5,7 +5,9 @@ import "fmt"
 // writeBackUnit is the granularity of WriteBack, in bytes, so that a page is seldom written twice.
 const writeBackUnit = 16 << 10
 
-// WriteBack starts writing to the disk the bytes appended since the last call, and returns their number. It does not wait and makes nothing durable, but leaves less work for the next sync. An error is fatal to the process.
+// WriteBack starts writing to the disk the bytes appended since the last call, and returns their
+// number. It does not wait and makes nothing durable, but leaves less work for the next sync. An
+// error is fatal to the process.
 func (s *SegmentFile) WriteBack() (bytes int64, err error) {
 	l, seg := s.log, s.seg
 	l.mu.Lock()

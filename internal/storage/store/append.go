@@ -12,7 +12,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// ErrAppendFailed marks the error of an append that failed after its space was reserved. A leader resigns on this error.
+// ErrAppendFailed marks the error of an append that failed after its space was reserved. A leader
+// resigns on this error.
 var ErrAppendFailed = errors.New("append failed")
 
 // Result is the result of an append.
@@ -27,12 +28,17 @@ type Result struct {
 // EndOffset returns the offset after the last record.
 func (r Result) EndOffset() kafka.Offset { return r.LastOffset + 1 }
 
-// Append appends validated batches as the leader of epoch, in the order of the calls: it assigns offsets in place, writes the batches to the page cache and submits them to the WAL. It does not wait for the disk; see OnDurable. The caller may reuse batches. Errors are those of log.Append and KAFKA_STORAGE_ERROR. After an error nothing was appended; the error matches ErrAppendFailed if the append was attempted.
+// Append appends validated batches as the leader of epoch, in the order of the calls: it assigns
+// offsets in place, writes the batches to the page cache and submits them to the WAL. It does not
+// wait for the disk; see OnDurable. The caller may reuse batches. Errors are those of log.Append
+// and KAFKA_STORAGE_ERROR. After an error nothing was appended; the error matches ErrAppendFailed
+// if the append was attempted.
 func (p *Partition) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
 	return p.appendLed(batches, epoch, origin, byLeader)
 }
 
-// AppendHeld is Append for a caller that has more to append. The caller must call RequestCommit afterwards.
+// AppendHeld is Append for a caller that has more to append. The caller must call RequestCommit
+// afterwards.
 func (p *Partition) AppendHeld(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin) (Result, error) {
 	return p.appendLed(batches, epoch, origin, byHeldLeader)
 }
@@ -46,8 +52,8 @@ func (p *Partition) appendLed(batches []byte, epoch kafka.LeaderEpoch, origin re
 	})
 }
 
-// Follow ends leadership: it waits for the running append, and later appends of older epochs are rejected. Until StartEpoch,
-// retention follows the leader's log start.
+// Follow ends leadership: it waits for the running append, and later appends of older epochs are
+// rejected. Until StartEpoch, retention follows the leader's log start.
 func (p *Partition) Follow(epoch kafka.LeaderEpoch) {
 	p.lockAppend()
 	defer p.unlockAppend()
@@ -57,8 +63,9 @@ func (p *Partition) Follow(epoch kafka.LeaderEpoch) {
 	p.mirrors.Store(false)
 }
 
-// Mirror starts leadership with the records of another cluster: AppendReplicated and AppendCompacted append them with their leader epochs. Unlike StartEpoch it
-// adds no epoch to the log.
+// Mirror starts leadership with the records of another cluster: AppendReplicated and
+// AppendCompacted append them with their leader epochs. Unlike StartEpoch it adds no epoch to the
+// log.
 func (p *Partition) Mirror(epoch kafka.LeaderEpoch) {
 	p.lockAppend()
 	defer p.unlockAppend()
@@ -68,7 +75,9 @@ func (p *Partition) Mirror(epoch kafka.LeaderEpoch) {
 	p.mirrors.Store(true)
 }
 
-// AppendReplicated appends a leader's batches at the log end. The error is log.ErrNotAtEnd if they do not start there. With hold, the caller has to make them durable by calling Commit. After an error, some of the batches may have been appended.
+// AppendReplicated appends a leader's batches at the log end. The error is log.ErrNotAtEnd if they
+// do not start there. With hold, the caller has to make them durable by calling Commit. After an
+// error, some of the batches may have been appended.
 func (p *Partition) AppendReplicated(batches []byte, hold bool) (Result, error) {
 	head, rest := log.CutUntimed(batches)
 	if len(rest) == 0 {
@@ -96,7 +105,8 @@ func (p *Partition) appendReplicated(batches []byte, hold bool) (Result, error) 
 	return r, err
 }
 
-// AppendCompacted appends a range of a leader's compacted log at the log end. The error is log.ErrNotAtEnd if the range does not start there. The caller may reuse the range.
+// AppendCompacted appends a range of a leader's compacted log at the log end. The error is
+// log.ErrNotAtEnd if the range does not start there. The caller may reuse the range.
 func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 	p.leads.Store(p.mirrors.Load())
 	return p.append(operation{kind: opAppendCompacted, epochs: s.Epochs, deletes: s.Deletes}, s.Batches, byFollower, func(l *log.Log) (log.Placement, error) {
@@ -106,7 +116,8 @@ func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 	})
 }
 
-// Commit syncs the entries submitted to the WAL for all partitions, if possible on the caller's goroutine; see wal.Commit.
+// Commit syncs the entries submitted to the WAL for all partitions, if possible on the caller's
+// goroutine; see wal.Commit.
 func (p *Partition) Commit() { p.s.wal.Commit() }
 
 // RequestCommit is Commit without waiting; see wal.Request.
@@ -214,7 +225,9 @@ func (p *Partition) markDirty() {
 	s.mu.Unlock()
 }
 
-// forgetDeletedLocked removes deleted partitions from the dirty list once they may make up half of the list. Otherwise they would remain in memory until the next checkpoint, which is far away on a node with few writes.
+// forgetDeletedLocked removes deleted partitions from the dirty list once they may make up half of
+// the list. Otherwise they would remain in memory until the next checkpoint, which is far away on a
+// node with few writes.
 func (s *Store) forgetDeletedLocked() {
 	if s.mu.deleted++; s.mu.deleted < 256 || 2*s.mu.deleted < len(s.mu.dirty) {
 		return

@@ -10,7 +10,9 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A log whose files are missing or damaged opens with damaged ranges (package log). If the log does not open at all, its directory is moved to damaged/, and all its records count as missing. In both cases package replica fills the log from its leader, and then the moved files are deleted.
+// A log whose files are missing or damaged opens with damaged ranges (package log). If the log does
+// not open at all, its directory is moved to damaged/, and all its records count as missing. In
+// both cases package replica fills the log from its leader, and then the moved files are deleted.
 
 // setAside moves the partition's files away.
 func (p *Partition) setAside(why error) error {
@@ -68,7 +70,8 @@ func (p *Partition) DropAside() error {
 	return err
 }
 
-// checkDirectories opens the logs whose directory is missing, so that they count as damaged from the start.
+// checkDirectories opens the logs whose directory is missing, so that they count as damaged from
+// the start.
 func (s *Store) checkDirectories() error {
 	names, err := s.o.FS.ReadDir(path.Join(s.o.Dir, partitionsDir))
 	if err != nil {
@@ -95,7 +98,8 @@ func (s *Store) checkDirectories() error {
 	return nil
 }
 
-// checkAnyFiles returns an error if several partitions have records but no partition has a directory. The partitions directory may be a mount point whose disk is not mounted.
+// checkAnyFiles returns an error if several partitions have records but no partition has a
+// directory. The partitions directory may be a mount point whose disk is not mounted.
 func (s *Store) checkAnyFiles(names []string) error {
 	filled := 0
 	for _, p := range s.Partitions() {
@@ -111,7 +115,9 @@ func (s *Store) checkAnyFiles(names []string) error {
 		dir, filled, missing("their files", path.Join(s.o.Dir, checkpointName)))
 }
 
-// checkFiles opens the log if its newest segment is missing or too short. It is called before a replica offers its records to a leader, which would otherwise count the replica as complete until the damage is found.
+// checkFiles opens the log if its newest segment is missing or too short. It is called before a
+// replica offers its records to a leader, which would otherwise count the replica as complete until
+// the damage is found.
 func (p *Partition) checkFiles() {
 	if p.log.Load() != nil || p.checked.Swap(true) {
 		return

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// filledStore has three partitions with records. It returns the disk after a clean stop, or after a kill that leaves records in the WAL.
+// filledStore has three partitions with records. It returns the disk after a clean stop, or after a
+// kill that leaves records in the WAL.
 func filledStore(t *testing.T, clean bool) *vfs.Mem {
 	t.Helper()
 	fs := vfs.NewMem(0)
@@ -41,9 +42,10 @@ func filledStore(t *testing.T, clean bool) *vfs.Mem {
 	return fs
 }
 
-// TestStartWithMissingFiles removes or damages files of one partition while the node is stopped. The node starts, the partition counts as
-// damaged, its intact records and the other partitions are served, and all accept appends. After it was emptied and filled again, nothing of the
-// damage is left.
+// TestStartWithMissingFiles removes or damages files of one partition while the node is stopped.
+// The node starts, the partition counts as damaged, its intact records and the other partitions are
+// served, and all accept appends. After it was emptied and filled again, nothing of the damage is
+// left.
 func TestStartWithMissingFiles(t *testing.T) {
 	dir := path.Join("data", partitionsDir, id(1).String())
 	for name, harm := range map[string]func(fs *vfs.Mem) error{
@@ -134,8 +136,9 @@ func TestStartWithMissingFiles(t *testing.T) {
 	}
 }
 
-// TestUnreadablePartition: the disk cannot read the directory of one partition or open its files, whether the log is opened by the recovery, by a later
-// checkpoint or by its first use. The node runs on, and the partition counts as damaged. A single error costs nothing.
+// TestUnreadablePartition: the disk cannot read the directory of one partition or open its files,
+// whether the log is opened by the recovery, by a later checkpoint or by its first use. The node
+// runs on, and the partition counts as damaged. A single error costs nothing.
 func TestUnreadablePartition(t *testing.T) {
 	dir := path.Join("data", partitionsDir, id(1).String())
 	for _, rule := range []vfs.Rule{
@@ -178,7 +181,8 @@ func asideFiles(t *testing.T, fs vfs.FS) []string {
 	return names
 }
 
-// TestStartWithoutAnyFiles: if no partition has files, the disk that belongs there may not be mounted.
+// TestStartWithoutAnyFiles: if no partition has files, the disk that belongs there may not be
+// mounted.
 func TestStartWithoutAnyFiles(t *testing.T) {
 	dir := path.Join("data", partitionsDir)
 	for _, recreated := range []bool{false, true} {

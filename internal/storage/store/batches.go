@@ -10,7 +10,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Batches visits all batches in the data directory of a stopped node, in offset order within each partition. The batch is valid until visit returns. An error from visit ends the iteration.
+// Batches visits all batches in the data directory of a stopped node, in offset order within each
+// partition. The batch is valid until visit returns. An error from visit ends the iteration.
 func Batches(ctx context.Context, fsys vfs.FS, dir string, visit func(id kafka.TopicPartition, b record.Batch) error) error {
 	var damage error
 	in, err := inspect(fsys, dir, func(p Problem) { damage = fmt.Errorf("%v", p) })
@@ -28,8 +29,8 @@ func Batches(ctx context.Context, fsys vfs.FS, dir string, visit func(id kafka.T
 	return err
 }
 
-// eachBatch visits the batches of a log and returns the end of the last one. visit gets the end of the previous batch, too, which is
-// below the batch if compaction left a gap.
+// eachBatch visits the batches of a log and returns the end of the last one. visit gets the end of
+// the previous batch, too, which is below the batch if compaction left a gap.
 func eachBatch(ctx context.Context, l *log.Log, visit func(end kafka.Offset, b record.Batch) error) (end kafka.Offset, err error) {
 	var buf []byte
 	end = l.LogStart()

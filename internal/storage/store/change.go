@@ -10,7 +10,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// StartEpoch starts a leader epoch at the log end and returns once the epoch is durable. The current epoch may be started again; an older epoch fails with log.ErrNotAtEnd.
+// StartEpoch starts a leader epoch at the log end and returns once the epoch is durable. The
+// current epoch may be started again; an older epoch fails with log.ErrNotAtEnd.
 func (p *Partition) StartEpoch(ctx context.Context, epoch kafka.LeaderEpoch) error {
 	lsn, err := p.submitEpoch(epoch)
 	if err != nil {
@@ -56,7 +57,8 @@ func (p *Partition) generation() uint64 {
 	return p.mu.state.synced.Generation
 }
 
-// noteEpoch records the start of an epoch without opening the log, because ten thousand partitions start an epoch when a node starts.
+// noteEpoch records the start of an epoch without opening the log, because ten thousand partitions
+// start an epoch when a node starts.
 func (p *Partition) noteEpoch(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 	p.opening.Take()
 	defer p.opening.Free()
@@ -69,7 +71,10 @@ func (p *Partition) noteEpoch(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 	return nil
 }
 
-// Truncate removes the records from an offset on, and returns once the truncation is durable. Later appends belong to a new generation of the log. If the offset is inside a batch, the whole batch is removed. Leader epochs that start at the new end or later are removed; if the log becomes empty, all epochs are.
+// Truncate removes the records from an offset on, and returns once the truncation is durable. Later
+// appends belong to a new generation of the log. If the offset is inside a batch, the whole batch
+// is removed. Leader epochs that start at the new end or later are removed; if the log becomes
+// empty, all epochs are.
 func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 	return p.restructure(ctx, func(l *log.Log) error {
 		if end := l.LogEnd(); to > end || to == end && l.Epoch().Offset < end && (end > l.LogStart() || len(l.Epochs()) == 0) {
@@ -96,7 +101,8 @@ func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 	})
 }
 
-// Reset removes all records and continues, empty, with the state of another replica. It returns once the reset is durable. An invalid state fails with CORRUPT_MESSAGE and changes nothing.
+// Reset removes all records and continues, empty, with the state of another replica. It returns
+// once the reset is durable. An invalid state fails with CORRUPT_MESSAGE and changes nothing.
 func (p *Partition) Reset(ctx context.Context, b log.ResetState) error {
 	if err := b.Check(); err != nil {
 		return kafka.ErrCorruptMessage.With("cannot reset partition %s to offset %d: %v", p.name(), b.Offset, err)
@@ -125,7 +131,8 @@ func (p *Partition) ended(end kafka.Offset) {
 	p.durable.Store(int64(end))
 }
 
-// SetLogStart raises the log start and removes the segments below it. It returns once the new start is durable. An offset above the high watermark fails with OFFSET_OUT_OF_RANGE.
+// SetLogStart raises the log start and removes the segments below it. It returns once the new start
+// is durable. An offset above the high watermark fails with OFFSET_OUT_OF_RANGE.
 func (p *Partition) SetLogStart(ctx context.Context, offset kafka.Offset) error {
 	if hw := kafka.Offset(p.highWatermark.Load()); offset > hw {
 		return kafka.ErrOffsetOutOfRange.With("cannot delete records of %s up to offset %d: the high watermark is %d", p.name(), offset, hw)
@@ -170,7 +177,8 @@ func (p *Partition) SetLogStart(ctx context.Context, offset kafka.Offset) error 
 	})
 }
 
-// rollAt starts a new segment if the log ends at offset, so that the active segment can be removed, too.
+// rollAt starts a new segment if the log ends at offset, so that the active segment can be removed,
+// too.
 func (p *Partition) rollAt(l *log.Log, offset kafka.Offset) (bool, error) {
 	p.lockAppend()
 	defer p.unlockAppend()
@@ -201,7 +209,9 @@ func (p *Partition) restructure(ctx context.Context, do func(*log.Log) error) er
 	return do(l)
 }
 
-// logged makes an operation durable and then applies it. A checkpoint that is written meanwhile starts before the operation. A submitted operation must be applied, so ctx is ignored from then on.
+// logged makes an operation durable and then applies it. A checkpoint that is written meanwhile
+// starts before the operation. A submitted operation must be applied, so ctx is ignored from then
+// on.
 func (p *Partition) logged(ctx context.Context, op *operation, apply func() error) error {
 	p.beginChange()
 	lsn, err := p.s.submit(op)
@@ -217,12 +227,14 @@ func (p *Partition) logged(ctx context.Context, op *operation, apply func() erro
 		p.s.fail(fmt.Errorf("apply logged %s of partition %s: %w", opNames[op.kind], p.name(), err))
 		return storageError(err)
 	}
-	// Not after an error: a last checkpoint must not start after a change that only recovery can apply.
+	// Not after an error: a last checkpoint must not start after a change that only recovery can
+	// apply.
 	p.endChange()
 	return nil
 }
 
-// beginChange reads the next LSN under the mutex. Otherwise a concurrent checkpoint could release the WAL records from that LSN on, and the next checkpoint would start at released records.
+// beginChange reads the next LSN under the mutex. Otherwise a concurrent checkpoint could release
+// the WAL records from that LSN on, and the next checkpoint would start at released records.
 func (p *Partition) beginChange() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -245,8 +257,8 @@ func (p *Partition) applied(limit wal.LSN) wal.LSN {
 	return min(limit, p.mu.changeFrom)
 }
 
-// syncLog syncs the log. Errors are fatal, except if an index or snapshot could not be written for lack of space: no records are
-// missing then, and the caller has changed nothing yet.
+// syncLog syncs the log. Errors are fatal, except if an index or snapshot could not be written for
+// lack of space: no records are missing then, and the caller has changed nothing yet.
 func (p *Partition) syncLog(l *log.Log) (log.Checkpoint, error) {
 	c, err := l.Sync()
 	if err != nil && vfs.Temporary(err) {

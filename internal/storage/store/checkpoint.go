@@ -11,8 +11,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// checkpoint is the content of the file "checkpoint" (docs/internals/format/checkpoint.md): the start of replay and the synced state of every
-// partition.
+// checkpoint is the content of the file "checkpoint" (docs/internals/format/checkpoint.md): the
+// start of replay and the synced state of every partition.
 type checkpoint struct {
 	clean      bool    // written by a clean shutdown: there is nothing to replay unless the WAL continues after it
 	from       wal.LSN // the first record to replay
@@ -92,7 +92,8 @@ func readCheckpoint(fsys vfs.FS, dir string) (*checkpoint, error) {
 	return c, nil
 }
 
-// writeCheckpoint writes a checkpoint whose replay starts at from, or earlier if a change is logged but not applied yet. Everything below from is synced.
+// writeCheckpoint writes a checkpoint whose replay starts at from, or earlier if a change is logged
+// but not applied yet. Everything below from is synced.
 func (s *Store) writeCheckpoint(from wal.LSN) error {
 	logged := s.sinceCheckpoint.Load()
 	// After a clean start the WAL has no file until something is logged.
@@ -118,7 +119,8 @@ func (s *Store) writeCheckpoint(from wal.LSN) error {
 	return nil
 }
 
-// checkpointInto adds the partition to a checkpoint that starts at an LSN. The order matters: first changeFrom, then the state.
+// checkpointInto adds the partition to a checkpoint that starts at an LSN. The order matters: first
+// changeFrom, then the state.
 func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 	p.mu.Lock()
 	from, st := p.mu.changeFrom, p.mu.state

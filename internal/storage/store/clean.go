@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// cleanPauseStep limits a pause for the I/O rate, after which compaction checks whether it has to stop.
+	// cleanPauseStep limits a pause for the I/O rate, after which compaction checks whether it has
+	// to stop.
 	cleanPauseStep = 100 * time.Millisecond
 	// cleanLook limits a pause between compactions, after which the configuration is read again.
 	cleanLook = 15 * time.Second
@@ -21,9 +22,13 @@ const (
 	cleanRetry = 10 * time.Minute
 )
 
-// cleaners compact the logs of partitions with cleanup.policy=compact, of leaders and followers alike. Replicas compact independently, because their records below the high watermark are equal. log.cleaner.threads goroutines each compact the dirtiest log, and sleep for log.cleaner.backoff.ms if no log needs compaction.
+// cleaners compact the logs of partitions with cleanup.policy=compact, of leaders and followers
+// alike. Replicas compact independently, because their records below the high watermark are equal.
+// log.cleaner.threads goroutines each compact the dirtiest log, and sleep for
+// log.cleaner.backoff.ms if no log needs compaction.
 //
-// Only segments below a durable checkpoint are compacted, because replay must not need them. If only this rule prevents a compaction, a checkpoint is written.
+// Only segments below a durable checkpoint are compacted, because replay must not need them. If
+// only this rule prevents a compaction, a checkpoint is written.
 type cleaners struct {
 	runs     atomic.Int64
 	failures atomic.Int64
@@ -114,8 +119,8 @@ func (s *Store) Clean() bool {
 	return p.clean(c)
 }
 
-// dirtiest returns the log with the largest uncompacted share that needs compaction, marked as busy, or nil. needsCheckpoint reports that
-// another log could be compacted after a checkpoint.
+// dirtiest returns the log with the largest uncompacted share that needs compaction, marked as
+// busy, or nil. needsCheckpoint reports that another log could be compacted after a checkpoint.
 func (s *Store) dirtiest() (p *Partition, c log.Cleanable, needsCheckpoint bool) {
 	var ratioMax float64
 	var overdue int64
@@ -173,7 +178,8 @@ func (p *Partition) compacts() bool {
 
 var errUncleanable = errors.New("log cannot be compacted")
 
-// cleanable returns what could be compacted, or errUncleanable if the log is damaged or its last compaction failed recently.
+// cleanable returns what could be compacted, or errUncleanable if the log is damaged or its last
+// compaction failed recently.
 func (p *Partition) cleanable() (log.Cleanable, error) {
 	if until := p.uncleanable.Load(); until != 0 {
 		// If the deadline is further ahead than cleanRetry, the clock was set back.
@@ -259,7 +265,8 @@ func (p *Partition) cleanFailed(err error) {
 	s.o.Logger.Error("compaction failed; the log grows until a retry succeeds", "partition", p.name(), "retryAfter", cleanRetry, "error", err)
 }
 
-// roomToClean reports whether there is free space for one segment, which a compaction writes before it removes the old segments.
+// roomToClean reports whether there is free space for one segment, which a compaction writes before
+// it removes the old segments.
 func (s *Store) roomToClean(p *Partition, c *log.Cleanable) bool {
 	free, err := s.o.FS.Free(s.o.Dir)
 	if err != nil {

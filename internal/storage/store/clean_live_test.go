@@ -12,8 +12,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Changes of the compaction settings take effect immediately: they end an hour's rest, and a rate at which the log would take a
-// day.
+// Changes of the compaction settings take effect immediately: they end an hour's rest, and a rate
+// at which the log would take a day.
 func TestCompactionSettingsChangeAtRunTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := *config.Default()

@@ -48,7 +48,8 @@ type fataler interface {
 	Fatalf(string, ...any)
 }
 
-// foldKeys reads a log. It returns the last offset and value of each key that has one, and the number of records.
+// foldKeys reads a log. It returns the last offset and value of each key that has one, and the
+// number of records.
 func foldKeys(t fataler, p *Partition) (map[string]string, int) {
 	t.Helper()
 	m, n := map[string]string{}, 0
@@ -92,8 +93,9 @@ func foldKeys(t fataler, p *Partition) (map[string]string, int) {
 	return m, n
 }
 
-// TestCompaction: a partition is compacted only below its high watermark, on leaders and followers alike. A checkpoint is written
-// if it is missing. The result is the same after a clean stop and after a kill.
+// TestCompaction: a partition is compacted only below its high watermark, on leaders and followers
+// alike. A checkpoint is written if it is missing. The result is the same after a clean stop and
+// after a kill.
 func TestCompaction(t *testing.T) {
 	fs := vfs.NewMem(0)
 	s := openStore(t, fs, compacted)
@@ -179,8 +181,9 @@ func verifyStore(t *testing.T, fs vfs.FS) {
 	}
 }
 
-// TestCompactionCrashes kills the process at each file operation of two compactions with concurrent appends, with and without a
-// power loss. Durable keys keep their values, no temporary files remain, and compaction continues.
+// TestCompactionCrashes kills the process at each file operation of two compactions with concurrent
+// appends, with and without a power loss. Durable keys keep their values, no temporary files
+// remain, and compaction continues.
 func TestCompactionCrashes(t *testing.T) {
 	seeds := 3
 	if testing.Short() {
@@ -285,8 +288,8 @@ func compactAndDie(t *testing.T, at int64, seed uint64) (died bool) {
 	return died
 }
 
-// TestCompactionInBackground: a background goroutine compacts, limited by the configured rate, and stops with the store, even while
-// it waits.
+// TestCompactionInBackground: a background goroutine compacts, limited by the configured rate, and
+// stops with the store, even while it waits.
 func TestCompactionInBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rate = 10_000
@@ -373,7 +376,8 @@ func TestCompactionOfDamage(t *testing.T) {
 	}
 }
 
-// TestCompactAndDelete: with cleanup.policy=compact,delete retention also removes compacted segments.
+// TestCompactAndDelete: with cleanup.policy=compact,delete retention also removes compacted
+// segments.
 func TestCompactAndDelete(t *testing.T) {
 	now := time.UnixMilli(1_000_000)
 	s := openStore(t, vfs.NewMem(0), func(o *Options) {
@@ -432,7 +436,8 @@ type fixedClock struct {
 
 func (c fixedClock) Now() time.Time { return *c.now }
 
-// TestCompactionWithoutSpace: a full disk defers compaction until there is space, even if the clock was a day ahead meanwhile.
+// TestCompactionWithoutSpace: a full disk defers compaction until there is space, even if the clock
+// was a day ahead meanwhile.
 func TestCompactionWithoutSpace(t *testing.T) {
 	for _, passes := range []time.Duration{cleanRetry, -24 * time.Hour} {
 		compactWithoutSpace(t, passes)

@@ -16,8 +16,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestCrashes changes a few partitions at random, kills the process at a random call, with or without a power loss, reopens the
-// store and compares it with a model: nothing durable is missing, and there is nothing that was not written.
+// TestCrashes changes a few partitions at random, kills the process at a random call, with or
+// without a power loss, reopens the store and compares it with a model: nothing durable is missing,
+// and there is nothing that was not written.
 func TestCrashes(t *testing.T) {
 	for seed := range testkit.Seeds(t, 100, 50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -270,8 +271,9 @@ func (h *crashHistory) compare(n int, m *model, p *Partition, deep bool) {
 	*m = model{exists: true, start: p.LogStart(), base: p.LogStart(), values: got, durable: p.LogEnd(), epoch: p.Epoch().Epoch}
 }
 
-// After a power loss a new segment is missing, because neither its name nor its bytes were durable. The segment before it was
-// synced completely and cannot be continued, so the next append needs a new segment.
+// After a power loss a new segment is missing, because neither its name nor its bytes were durable.
+// The segment before it was synced completely and cannot be continued, so the next append needs a
+// new segment.
 func TestSegmentThatNeverReachedTheDisk(t *testing.T) {
 	mem := vfs.NewMem(0)
 	fault := vfs.NewFault(mem, clock.System{})

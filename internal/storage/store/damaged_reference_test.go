@@ -9,8 +9,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestDamagedReference: bytes to which the WAL refers were synced, but are damaged after a crash. The store starts, reports them,
-// serves the records before and after them, and accepts appends.
+// TestDamagedReference: bytes to which the WAL refers were synced, but are damaged after a crash.
+// The store starts, reports them, serves the records before and after them, and accepts appends.
 func TestDamagedReference(t *testing.T) {
 	for _, lost := range []string{"flipped", "cut", "missing"} {
 		t.Run(lost, func(t *testing.T) {

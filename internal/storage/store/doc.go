@@ -1,24 +1,36 @@
-// Package store is the storage of a node and owns durability: the data directory with its lock and identity, one write-ahead log
-// shared by all partitions, and the partitions' logs.
+// Package store is the storage of a node and owns durability: the data directory with its lock and
+// identity, one write-ahead log shared by all partitions, and the partitions' logs.
 //
 // # Appends
 //
-// [Partition.Append] writes batches to the segment file (page cache) and submits them to the WAL, without waiting. When the WAL's
-// group commit is on the disk, the function set by Partition.OnDurable receives the new durable end. Readers use only segment files
-// and can read records that are not durable yet; package replica decides who may see them.
+// [Partition.Append] writes batches to the segment file (page cache) and submits them to the WAL,
+// without waiting. When the WAL's group commit is on the disk, the function set by
+// Partition.OnDurable receives the new durable end. Readers use only segment files and can read
+// records that are not durable yet; package replica decides who may see them.
 //
 // # Recovery
 //
-// A checkpoint has a synced state of every partition's log and the LSN at which replay of the WAL starts. From there on the WAL decides: a log ends where the WAL says, whatever else its files contain. Changes other than appends (truncate, reset, log start) are logged, together with the synced state that they start from, and durable before any file changes. So replay does not depend on what the files contained before. The only exception is a leader's appends with sync=interval after a kill (unlogged.go).
+// A checkpoint has a synced state of every partition's log and the LSN at which replay of the WAL
+// starts. From there on the WAL decides: a log ends where the WAL says, whatever else its files
+// contain. Changes other than appends (truncate, reset, log start) are logged, together with the
+// synced state that they start from, and durable before any file changes. So replay does not depend
+// on what the files contained before. The only exception is a leader's appends with sync=interval
+// after a kill (unlogged.go).
 //
 // # Invariants
 //
-//   - A segment is marked dirty after it is written and before the write is submitted. So every record below the LSN at which a
-//     checkpoint starts is synced.
-//   - A checkpoint never starts after the durable end of the WAL, nor after a change that was not applied before its syncs began.
-//   - The store does not record the topics' configuration. After a start, the store neither deletes nor compacts a partition's records until [Store.CreatePartition] or [Store.Reconfigure] has set the configuration.
+//   - A segment is marked dirty after it is written and before the write is submitted. So every
+//     record below the LSN at which a checkpoint starts is synced.
+//   - A checkpoint never starts after the durable end of the WAL, nor after a change that was not
+//     applied before its syncs began.
+//   - The store does not record the topics' configuration. After a start, the store neither deletes
+//     nor compacts a partition's records until [Store.CreatePartition] or [Store.Reconfigure] has
+//     set the configuration.
 //   - A failed sync is fatal: Options.Fatal.
-//   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them alike.
+//   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them
+//     alike.
 //
-// Store.mu guards the partitions, Partition.mu a partition's fields, and two slots order a partition's changes (partition.go). Start reading at store.go, append.go, then recover.go and late.go. Formats: docs/internals/format/node.md, checkpoint.md, wal.md.
+// Store.mu guards the partitions, Partition.mu a partition's fields, and two slots order a
+// partition's changes (partition.go). Start reading at store.go, append.go, then recover.go and
+// late.go. Formats: docs/internals/format/node.md, checkpoint.md, wal.md.
 package store

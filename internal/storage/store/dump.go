@@ -14,8 +14,9 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Dump writes the contents of the data directory of a stopped node as text: identity, WAL operations since the checkpoint, and each
-// partition's state with its batches up to the synced end. It changes nothing.
+// Dump writes the contents of the data directory of a stopped node as text: identity, WAL
+// operations since the checkpoint, and each partition's state with its batches up to the synced
+// end. It changes nothing.
 func Dump(ctx context.Context, fsys vfs.FS, dir string, out io.Writer) error {
 	w := bufio.NewWriter(out)
 	in, err := inspect(fsys, dir, func(p Problem) { fmt.Fprintln(w, "problem:", p) })

@@ -10,8 +10,9 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// TestDeleteRecordsAfterGap: the last segment of a follower has no batches, because compaction removed all of its offsets, and
-// then all records are deleted. After a crash the start finds the next append.
+// TestDeleteRecordsAfterGap: the last segment of a follower has no batches, because compaction
+// removed all of its offsets, and then all records are deleted. After a crash the start finds the
+// next append.
 func TestDeleteRecordsAfterGap(t *testing.T) {
 	for _, first := range []kafka.Offset{0, 5} {
 		for _, power := range []bool{false, true} {

@@ -37,8 +37,8 @@ func TestParentThatCannotBeSynced(t *testing.T) {
 	}
 }
 
-// An exhausted quota, or a directory without room for a name, counts as a full disk: appends are rejected, a killed node starts,
-// and it recovers when there is space.
+// An exhausted quota, or a directory without room for a name, counts as a full disk: appends are
+// rejected, a killed node starts, and it recovers when there is space.
 func TestErrorsThatMeanNoSpace(t *testing.T) {
 	for name, rule := range map[string]vfs.Rule{
 		"quota":           {Path: "data", Op: vfs.OpWrite | vfs.OpCreate | vfs.OpMkdir | vfs.OpRename, Err: syscall.EDQUOT},

@@ -121,10 +121,11 @@ func (f *flipped) tryOpen(disk *vfs.Mem, logger *slog.Logger) (*store.Store, err
 	return store.Open(context.Background(), store.Options{FS: disk, Dir: flipDir, NodeID: 1, Config: &f.config, Logger: logger})
 }
 
-// TestBitFlipsAtRest flips one bit in every kind of file, after a clean shutdown and after a power loss. The node must name the
-// file and the position, or recover the content. It must never ignore missing durable records or return wrong ones. Two kinds
-// cannot be detected at the start: bytes of a segment below the checkpoint, which `log verify` and the scrub find, and the last
-// group of the WAL, which then looks like a torn tail.
+// TestBitFlipsAtRest flips one bit in every kind of file, after a clean shutdown and after a power
+// loss. The node must name the file and the position, or recover the content. It must never ignore
+// missing durable records or return wrong ones. Two kinds cannot be detected at the start: bytes of
+// a segment below the checkpoint, which `log verify` and the scrub find, and the last group of the
+// WAL, which then looks like a torn tail.
 func TestBitFlipsAtRest(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		t.Run(fmt.Sprintf("clean=%v", clean), func(t *testing.T) {
@@ -199,7 +200,8 @@ func (f *flipped) clean() bool {
 	return !s.Unclean()
 }
 
-// compare opens the directory and compares its contents. It returns "" if they are as expected, else the first difference or error.
+// compare opens the directory and compares its contents. It returns "" if they are as expected,
+// else the first difference or error.
 func (f *flipped) compare(disk *vfs.Mem, logger *slog.Logger) string {
 	s, err := f.tryOpen(disk, logger)
 	if err != nil {

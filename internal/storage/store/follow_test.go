@@ -23,8 +23,9 @@ func idempotent(producer kafka.ProducerID, sequence int32) []byte {
 	return b.Build()
 }
 
-// leadersState returns the reset state of a log with offsets 0 to 21 in two epochs, whose log start is 20. Producer 7 wrote its
-// last record at offset 4, producer 8 wrote before and after the log start.
+// leadersState returns the reset state of a log with offsets 0 to 21 in two epochs, whose log start
+// is 20. Producer 7 wrote its last record at offset 4, producer 8 wrote before and after the log
+// start.
 func leadersState(t *testing.T) log.ResetState {
 	t.Helper()
 	s := openStore(t, vfs.NewMem(0), nil)
@@ -135,8 +136,8 @@ func TestResetRestoresState(t *testing.T) {
 	}
 }
 
-// The process dies at every disk operation in turn, with or without a power loss. The partition is either unchanged or completely
-// reset, and always reset if the call had returned.
+// The process dies at every disk operation in turn, with or without a power loss. The partition is
+// either unchanged or completely reset, and always reset if the call had returned.
 func TestCrashDuringReset(t *testing.T) {
 	b := leadersState(t)
 	seen := map[bool]int{}
@@ -206,8 +207,8 @@ func TestInvalidResetStateIsRejected(t *testing.T) {
 	}
 }
 
-// Once a partition follows, appends of older epochs are rejected, including one that is already waiting. Once it leads, appends of
-// earlier epochs are rejected.
+// Once a partition follows, appends of older epochs are rejected, including one that is already
+// waiting. Once it leads, appends of earlier epochs are rejected.
 func TestFollowFencesAppends(t *testing.T) {
 	s := openStore(t, vfs.NewMem(0), nil)
 	defer s.Close()
@@ -235,7 +236,8 @@ func TestFollowFencesAppends(t *testing.T) {
 	}
 }
 
-// A local epoch without records is replaced by a leader's records of an older epoch, also after a crash.
+// A local epoch without records is replaced by a leader's records of an older epoch, also after a
+// crash.
 func TestEpochWithoutRecordsIsReplaced(t *testing.T) {
 	for _, power := range []bool{false, true} {
 		for _, empty := range []bool{false, true} {
@@ -380,7 +382,8 @@ func TestRetentionSkipsFollowers(t *testing.T) {
 	}
 }
 
-// A follower forgets silent producers, too: otherwise it would remember all that ever wrote to the partition.
+// A follower forgets silent producers, too: otherwise it would remember all that ever wrote to the
+// partition.
 func TestFollowersForgetProducers(t *testing.T) {
 	s := openStore(t, vfs.NewMem(0), func(o *Options) {
 		o.NoBackground = true

@@ -15,7 +15,8 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins the identity, the checkpoint and the WAL operations of docs/internals/format byte for byte.
+// TestFormats pins the identity, the checkpoint and the WAL operations of docs/internals/format
+// byte for byte.
 func TestFormats(t *testing.T) {
 	identity := Identity{Directory: [16]byte{1, 2, 3, 15: 16}, NodeID: 1 << 20, ClusterID: "MGlTWFKR3uTFngEBxOPygw"}
 	if got, err := decodeIdentity(golden.Check(t, "node", identity.encode())); err != nil || got != identity {

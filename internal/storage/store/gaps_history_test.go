@@ -26,9 +26,10 @@ type gapsHistory struct {
 	trace      []string
 }
 
-// TestGapsHistory replicates a compacted log in random order: batches with gaps before and between them, ranges without batches,
-// truncations, deletions and resets, with checkpoints, clean stops, kills and power losses in between. The follower must have
-// exactly the offsets and batches that it received. CHRONIK_SEEDS=n runs n seeds.
+// TestGapsHistory replicates a compacted log in random order: batches with gaps before and between
+// them, ranges without batches, truncations, deletions and resets, with checkpoints, clean stops,
+// kills and power losses in between. The follower must have exactly the offsets and batches that it
+// received. CHRONIK_SEEDS=n runs n seeds.
 func TestGapsHistory(t *testing.T) {
 	for seed := range testkit.Seeds(t, 100, 30) {
 		runGapsHistory(t, seed)

@@ -6,7 +6,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// gathered holds one partition's WAL records that are not applied yet, each encoded as LSN (8 bytes), length (4), data.
+// gathered holds one partition's WAL records that are not applied yet, each encoded as LSN (8
+// bytes), length (4), data.
 type gathered []byte
 
 const (

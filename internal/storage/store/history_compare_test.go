@@ -15,8 +15,9 @@ func (m *modelPartition) errorf(format string, args ...any) {
 	m.h.t.Errorf("partition %d: %s", m.n, fmt.Sprintf(format, args...))
 }
 
-// compare compares the partition in a new process with the model, and adopts the result of unfinished operations. It returns false
-// if the process has ended or there is a difference. Only a deep comparison opens the log.
+// compare compares the partition in a new process with the model, and adopts the result of
+// unfinished operations. It returns false if the process has ended or there is a difference. Only a
+// deep comparison opens the log.
 func (m *modelPartition) compare(s *store.Store, deep bool) bool {
 	sp := s.Partition(m.id)
 	pending := m.pending

@@ -16,7 +16,8 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// modelPartition has the expected contents of a partition, and uses it: one operation after the other.
+// modelPartition has the expected contents of a partition, and uses it: one operation after the
+// other.
 type modelPartition struct {
 	h    *history
 	n    int
@@ -223,7 +224,8 @@ func (m *modelPartition) startEpoch(*store.Store) error {
 	return nil
 }
 
-// assign records an epoch. history applies Kafka's rule: an epoch without records is replaced by the next.
+// assign records an epoch. history applies Kafka's rule: an epoch without records is replaced by
+// the next.
 func (m *modelPartition) assign(epoch kafka.LeaderEpoch, offset kafka.Offset, promised bool) {
 	m.epochs = append(m.epochs, modelEpoch{kafka.EpochOffset{Epoch: epoch, Offset: offset}, promised})
 }

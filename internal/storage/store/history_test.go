@@ -20,22 +20,28 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestHistory runs seeded random histories of a node's storage on a crashable file system against a model: concurrent appends to
-// several partitions (as a leader with idempotent producers, as a follower, in bulk by reference), epochs, truncations, resets, log
-// starts, retention, deletions and recreations, checkpoints and WAL recycling, clean shutdowns, kills and power losses during any
-// call, failed syncs, a full disk, and interrupted recoveries. After each reopening it checks for every partition that
+// TestHistory runs seeded random histories of a node's storage on a crashable file system against a
+// model: concurrent appends to several partitions (as a leader with idempotent producers, as a
+// follower, in bulk by reference), epochs, truncations, resets, log starts, retention, deletions
+// and recreations, checkpoints and WAL recycling, clean shutdowns, kills and power losses during
+// any call, failed syncs, a full disk, and interrupted recoveries. After each reopening it checks
+// for every partition that
 //
-//   - everything reported durable exists byte for byte, and nothing that was not appended, was truncated or deleted;
+//   - everything reported durable exists byte for byte, and nothing that was not appended, was
+//     truncated or deleted;
 //   - with sync=interval, a kill loses nothing that a leader has acknowledged;
 //   - an operation that had not returned took effect completely or not at all;
-//   - epoch history, log start and producer state agree with the log: a repeated batch is a duplicate, a sequence gap is rejected;
-//   - `log verify` finds no damage after a clean shutdown, and none in the WAL and the node's own files after a crash.
+//   - epoch history, log start and producer state agree with the log: a repeated batch is a
+//     duplicate, a sequence gap is rejected;
+//   - `log verify` finds no damage after a clean shutdown, and none in the WAL and the node's own
+//     files after a crash.
 //
-// CHRONIK_SEEDS=n runs n seeds, CHRONIK_SEED=s only that one. It fails if the code is broken in these ways: no sync of the WAL's
-// groups, a segment, the checkpoint, the identity, a directory after a rename, or the name of a partition's directory; trusting
-// pages of a dead process without dropping them from the page cache; ignoring generations, or reusing them for a recreated
-// partition; not marking a partition dirty; a checkpoint that starts after the durable end; replay that continues after a missing
-// reference.
+// CHRONIK_SEEDS=n runs n seeds, CHRONIK_SEED=s only that one. It fails if the code is broken in
+// these ways: no sync of the WAL's groups, a segment, the checkpoint, the identity, a directory
+// after a rename, or the name of a partition's directory; trusting pages of a dead process without
+// dropping them from the page cache; ignoring generations, or reusing them for a recreated
+// partition; not marking a partition dirty; a checkpoint that starts after the durable end; replay
+// that continues after a missing reference.
 func TestHistory(t *testing.T) {
 	for seed := range testkit.Seeds(t, 100, 30) {
 		synctest.Test(t, func(t *testing.T) {
@@ -150,7 +156,8 @@ func (h *history) ended() bool {
 	}
 }
 
-// open starts a process and compares its state with the model. It returns false if a crash interrupted that.
+// open starts a process and compares its state with the model. It returns false if a crash
+// interrupted that.
 func (h *history) open(mayFail bool) bool {
 	h.faulty = vfs.NewFault(h.disk, clock.System{})
 	h.ailing, h.full, h.failed = false, false, make(chan struct{})
@@ -216,7 +223,8 @@ func (h *history) open(mayFail bool) bool {
 	return false
 }
 
-// work runs operations on every partition, and the node's housekeeping, until they are finished or the process ends.
+// work runs operations on every partition, and the node's housekeeping, until they are finished or
+// the process ends.
 func (h *history) work() {
 	switch h.rng.IntN(8) {
 	case 0, 1, 2, 3:
@@ -352,7 +360,8 @@ func (h *history) verify(clean bool) {
 		return
 	}
 	_, err := store.Verify(context.Background(), left, "/var/lib/chronik", func(p store.Problem) {
-		// A crash may leave truncated records in a partition's files, which the next start truncates again.
+		// A crash may leave truncated records in a partition's files, which the next start
+		// truncates again.
 		if clean || !strings.Contains(p.File, "/partitions/") {
 			h.t.Errorf("verify: %v", p)
 		}

@@ -55,7 +55,8 @@ func openIdentity(fsys vfs.FS, dir string, nodeID int32) (Identity, error) {
 	name := path.Join(dir, IdentityName)
 	b, err := vfs.ReadFile(fsys, name)
 	if errors.Is(err, fs.ErrNotExist) {
-		// The identity is the first durable file of a directory, so if other files exist, it was lost.
+		// The identity is the first durable file of a directory, so if other files exist, it was
+		// lost.
 		found, err := anyOf(fsys, dir, checkpointName, walDir, metadataDir, partitionsDir)
 		if err == nil && found != "" {
 			err = missing(name, found)
@@ -80,7 +81,8 @@ func openIdentity(fsys vfs.FS, dir string, nodeID int32) (Identity, error) {
 	return id, nil
 }
 
-// SetClusterID durably sets the cluster that the directory belongs to. It cannot be changed afterwards.
+// SetClusterID durably sets the cluster that the directory belongs to. It cannot be changed
+// afterwards.
 func (s *Store) SetClusterID(id string) error {
 	s.mu.Lock()
 	now := s.identity

@@ -10,9 +10,14 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// After a kill the WAL may have new records for thousands of partitions. Opening all their logs would take seconds, during which the node serves nobody. So recovery keeps the records in memory, and applies a partition's records when its log is first used, or for the next checkpoint, which follows at once. Until then the partition's files are unchanged, and another recovery would find the same state.
+// After a kill the WAL may have new records for thousands of partitions. Opening all their logs
+// would take seconds, during which the node serves nobody. So recovery keeps the records in memory,
+// and applies a partition's records when its log is first used, or for the next checkpoint, which
+// follows at once. Until then the partition's files are unchanged, and another recovery would find
+// the same state.
 
-// canWait reports whether the records can be applied after the start, which requires that the log's end offset and epoch are known without reading its files.
+// canWait reports whether the records can be applied after the start, which requires that the log's
+// end offset and epoch are known without reading its files.
 func (pl *plan) canWait() bool {
 	known := pl.epoch.Epoch != kafka.NoLeaderEpoch || pl.synced.EndOffset == 0
 	return pl.appends && pl.log == nil && known && !pl.changed && !pl.referenced && len(pl.records) > 0
@@ -63,7 +68,8 @@ func (pl *plan) postpone() error {
 	return nil
 }
 
-// open opens the log and applies the records. The partition may have started an epoch since. After an error, the records can be applied again.
+// open opens the log and applies the records. The partition may have started an epoch since. After
+// an error, the records can be applied again.
 func (pl *plan) open(epoch kafka.EpochOffset) (*log.Log, error) {
 	r := recovery{s: pl.p.s}
 	err := pl.replay(&r)
@@ -78,7 +84,8 @@ func (pl *plan) open(epoch kafka.EpochOffset) (*log.Log, error) {
 	return l, err
 }
 
-// syncLate applies and syncs the records that recovery postponed, if the partition's log was not used since. The log stays closed.
+// syncLate applies and syncs the records that recovery postponed, if the partition's log was not
+// used since. The log stays closed.
 func (p *Partition) syncLate() error {
 	if p.log.Load() != nil {
 		return nil

@@ -18,8 +18,8 @@ const latePartitions = 12
 // lateOptions let a recovery leave all logs that it can.
 func lateOptions(o *Options) { o.RecoverySyncs, o.NoBackground = -1, true }
 
-// unsynced returns a disk whose process was killed with records and epochs that only the WAL has, and the records of each partition. Those with an even
-// number have synced ones, too.
+// unsynced returns a disk whose process was killed with records and epochs that only the WAL has,
+// and the records of each partition. Those with an even number have synced ones, too.
 func unsynced(t *testing.T, bytes int) (*vfs.Mem, [][]string) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, func(o *Options) { o.NoBackground = true })
@@ -66,7 +66,8 @@ func sameContent(t *testing.T, s *Store, want [][]string) {
 	}
 }
 
-// After a kill a node knows the ends and epochs of its logs without opening them. A log that nobody uses stays closed after the next checkpoint, too.
+// After a kill a node knows the ends and epochs of its logs without opening them. A log that nobody
+// uses stays closed after the next checkpoint, too.
 func TestStartLeavesLogsClosed(t *testing.T) {
 	mem, want := unsynced(t, 10)
 	s := openStore(t, mem, lateOptions)
@@ -133,7 +134,8 @@ func TestStartLeavesLogsClosed(t *testing.T) {
 	}
 }
 
-// A process that is killed while it applies what the recovery has left, at any point and with or without power loss, changes nothing.
+// A process that is killed while it applies what the recovery has left, at any point and with or
+// without power loss, changes nothing.
 func TestCrashWhileLogsAreLeft(t *testing.T) {
 	mem, want := unsynced(t, 10)
 	crashed := 0
@@ -201,7 +203,8 @@ func TestReplayIsBounded(t *testing.T) {
 	sameContent(t, s, want)
 }
 
-// Damage of a log that the recovery has left is reported once it can be seen, whether the log is first used or a checkpoint opens it.
+// Damage of a log that the recovery has left is reported once it can be seen, whether the log is
+// first used or a checkpoint opens it.
 func TestDamageOfLogsThatWereLeft(t *testing.T) {
 	mem, _ := unsynced(t, 10)
 	for _, n := range []int{0, 2} {
@@ -227,7 +230,8 @@ func TestDamageOfLogsThatWereLeft(t *testing.T) {
 	}
 }
 
-// A lack of space or of files, at any call that applies what the recovery has left, delays it and loses nothing.
+// A lack of space or of files, at any call that applies what the recovery has left, delays it and
+// loses nothing.
 func TestTemporaryErrorsWhileLogsAreLeft(t *testing.T) {
 	mem, want := unsynced(t, 10)
 	for _, rule := range []vfs.Rule{

@@ -14,8 +14,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestTwins runs two stores side by side. After each kill, one leaves the logs that it recovers closed, and the other replays them at once. Both get
-// the same calls, some of which find a log that nobody has used since. Results and state must be equal.
+// TestTwins runs two stores side by side. After each kill, one leaves the logs that it recovers
+// closed, and the other replays them at once. Both get the same calls, some of which find a log
+// that nobody has used since. Results and state must be equal.
 func TestTwins(t *testing.T) {
 	for seed := range testkit.Seeds(t, 100, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -241,7 +242,8 @@ func (tw *twins) startEpoch(n int) {
 	tw.both(n, fmt.Sprint("epoch ", epoch), func(_ *Store, p *Partition) (any, error) { return nil, p.StartEpoch(background, epoch) })
 }
 
-// produce appends a batch, perhaps of a producer that repeats it, leaves a gap or has a transaction.
+// produce appends a batch, perhaps of a producer that repeats it, leaves a gap or has a
+// transaction.
 func (tw *twins) produce(n int) {
 	tw.serial++
 	b := record.NewBuilder()

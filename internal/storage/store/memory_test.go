@@ -27,7 +27,8 @@ func TestIdlePartitionIsSmall(t *testing.T) {
 	}
 }
 
-// The last epoch with records is known without opening the log, also after a leader has started an epoch without records.
+// The last epoch with records is known without opening the log, also after a leader has started an
+// epoch without records.
 func TestLastRecordEpochWithoutOpening(t *testing.T) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, nil)

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// A missing file is damage if other files prove that it existed: recreating it would hide acknowledged records.
+// A missing file is damage if other files prove that it existed: recreating it would hide
+// acknowledged records.
 
 // missing returns an error that names a missing file and the proof that it existed.
 func missing(name, proof string) error {
@@ -18,7 +19,8 @@ func missing(name, proof string) error {
 		"a single node needs its whole data directory from a backup", name, proof)
 }
 
-// anyOf returns the first of the named files and directories that exists in dir; directories count only if they are not empty. It returns "" if there is none.
+// anyOf returns the first of the named files and directories that exists in dir; directories count
+// only if they are not empty. It returns "" if there is none.
 func anyOf(fsys vfs.FS, dir string, names ...string) (string, error) {
 	for _, name := range names {
 		name = path.Join(dir, name)
@@ -43,10 +45,11 @@ func anyOf(fsys vfs.FS, dir string, names ...string) (string, error) {
 	return "", nil
 }
 
-// openCheckpoint reads the checkpoint. A new directory gets a checkpoint before its WAL is created, so that a missing checkpoint always means damage.
+// openCheckpoint reads the checkpoint. A new directory gets a checkpoint before its WAL is created,
+// so that a missing checkpoint always means damage.
 func (s *Store) openCheckpoint() (*checkpoint, error) {
-	// The last process may have been killed between renaming the checkpoint and syncing the directory. The WAL must not reuse files
-	// because of a checkpoint that a power loss can revert.
+	// The last process may have been killed between renaming the checkpoint and syncing the
+	// directory. The WAL must not reuse files because of a checkpoint that a power loss can revert.
 	if err := s.o.FS.SyncDir(s.o.Dir); err != nil {
 		return nil, fmt.Errorf("sync data directory: %w", err)
 	}
@@ -69,7 +72,8 @@ func (s *Store) openCheckpoint() (*checkpoint, error) {
 	return c, vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, checkpointName), c.encode())
 }
 
-// checkWAL rejects an empty WAL if partitions have files: a leader logs its epoch before the first record.
+// checkWAL rejects an empty WAL if partitions have files: a leader logs its epoch before the first
+// record.
 func (s *Store) checkWAL() error {
 	if s.wal.Next() > 1 || s.identity.ClusterID == "" {
 		return nil

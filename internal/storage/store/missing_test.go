@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Files that a crash cannot remove are never recreated, because that would hide the rest of the data.
+// Files that a crash cannot remove are never recreated, because that would hide the rest of the
+// data.
 func TestMissingFilesAreNamed(t *testing.T) {
 	for _, c := range []struct {
 		remove string
@@ -52,7 +53,8 @@ func TestMissingFilesAreNamed(t *testing.T) {
 	}
 }
 
-// A directory left by a process that died at any moment of its first start can be opened, also after a power loss.
+// A directory left by a process that died at any moment of its first start can be opened, also
+// after a power loss.
 func TestCrashDuringFirstStart(t *testing.T) {
 	for seed := range uint64(8) {
 		for n := int64(1); ; n++ {

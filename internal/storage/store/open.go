@@ -14,7 +14,9 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Open opens or creates a data directory, and recovers from an unclean end of the last process. It returns vfs.ErrLocked if another process uses the directory, and a *wal.CorruptionError or *log.Corruption for damage that a crash cannot explain.
+// Open opens or creates a data directory, and recovers from an unclean end of the last process. It
+// returns vfs.ErrLocked if another process uses the directory, and a *wal.CorruptionError or
+// *log.Corruption for damage that a crash cannot explain.
 func Open(ctx context.Context, o Options) (*Store, error) {
 	o.setDefaults()
 	s := &Store{
@@ -92,7 +94,8 @@ func (s *Store) open(ctx context.Context) error {
 	return s.checkDirectories()
 }
 
-// makeDirs creates the directories. Until the identity is written, directories that already exist may not be durable either.
+// makeDirs creates the directories. Until the identity is written, directories that already exist
+// may not be durable either.
 func makeDirs(fsys vfs.FS, dir string) error {
 	if _, err := fsys.Stat(path.Join(dir, IdentityName)); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -111,7 +114,9 @@ func makeDirs(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// unsyncable reports whether a parent directory cannot be synced at all, as opposed to a failed sync: the directory is unreadable, or its file system is read-only or has no fsync, like squashfs and autofs. Such a directory cannot have unwritten entries.
+// unsyncable reports whether a parent directory cannot be synced at all, as opposed to a failed
+// sync: the directory is unreadable, or its file system is read-only or has no fsync, like squashfs
+// and autofs. Such a directory cannot have unwritten entries.
 func unsyncable(err error) bool {
 	for _, known := range []error{fs.ErrPermission, syscall.EINVAL, syscall.EROFS, syscall.ENOTSUP, syscall.ENOSYS} {
 		if errors.Is(err, known) {
@@ -141,8 +146,8 @@ func (s *Store) onWALFull() {
 	s.wantSync()
 }
 
-// Close syncs everything and closes the store, so that the next Open has nothing to replay. Appends must have ended. After a
-// failure it only releases the files and returns the error.
+// Close syncs everything and closes the store, so that the next Open has nothing to replay. Appends
+// must have ended. After a failure it only releases the files and returns the error.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	if s.mu.closed {
@@ -162,7 +167,8 @@ func (s *Store) Close() error {
 	return err
 }
 
-// drain waits until the WAL is durable, while checkpoints can still make room in it. It does not wait for space on the disk.
+// drain waits until the WAL is durable, while checkpoints can still make room in it. It does not
+// wait for space on the disk.
 func (s *Store) drain() {
 	for s.wal.Waits() == nil && !s.syncDeferred.Load() {
 		ctx, cancel := context.WithTimeout(context.Background(), drainStep)

@@ -15,8 +15,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// While no files can be opened, an append either succeeds or is rejected. Acknowledged records remain, nothing counts as damaged,
-// and appends work again once files can be opened.
+// While no files can be opened, an append either succeeds or is rejected. Acknowledged records
+// remain, nothing counts as damaged, and appends work again once files can be opened.
 func TestTooManyOpenFiles(t *testing.T) {
 	for _, reason := range []error{syscall.EMFILE, syscall.ENFILE} {
 		mem := vfs.NewMem(0)

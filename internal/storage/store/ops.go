@@ -137,12 +137,14 @@ func (d *decoder) reset(offset kafka.Offset) (g log.ResetState) {
 	return g
 }
 
-// compactedRange returns the range of an opAppendCompacted, with batches unless they are stored by reference.
+// compactedRange returns the range of an opAppendCompacted, with batches unless they are stored by
+// reference.
 func (o *operation) compactedRange(batches []byte) *log.CompactedRange {
 	return &log.CompactedRange{From: o.first, Next: o.end, Epochs: o.epochs, Deletes: o.deletes, Batches: batches}
 }
 
-// decodeOperation decodes a WAL record. For an append that is not by reference, batches points into r.Data.
+// decodeOperation decodes a WAL record. For an append that is not by reference, batches points into
+// r.Data.
 func decodeOperation(r wal.Record) (o operation, batches []byte, err error) {
 	d := decoder{b: r.Data}
 	o.kind = opKind(d.u8())

@@ -17,23 +17,28 @@ type Options struct {
 	NodeID int32
 	// Config has sizes, limits and intervals; nil for the defaults.
 	Config *config.Config
-	// Live is Config with later changes by clients, for the keys of compaction; nil if there are none.
+	// Live is Config with later changes by clients, for the keys of compaction; nil if there are
+	// none.
 	Live   *config.Live
 	Clock  clock.Clock
 	Logger *slog.Logger
 	// Codecs may be shared with the validation of requests; nil for private codecs.
 	Codecs *record.Codecs
-	// Fatal is called once, with the error after which nothing can be made durable. The process must stop.
+	// Fatal is called once, with the error after which nothing can be made durable. The process
+	// must stop.
 	Fatal func(error)
 	// Name returns a topic's name for messages; if Name is nil, the topic's ID is used.
 	Name func(id [16]byte) string
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int
-	// RecoverySyncs is the largest number of logs for which a recovery syncs the logs and writes a checkpoint itself, which keeps the next recovery short; 0 means 256, a negative number none.
+	// RecoverySyncs is the largest number of logs for which a recovery syncs the logs and writes a
+	// checkpoint itself, which keeps the next recovery short; 0 means 256, a negative number none.
 	RecoverySyncs int
-	// ReplayBytes limits the memory for the WAL records that a recovery gathers, in bytes; 0 means 64 MiB.
+	// ReplayBytes limits the memory for the WAL records that a recovery gathers, in bytes; 0 means
+	// 64 MiB.
 	ReplayBytes int64
-	// WriteBackBytes is the number of appended bytes that triggers a write to the disk ahead of the sync; 0 means 64 KiB.
+	// WriteBackBytes is the number of appended bytes that triggers a write to the disk ahead of the
+	// sync; 0 means 64 KiB.
 	WriteBackBytes int64
 	// NoBackground disables background retention, syncs and checkpoints. For tests.
 	NoBackground bool
@@ -50,11 +55,14 @@ const (
 	partitionsDir  = "partitions"
 	damagedDir     = "damaged"
 
-	// checkpointStepBytes is the WAL growth that triggers a checkpoint while few partitions are dirty.
+	// checkpointStepBytes is the WAL growth that triggers a checkpoint while few partitions are
+	// dirty.
 	checkpointStepBytes = 128 << 20
-	// checkpointStepPerPartition raises that threshold if many partitions are dirty, because a small sync costs as much as a larger one.
+	// checkpointStepPerPartition raises that threshold if many partitions are dirty, because a
+	// small sync costs as much as a larger one.
 	checkpointStepPerPartition = 256 << 10
-	// syncParallel is the number of logs that are synced at a time: file systems commit concurrent syncs together.
+	// syncParallel is the number of logs that are synced at a time: file systems commit concurrent
+	// syncs together.
 	syncParallel = 16
 	// recoveryParallel is the number of logs that a recovery opens and syncs at a time.
 	recoveryParallel = 32
@@ -62,20 +70,26 @@ const (
 	recoverySyncs = 256
 	// replayBytes is the default of Options.ReplayBytes.
 	replayBytes = 64 << 20
-	// snapshotBytes is the number of appended bytes that triggers a producer snapshot at the next checkpoint. It limits how much must be read to open a log.
+	// snapshotBytes is the number of appended bytes that triggers a producer snapshot at the next
+	// checkpoint. It limits how much must be read to open a log.
 	snapshotBytes = 32 << 20
-	// closeSnapshotBytes is snapshotBytes for Close: the next start, perhaps of a node under load, reads less than this many bytes of each log.
+	// closeSnapshotBytes is snapshotBytes for Close: the next start, perhaps of a node under load,
+	// reads less than this many bytes of each log.
 	closeSnapshotBytes = 1 << 20
-	// spaceStepBytes is the number of bytes granted to appends between two checks of the free space.
+	// spaceStepBytes is the number of bytes granted to appends between two checks of the free
+	// space.
 	spaceStepBytes = 16 << 20
 
 	// spaceRetry is the pause after a background sync that found no space.
 	spaceRetry = time.Second
 
-	// retentionParts is the number of segments into which the retained log is divided. Retention removes one segment at a time, so at most one segment exceeds the limits. Segments are not rolled below rollBytesMin, nor more often than retention runs, which would gain nothing.
+	// retentionParts is the number of segments into which the retained log is divided. Retention
+	// removes one segment at a time, so at most one segment exceeds the limits. Segments are not
+	// rolled below rollBytesMin, nor more often than retention runs, which would gain nothing.
 	retentionParts = 8
 	rollBytesMin   = 1 << 20
-	// retentionPause delays a retention check that was requested by a new segment, because more requests may follow.
+	// retentionPause delays a retention check that was requested by a new segment, because more
+	// requests may follow.
 	retentionPause = time.Second
 
 	// drainStep is the time after which Close checks again whether waiting for the WAL makes sense.

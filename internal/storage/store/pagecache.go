@@ -1,14 +1,17 @@
 package store
 
-// The page cache of a node is for the partitions that it leads. A follower's log is written once and read only after its leader has
-// failed, so its pages are dropped from the cache, except for the end, which consumers read after a failover. This concerns most of
-// what a replicated node writes, and recently used memory is also the cheapest to write to
+// The page cache of a node is for the partitions that it leads. A follower's log is written once
+// and read only after its leader has failed, so its pages are dropped from the cache, except for
+// the end, which consumers read after a failover. This concerns most of what a replicated node
+// writes, and recently used memory is also the cheapest to write to
 // (docs/internals/decisions/followers-and-the-page-cache.md).
 
-// cacheQueue is the number of partitions that can wait for dropCache. A partition that does not fit is queued again by a later append.
+// cacheQueue is the number of partitions that can wait for dropCache. A partition that does not fit
+// is queued again by a later append.
 const cacheQueue = 64
 
-// replicated counts replicated bytes and queues the partition after every quarter of the cached size.
+// replicated counts replicated bytes and queues the partition after every quarter of the cached
+// size.
 func (p *Partition) replicated(n int64) {
 	keep := p.s.o.Config.FollowerCacheBytes
 	if keep < 0 || p.sinceCacheDrop.Add(n) < keep/4 {
@@ -33,8 +36,8 @@ func (s *Store) cacheLoop() {
 	}
 }
 
-// dropCache drops cached pages, unless the partition was read since the last call, as by consumers in a follower's rack (KIP-392),
-// or is compacted.
+// dropCache drops cached pages, unless the partition was read since the last call, as by consumers
+// in a follower's rack (KIP-392), or is compacted.
 func (p *Partition) dropCache() {
 	if read := p.fetched.Swap(false); read || p.topic().CleanupPolicy.Compact || !p.follows.Load() || p.deleting.Load() {
 		return

@@ -17,7 +17,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// Partition is the storage of one partition. Its log is opened when it is first needed; until then its state comes from the checkpoint.
+// Partition is the storage of one partition. Its log is opened when it is first needed; until then
+// its state comes from the checkpoint.
 type Partition struct {
 	s      *Store
 	id     kafka.TopicPartition
@@ -80,7 +81,9 @@ type partitionState struct {
 	epoch   kafka.EpochOffset // the last leader epoch
 }
 
-// newState returns the state of a created partition. Its generation is higher than every generation of an earlier partition with the same ID, because each generation took a WAL record. So the log does not accept that partition's files if a power loss restores them.
+// newState returns the state of a created partition. Its generation is higher than every generation
+// of an earlier partition with the same ID, because each generation took a WAL record. So the log
+// does not accept that partition's files if a power loss restores them.
 func newState(created wal.LSN) partitionState {
 	return partitionState{
 		created: created, synced: log.Checkpoint{Generation: uint64(created)},
@@ -123,20 +126,25 @@ func (p *Partition) LogStart() kafka.Offset { return kafka.Offset(p.logStart.Loa
 // LogEnd returns the offset of the next record.
 func (p *Partition) LogEnd() kafka.Offset { return kafka.Offset(p.logEnd.Load()) }
 
-// DurableEnd returns the offset below which everything is on the disk; with sync=interval, in the page cache.
+// DurableEnd returns the offset below which everything is on the disk; with sync=interval, in the
+// page cache.
 func (p *Partition) DurableEnd() kafka.Offset { return kafka.Offset(p.durable.Load()) }
 
-// OnDurable sets the function that receives each new durable end. It is called once per group commit on the WAL's completion path,
-// where it must not block or call the store; with sync=interval also from within Append. Set it before the first append.
+// OnDurable sets the function that receives each new durable end. It is called once per group
+// commit on the WAL's completion path, where it must not block or call the store; with
+// sync=interval also from within Append. Set it before the first append.
 func (p *Partition) OnDurable(f func(end kafka.Offset)) { p.onDurable.Store(&f) }
 
-// OnDamaged sets the function that is called when damage was found. It must not block or call the store.
+// OnDamaged sets the function that is called when damage was found. It must not block or call the
+// store.
 func (p *Partition) OnDamaged(f func()) { p.onDamaged.Store(&f) }
 
-// OnScrubbed sets the function that the background scrub calls after it has verified the partition. The function must call pace before each read, and return if pace fails.
+// OnScrubbed sets the function that the background scrub calls after it has verified the partition.
+// The function must call pace before each read, and return if pace fails.
 func (p *Partition) OnScrubbed(f func(pace func(bytes int64) error)) { p.onScrubbed.Store(&f) }
 
-// Scrubbed returns when the checksums of all records were last verified; zero if not since the start.
+// Scrubbed returns when the checksums of all records were last verified; zero if not since the
+// start.
 func (p *Partition) Scrubbed() time.Time {
 	if t := p.scrubbed.Load(); t != 0 {
 		return time.Unix(0, t)
@@ -144,7 +152,8 @@ func (p *Partition) Scrubbed() time.Time {
 	return time.Time{}
 }
 
-// MarkDamaged makes records a damaged range although their checksums are valid, because other replicas have other records.
+// MarkDamaged makes records a damaged range although their checksums are valid, because other
+// replicas have other records.
 func (p *Partition) MarkDamaged(first, end kafka.Offset, reason string) error {
 	l, err := p.opened()
 	if err != nil {
@@ -167,7 +176,8 @@ func (p *Partition) Mend(d log.Damage, batches []byte) error {
 	return err
 }
 
-// Damaged returns the known damaged ranges, if the log is open. Ranges below the log's start matter only to compaction, which reads whole segments.
+// Damaged returns the known damaged ranges, if the log is open. Ranges below the log's start matter
+// only to compaction, which reads whole segments.
 func (p *Partition) Damaged() []log.Damage {
 	l := p.log.Load()
 	if l == nil {
@@ -310,7 +320,8 @@ func (p *Partition) openCurrent() (*log.Log, error) {
 	return l, err
 }
 
-// openLog opens the log at a synced state. rewrites says that the caller will write all later bytes again.
+// openLog opens the log at a synced state. rewrites says that the caller will write all later bytes
+// again.
 func (p *Partition) openLog(st *partitionState, rewrites bool) (*log.Log, error) {
 	l, err := p.openFiles(st, rewrites)
 	if err != nil {
@@ -319,7 +330,8 @@ func (p *Partition) openLog(st *partitionState, rewrites bool) (*log.Log, error)
 	for _, d := range l.Damaged() {
 		p.damaged(d)
 	}
-	// Only the checkpoint may know an epoch without records. Earlier epochs are in the log's history unless they were truncated, and later epochs are in the WAL.
+	// Only the checkpoint may know an epoch without records. Earlier epochs are in the log's
+	// history unless they were truncated, and later epochs are in the WAL.
 	return l, p.addEpoch(l, st.epoch)
 }
 
@@ -334,7 +346,8 @@ func (p *Partition) addEpoch(l *log.Log, e kafka.EpochOffset) error {
 	return nil
 }
 
-// openFiles opens the log. If damage prevents that, openFiles sets the files aside, and all records count as missing.
+// openFiles opens the log. If damage prevents that, openFiles sets the files aside, and all records
+// count as missing.
 func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, error) {
 	o := log.Options{
 		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.s.logConfig(p.topic()),

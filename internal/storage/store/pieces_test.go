@@ -42,7 +42,8 @@ func (f watchedFile) Datasync() error {
 	return f.File.Datasync()
 }
 
-// Segments are written to the disk as they grow, a small piece at a time, also if many partitions grow alike. Between checkpoints none is synced.
+// Segments are written to the disk as they grow, a small piece at a time, also if many partitions
+// grow alike. Between checkpoints none is synced.
 func TestSegmentsAreWrittenInPieces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := &watched{Mem: vfs.NewMem(0)}

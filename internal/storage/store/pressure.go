@@ -22,7 +22,8 @@ import (
 //	2: DiskFull returns true, and other brokers take over the leaderships
 //	1: appends are rejected (space.go)
 //
-// If other programs use up the remaining space, the reserve file is deleted, so that the metadata can still be written.
+// If other programs use up the remaining space, the reserve file is deleted, so that the metadata
+// can still be written.
 const (
 	hurryAt   = 8
 	shortenAt = 4
@@ -30,14 +31,16 @@ const (
 	relaxedAt = 3 // the disk no longer counts as full
 
 	spaceInterval = time.Second
-	// shortenInterval is the pause between deletions, because readers may keep deleted files open for a while.
+	// shortenInterval is the pause between deletions, because readers may keep deleted files open
+	// for a while.
 	shortenInterval = 10 * time.Second
 	// reserveDelay is the time after which a new node writes its reserve file.
 	reserveDelay = time.Minute
 	// reserveShare is the ratio of disk.free.min.bytes to the size of the reserve file.
 	reserveShare = 8
 	reserveName  = "reserve"
-	// reserveStep is the size of each write to the reserve file, and reserveWithin the sum of the pauses between the writes.
+	// reserveStep is the size of each write to the reserve file, and reserveWithin the sum of the
+	// pauses between the writes.
 	reserveStep   = 128 << 10
 	reserveWithin = 4 * time.Second
 )
@@ -110,7 +113,8 @@ func (s *Store) dropReserve() {
 	s.o.Logger.Warn("no space left; deleted the reserve file, so that the metadata can be written", "dir", s.o.Dir)
 }
 
-// writeReserve writes the reserve file, in steps because syncs wait for the same disk. Its content is random, because some file systems do not allocate blocks of zeros.
+// writeReserve writes the reserve file, in steps because syncs wait for the same disk. Its content
+// is random, because some file systems do not allocate blocks of zeros.
 func (s *Store) writeReserve(size int64) {
 	name := path.Join(s.o.Dir, reserveName)
 	err := func() error {
@@ -139,14 +143,17 @@ func (s *Store) writeReserve(size int64) {
 	s.pressure.reserved.Store(true)
 }
 
-// findReserve looks for the reserve file early in the start, which may need the file's space. An incomplete file is removed and written again later.
+// findReserve looks for the reserve file early in the start, which may need the file's space. An
+// incomplete file is removed and written again later.
 func (s *Store) findReserve() {
 	name := path.Join(s.o.Dir, reserveName)
 	info, err := s.o.FS.Stat(name)
 	s.pressure.reserved.Store(err == nil && (info.Size >= s.o.Config.FreeSpaceReserveBytes/reserveShare || s.o.FS.Remove(name) != nil))
 }
 
-// shortenRetention deletes the oldest records of the partitions that this node leads, until the given number of bytes is free. It begins with the largest topic. It first deletes records that are also in the bucket, then records that are older than disk.full.retention.ms.
+// shortenRetention deletes the oldest records of the partitions that this node leads, until the
+// given number of bytes is free. It begins with the largest topic. It first deletes records that
+// are also in the bucket, then records that are older than disk.full.retention.ms.
 func (s *Store) shortenRetention(wanted int64) {
 	list := s.largestFirst()
 	wanted = s.shortenAll(list, wanted, true, 0)
@@ -155,7 +162,8 @@ func (s *Store) shortenRetention(wanted int64) {
 	}
 }
 
-// shortenAll shortens either the partitions that have records in the bucket (tiered) or the others. It returns how many bytes remain to be freed.
+// shortenAll shortens either the partitions that have records in the bucket (tiered) or the others.
+// It returns how many bytes remain to be freed.
 func (s *Store) shortenAll(list []*Partition, wanted int64, tiered bool, floor int64) int64 {
 	for _, p := range list {
 		if wanted <= 0 || s.stopping() {
@@ -175,7 +183,8 @@ func (s *Store) shortenAll(list []*Partition, wanted int64, tiered bool, floor i
 	return wanted
 }
 
-// largestFirst returns the partitions with cleanup.policy=delete that this node leads, ordered by the size of their topic and then by their own size, descending.
+// largestFirst returns the partitions with cleanup.policy=delete that this node leads, ordered by
+// the size of their topic and then by their own size, descending.
 func (s *Store) largestFirst() []*Partition {
 	type sized struct {
 		p    *Partition
@@ -207,7 +216,8 @@ func (p *Partition) mayShorten() bool {
 	return p.leads.Load() && c.CleanupPolicy.Delete && !c.CleanupPolicy.Compact && !c.KeepsAll
 }
 
-// shorten deletes about the given number of bytes, at least one segment, but nothing younger than floor milliseconds, and nothing after the tier's range unless that range is empty.
+// shorten deletes about the given number of bytes, at least one segment, but nothing younger than
+// floor milliseconds, and nothing after the tier's range unless that range is empty.
 func (p *Partition) shorten(wanted, floor int64, tier *tierRange) (freed int64, err error) {
 	l, err := p.opened()
 	if err != nil {

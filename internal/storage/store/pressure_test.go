@@ -54,7 +54,8 @@ func TestDiskFullIsReported(t *testing.T) {
 	}
 }
 
-// The reserve file is written while there is space, and deleted when other programs have used all of it.
+// The reserve file is written while there is space, and deleted when other programs have used all
+// of it.
 func TestReserveFile(t *testing.T) {
 	fs, s := smallDisk(t, -1)
 	size := func() int64 {
@@ -92,8 +93,8 @@ func TestReserveFile(t *testing.T) {
 	}
 }
 
-// On a nearly full disk, the largest topic loses its oldest records first, but none that is younger than disk.full.retention.ms, and only if
-// the key is set.
+// On a nearly full disk, the largest topic loses its oldest records first, but none that is younger
+// than disk.full.retention.ms, and only if the key is set.
 func TestRetentionIsShortened(t *testing.T) {
 	hour := int64(time.Hour / time.Millisecond)
 	for _, test := range []struct {
@@ -134,7 +135,8 @@ func TestRetentionIsShortened(t *testing.T) {
 	}
 }
 
-// If the records in the bucket expire while a log is shortened because of them, those that are only on the disk stay.
+// If the records in the bucket expire while a log is shortened because of them, those that are only
+// on the disk stay.
 func TestShortenWhileTheTierExpires(t *testing.T) {
 	_, s := smallDisk(t, -1)
 	p := create(t, s, 1)
@@ -153,7 +155,8 @@ func TestShortenWhileTheTierExpires(t *testing.T) {
 	}
 }
 
-// A start that waits for space and is given up does not count as a clean stop: the next one recovers everything.
+// A start that waits for space and is given up does not count as a clean stop: the next one
+// recovers everything.
 func TestGivenUpStartIsNotClean(t *testing.T) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, nil)
@@ -184,7 +187,8 @@ func noSpace(fault *vfs.Fault) {
 	fault.Add(vfs.Rule{Path: "partitions", Op: vfs.OpCreate | vfs.OpWrite | vfs.OpMkdir, Err: syscall.ENOSPC})
 }
 
-// stuckTruncations is a file system on which the blocks of deleted files are not freed until release is closed.
+// stuckTruncations is a file system on which the blocks of deleted files are not freed until
+// release is closed.
 type stuckTruncations struct {
 	vfs.FS
 	release chan struct{}
@@ -219,7 +223,8 @@ func (f stuckFile) Truncate(size int64) error {
 	return f.File.Truncate(size)
 }
 
-// The balancer must not move more replicas off a disk because those that have left it are still being freed.
+// The balancer must not move more replicas off a disk because those that have left it are still
+// being freed.
 func TestVolumeCountsDeletedFilesAsFree(t *testing.T) {
 	fs := stuckTruncations{vfs.OS{}, make(chan struct{})}
 	s := openStore(t, fs, func(o *Options) { o.Dir, o.Config.Topic.SegmentBytes = t.TempDir(), 1<<30 })
@@ -238,7 +243,8 @@ func TestVolumeCountsDeletedFilesAsFree(t *testing.T) {
 	})
 }
 
-// Files of the write-ahead log that are not reused are as large as segments, and are freed like them.
+// Files of the write-ahead log that are not reused are as large as segments, and are freed like
+// them.
 func TestWALFilesAreFreedInSteps(t *testing.T) {
 	const fileSize = 5 << 20
 	fs := stuckTruncations{vfs.OS{}, make(chan struct{})}

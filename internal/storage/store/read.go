@@ -8,7 +8,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Reader is the read-only side of a partition's log. *log.Log implements it and documents the methods.
+// Reader is the read-only side of a partition's log. *log.Log implements it and documents the
+// methods.
 type Reader interface {
 	ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error)
 	OffsetForTimestamp(millis int64, limit kafka.Offset) (kafka.TimestampOffset, bool, error)
@@ -44,8 +45,8 @@ func (p *Partition) Log() (Reader, error) {
 	return l, nil
 }
 
-// Read returns batches for sendfile; see log.Log.Read. limit must not exceed the high watermark, because records above it may be
-// truncated.
+// Read returns batches for sendfile; see log.Log.Read. limit must not exceed the high watermark,
+// because records above it may be truncated.
 func (p *Partition) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (log.Slice, error) {
 	l, err := p.opened()
 	if err != nil {
@@ -65,8 +66,9 @@ func (p *Partition) Epoch() kafka.EpochOffset {
 	return p.mu.state.epoch
 }
 
-// LastRecordEpoch returns the leader epoch of the last record, or NoLeaderEpoch if the log is empty. It avoids opening the log,
-// because ten thousand partitions start to follow, or are followed, when a node starts.
+// LastRecordEpoch returns the leader epoch of the last record, or NoLeaderEpoch if the log is
+// empty. It avoids opening the log, because ten thousand partitions start to follow, or are
+// followed, when a node starts.
 func (p *Partition) LastRecordEpoch() kafka.LeaderEpoch {
 	end := p.LogEnd()
 	if end == p.LogStart() {
@@ -87,7 +89,8 @@ func (p *Partition) LastRecordEpoch() kafka.LeaderEpoch {
 	return l.EpochForOffset(end - 1)
 }
 
-// closedEpoch returns the leader epoch of the last record before end from the epoch file. ok is false if the log is open, or must be opened to find the epoch.
+// closedEpoch returns the leader epoch of the last record before end from the epoch file. ok is
+// false if the log is open, or must be opened to find the epoch.
 func (p *Partition) closedEpoch(end kafka.Offset) (epoch kafka.LeaderEpoch, ok bool) {
 	p.opening.Take()
 	defer p.opening.Free()
@@ -103,7 +106,8 @@ func (p *Partition) closedEpoch(end kafka.Offset) (epoch kafka.LeaderEpoch, ok b
 	return log.LastRecordEpoch(p.s.o.FS, p.s.partitionDir(p.id), &synced)
 }
 
-// Bytes returns the size of the segments. It avoids opening the log, because the sizes of all partitions are asked for at once.
+// Bytes returns the size of the segments. It avoids opening the log, because the sizes of all
+// partitions are asked for at once.
 func (p *Partition) Bytes() (int64, error) {
 	if l := p.log.Load(); l != nil {
 		return l.Size(), nil
@@ -126,8 +130,8 @@ func (p *Partition) Bytes() (int64, error) {
 	return bytes, nil
 }
 
-// FirstUnstable returns the first offset of a transaction that is undecided, or was decided above the high watermark; NoOffset if
-// there is none.
+// FirstUnstable returns the first offset of a transaction that is undecided, or was decided above
+// the high watermark; NoOffset if there is none.
 func (p *Partition) FirstUnstable() kafka.Offset {
 	if p.LogEnd() == p.LogStart() {
 		return kafka.NoOffset
@@ -147,7 +151,8 @@ func (p *Partition) NoteRefused(b record.Batch) {
 	}
 }
 
-// BeginTransactionCheck starts to verify that a producer may begin a transaction here; see log.Log.BeginTransactionCheck.
+// BeginTransactionCheck starts to verify that a producer may begin a transaction here; see
+// log.Log.BeginTransactionCheck.
 func (p *Partition) BeginTransactionCheck(producer kafka.Producer, v2 bool) (*log.TransactionCheck, error) {
 	l, err := p.opened()
 	if err != nil {

@@ -28,7 +28,8 @@ type recovery struct {
 	deferred   bool         // logs are left to the next checkpoint; see finish
 }
 
-// recoverRetrying retries the recovery while the disk is too full for the data that replay must write again.
+// recoverRetrying retries the recovery while the disk is too full for the data that replay must
+// write again.
 func (s *Store) recoverRetrying(ctx context.Context, c *checkpoint) error {
 	var last error
 	for warned := false; ; warned = true {
@@ -103,8 +104,8 @@ func (s *Store) recover(ctx context.Context, c *checkpoint) error {
 	return nil
 }
 
-// removeUnknown removes directories without a partition: deletions that a power loss reverted, and creations that did not become
-// durable. It needs a checkpoint to know the partitions.
+// removeUnknown removes directories without a partition: deletions that a power loss reverted, and
+// creations that did not become durable. It needs a checkpoint to know the partitions.
 func (s *Store) removeUnknown(c *checkpoint) error {
 	if c.from <= 1 {
 		return nil
@@ -137,7 +138,10 @@ func (s *Store) removeUnknown(c *checkpoint) error {
 	return nil
 }
 
-// finish completes the replay: it truncates the logs to their ends and syncs everything again. Syncing many logs would take seconds, so in that case they are left to a checkpoint in the background, and most of them are not even opened (late.go). Their new records stay in the WAL until that checkpoint, so another recovery would replay them again.
+// finish completes the replay: it truncates the logs to their ends and syncs everything again.
+// Syncing many logs would take seconds, so in that case they are left to a checkpoint in the
+// background, and most of them are not even opened (late.go). Their new records stay in the WAL
+// until that checkpoint, so another recovery would replay them again.
 func (r *recovery) finish(ctx context.Context) error {
 	var now, late []*plan
 	for _, pl := range r.plans {
@@ -175,7 +179,8 @@ func (r *recovery) finish(ctx context.Context) error {
 	return each(ctx, now, func(pl *plan) error { return pl.settle(r.deferred && !pl.referenced) })
 }
 
-// checkpoint writes a checkpoint at the end of the replay. If the disk is full, the checkpoint is deferred, because the recovered records are durable without it.
+// checkpoint writes a checkpoint at the end of the replay. If the disk is full, the checkpoint is
+// deferred, because the recovered records are durable without it.
 func (r *recovery) checkpoint() error {
 	s := r.s
 	if r.deferred {
@@ -184,7 +189,9 @@ func (r *recovery) checkpoint() error {
 	}
 	if s.dirtyCount.Load() == 0 {
 		err := s.writeCheckpoint(s.wal.Durable())
-		// A reference that did not reach the disk must not be replayed again: the WAL's next group says that everything before it is synced, which would turn the reference into damage. And only a checkpoint knows the records that the WAL lacks.
+		// A reference that did not reach the disk must not be replayed again: the WAL's next group
+		// says that everything before it is synced, which would turn the reference into damage. And
+		// only a checkpoint knows the records that the WAL lacks.
 		if err == nil || !vfs.Temporary(err) || r.diverged.Load() {
 			return err
 		}
@@ -211,8 +218,8 @@ func (pl *plan) settle(deferred bool) error {
 	}
 	_, err := pl.log.Sync()
 	if err != nil && vfs.Temporary(err) {
-		// There is no space for indexes or snapshots. The records are durable in the WAL and the segments, as long as the WAL is
-		// not released.
+		// There is no space for indexes or snapshots. The records are durable in the WAL and the
+		// segments, as long as the WAL is not released.
 		pl.p.markDirty()
 		err = pl.log.SyncData()
 	}

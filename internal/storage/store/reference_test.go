@@ -46,8 +46,9 @@ func (f stalledFile) Datasync() error {
 	return f.File.Datasync()
 }
 
-// If referenced bytes did not reach the disk although the WAL record did, the log ends there: nothing after them was durable. Their
-// offsets are reused, and the next recovery does not mistake the old reference for damage.
+// If referenced bytes did not reach the disk although the WAL record did, the log ends there:
+// nothing after them was durable. Their offsets are reused, and the next recovery does not mistake
+// the old reference for damage.
 func TestReferenceThatNeverReachedTheDisk(t *testing.T) {
 	ended := 0
 	for seed := range uint64(20) {
@@ -97,7 +98,8 @@ func TestReferenceThatNeverReachedTheDisk(t *testing.T) {
 	}
 }
 
-// A reference that was synced and is damaged now is reported by verify and by the start, and not served.
+// A reference that was synced and is damaged now is reported by verify and by the start, and not
+// served.
 func TestBrokenReferenceIsDamage(t *testing.T) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, nil)
@@ -157,7 +159,8 @@ func TestFailedSyncStops(t *testing.T) {
 	}
 }
 
-// A checkpoint that is written while a truncation is logged but not applied must not start after it.
+// A checkpoint that is written while a truncation is logged but not applied must not start after
+// it.
 func TestCheckpointDuringTruncation(t *testing.T) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, nil)

@@ -41,7 +41,8 @@ func (f readFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.File.ReadAt(b, at)
 }
 
-// After Close, a start does not read the records of the last minutes again to learn their producers.
+// After Close, a start does not read the records of the last minutes again to learn their
+// producers.
 func TestOpenAfterCloseReadsLittle(t *testing.T) {
 	fs := &readsOf{Mem: vfs.NewMem(0)}
 	s := openStore(t, fs, func(o *Options) { o.Config = config.Default() })

@@ -13,7 +13,9 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// gather is the second pass over the WAL. It collects the records so that each partition's records can be applied together. Applying them in WAL order would open, sync and close ten thousand logs again and again.
+// gather is the second pass over the WAL. It collects the records so that each partition's records
+// can be applied together. Applying them in WAL order would open, sync and close ten thousand logs
+// again and again.
 func (r *recovery) gather(ctx context.Context, rec wal.Record) error {
 	op, _, err := decodeOperation(rec)
 	if err != nil {
@@ -49,7 +51,8 @@ func (pl *plan) needs(op *operation) bool {
 	return false
 }
 
-// applyLargest applies the records of the partitions that hold the most memory, until half of the memory is free.
+// applyLargest applies the records of the partitions that hold the most memory, until half of the
+// memory is free.
 func (r *recovery) applyLargest(ctx context.Context) error {
 	var list []*plan
 	for _, pl := range r.plans {
@@ -215,7 +218,8 @@ func (r *recovery) applyTruncate(pl *plan, op *operation) error {
 	return err
 }
 
-// applyReset restores the state of a reset. The plan already has the reset's offset. If the log is not empty, its state is newer and was synced completely.
+// applyReset restores the state of a reset. The plan already has the reset's offset. If the log is
+// not empty, its state is newer and was synced completely.
 func (r *recovery) applyReset(pl *plan, op *operation) error {
 	l, err := r.open(pl)
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A log that was reset to another replica's state keeps its epochs and producers if the process is killed after the next appends.
+// A log that was reset to another replica's state keeps its epochs and producers if the process is
+// killed after the next appends.
 func TestKillAfterResetAndAppend(t *testing.T) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, func(o *Options) { o.NoBackground = true })
@@ -99,7 +100,8 @@ func TestKillAfterTruncation(t *testing.T) {
 	_ = s.Close()
 }
 
-// A checkpoint begins while a reset is being applied, and is written after it. The epochs and producers of the reset are not synced then.
+// A checkpoint begins while a reset is being applied, and is written after it. The epochs and
+// producers of the reset are not synced then.
 func TestCheckpointBesideReset(t *testing.T) {
 	state := leadersState(t)
 	mem := vfs.NewMem(0)
@@ -137,7 +139,8 @@ func TestCheckpointBesideReset(t *testing.T) {
 	_ = s.Close()
 }
 
-// A reset was logged and could not be applied. A checkpoint that is still written does not hide it from the recovery.
+// A reset was logged and could not be applied. A checkpoint that is still written does not hide it
+// from the recovery.
 func TestCheckpointAfterFailedReset(t *testing.T) {
 	state := leadersState(t)
 	mem := vfs.NewMem(0)

@@ -36,7 +36,8 @@ func (s *Store) retentionLoop() {
 	}
 }
 
-// rolled requests retention for a partition with retention.bytes that has a new segment. Otherwise the partition could grow far above the limit before the next regular check.
+// rolled requests retention for a partition with retention.bytes that has a new segment. Otherwise
+// the partition could grow far above the limit before the next regular check.
 func (p *Partition) rolled() {
 	if c := p.topic(); c.CleanupPolicy.Delete && c.RetentionBytes >= 0 {
 		p.retainSoon()
@@ -68,8 +69,9 @@ func (s *Store) retainDue() {
 	}
 }
 
-// ApplyRetention deletes segments of all partitions with cleanup.policy=delete, below their high watermarks: according to retention.ms and
-// retention.bytes, or to local.retention.ms and local.retention.bytes if the records are in the bucket. A follower's log start follows its
+// ApplyRetention deletes segments of all partitions with cleanup.policy=delete, below their high
+// watermarks: according to retention.ms and retention.bytes, or to local.retention.ms and
+// local.retention.bytes if the records are in the bucket. A follower's log start follows its
 // leader's. It also removes producers that have been silent for producer.id.expiration.ms.
 func (s *Store) ApplyRetention() {
 	for _, p := range s.Partitions() {
@@ -129,7 +131,10 @@ func (p *Partition) applyRetention() error {
 	return p.SetLogStart(context.Background(), start)
 }
 
-// retentionLimits returns the retention limits for the records on the disk, and the offset from which nothing is deleted. While the bucket has records of the partition, no deletion may leave a gap after them: records that are not uploaded stay on the disk until all records in the bucket have expired.
+// retentionLimits returns the retention limits for the records on the disk, and the offset from
+// which nothing is deleted. While the bucket has records of the partition, no deletion may leave a
+// gap after them: records that are not uploaded stay on the disk until all records in the bucket
+// have expired.
 func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, bytes int64, limit kafka.Offset) {
 	highWatermark := kafka.Offset(p.highWatermark.Load())
 	if tier.Empty() {
@@ -142,7 +147,8 @@ func (p *Partition) retentionLimits(c *config.Topic, tier *tierRange) (millis, b
 	return millis, bytes, min(highWatermark, p.s.releasable(tier))
 }
 
-// HoldTiered sets whether the disk must keep records that are in the bucket, because it is not proven that all nodes can read them there.
+// HoldTiered sets whether the disk must keep records that are in the bucket, because it is not
+// proven that all nodes can read them there.
 func (s *Store) HoldTiered(hold bool) {
 	if s.holdsTiered.Swap(hold) && !hold {
 		for _, p := range s.Partitions() {
@@ -162,14 +168,17 @@ func (s *Store) releasable(tier *tierRange) kafka.Offset {
 	return tier.End
 }
 
-// retained caches the time until which retention deletes nothing from a closed log. It is valid for the given configuration and tier range.
+// retained caches the time until which retention deletes nothing from a closed log. It is valid for
+// the given configuration and tier range.
 type retained struct {
 	config *config.Topic
 	tier   *tierRange
 	until  int64 // milliseconds since 1970
 }
 
-// mayExpire reports whether there may be something to delete from a log that is not open. Most partitions of a node are idle, and open logs need memory. A closed log does not change, so it is examined once, and again when its oldest segment has expired.
+// mayExpire reports whether there may be something to delete from a log that is not open. Most
+// partitions of a node are idle, and open logs need memory. A closed log does not change, so it is
+// examined once, and again when its oldest segment has expired.
 func (p *Partition) mayExpire(c *config.Topic) bool {
 	now, tier := p.s.o.Clock.Now().UnixMilli(), p.tier.Load()
 	if r := p.retained.Load(); r != nil && r.config == c && r.tier == tier && now < r.until {

@@ -13,7 +13,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestRetentionOfClosedLogs: retention opens exactly the logs from which it deletes something, as their files show.
+// TestRetentionOfClosedLogs: retention opens exactly the logs from which it deletes something, as
+// their files show.
 func TestRetentionOfClosedLogs(t *testing.T) {
 	deletes, keeps := 0, 0
 	for seed := range testkit.Seeds(t, 60, 30) {

@@ -22,7 +22,8 @@ func (c interruptingClock) Now() time.Time {
 	return c.fixedClock.Now()
 }
 
-// reopenedWithOldRecord returns a store that has just started. Its only record is older than the default retention.
+// reopenedWithOldRecord returns a store that has just started. Its only record is older than the
+// default retention.
 func reopenedWithOldRecord(t *testing.T, interrupt *func()) (*Store, *Partition) {
 	t.Helper()
 	now := time.UnixMilli(1_000_000)
@@ -42,7 +43,8 @@ func reopenedWithOldRecord(t *testing.T, interrupt *func()) (*Store, *Partition)
 	return s, s.Partition(id(0))
 }
 
-// After a start, the store does not know the topics' configuration. The node's defaults must not delete anything meanwhile.
+// After a start, the store does not know the topics' configuration. The node's defaults must not
+// delete anything meanwhile.
 func TestNoRetentionBeforeConfiguration(t *testing.T) {
 	s, p := reopenedWithOldRecord(t, new(func()))
 	p.SetHighWatermark(p.LogEnd())

@@ -68,8 +68,9 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-// TestLocalRetention: records that are in the bucket are deleted according to local.retention.bytes, others stay as long as the bucket has
-// any, even if retention.bytes is exceeded.
+// TestLocalRetention: records that are in the bucket are deleted according to
+// local.retention.bytes, others stay as long as the bucket has any, even if retention.bytes is
+// exceeded.
 func TestLocalRetention(t *testing.T) {
 	s := openStore(t, vfs.NewMem(0), nil)
 	defer s.Close()
@@ -127,7 +128,8 @@ func TestDeletedPartitionsAreForgotten(t *testing.T) {
 	}
 }
 
-// A follower gets several batches at once. When it leads later, those without a timestamp do not expire with old ones beside them.
+// A follower gets several batches at once. When it leads later, those without a timestamp do not
+// expire with old ones beside them.
 func TestReplicatedWithoutTimestamps(t *testing.T) {
 	const old, none = 1, record.NoTimestamp
 	for _, appends := range [][][]int64{{{old, none, old}}, {{old}, {none, old}}} {

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// While a partition is written to, no record stays much longer than retention.ms, and none is removed earlier.
+// While a partition is written to, no record stays much longer than retention.ms, and none is
+// removed earlier.
 func TestRetentionByTimeWhileWritten(t *testing.T) {
 	now := time.Now()
 	s := openStore(t, vfs.NewMem(0), func(o *Options) {

@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// scrubDelay is the pause before the first scrub, so that it does not compete with the start of the node.
+	// scrubDelay is the pause before the first scrub, so that it does not compete with the start of
+	// the node.
 	scrubDelay = 10 * time.Minute
-	// scrubRateMin is the minimum rate, in bytes per second. If a small amount of data were spread over a whole interval, damage would be found late.
+	// scrubRateMin is the minimum rate, in bytes per second. If a small amount of data were spread
+	// over a whole interval, damage would be found late.
 	scrubRateMin = 1 << 20
 	// scrubNowRate is the rate of requested passes if the background scrub is disabled.
 	scrubNowRate = 32 << 20
@@ -23,7 +25,12 @@ const (
 
 var errScrubStopped = errors.New("scrub stopped")
 
-// scrubber is the scrub: one goroutine that reads all segments and verifies their checksums. In the background, a pass is spread over log.scrub.interval.ms, within log.scrub.bytes.per.second and scrubRateMin. A requested pass runs at the full rate, and ends the pass in progress. Damage is logged and counted, and the log does not serve it. After a restart, damage that the log has not saved is found again by the next pass. Each pass starts at a different partition, so that the scrub reaches all partitions on a node that restarts often.
+// scrubber is the scrub: one goroutine that reads all segments and verifies their checksums. In the
+// background, a pass is spread over log.scrub.interval.ms, within log.scrub.bytes.per.second and
+// scrubRateMin. A requested pass runs at the full rate, and ends the pass in progress. Damage is
+// logged and counted, and the log does not serve it. After a restart, damage that the log has not
+// saved is found again by the next pass. Each pass starts at a different partition, so that the
+// scrub reaches all partitions on a node that restarts often.
 type scrubber struct {
 	bytes  atomic.Int64 // read
 	passes atomic.Int64 // completed, over all partitions
@@ -45,7 +52,8 @@ type scrubRequest struct {
 	only *kafka.TopicID // nil for all topics
 }
 
-// ScrubNow verifies all partitions, or those of one topic, without delay. ScrubState.Request names the request once the pass is complete.
+// ScrubNow verifies all partitions, or those of one topic, without delay. ScrubState.Request names
+// the request once the pass is complete.
 func (s *Store) ScrubNow(request string, only *kafka.TopicID) {
 	s.scrub.wanted.Store(&scrubRequest{request, only})
 	select {
@@ -102,7 +110,8 @@ type ScrubState struct {
 	Started time.Time // start of the last pass; zero if none has started
 	Ended   time.Time // end of the last complete pass over all partitions
 	Request string    // the last completed request
-	// Bytes is the size of the partitions of the last pass, and Read the number of these bytes read so far.
+	// Bytes is the size of the partitions of the last pass, and Read the number of these bytes read
+	// so far.
 	Bytes, Read int64
 
 	from int64 // scrubber.bytes at the start of the pass
@@ -130,7 +139,8 @@ func (s *Store) stopping() bool {
 	}
 }
 
-// scrubPass reads all partitions once, or those of a request. It reports whether all partitions were read.
+// scrubPass reads all partitions once, or those of a request. It reports whether all partitions
+// were read.
 func (s *Store) scrubPass(request *scrubRequest) (all bool) {
 	list := s.Partitions()
 	if request != nil && request.only != nil {

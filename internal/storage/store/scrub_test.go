@@ -308,8 +308,8 @@ func TestScrubRate(t *testing.T) {
 // scrubChunkOfLog is the number of bytes that a log reads at a time.
 const scrubChunkOfLog = 1<<20 + 200_000
 
-// TestStartWithDamage starts with damage below the checkpoint: all partitions are available, only the damaged range is rejected,
-// and later records are replayed from the WAL.
+// TestStartWithDamage starts with damage below the checkpoint: all partitions are available, only
+// the damaged range is rejected, and later records are replayed from the WAL.
 func TestStartWithDamage(t *testing.T) {
 	for _, clean := range []bool{true, false} {
 		for _, back := range []int64{5, 500, 1100, 2500, 4000, 6000, 9000} {

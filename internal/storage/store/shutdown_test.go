@@ -11,8 +11,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// A process dies at any moment of its shutdown, the next one at any moment of its start and first append, followed by a power loss.
-// What the second process relied on, such as a renamed checkpoint that was not synced, must not cost any records.
+// A process dies at any moment of its shutdown, the next one at any moment of its start and first
+// append, followed by a power loss. What the second process relied on, such as a renamed checkpoint
+// that was not synced, must not cost any records.
 func TestCrashInShutdownThenInStartThenPowerLoss(t *testing.T) {
 	for n := int64(1); ; n++ {
 		died := false

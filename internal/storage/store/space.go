@@ -7,14 +7,15 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// space accounts for free space on the disk. Bytes are granted before an append gets an offset, so that neither the segment nor the
-// WAL runs out of space afterwards.
+// space accounts for free space on the disk. Bytes are granted before an append gets an offset, so
+// that neither the segment nor the WAL runs out of space afterwards.
 type space struct {
 	granted atomic.Int64 // granted to appends until the next check of the file system
 	refused atomic.Int64
 }
 
-// reserve grants n bytes of record batches. They count twice: for the segment and for a growing WAL.
+// reserve grants n bytes of record batches. They count twice: for the segment and for a growing
+// WAL.
 func (s *Store) reserve(n int64) error {
 	if err := s.wal.Waits(); vfs.TooManyOpen(err) {
 		return kafka.ErrKafkaStorageError.With("%v; raise the limit (ulimit -n)", err)
@@ -45,7 +46,9 @@ func (s *Store) noSpace() error {
 	return kafka.ErrKafkaStorageError.With("no space left in %s: free space, or lower disk.free.min.bytes (%d)", s.o.Dir, s.o.Config.FreeSpaceReserveBytes)
 }
 
-// Volume returns the size of the file system that has the data directory, and the bytes that an unprivileged process can still use. The usable bytes include deleted files that are still being freed: otherwise more replicas would move off a full disk than necessary.
+// Volume returns the size of the file system that has the data directory, and the bytes that an
+// unprivileged process can still use. The usable bytes include deleted files that are still being
+// freed: otherwise more replicas would move off a full disk than necessary.
 func (s *Store) Volume() (total, usable int64, err error) {
 	if total, err = s.o.FS.Capacity(s.o.Dir); err != nil {
 		return 0, 0, storageError(err)

@@ -16,16 +16,16 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// noIndex is a disk without space for derived files: indexes, epochs, snapshots and checkpoints. Segments and the WAL, whose pages
-// exist already, can be written.
+// noIndex is a disk without space for derived files: indexes, epochs, snapshots and checkpoints.
+// Segments and the WAL, whose pages exist already, can be written.
 func noIndex(fault *vfs.Fault) {
 	for _, name := range []string{".index", "leader-epochs", ".snapshot", "checkpoint.tmp"} {
 		fault.Add(vfs.Rule{Path: name, Op: vfs.OpCreate | vfs.OpWrite, Err: syscall.ENOSPC})
 	}
 }
 
-// Deleting records syncs the log first. Without space for the index it is rejected, but must not stop the store, because deleting
-// is what a full disk needs most.
+// Deleting records syncs the log first. Without space for the index it is rejected, but must not
+// stop the store, because deleting is what a full disk needs most.
 func TestDeleteRecordsOnFullDisk(t *testing.T) {
 	fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
 	var fatal atomic.Int32
@@ -56,8 +56,8 @@ func TestDeleteRecordsOnFullDisk(t *testing.T) {
 	}
 }
 
-// A full WAL waits for a checkpoint. One that found no space is retried automatically, because all appends that could request it
-// are waiting.
+// A full WAL waits for a checkpoint. One that found no space is retried automatically, because all
+// appends that could request it are waiting.
 func TestCheckpointIsRetried(t *testing.T) {
 	fault := vfs.NewFault(vfs.NewMem(0), clock.System{})
 	var fatal atomic.Int32
@@ -105,8 +105,8 @@ func TestCheckpointIsRetried(t *testing.T) {
 	}
 }
 
-// A node can stop although its WAL is full and there is no space for a checkpoint. Records that were not acknowledged by then are
-// dropped.
+// A node can stop although its WAL is full and there is no space for a checkpoint. Records that
+// were not acknowledged by then are dropped.
 func TestCloseWithFullWALOnFullDisk(t *testing.T) {
 	mem := vfs.NewMem(0)
 	fault := vfs.NewFault(mem, clock.System{})
@@ -118,7 +118,8 @@ func TestCloseWithFullWALOnFullDisk(t *testing.T) {
 	p := create(t, s, 1)
 	noIndex(fault)
 	n := 0
-	// The WAL's writer waits for room when it has no file for the last record, and no checkpoint can make room.
+	// The WAL's writer waits for room when it has no file for the last record, and no checkpoint
+	// can make room.
 	for limit := testkit.NewLimit(time.Minute); p.DurableEnd() == p.LogEnd(); n++ {
 		waits := s.wal.Stats().FullWaits
 		produce(t, p, 0, 8<<10, fmt.Sprint(n))
@@ -147,7 +148,8 @@ func TestCloseWithFullWALOnFullDisk(t *testing.T) {
 	}
 }
 
-// A node starts on a full disk: recovered records are durable without a checkpoint, also after another power loss.
+// A node starts on a full disk: recovered records are durable without a checkpoint, also after
+// another power loss.
 func TestStartOnFullDisk(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -196,8 +198,8 @@ func TestStartOnFullDisk(t *testing.T) {
 	}
 }
 
-// Records that a killed process had not synced are in the page cache. They count as durable only once they are on the disk,
-// including the file name, also on a full disk.
+// Records that a killed process had not synced are in the page cache. They count as durable only
+// once they are on the disk, including the file name, also on a full disk.
 func TestStartOnFullDiskSyncsReferences(t *testing.T) {
 	mem := vfs.NewMem(0)
 	fs := &stalled{Mem: mem}

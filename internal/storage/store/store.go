@@ -42,7 +42,8 @@ type Store struct {
 		deleted    int          // partitions deleted since dirty was last filtered
 		closed     bool
 		unlogged   unloggedSlots
-		// creatingFrom is at most the LSN of a creation that is logged and not in partitions yet; 0 if there is none.
+		// creatingFrom is at most the LSN of a creation that is logged and not in partitions yet; 0
+		// if there is none.
 		creatingFrom wal.LSN
 	}
 	fatal atomic.Pointer[error]
@@ -65,14 +66,15 @@ type Store struct {
 	holdsTiered     atomic.Bool // see HoldTiered
 }
 
-// Unclean reports whether the last process did not shut down cleanly: with sync=interval, records that a follower acknowledged may be missing, and after a power loss a leader's records, too.
+// Unclean reports whether the last process did not shut down cleanly: with sync=interval, records
+// that a follower acknowledged may be missing, and after a power loss a leader's records, too.
 func (s *Store) Unclean() bool { return s.unclean }
 
 // Identity returns the identity of the data directory.
 func (s *Store) Identity() Identity { return s.identity }
 
-// CreatePartition creates a partition, or reconfigures the existing one. It does not wait for the disk: the creation becomes
-// durable no later than any operation on the partition.
+// CreatePartition creates a partition, or reconfigures the existing one. It does not wait for the
+// disk: the creation becomes durable no later than any operation on the partition.
 func (s *Store) CreatePartition(id kafka.TopicPartition, c config.Topic) (*Partition, error) {
 	s.creating <- struct{}{}
 	defer func() { <-s.creating }()
@@ -137,8 +139,8 @@ func (s *Store) Reconfigure(id kafka.TopicPartition, c config.Topic) {
 	}
 }
 
-// DeletePartition durably logs the deletion and then removes the files. Readers keep the files that they have open. It is no error
-// if the partition does not exist.
+// DeletePartition durably logs the deletion and then removes the files. Readers keep the files that
+// they have open. It is no error if the partition does not exist.
 func (s *Store) DeletePartition(ctx context.Context, id kafka.TopicPartition) error {
 	p := s.Partition(id)
 	if p == nil {

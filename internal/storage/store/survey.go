@@ -6,7 +6,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// survey is the first pass over the WAL. It determines the operations that the second pass must apply to each partition.
+// survey is the first pass over the WAL. It determines the operations that the second pass must
+// apply to each partition.
 type survey struct {
 	plans map[kafka.TopicPartition]*plan
 	// referencesUntil is the LSN below which referenced bytes had been synced.
@@ -14,7 +15,8 @@ type survey struct {
 	records         int64
 }
 
-// plan describes the replay of one partition: the state from which it starts, and which operations count.
+// plan describes the replay of one partition: the state from which it starts, and which operations
+// count.
 type plan struct {
 	id kafka.TopicPartition // set by inspection.partitions
 	partitionState

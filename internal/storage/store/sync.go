@@ -12,7 +12,8 @@ import (
 	"chronik/internal/storage/wal"
 )
 
-// checkpointStep returns the number of logged bytes that triggers a checkpoint. The number is small while checkpoints are cheap, so that the WAL uses few files and recovery is short.
+// checkpointStep returns the number of logged bytes that triggers a checkpoint. The number is small
+// while checkpoints are cheap, so that the WAL uses few files and recovery is short.
 func (s *Store) checkpointStep() int64 {
 	return min(s.o.Config.CheckpointBytes, max(checkpointStepBytes, s.dirtyCount.Load()*checkpointStepPerPartition))
 }
@@ -67,8 +68,9 @@ func (s *Store) Checkpoint() error {
 	return err
 }
 
-// survives handles an error of a background sync. Temporary errors, such as no space for an index or the checkpoint, are harmless:
-// replay starts where it did before. All others are fatal, in particular failed syncs.
+// survives handles an error of a background sync. Temporary errors, such as no space for an index
+// or the checkpoint, are harmless: replay starts where it did before. All others are fatal, in
+// particular failed syncs.
 func (s *Store) survives(err error) bool {
 	if !vfs.Temporary(err) {
 		s.fail(err)
@@ -82,7 +84,8 @@ func (s *Store) survives(err error) bool {
 	return true
 }
 
-// retrySync requests a checkpoint regardless of the bytes logged. No other request may ever come, because appends may be waiting for the WAL space that the checkpoint frees.
+// retrySync requests a checkpoint regardless of the bytes logged. No other request may ever come,
+// because appends may be waiting for the WAL space that the checkpoint frees.
 func (s *Store) retrySync() {
 	s.walFull.Store(true)
 	s.wantSync()
@@ -111,7 +114,9 @@ func (s *Store) checkpoint() error {
 	return nil
 }
 
-// syncLogs syncs all dirty logs and returns the LSN below which everything is applied and synced. The order matters: first the LSN, then the running changes, then the dirty list; see the package's invariants.
+// syncLogs syncs all dirty logs and returns the LSN below which everything is applied and synced.
+// The order matters: first the LSN, then the running changes, then the dirty list; see the
+// package's invariants.
 func (s *Store) syncLogs() (wal.LSN, error) {
 	from := s.wal.Durable()
 	for _, p := range s.Partitions() {
@@ -157,8 +162,8 @@ func inParallel(list []*Partition, do func(*Partition) error) error {
 	return errors.Join(errs...)
 }
 
-// syncDirty syncs everything appended to the log before the call. After many appends it also writes a snapshot of the producers, so
-// that opening the log reads little.
+// syncDirty syncs everything appended to the log before the call. After many appends it also writes
+// a snapshot of the producers, so that opening the log reads little.
 func (p *Partition) syncDirty() error {
 	p.dirty.Store(false)
 	err := p.syncLate()
@@ -178,7 +183,8 @@ func (p *Partition) syncDirty() error {
 	return nil
 }
 
-// snapshotDue reports whether opening the log would read so much that a snapshot of its producers is worth the cost of a sync.
+// snapshotDue reports whether opening the log would read so much that a snapshot of its producers
+// is worth the cost of a sync.
 func (p *Partition) snapshotDue() bool {
 	least := int64(snapshotBytes)
 	if p.s.closing.Load() {

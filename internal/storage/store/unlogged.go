@@ -12,16 +12,23 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// With sync=interval an append is acknowledged while it exists only in its segment, in the page cache. The page cache survives a kill, but the WAL's pending group does not. So the file "unlogged" (docs/internals/format/node.md) names the logs to which a leader appends in this way, and their recovery continues after the WAL's end.
+// With sync=interval an append is acknowledged while it exists only in its segment, in the page
+// cache. The page cache survives a kill, but the WAL's pending group does not. So the file
+// "unlogged" (docs/internals/format/node.md) names the logs to which a leader appends in this way,
+// and their recovery continues after the WAL's end.
 //
-// Recovery continues after the WAL's end only within the same boot of the machine, so the file needs no sync. After a power loss the segments may be inconsistent with each other: one may keep the commit marker of a transaction whose records another has lost. Without a boot ID, only the WAL counts.
+// Recovery continues after the WAL's end only within the same boot of the machine, so the file
+// needs no sync. After a power loss the segments may be inconsistent with each other: one may keep
+// the commit marker of a transaction whose records another has lost. Without a boot ID, only the
+// WAL counts.
 
 const (
 	unloggedMagic     = "CHRNUNLG\x01\x00" // with the version
 	unloggedEntrySize = 16 + 4 + 8 + 4
 )
 
-// unloggedEntry says that the batches of a leader epoch in one generation of a log belong to the log, whether or not the WAL has them.
+// unloggedEntry says that the batches of a leader epoch in one generation of a log belong to the
+// log, whether or not the WAL has them.
 type unloggedEntry struct {
 	id         kafka.TopicPartition
 	generation uint64
@@ -79,8 +86,8 @@ func (u *unloggedSlots) release(slot *unloggedSlot) {
 	}
 }
 
-// noteUnlogged writes the partition's entry, once for each generation and leader epoch. If it returns false, the append has to wait for the WAL. The caller
-// has the appending slot.
+// noteUnlogged writes the partition's entry, once for each generation and leader epoch. If it
+// returns false, the append has to wait for the WAL. The caller has the appending slot.
 func (p *Partition) noteUnlogged(generation uint64, epoch kafka.LeaderEpoch) bool {
 	if p.s.boot == "" {
 		return true
@@ -131,7 +138,8 @@ func (s *Store) removeUnlogged() error {
 	return s.o.FS.Remove(name)
 }
 
-// findUnlogged marks the plans of logs that have both an entry in the file and bytes after their last record in the WAL.
+// findUnlogged marks the plans of logs that have both an entry in the file and bytes after their
+// last record in the WAL.
 func (r *recovery) findUnlogged() error {
 	fsys := r.s.o.FS
 	b, err := vfs.ReadFile(fsys, path.Join(r.s.o.Dir, unloggedName))

@@ -41,7 +41,8 @@ func leadUnlogged(t *testing.T, s *Store) (want []string) {
 	return want
 }
 
-// With sync=interval a kill loses nothing. What the next start has found survives a power loss, and so do later records.
+// With sync=interval a kill loses nothing. What the next start has found survives a power loss, and
+// so do later records.
 func TestIntervalSurvivesKill(t *testing.T) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, neverLogged)
@@ -63,7 +64,8 @@ func TestIntervalSurvivesKill(t *testing.T) {
 	sameContent(t, s, [][]string{append(want, "later")})
 }
 
-// After a power loss the WAL alone decides, whatever has reached the disk: it ends at one instant for all partitions.
+// After a power loss the WAL alone decides, whatever has reached the disk: it ends at one instant
+// for all partitions.
 func TestIntervalAfterPowerLoss(t *testing.T) {
 	mem := vfs.NewMem(0)
 	s := openStore(t, mem, neverLogged)

@@ -35,8 +35,8 @@ type Summary struct {
 	Bytes      int64 // of segments
 }
 
-// Verify reads the data directory of a stopped node and reports damage. It changes nothing. Bytes after the last checkpoint are
-// checked against the WAL, as the next start would do.
+// Verify reads the data directory of a stopped node and reports damage. It changes nothing. Bytes
+// after the last checkpoint are checked against the WAL, as the next start would do.
 func Verify(ctx context.Context, fsys vfs.FS, dir string, report func(Problem)) (Summary, error) {
 	in, err := inspect(fsys, dir, report)
 	if err != nil {
@@ -118,7 +118,8 @@ func inspect(fsys vfs.FS, dir string, report func(Problem)) (in *inspection, err
 	return in, err
 }
 
-// wal reads one of the two write-ahead logs from an LSN on. It reports damage instead of returning it. After a clean shutdown no record is needed, so all existing records are read.
+// wal reads one of the two write-ahead logs from an LSN on. It reports damage instead of returning
+// it. After a clean shutdown no record is needed, so all existing records are read.
 func (in *inspection) wal(name string, from wal.LSN, fn func(wal.Record) error) error {
 	dir := path.Join(in.dir, name)
 	if _, err := in.fs.Stat(dir); errors.Is(err, fs.ErrNotExist) {

@@ -2,18 +2,23 @@ package store
 
 import "sync/atomic"
 
-// Appended bytes are written from the segments to the disk soon afterwards, a small piece at a time, as fast as producers write. Otherwise a sync would write a large amount at once, and the group commits of all nodes on that disk would wait for it.
+// Appended bytes are written from the segments to the disk soon afterwards, a small piece at a
+// time, as fast as producers write. Otherwise a sync would write a large amount at once, and the
+// group commits of all nodes on that disk would wait for it.
 
 const (
 	// writeBackUnit is the default of Options.WriteBackBytes.
 	writeBackUnit = 64 << 10
 	// writeBackMost is the maximum number of units that one write subtracts from writeBack.due.
 	writeBackMost = 4
-	// writeBackQueue is the number of partitions that can wait. A partition that does not fit is queued again by a later append.
+	// writeBackQueue is the number of partitions that can wait. A partition that does not fit is
+	// queued again by a later append.
 	writeBackQueue = 1024
 )
 
-// writeBack queues the partitions that have enough bytes to write. Partitions that grow at the same rate are queued at the same time, so the writes are limited to the number of bytes appended meanwhile.
+// writeBack queues the partitions that have enough bytes to write. Partitions that grow at the same
+// rate are queued at the same time, so the writes are limited to the number of bytes appended
+// meanwhile.
 type writeBack struct {
 	unit  int64 // see Options.WriteBackBytes
 	queue chan *Partition
@@ -59,7 +64,8 @@ func (s *Store) writeBackLoop() {
 	}
 }
 
-// write writes the bytes that are due. An error means that pages may be lost, as after a failed sync.
+// write writes the bytes that are due. An error means that pages may be lost, as after a failed
+// sync.
 func (w *writeBack) write() error {
 	for w.due.Load() >= w.unit {
 		select {

@@ -11,8 +11,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The kernel may fail to write dirty pages of an append, long before they are synced and while more partitions are written to than
-// files may be open. Either the store fails, or the WAL still has all acknowledged records.
+// The kernel may fail to write dirty pages of an append, long before they are synced and while more
+// partitions are written to than files may be open. Either the store fails, or the WAL still has
+// all acknowledged records.
 func TestFailedWritebackIsNoticed(t *testing.T) {
 	failed := 0
 	for seed := range uint64(60) {

@@ -8,8 +8,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// BenchmarkGroupCommit measures group commit on a real disk. Each writer waits for its record before the next one, like a
-// connection.
+// BenchmarkGroupCommit measures group commit on a real disk. Each writer waits for its record
+// before the next one, like a connection.
 func BenchmarkGroupCommit(b *testing.B) {
 	for _, writers := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("writers=%d", writers), func(b *testing.B) {

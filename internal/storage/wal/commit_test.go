@@ -12,7 +12,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestCommitOnTheCallersGoroutine checks that an entry with AwaitCommit waits for Commit, which writes it on the caller's goroutine.
+// TestCommitOnTheCallersGoroutine checks that an entry with AwaitCommit waits for Commit, which
+// writes it on the caller's goroutine.
 func TestCommitOnTheCallersGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, vfs.NewMem(1<<30), nil)
@@ -91,7 +92,8 @@ func (f slowFile) Datasync() error {
 	return f.File.Datasync()
 }
 
-// TestCommitBesideASync checks that Commit does not block while a group is being synced. The next group contains its entries.
+// TestCommitBesideASync checks that Commit does not block while a group is being synced. The next
+// group contains its entries.
 func TestCommitBesideASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var delay time.Duration
@@ -131,7 +133,8 @@ func TestCommitBesideASync(t *testing.T) {
 	})
 }
 
-// TestRunnableSubmittersShareAGroup checks that goroutines that are about to submit run before the writer.
+// TestRunnableSubmittersShareAGroup checks that goroutines that are about to submit run before the
+// writer.
 func TestRunnableSubmittersShareAGroup(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	l := open(t, vfs.NewMem(1<<30), nil)
@@ -162,7 +165,8 @@ type busyClock struct {
 
 func (c *busyClock) Now() time.Time { return time.Unix(0, c.passed.Load()) }
 
-// TestComputingGoroutinesDelayFewGroups checks that the writer seldom waits for goroutines that compute instead of submitting.
+// TestComputingGoroutinesDelayFewGroups checks that the writer seldom waits for goroutines that
+// compute instead of submitting.
 func TestComputingGoroutinesDelayFewGroups(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var c busyClock

@@ -174,8 +174,8 @@ func (d *driver) files() string {
 	return b.String()
 }
 
-// TestFlippedBits checks that every flipped bit in a needed file is detected, except in the last group, where it looks like a
-// torn tail, and that no record is returned with wrong content.
+// TestFlippedBits checks that every flipped bit in a needed file is detected, except in the last
+// group, where it looks like a torn tail, and that no record is returned with wrong content.
 func TestFlippedBits(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 400 {
@@ -231,7 +231,8 @@ func TestUnknownVersion(t *testing.T) {
 	}
 }
 
-// FuzzWALDecode runs recovery on a file of arbitrary bytes. It must terminate and return only sealed records.
+// FuzzWALDecode runs recovery on a file of arbitrary bytes. It must terminate and return only
+// sealed records.
 func FuzzWALDecode(f *testing.F) {
 	fs := vfs.NewMem(0)
 	l := open(f, fs, func(o *Options) { o.FileSize = 8 << 10 })

@@ -37,8 +37,9 @@ func TestFailedSyncIsFatal(t *testing.T) {
 	}
 }
 
-// TestFailedSyncOfASpareIsFatal checks that a failed sync is fatal even for an empty spare file, because the kernel reports it
-// once and the next sync of the directory would seem to succeed. A lack of space for a spare file is harmless.
+// TestFailedSyncOfASpareIsFatal checks that a failed sync is fatal even for an empty spare file,
+// because the kernel reports it once and the next sync of the directory would seem to succeed. A
+// lack of space for a spare file is harmless.
 func TestFailedSyncOfASpareIsFatal(t *testing.T) {
 	for _, c := range []struct {
 		rule  vfs.Rule

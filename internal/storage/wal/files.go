@@ -17,7 +17,8 @@ const (
 	dropStep = 1 << 20
 )
 
-// file is a file of the log. The writer owns header, position and growing while the file is the last live one.
+// file is a file of the log. The writer owns header, position and growing while the file is the
+// last live one.
 type file struct {
 	header
 	f        vfs.File
@@ -27,7 +28,9 @@ type file struct {
 	growing  bool  // not preallocated
 }
 
-// dropWritten drops synced pages from the page cache after n more bytes were written, a step at a time. Only a restart reads these pages. dropWritten stays a step behind, because the kernel has to interrupt all processors for pages that are new.
+// dropWritten drops synced pages from the page cache after n more bytes were written, a step at a
+// time. Only a restart reads these pages. dropWritten stays a step behind, because the kernel has
+// to interrupt all processors for pages that are new.
 func (f *file) dropWritten(n int64) {
 	from, to := (f.position-n)/dropStep-1, f.position/dropStep-1
 	if from = max(from, 0); from < to {
@@ -35,7 +38,8 @@ func (f *file) dropWritten(n int64) {
 	}
 }
 
-// files is the set of files of a log. Only the writer adds to live, and only Release removes from it.
+// files is the set of files of a log. Only the writer adds to live, and only Release removes from
+// it.
 type files struct {
 	mu struct {
 		sync.Mutex
@@ -55,7 +59,8 @@ type files struct {
 	released  chan struct{} // wakes the writer after Release
 }
 
-// fileFor returns the file for a group of n bytes from LSN first on, starting a new one if necessary.
+// fileFor returns the file for a group of n bytes from LSN first on, starting a new one if
+// necessary.
 func (l *Log) fileFor(n int64, first LSN) (*file, error) {
 	fs := &l.files
 	for {
@@ -83,7 +88,9 @@ func (l *Log) fileFor(n int64, first LSN) (*file, error) {
 	}
 }
 
-// awaitRelease waits until files are released. It returns false if the log ends first. It calls OnFull repeatedly, because the owner may not be able to release a file before a referenced file is synced.
+// awaitRelease waits until files are released. It returns false if the log ends first. It calls
+// OnFull repeatedly, because the owner may not be able to release a file before a referenced file
+// is synced.
 func (l *Log) awaitRelease() bool {
 	for {
 		l.o.OnFull()
@@ -110,7 +117,8 @@ func (fs *files) takeSpareLocked(n int64) *file {
 	return nil
 }
 
-// startFile assigns the next number to a spare file, or to a new file that grows with each write, and makes its header durable.
+// startFile assigns the next number to a spare file, or to a new file that grows with each write,
+// and makes its header durable.
 func (l *Log) startFile(f *file, first LSN) (*file, error) {
 	fs := &l.files
 	if f == nil {
@@ -156,7 +164,8 @@ func (l *Log) startFile(f *file, first LSN) (*file, error) {
 	return f, nil
 }
 
-// syncNames makes the name of a new file durable, and the first time also the name of the directory.
+// syncNames makes the name of a new file durable, and the first time also the name of the
+// directory.
 func (l *Log) syncNames(newFile bool) error {
 	var dirs []string
 	if newFile {
@@ -201,7 +210,9 @@ func (l *Log) Release(lsn LSN) {
 	fs := &l.files
 	var free []*file
 	fs.mu.Lock()
-	// Keep as many files as were recently live, because they will be needed again, and preallocating a file costs the disk as much as writing its records. Calls of Release are irregular while replicas are copied.
+	// Keep as many files as were recently live, because they will be needed again, and
+	// preallocating a file costs the disk as much as writing its records. Calls of Release are
+	// irregular while replicas are copied.
 	if used := l.stats.files.Load(); len(fs.mu.live) >= fs.mu.peak || used-fs.mu.peakAt > 2*int64(min(l.o.FilesMax, defaultFilesMax)) {
 		fs.mu.peak, fs.mu.peakAt = len(fs.mu.live), used
 	}

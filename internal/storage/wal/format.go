@@ -49,7 +49,8 @@ const (
 	headerDamaged                    // neither zero nor valid
 )
 
-// decodeHeader decodes the start of a file. It returns an error only for an unsupported format version.
+// decodeHeader decodes the start of a file. It returns an error only for an unsupported format
+// version.
 func decodeHeader(b []byte) (h header, state headerState, err error) {
 	if len(b) < fileHeader {
 		return h, headerDamaged, nil
@@ -130,7 +131,9 @@ type Record struct {
 	LSN         LSN
 	Data        []byte
 	ByReference bool // Data is the entry's Head alone
-	// ReferencesUntil is the LSN below which the bodies of records by reference were synced. Below this LSN, a broken body is corruption. At or above it, a broken body may never have been synced, and nothing after that body was acknowledged.
+	// ReferencesUntil is the LSN below which the bodies of records by reference were synced. Below
+	// this LSN, a broken body is corruption. At or above it, a broken body may never have been
+	// synced, and nothing after that body was acknowledged.
 	ReferencesUntil LSN
 }
 

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// TestFullDuringReferenceSync fills all files while a referenced file is synced. The owner can then release nothing, and has to be asked again.
+// TestFullDuringReferenceSync fills all files while a referenced file is synced. The owner can then
+// release nothing, and has to be asked again.
 func TestFullDuringReferenceSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l *Log

@@ -2,8 +2,9 @@ package wal
 
 import "encoding/binary"
 
-// group is the unit of one sync: records, their streams, and the files that records by reference depend on. Groups are reused.
-// Their owner is Log.mu while they fill, then the writer, then the completer.
+// group is the unit of one sync: records, their streams, and the files that records by reference
+// depend on. Groups are reused. Their owner is Log.mu while they fill, then the writer, then the
+// completer.
 type group struct {
 	sequence uint64
 	first    LSN
@@ -35,7 +36,8 @@ func (g *group) reset() {
 	g.refs = g.refs[:0]
 }
 
-// joinLocked returns the stream's member of the group, and adds the member for the stream's first entry.
+// joinLocked returns the stream's member of the group, and adds the member for the stream's first
+// entry.
 func (g *group) joinLocked(s *Stream) *member {
 	if s.group != g.sequence {
 		s.group, s.slot, s.bytes = g.sequence, len(g.members), 0
@@ -44,7 +46,8 @@ func (g *group) joinLocked(s *Stream) *member {
 	return &g.members[s.slot]
 }
 
-// referLocked makes the group depend on a file. A stream fills one file after another, so comparing with the last file is enough.
+// referLocked makes the group depend on a file. A stream fills one file after another, so comparing
+// with the last file is enough.
 func (g *group) referLocked(m *member, ref Reference) {
 	if m.lastRef == ref {
 		return
@@ -70,7 +73,8 @@ func (g *group) addRecord(head, body []byte, byReference bool) {
 // end returns the LSN after the group.
 func (g *group) end() LSN { return g.first + LSN(g.count) }
 
-// fillingLocked returns the group for the next n bytes. While there is no space, it waits with the lock released.
+// fillingLocked returns the group for the next n bytes. While there is no space, it waits with the
+// lock released.
 func (l *Log) fillingLocked(n int) (*group, error) {
 	if n > recordBytesMax {
 		return nil, errRecordTooLarge
@@ -122,7 +126,8 @@ func (l *Log) newGroupLocked() *group {
 	return g
 }
 
-// freeBufferLocked releases the buffer of a written group, so that a group that waits for the sync of a reference does not block other groups.
+// freeBufferLocked releases the buffer of a written group, so that a group that waits for the sync
+// of a reference does not block other groups.
 func (l *Log) freeBufferLocked(g *group) {
 	if g.buf != nil {
 		l.mu.buffers = append(l.mu.buffers, g.buf)

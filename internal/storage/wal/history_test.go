@@ -21,20 +21,24 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestHistory runs seeded random histories of a log on the crashable file system and compares them with a model: several
-// writers, records in the log and by reference, release and reuse of files, clean closes, kills and power losses during any
-// call, and interrupted recoveries. After each reopening it checks that
+// TestHistory runs seeded random histories of a log on the crashable file system and compares them
+// with a model: several writers, records in the log and by reference, release and reuse of files,
+// clean closes, kills and power losses during any call, and interrupted recoveries. After each
+// reopening it checks that
 //
 //   - every record that was reported durable is there, with its content and LSN;
-//   - there are no other records, neither from an earlier use of a file nor from a timeline that a crash ended;
+//   - there are no other records, neither from an earlier use of a file nor from a timeline that a
+//     crash ended;
 //   - no broken reference is below the LSN up to which the log reports references as synced.
 //
-// CHRONIK_SEEDS=n runs n seeds, CHRONIK_SEED=s only that one. The test detects each of these faults: a missing sync of the
-// group, of the directory or of its parent; references that are not synced, or whose groups complete although an earlier one
-// failed; entries that complete before the references of their stream; a "synced until" that covers the group's own references;
-// files that are not synced, or not dropped from the page cache, before the log or its headers are read; files released one
-// group too early; file numbers that are reused before the removal of the files is synced. It does not detect a stale salt
-// alone, because LSNs are reused only where there was no complete group.
+// CHRONIK_SEEDS=n runs n seeds, CHRONIK_SEED=s only that one. The test detects each of these
+// faults: a missing sync of the group, of the directory or of its parent; references that are not
+// synced, or whose groups complete although an earlier one failed; entries that complete before the
+// references of their stream; a "synced until" that covers the group's own references; files that
+// are not synced, or not dropped from the page cache, before the log or its headers are read; files
+// released one group too early; file numbers that are reused before the removal of the files is
+// synced. It does not detect a stale salt alone, because LSNs are reused only where there was no
+// complete group.
 func TestHistory(t *testing.T) {
 	for seed := range testkit.Seeds(t, 400, 40) {
 		synctest.Test(t, func(t *testing.T) {
@@ -104,7 +108,8 @@ func (h *history) note(format string, args ...any) {
 	h.trace = append(h.trace, fmt.Sprintf(format, args...))
 }
 
-// die accepts the errors that a history may cause: those of a killed process, and of one with a failed sync.
+// die accepts the errors that a history may cause: those of a killed process, and of one with a
+// failed sync.
 func (h *history) die(err error) {
 	switch {
 	case errors.Is(err, vfs.ErrKilled), h.ailing && errors.Is(err, syscall.EIO):
@@ -250,7 +255,8 @@ func (h *history) compare(l *wal.Log) error {
 	return nil
 }
 
-// match compares a record with the entry submitted under its head. whole is false if its body in another file does not match.
+// match compares a record with the entry submitted under its head. whole is false if its body in
+// another file does not match.
 func (h *history) match(r wal.Record) (e *historyEntry, whole bool, err error) {
 	head, body, _ := strings.Cut(string(r.Data), "|")
 	e = h.mu.entries[head]

@@ -17,11 +17,15 @@ type LSN uint64
 var (
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("write-ahead log is closed")
-	// ErrWaits is returned by Waits while the log cannot write, for lack of disk space or because too many files are open.
+	// ErrWaits is returned by Waits while the log cannot write, for lack of disk space or because
+	// too many files are open.
 	ErrWaits = errors.New("write-ahead log cannot write")
 )
 
-// Stream is a sequence of entries that become durable in order, such as a partition of the store. Set OnDurable before the first Submit. OnDurable is called in order, at most once for each group with entries of the stream, with the End of the last durable entry. It must not block and must not call the log.
+// Stream is a sequence of entries that become durable in order, such as a partition of the store.
+// Set OnDurable before the first Submit. OnDurable is called in order, at most once for each group
+// with entries of the stream, with the End of the last durable entry. It must not block and must
+// not call the log.
 type Stream struct {
 	OnDurable func(end int64)
 
@@ -33,8 +37,8 @@ type Stream struct {
 	unsynced   *member // the stream's last member in a written group whose references are not synced yet
 }
 
-// Reference is a file with the bodies of entries that the log stores by reference. Sync makes its content and name durable. It
-// may be called until the entries are durable.
+// Reference is a file with the bodies of entries that the log stores by reference. Sync makes its
+// content and name durable. It may be called until the entries are durable.
 type Reference interface {
 	Sync() error
 }
@@ -47,9 +51,11 @@ type Entry struct {
 	Reference Reference
 	Stream    *Stream // may be nil
 	End       int64   // for Stream.OnDurable
-	// A Lazy entry does not request a sync. It is written with the next group that is synced, or after Options.LazyDelay.
+	// A Lazy entry does not request a sync. It is written with the next group that is synced, or
+	// after Options.LazyDelay.
 	Lazy bool
-	// AwaitCommit says that the submitter calls Commit or Request soon, so that the entry does not request a sync either.
+	// AwaitCommit says that the submitter calls Commit or Request soon, so that the entry does not
+	// request a sync either.
 	AwaitCommit bool
 }
 
@@ -92,8 +98,9 @@ type Log struct {
 	done            sync.WaitGroup
 }
 
-// Submit appends an entry to the pending group and returns its LSN without waiting for the disk. It blocks only while the log
-// is full. After an error, which means that the log failed or was closed, it is unknown whether the entry was written.
+// Submit appends an entry to the pending group and returns its LSN without waiting for the disk. It
+// blocks only while the log is full. After an error, which means that the log failed or was closed,
+// it is unknown whether the entry was written.
 func (l *Log) Submit(e *Entry) (LSN, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -146,8 +153,8 @@ func (l *Log) Append(ctx context.Context, record []byte) (LSN, error) {
 // WaitDurable returns once the record with that LSN, and all before it, are durable.
 func (l *Log) WaitDurable(ctx context.Context, lsn LSN) error { return l.wait(ctx, lsn, nil) }
 
-// WaitAfter returns once the record with that LSN, and all entries of the stream before it, are durable. It does not wait for
-// the references of other streams.
+// WaitAfter returns once the record with that LSN, and all entries of the stream before it, are
+// durable. It does not wait for the references of other streams.
 func (l *Log) WaitAfter(ctx context.Context, s *Stream, lsn LSN) error { return l.wait(ctx, lsn, s) }
 
 func (l *Log) wait(ctx context.Context, lsn LSN, s *Stream) error {
@@ -197,7 +204,8 @@ func (l *Log) Durable() LSN {
 	return l.mu.durable
 }
 
-// Waits returns ErrWaits with the cause while the log cannot write. Check it before assigning an offset.
+// Waits returns ErrWaits with the cause while the log cannot write. Check it before assigning an
+// offset.
 func (l *Log) Waits() error {
 	if why := l.waits.Load(); why != nil {
 		return fmt.Errorf("%w: %w", ErrWaits, *why)

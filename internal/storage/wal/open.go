@@ -8,9 +8,10 @@ import (
 	"time"
 )
 
-// Open opens the log in a directory, which it creates if necessary. Unless Options.Clean applies, it syncs the files, drops
-// them from the page cache and reads them from Options.From on. The log ends before the first incomplete group. A
-// *CorruptionError reports damage that a crash cannot explain. Call Replay before the first Submit, which starts a new file.
+// Open opens the log in a directory, which it creates if necessary. Unless Options.Clean applies,
+// it syncs the files, drops them from the page cache and reads them from Options.From on. The log
+// ends before the first incomplete group. A *CorruptionError reports damage that a crash cannot
+// explain. Call Replay before the first Submit, which starts a new file.
 func Open(o Options) (*Log, error) {
 	o.setDefaults()
 	if err := o.FS.MkdirAll(o.Dir); err != nil {
@@ -34,7 +35,8 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// Close makes all submitted records durable and closes the files. If the log has failed, it returns that error.
+// Close makes all submitted records durable and closes the files. If the log has failed, it returns
+// that error.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	if l.mu.closed {
@@ -57,7 +59,8 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.files.close())
 }
 
-// Abort ends the log without waiting, because nothing can become durable. Close must still be called.
+// Abort ends the log without waiting, because nothing can become durable. Close must still be
+// called.
 func (l *Log) Abort(err error) { l.fail(err) }
 
 // fail ends the log. The first error is kept.
@@ -93,7 +96,8 @@ func (l *Log) sleep(d time.Duration) bool {
 	}
 }
 
-// openFiles finds the end of the log and sorts the files into those with needed records, spare files and leftovers.
+// openFiles finds the end of the log and sorts the files into those with needed records, spare
+// files and leftovers.
 func (l *Log) openFiles() (LSN, error) {
 	// Otherwise a power loss could restore removed files whose numbers have been reused.
 	if err := l.syncDir(); err != nil {
@@ -106,7 +110,8 @@ func (l *Log) openFiles() (LSN, error) {
 	if clean, err := l.openClean(s); clean || err != nil {
 		return l.o.Clean, err
 	}
-	// Data that a killed process wrote may be in the page cache only, and a failed sync marks it clean. Only data read back from the disk counts, including headers.
+	// Data that a killed process wrote may be in the page cache only, and a failed sync marks it
+	// clean. Only data read back from the disk counts, including headers.
 	for _, f := range s.all {
 		if err := l.settle(f.path); err != nil {
 			return 0, err
@@ -151,7 +156,8 @@ func (l *Log) adopt(s *scan) {
 	}
 }
 
-// openClean uses the owner's record of a clean shutdown at Options.Clean: no record is needed. It returns false if there is no such record, or if something was written since.
+// openClean uses the owner's record of a clean shutdown at Options.Clean: no record is needed. It
+// returns false if there is no such record, or if something was written since.
 func (l *Log) openClean(s *scan) (bool, error) {
 	if l.o.Clean == 0 {
 		return false, nil
@@ -199,8 +205,8 @@ func (l *Log) settle(name string) error {
 	return nil
 }
 
-// Replay calls fn for the records from LSN from on, in order, as Open found them. It may be called repeatedly. It returns the
-// first error of fn.
+// Replay calls fn for the records from LSN from on, in order, as Open found them. It may be called
+// repeatedly. It returns the first error of fn.
 func (l *Log) Replay(from LSN, fn func(Record) error) error {
 	if from < l.o.From {
 		from = l.o.From

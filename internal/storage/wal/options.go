@@ -14,26 +14,35 @@ type Options struct {
 	Dir string // created if missing
 	// Remove deletes a file whose records were released; default FS.Remove.
 	Remove func(name string) error
-	// FileSize is the size of a preallocated and recycled file in bytes; default 64 MiB. A larger group gets a file of its own.
+	// FileSize is the size of a preallocated and recycled file in bytes; default 64 MiB. A larger
+	// group gets a file of its own.
 	FileSize int64
 	// FilesMax bounds the files with records. At the limit Submit blocks until Release. Default 16.
 	FilesMax int
 	// GroupBytesMax is the size of the pending group at which Submit blocks; default 4 MiB.
 	GroupBytesMax int
-	// ReferenceBytes is a stream's share of a group, in bytes, from which the stream's records are stored by reference; default 256 KiB, negative for never.
+	// ReferenceBytes is a stream's share of a group, in bytes, from which the stream's records are
+	// stored by reference; default 256 KiB, negative for never.
 	ReferenceBytes int64
-	// LazyDelay bounds how long a group of only lazy entries waits for other entries; default 50 ms.
+	// LazyDelay bounds how long a group of only lazy entries waits for other entries; default 50
+	// ms.
 	LazyDelay time.Duration
-	// Clean is the end of the log after a clean shutdown, as recorded by the owner. If nothing was written since, no file is read, Replay returns nothing, and the files are reused. Otherwise Clean is used as From. 0 means that the end is found by reading.
+	// Clean is the end of the log after a clean shutdown, as recorded by the owner. If nothing was
+	// written since, no file is read, Replay returns nothing, and the files are reused. Otherwise
+	// Clean is used as From. 0 means that the end is found by reading.
 	Clean LSN
-	// From is the first LSN that the owner needs. Files that end before it are not read and may be missing. 0 means all existing records; then the owner must check itself that the beginning is not missing.
+	// From is the first LSN that the owner needs. Files that end before it are not read and may be
+	// missing. 0 means all existing records; then the owner must check itself that the beginning is
+	// not missing.
 	From LSN
 
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Fatal is called once, on the goroutine that failed, with the error after which nothing becomes durable.
+	// Fatal is called once, on the goroutine that failed, with the error after which nothing
+	// becomes durable.
 	Fatal func(error)
-	// OnFull is called when the log blocks until Release, and repeatedly while the log stays blocked. OnFull must not block.
+	// OnFull is called when the log blocks until Release, and repeatedly while the log stays
+	// blocked. OnFull must not block.
 	OnFull func()
 }
 

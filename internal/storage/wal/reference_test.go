@@ -97,8 +97,8 @@ func TestReferences(t *testing.T) {
 	}
 }
 
-// TestReferencesShareSyncs checks that groups that arrive during the sync of a file share its next sync, which covers all that
-// was written before.
+// TestReferencesShareSyncs checks that groups that arrive during the sync of a file share its next
+// sync, which covers all that was written before.
 func TestReferencesShareSyncs(t *testing.T) {
 	l := open(t, vfs.NewMem(0), func(o *Options) { o.ReferenceBytes = 1000 })
 	defer l.Close()
@@ -132,8 +132,8 @@ func TestReferencesShareSyncs(t *testing.T) {
 	}
 }
 
-// TestReferencesCountPerGroup checks that once a stream's share of a group reaches the limit, its later records of that group
-// are stored by reference, too.
+// TestReferencesCountPerGroup checks that once a stream's share of a group reaches the limit, its
+// later records of that group are stored by reference, too.
 func TestReferencesCountPerGroup(t *testing.T) {
 	fs := vfs.NewMem(0)
 	l := open(t, fs, func(o *Options) { o.ReferenceBytes = 1000; o.LazyDelay = time.Hour })

@@ -29,7 +29,8 @@ func (f countingFile) ReadAt(b []byte, at int64) (int, error) {
 	return f.File.ReadAt(b, at)
 }
 
-// TestRecoveryOfReusedFile opens a log that ends in a file which is full of old groups. Reading must not depend on their number.
+// TestRecoveryOfReusedFile opens a log that ends in a file which is full of old groups. Reading
+// must not depend on their number.
 func TestRecoveryOfReusedFile(t *testing.T) {
 	const size = 4 << 20
 	fs := &counting{FS: vfs.NewMem(0)}

@@ -130,7 +130,8 @@ func (s *scan) cut(from LSN) error {
 	return nil
 }
 
-// read reads all groups of run in order, calls fn for their records from LSN from on, and finds the end.
+// read reads all groups of run in order, calls fn for their records from LSN from on, and finds the
+// end.
 func (s *scan) read(from LSN, fn func(Record) error) error {
 	s.end = max(from, 1)
 	if len(s.run) > 0 {
@@ -191,7 +192,9 @@ func (s *scan) readFile(f *scannedFile, from LSN, fn func(Record) error, last bo
 	return s.checkTail(r, f)
 }
 
-// checkTail looks for a complete group after the end, which proves that the broken group had been synced. It also checks files with a damaged header: a group that continues the log proves that the header was valid.
+// checkTail looks for a complete group after the end, which proves that the broken group had been
+// synced. It also checks files with a damaged header: a group that continues the log proves that
+// the header was valid.
 func (s *scan) checkTail(r groupReader, f *scannedFile) error {
 	at, g, err := r.find(f.end, func(g groupHead) bool { return g.salt == f.salt && g.first >= s.end })
 	if err != nil {
@@ -257,7 +260,8 @@ func (r *groupReader) bytes(at, n int64) ([]byte, error) {
 	return r.window[at-r.at : at-r.at+n], nil
 }
 
-// group reads the group at a position. next is the position of the following group; 0 if there is no complete group here.
+// group reads the group at a position. next is the position of the following group; 0 if there is
+// no complete group here.
 func (r *groupReader) group(at int64) (g groupHead, records []byte, next int64, err error) {
 	b, err := r.bytes(at, groupHeader)
 	if b == nil {
@@ -280,8 +284,9 @@ func (r *groupReader) group(at int64) (g groupHead, records []byte, next int64, 
 	return g, b[groupHeader:], at + align(groupHeader+int64(g.length)), nil
 }
 
-// find returns the position of the first complete group from a position on that want accepts; 0 if there is none. It reads each byte once,
-// because a reused file may have a hundred thousand old groups.
+// find returns the position of the first complete group from a position on that want accepts; 0 if
+// there is none. It reads each byte once, because a reused file may have a hundred thousand old
+// groups.
 func (r *groupReader) find(at int64, want func(groupHead) bool) (int64, groupHead, error) {
 	for at = align(at); at+groupHeader <= r.size; {
 		if _, err := r.bytes(at, groupHeader); err != nil {
@@ -329,7 +334,9 @@ type FileInfo struct {
 	End     int64 // after the last complete group, if Needed
 }
 
-// Inspect reads the log in a directory that no process uses, like Open, without changing it. It calls fn, which may be nil, for the records from LSN from on (0: all). The error is a *CorruptionError for damage, and the Inspection covers the data read before the damage.
+// Inspect reads the log in a directory that no process uses, like Open, without changing it. It
+// calls fn, which may be nil, for the records from LSN from on (0: all). The error is a
+// *CorruptionError for damage, and the Inspection covers the data read before the damage.
 func Inspect(fsys vfs.FS, dir string, from LSN, fn func(Record) error) (Inspection, error) {
 	s, err := scanHeaders(fsys, dir)
 	if err != nil {

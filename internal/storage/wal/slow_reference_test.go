@@ -18,8 +18,8 @@ func (d slowReference) Sync() error {
 	return nil
 }
 
-// TestSlowReferenceDelaysNoOtherStream checks that entries of other streams become durable while a referenced file is synced, however many
-// groups that takes.
+// TestSlowReferenceDelaysNoOtherStream checks that entries of other streams become durable while a
+// referenced file is synced, however many groups that takes.
 func TestSlowReferenceDelaysNoOtherStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, vfs.NewMem(1<<30), func(o *Options) { o.FileSize, o.ReferenceBytes = 64<<20, 1000 })
@@ -52,7 +52,8 @@ func TestSlowReferenceDelaysNoOtherStream(t *testing.T) {
 	})
 }
 
-// TestSlowReferenceAfterSlowCallbacks checks the same if the callbacks of the group before are still being made, as on a busy machine.
+// TestSlowReferenceAfterSlowCallbacks checks the same if the callbacks of the group before are
+// still being made, as on a busy machine.
 func TestSlowReferenceAfterSlowCallbacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var delay time.Duration
@@ -86,7 +87,8 @@ func TestSlowReferenceAfterSlowCallbacks(t *testing.T) {
 	})
 }
 
-// TestStreamWaitsOnlyForItsReferences: a replica that has just been copied gets small entries, while others are still being copied.
+// TestStreamWaitsOnlyForItsReferences: a replica that has just been copied gets small entries,
+// while others are still being copied.
 func TestStreamWaitsOnlyForItsReferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, vfs.NewMem(1<<30), func(o *Options) { o.ReferenceBytes = 1000 })

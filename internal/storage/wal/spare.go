@@ -8,7 +8,9 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A spare file is written with zeros in the background. Group commits wait for the same disk, so the spare is written only a third faster than the log itself: it is begun when the current file is one eighth full, and ready when one eighth is left.
+// A spare file is written with zeros in the background. Group commits wait for the same disk, so
+// the spare is written only a third faster than the log itself: it is begun when the current file
+// is one eighth full, and ready when one eighth is left.
 
 const (
 	spareFrom = 8
@@ -70,8 +72,8 @@ func (l *Log) makeSpares() {
 	}
 }
 
-// makeSpare creates a file of zeros and makes it and its name durable. It returns neither a file nor an error if the log ended
-// meanwhile.
+// makeSpare creates a file of zeros and makes it and its name durable. It returns neither a file
+// nor an error if the log ended meanwhile.
 func (l *Log) makeSpare() (*file, error) {
 	f, err := l.create(l.files.newName())
 	if err != nil {
@@ -118,7 +120,8 @@ func (l *Log) zero(f *file) (ok bool, err error) {
 	return true, nil
 }
 
-// awaitWritten pauses at least once, and then until the log has written that many bytes or zeroPauseMax has passed. It returns false if the log ends first.
+// awaitWritten pauses at least once, and then until the log has written that many bytes or
+// zeroPauseMax has passed. It returns false if the log ends first.
 func (l *Log) awaitWritten(bytes int64) bool {
 	for range zeroPauseMax / zeroPause {
 		if !l.sleep(zeroPause) {

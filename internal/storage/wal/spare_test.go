@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Spare files are written hardly faster than the log, because group commits wait for the same disk, and yet they are ready in time.
+// Spare files are written hardly faster than the log, because group commits wait for the same disk,
+// and yet they are ready in time.
 func TestSparesKeepPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const fileSize, perStep, steps = 16 << 20, 8, 30

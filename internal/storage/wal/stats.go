@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// HistogramBuckets is the number of buckets of the sync histogram. Bucket i counts syncs from 2^(i-1) to 2^i µs, and the last bucket also counts all longer syncs.
+// HistogramBuckets is the number of buckets of the sync histogram. Bucket i counts syncs from
+// 2^(i-1) to 2^i µs, and the last bucket also counts all longer syncs.
 const HistogramBuckets = 26
 
 // Stats has the counters of a log since Open.

@@ -114,8 +114,8 @@ func TestRecyclesReleasedFiles(t *testing.T) {
 	l.Close()
 }
 
-// TestKeepsAsManyFilesAsItUses releases four files at a time, or fewer. (If only some of them are kept, the others are written with zeros again and again,
-// for which group commits wait.)
+// TestKeepsAsManyFilesAsItUses releases four files at a time, or fewer. (If only some of them are
+// kept, the others are written with zeros again and again, for which group commits wait.)
 func TestKeepsAsManyFilesAsItUses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, vfs.NewMem(0), func(o *Options) { o.FileSize = 1 << 20 })
@@ -183,7 +183,8 @@ func TestGroupLargerThanFile(t *testing.T) {
 	}
 }
 
-// TestCrashes checks that a crash preserves every durable record, in order, and nothing after the first missing one.
+// TestCrashes checks that a crash preserves every durable record, in order, and nothing after the
+// first missing one.
 func TestCrashes(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { crashHistory(t, seed) })

@@ -12,7 +12,8 @@ import (
 
 var errRecordTooLarge = fmt.Errorf("record exceeds the limit of %d bytes of the write-ahead log", recordBytesMax)
 
-// write is the writer goroutine. It writes and syncs each pending group, and completes it or passes it to the completer.
+// write is the writer goroutine. It writes and syncs each pending group, and completes it or passes
+// it to the completer.
 func (l *Log) write() {
 	defer l.done.Done()
 	defer close(l.references)
@@ -25,7 +26,11 @@ func (l *Log) write() {
 	}
 }
 
-// Commit makes the pending group durable, including entries of other submitters. If no group is being written, Commit writes the group on the caller's goroutine, which avoids a switch to the writer. If a group is being written, or if the pending group is already requested or has references, Commit requests it from the writer and returns at once. It does nothing if all entries are lazy.
+// Commit makes the pending group durable, including entries of other submitters. If no group is
+// being written, Commit writes the group on the caller's goroutine, which avoids a switch to the
+// writer. If a group is being written, or if the pending group is already requested or has
+// references, Commit requests it from the writer and returns at once. It does nothing if all
+// entries are lazy.
 func (l *Log) Commit() {
 	l.mu.Lock()
 	g := l.mu.filling
@@ -44,7 +49,8 @@ func (l *Log) Commit() {
 	l.endWriting()
 }
 
-// Request makes the writer sync the pending group, unless all its entries are lazy. It returns at once.
+// Request makes the writer sync the pending group, unless all its entries are lazy. It returns at
+// once.
 func (l *Log) Request() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -63,7 +69,8 @@ func (l *Log) endWriting() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.writing = false
-	// Signal only if there is work. Otherwise every Commit would needlessly wake the writer, and another processor with it.
+	// Signal only if there is work. Otherwise every Commit would needlessly wake the writer, and
+	// another processor with it.
 	if g := l.mu.filling; g != nil && g.urgent || l.mu.closed || l.mu.err != nil {
 		l.work.Signal()
 	}
@@ -91,7 +98,9 @@ func (l *Log) writeAndComplete(g *group) bool {
 	for deferred && l.uncalled.Load() > 0 {
 		<-l.called // otherwise the completer would run the callbacks of this and later groups only after the sync of the references
 	}
-	// Callbacks must not delay the next group. If a group is waiting, the completer runs the callbacks, and also those of later groups until it has caught up, which keeps the callbacks in order.
+	// Callbacks must not delay the next group. If a group is waiting, the completer runs the
+	// callbacks, and also those of later groups until it has caught up, which keeps the callbacks
+	// in order.
 	behind := l.inCompleter.Load() > 0
 	if g.direct = l.uncalled.Load() > 0 || !behind && l.waiting(); g.direct {
 		l.uncalled.Add(1)
@@ -143,7 +152,9 @@ func (l *Log) take() *group {
 	}
 }
 
-// yieldLocked lets goroutines that are about to submit run first, so that their entries share the sync. Without such goroutines, yielding takes no time. If other goroutines run so long that yielding delays the group, the writer spends at most 1% of its time yielding.
+// yieldLocked lets goroutines that are about to submit run first, so that their entries share the
+// sync. Without such goroutines, yielding takes no time. If other goroutines run so long that
+// yielding delays the group, the writer spends at most 1% of its time yielding.
 func (l *Log) yieldLocked() {
 	began := l.o.Clock.Now()
 	if began.Before(l.yieldAt) {
@@ -165,7 +176,8 @@ func (l *Log) writeGroup(g *group) error {
 		return err
 	}
 	sealGroup(g.buf, f.header, g.count, g.first, LSN(l.referencesUntil.Load()))
-	// A write that ends inside a page which is not cached would have to read it from the disk first.
+	// A write that ends inside a page which is not cached would have to read it from the disk
+	// first.
 	whole := max(padded, min((f.position+padded+pageSize-1)&^(pageSize-1), f.size)-f.position)
 	g.buf = append(g.buf, make([]byte, int(whole)-len(g.buf))...)
 	if err := l.writeAt(f, g.buf, f.position); err != nil {
@@ -182,7 +194,8 @@ func (l *Log) writeGroup(g *group) error {
 	return nil
 }
 
-// writeAt retries while there is no space. That is safe because the same bytes go to the same place and no sync has failed.
+// writeAt retries while there is no space. That is safe because the same bytes go to the same place
+// and no sync has failed.
 func (l *Log) writeAt(f *file, b []byte, at int64) error {
 	return l.whileFull("write", f.name, func() error {
 		_, err := f.f.WriteAt(b, at)
@@ -213,7 +226,9 @@ func (l *Log) whileFull(what, name string, do func() error) error {
 	}
 }
 
-// completeDirect runs the callbacks of the streams that do not depend on references. A stream whose references of an earlier group are not synced yet gets its callback when these references are synced, and so does not wait for the references of the groups in between.
+// completeDirect runs the callbacks of the streams that do not depend on references. A stream whose
+// references of an earlier group are not synced yet gets its callback when these references are
+// synced, and so does not wait for the references of the groups in between.
 func (l *Log) completeDirect(g *group) {
 	l.mu.Lock()
 	for i := range g.members {
@@ -236,7 +251,8 @@ func (l *Log) completeDirect(g *group) {
 	l.wakeLocked()
 }
 
-// completeReferenced runs the callbacks of a member whose references are synced. Until it returns, later groups hand the stream's callbacks to this member, which keeps them in order.
+// completeReferenced runs the callbacks of a member whose references are synced. Until it returns,
+// later groups hand the stream's callbacks to this member, which keeps them in order.
 func (l *Log) completeReferenced(m *member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -252,7 +268,9 @@ func (l *Log) completeReferenced(m *member) {
 	}
 }
 
-// complete is the completer goroutine. It syncs referenced files and finishes groups in order. Groups that arrive during a sync share the next sync, which covers everything written before they arrived.
+// complete is the completer goroutine. It syncs referenced files and finishes groups in order.
+// Groups that arrive during a sync share the next sync, which covers everything written before they
+// arrived.
 func (l *Log) complete() {
 	defer l.done.Done()
 	var groups []*group
@@ -282,7 +300,8 @@ func (l *Log) complete() {
 	}
 }
 
-// completed finishes a group in the completer once the writer has synced it. err is the result of syncing its references.
+// completed finishes a group in the completer once the writer has synced it. err is the result of
+// syncing its references.
 func (l *Log) completed(g *group, err error) {
 	<-g.walDone
 	if err != nil {
@@ -314,8 +333,8 @@ func (l *Log) syncReferences(refs []Reference) error {
 	return errors.Join(errs...)
 }
 
-// finish ends a group that is completely on the disk, in order. It does nothing once the log has failed, because the failed
-// sync may belong to a reference of an earlier group.
+// finish ends a group that is completely on the disk, in order. It does nothing once the log has
+// failed, because the failed sync may belong to a reference of an earlier group.
 func (l *Log) finish(g *group) {
 	if l.Err() != nil {
 		return

@@ -12,7 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// administer creates and deletes topics, changes a configuration, and records the acknowledged changes (invariant 21).
+// administer creates and deletes topics, changes a configuration, and records the acknowledged
+// changes (invariant 21).
 func (w *workload) administer(_ int, rng *rand.Rand) {
 	client, err := w.client()
 	if err != nil {
@@ -79,7 +80,8 @@ const configKey = "retention.ms"
 
 func configValue(i int) string { return strconv.Itoa(1_000_000_000 + i) }
 
-// configure sets increasing values. The final value must not be older than the last acknowledged value.
+// configure sets increasing values. The final value must not be older than the last acknowledged
+// value.
 func (w *workload) configure(ctx context.Context, admin *kadm.Client, i int) {
 	value := configValue(i)
 	resp, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: configKey, Value: &value}}, topic)
@@ -94,7 +96,8 @@ func (w *workload) configure(ctx context.Context, admin *kadm.Client, i int) {
 	}
 }
 
-// commitOffsets commits increasing offsets of a group without members and fetches them. A fetched offset must be between the last acknowledged and the last sent offset (invariant 15).
+// commitOffsets commits increasing offsets of a group without members and fetches them. A fetched
+// offset must be between the last acknowledged and the last sent offset (invariant 15).
 func (w *workload) commitOffsets(_ int, rng *rand.Rand) {
 	client, err := w.client()
 	if err != nil {

@@ -27,7 +27,8 @@ func newCaller(c *cluster, process *simnet.Process, clientID string) *caller {
 	return &caller{cluster: c, process: process, formatter: kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)), conns: map[int]net.Conn{}}
 }
 
-// call sends a request to a node and returns the response. After an error the outcome of the request is unknown.
+// call sends a request to a node and returns the response. After an error the outcome of the
+// request is unknown.
 func (c *caller) call(node int, req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
 	deadline := time.Now().Add(limit)
 	conn := c.conns[node]

@@ -19,7 +19,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// imageWatch samples the nodes' metadata images. All images at one offset are equal (invariant 22), all nodes belong to one cluster (invariant 26), and a leader epoch belongs to one registration of one broker (invariants 4 and 24).
+// imageWatch samples the nodes' metadata images. All images at one offset are equal (invariant 22),
+// all nodes belong to one cluster (invariant 26), and a leader epoch belongs to one registration of
+// one broker (invariants 4 and 24).
 type imageWatch struct {
 	*cluster
 	mu      sync.Mutex
@@ -118,8 +120,8 @@ func (w *imageWatch) watch(done <-chan struct{}) {
 // convergeLimit bounds the time to converge after all faults have ended (invariant 23).
 const convergeLimit = 90 * time.Second
 
-// converge waits until every node serves, no partition moves, every partition has a leader and all replicas in sync, and
-// all images are equal.
+// converge waits until every node serves, no partition moves, every partition has a leader and all
+// replicas in sync, and all images are equal.
 func (c *cluster) converge(what string) bool {
 	began := time.Now()
 	for {
@@ -174,7 +176,8 @@ func (c *cluster) unconverged() string {
 	return ""
 }
 
-// checkLog reads every partition completely and compares it with the producers' history (invariants 1, 2 and 9).
+// checkLog reads every partition completely and compares it with the producers' history (invariants
+// 1, 2 and 9).
 func (w *workload) checkLog() {
 	r := w.reader("final reader", false, nil)
 	r.full = true
@@ -199,7 +202,8 @@ func (w *workload) checkLog() {
 	}
 }
 
-// lastRecords produces one more record to each partition, to show that all partitions accept records, and returns the end offsets.
+// lastRecords produces one more record to each partition, to show that all partitions accept
+// records, and returns the end offsets.
 func (w *workload) lastRecords(ctx context.Context) map[partition]int64 {
 	ends := map[partition]int64{}
 	client, err := w.producerClient()
@@ -254,7 +258,8 @@ func (w *workload) comparePartition(p partition, log []string) {
 	}
 }
 
-// checkMetadata compares topics, configuration and committed offsets with the acknowledged changes (invariants 15 and 21).
+// checkMetadata compares topics, configuration and committed offsets with the acknowledged changes
+// (invariants 15 and 21).
 func (w *workload) checkMetadata() {
 	image := w.nodes[0].image()
 	h := w.history
@@ -300,7 +305,8 @@ func (w *workload) checkConfig(ctx context.Context, admin *kadm.Client) {
 	}
 }
 
-// checkDisks compares the replicas on the disks of stopped nodes, as `log dump` shows them (invariant 5).
+// checkDisks compares the replicas on the disks of stopped nodes, as `log dump` shows them
+// (invariant 5).
 func (c *cluster) checkDisks() {
 	replicas := map[string]string{}
 	holder := map[string]int{}

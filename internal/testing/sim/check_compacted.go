@@ -49,7 +49,8 @@ type foldedRecord struct {
 	deleted bool
 }
 
-// of returns the last record of a key, or the zero value if the key is deleted, because its tombstone may have been removed.
+// of returns the last record of a key, or the zero value if the key is deleted, because its
+// tombstone may have been removed.
 func (r *foldedReplica) of(key string) foldedRecord {
 	if last := r.last[key]; !last.deleted {
 		return last
@@ -57,8 +58,9 @@ func (r *foldedReplica) of(key string) foldedRecord {
 	return foldedRecord{}
 }
 
-// checkFolds compares the replicas of compacted partitions on stopped nodes. Each key has the same last record at the
-// same offset (invariant 18), and records at the same offset are equal and have the same leader epoch (invariants 2 and 5).
+// checkFolds compares the replicas of compacted partitions on stopped nodes. Each key has the same
+// last record at the same offset (invariant 18), and records at the same offset are equal and have
+// the same leader epoch (invariants 2 and 5).
 func (c *cluster) checkFolds() {
 	replicas := map[string][]*foldedReplica{}
 	for _, n := range c.nodes {

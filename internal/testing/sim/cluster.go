@@ -27,7 +27,8 @@ type cluster struct {
 	nodes  []*node
 	trace  *trace
 	bucket *bucket.Mem // nil if the plan needs none
-	// compacted are the compacted partitions. Replicas compact independently, so only their folded contents are equal.
+	// compacted are the compacted partitions. Replicas compact independently, so only their folded
+	// contents are equal.
 	compacted map[string]bool
 	tiered    map[string]bool             // partitions whose old segments may exist only in the bucket
 	replicas  map[string][]kafka.BrokerID // by partition, at the end

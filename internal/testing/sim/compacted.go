@@ -133,7 +133,9 @@ func (w *workload) scan(ctx context.Context, name string, step int, rest time.Du
 	return nil
 }
 
-// checkCompacted checks all scans and a final scan. A scan that takes less than delete.retention.ms must find each key in the state, set or deleted, of the key's last record below the scan's end (invariant 18).
+// checkCompacted checks all scans and a final scan. A scan that takes less than delete.retention.ms
+// must find each key in the state, set or deleted, of the key's last record below the scan's end
+// (invariant 18).
 func (w *workload) checkCompacted() {
 	last := w.scan(context.Background(), "final scan", 1000, 0)
 	if last == nil {

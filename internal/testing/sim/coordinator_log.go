@@ -15,7 +15,10 @@ import (
 	"chronik/internal/testing/sim/grouplog"
 )
 
-// coordinatorLog follows __consumer_offsets from the first record and checks each record against the earlier records: generations and epochs grow, a partition has one owner, commits come from current members (invariants 15 and 16). At the end it compares the last value of each key with the compacted log (invariant 18).
+// coordinatorLog follows __consumer_offsets from the first record and checks each record against
+// the earlier records: generations and epochs grow, a partition has one owner, commits come from
+// current members (invariants 15 and 16). At the end it compares the last value of each key with
+// the compacted log (invariant 18).
 type coordinatorLog struct {
 	*groups
 	reader *reader
@@ -73,8 +76,8 @@ func (l *coordinatorLog) poll(ctx context.Context, r *reader) {
 	r.take(r.client.PollFetches(ctx))
 }
 
-// open creates a reader of all partitions from the first record. Transactional offsets are not passed to seen, see
-// checkTransactions.
+// open creates a reader of all partitions from the first record. Transactional offsets are not
+// passed to seen, see checkTransactions.
 func (l *coordinatorLog) open(name string, seen func(partition, *kgo.Record)) *reader {
 	starts := map[int32]kgo.Offset{}
 	r := &reader{workload: l.workload, name: name, next: map[partition]int64{}, compacted: true}
@@ -229,7 +232,8 @@ func (h *groupHistory) refused(a *attempt) int16 {
 	return 0
 }
 
-// checkFold reads the compacted log: the last value of each key exists, and each record is at its original offset (invariant 18).
+// checkFold reads the compacted log: the last value of each key exists, and each record is at its
+// original offset (invariant 18).
 func (l *coordinatorLog) checkFold() {
 	left := make([]map[string]string, len(l.states))
 	for i := range left {

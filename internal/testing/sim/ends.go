@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// ends are the offsets up to which clients know partitions to be committed, from acknowledgements, records and
-// ListOffsets.
+// ends are the offsets up to which clients know partitions to be committed, from acknowledgements,
+// records and ListOffsets.
 type ends struct {
 	mu    sync.Mutex
 	known map[partition][]knownEnd // ascending by offset and time
@@ -50,7 +50,10 @@ func (e *ends) before(p partition, at time.Time) (last knownEnd) {
 // staleMax is how long a deposed leader may still respond: its lease (broker.lease.ms).
 const staleMax = 2 * time.Second
 
-// askEnds requests the end offsets of all partitions repeatedly. A leader returns its high watermark only once the watermark has reached the start of its epoch (KIP-207), so no response is lower than an end that any client knew before (invariant 3). Ends that clients learned during the last lease do not count: a deposed leader may not know them.
+// askEnds requests the end offsets of all partitions repeatedly. A leader returns its high
+// watermark only once the watermark has reached the start of its epoch (KIP-207), so no response is
+// lower than an end that any client knew before (invariant 3). Ends that clients learned during the
+// last lease do not count: a deposed leader may not know them.
 func (w *workload) askEnds(_ int, rng *rand.Rand) {
 	client, err := w.client()
 	if err != nil {

@@ -20,12 +20,14 @@ import (
 type Outage struct {
 	Fault string
 	Node  int
-	// Cluster is the longest time from the failure to an acknowledgement with acks=all, over all partitions and all
-	// live nodes as source of metadata.
+	// Cluster is the longest time from the failure to an acknowledgement with acks=all, over all
+	// partitions and all live nodes as source of metadata.
 	Cluster time.Duration
-	// Misled is the last time, from the failure, at which a live node returned the failed node as a leader.
+	// Misled is the last time, from the failure, at which a live node returned the failed node as a
+	// leader.
 	Misled time.Duration
-	// Clients is the longest time for a record of a franz-go producer: Cluster plus the client's timeouts.
+	// Clients is the longest time for a record of a franz-go producer: Cluster plus the client's
+	// timeouts.
 	Clients  time.Duration
 	Failures []string
 	Trace    []byte
@@ -34,13 +36,15 @@ type Outage struct {
 // failovers are the measured faults with the limits of their cost.
 var failovers = []struct {
 	kind faultKind
-	// cluster bounds Outage.Cluster. An ended process is fenced at once. A silent process keeps its lease of 2 s. If the node was also the controller, an election (1 to 2 s) comes first, and up to 1.1 s of the lease may remain.
+	// cluster bounds Outage.Cluster. An ended process is fenced at once. A silent process keeps its
+	// lease of 2 s. If the node was also the controller, an election (1 to 2 s) comes first, and up
+	// to 1.1 s of the lease may remain.
 	cluster time.Duration
 	// misled bounds Outage.Misled: the time in which a live node notices the failure.
 	misled time.Duration
-	// clients bounds Outage.Clients: Cluster or the request timeout of 2 s, whichever is longer, plus up to six
-	// connection attempts of 250 ms each. 0 means not checked: a paused machine still accepts connections, so each
-	// attempt takes a request timeout.
+	// clients bounds Outage.Clients: Cluster or the request timeout of 2 s, whichever is longer,
+	// plus up to six connection attempts of 250 ms each. 0 means not checked: a paused machine
+	// still accepts connections, so each attempt takes a request timeout.
 	clients time.Duration
 }{
 	{faultKill, 250 * time.Millisecond, 50 * time.Millisecond, time.Second},
@@ -51,11 +55,12 @@ var failovers = []struct {
 	{faultIsolateAll, 3200 * time.Millisecond, time.Second, 5 * time.Second},
 }
 
-// producersEach is the number of producers per partition. Each producer requests metadata from the nodes in its own order, which franz-go derives from the time at which the client is created.
+// producersEach is the number of producers per partition. Each producer requests metadata from the
+// nodes in its own order, which franz-go derives from the time at which the client is created.
 const producersEach = 8
 
-// RunFailover makes a node fail and return while producers send single records to each of six partitions. It must be
-// called in a bubble of testing/synctest.
+// RunFailover makes a node fail and return while producers send single records to each of six
+// partitions. It must be called in a bubble of testing/synctest.
 func RunFailover(seed uint64, kind faultKind, id int) Outage {
 	p := &plan{seed: seed, nodes: 3, partitions: 6, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond}
@@ -124,7 +129,9 @@ func (m *nemesis) measure(f fault, out *Outage) {
 	producers.Wait()
 }
 
-// produceVia requests a partition's leader from one node and sends the leader a record, until a record is acknowledged. It returns when the node last returned the failed node as leader; zero for never.
+// produceVia requests a partition's leader from one node and sends the leader a record, until a
+// record is acknowledged. It returns when the node last returned the failed node as leader; zero
+// for never.
 func (c *caller) produceVia(node, failed int, p int32) (misled time.Time) {
 	defer c.close()
 	for !c.ended() {

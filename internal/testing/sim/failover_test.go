@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestFailoverTimes bounds the cost of a killed and of a silent node, for each failed node and each source of metadata.
-// Time is fake, so only the protocol's waits count.
+// TestFailoverTimes bounds the cost of a killed and of a silent node, for each failed node and each
+// source of metadata. Time is fake, so only the protocol's waits count.
 func TestFailoverTimes(t *testing.T) {
 	if *seedFlag != 0 {
 		t.Skip("replaying one seed")

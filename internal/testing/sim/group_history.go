@@ -30,7 +30,8 @@ func newGroupHistory(c *cluster, name string, kind groupKind) *groupHistory {
 	return h
 }
 
-// attempt is a commit of one partition's offset. Its number is stored as the offset's metadata, which identifies the attempt in the log and in fetches.
+// attempt is a commit of one partition's offset. Its number is stored as the offset's metadata,
+// which identifies the attempt in the log and in fetches.
 type attempt struct {
 	number    int
 	member    string // ID
@@ -53,7 +54,8 @@ func (a *attempt) String() string {
 	return fmt.Sprintf("commit %d (offset %d of %s-%d by %s in generation %d)", a.number, a.offset, topic, a.partition, a.member, a.epoch)
 }
 
-// offsetEvent is a committed offset that a client learned, from a commit's acknowledgement or a fetch.
+// offsetEvent is a committed offset that a client learned, from a commit's acknowledgement or a
+// fetch.
 type offsetEvent struct {
 	begin, end time.Time
 	partition  int32
@@ -99,7 +101,8 @@ func (h *groupHistory) answered(a *attempt, code int16, began time.Time) {
 	}
 }
 
-// fetched checks a committed offset from a fetch: the offset must have been sent by a member and not refused (invariant 15).
+// fetched checks a committed offset from a fetch: the offset must have been sent by a member and
+// not refused (invariant 15).
 func (h *groupHistory) fetched(who string, partition int32, offset int64, metadata string, began time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,7 +122,9 @@ func (h *groupHistory) fetched(who string, partition int32, offset int64, metada
 	h.mu.events = append(h.mu.events, e)
 }
 
-// sync records a response to SyncGroup: a partition has one owner per generation (invariant 16). Owners are identified by name, because a member with the group.instance.id of an owner replaces that owner.
+// sync records a response to SyncGroup: a partition has one owner per generation (invariant 16).
+// Owners are identified by name, because a member with the group.instance.id of an owner replaces
+// that owner.
 func (h *groupHistory) sync(owner, member string, generation int32, partitions []int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -136,7 +141,9 @@ func (h *groupHistory) sync(owner, member string, generation int32, partitions [
 	}
 }
 
-// given records that a KIP-848 member received a partition. If the previous holder has not released the partition, that holder must have left the group; isMember reports a violation if it is still a member (invariant 16).
+// given records that a KIP-848 member received a partition. If the previous holder has not released
+// the partition, that holder must have left the group; isMember reports a violation if it is still
+// a member (invariant 16).
 func (h *groupHistory) given(to *membership, what place) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -198,8 +205,9 @@ func (h *groupHistory) missed(partition int32, end int64) int64 {
 	return -1
 }
 
-// checkEvents compares fetched offsets with the coordinator's log: after an acknowledged commit or a fetch, later
-// fetches return the same offset or a newer one (invariant 15). position returns a commit's offset in the log.
+// checkEvents compares fetched offsets with the coordinator's log: after an acknowledged commit or
+// a fetch, later fetches return the same offset or a newer one (invariant 15). position returns a
+// commit's offset in the log.
 func (h *groupHistory) checkEvents(position func(*attempt) (int64, bool)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// groups are the consumer groups of a run. Their members join, consume the producers' records, commit, crash, pause,
-// leave, return and are replaced. A reader follows the coordinators' log.
+// groups are the consumer groups of a run. Their members join, consume the producers' records,
+// commit, crash, pause, leave, return and are replaced. A reader follows the coordinators' log.
 type groups struct {
 	*workload
 	all     []*groupHistory
@@ -86,8 +86,8 @@ func (g *groups) createOffsets() bool {
 	return false
 }
 
-// settleLimit is how long groups may take, after all faults and the last record, until each partition has one owner and
-// everything is consumed and committed (invariants 16 and 17).
+// settleLimit is how long groups may take, after all faults and the last record, until each
+// partition has one owner and everything is consumed and committed (invariants 16 and 17).
 const settleLimit = time.Minute
 
 // settle waits for the groups to settle and ends the members.

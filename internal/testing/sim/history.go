@@ -74,7 +74,8 @@ func (h *history) acked(p partition, s *sent, offset int64) {
 	h.ends.note(p, offset+1, s.by())
 }
 
-// at records the record that a client received for an offset. It must equal the record that other clients received: an offset has one record and one leader epoch (invariants 2 and 24).
+// at records the record that a client received for an offset. It must equal the record that other
+// clients received: an offset has one record and one leader epoch (invariants 2 and 24).
 func (h *history) at(p partition, offset int64, s seen) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -23,8 +23,8 @@ const (
 	migratingGroup // each process of a member uses either protocol, so the group migrates with members in it
 )
 
-// topicPattern replaces the topic in the subscription of some KIP-848 members, which adds the topics that are created
-// and deleted.
+// topicPattern replaces the topic in the subscription of some KIP-848 members, which adds the
+// topics that are created and deleted.
 const topicPattern = topic + "|" + extraPrefix + ".*"
 
 // place is a partition of any topic.
@@ -101,7 +101,8 @@ type membership struct {
 	conflictAt time.Time
 }
 
-// identity is a member ID with a generation or member epoch. All identities but the latest are stale: commits under them must fail.
+// identity is a member ID with a generation or member epoch. All identities but the latest are
+// stale: commits under them must fail.
 type identity struct {
 	id    string
 	epoch int32
@@ -126,13 +127,15 @@ type protocol interface {
 	heartbeat()
 	leave()
 	interval() time.Duration
-	// refusesStale reports whether commits of a partition under an earlier generation or epoch must be refused.
+	// refusesStale reports whether commits of a partition under an earlier generation or epoch must
+	// be refused.
 	refusesStale(partition int32) bool
 }
 
 func (p *membership) String() string { return fmt.Sprintf("%s (%s)", p.name, p.id) }
 
-// live runs the machine's processes, which work, pause, crash, leave, or are replaced while they run.
+// live runs the machine's processes, which work, pause, crash, leave, or are replaced while they
+// run.
 func (m *member) live() {
 	m.sleep(between(m.rng, 0, 2*time.Second))
 	for m.ctx.Err() == nil {

@@ -11,8 +11,8 @@ import (
 	"chronik/internal/testing/sim/grouplog"
 )
 
-// classicMember uses JoinGroup, SyncGroup and Heartbeat. The leader computes a range assignment; members release all
-// partitions before they rejoin.
+// classicMember uses JoinGroup, SyncGroup and Heartbeat. The leader computes a range assignment;
+// members release all partitions before they rejoin.
 type classicMember struct {
 	*membership
 }
@@ -26,7 +26,8 @@ func (m *classicMember) instanceID() *string {
 	return &m.instance
 }
 
-// refusesStale implements protocol. If the group uses KIP-848, commits under an earlier generation are valid for partitions that the member has owned since (KIP-1251).
+// refusesStale implements protocol. If the group uses KIP-848, commits under an earlier generation
+// are valid for partitions that the member has owned since (KIP-1251).
 func (m *classicMember) refusesStale(partition int32) bool {
 	return m.group.kind == classicGroup || !slices.Contains(m.owned, partition)
 }

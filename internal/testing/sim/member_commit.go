@@ -103,7 +103,8 @@ func (p *membership) callCoordinator(req kmsg.Request, limit time.Duration) (kms
 	return resp, err
 }
 
-// checkCoordinator forgets the coordinator if the code means that the node cannot serve as the coordinator.
+// checkCoordinator forgets the coordinator if the code means that the node cannot serve as the
+// coordinator.
 func (p *membership) checkCoordinator(code int16) {
 	switch code {
 	case 14, 15, 16: // COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR

@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// consumerMember uses ConsumerGroupHeartbeat (KIP-848). The coordinator assigns partitions; a partition is assigned to another member only after its owner has reported the release.
+// consumerMember uses ConsumerGroupHeartbeat (KIP-848). The coordinator assigns partitions; a
+// partition is assigned to another member only after its owner has reported the release.
 type consumerMember struct {
 	*membership
 	beat     time.Duration
@@ -46,7 +47,8 @@ func (m *consumerMember) settled() bool {
 	return slices.Equal(m.owned, m.target) && slices.Equal(m.others, m.wanted)
 }
 
-// refusesStale implements protocol. Earlier epochs are valid for partitions that the member has owned since (KIP-1251).
+// refusesStale implements protocol. Earlier epochs are valid for partitions that the member has
+// owned since (KIP-1251).
 func (m *consumerMember) refusesStale(partition int32) bool {
 	return !m.pending() && !slices.Contains(m.owned, partition)
 }
@@ -59,7 +61,8 @@ func (m *consumerMember) request() *kmsg.ConsumerGroupHeartbeatRequest {
 	}
 	if m.epoch == 0 || m.full {
 		req.RebalanceTimeoutMillis = int32(memberRebalance.Milliseconds())
-		// Omitted fields keep their value, even a value from an earlier process with the same group.instance.id.
+		// Omitted fields keep their value, even a value from an earlier process with the same
+		// group.instance.id.
 		pattern := ""
 		req.SubscribedTopicNames = []string{topic}
 		if m.byRegex {
@@ -155,7 +158,8 @@ func (m *consumerMember) take() {
 	}
 }
 
-// renounce drops received partitions that the member does not own yet. Once the member has reported its owned partitions, it must not take others because of an old response.
+// renounce drops received partitions that the member does not own yet. Once the member has reported
+// its owned partitions, it must not take others because of an old response.
 func (m *consumerMember) renounce() {
 	for _, q := range m.target {
 		if !slices.Contains(m.owned, q) {
@@ -169,7 +173,8 @@ func (m *consumerMember) renounce() {
 	}
 }
 
-// reconcile commits and releases partitions that are no longer assigned. It takes new partitions once their committed offsets are known.
+// reconcile commits and releases partitions that are no longer assigned. It takes new partitions
+// once their committed offsets are known.
 func (m *consumerMember) reconcile() {
 	var kept, lost, gained []int32
 	for _, q := range m.owned {

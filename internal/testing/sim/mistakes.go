@@ -35,7 +35,8 @@ type site struct {
 	barred  atomic.Bool // the site must not change the original's bucket
 }
 
-// mistakeKinds are selected by the seed. The flags mark the kinds that need a cluster of several nodes, or claims in the metadata.
+// mistakeKinds are selected by the seed. The flags mark the kinds that need a cluster of several
+// nodes, or claims in the metadata.
 var mistakeKinds = []struct {
 	name            string
 	run             func(*mistakes)
@@ -49,7 +50,9 @@ var mistakeKinds = []struct {
 	{name: "the mount of the bucket vanishes", run: (*mistakes).vanishedMount},
 }
 
-// RunMistakes runs a seed with an operator's mistake, while nodes are killed and the bucket fails. No live object may be deleted, the owner is never fenced, and a fenced cluster must report that it is fenced. It must be called in a bubble of testing/synctest.
+// RunMistakes runs a seed with an operator's mistake, while nodes are killed and the bucket fails.
+// No live object may be deleted, the owner is never fenced, and a fenced cluster must report that
+// it is fenced. It must be called in a bubble of testing/synctest.
 func RunMistakes(seed uint64) Report {
 	kind, round := mistakeKinds[seed%uint64(len(mistakeKinds))], seed/uint64(len(mistakeKinds))
 	p := &plan{seed: seed, nodes: 3, partitions: 1, tiered: true, syncTime: slices.Repeat([]time.Duration{time.Millisecond}, 3),
@@ -256,7 +259,8 @@ func (s *site) alter(what string, send func(context.Context, *kadm.Client) (kadm
 	return false
 }
 
-// wantProblem checks that each serving node reports a bucket problem that contains text, or no problem if text is empty.
+// wantProblem checks that each serving node reports a bucket problem that contains text, or no
+// problem if text is empty.
 func (s *site) wantProblem(text string) bool {
 	for _, n := range s.nodes {
 		problems := strings.Join(n.bucketProblems(), "; ")

@@ -56,7 +56,8 @@ func (m *mistakes) oneWrongBucket() {
 	}
 }
 
-// allWrongBuckets starts the cluster with an empty bucket, with an old copy of its bucket, and with a complete copy.
+// allWrongBuckets starts the cluster with an empty bucket, with an old copy of its bucket, and with
+// a complete copy.
 func (m *mistakes) allWrongBuckets() {
 	s := m.original
 	if !m.begin() {
@@ -92,7 +93,8 @@ func (m *mistakes) allWrongBuckets() {
 	}
 }
 
-// vanishedMount empties the bucket of the running cluster just before an upload, and later brings its objects back without the objects that were written meanwhile.
+// vanishedMount empties the bucket of the running cluster just before an upload, and later brings
+// its objects back without the objects that were written meanwhile.
 func (m *mistakes) vanishedMount() {
 	s, ctx := m.original, context.Background()
 	if !m.begin() {
@@ -201,7 +203,8 @@ func (w *watchedBucket) live(ctx context.Context, key string) bool {
 	return false
 }
 
-// bucketProblems returns the problems that a serving node reports, except failures of the object store.
+// bucketProblems returns the problems that a serving node reports, except failures of the object
+// store.
 func (n *node) bucketProblems() []string {
 	inc := n.running()
 	if n.image() == nil || inc != n.running() {

@@ -53,7 +53,8 @@ func (m *mistakes) copyBeside() {
 	m.finish(m.original)
 }
 
-// rollback replaces the original by a copy, which continues once the operator has claimed the bucket.
+// rollback replaces the original by a copy, which continues once the operator has claimed the
+// bucket.
 func (m *mistakes) rollback() {
 	older := m.olderCopy()
 	if older == nil {
@@ -97,7 +98,8 @@ func (m *mistakes) deleteManifest(s *site) {
 // rareBackups is the interval of backups in freshSnapshot.
 const rareBackups = 20 * time.Second
 
-// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill. The original is idle; it last checked the bucket for a flush, soon after a regular check.
+// freshSnapshot starts a copy that the bucket cannot tell from the original after a kill. The
+// original is idle; it last checked the bucket for a flush, soon after a regular check.
 func (m *mistakes) freshSnapshot() {
 	if !m.begin() {
 		return

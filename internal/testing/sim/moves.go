@@ -12,8 +12,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// moveReplicas moves partitions to random brokers, which also changes their replication factor, cancels moves, releases partitions, and drains brokers, some of them to a
-// successor, until the faults end. Then it ends the drain, so that the cluster can converge.
+// moveReplicas moves partitions to random brokers, which also changes their replication factor,
+// cancels moves, releases partitions, and drains brokers, some of them to a successor, until the
+// faults end. Then it ends the drain, so that the cluster can converge.
 func (w *workload) moveReplicas(_ int, rng *rand.Rand) {
 	client, err := w.client()
 	if err != nil {
@@ -93,7 +94,8 @@ func (w *workload) anyBrokers(rng *rand.Rand) []int32 {
 	return ids
 }
 
-// drain drains broker id to broker to, or to any broker if to is 0 or id. A negative to ends the drain.
+// drain drains broker id to broker to, or to any broker if to is 0 or id. A negative to ends the
+// drain.
 func (w *workload) drain(admin *kadm.Client, id, to int32) error {
 	alter := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: metadata.DrainKey}, {Op: kadm.DeleteConfig, Name: metadata.DrainToKey}}
 	if to >= 0 {

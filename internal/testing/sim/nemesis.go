@@ -51,8 +51,8 @@ const (
 
 func (k faultKind) String() string { return faultKinds[k].name }
 
-// faultKinds are the faults with their weights. begin injects the fault and returns a function that ends it, nil for
-// none.
+// faultKinds are the faults with their weights. begin injects the fault and returns a function that
+// ends it, nil for none.
 var faultKinds = [...]struct {
 	name   string
 	weight int
@@ -173,7 +173,8 @@ func (m *nemesis) terminate(f fault, _ *rand.Rand) func() {
 	return m.node(f).start
 }
 
-// wipe replaces the node's disk by an empty one. Half of the nodes are removed from the cluster before they return.
+// wipe replaces the node's disk by an empty one. Half of the nodes are removed from the cluster
+// before they return.
 func (m *nemesis) wipe(f fault, rng *rand.Rand) func() {
 	m.node(f).replaceDisk()
 	removed := rng.IntN(2) == 0
@@ -185,7 +186,8 @@ func (m *nemesis) wipe(f fault, rng *rand.Rand) func() {
 	}
 }
 
-// unregister removes a stopped node as `chronik cluster remove --lost` does, unless the node has the only copy of a partition.
+// unregister removes a stopped node as `chronik cluster remove --lost` does, unless the node has
+// the only copy of a partition.
 func (m *nemesis) unregister(n *node) {
 	client, err := m.client()
 	if err != nil {
@@ -213,7 +215,8 @@ func (m *nemesis) unregister(n *node) {
 	}
 }
 
-// dispensable reports whether other nodes have a complete replica of each partition, according to the newest image.
+// dispensable reports whether other nodes have a complete replica of each partition, according to
+// the newest image.
 func (m *nemesis) dispensable(n *node) bool {
 	var newest *metadata.Image
 	for _, other := range m.nodes {
@@ -351,7 +354,8 @@ func (m *nemesis) corrupt(f fault, rng *rand.Rand) func() {
 	return nil
 }
 
-// oneByOne kills most nodes in sequence and restarts them in the same order: the last in-sync node returns last.
+// oneByOne kills most nodes in sequence and restarts them in the same order: the last in-sync node
+// returns last.
 func (m *nemesis) oneByOne(f fault, rng *rand.Rand) func() {
 	order := rng.Perm(m.plan.nodes)[:m.plan.nodes/2+1]
 	for _, i := range order {

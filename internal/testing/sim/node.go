@@ -142,8 +142,8 @@ func (n *node) setRunning(inc *incarnation) {
 	n.mu.run = inc
 }
 
-// crash kills the process. With power the machine loses power, and rng selects the unsynced writes that are lost. It
-// returns when all goroutines of the process have ended.
+// crash kills the process. With power the machine loses power, and rng selects the unsynced writes
+// that are lost. It returns when all goroutines of the process have ended.
 func (n *node) crash(rng *rand.Rand, power bool) {
 	defer n.lock()()
 	n.crashLocked(rng, power)
@@ -226,7 +226,8 @@ func (n *node) roomAgain() {
 	n.disk.SetCapacity(0)
 }
 
-// end waits until the incarnation's goroutines have ended. Its disk and network may be gone already.
+// end waits until the incarnation's goroutines have ended. Its disk and network may be gone
+// already.
 func (inc *incarnation) end(limit time.Duration) {
 	n := inc.node
 	n.gate.set(false)

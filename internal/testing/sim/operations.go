@@ -14,10 +14,12 @@ import (
 	"chronik/internal/node/kafkaapi"
 )
 
-// oldLevel is the highest level of the release from which runs upgrade: the first level at which replicas move.
+// oldLevel is the highest level of the release from which runs upgrade: the first level at which
+// replicas move.
 const oldLevel = 2
 
-// operate adds nodes and upgrades the cluster during the faults, as the plan says. The caller calls wait after the faults have ended.
+// operate adds nodes and upgrades the cluster during the faults, as the plan says. The caller calls
+// wait after the faults have ended.
 func (c *cluster) operate() (wait func()) {
 	var operators sync.WaitGroup
 	rng := rand.New(rand.NewPCG(c.plan.seed, 0x6f7073))
@@ -36,7 +38,9 @@ func (c *cluster) operate() (wait func()) {
 	return operators.Wait
 }
 
-// upgrade restarts one node after the other with this release. It tries to raise the level after each restart, which must not succeed too early: a node that then joins or returns with the older release is refused until its turn.
+// upgrade restarts one node after the other with this release. It tries to raise the level after
+// each restart, which must not succeed too early: a node that then joins or returns with the older
+// release is refused until its turn.
 func (c *cluster) upgrade(rng *rand.Rand) {
 	client, err := c.client()
 	if err != nil {

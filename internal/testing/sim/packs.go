@@ -14,7 +14,8 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// checkPacks compares the packs published for a second region with the disks of the stopped nodes: the packs must have the same batches, including all batches that the tier lacks.
+// checkPacks compares the packs published for a second region with the disks of the stopped nodes:
+// the packs must have the same batches, including all batches that the tier lacks.
 func (c *cluster) checkPacks(image *metadata.Image) {
 	if !c.plan.publishes {
 		return
@@ -76,7 +77,8 @@ func (c *cluster) checkPacks(image *metadata.Image) {
 	}
 }
 
-// sameBatch reports whether two batches with the same base offset are copies of the same batch. Compaction may have removed records from either, between the packs of two leaders.
+// sameBatch reports whether two batches with the same base offset are copies of the same batch.
+// Compaction may have removed records from either, between the packs of two leaders.
 func sameBatch(a, b record.Batch, compacted bool) bool {
 	if same := bytes.Equal(a, b); same || !compacted {
 		return same

@@ -19,7 +19,9 @@ const (
 	latestTimeout = 5 * time.Second
 )
 
-// addPartitions adds partitions to a topic that a group reads from "latest", with and without members. Every partition must then have a committed offset; otherwise the consumer would start at the end and skip earlier records (invariant 17).
+// addPartitions adds partitions to a topic that a group reads from "latest", with and without
+// members. Every partition must then have a committed offset; otherwise the consumer would start at
+// the end and skip earlier records (invariant 17).
 func (w *workload) addPartitions(_ int, rng *rand.Rand) {
 	client, err := w.client()
 	if err != nil {
@@ -83,8 +85,8 @@ func (g *latestReader) callCoordinator(req kmsg.Request) (kmsg.Response, error) 
 	return g.call(at, req, latestTimeout)
 }
 
-// subscribe rejoins the group and commits an offset of the topic's first partition. It returns false if the outcome is
-// unknown.
+// subscribe rejoins the group and commits an offset of the topic's first partition. It returns
+// false if the outcome is unknown.
 func (g *latestReader) subscribe() bool {
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	join.Version, join.Group, join.MemberID, join.RebalanceTimeoutMillis = 1, latestGroup, latestMember, 60_000
@@ -103,7 +105,8 @@ func (g *latestReader) subscribe() bool {
 	return err == nil && resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode == 0
 }
 
-// missing returns the first partition without a committed offset, -1 if there is none or the request failed.
+// missing returns the first partition without a committed offset, -1 if there is none or the
+// request failed.
 func (g *latestReader) missing(partitions int32) int32 {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version = 8

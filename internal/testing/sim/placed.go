@@ -28,7 +28,9 @@ type placer struct {
 	want    map[int32][]kafka.BrokerID // the replicas of the placed partitions
 }
 
-// RunPlaced checks that an operator's placement of replicas survives time, new topics and power losses, that the loss of a node changes only that node's replicas, and that a release ends the placement (invariant 32). It must be called in a bubble of testing/synctest.
+// RunPlaced checks that an operator's placement of replicas survives time, new topics and power
+// losses, that the loss of a node changes only that node's replicas, and that a release ends the
+// placement (invariant 32). It must be called in a bubble of testing/synctest.
 func RunPlaced(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 5, partitions: 15, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 5),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond, set: []string{"rebalance.delay.ms=1000", "rebalance.lost.ms=6000"}}
@@ -137,7 +139,8 @@ func (o *placer) stays(when string, wait time.Duration) error {
 	return nil
 }
 
-// lose stops another node until its replicas are replaced. The replicas do not move back when the node returns.
+// lose stops another node until its replicas are replaced. The replicas do not move back when the
+// node returns.
 func (o *placer) lose() error {
 	lost := o.nodes[int(o.emptied)%o.plan.nodes]
 	lost.crash(nil, false)

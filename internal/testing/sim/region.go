@@ -27,7 +27,10 @@ type regions struct {
 	quiet     bool // producers stop before the loss, so that everything is in the bucket
 }
 
-// RunRegion runs a seed in which a second cluster follows the first one, or is restored from its bucket, while nodes of both are killed and the bucket fails. Records that the first cluster acknowledged before the reported lag must be in the second cluster, once and in order, and transactions are complete or absent. It must be called in a bubble of testing/synctest.
+// RunRegion runs a seed in which a second cluster follows the first one, or is restored from its
+// bucket, while nodes of both are killed and the bucket fails. Records that the first cluster
+// acknowledged before the reported lag must be in the second cluster, once and in order, and
+// transactions are complete or absent. It must be called in a bubble of testing/synctest.
 func RunRegion(seed uint64) Report {
 	rng := rand.New(rand.NewPCG(seed, 0x726567))
 	p := &plan{seed: seed, nodes: 3, partitions: 2, tiered: true, followed: true,
@@ -153,7 +156,8 @@ func (r *regions) follow() bool {
 	return false
 }
 
-// endure injects faults, and returns the time up to which the second cluster last reported having all records.
+// endure injects faults, and returns the time up to which the second cluster last reported having
+// all records.
 func (r *regions) endure(first, second *nemesis) (shown time.Time) {
 	for range 4 + r.rng.IntN(6) {
 		r.kills++

@@ -15,7 +15,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// repeater is an idempotent producer with one batch in flight. It repeats the batch until it is acknowledged, also to a cluster that has replaced the first one.
+// repeater is an idempotent producer with one batch in flight. It repeats the batch until it is
+// acknowledged, also to a cluster that has replaced the first one.
 type repeater struct {
 	*workload
 	id    int
@@ -90,7 +91,9 @@ func (w *repeater) send(c *caller, rng *rand.Rand, p int, s *sent) (offset int64
 	return got.BaseOffset, kerr.ErrorForCode(got.ErrorCode)
 }
 
-// check compares the producer's records with the logs of the cluster that has replaced the first one. Then the producer repeats its last batch there, as after a lost response, and sends the next batch.
+// check compares the producer's records with the logs of the cluster that has replaced the first
+// one. Then the producer repeats its last batch there, as after a lost response, and sends the next
+// batch.
 func (w *repeater) check(by *cluster, logs [][]string, shown time.Time) {
 	process, name := by.clientMachine()
 	c := newCaller(by, process, name)
@@ -129,7 +132,8 @@ func (w *repeater) check(by *cluster, logs [][]string, shown time.Time) {
 	}
 }
 
-// insist resends a record until it is acknowledged or rejected as out of order, for up to 30 seconds.
+// insist resends a record until it is acknowledged or rejected as out of order, for up to 30
+// seconds.
 func (w *repeater) insist(c *caller, rng *rand.Rand, p int, s *sent) (offset int64, err error) {
 	for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(100 * time.Millisecond) {
 		if offset, err = w.send(c, rng, p, s); err == nil || errors.Is(err, kerr.OutOfOrderSequenceNumber) {

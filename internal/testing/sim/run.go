@@ -52,7 +52,8 @@ func Run(seed uint64) Report {
 	}
 }
 
-// powerLosses is the number of power losses of all nodes at the end of a run. Each loss interrupts different work.
+// powerLosses is the number of power losses of all nodes at the end of a run. Each loss interrupts
+// different work.
 const powerLosses = 5
 
 // phases runs the safety phase, the end of all faults, the power losses and the final checks.
@@ -139,7 +140,8 @@ func (c *cluster) createMainTopic() bool {
 	return ok
 }
 
-// remote returns the configuration of a topic whose records go to the bucket: segments of half a second, if it is tiered, and a table.
+// remote returns the configuration of a topic whose records go to the bucket: segments of half a
+// second, if it is tiered, and a table.
 func (p *plan) remote(tiered bool) map[string]*string {
 	config := map[string]*string{}
 	if tiered {
@@ -154,7 +156,8 @@ func (p *plan) remote(tiered bool) map[string]*string {
 	return config
 }
 
-// createTopic creates a topic with three replicas. After an error it fails the run and returns false.
+// createTopic creates a topic with three replicas. After an error it fails the run and returns
+// false.
 func (c *cluster) createTopic(name string, partitions int, configs map[string]*string) (id kadm.TopicID, ok bool) {
 	client, err := c.client()
 	if err != nil {

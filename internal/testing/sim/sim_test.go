@@ -49,7 +49,8 @@ func seeds() uint64 {
 	return 12
 }
 
-// seedLimit is the timeout of one seed. It usually takes a few seconds, but can take minutes on a busy machine.
+// seedLimit is the timeout of one seed. It usually takes a few seconds, but can take minutes on a
+// busy machine.
 const seedLimit = 10 * time.Minute
 
 // TestSeed runs one seed in this process.
@@ -193,9 +194,10 @@ func child(t *testing.T, binary string, seed uint64) (out []byte, ok bool) {
 
 var digestLine = regexp.MustCompile(`plan ([0-9a-f]{16}), digest ([0-9a-f]{16})`)
 
-// TestDeterminism runs some seeds again, in a new process. Both runs must follow the same plan, with the same faults at the
-// same fake times, and no two seeds may share a plan. Goroutines may interleave differently (see docs/internals/simulation.md), so
-// the number of identical runs is only logged.
+// TestDeterminism runs some seeds again, in a new process. Both runs must follow the same plan,
+// with the same faults at the same fake times, and no two seeds may share a plan. Goroutines may
+// interleave differently (see docs/internals/simulation.md), so the number of identical runs is
+// only logged.
 func TestDeterminism(t *testing.T) {
 	if *seedFlag != 0 {
 		t.Skip("replaying one seed")
@@ -242,7 +244,8 @@ func TestDeterminism(t *testing.T) {
 	t.Logf("%d of %d seeds had two identical runs", agree, count)
 }
 
-// TestPlans: a seed has one plan, a few hundred seeds contain every fault, and no plan loses two disks.
+// TestPlans: a seed has one plan, a few hundred seeds contain every fault, and no plan loses two
+// disks.
 func TestPlans(t *testing.T) {
 	seen := map[faultKind]int{}
 	for seed := range uint64(340) {

@@ -8,8 +8,8 @@ import (
 	"chronik/internal/testing/sim/simnet"
 )
 
-// gate blocks a paused node: its disk, network and timers wait there. Code between two waits still runs, as in a
-// process that is about to be stopped.
+// gate blocks a paused node: its disk, network and timers wait there. Code between two waits still
+// runs, as in a process that is about to be stopped.
 type gate struct {
 	mu     sync.Mutex
 	opened sync.Cond

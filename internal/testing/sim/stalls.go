@@ -7,8 +7,8 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// stall is a time in which a partition had too few in-sync replicas for acks=all, according to its leader and to the newest metadata of
-// any node. Replicas that a move adds do not count.
+// stall is a time in which a partition had too few in-sync replicas for acks=all, according to its
+// leader and to the newest metadata of any node. Replicas that a move adds do not count.
 type stall struct {
 	leader     *incarnation
 	epoch      int64 // of the partition

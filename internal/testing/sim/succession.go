@@ -54,7 +54,10 @@ type committedAt struct {
 	safe   bool
 }
 
-// RunSuccession runs a seed in which clusters are stopped or lost one after another, even while they save the data that they took over. Each cluster is restored from the bucket, or has followed and is promoted. Records reported to be in the bucket must be in the next cluster, and each result must be true. It must be called in a bubble of testing/synctest.
+// RunSuccession runs a seed in which clusters are stopped or lost one after another, even while
+// they save the data that they took over. Each cluster is restored from the bucket, or has followed
+// and is promoted. Records reported to be in the bucket must be in the next cluster, and each
+// result must be true. It must be called in a bubble of testing/synctest.
 func RunSuccession(seed uint64) Report {
 	s := &succession{rng: rand.New(rand.NewPCG(seed, 0x737563)), topics: map[string]*written{}, groups: map[string]*committedAt{}}
 	first, err := newCluster(s.plan(seed, false))
@@ -243,7 +246,8 @@ func (s *succession) write(ctx context.Context, client *kgo.Client, name string)
 	return nil
 }
 
-// await returns the result of the restore or promotion. Meanwhile the bucket fails and nodes are killed.
+// await returns the result of the restore or promotion. Meanwhile the bucket fails and nodes are
+// killed.
 func (s *succession) await() *backup.Result {
 	c := s.now
 	id := c.nodes[0].image().ClusterID()
@@ -272,7 +276,8 @@ func (s *succession) await() *backup.Result {
 	return nil
 }
 
-// awaitSaved waits until the cluster reports that the data it took over is in the bucket, unless the cluster cannot upload.
+// awaitSaved waits until the cluster reports that the data it took over is in the bucket, unless
+// the cluster cannot upload.
 func (s *succession) awaitSaved() bool {
 	id := s.now.nodes[0].image().ClusterID()
 	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(100 * time.Millisecond) {

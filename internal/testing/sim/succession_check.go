@@ -17,7 +17,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// uploaded returns, by topic, the offset up to which segment objects hold the acknowledged records. It reads the objects without the metadata and the manifests.
+// uploaded returns, by topic, the offset up to which segment objects hold the acknowledged records.
+// It reads the objects without the metadata and the manifests.
 func (s *succession) uploaded() map[string]int {
 	ctx, b := context.Background(), s.now.bucket
 	have := map[string]bool{}
@@ -49,7 +50,8 @@ func (s *succession) uploaded() map[string]int {
 	return ends
 }
 
-// check compares the new cluster and its result with the history of the old cluster's clients. The clients then continue with the surviving records.
+// check compares the new cluster and its result with the history of the old cluster's clients. The
+// clients then continue with the surviving records.
 func (s *succession) check(result *backup.Result, lost time.Time, uploaded map[string]int) bool {
 	if result.Saved > lost.UnixMilli() || result.Reported > lost.UnixMilli() || len(result.Failed) > 0 {
 		s.fail("the result has times after the loss at %d, or failures: %+v", lost.UnixMilli(), result)
@@ -108,7 +110,8 @@ func (s *succession) checkTopic(name string, got []string, uploaded int, result 
 	}
 }
 
-// checkGroups requires that a group whose commit was saved continues at that commit, or is named in the result.
+// checkGroups requires that a group whose commit was saved continues at that commit, or is named in
+// the result.
 func (s *succession) checkGroups(result *backup.Result) {
 	client, err := s.now.client()
 	if err != nil {

@@ -22,7 +22,9 @@ import (
 // killsPerSeed is the number of processes that RunTables ends.
 const killsPerSeed = 40
 
-// RunTables runs a seed in which nodes are killed again and again while they write the tables of two topics, one of which has transactions, and the bucket fails. In the end the tables must hold the records that consumers read. It must be called in a bubble of testing/synctest.
+// RunTables runs a seed in which nodes are killed again and again while they write the tables of
+// two topics, one of which has transactions, and the bucket fails. In the end the tables must hold
+// the records that consumers read. It must be called in a bubble of testing/synctest.
 func RunTables(seed uint64) Report {
 	parquet.Zstd = zstd.Codec{Level: zstd.DefaultLevel} // its decoders have channels, which another bubble cannot use
 	rng := rand.New(rand.NewPCG(seed, 0x7461626c6573))
@@ -85,7 +87,8 @@ func (w *workload) killWriters(rng *rand.Rand) (kills int) {
 // tableLimit is how long the tables may take to be complete after all faults.
 const tableLimit = 2 * time.Minute
 
-// checkTables compares the tables of both topics, if they have any, with the records that consumers read, after all transactions have ended.
+// checkTables compares the tables of both topics, if they have any, with the records that consumers
+// read, after all transactions have ended.
 func (w *workload) checkTables() {
 	if !w.plan.tables {
 		return
@@ -120,7 +123,8 @@ func (w *workload) checkTables() {
 	}
 }
 
-// differenceOf returns the first difference between the values of a table and the values of its topic, or "".
+// differenceOf returns the first difference between the values of a table and the values of its
+// topic, or "".
 func differenceOf(got, want [][]string) string {
 	for p := range got {
 		for i := range max(len(got[p]), len(want[p])) {

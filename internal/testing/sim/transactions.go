@@ -29,8 +29,8 @@ type transactions struct {
 	read  map[string]string // each value and its first reader
 }
 
-// transaction consists of records in some partitions and an offset of the writer's own group. The offset is the
-// transaction's number.
+// transaction consists of records in some partitions and an offset of the writer's own group. The
+// offset is the transaction's number.
 type transaction struct {
 	writer, number int
 	values         []string
@@ -50,8 +50,8 @@ func (t *transaction) String() string {
 	return fmt.Sprintf("transaction %d of writer %d", t.number, t.writer)
 }
 
-// startTransactions creates the topic and starts writers and readers. Writers 2 and 3 share a transactional ID and
-// fence each other.
+// startTransactions creates the topic and starts writers and readers. Writers 2 and 3 share a
+// transactional ID and fence each other.
 func (w *workload) startTransactions() bool {
 	id, ok := w.cluster.createTopic(txnTopic, txnPartitions, w.plan.remote(w.plan.followed))
 	if !ok {
@@ -185,11 +185,12 @@ func (w *workload) committedReader(name string) *reader {
 	return r
 }
 
-// decideLimit is how long open transactions may take to end after all faults: their timeout, and time for the markers
-// (invariant 13).
+// decideLimit is how long open transactions may take to end after all faults: their timeout, and
+// time for the markers (invariant 13).
 const decideLimit = 15 * time.Second
 
-// checkTransactions compares the records visible with read_committed with the writers' history (invariants 11, 12 and 13).
+// checkTransactions compares the records visible with read_committed with the writers' history
+// (invariants 11, 12 and 13).
 func (w *workload) checkTransactions() {
 	client, err := w.client()
 	if err != nil {
@@ -254,8 +255,8 @@ func (w *workload) stableEnds(ctx context.Context, admin *kadm.Client) map[parti
 	}
 }
 
-// reached reports whether the reader has received everything below the ends. The last record of each partition is a
-// marker.
+// reached reports whether the reader has received everything below the ends. The last record of
+// each partition is a marker.
 func (r *reader) reached(ends map[partition]int64) bool {
 	for p, end := range ends {
 		if r.next[p] < end {
@@ -265,7 +266,8 @@ func (r *reader) reached(ends map[partition]int64) bool {
 	return true
 }
 
-// compareTransactions checks that each transaction is complete or absent, including its offset (invariant 11).
+// compareTransactions checks that each transaction is complete or absent, including its offset
+// (invariant 11).
 func (w *workload) compareTransactions(ctx context.Context, admin *kadm.Client, there map[string]int) {
 	last := map[int]int{} // the last complete transaction by writer
 	counts := map[txnOutcome]int{}

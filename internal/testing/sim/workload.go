@@ -71,8 +71,8 @@ func (w *workload) stop(limit time.Duration) {
 	stuck.Stop()
 }
 
-// produce sends records with acks=all, one or a few at a time, and records the results. Producers are idempotent: each
-// record is stored at most once, in order.
+// produce sends records with acks=all, one or a few at a time, and records the results. Producers
+// are idempotent: each record is stored at most once, in order.
 func (w *workload) produce(id int, rng *rand.Rand) {
 	client, err := w.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(100))
 	if err != nil {
@@ -135,8 +135,8 @@ func (w *workload) consume(id int, rng *rand.Rand) {
 	}
 }
 
-// reader reads all partitions of a topic. It checks that offsets have no gaps and do not go back (invariant 17), and that no
-// record is above the high watermark (invariant 3).
+// reader reads all partitions of a topic. It checks that offsets have no gaps and do not go back
+// (invariant 17), and that no record is above the high watermark (invariant 3).
 type reader struct {
 	*workload
 	name   string
@@ -202,7 +202,8 @@ func (r *reader) take(fetches kgo.Fetches) {
 		if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 			return
 		}
-		// franz-go does not track the leader epochs of markers and aborted records, so its report of data loss is wrong unless a record that it returned was lost.
+		// franz-go does not track the leader epochs of markers and aborted records, so its report
+		// of data loss is wrong unless a record that it returned was lost.
 		var lost *kgo.ErrDataLoss
 		if errors.As(err, &lost) && (r.site == 1 || lost.ResetTo >= r.next[partition{topic, p}]) {
 			return

@@ -2,7 +2,8 @@ package testkit
 
 import "runtime"
 
-// HeapOf returns how many bytes each of n values from build keeps in memory. The result depends neither on time nor on other processes, but no other goroutine should allocate meanwhile.
+// HeapOf returns how many bytes each of n values from build keeps in memory. The result depends
+// neither on time nor on other processes, but no other goroutine should allocate meanwhile.
 func HeapOf(n int, build func(i int) any) int64 {
 	values := make([]any, n)
 	before := liveHeap()

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A Limit is how long a test waits for something, in the time of an idle machine. On a busy machine the limit lasts longer, because everything else does. A Limit is not safe for concurrent use.
+// A Limit is how long a test waits for something, in the time of an idle machine. On a busy machine
+// the limit lasts longer, because everything else does. A Limit is not safe for concurrent use.
 type Limit struct {
 	left time.Duration
 	step time.Duration // the time is counted in steps
@@ -18,7 +19,8 @@ type Limit struct {
 // NewLimit starts a limit of d.
 func NewLimit(d time.Duration) *Limit { return &Limit{left: d, step: (d + 3) / 4, from: time.Now()} }
 
-// Over reports whether the time is used up. After each quarter of the limit, it measures how busy the machine is.
+// Over reports whether the time is used up. After each quarter of the limit, it measures how busy
+// the machine is.
 func (l *Limit) Over() bool {
 	if passed := time.Since(l.from); l.left > 0 && passed >= l.step {
 		l.left -= time.Duration(float64(passed) / slowness())
@@ -30,7 +32,8 @@ func (l *Limit) Over() bool {
 // Slowest is the largest factor by which a busy machine prolongs limits.
 const Slowest = 20
 
-// Stretch returns a timeout for the processes under test: d, or more on a very busy machine, which would miss d all the time.
+// Stretch returns a timeout for the processes under test: d, or more on a very busy machine, which
+// would miss d all the time.
 func Stretch(d time.Duration) time.Duration { return time.Duration(float64(d) * max(1, slowness()/4)) }
 
 // last is the latest measurement of slowness, which all tests of the process share.
@@ -40,8 +43,8 @@ var last struct {
 	slowness float64
 }
 
-// slowness returns how many times longer than on an idle machine a computation takes now, from 1 to Slowest. It is 1 in simulated time, which
-// does not pass meanwhile.
+// slowness returns how many times longer than on an idle machine a computation takes now, from 1 to
+// Slowest. It is 1 in simulated time, which does not pass meanwhile.
 func slowness() float64 {
 	const work, usual = 32 << 20, 30 * time.Millisecond // several time slices, so that other processes run in between
 	began, h, block := time.Now(), sha256.New(), make([]byte, 64<<10)
@@ -62,7 +65,8 @@ func slowness() float64 {
 	return last.slowness
 }
 
-// Context returns a context that ends after a Limit of d, or with the test. Unlike t.Context it is valid in cleanups.
+// Context returns a context that ends after a Limit of d, or with the test. Unlike t.Context it is
+// valid in cleanups.
 func Context(t testing.TB, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Slowest*d)
@@ -82,7 +86,9 @@ func Context(t testing.TB, d time.Duration) context.Context {
 	return ctx
 }
 
-// Paced calls check with a short unit of time, and with longer units as long as check returns an error: a busy machine misses short deadlines. Paced is for behaviour that a test can observe only in real time.
+// Paced calls check with a short unit of time, and with longer units as long as check returns an
+// error: a busy machine misses short deadlines. Paced is for behaviour that a test can observe only
+// in real time.
 func Paced(t testing.TB, unit time.Duration, check func(unit time.Duration) error) {
 	t.Helper()
 	for try := 1; ; try++ {

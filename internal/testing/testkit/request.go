@@ -7,7 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// FullRequest returns a request of an API in which all fields are set: every topic name is topic, every other string is other, every topic ID is id, and every list has one element. With an ID, topic names are null.
+// FullRequest returns a request of an API in which all fields are set: every topic name is topic,
+// every other string is other, every topic ID is id, and every list has one element. With an ID,
+// topic names are null.
 func FullRequest(key int16, topic, other string, id [16]byte) kmsg.Request {
 	req := kmsg.RequestForKey(key)
 	(&filler{topic, other, id}).fill(reflect.ValueOf(req).Elem(), false)

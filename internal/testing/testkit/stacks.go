@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Stacks returns the stacks of all goroutines that run the project's code, listing equal stacks once, so that a test that times out shows what it waited for.
+// Stacks returns the stacks of all goroutines that run the project's code, listing equal stacks
+// once, so that a test that times out shows what it waited for.
 func Stacks() string {
 	var all, ours strings.Builder
 	if err := pprof.Lookup("goroutine").WriteTo(&all, 1); err != nil {

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Seeds yields the seeds that a test of random histories runs: 1 to n, or 1 to short with -short. CHRONIK_SEEDS=m replaces n
-// and short; CHRONIK_SEED=s runs only s. It stops after a seed with which the test failed.
+// Seeds yields the seeds that a test of random histories runs: 1 to n, or 1 to short with -short.
+// CHRONIK_SEEDS=m replaces n and short; CHRONIK_SEED=s runs only s. It stops after a seed with
+// which the test failed.
 func Seeds(t testing.TB, n, short uint64) iter.Seq[uint64] {
 	t.Helper()
 	first, last := uint64(1), n
@@ -44,8 +45,9 @@ func environment(t testing.TB, name string) (uint64, bool) {
 // patience is the Limit for conditions.
 const patience = 3 * time.Minute
 
-// Eventually polls condition until it returns true. The test fails with what, the name of the condition, after three minutes, or later on a busy machine.
-// Polling takes at most a quarter of the time, because it slows down what the test waits for.
+// Eventually polls condition until it returns true. The test fails with what, the name of the
+// condition, after three minutes, or later on a busy machine. Polling takes at most a quarter of
+// the time, because it slows down what the test waits for.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 	for limit := NewLimit(patience); ; {

@@ -25,7 +25,8 @@ func (s *Service) Handle(ctx context.Context, body []byte) ([]byte, error) {
 	return encode(a), nil
 }
 
-// answer searches partitions that this node leads, until the request's time or its limits are reached.
+// answer searches partitions that this node leads, until the request's time or its limits are
+// reached.
 func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	q, err := query.Parse(r.Query)
 	if err != nil {
@@ -71,7 +72,8 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	return a, ctx.Err()
 }
 
-// searchAll runs scans until the queue is empty. A scan that needs the bucket is queued again, so that it waits only after the other scans have read the disk.
+// searchAll runs scans until the queue is empty. A scan that needs the bucket is queued again, so
+// that it waits only after the other scans have read the disk.
 func searchAll(ctx context.Context, queue chan *scan, readers chan *reader) {
 	for {
 		select {

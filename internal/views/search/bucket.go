@@ -19,9 +19,11 @@ var errBucket = errors.New("the bucket has not answered in time")
 const (
 	// bucketRetry is the interval at which a read from the bucket is repeated if nothing wakes it.
 	bucketRetry = time.Second
-	// bucketPatience is how long a bucket that delivers nothing may hold up the work on this node's disk.
+	// bucketPatience is how long a bucket that delivers nothing may hold up the work on this node's
+	// disk.
 	bucketPatience = 5 * time.Second
-	// lookUpExtra is how much longer than its request a repeated look-up of a timestamp may take. It is less than the caller's patience.
+	// lookUpExtra is how much longer than its request a repeated look-up of a timestamp may take.
+	// It is less than the caller's patience.
 	lookUpExtra = 3 * time.Second
 )
 
@@ -38,14 +40,16 @@ func awaitRecords(ctx context.Context, c clock.Clock, wake <-chan struct{}) erro
 	return nil
 }
 
-// atOnce returns a context with which a log answers only from its caches, without waiting for the bucket.
+// atOnce returns a context with which a log answers only from its caches, without waiting for the
+// bucket.
 func atOnce(ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 	return ctx
 }
 
-// await runs f, which waits for the bucket, until the time of the request has passed. Meanwhile other searches can use the reader.
+// await runs f, which waits for the bucket, until the time of the request has passed. Meanwhile
+// other searches can use the reader.
 func (c *scan) await(f func(context.Context) error) error {
 	if !c.patient {
 		return errBucket
@@ -76,7 +80,8 @@ func (c *scan) narrow(ctx context.Context) error {
 	return nil
 }
 
-// narrowOnDisk finds the first record since Request.Since among the records on the disk. Timestamps are in any order, so the bucket may have further such records.
+// narrowOnDisk finds the first record since Request.Since among the records on the disk. Timestamps
+// are in any order, so the bucket may have further such records.
 func (c *scan) narrowOnDisk() error {
 	disk, err := c.log.Log()
 	if err != nil {
@@ -97,7 +102,8 @@ func (c *scan) narrowOnDisk() error {
 	return nil
 }
 
-// narrowInBucket is narrow for a scan that has reached the records in the bucket. If the bucket cannot answer, the bucket's part of the range is left out.
+// narrowInBucket is narrow for a scan that has reached the records in the bucket. If the bucket
+// cannot answer, the bucket's part of the range is left out.
 func (c *scan) narrowInBucket() error {
 	if !c.ask.Oldest {
 		c.part.To = max(c.part.From, min(c.part.To, c.local))
@@ -115,7 +121,8 @@ func (c *scan) narrowInBucket() error {
 	return nil
 }
 
-// skipBucket names the part of the range that is only in the bucket as missing, and removes it from the remaining range.
+// skipBucket names the part of the range that is only in the bucket as missing, and removes it from
+// the remaining range.
 func (c *scan) skipBucket(reason string) {
 	p := &c.part
 	if end := min(p.To, c.local); p.From < end {
@@ -127,7 +134,8 @@ func (c *scan) skipBucket(reason string) {
 	}
 }
 
-// outages knows how long searches of partitions have waited for the bucket in vain. A single call is too short to tell.
+// outages knows how long searches of partitions have waited for the bucket in vain. A single call
+// is too short to tell.
 type outages struct {
 	mu   sync.Mutex
 	byID map[kafka.TopicPartition]outage
@@ -145,10 +153,12 @@ func (o *outages) has(id kafka.TopicPartition) bool {
 	return known
 }
 
-// outageGap is the time without a wait after which an outage is forgotten. It is longer than a round of a search.
+// outageGap is the time without a wait after which an outage is forgotten. It is longer than a
+// round of a search.
 const outageGap = 2 * patience
 
-// judge is called with the scans of a call that has ended. If the bucket has delivered nothing for too long, the scans continue without the bucket.
+// judge is called with the scans of a call that has ended. If the bucket has delivered nothing for
+// too long, the scans continue without the bucket.
 func (o *outages) judge(scans []scan, began, now time.Time) {
 	waited, delivered := false, false
 	for i := range scans {
@@ -172,7 +182,8 @@ func (o *outages) judge(scans []scan, began, now time.Time) {
 		a := o.byID[id]
 		a.waited += min(now.Sub(began), now.Sub(a.last)) // searches may wait at the same time
 		o.byID[id] = outage{a.waited, now}
-		// A download may only be slow: it may take the whole time of the search, unless records on the disk wait for it.
+		// A download may only be slow: it may take the whole time of the search, unless records on
+		// the disk wait for it.
 		if a.waited >= bucketPatience && (c.wide || c.ask.Oldest && c.part.To > c.local) {
 			c.skipBucket(fmt.Sprintf("the bucket has not answered for %v", bucketPatience))
 		}

@@ -26,7 +26,8 @@ func (w *world) fill(partition, batches int) {
 	}
 }
 
-// tiered returns a topic whose partitions have the offsets 0 to 49 only in the bucket, and 50 to 99 on the disk. Its nodes have one reader each.
+// tiered returns a topic whose partitions have the offsets 0 to 49 only in the bucket, and 50 to 99
+// on the disk. Its nodes have one reader each.
 func tiered(t *testing.T, partitions int) *world {
 	w := newWorld(t, 1, partitions)
 	for p, l := range w.logs {

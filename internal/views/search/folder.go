@@ -108,7 +108,8 @@ func (f *folder) older() []indexFile {
 	return f.mu.older
 }
 
-// replace adds a file to the list in place of the files that it overlaps. It returns the replaced files, except a file with the same name.
+// replace adds a file to the list in place of the files that it overlaps. It returns the replaced
+// files, except a file with the same name.
 func (f *folder) replace(file indexFile) (replaced []indexFile) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -146,7 +147,8 @@ func (f *folder) remove(files ...indexFile) error {
 	return errors.Join(errs...)
 }
 
-// around returns the file that has an offset or, if there is none, the bounds of the gap around it, within limits.
+// around returns the file that has an offset or, if there is none, the bounds of the gap around it,
+// within limits.
 func around(files []indexFile, offset, low, high kafka.Offset) (file indexFile, found bool, from, to kafka.Offset) {
 	i, _ := slices.BinarySearchFunc(files, offset, func(f indexFile, o kafka.Offset) int {
 		if f.end <= o {

@@ -24,7 +24,8 @@ const (
 	indexInterval = time.Second // between looks for new records
 	sweepInterval = time.Minute // between looks for files to delete
 	buildRetry    = time.Minute // after an error, such as a damaged range of the log
-	// rangeFirst is the number of records that are assumed to fit into one index file, until the partition has filled a file.
+	// rangeFirst is the number of records that are assumed to fit into one index file, until the
+	// partition has filled a file.
 	rangeFirst = 500_000
 )
 
@@ -86,7 +87,8 @@ func (x *indexer) pass(ctx context.Context) (more bool) {
 	return more
 }
 
-// moved reports whether an error means that a partition has another leader or leader epoch, or was deleted.
+// moved reports whether an error means that a partition has another leader or leader epoch, or was
+// deleted.
 func moved(err error) bool {
 	return errors.Is(err, kafka.ErrNotLeaderOrFollower) || errors.Is(err, kafka.ErrFencedLeaderEpoch) || errors.Is(err, kafka.ErrUnknownTopicOrPartition)
 }
@@ -225,8 +227,9 @@ func (x *indexer) enough(id kafka.TopicPartition, l Log, from, to kafka.Offset) 
 	return false
 }
 
-// build writes an index file for a range, or for its first part if a file cannot have more. It fails if the leader epoch ends meanwhile, because an unclean
-// election may have replaced records that it has read.
+// build writes an index file for a range, or for its first part if a file cannot have more. It
+// fails if the leader epoch ends meanwhile, because an unclean election may have replaced records
+// that it has read.
 func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, leader kafka.LeaderEpoch, from, to kafka.Offset) (indexFile, error) {
 	b := &x.builder
 	b.Reset(from)
@@ -281,7 +284,8 @@ func (x *indexer) read(ctx context.Context, l Log, from, to kafka.Offset, visit 
 	}
 }
 
-// epochAt returns the leader epoch of the record before an offset. leader is the current leader epoch.
+// epochAt returns the leader epoch of the record before an offset. leader is the current leader
+// epoch.
 func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Offset) (kafka.LeaderEpoch, error) {
 	disk, err := l.Log()
 	if err != nil {
@@ -306,7 +310,8 @@ func epochAt(ctx context.Context, l Log, leader kafka.LeaderEpoch, end kafka.Off
 	}
 }
 
-// write writes the builder's file. A crash leaves no file with the final name, except for a damaged one after a power failure.
+// write writes the builder's file. A crash leaves no file with the final name, except for a damaged
+// one after a power failure.
 func (x *indexer) write(id kafka.TopicPartition, file indexFile) (indexFile, error) {
 	f := x.s.folder(id)
 	name := path.Join(f.dir, file.name())
@@ -330,7 +335,8 @@ func (x *indexer) write(id kafka.TopicPartition, file indexFile) (indexFile, err
 	return file, nil
 }
 
-// join joins a new file with adjacent files that are hardly larger, so that there are few files and each block is rewritten a few times at most.
+// join joins a new file with adjacent files that are hardly larger, so that there are few files and
+// each block is rewritten a few times at most.
 func (x *indexer) join(ctx context.Context, f *folder, file indexFile) error {
 	for ctx.Err() == nil {
 		files, err := f.files()

@@ -59,7 +59,8 @@ func TestIndexWhileBucketAway(t *testing.T) {
 	})
 }
 
-// A partition whose index needs the bucket holds up the others only for a moment, and not in each pass.
+// A partition whose index needs the bucket holds up the others only for a moment, and not in each
+// pass.
 func TestIndexerGivesUpBucket(t *testing.T) {
 	for name, prepare := range map[string]func(*world, *fakeLog){
 		"records leave the disk before they are read": func(_ *world, l *fakeLog) {

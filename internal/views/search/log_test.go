@@ -152,7 +152,8 @@ func (l *fakeLog) append(b *record.Builder, codecs *record.Codecs, abort bool) {
 	}
 }
 
-// truncate removes the records from an offset on, as after an unclean election. The next ones are of a new epoch.
+// truncate removes the records from an offset on, as after an unclean election. The next ones are
+// of a new epoch.
 func (l *fakeLog) truncate(to kafka.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -6,8 +6,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// matches collects the matching records of a part, in the order of their offsets. It keeps at most about twice as much as the answer has room for,
-// however large and many the records are.
+// matches collects the matching records of a part, in the order of their offsets. It keeps at most
+// about twice as much as the answer has room for, however large and many the records are.
 type matches struct {
 	ask     *Request
 	room    int // records that the answer may still have

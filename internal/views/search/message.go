@@ -9,7 +9,8 @@ import (
 	"chronik/internal/base/record"
 )
 
-// The messages of the peer method SearchRecords are JSON (docs/internals/format/peer.md). Bytes are in base64.
+// The messages of the peer method SearchRecords are JSON (docs/internals/format/peer.md). Bytes are
+// in base64.
 
 // NoTime stands for no limit in Since.
 const NoTime = math.MinInt64
@@ -77,7 +78,8 @@ type Record struct {
 	Key       []byte       `json:"key"`
 	Value     []byte       `json:"value"`
 	Headers   []Header     `json:"headers"`
-	// ValueSize is the length of the value if it is larger than ValueMax. Then Value is its beginning.
+	// ValueSize is the length of the value if it is larger than ValueMax. Then Value is its
+	// beginning.
 	ValueSize int `json:"value_size,omitempty"`
 }
 

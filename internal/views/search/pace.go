@@ -8,8 +8,8 @@ import (
 	"chronik/internal/base/clock"
 )
 
-// pace limits the share of the node's processors that building indexes takes. It measures wall time, so that it gives way even more on a busy
-// machine.
+// pace limits the share of the node's processors that building indexes takes. It measures wall
+// time, so that it gives way even more on a busy machine.
 type pace struct {
 	s       *Service
 	since   time.Time
@@ -19,14 +19,17 @@ type pace struct {
 }
 
 const (
-	// idleRate is the number of records per second below which a node counts as idle. Then indexes are built on half of the processors.
+	// idleRate is the number of records per second below which a node counts as idle. Then indexes
+	// are built on half of the processors.
 	idleRate     = 5000
 	idleInterval = 200 * time.Millisecond
-	// idleLook is the time for which a search watches producers before it uses all processors, until the end of its call.
+	// idleLook is the time for which a search watches producers before it uses all processors,
+	// until the end of its call.
 	idleLook = 50 * time.Millisecond
 )
 
-// staysIdle reports whether producers write little during the next idleLook; false if ctx ends before.
+// staysIdle reports whether producers write little during the next idleLook; false if ctx ends
+// before.
 func (s *Service) staysIdle(ctx context.Context) bool {
 	before := s.o.Written()
 	return clock.Sleep(ctx, s.o.Clock, idleLook) && float64(s.o.Written()-before) < idleRate*idleLook.Seconds()
@@ -34,7 +37,8 @@ func (s *Service) staysIdle(ctx context.Context) bool {
 
 func (p *pace) start() { p.since = p.s.o.Clock.Now() }
 
-// pause sleeps after a part of the work, in proportion to its duration. It returns false if ctx has ended.
+// pause sleeps after a part of the work, in proportion to its duration. It returns false if ctx has
+// ended.
 func (p *pace) pause(ctx context.Context) bool {
 	now := p.s.o.Clock.Now()
 	worked := now.Sub(p.since)

@@ -14,7 +14,8 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// Building indexes takes its share of the processors while producers write, and half of them otherwise.
+// Building indexes takes its share of the processors while producers write, and half of them
+// otherwise.
 func TestPace(t *testing.T) {
 	for rate, want := range map[float64]float64{100: 0.5, 100_000: 0.05} {
 		synctest.Test(t, func(t *testing.T) {

@@ -19,13 +19,18 @@ type reader struct {
 	scan   query.Scanner
 }
 
-// Sizes of single reads, in bytes. With the largest size, the records are still in the processor's cache when they are compared.
+// Sizes of single reads, in bytes. With the largest size, the records are still in the processor's
+// cache when they are compared.
 const (
 	readMin = 64 << 10
 	readMax = 512 << 10
 )
 
-// read calls visit for the batches with records in [from, to), which must be below the last stable offset, with their decompressed records. It leaves out markers and aborted transactions. The batches are valid during the call. Reading ends if visit returns false. It does not wait for the bucket: after errBucket, continue at next when wake is signalled. expected is the probable size of the range in bytes: little is read beyond.
+// read calls visit for the batches with records in [from, to), which must be below the last stable
+// offset, with their decompressed records. It leaves out markers and aborted transactions. The
+// batches are valid during the call. Reading ends if visit returns false. It does not wait for the
+// bucket: after errBucket, continue at next when wake is signalled. expected is the probable size
+// of the range in bytes: little is read beyond.
 func (r *reader) read(ctx context.Context, l Log, from, to kafka.Offset, expected int,
 	wake chan<- struct{}, visit func(b record.Batch, data []byte) bool) (next kafka.Offset, _ error) {
 	for from < to && ctx.Err() == nil {

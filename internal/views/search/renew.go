@@ -9,7 +9,10 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// Files of older releases would exclude records that match, so searches do not use them. They only say which records had an index. Records on the disk get a new index like all other records. Records that have left the disk are read from the bucket once, or their searches would stay slow for good.
+// Files of older releases would exclude records that match, so searches do not use them. They only
+// say which records had an index. Records on the disk get a new index like all other records.
+// Records that have left the disk are read from the bucket once, or their searches would stay slow
+// for good.
 
 // renewRetry is the pause of a partition after an error: each attempt may download much.
 const renewRetry = time.Hour

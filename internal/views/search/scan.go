@@ -13,8 +13,8 @@ import (
 	"chronik/internal/views/search/query"
 )
 
-// Sizes of the parts in which a range is searched, in bytes. The batches at their ends are read twice; and a search reads a part to its end, although it
-// may have enough records before.
+// Sizes of the parts in which a range is searched, in bytes. The batches at their ends are read
+// twice; and a search reads a part to its end, although it may have enough records before.
 const (
 	partMin = 2 << 20
 	partMax = 8 << 20
@@ -103,7 +103,8 @@ func (c *scan) ignore(file indexFile) {
 	c.files = slices.DeleteFunc(slices.Clone(c.files), func(f indexFile) bool { return f == file })
 }
 
-// valid reports whether the log has the records of an index file. The log may have other records after an unclean election.
+// valid reports whether the log has the records of an index file. The log may have other records
+// after an unclean election.
 func (c *scan) valid(ctx context.Context, f indexFile) (bool, error) {
 	if _, known := c.epochs[f.epoch]; !known {
 		c.epochs[f.epoch] = kafka.NoOffset // after an error, the records are read without the index
@@ -145,7 +146,8 @@ func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
 	return err
 }
 
-// indexed searches a range that has an index: it reads only the blocks that may have matching records.
+// indexed searches a range that has an index: it reads only the blocks that may have matching
+// records.
 func (c *scan) indexed(ctx context.Context, file indexFile, from, to kafka.Offset) error {
 	ranges, err := c.matching(file, from, to)
 	if err != nil {
@@ -174,7 +176,8 @@ func (c *scan) indexed(ctx context.Context, file indexFile, from, to kafka.Offse
 // offsets is a range of offsets.
 type offsets struct{ from, to kafka.Offset }
 
-// matching returns the parts of [from, to) that may have matching records, in the order of the search.
+// matching returns the parts of [from, to) that may have matching records, in the order of the
+// search.
 func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error) {
 	r, err := index.Open(c.s.o.FS, path.Join(c.s.folder(c.part.id()).dir, file.name()))
 	if err != nil {
@@ -207,7 +210,9 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 	return ranges, nil
 }
 
-// read compares the records in [from, to) with the query. The range adjoins the part that was searched before, apart from blocks that the index excludes. read then removes the range from the remaining range, except for records that the answer has no room for.
+// read compares the records in [from, to) with the query. The range adjoins the part that was
+// searched before, apart from blocks that the index excludes. read then removes the range from the
+// remaining range, except for records that the answer has no room for.
 func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err error) {
 	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records)}
 	large := false
@@ -271,7 +276,8 @@ func (c *scan) batches(ctx context.Context, from, to kafka.Offset, visit func(re
 	}
 }
 
-// advance removes [from, to) from the remaining range. If more is true, the answer has only some of the range's matching records.
+// advance removes [from, to) from the remaining range. If more is true, the answer has only some of
+// the range's matching records.
 func (c *scan) advance(from, to kafka.Offset, more bool) {
 	if n := len(c.answer.Records); more && n > 0 {
 		if last := c.answer.Records[n-1].Offset; c.ask.Oldest {
@@ -287,7 +293,8 @@ func (c *scan) advance(from, to kafka.Offset, more bool) {
 	}
 }
 
-// unreadable decides how a search continues after an error. If noted is true, the search skips the range. Otherwise the search tries again, unless an error is returned.
+// unreadable decides how a search continues after an error. If noted is true, the search skips the
+// range. Otherwise the search tries again, unless an error is returned.
 func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error) {
 	if c.soon.Err() != nil {
 		return false, c.soon.Err()

@@ -43,7 +43,8 @@ type Search struct {
 	Time   time.Duration // after this time, the search returns the records found so far
 }
 
-// Result is the result of a search. Records are in the order of their offsets within a partition, and of their timestamps otherwise.
+// Result is the result of a search. Records are in the order of their offsets within a partition,
+// and of their timestamps otherwise.
 type Result struct {
 	Records []Record
 	More    bool // there may be more matching records: a limit was reached
@@ -87,7 +88,8 @@ type partition struct {
 // ErrBusy is returned if too many searches are in progress.
 var ErrBusy = errors.New("too many searches in progress on this node")
 
-// Search searches the topics on all nodes. It returns an error only if the search is invalid, ctx has ended, or there are too many searches.
+// Search searches the topics on all nodes. It returns an error only if the search is invalid, ctx
+// has ended, or there are too many searches.
 func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 	q, err := query.Parse(a.Query)
 	if err != nil {
@@ -149,7 +151,8 @@ func (r *running) heldHints() []string {
 	return []string{hint + "; they were not searched"}
 }
 
-// round asks the leaders of all partitions that are not done. waits is set if none of them made progress.
+// round asks the leaders of all partitions that are not done. waits is set if none of them made
+// progress.
 func (r *running) round(ctx context.Context) (waits bool) {
 	byLeader := map[kafka.BrokerID][]*partition{}
 	now := r.s.o.Clock.Now()
@@ -269,7 +272,8 @@ func (r *running) giveUp(reason string) {
 	}
 }
 
-// place is the position of a record in the result: by timestamp, but never before a record that precedes it in its partition.
+// place is the position of a record in the result: by timestamp, but never before a record that
+// precedes it in its partition.
 type place struct {
 	time  int64
 	part  int
@@ -284,7 +288,8 @@ func (r *running) compare(a, b place) int {
 	return cmp.Or(byTime, cmp.Compare(a.part, b.part), cmp.Compare(a.index, b.index))
 }
 
-// places returns the places of all records, sorted, and for each partition the first place that its next record can have.
+// places returns the places of all records, sorted, and for each partition the first place that its
+// next record can have.
 func (r *running) places() (all, next []place) {
 	for i, p := range r.parts {
 		last := place{time: math.MinInt64, part: i}
@@ -307,7 +312,8 @@ func (r *running) places() (all, next []place) {
 	return all, next
 }
 
-// merge drops the records beyond the limits, and ends the search in partitions that can only have such records.
+// merge drops the records beyond the limits, and ends the search in partitions that can only have
+// such records.
 func (r *running) merge() {
 	all, next := r.places()
 	size := 0

@@ -203,7 +203,8 @@ func (w *world) query(depth int) string {
 	return fmt.Sprintf("%q", word)
 }
 
-// plain searches without an index: it compares all records, and orders them as the documentation of Result says.
+// plain searches without an index: it compares all records, and orders them as the documentation of
+// Result says.
 func (w *world) plain(a *Search) []string {
 	q, err := query.Parse(a.Query)
 	if err != nil {
@@ -305,7 +306,8 @@ func (w *world) compare(n int) {
 	}
 }
 
-// A search returns exactly what a comparison of all records returns, whatever happened to the log, its leaders and the index.
+// A search returns exactly what a comparison of all records returns, whatever happened to the log,
+// its leaders and the index.
 func TestSearchIsExact(t *testing.T) {
 	for seed := range testkit.Seeds(t, 4, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

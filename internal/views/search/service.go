@@ -29,12 +29,14 @@ type Log interface {
 // Options configure a Service.
 type Options struct {
 	Node kafka.BrokerID
-	// Leader returns the leader of a partition, NoLeader if there is none; exists is false if the topic was deleted.
+	// Leader returns the leader of a partition, NoLeader if there is none; exists is false if the
+	// topic was deleted.
 	Leader func(kafka.TopicPartition) (leader kafka.BrokerID, exists bool)
 	Config *config.Live
 	// Log returns the log of a partition of which this node has a replica.
 	Log func(kafka.TopicPartition) (Log, error)
-	// Indexed returns the partitions of which this node has a replica and whose topics have an index.
+	// Indexed returns the partitions of which this node has a replica and whose topics have an
+	// index.
 	Indexed func() []kafka.TopicPartition
 	// Call sends a request to Service.Handle of another node; nil on a node without peers.
 	Call   func(ctx context.Context, to kafka.BrokerID, request []byte) ([]byte, error)
@@ -43,7 +45,9 @@ type Options struct {
 	Codecs *record.Codecs
 	Clock  clock.Clock
 	Logger *slog.Logger
-	// Written returns the number of records in all logs of this node, where large records count as several. While the number grows quickly, indexes are built slowly, and searches use only half of the processors.
+	// Written returns the number of records in all logs of this node, where large records count as
+	// several. While the number grows quickly, indexes are built slowly, and searches use only half
+	// of the processors.
 	Written func() int64
 	// DiskFull reports whether the disk is nearly full. Then no index is built.
 	DiskFull func() bool
@@ -61,7 +65,8 @@ type Service struct {
 	}
 	outages outages
 	stats   counters
-	// unindexedMin is the size in bytes at which the records at the end of a log get an index. A smaller tail is quick to read without one.
+	// unindexedMin is the size in bytes at which the records at the end of a log get an index. A
+	// smaller tail is quick to read without one.
 	unindexedMin int
 	callBytes    int // size of the records in an answer: connections between nodes also carry heartbeats
 	callTime     time.Duration

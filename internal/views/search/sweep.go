@@ -12,7 +12,8 @@ import (
 	"chronik/internal/views/search/index"
 )
 
-// sweep deletes the indexes of partitions that this node no longer has, or whose topics no longer want an index, and adds up the size of the other indexes.
+// sweep deletes the indexes of partitions that this node no longer has, or whose topics no longer
+// want an index, and adds up the size of the other indexes.
 func (x *indexer) sweep() {
 	o := &x.s.o
 	names, err := o.FS.ReadDir(o.Dir)
@@ -38,7 +39,9 @@ func (x *indexer) sweep() {
 	x.s.stats.own.Store(size)
 }
 
-// tidy deletes the leftovers of earlier processes: files that they were writing, and files that they had already joined. It returns the size of the remaining files. Only the indexer, which writes the files, calls tidy.
+// tidy deletes the leftovers of earlier processes: files that they were writing, and files that
+// they had already joined. It returns the size of the remaining files. Only the indexer, which
+// writes the files, calls tidy.
 func (f *folder) tidy() (size int64) {
 	files, err := f.files()
 	if err != nil {
@@ -67,7 +70,8 @@ func (x *indexer) forget(wanted map[string]kafka.TopicPartition) {
 	maps.DeleteFunc(x.s.folders.byID, func(id kafka.TopicPartition, _ *folder) bool { return unwanted(id) })
 }
 
-// indexFailed handles a file that cannot be used. A damaged file is deleted, and built again from the log.
+// indexFailed handles a file that cannot be used. A damaged file is deleted, and built again from
+// the log.
 func (s *Service) indexFailed(id kafka.TopicPartition, file indexFile, err error) {
 	if !errors.Is(err, index.ErrDamaged) && !errors.Is(err, fs.ErrNotExist) {
 		s.o.Logger.Warn("cannot read the search index; records are read without it", "partition", id, "file", file.name(), "error", err)

@@ -8,14 +8,16 @@ import (
 )
 
 const (
-	// readMax is the time after which a file ends although it is not full: records may compress well, or come slowly from the bucket.
+	// readMax is the time after which a file ends although it is not full: records may compress
+	// well, or come slowly from the bucket.
 	readMax = 30 * time.Second
 	// readMin is the smallest share of readMax that a file gets.
 	readMin = time.Second
-	// firstReadsMax is the time that the first reads of all partitions may take beyond their shares. Together with readMax, schemaRounds
-	// files fit into collectMax.
+	// firstReadsMax is the time that the first reads of all partitions may take beyond their
+	// shares. Together with readMax, schemaRounds files fit into collectMax.
 	firstReadsMax = 30 * time.Second
-	// stalledRead is the time after which a first read is reported. With many partitions, their turns end sooner although the bucket is healthy.
+	// stalledRead is the time after which a first read is reported. With many partitions, their
+	// turns end sooner although the bucket is healthy.
 	stalledRead = 5 * time.Second
 )
 
@@ -26,8 +28,9 @@ type budget struct {
 	spare time.Duration // for the first reads that need it
 }
 
-// begin takes the slot for building a file, and returns the file's budget. It shares the time with the files that wait: otherwise their time would end while
-// they are built, and no table with a backlog would advance.
+// begin takes the slot for building a file, and returns the file's budget. It shares the time with
+// the files that wait: otherwise their time would end while they are built, and no table with a
+// backlog would advance.
 func (s *Service) begin(ctx context.Context) (*budget, error) {
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)

@@ -18,7 +18,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// backlog returns a cluster whose partitions each have n records, of which a read returns 100 after the partition's delay.
+// backlog returns a cluster whose partitions each have n records, of which a read returns 100 after
+// the partition's delay.
 func backlog(t *testing.T, n int, delays ...time.Duration) *history {
 	h := &history{bucket: bucket.NewMem(clock.System{}, 1)}
 	h.cluster = newCluster(t, h.bucket, len(delays), map[string]string{"chronik.table.interval.ms": "3600000"})
@@ -47,7 +48,8 @@ func (h *history) committed(t *testing.T) map[int32]kafka.Offset {
 	return next
 }
 
-// TestSlowBacklog: a backlog that fits into one file, but takes longer to read than a commit may, gets into the table in parts, from all partitions.
+// TestSlowBacklog: a backlog that fits into one file, but takes longer to read than a commit may,
+// gets into the table in parts, from all partitions.
 func TestSlowBacklog(t *testing.T) {
 	for name, delays := range map[string][]time.Duration{
 		"several reads in a share":   {4 * time.Second, 4 * time.Second, 4 * time.Second},
@@ -72,7 +74,8 @@ func TestSlowBacklog(t *testing.T) {
 	}
 }
 
-// TestWaitsAreNoWork: a node with one processor pauses three times as long as it has worked, but not as long as it has waited for the bucket.
+// TestWaitsAreNoWork: a node with one processor pauses three times as long as it has worked, but
+// not as long as it has waited for the bucket.
 func TestWaitsAreNoWork(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	bubble(t, func(t *testing.T) {
@@ -84,7 +87,8 @@ func TestWaitsAreNoWork(t *testing.T) {
 	})
 }
 
-// TestStalledPartition: a partition whose records do not arrive is reported, and the others of its leader continue.
+// TestStalledPartition: a partition whose records do not arrive is reported, and the others of its
+// leader continue.
 func TestStalledPartition(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := backlog(t, 1000, 1000*time.Hour, time.Second)
@@ -100,7 +104,8 @@ func TestStalledPartition(t *testing.T) {
 	})
 }
 
-// TestSlowAbortedRecords: if the time of a file ends within aborted records, the next one does not wait for the interval.
+// TestSlowAbortedRecords: if the time of a file ends within aborted records, the next one does not
+// wait for the interval.
 func TestSlowAbortedRecords(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := backlog(t, 3000, 4*time.Second)
@@ -134,7 +139,8 @@ func TestManyColdPartitions(t *testing.T) {
 	})
 }
 
-// TestManyBacklogs: a node has the requests of many tables with a backlog at the same time, again and again, and answers each in time with a file.
+// TestManyBacklogs: a node has the requests of many tables with a backlog at the same time, again
+// and again, and answers each in time with a file.
 func TestManyBacklogs(t *testing.T) {
 	for _, partitions := range []int{1, 32} {
 		bubble(t, func(t *testing.T) {

@@ -25,7 +25,8 @@ import (
 	"chronik/internal/views/table/registry"
 )
 
-// cluster is a topic named orders on nodes that share a bucket. Its partitions are in memory, and every node can read them while it leads.
+// cluster is a topic named orders on nodes that share a bucket. Its partitions are in memory, and
+// every node can read them while it leads.
 type cluster struct {
 	t      testing.TB
 	bucket bucket.Bucket

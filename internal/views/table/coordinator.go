@@ -23,15 +23,18 @@ import (
 )
 
 const (
-	// stateMax is the age at which the table is loaded again before a commit. A coordinator that was suspended for longer must not continue
-	// from an old version: its successors may already have been deleted.
+	// stateMax is the age at which the table is loaded again before a commit. A coordinator that
+	// was suspended for longer must not continue from an old version: its successors may already
+	// have been deleted.
 	stateMax = time.Hour
-	// cycleMax bounds one commit, and collectMax the time for its files. Partitions whose leader needs longer wait for the next commit.
+	// cycleMax bounds one commit, and collectMax the time for its files. Partitions whose leader
+	// needs longer wait for the next commit.
 	cycleMax   = 10 * time.Minute
 	collectMax = cycleMax / 2
 	// retryMax is the longest pause after a failure.
 	retryMax = 30 * time.Second
-	// schemaRounds is how often leaders are asked for a file with more columns before values that do not fit are kept whole.
+	// schemaRounds is how often leaders are asked for a file with more columns before values that
+	// do not fit are kept whole.
 	schemaRounds = 4
 )
 
@@ -58,7 +61,8 @@ type coordinator struct {
 	// The following belong to run.
 	table    *iceberg.Table // nil if it has to be loaded
 	loadedAt time.Time
-	// the version that this coordinator has hinted to engines without a catalog; 0 after the table was loaded
+	// the version that this coordinator has hinted to engines without a catalog; 0 after the table
+	// was loaded
 	hinted int
 	// the table's next offsets, or later ones after records that do not belong in the table
 	next    map[int32]kafka.Offset
@@ -76,7 +80,8 @@ type coordinator struct {
 // Status is the state of a table as its coordinator knows it.
 type Status struct {
 	Topic string `json:"topic"`
-	// LagRecords is the number of offsets that are committed in the log but not in the table, at the last check; -1 before the first check.
+	// LagRecords is the number of offsets that are committed in the log but not in the table, at
+	// the last check; -1 before the first check.
 	LagRecords int64 `json:"lag_records"`
 	// Complete is when the table last had all committed records; zero if it never had.
 	Complete  time.Time `json:"complete"`
@@ -152,7 +157,8 @@ func (c *coordinator) await(began time.Time) {
 	}
 }
 
-// failuresMin is the number of failures in a row that count as a problem: elections and the creation of a topic cause fewer.
+// failuresMin is the number of failures in a row that count as a problem: elections and the
+// creation of a topic cause fewer.
 const failuresMin = 4
 
 // report logs a problem once, and logs when it has ended.
@@ -183,7 +189,8 @@ func (c *coordinator) interval() time.Duration {
 	return clock.Millis(resolved.TableIntervalMillis)
 }
 
-// cycle writes and commits the new records. It reports whether there are more records than the files hold.
+// cycle writes and commits the new records. It reports whether there are more records than the
+// files hold.
 func (c *coordinator) cycle() (more bool, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
 	defer cancel()
@@ -251,7 +258,8 @@ func (c *coordinator) cycle() (more bool, err error) {
 	return lag > 0 && (moved || len(files)+len(lost) > 0), errors.Join(problems...)
 }
 
-// fenced is Service.fenced, and forgets the table after an error: another cluster may change it, or its last commit may have gone to the directory below a vanished mount.
+// fenced is Service.fenced, and forgets the table after an error: another cluster may change it, or
+// its last commit may have gone to the directory below a vanished mount.
 func (c *coordinator) fenced() error {
 	err := c.s.fenced()
 	if err != nil {
@@ -308,7 +316,8 @@ func (c *coordinator) load(ctx context.Context) error {
 	return nil
 }
 
-// collect requests a file from the leaders of all partitions. If records need more columns, it adds them and asks again.
+// collect requests a file from the leaders of all partitions. If records need more columns, it adds
+// them and asks again.
 func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, error) {
 	ctx, cancel := context.WithTimeout(ctx, collectMax)
 	defer cancel()
@@ -357,7 +366,8 @@ func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, e
 	return complete, columns, nil
 }
 
-// askAll sends the request to the leaders at the same time. A leader that does not answer leaves its partitions as they are.
+// askAll sends the request to the leaders at the same time. A leader that does not answer leaves
+// its partitions as they are.
 func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID][]span, q request) map[kafka.BrokerID]*answer {
 	var mu sync.Mutex
 	var wait sync.WaitGroup
@@ -404,7 +414,9 @@ func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, colu
 	return c.use(ctx, t)
 }
 
-// use continues from a version that this coordinator has committed, unless it was suspended meanwhile: then the version may not be the last one, but an old number that other coordinators had deleted.
+// use continues from a version that this coordinator has committed, unless it was suspended
+// meanwhile: then the version may not be the last one, but an old number that other coordinators
+// had deleted.
 func (c *coordinator) use(ctx context.Context, t *iceberg.Table) error {
 	now := c.s.o.Clock.Now()
 	if !c.fresh(now) {
@@ -415,7 +427,8 @@ func (c *coordinator) use(ctx context.Context, t *iceberg.Table) error {
 	return nil
 }
 
-// hint tells engines without a catalog the last version, also if the previous coordinator was killed between a commit and its hint. A failed hint is repeated in the next cycle.
+// hint tells engines without a catalog the last version, also if the previous coordinator was
+// killed between a commit and its hint. A failed hint is repeated in the next cycle.
 func (c *coordinator) hint(ctx context.Context) {
 	if c.table == nil || c.table.Version == c.hinted {
 		return

@@ -1,11 +1,21 @@
-// Package table writes the records of topics with chronik.table=iceberg as Apache Iceberg tables into the bucket, each record exactly once.
+// Package table writes the records of topics with chronik.table=iceberg as Apache Iceberg tables
+// into the bucket, each record exactly once.
 //
-// The leader of a topic's first partition coordinates its table (coordinator.go). At each interval it requests from the leaders of all partitions one Parquet file with the committed records from an offset on (leader.go), and commits the files together with the next offset of each partition. Both are in the same metadata.json, which only one writer can create: after a crash, a lost response or with two coordinators at once, the next commit continues from the offsets of the last commit, and files that no commit names are deleted days later.
+// The leader of a topic's first partition coordinates its table (coordinator.go). At each interval
+// it requests from the leaders of all partitions one Parquet file with the committed records from
+// an offset on (leader.go), and commits the files together with the next offset of each partition.
+// Both are in the same metadata.json, which only one writer can create: after a crash, a lost
+// response or with two coordinators at once, the next commit continues from the offsets of the last
+// commit, and files that no commit names are deleted days later.
 //
-// Leaders keep no state. If records do not fit the table's columns, a leader returns their shape instead of a file; the coordinator adds the columns and asks again. The packages schema, datafile and iceberg know columns, Parquet and Iceberg's metadata, but nothing of topics.
+// Leaders keep no state. If records do not fit the table's columns, a leader returns their shape
+// instead of a file; the coordinator adds the columns and asks again. The packages schema, datafile
+// and iceberg know columns, Parquet and Iceberg's metadata, but nothing of topics.
 //
-// Values with a schema are read by package typed, and package registry finds their schemas. If a topic loses records, so does its table (lost.go).
+// Values with a schema are read by package typed, and package registry finds their schemas. If a
+// topic loses records, so does its table (lost.go).
 //
-// All work is off the produce path: a node builds one file at a time, in at most half of a processor on two (see pace), and about 64 MiB of
-// memory. Start reading at service.go, then coordinator.go and leader.go.
+// All work is off the produce path: a node builds one file at a time, in at most half of a
+// processor on two (see pace), and about 64 MiB of memory. Start reading at service.go, then
+// coordinator.go and leader.go.
 package table

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/views/table/iceberg"
 )
 
-// TestLostFiles: a table of which the bucket has lost or damaged data files continues, and its other files are still merged.
+// TestLostFiles: a table of which the bucket has lost or damaged data files continues, and its
+// other files are still merged.
 func TestLostFiles(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := &history{rng: rand.New(rand.NewPCG(4, 0)), bucket: bucket.NewMem(clock.System{}, 4)}
@@ -52,7 +53,8 @@ func TestLostFiles(t *testing.T) {
 	})
 }
 
-// TestFailingSweep: while the bucket lacks a part of an old snapshot, files that are not needed stay. This is not tried again in each cycle.
+// TestFailingSweep: while the bucket lacks a part of an old snapshot, files that are not needed
+// stay. This is not tried again in each cycle.
 func TestFailingSweep(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := &history{rng: rand.New(rand.NewPCG(5, 0)), bucket: bucket.NewMem(clock.System{}, 5)}
@@ -84,7 +86,8 @@ func TestFailingSweep(t *testing.T) {
 	})
 }
 
-// TestStalledLeader: a leader that cannot read its log, because it waits for records in the bucket, keeps only its own partitions out of the table.
+// TestStalledLeader: a leader that cannot read its log, because it waits for records in the bucket,
+// keeps only its own partitions out of the table.
 func TestStalledLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := &history{rng: rand.New(rand.NewPCG(6, 0)), bucket: bucket.NewMem(clock.System{}, 6)}

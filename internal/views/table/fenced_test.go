@@ -10,7 +10,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// TestFenced: once another cluster has the directory in the bucket, nothing is committed or deleted, not even the file that was being written.
+// TestFenced: once another cluster has the directory in the bucket, nothing is committed or
+// deleted, not even the file that was being written.
 func TestFenced(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := backlog(t, 100, 10*time.Second)

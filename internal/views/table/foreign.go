@@ -12,7 +12,8 @@ import (
 )
 
 // A copy of the cluster's data can commit to a table until the original takes the bucket back. The
-// copy's start has raised its leader epochs, so its commits name epochs that the original never had.
+// copy's start has raised its leader epochs, so its commits name epochs that the original never
+// had.
 
 // foreignMax is the number of commits of a copy that can be undone.
 const foreignMax = 100
@@ -26,7 +27,8 @@ func progress(t *iceberg.Table) (map[int32]kafka.Offset, epochs, error) {
 	return next, decodeEpochs(t.Meta.Properties[epochsProperty], next), nil
 }
 
-// superseded reports whether another writer is known to have committed. An idle table must notice such a commit before an election gives this cluster the epochs of a copy.
+// superseded reports whether another writer is known to have committed. An idle table must notice
+// such a commit before an election gives this cluster the epochs of a copy.
 func (c *coordinator) superseded(ctx context.Context) bool {
 	newer, err := c.table.Superseded(ctx)
 	if err != nil { // a commit would find the newer version, too

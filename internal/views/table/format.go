@@ -16,7 +16,8 @@ import (
 	"chronik/internal/views/table/typed/protobuf"
 )
 
-// values says how a topic's values become columns. The fields are those of the topic keys chronik.table.….
+// values says how a topic's values become columns. The fields are those of the topic keys
+// chronik.table.….
 type values struct {
 	Kind    string `json:"kind"`
 	Schema  string `json:"schema,omitempty"`
@@ -25,7 +26,8 @@ type values struct {
 
 func valuesOf(t *config.Topic) values { return values{t.TableValue, t.TableSchema, t.TableMessage} }
 
-// format returns the columns that the values have. The decoders are those of the node's schema registry.
+// format returns the columns that the values have. The decoders are those of the node's schema
+// registry.
 func (v values) format(decoders *registry.Decoders) (f datafile.Format, err error) {
 	defer typed.Recover(&err)
 	switch {
@@ -68,7 +70,8 @@ func (q *request) format(decoders *registry.Decoders) (datafile.Format, error) {
 	return q.Values.format(decoders)
 }
 
-// Check returns an error if the table of a topic with these overrides cannot be written. It reads the schema.
+// Check returns an error if the table of a topic with these overrides cannot be written. It reads
+// the schema.
 func Check(c *config.Config, overrides map[string]string) error {
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), func(k string) bool { return strings.HasPrefix(k, config.TableKey) }) {
 		return nil

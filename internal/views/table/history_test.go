@@ -22,8 +22,9 @@ import (
 	"chronik/internal/views/table/iceberg"
 )
 
-// TestHistories moves leaders, kills nodes, runs a coordinator that does not know that it was replaced, and lets the bucket fail. Every
-// version of the table must have each committed record below its offsets exactly once, and the last one all records.
+// TestHistories moves leaders, kills nodes, runs a coordinator that does not know that it was
+// replaced, and lets the bucket fail. Every version of the table must have each committed record
+// below its offsets exactly once, and the last one all records.
 func TestHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 12, 4) {
 		bubble(t, func(t *testing.T) {
@@ -37,7 +38,8 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// TestMaintenance commits every hour for six days. Small files are merged, and files that no snapshot names are deleted after days.
+// TestMaintenance commits every hour for six days. Small files are merged, and files that no
+// snapshot names are deleted after days.
 func TestMaintenance(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := &history{rng: rand.New(rand.NewPCG(1, 0)), bucket: bucket.NewMem(clock.System{}, 1)}
@@ -156,7 +158,8 @@ func (h *history) faults() bucket.Faults {
 	return f
 }
 
-// produceSome appends records whose values need ever more columns, and some that consumers do not get.
+// produceSome appends records whose values need ever more columns, and some that consumers do not
+// get.
 func (h *history) produceSome() {
 	values := []string{`{"id":%d}`, `{"id":%d,"price":1.5}`, `{"id":%d,"price":"x"}`, `{"id":%d,"items":[{"sku":"a"},{"sku":"b"}]}`, `{"id":%d,"items":[{"qty":1}]}`, `text %d`}
 	var records []record.Record

@@ -17,8 +17,9 @@ import (
 // killsPerSeed is the number of processes that end in a history of TestKillHistories.
 const killsPerSeed = 50
 
-// TestKillHistories ends processes at random calls to the bucket: before the call, after it, or while it is under way. Meanwhile leaders change. Every version of the table
-// must have each committed record below its offsets exactly once, and the last one all records.
+// TestKillHistories ends processes at random calls to the bucket: before the call, after it, or
+// while it is under way. Meanwhile leaders change. Every version of the table must have each
+// committed record below its offsets exactly once, and the last one all records.
 func TestKillHistories(t *testing.T) {
 	var ends [endings]int
 	for seed := range testkit.Seeds(t, 2, 1) {
@@ -58,7 +59,8 @@ func (k *killer) open(id kafka.BrokerID) bucket.Bucket {
 	return k.running[id]
 }
 
-// end ends the process of a node at one of its next calls, or a little later if it makes none, and starts another one.
+// end ends the process of a node at one of its next calls, or a little later if it makes none, and
+// starts another one.
 func (k *killer) end() {
 	k.produceSome()
 	id := kafka.BrokerID(1 + k.rng.IntN(3))
@@ -90,7 +92,8 @@ func (k *killer) end() {
 	k.start(id)
 }
 
-// settle lets the nodes finish the table, and checks it. The last commit is followed by the end of the process that made it.
+// settle lets the nodes finish the table, and checks it. The last commit is followed by the end of
+// the process that made it.
 func (k *killer) settle(t *testing.T) {
 	k.late.Wait()
 	last := k.bus.Image().Partition(kafka.TopicPartition{Topic: topicID}).Leader

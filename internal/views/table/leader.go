@@ -25,13 +25,16 @@ const (
 	fileBytes = 32 << 20
 	// fileMaxBytes is more than any file has.
 	fileMaxBytes = 16 * fileBytes
-	// readBytes is the size of one read from a log. The writer pauses after each, so that it never keeps a processor for long.
+	// readBytes is the size of one read from a log. The writer pauses after each, so that it never
+	// keeps a processor for long.
 	readBytes = 256 << 10
-	// readWorkMax is the longest time of a read that counts as work. The rest is a wait for the bucket.
+	// readWorkMax is the longest time of a read that counts as work. The rest is a wait for the
+	// bucket.
 	readWorkMax = time.Second
 )
 
-// build answers a coordinator with a file of as many committed records as fit, from the given offsets on.
+// build answers a coordinator with a file of as many committed records as fit, from the given
+// offsets on.
 func (s *Service) build(ctx context.Context, q *request) (a *answer, err error) {
 	defer s.contain(q, &err)
 	id, err := parseTopic(q.Topic)
@@ -73,7 +76,8 @@ func (s *Service) contain(q *request, err *error) {
 // loadMax bounds the time for loading a schema. Meanwhile other tables continue.
 const loadMax = 30 * time.Second
 
-// load loads the schemas of the records at which partitions had to stop. It reports false if a schema is not available.
+// load loads the schemas of the records at which partitions had to stop. It reports false if a
+// schema is not available.
 func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry.MissingError) bool {
 	ctx, cancel := context.WithTimeout(ctx, loadMax)
 	defer cancel()
@@ -87,7 +91,8 @@ func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry
 	return all
 }
 
-// write writes and uploads a file. It returns the schemas that have to be loaded before a partition can continue, by its place in the request.
+// write writes and uploads a file. It returns the schemas that have to be loaded before a partition
+// can continue, by its place in the request.
 func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, format datafile.Format) (*answer, map[int]*registry.MissingError, error) {
 	times, err := s.begin(ctx)
 	if err != nil {
@@ -164,7 +169,10 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	return p
 }
 
-// fill writes records of a partition until the file has grown by about share bytes, or its turn is over. If the log cannot be read further, the file keeps the records read so far. The same holds if the next record needs a schema or columns, which the error says. After other errors the file is unusable.
+// fill writes records of a partition until the file has grown by about share bytes, or its turn is
+// over. If the log cannot be read further, the file keeps the records read so far. The same holds
+// if the next record needs a schema or columns, which the error says. After other errors the file
+// is unusable.
 func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID, p span, share int, t turn) (span, error) {
 	p = s.offsets(ctx, id, p)
 	if p.Error != "" || p.Lost {
@@ -177,7 +185,8 @@ func (s *Service) fill(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 	return p, err
 }
 
-// confirm returns an error if records that were read may be of a later leader epoch than the span says, or lost meanwhile.
+// confirm returns an error if records that were read may be of a later leader epoch than the span
+// says, or lost meanwhile.
 func (s *Service) confirm(ctx context.Context, id kafka.TopicID, p *span) error {
 	at := kafka.TopicPartition{Topic: id, Partition: p.Partition}
 	_, _, epoch, err := s.o.Log.Bounds(at)
@@ -230,7 +239,8 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 	return nil
 }
 
-// pace pauses after work, so that tables take at most a quarter of the machine's processors, and at most one.
+// pace pauses after work, so that tables take at most a quarter of the machine's processors, and at
+// most one.
 func (s *Service) pace(ctx context.Context, worked time.Duration) {
 	share := min(1, float64(runtime.GOMAXPROCS(0))/4)
 	if pause := time.Duration(float64(worked) * (1/share - 1)); pause > 0 {

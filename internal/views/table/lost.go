@@ -14,13 +14,17 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// epochsProperty is the leader epoch of each partition at the last commit, with the offset that it belongs to: 0:1200:7,1:1187:7
+// epochsProperty is the leader epoch of each partition at the last commit, with the offset that it
+// belongs to: 0:1200:7,1:1187:7
 const epochsProperty = "chronik.epochs"
 
-// lostLevel is the cluster level from which lost records are removed: older releases do not keep tagged snapshots.
+// lostLevel is the cluster level from which lost records are removed: older releases do not keep
+// tagged snapshots.
 const lostLevel = 5
 
-// epochs are the partitions' leader epochs when their records were read; nil if unknown. An epoch ends below the table's offset only if the topic has lost records: after an unclean election, or a restore from the bucket.
+// epochs are the partitions' leader epochs when their records were read; nil if unknown. An epoch
+// ends below the table's offset only if the topic has lost records: after an unclean election, or a
+// restore from the bucket.
 type epochs map[int32]*kafka.LeaderEpoch
 
 func (e epochs) encode(next map[int32]kafka.Offset) string {
@@ -33,7 +37,8 @@ func (e epochs) encode(next map[int32]kafka.Offset) string {
 	return strings.Join(all, ",")
 }
 
-// decodeEpochs ignores epochs that belong to offsets other than next: an older release commits without epochs.
+// decodeEpochs ignores epochs that belong to offsets other than next: an older release commits
+// without epochs.
 func decodeEpochs(text string, next map[int32]kafka.Offset) epochs {
 	e := epochs{}
 	for entry := range strings.SplitSeq(text, ",") {
@@ -47,7 +52,9 @@ func decodeEpochs(text string, next map[int32]kafka.Offset) epochs {
 	return e
 }
 
-// remove deletes the records that the topic has lost: those from an offset on, by partition. The table continues from there. The records stay in a tagged snapshot, because they may be nowhere else.
+// remove deletes the records that the topic has lost: those from an offset on, by partition. The
+// table continues from there. The records stay in a tagged snapshot, because they may be nowhere
+// else.
 func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) error {
 	m, err := c.table.Containing(ctx, func(f *iceberg.DataFile) bool {
 		for p, end := range lost {

@@ -17,7 +17,8 @@ import (
 	"chronik/internal/views/table/iceberg"
 )
 
-// TestLostRecords lets the topic lose records that its table has, and get others with their offsets. In the end the table has those of the topic.
+// TestLostRecords lets the topic lose records that its table has, and get others with their
+// offsets. In the end the table has those of the topic.
 func TestLostRecords(t *testing.T) {
 	removed := 0
 	for seed := range testkit.Seeds(t, 30, 10) {
@@ -61,7 +62,8 @@ func TestLostRecords(t *testing.T) {
 	}
 }
 
-// checkStamps compares the last snapshot with the topic. It returns the number of times that records were removed.
+// checkStamps compares the last snapshot with the topic. It returns the number of times that
+// records were removed.
 func (h *history) checkStamps(t *testing.T) (removed int) {
 	ctx := testkit.Context(t, time.Hour)
 	last, err := iceberg.Load(ctx, h.bucket, Directory(h.bus.Image(), h.bus.Image().Topic("orders")))

@@ -18,7 +18,8 @@ const sweepInterval = 24 * time.Hour
 // sweepRetry is the time until the next sweep after a failure: a sweep reads all manifests.
 const sweepRetry = time.Hour
 
-// maintain merges small files and deletes old files. A failed step is repeated after the next commit.
+// maintain merges small files and deletes old files. A failed step is repeated after the next
+// commit.
 func (c *coordinator) maintain(ctx context.Context) {
 	if err := c.merge(ctx); err != nil {
 		if !errors.Is(err, iceberg.ErrLost) {
@@ -75,7 +76,8 @@ func (c *coordinator) merge(ctx context.Context) error {
 	return c.use(ctx, t)
 }
 
-// combine writes the rows of files into larger files, except the rows that drop chooses. A nil drop keeps all rows.
+// combine writes the rows of files into larger files, except the rows that drop chooses. A nil drop
+// keeps all rows.
 func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, drop func(partition int32, offset int64) bool) ([]iceberg.DataFile, error) {
 	var files []iceberg.DataFile
 	var w *datafile.Writer
@@ -108,7 +110,8 @@ func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, dro
 	return files, nil
 }
 
-// lostFile is the error of a data file that the bucket does not have any more, or has with other content.
+// lostFile is the error of a data file that the bucket does not have any more, or has with other
+// content.
 type lostFile struct{ error }
 
 func (e *lostFile) Unwrap() error { return e.error }

@@ -61,7 +61,8 @@ func (m *mortal) next(key string) (last, gone bool, how ending, pause time.Durat
 	return true, false, m.mu.how, m.mu.pause
 }
 
-// write carries out a call of the process, unless it has ended. The calls of a process that is gone end with its context.
+// write carries out a call of the process, unless it has ended. The calls of a process that is gone
+// end with its context.
 func (m *mortal) write(ctx context.Context, key string, do func(context.Context) error) error {
 	return m.call(ctx, key, do, func(pause time.Duration) {
 		m.late.Go(func() {
@@ -141,7 +142,8 @@ func (m *mortal) Delete(ctx context.Context, keys ...string) error {
 	return m.write(ctx, strings.Join(keys, ""), func(ctx context.Context) error { return m.Bucket.Delete(ctx, keys...) })
 }
 
-// draw returns a random end: at any call, or at one of the writes that make a commit. Pauses are often short, so that others commit at the same time.
+// draw returns a random end: at any call, or at one of the writes that make a commit. Pauses are
+// often short, so that others commit at the same time.
 func draw(rng *rand.Rand) (at string, how ending, pause time.Duration) {
 	return []string{"/", "/data/", "-m0.avro", "/snap-", "/metadata/v", "/metadata/v", "hint"}[rng.IntN(7)], ending(rng.IntN(int(endings))), time.Duration(rng.Int64N(1 + rng.Int64N(int64(20*time.Second))))
 }

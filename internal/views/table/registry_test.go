@@ -46,8 +46,8 @@ func (s *schemas) setAway(away bool) {
 	s.away = away
 }
 
-// TestRegistry writes values with ever more schemas, also while the registry is away. All must be in columns, each once, and partitions with
-// known schemas continue.
+// TestRegistry writes values with ever more schemas, also while the registry is away. All must be
+// in columns, each once, and partitions with known schemas continue.
 func TestRegistry(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, bucket.NewMem(clock.System{}, 1), 3, map[string]string{"chronik.table.interval.ms": "5000", "chronik.table.value": "registry"})

@@ -28,8 +28,8 @@ type Log interface {
 	Bounds(kafka.TopicPartition) (start, end kafka.Offset, epoch kafka.LeaderEpoch, err error)
 	// EndOfEpoch returns where the records end that were written in a leader epoch or before.
 	EndOfEpoch(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (kafka.Offset, error)
-	// Read calls each for the committed records from an offset on, of about maxBytes, and returns where to continue. A record's slices stay
-	// valid until Read returns.
+	// Read calls each for the committed records from an offset on, of about maxBytes, and returns
+	// where to continue. A record's slices stay valid until Read returns.
 	Read(ctx context.Context, p kafka.TopicPartition, from kafka.Offset, maxBytes int, each func(*record.Record) error) (next kafka.Offset, err error)
 }
 
@@ -47,17 +47,20 @@ type Options struct {
 	Log     Log
 	// Call calls the method Table of another node.
 	Call func(ctx context.Context, to kafka.BrokerID, body []byte) ([]byte, error)
-	// ClientConfig holds the settings that query engines need to read the bucket, apart from credentials, with the names of Iceberg's properties.
+	// ClientConfig holds the settings that query engines need to read the bucket, apart from
+	// credentials, with the names of Iceberg's properties.
 	ClientConfig map[string]string
 	// Schemas is the registry for topics with chronik.table.value=registry; nil for none.
 	Schemas registry.Schemas
-	// Fenced returns an error if another cluster has taken over this cluster's directory in the bucket. A nil function never fails.
+	// Fenced returns an error if another cluster has taken over this cluster's directory in the
+	// bucket. A nil function never fails.
 	Fenced func() error
 	Clock  clock.Clock
 	Logger *slog.Logger
 }
 
-// Service writes the tables of which this node leads partitions, and commits those that it coordinates.
+// Service writes the tables of which this node leads partitions, and commits those that it
+// coordinates.
 type Service struct {
 	o        Options
 	decoders *registry.Decoders // nil without a registry
@@ -122,7 +125,8 @@ func (s *Service) Close() {
 	s.done.Wait()
 }
 
-// assign starts the coordinators of the tables that this node has to coordinate, and ends the others.
+// assign starts the coordinators of the tables that this node has to coordinate, and ends the
+// others.
 func (s *Service) assign(img *metadata.Image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,7 +17,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// TestFollowing: a cluster that follows another one leaves the tables to that one, until it is promoted.
+// TestFollowing: a cluster that follows another one leaves the tables to that one, until it is
+// promoted.
 func TestFollowing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newCluster(t, bucket.NewMem(clock.System{}, 1), 1, nil)

@@ -17,7 +17,8 @@ import (
 	"chronik/internal/views/table/iceberg"
 )
 
-// TestSuspended: a coordinator that was suspended for days, between a commit and the search for old files, deletes nothing that others have written since.
+// TestSuspended: a coordinator that was suspended for days, between a commit and the search for old
+// files, deletes nothing that others have written since.
 func TestSuspended(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := &history{rng: rand.New(rand.NewPCG(2, 0)), bucket: bucket.NewMem(clock.System{}, 2)}
@@ -40,8 +41,9 @@ func TestSuspended(t *testing.T) {
 	})
 }
 
-// TestSuspendedInCommit: a coordinator is suspended for days while it commits. When it continues, the version that it creates has been deleted as an old one. It must not take
-// that for the last version, and the files of others for unneeded ones.
+// TestSuspendedInCommit: a coordinator is suspended for days while it commits. When it continues,
+// the version that it creates has been deleted as an old one. It must not take that for the last
+// version, and the files of others for unneeded ones.
 func TestSuspendedInCommit(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := &history{rng: rand.New(rand.NewPCG(3, 0)), bucket: bucket.NewMem(clock.System{}, 3)}

@@ -9,7 +9,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// TestAPIs compares the APIs that change rules, credentials and quotas. The anonymous client is a super user.
+// TestAPIs compares the APIs that change rules, credentials and quotas. The anonymous client is a
+// super user.
 func TestAPIs(t *testing.T) {
 	pair.AgainstApacheKafka(t, []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"}, func(s *pair.Side) {
 		rules(s)

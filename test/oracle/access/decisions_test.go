@@ -57,7 +57,8 @@ func TestDecisions(t *testing.T) {
 
 func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
-// history writes random rules and questions for the Java program, and returns the questions with chronik's answers.
+// history writes random rules and questions for the Java program, and returns the questions with
+// chronik's answers.
 func history(script *strings.Builder, seed uint64) []question {
 	rng := rand.New(rand.NewPCG(seed, 11))
 	a := &acl.Authorizer{SuperUsers: map[string]bool{"User:root": true}, AllowUncovered: rng.IntN(4) == 0}

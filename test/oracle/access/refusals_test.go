@@ -13,8 +13,9 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// TestRefusals compares the responses of every API in every version to a client that may do nothing. Its requests come from another address than those
-// of the client that creates a topic, a group, a transactional ID and rules, and of the brokers.
+// TestRefusals compares the responses of every API in every version to a client that may do
+// nothing. Its requests come from another address than those of the client that creates a topic, a
+// group, a transactional ID and rules, and of the brokers.
 func TestRefusals(t *testing.T) {
 	settings := []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"}
 	pair.AgainstApacheKafka(t, settings, func(s *pair.Side) {
@@ -78,7 +79,8 @@ func until(s *pair.Side, done func() bool) {
 	s.T.Errorf("%s: not ready: %+v", s.Name, s.Last())
 }
 
-// keep allows everything on all resources of these types to clients of this address. Others have no rights to them afterwards.
+// keep allows everything on all resources of these types to clients of this address. Others have no
+// rights to them afterwards.
 func keep(s *pair.Side, resources ...acl.Resource) {
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, r := range resources {
@@ -93,8 +95,8 @@ func keep(s *pair.Side, resources ...acl.Resource) {
 	time.Sleep(s.Eventually)
 }
 
-// refused sends every API by name, for a topic that exists and one that does not, by ID, and for everything. other is the name of groups and
-// transactional IDs.
+// refused sends every API by name, for a topic that exists and one that does not, by ID, and for
+// everything. other is the name of groups and transactional IDs.
 func refused(s *pair.Side, other string) {
 	s.From = net.IPv4(127, 0, 0, 2)
 	defer func() { s.From = nil }()

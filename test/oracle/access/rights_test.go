@@ -33,8 +33,9 @@ var rights = []struct {
 	{acl.Cluster, acl.ClusterName, []acl.Operation{acl.Create, acl.Alter, acl.Describe, acl.ClusterAction, acl.DescribeConfigs, acl.AlterConfigs, acl.IdempotentWrite}},
 }
 
-// TestRights compares what each single right allows: whether an API refuses a client that has no other, what the client sees in lists, and its authorized
-// operations. Other parts of the responses are compared elsewhere.
+// TestRights compares what each single right allows: whether an API refuses a client that has no
+// other, what the client sees in lists, and its authorized operations. Other parts of the responses
+// are compared elsewhere.
 func TestRights(t *testing.T) {
 	settings := []string{"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"}
 	pair.AgainstApacheKafka(t, settings, func(s *pair.Side) {
@@ -96,7 +97,8 @@ type probe struct {
 	list    bool // the response lists what the client may see
 }
 
-// probes returns requests of every API: by name, by ID, for everything, and some that need other rights. Deletions come last.
+// probes returns requests of every API: by name, by ID, for everything, and some that need other
+// rights. Deletions come last.
 func probes(s *pair.Side) []probe {
 	var all, deletions []probe
 	for _, k := range kafkaapi.Table() {

@@ -8,8 +8,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// Basics is the part of Talk that a fake supports: creation, changes and deletion of topics and configuration, and the
-// most common errors, at every version.
+// Basics is the part of Talk that a fake supports: creation, changes and deletion of topics and
+// configuration, and the most common errors, at every version.
 func Basics(s *pair.Side) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	if resp := pair.Call[*kmsg.DescribeClusterResponse](s, 0, req); resp != nil {

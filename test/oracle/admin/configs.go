@@ -23,7 +23,8 @@ func configs(s *pair.Side) {
 	loggers(s)
 }
 
-// clientMetrics is about subscriptions to the metrics of clients, which kafka-client-metrics manages.
+// clientMetrics is about subscriptions to the metrics of clients, which kafka-client-metrics
+// manages.
 func clientMetrics(s *pair.Side) {
 	const kind = kmsg.ConfigResourceTypeClientMetrics
 	describe(s, kind, "none")
@@ -60,7 +61,8 @@ func loggers(s *pair.Side) {
 	}
 }
 
-// describe requests keys whose synonyms are equal on both sides (docs/internals/decisions/refused-configuration.md).
+// describe requests keys whose synonyms are equal on both sides
+// (docs/internals/decisions/refused-configuration.md).
 func describe(s *pair.Side, kind kmsg.ConfigResourceType, name string, keys ...string) {
 	versions(1, 4, func(v int16) {
 		for _, synonyms := range []bool{false, true} {

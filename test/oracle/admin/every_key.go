@@ -9,8 +9,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// EveryKeyIsKnown requests all configuration keys from Apache Kafka. chronik's tables must contain each of them with
-// the same type. The topic is created by Different.
+// EveryKeyIsKnown requests all configuration keys from Apache Kafka. chronik's tables must contain
+// each of them with the same type. The topic is created by Different.
 func EveryKeyIsKnown(s *pair.Side) {
 	said := len(s.Said)
 	defer func() { s.Said = s.Said[:said] }() // chronik has fewer keys, so these responses are not compared

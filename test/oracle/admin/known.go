@@ -6,8 +6,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// Known lists the intended differences from Apache Kafka; docs/reference/compatibility.md is generated from it. [Different]
-// sends the requests that only these rows need.
+// Known lists the intended differences from Apache Kafka; docs/reference/compatibility.md is
+// generated from it. [Different] sends the requests that only these rows need.
 var Known = []pair.Difference{
 	{Asked: `^Metadata .*"auto-made"`, Field: `Topics.(ErrorCode: 3, not 0|Partitions: .*|TopicID: .*|.*)`,
 		Why: "**Metadata** that creates a topic returns it with its leader; Apache Kafka returns UNKNOWN_TOPIC_OR_PARTITION, and the client retries."},

@@ -6,7 +6,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// security sends requests for access control and authentication, which neither server has configured.
+// security sends requests for access control and authentication, which neither server has
+// configured.
 func security(s *pair.Side) {
 	versions(1, 3, func(v int16) {
 		describe := kmsg.NewPtrDescribeACLsRequest()

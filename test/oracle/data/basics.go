@@ -9,8 +9,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// Basics is the part of Talk that a fake supports: producing and fetching records, and the most common errors, at every
-// version.
+// Basics is the part of Talk that a fake supports: producing and fetching records, and the most
+// common errors, at every version.
 func Basics(p *pair.Side) {
 	p.Ordered = true
 	s := &side{p}

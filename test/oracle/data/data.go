@@ -111,8 +111,8 @@ func view(v any) any {
 	return v
 }
 
-// batches describes each stored batch. Batches that the server changed (append time, recompression) have different
-// CRCs.
+// batches describes each stored batch. Batches that the server changed (append time, recompression)
+// have different CRCs.
 func batches(encoded string) []string {
 	raw, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil {

@@ -2,7 +2,8 @@ package data
 
 import "chronik/test/oracle/pair"
 
-// Known lists the intended differences from Apache Kafka; docs/reference/compatibility.md is generated from it.
+// Known lists the intended differences from Apache Kafka; docs/reference/compatibility.md is
+// generated from it.
 var Known = []pair.Difference{
 	{Asked: `^Produce .*"Records":null`, Field: `: "no answer: timeout after .*`,
 		Why: "**Produce** with null records returns INVALID_RECORD; Apache Kafka never responds."},

@@ -2,7 +2,8 @@ package fake
 
 import "chronik/test/oracle/pair"
 
-// Differences of kfake from Apache Kafka 4.3.1. chronik's responses are those of Apache Kafka (`make oracle`).
+// Differences of kfake from Apache Kafka 4.3.1. chronik's responses are those of Apache Kafka
+// (`make oracle`).
 
 var adminKnown = []pair.Difference{
 	{Asked: `^(Metadata|DescribeCluster) `, Field: `Brokers.Rack: "krack", not null`, Why: "kfake gives its broker a rack"},

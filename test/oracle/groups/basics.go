@@ -6,8 +6,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// Basics is the part of Talk that a fake supports: a group with one member, simple offsets, and the most common errors,
-// at every version.
+// Basics is the part of Talk that a fake supports: a group with one member, simple offsets, and the
+// most common errors, at every version.
 func Basics(p *pair.Side) {
 	s := &side{Side: p}
 	s.groupTopics()

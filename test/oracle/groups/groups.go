@@ -27,7 +27,8 @@ type side struct {
 	assigned *kmsg.ConsumerGroupHeartbeatResponseAssignment // and its assignment
 }
 
-// Talk is about classic consumer groups at every version: keys 8 to 16, 42 and 47, valid and invalid input.
+// Talk is about classic consumer groups at every version: keys 8 to 16, 42 and 47, valid and
+// invalid input.
 func Talk(p *pair.Side) {
 	s := &side{Side: p}
 	s.groupTopics()
@@ -99,7 +100,8 @@ func (s *side) findCoordinator(version int16, groups ...string) {
 	pair.Call[*kmsg.FindCoordinatorResponse](s.Side, version, req)
 }
 
-// groupLife is one member from its first JoinGroup to the deletion of its group, with invalid requests in between.
+// groupLife is one member from its first JoinGroup to the deletion of its group, with invalid
+// requests in between.
 func (s *side) groupLife(version int16) {
 	g := fmt.Sprint("life", version)
 	sync, beat, leave, describe, commit := min(version, 5), min(version, 4), min(version, 5), min(version, 6), min(version+2, 10)

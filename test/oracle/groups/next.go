@@ -11,8 +11,8 @@ import (
 // OfApacheKafka are settings for Apache Kafka only. They make it assign at once, as chronik does.
 var OfApacheKafka = []string{"group.consumer.assignment.interval.ms=0", "group.consumer.assignor.offload.enable=false"}
 
-// TalkNext is about consumer groups of KIP-848: keys 68 and 69, and the other keys for such groups. Members use the
-// range assignor, whose result is deterministic.
+// TalkNext is about consumer groups of KIP-848: keys 68 and 69, and the other keys for such groups.
+// Members use the range assignor, whose result is deterministic.
 func TalkNext(p *pair.Side) {
 	s := &side{Side: p}
 	s.groupTopics()
@@ -77,7 +77,8 @@ func rack(name string) beatOption {
 	return func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.RackID = &name }
 }
 
-// findEpochBase determines the first epoch of a new group: 2 in Apache Kafka 4.3, 1 in earlier versions.
+// findEpochBase determines the first epoch of a new group: 2 in Apache Kafka 4.3, 1 in earlier
+// versions.
 func (s *side) findEpochBase() {
 	s.EpochBase = 0
 	_, first := s.beat(1, "base", "m", 0)
@@ -95,8 +96,8 @@ func (s *side) real(epoch int32) int32 {
 	return epoch
 }
 
-// beat sends a heartbeat. With epoch 0 it joins, with a subscription to t unless options set another. It returns the
-// member's ID and epoch in the response.
+// beat sends a heartbeat. With epoch 0 it joins, with a subscription to t unless options set
+// another. It returns the member's ID and epoch in the response.
 func (s *side) beat(version int16, group, member string, epoch int32, options ...beatOption) (string, int32) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch = group, member, s.real(epoch)
@@ -382,8 +383,8 @@ func (s *side) nextOtherKeys() {
 	s.beat(1, "nextclassic", "a", -1)
 }
 
-// consuming is the metadata of a consumer that subscribes to t and owns partitions of it, in the version with the
-// generation (KIP-792).
+// consuming is the metadata of a consumer that subscribes to t and owns partitions of it, in the
+// version with the generation (KIP-792).
 func consuming(generation int32, owned ...int32) joinOption {
 	return func(r *kmsg.JoinGroupRequest) {
 		m := kmsg.NewConsumerMemberMetadata()

@@ -76,8 +76,8 @@ func (s *side) nextJoinedByClassic() {
 	s.describeNext(g)
 }
 
-// nextUpgrade: a KIP-848 member joins a classic group, which returns to the classic protocol when the last of them
-// leaves.
+// nextUpgrade: a KIP-848 member joins a classic group, which returns to the classic protocol when
+// the last of them leaves.
 func (s *side) nextUpgrade() {
 	const g = "nextup"
 	id := s.join(9, g, "", consuming(-1))

@@ -12,7 +12,8 @@ import (
 	"chronik/test/oracle/pair"
 )
 
-// nextRegex: Apache Kafka resolves patterns asynchronously, so only the final assignment is compared.
+// nextRegex: Apache Kafka resolves patterns asynchronously, so only the final assignment is
+// compared.
 func (s *side) nextRegex() {
 	const g = "nextregex"
 	nothing := subscribing()

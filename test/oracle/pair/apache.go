@@ -15,8 +15,8 @@ import (
 	"chronik/test/node"
 )
 
-// AgainstApacheKafka runs talk with Apache Kafka and chronik, both with the given settings, if CHRONIK_ORACLE is set
-// (make oracle).
+// AgainstApacheKafka runs talk with Apache Kafka and chronik, both with the given settings, if
+// CHRONIK_ORACLE is set (make oracle).
 func AgainstApacheKafka(t *testing.T, settings []string, talk func(*Side), known ...Difference) {
 	t.Helper()
 	AgainstApacheKafkaWith(t, settings, nil, talk, known...)
@@ -60,8 +60,8 @@ func Chronik(t *testing.T, settings []string) string {
 	return n.Kafka
 }
 
-// startApacheKafka starts one broker and returns its address. If the controller's port, the next one, is taken, the
-// broker ends, and another pair of ports is tried.
+// startApacheKafka starts one broker and returns its address. If the controller's port, the next
+// one, is taken, the broker ends, and another pair of ports is tried.
 func startApacheKafka(t *testing.T, settings []string) string {
 	t.Helper()
 	root := node.Root(t)

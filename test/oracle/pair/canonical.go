@@ -54,8 +54,8 @@ func (s *Side) ordered(v []any) any {
 	return out
 }
 
-// sortKey returns a key that starts with the identifying fields, so that rows which differ in other fields are compared
-// with each other.
+// sortKey returns a key that starts with the identifying fields, so that rows which differ in other
+// fields are compared with each other.
 func sortKey(v any) string {
 	key := ""
 	if row, ok := v.(map[string]any); ok {

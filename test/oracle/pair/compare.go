@@ -21,7 +21,8 @@ type Difference struct {
 
 func (d *Difference) String() string { return fmt.Sprintf("{%q, %q}", d.Asked, d.Field) }
 
-// Compare reports every field that differs and is not covered by known, and every row of known that covers nothing.
+// Compare reports every field that differs and is not covered by known, and every row of known that
+// covers nothing.
 func Compare(t *testing.T, theirs, ours *Side, known []Difference) {
 	t.Helper()
 	known = slices.Clone(known)

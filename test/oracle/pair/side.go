@@ -34,8 +34,8 @@ type Side struct {
 	Patience time.Duration
 	// KeepOpen keeps all connections open: kfake removes members whose connection is closed.
 	KeepOpen bool
-	// EpochBase is subtracted from the epochs of consumer groups (KIP-848), because the servers start counting at
-	// different values.
+	// EpochBase is subtracted from the epochs of consumer groups (KIP-848), because the servers
+	// start counting at different values.
 	EpochBase int32
 	// From is the local address of connections; nil for the usual one.
 	From net.IP
@@ -49,7 +49,8 @@ type Answer struct {
 	Body any
 }
 
-// Call sends a request on its own connection and records the response. It returns nil if there is none.
+// Call sends a request on its own connection and records the response. It returns nil if there is
+// none.
 func Call[R kmsg.Response](s *Side, version int16, req kmsg.Request) (none R) {
 	s.T.Helper()
 	if r, ok := s.Start(version, req)().(R); ok {

@@ -1,3 +1,3 @@
-// Package transactions compares the transaction APIs with Apache Kafka. Start reading at transactions.go; known.go
-// lists the differences.
+// Package transactions compares the transaction APIs with Apache Kafka. Start reading at
+// transactions.go; known.go lists the differences.
 package transactions

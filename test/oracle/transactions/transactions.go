@@ -20,7 +20,8 @@ type side struct{ *pair.Side }
 // now is the timestamp of all records, so that both sides receive the same bytes.
 var now = time.Now().UnixMilli()
 
-// Talk is about transactions at every version, with valid and invalid input: keys 10, 22, 24 to 28, 61, 65 and 66.
+// Talk is about transactions at every version, with valid and invalid input: keys 10, 22, 24 to 28,
+// 61, 65 and 66.
 func Talk(p *pair.Side) {
 	s := &side{p}
 	s.prepare()
@@ -38,7 +39,8 @@ func Talk(p *pair.Side) {
 	s.markers()
 }
 
-// prepare creates the topics and waits until coordinators and producer IDs are available. It is not compared.
+// prepare creates the topics and waits until coordinators and producer IDs are available. It is not
+// compared.
 func (s *side) prepare() {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.TimeoutMillis = 10_000
@@ -76,8 +78,8 @@ func (s *side) find(version int16, ids ...string) {
 	pair.Call[*kmsg.FindCoordinatorResponse](s.Side, version, req)
 }
 
-// again retries a request that fails while the markers of the last transaction are written, which takes a different
-// time on each side.
+// again retries a request that fails while the markers of the last transaction are written, which
+// takes a different time on each side.
 func again[R kmsg.Response](s *side, version int16, req kmsg.Request, code func(R) int16) R {
 	for range 100 {
 		resp := pair.Call[R](s.Side, version, req)

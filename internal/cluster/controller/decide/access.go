@@ -12,7 +12,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// AccessLevel is the lowest cluster level at which the metadata can hold rules of access control, credentials and quotas.
+// AccessLevel is the lowest cluster level at which the metadata can hold rules of access control,
+// credentials and quotas.
 const AccessLevel = 3
 
 // SuperUsersLevel is the lowest cluster level at which the metadata can name super users.
@@ -22,7 +23,8 @@ const SuperUsersLevel = 5
 const endConnectionsLevel = 8
 
 const (
-	// accessMax is a cluster's limit for each of these: rules, credentials, and entities with quotas.
+	// accessMax is a cluster's limit for each of these: rules, credentials, and entities with
+	// quotas.
 	accessMax = 100_000
 	// accessNameMax is the longest name of a user, client ID or address in bytes.
 	accessNameMax = 1024
@@ -112,8 +114,8 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 }
 
 // endConnections returns the records that remove the credentials of the users whose passwords a
-// command sets; nodes close the connections of removed credentials. errs holds the error of each change.
-// The command is accepted whole or not at all, so that no user is left without a password.
+// command sets; nodes close the connections of removed credentials. errs holds the error of each
+// change. The command is accepted whole or not at all, so that no user is left without a password.
 func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) ([]*pb.Record, error) {
 	if err := CheckEndConnections(s.Image.Level()); err != nil {
 		return nil, err
@@ -225,7 +227,8 @@ func (s State) changeQuotas(c metadata.ChangeQuotas) (Decision, error) {
 	return d, nil
 }
 
-// quotaKeys holds the valid quota keys: first for users and client IDs, then for addresses. The map's value tells whether the quota must be an integer.
+// quotaKeys holds the valid quota keys: first for users and client IDs, then for addresses. The
+// map's value tells whether the quota must be an integer.
 var quotaKeys = [2]map[string]bool{
 	{metadata.ProducerByteRateQuota: true, metadata.ConsumerByteRateQuota: true, metadata.RequestPercentageQuota: false, metadata.ControllerMutationRateQuota: false},
 	{metadata.ConnectionCreationRateQuota: true},

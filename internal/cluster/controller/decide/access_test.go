@@ -12,7 +12,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// parseAccess parses the commands acls (a rule per line, with + or -), users (name, mechanism, iterations) and quotas (entity, key=value or key).
+// parseAccess parses the commands acls (a rule per line, with + or -), users (name, mechanism,
+// iterations) and quotas (entity, key=value or key).
 func parseAccess(t *testing.T, d *datadriven.TestData) any {
 	var acls metadata.ChangeACLs
 	users := metadata.ChangeScramCredentials{EndConnections: d.HasArg("end-connections")}

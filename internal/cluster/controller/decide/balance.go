@@ -15,7 +15,8 @@ const (
 	addReplicasMax = 64   // partitions that get replicas, which then copy the whole log
 )
 
-// BalanceLeaders returns the leadership of each partition to its preferred replica, the first in the list, if that replica is in sync. The answer is the number of changed partitions.
+// BalanceLeaders returns the leadership of each partition to its preferred replica, the first in
+// the list, if that replica is in sync. The answer is the number of changed partitions.
 type BalanceLeaders struct {
 	Settled []kafka.BrokerID // brokers that have been live for a while
 	Max     int              // partitions to change
@@ -49,8 +50,9 @@ func countOf(records []*pb.Record) func(*metadata.Image) any {
 	return func(*metadata.Image) any { return n }
 }
 
-// AddReplicas gives the partitions of internal topics the replicas that they lack. These topics are created when they are first
-// needed, often on a single node, and grow as brokers join. Live replicas are never moved. The answer is the number of changed partitions.
+// AddReplicas gives the partitions of internal topics the replicas that they lack. These topics are
+// created when they are first needed, often on a single node, and grow as brokers join. Live
+// replicas are never moved. The answer is the number of changed partitions.
 type AddReplicas struct {
 	Settled []kafka.BrokerID // brokers that have been live for a while
 	Max     int              // partitions to change
@@ -89,8 +91,8 @@ func (s State) addReplicas(c AddReplicas) Decision {
 	return d
 }
 
-// addReplicasTo returns the record that adds a partition's missing replicas, or nil if no replica is missing or no broker can take one.
-// Replicas on unregistered brokers are replaced.
+// addReplicasTo returns the record that adds a partition's missing replicas, or nil if no replica
+// is missing or no broker can take one. Replicas on unregistered brokers are replaced.
 func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settled []kafka.BrokerID) *pb.Record {
 	switch {
 	case p.Leader == kafka.NoLeader:
@@ -99,7 +101,8 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 		return s.withoutLost(topic, p)
 	case p.Placed(): // package rebalance replaces its lost replicas
 		return nil
-	// Only a stop at run time counts: if brokers are started with moves disabled, their first internal topics must still grow.
+	// Only a stop at run time counts: if brokers are started with moves disabled, their first
+	// internal topics must still grow.
 	case s.Image.MovesStopped():
 		return nil
 	}
@@ -127,7 +130,9 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 	return ch.record(s.Image)
 }
 
-// withoutLost drops the new replicas on lost brokers from a reassignment that only adds replicas. If no other broker can take their place, the reassignment would never end, and until it ends, its added replicas do not count for min.insync.replicas.
+// withoutLost drops the new replicas on lost brokers from a reassignment that only adds replicas.
+// If no other broker can take their place, the reassignment would never end, and until it ends, its
+// added replicas do not count for min.insync.replicas.
 func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Record {
 	r := p.Reassignment
 	target := slices.DeleteFunc(slices.Clone(r.Target), func(id kafka.BrokerID) bool {
@@ -143,7 +148,9 @@ func (s State) withoutLost(topic *metadata.Topic, p *metadata.Partition) *pb.Rec
 	return ch.record(s.Image)
 }
 
-// extended adds brokers to the replicas that a partition keeps, in the order in which a new partition would prefer them. The first choice becomes the preferred leader, so that leaders spread over the brokers.
+// extended adds brokers to the replicas that a partition keeps, in the order in which a new
+// partition would prefer them. The first choice becomes the preferred leader, so that leaders
+// spread over the brokers.
 func (s State) extended(topic *metadata.Topic, index int32, kept, settled []kafka.BrokerID, want int) []kafka.BrokerID {
 	next, ring := slices.Clone(kept), s.ring()
 	if len(ring) == 0 {

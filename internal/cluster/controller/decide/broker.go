@@ -12,9 +12,10 @@ import (
 // syncKey is the topic key whose value "interval" acknowledges records before they are on disk.
 const syncKey = "sync"
 
-// registerBroker answers with the broker's epoch. A broker that is alone is live at once, and the partitions that its earlier
-// process led get a new leader epoch in the same records. In a cluster the broker stays fenced until its first heartbeat that reports
-// ready: its leaderships move to other brokers, and it leaves the in-sync sets, except as the last member.
+// registerBroker answers with the broker's epoch. A broker that is alone is live at once, and the
+// partitions that its earlier process led get a new leader epoch in the same records. In a cluster
+// the broker stays fenced until its first heartbeat that reports ready: its leaderships move to
+// other brokers, and it leaves the in-sync sets, except as the last member.
 func (s State) registerBroker(c metadata.RegisterBroker) (Decision, error) {
 	if err := s.checkRegistration(c); err != nil {
 		return Decision{}, err
@@ -159,9 +160,10 @@ func (s State) checkRegistration(c metadata.RegisterBroker) error {
 	return nil
 }
 
-// unregisterBroker removes the broker from the in-sync sets, except as the last member, and moves its leaderships. With fewer
-// brokers the default of min.insync.replicas may fall, which clears eligible leaders of other partitions. A later broker with the
-// same ID is a new broker, which does not drain, and is neither cordoned, emptied nor excluded from the voters.
+// unregisterBroker removes the broker from the in-sync sets, except as the last member, and moves
+// its leaderships. With fewer brokers the default of min.insync.replicas may fall, which clears
+// eligible leaders of other partitions. A later broker with the same ID is a new broker, which does
+// not drain, and is neither cordoned, emptied nor excluded from the voters.
 func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	if s.Image.Broker(c.ID) == nil {
 		return Decision{}, kafka.ErrBrokerIDNotRegistered.With("Broker ID %d is not currently registered", c.ID)
@@ -193,7 +195,8 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	return Decision{Records: records}, nil
 }
 
-// forgetMembership returns the record that removes the operators' settings for the broker's membership: drain, vote, cordon and the emptied mark.
+// forgetMembership returns the record that removes the operators' settings for the broker's
+// membership: drain, vote, cordon and the emptied mark.
 func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
 	r := metadata.BrokerConfig(id)
 	m := &pb.ConfigChanged{ResourceType: int32(r.Type), ResourceName: r.Name}

@@ -13,8 +13,9 @@ import (
 // configValueMax is the longest value in bytes, as for strings in Kafka's protocol.
 const configValueMax = 32767
 
-// setConfig writes only the keys that actually change. If a change of min.insync.replicas makes an in-sync set large enough, the same records
-// clear its eligible leaders (KIP-966), because the high watermark can then advance without these replicas.
+// setConfig writes only the keys that actually change. If a change of min.insync.replicas makes an
+// in-sync set large enough, the same records clear its eligible leaders (KIP-966), because the high
+// watermark can then advance without these replicas.
 func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 	if err := s.checkResource(c.Resource); err != nil {
 		return Decision{}, err
@@ -71,7 +72,8 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 	return d, nil
 }
 
-// clearELR returns the changes of partitions whose in-sync set is large enough under the new configuration.
+// clearELR returns the changes of partitions whose in-sync set is large enough under the new
+// configuration.
 func (s State) clearELR(config *pb.Record) []*pb.Record {
 	after, _ := s.Image.Apply(s.Image.Offset()+1, &pb.Entry{Records: []*pb.Record{config}})
 	var records []*pb.Record
@@ -116,7 +118,8 @@ func (s State) checkResource(r metadata.Resource) error {
 	return nil
 }
 
-// checkDirectory refuses to change the cluster's directory in the bucket while tiers depend on that directory.
+// checkDirectory refuses to change the cluster's directory in the bucket while tiers depend on that
+// directory.
 func (s State) checkDirectory(c metadata.SetConfig, before string) error {
 	value, named := c.Values[metadata.BucketDirectoryKey]
 	after := ""
@@ -132,7 +135,8 @@ func (s State) checkDirectory(c metadata.SetConfig, before string) error {
 	return kafka.ErrInvalidConfig.With("%s cannot change while topics use the bucket: delete them first, or restore into another new cluster", metadata.BucketDirectoryKey)
 }
 
-// checkConfig checks only that a record can hold the key and value; the caller has validated the value.
+// checkConfig checks only that a record can hold the key and value; the caller has validated the
+// value.
 func (s State) checkConfig(key, value string) error {
 	if key == "" || !validText(key, value) || len(key) > configValueMax || len(value) > configValueMax {
 		return kafka.ErrInvalidConfig.With("configuration key %.100q: key or value is empty, not UTF-8 or above %d bytes", key, configValueMax)

@@ -17,7 +17,8 @@ func (s State) cordoned() (ids []kafka.BrokerID) {
 	return ids
 }
 
-// checkCordons refuses replicas on cordoned brokers, except replicas that the partition has already.
+// checkCordons refuses replicas on cordoned brokers, except replicas that the partition has
+// already.
 func (s State) checkCordons(replicas, has []kafka.BrokerID) error {
 	closed := slices.DeleteFunc(slices.Clone(replicas), func(id kafka.BrokerID) bool { return !s.Image.Cordoned(id) || slices.Contains(has, id) })
 	if len(closed) == 0 {

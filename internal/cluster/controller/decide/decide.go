@@ -19,23 +19,27 @@ type State struct {
 	Damaged  Damages
 	// Leased are the brokers whose process has a valid lease. Only RegisterBroker reads it.
 	Leased map[kafka.BrokerID]bool
-	// Lost is a cutoff: brokers that have been fenced since then are not expected to return. If Lost is zero, any broker may return. Only AddReplicas reads it.
+	// Lost is a cutoff: brokers that have been fenced since then are not expected to return. If
+	// Lost is zero, any broker may return. Only AddReplicas reads it.
 	Lost time.Time
 	// Releases are the known releases of the brokers' processes. Only RaiseLevel reads it.
 	Releases map[kafka.BrokerID]compat.Release
-	// Secret are random bytes that may become the cluster's secret. Only RegisterBroker and RaiseLevel read it.
+	// Secret are random bytes that may become the cluster's secret. Only RegisterBroker and
+	// RaiseLevel read it.
 	Secret []byte
 }
 
 // Defaults supply the values that a command leaves unset.
 type Defaults struct {
 	Partitions int32 // of a topic (num.partitions)
-	// ReplicationFactor of a topic (default.replication.factor). 0 follows the number of registered brokers: 3 from three
-	// brokers on, else 1.
+	// ReplicationFactor of a topic (default.replication.factor). 0 follows the number of registered
+	// brokers: 3 from three brokers on, else 1.
 	ReplicationFactor int16
-	// OffsetsReplicationFactor is the replication factor of __consumer_offsets (offsets.topic.replication.factor); 0 for ReplicationFactor.
+	// OffsetsReplicationFactor is the replication factor of __consumer_offsets
+	// (offsets.topic.replication.factor); 0 for ReplicationFactor.
 	OffsetsReplicationFactor int16
-	// SyncInterval means that topics are synced by interval unless their configuration says otherwise.
+	// SyncInterval means that topics are synced by interval unless their configuration says
+	// otherwise.
 	SyncInterval bool
 }
 
@@ -50,7 +54,8 @@ type Damages map[kafka.BrokerID]map[kafka.TopicPartition]bool
 
 func (d Damages) has(id kafka.BrokerID, tp kafka.TopicPartition) bool { return d[id][tp] }
 
-// The commands that package metadata does not define. BrokerState, BalanceLeaders and AddReplicas come from Liveness.
+// The commands that package metadata does not define. BrokerState, BalanceLeaders and AddReplicas
+// come from Liveness.
 type (
 	// CreateTopics is answered with a []metadata.CreateTopicResult in the order of the topics.
 	CreateTopics struct{ Topics []metadata.CreateTopic }
@@ -59,11 +64,13 @@ type (
 		ID     kafka.TopicID
 		Reason string
 	}
-	// AllocateProducerIDs is answered with the first kafka.ProducerID of a block of ProducerIDBlock.
+	// AllocateProducerIDs is answered with the first kafka.ProducerID of a block of
+	// ProducerIDBlock.
 	AllocateProducerIDs struct{}
 	// SkipProducerIDs is like AllocateProducerIDs, but the block starts at Above or higher.
 	SkipProducerIDs struct{ Above kafka.ProducerID }
-	// Promote makes this cluster stop following the directory of another cluster, and take that directory as its own.
+	// Promote makes this cluster stop following the directory of another cluster, and take that
+	// directory as its own.
 	Promote struct{ Directory string }
 	// UnregisterBroker removes a broker from the cluster.
 	UnregisterBroker struct{ ID kafka.BrokerID }
@@ -76,11 +83,13 @@ type (
 // Decision is the result of a command.
 type Decision struct {
 	Records []*pb.Record
-	// Answer returns the answer to the command from the image after Records. It is nil if there is no answer.
+	// Answer returns the answer to the command from the image after Records. It is nil if there is
+	// no answer.
 	Answer func(img *metadata.Image) any
 }
 
-// Decide returns the records and the answer of a command. An error is a *kafka.Error and comes without records.
+// Decide returns the records and the answer of a command. An error is a *kafka.Error and comes
+// without records.
 func (s State) Decide(command any) (Decision, error) {
 	switch c := command.(type) {
 	case CreateTopics:
@@ -163,7 +172,8 @@ func (s State) find(tp kafka.TopicPartition) (*metadata.Topic, *metadata.Partiti
 	return topic, p, nil
 }
 
-// reasonOr returns a command's reason as valid UTF-8, which protobuf requires, or the fallback if it has none.
+// reasonOr returns a command's reason as valid UTF-8, which protobuf requires, or the fallback if
+// it has none.
 func reasonOr(reason, fallback string) string {
 	if reason == "" {
 		return fallback

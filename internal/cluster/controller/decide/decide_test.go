@@ -16,11 +16,14 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// script runs a data file: it decides each command on the current image, prints the records and applies them.
+// script runs a data file: it decides each command on the current image, prints the records and
+// applies them.
 //
-// Commands: register, unregister, fence, unfence, state, create (one topic per line), delete, add-partitions, config, isr, reassign,
-// elect, balance, widen (AddReplicas) [lost], acls, users, quotas, producer-ids, raise-level, tier, forget-tier, limits, damaged, leased, release, show, tiers.
-// Topic IDs are numbers; state and damaged name partitions as topic/partition, create has tiers as start-end/manifest.
+// Commands: register, unregister, fence, unfence, state, create (one topic per line), delete,
+// add-partitions, config, isr, reassign, elect, balance, widen (AddReplicas) [lost], acls, users,
+// quotas, producer-ids, raise-level, tier, forget-tier, limits, damaged, leased, release, show,
+// tiers. Topic IDs are numbers; state and damaged name partitions as topic/partition, create has
+// tiers as start-end/manifest.
 type script struct {
 	s State
 }
@@ -154,7 +157,8 @@ func parseTopics(t *testing.T, d *datadriven.TestData) []metadata.CreateTopic {
 	return topics
 }
 
-// releaseNamed returns a release with these levels; the zero value, a release of level 0, if highest is 0.
+// releaseNamed returns a release with these levels; the zero value, a release of level 0, if
+// highest is 0.
 func releaseNamed(lowest, highest int) compat.Release {
 	if highest == 0 {
 		return compat.Release{}

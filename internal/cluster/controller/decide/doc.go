@@ -1,12 +1,15 @@
-// Package decide is the pure half of the controller: it turns commands into metadata records, and heartbeats into commands.
-// It does no I/O and reads no clock; time and image are arguments. Data files in testdata drive its tests.
+// Package decide is the pure half of the controller: it turns commands into metadata records, and
+// heartbeats into commands. It does no I/O and reads no clock; time and image are arguments. Data
+// files in testdata drive its tests.
 //
-//   - [State.Decide] takes an image and a command, and returns the records that the command leads to, or the error that refuses the command. It changes nothing.
-//   - [Liveness] follows the brokers' heartbeats. It returns the commands that fence, unfence and relieve brokers, and commands that balance leaders and replicas.
+//   - [State.Decide] takes an image and a command, and returns the records that the command leads
+//     to, or the error that refuses the command. It changes nothing.
+//   - [Liveness] follows the brokers' heartbeats. It returns the commands that fence, unfence and
+//     relieve brokers, and commands that balance leaders and replicas.
 //
-// Only brokers in the in-sync set or the eligible leader replicas (KIP-966) are elected, unless an operator requests an
-// unclean election. All changes of a partition go through partitionChange, which derives the eligible leader replicas and the
-// leader epoch.
+// Only brokers in the in-sync set or the eligible leader replicas (KIP-966) are elected, unless an
+// operator requests an unclean election. All changes of a partition go through partitionChange,
+// which derives the eligible leader replicas and the leader epoch.
 //
 // Start reading at decide.go, then partition.go and election.go.
 package decide

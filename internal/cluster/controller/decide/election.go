@@ -34,8 +34,10 @@ func (s State) fitness(id kafka.BrokerID) fitness {
 // live reports whether the broker is registered and not fenced.
 func (s State) live(id kafka.BrokerID) bool { return s.fitness(id) != unfit }
 
-// fitnessFor returns the broker's fitness for one partition. A damaged replica is not elected, because its followers would truncate their logs to match, unless it is the only replica, not counting replicas that a move adds. A damaged leader without a successor goes
-// on serving its intact records.
+// fitnessFor returns the broker's fitness for one partition. A damaged replica is not elected,
+// because its followers would truncate their logs to match, unless it is the only replica, not
+// counting replicas that a move adds. A damaged leader without a successor goes on serving its
+// intact records.
 func (c *partitionChange) fitnessFor(s State, id kafka.BrokerID) fitness {
 	f := s.fitness(id)
 	if f == unfit || slices.Equal(c.next.Settled(c.next.Replicas), []kafka.BrokerID{id}) || !s.Damaged.has(id, c.topic.TopicPartition(c.old.Index)) {
@@ -47,9 +49,9 @@ func (c *partitionChange) fitnessFor(s State, id kafka.BrokerID) fitness {
 	return unfit
 }
 
-// elect chooses the fittest leader from the ISR: the current leader if no other replica is fitter, else the first in order of preference.
-// If no replica of the ISR is live, a live member of the ELR becomes leader and the only member of the ISR (KIP-966). Otherwise
-// the partition has no leader.
+// elect chooses the fittest leader from the ISR: the current leader if no other replica is fitter,
+// else the first in order of preference. If no replica of the ISR is live, a live member of the ELR
+// becomes leader and the only member of the ISR (KIP-966). Otherwise the partition has no leader.
 func (c *partitionChange) elect(s State) {
 	if id := c.fittest(s, c.next.ISR); id != kafka.NoLeader {
 		c.next.Leader = id
@@ -62,7 +64,8 @@ func (c *partitionChange) elect(s State) {
 	c.next.Leader = c.fittest(s, eligible)
 	if c.next.Leader != kafka.NoLeader {
 		c.next.ISR = []kafka.BrokerID{c.next.Leader}
-		// The target may be this replica alone; then no later change of the in-sync set would complete the reassignment.
+		// The target may be this replica alone; then no later change of the in-sync set would
+		// complete the reassignment.
 		c.completeReassignment()
 	}
 }
@@ -80,9 +83,10 @@ func (c *partitionChange) fittest(s State, of []kafka.BrokerID) kafka.BrokerID {
 	return leader
 }
 
-// setPartitionLeader elects a leader. Errors are those of Kafka's ElectLeaders: PREFERRED_LEADER_NOT_AVAILABLE if the preferred
-// replica (the first) was requested and cannot lead, ELIGIBLE_LEADERS_NOT_AVAILABLE if no replica can lead, and ELECTION_NOT_NEEDED
-// if the partition has the requested leader, or has a leader and the command named none.
+// setPartitionLeader elects a leader. Errors are those of Kafka's ElectLeaders:
+// PREFERRED_LEADER_NOT_AVAILABLE if the preferred replica (the first) was requested and cannot
+// lead, ELIGIBLE_LEADERS_NOT_AVAILABLE if no replica can lead, and ELECTION_NOT_NEEDED if the
+// partition has the requested leader, or has a leader and the command named none.
 func (s State) setPartitionLeader(c metadata.SetPartitionLeader) (Decision, error) {
 	topic, p, err := s.find(c.Partition)
 	if err != nil {
@@ -107,7 +111,8 @@ func (s State) setPartitionLeader(c metadata.SetPartitionLeader) (Decision, erro
 	return s.partitionDecision(ch), nil
 }
 
-// electAny elects any replica. An unclean election takes any live replica, but prefers replicas that were complete before a move began, and among these the undamaged ones.
+// electAny elects any replica. An unclean election takes any live replica, but prefers replicas
+// that were complete before a move began, and among these the undamaged ones.
 func (s State) electAny(ch *partitionChange, unclean bool) error {
 	topic, p := ch.topic, ch.old
 	if p.Leader != kafka.NoLeader {
@@ -143,8 +148,8 @@ func (s State) anyOf(ch *partitionChange, replicas []kafka.BrokerID) kafka.Broke
 	return kafka.NoLeader
 }
 
-// electUnclean elects a replica that may lack committed records. No other replica stays eligible: records that only the other replicas have
-// are no longer committed.
+// electUnclean elects a replica that may lack committed records. No other replica stays eligible:
+// records that only the other replicas have are no longer committed.
 func (c *partitionChange) electUnclean(leader kafka.BrokerID) {
 	c.next.Leader = leader
 	c.next.ISR = []kafka.BrokerID{leader}

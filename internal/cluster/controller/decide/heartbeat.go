@@ -8,8 +8,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// Heartbeat records a heartbeat and returns the commands that follow from it; answer the heartbeat after the commands are applied. img is
-// the newest image, including proposals. An error is the heartbeat's answer.
+// Heartbeat records a heartbeat and returns the commands that follow from it; answer the heartbeat
+// after the commands are applied. img is the newest image, including proposals. An error is the
+// heartbeat's answer.
 func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Heartbeat) ([]any, error) {
 	b, err := registered(img, hb)
 	if err != nil {
@@ -43,7 +44,8 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 	return []any{c}, nil
 }
 
-// strain returns why other brokers should lead instead of the sender; "" if its disk is fast and has space.
+// strain returns why other brokers should lead instead of the sender; "" if its disk is fast and
+// has space.
 func strain(hb *metadata.Heartbeat) string {
 	switch {
 	case hb.SyncAge > slowSync:
@@ -54,7 +56,8 @@ func strain(hb *metadata.Heartbeat) string {
 	return ""
 }
 
-// unfence clears the fence of a broker that is ready and has applied the loss of its leaderships, so that the broker no longer acts on its old leaderships.
+// unfence clears the fence of a broker that is ready and has applied the loss of its leaderships,
+// so that the broker no longer acts on its old leaderships.
 func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heartbeat) {
 	if !hb.Ready || hb.ShuttingDown || hb.Applied < b.StateOffset {
 		return
@@ -67,7 +70,9 @@ func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heart
 	}
 }
 
-// change fills c with the changes that follow from a live broker's heartbeat. A controlled shutdown is repeated with each heartbeat, because partitions that only this broker could lead may have gained other in-sync replicas.
+// change fills c with the changes that follow from a live broker's heartbeat. A controlled shutdown
+// is repeated with each heartbeat, because partitions that only this broker could lead may have
+// gained other in-sync replicas.
 func (v *Liveness) change(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, p *process) {
 	hb := p.last
 	switch {
@@ -110,8 +115,9 @@ func registered(img *metadata.Image, hb metadata.Heartbeat) (*metadata.Broker, e
 	return b, nil
 }
 
-// Answer returns the answer to a heartbeat. applied is the committed image, newest includes proposals. Call it when a quorum has
-// confirmed this node's leadership after the heartbeat arrived, and no command about the broker is pending.
+// Answer returns the answer to a heartbeat. applied is the committed image, newest includes
+// proposals. Call it when a quorum has confirmed this node's leadership after the heartbeat
+// arrived, and no command about the broker is pending.
 func (v *Liveness) Answer(applied, newest *metadata.Image, hb metadata.Heartbeat) (metadata.HeartbeatAnswer, error) {
 	then, err := registered(applied, hb)
 	now, errNow := registered(newest, hb)
@@ -137,8 +143,8 @@ func (v *Liveness) Answer(applied, newest *metadata.Image, hb metadata.Heartbeat
 	return a, nil
 }
 
-// applied reports whether all live brokers except one have applied the offset. Brokers that shut down are not waited for, because
-// all nodes may stop at once.
+// applied reports whether all live brokers except one have applied the offset. Brokers that shut
+// down are not waited for, because all nodes may stop at once.
 func (v *Liveness) applied(img *metadata.Image, except kafka.BrokerID, offset metadata.Offset) bool {
 	for b := range img.Brokers() {
 		if b.ID == except || b.Fenced || b.InControlledShutdown {

@@ -8,8 +8,9 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// updateISR answers with the partition epoch after the change. It is Kafka's AlterPartition (KIP-497) with broker epochs
-// (KIP-903). NOT_CONTROLLER means that the leader has newer metadata than this controller.
+// updateISR answers with the partition epoch after the change. It is Kafka's AlterPartition
+// (KIP-497) with broker epochs (KIP-903). NOT_CONTROLLER means that the leader has newer metadata
+// than this controller.
 func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	topic, p, err := s.find(c.Partition)
 	if err != nil {
@@ -65,8 +66,9 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	}
 	d := s.partitionDecision(ch)
 	if len(d.Records) == 0 {
-		// The leader does not know the result of its last proposal and proposes the current set. The record raises the partition
-		// epoch, so that the earlier proposal can no longer take effect.
+		// The leader does not know the result of its last proposal and proposes the current set.
+		// The record raises the partition epoch, so that the earlier proposal can no longer take
+		// effect.
 		d.Records = []*pb.Record{{Reason: ch.reason, Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
 			TopicId: topic.ID[:], Index: p.Index, Isr: &pb.BrokerList{Ids: metadata.BrokerNumbers(ch.next.ISR)},
 		}}}}
@@ -80,7 +82,8 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	return d, nil
 }
 
-// relieveSlow removes replicas with slow or full disks from the ISR if the others suffice for acks=all again.
+// relieveSlow removes replicas with slow or full disks from the ISR if the others suffice for
+// acks=all again.
 func (s State) relieveSlow(ch *partitionChange) {
 	fast := *ch
 	fast.next.ISR = slices.DeleteFunc(slices.Clone(ch.next.ISR), func(id kafka.BrokerID) bool { return s.fitness(id) == slow })

@@ -11,9 +11,10 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TestISRHistories runs random registrations, disk losses, fences and delayed ISR proposals. A model knows which broker processes
-// have all committed records. The checker reads only the images: a process enters an in-sync set only after it has caught up
-// (invariant 7), and every leader has all committed records (invariants 1 and 8).
+// TestISRHistories runs random registrations, disk losses, fences and delayed ISR proposals. A
+// model knows which broker processes have all committed records. The checker reads only the images:
+// a process enters an in-sync set only after it has caught up (invariant 7), and every leader has
+// all committed records (invariants 1 and 8).
 func TestISRHistories(t *testing.T) {
 	for seed := range uint64(300) {
 		h := newISRHistory(t, seed)

@@ -9,7 +9,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TestMoveThatWasLeftOpen: a controller of an older release did not end a move to a single replica when that became the leader. Its next election does.
+// TestMoveThatWasLeftOpen: a controller of an older release did not end a move to a single replica
+// when that became the leader. Its next election does.
 func TestMoveThatWasLeftOpen(t *testing.T) {
 	id := topicID(1)
 	p := &metadata.Partition{Leader: kafka.NoLeader, Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{1},

@@ -11,7 +11,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// raiseLevel refuses the change if any registered broker, fenced or not, runs a release that is unknown or cannot run at the new level. The error names each such broker.
+// raiseLevel refuses the change if any registered broker, fenced or not, runs a release that is
+// unknown or cannot run at the new level. The error names each such broker.
 func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 	answer := func(img *metadata.Image) any { return img.Level() }
 	now := s.Image.Level()
@@ -44,8 +45,8 @@ func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 // SecretLevel is the lowest cluster level at which the metadata can hold the cluster's secret.
 const SecretLevel = 4
 
-// secretCreated creates the cluster's secret, unless it exists or the level does not allow it. Every broker registers before it serves clients, so
-// that from then on the secret exists.
+// secretCreated creates the cluster's secret, unless it exists or the level does not allow it.
+// Every broker registers before it serves clients, so that from then on the secret exists.
 func (s State) secretCreated(at compat.Level) []*pb.Record {
 	if at < SecretLevel || s.Image.Secret() != nil || s.Secret == nil {
 		return nil
@@ -60,7 +61,8 @@ func levelRaised(to compat.Level, releases map[kafka.BrokerID]compat.Release) *p
 	}
 }
 
-// raisedAlone raises the level together with the registration of the only broker. It returns the resulting level, and creates the cluster's secret if that level allows one.
+// raisedAlone raises the level together with the registration of the only broker. It returns the
+// resulting level, and creates the cluster's secret if that level allows one.
 func (s State) raisedAlone(c metadata.RegisterBroker) (records []*pb.Record, at compat.Level) {
 	at = s.Image.Level()
 	others := slices.ContainsFunc(s.Image.Voters(), func(v metadata.Voter) bool { return v.ID != c.ID })

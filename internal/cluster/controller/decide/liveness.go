@@ -22,24 +22,28 @@ const (
 type LivenessOptions struct {
 	// Lease is how long a broker may be silent (broker.lease.ms), 2 s.
 	Lease time.Duration
-	// Balance makes preferred replicas leaders again (auto.leader.rebalance.enable), every BalanceInterval
-	// (leader.imbalance.check.interval.seconds), 300 s.
+	// Balance makes preferred replicas leaders again (auto.leader.rebalance.enable), every
+	// BalanceInterval (leader.imbalance.check.interval.seconds), 300 s.
 	Balance         bool
 	BalanceInterval time.Duration
-	// ElectionTimeout is the shortest time without a message from the leader after which a voter elects another one.
+	// ElectionTimeout is the shortest time without a message from the leader after which a voter
+	// elects another one.
 	ElectionTimeout time.Duration
 }
 
-// Liveness is the leading controller's view of the brokers' processes. Its methods return commands for [State.Decide]; the
-// caller reports their results to Done. Everything but the proofs of death is reset with each leadership.
+// Liveness is the leading controller's view of the brokers' processes. Its methods return commands
+// for [State.Decide]; the caller reports their results to Done. Everything but the proofs of death
+// is reset with each leadership.
 //
-// The controller counts a lease from the receipt of a heartbeat, the broker from the time of sending, so that the broker's lease ends
-// first. Two rules keep this true:
+// The controller counts a lease from the receipt of a heartbeat, the broker from the time of
+// sending, so that the broker's lease ends first. Two rules keep this true:
 //
-//   - A new controller does not know its predecessor's last heartbeats and counts from its own election. For the predecessor's
-//     own broker the new controller may count from an earlier time: a leader without a quorum answers no heartbeats, and no voter elects another
-//     leader within an election timeout of the last message.
-//   - If the controller's loop was delayed, heartbeats may wait in its inbox: the delay extends all leases.
+//   - A new controller does not know its predecessor's last heartbeats and counts from its own
+//     election. For the predecessor's own broker the new controller may count from an earlier time:
+//     a leader without a quorum answers no heartbeats, and no voter elects another leader within an
+//     election timeout of the last message.
+//   - If the controller's loop was delayed, heartbeats may wait in its inbox: the delay extends all
+//     leases.
 type Liveness struct {
 	o       LivenessOptions
 	began   time.Time // of the leadership; zero without one
@@ -72,7 +76,8 @@ type process struct {
 	liveSince time.Time // without a fence
 	pending   int       // commands under way
 	fencing   bool      // one of these commands fences the broker
-	// relieved is the offset from which the broker has led no partition that another broker could lead; 0 if the broker has not asked to shut down.
+	// relieved is the offset from which the broker has led no partition that another broker could
+	// lead; 0 if the broker has not asked to shut down.
 	relieved metadata.Offset
 }
 
@@ -88,8 +93,8 @@ func NewLiveness(o LivenessOptions) *Liveness {
 	return &Liveness{o: o, proofs: map[kafka.BrokerID]proof{}}
 }
 
-// Elected begins a leadership. previous is the broker that led before, and heard the time of its last message; both may be
-// unknown.
+// Elected begins a leadership. previous is the broker that led before, and heard the time of its
+// last message; both may be unknown.
 func (v *Liveness) Elected(now time.Time, img *metadata.Image, previous kafka.BrokerID, heard time.Time) {
 	v.began, v.balancing.last = now, now
 	v.brokers = map[kafka.BrokerID]*process{}
@@ -119,8 +124,8 @@ func (v *Liveness) processOf(now time.Time, b *metadata.Broker) *process {
 	return p
 }
 
-// Tick fences brokers whose lease is over or whose process is dead, and begins periodic tasks that are due. late is the delay of
-// the caller's loop.
+// Tick fences brokers whose lease is over or whose process is dead, and begins periodic tasks that
+// are due. late is the delay of the caller's loop.
 func (v *Liveness) Tick(now time.Time, img *metadata.Image, late time.Duration) []any {
 	var commands []any
 	for b := range img.Brokers() {
@@ -150,8 +155,8 @@ func (v *Liveness) Tick(now time.Time, img *metadata.Image, late time.Duration) 
 	return v.addReplicas(v.balance(commands, now, img), now, img)
 }
 
-// fence appends the command that fences a broker, unless such a command is under way. The only broker is never fenced, because no other
-// could take over.
+// fence appends the command that fences a broker, unless such a command is under way. The only
+// broker is never fenced, because no other could take over.
 func (v *Liveness) fence(commands []any, img *metadata.Image, b *metadata.Broker, reason string) []any {
 	p := v.brokers[b.ID]
 	if p.fencing || b.Fenced || img.BrokerCount() == 1 {
@@ -202,7 +207,8 @@ func (v *Liveness) Pending(id kafka.BrokerID) bool {
 	return p != nil && p.pending > 0
 }
 
-// ProcessDied records the proof that a process is dead, and fences its broker if the process is still registered.
+// ProcessDied records the proof that a process is dead, and fences its broker if the process is
+// still registered.
 func (v *Liveness) ProcessDied(now time.Time, img *metadata.Image, id kafka.BrokerID, incarnation [16]byte, cause string) []any {
 	v.proofs[id] = proof{incarnation, cause}
 	b := img.Broker(id)
@@ -228,7 +234,10 @@ func (v *Liveness) ProcessAlive(id kafka.BrokerID, incarnation [16]byte) {
 	}
 }
 
-// ShouldHandOver reports whether this node, self, should hand over its leadership because its disk is slow or nearly full while another live voter's disk is not. Among slow voters only, the leadership would circle. A leader that has not begun to monitor the brokers knows nothing of their disks. The result is true at most once a second.
+// ShouldHandOver reports whether this node, self, should hand over its leadership because its disk
+// is slow or nearly full while another live voter's disk is not. Among slow voters only, the
+// leadership would circle. A leader that has not begun to monitor the brokers knows nothing of
+// their disks. The result is true at most once a second.
 func (v *Liveness) ShouldHandOver(now time.Time, img *metadata.Image, self kafka.BrokerID, syncAge time.Duration) bool {
 	own := metadata.Heartbeat{SyncAge: syncAge}
 	if p := v.brokers[self]; p != nil {
@@ -298,7 +307,8 @@ func (v *Liveness) Leased(now time.Time) map[kafka.BrokerID]bool {
 	return leased
 }
 
-// Damaged returns the replicas that the last heartbeats reported. The caller must not change the result.
+// Damaged returns the replicas that the last heartbeats reported. The caller must not change the
+// result.
 func (v *Liveness) Damaged() Damages {
 	if v.damages != nil {
 		return v.damages

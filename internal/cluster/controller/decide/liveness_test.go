@@ -14,13 +14,14 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// livenessScript runs a data file that drives Liveness and State.Decide together. The argument at= sets the time since the start;
-// otherwise time stands still. Commands that Liveness returns are decided and applied at once, or at the next commit if the line has
-// the argument hold.
+// livenessScript runs a data file that drives Liveness and State.Decide together. The argument at=
+// sets the time since the start; otherwise time stands still. Commands that Liveness returns are
+// decided and applied at once, or at the next commit if the line has the argument hold.
 //
-// Commands beside those of script: options, elected [previous= heard=], deposed, tick [late=], beat broker= [ready] [applied=]
-// [shutdown] [sync=] [full] [damaged=] [inc=] [epoch=], answer broker= (to its last heartbeat), lost broker= inc= (ProcessDied), back broker=
-// inc= (ProcessAlive), commit, status.
+// Commands beside those of script: options, elected [previous= heard=], deposed, tick [late=], beat
+// broker= [ready] [applied=] [shutdown] [sync=] [full] [damaged=] [inc=] [epoch=], answer broker=
+// (to its last heartbeat), lost broker= inc= (ProcessDied), back broker= inc= (ProcessAlive),
+// commit, status.
 type livenessScript struct {
 	script
 	v          *Liveness
@@ -198,7 +199,8 @@ func (l *livenessScript) status() string {
 	return out.String()
 }
 
-// TestHeartbeatsOfTenThousandPartitions: a heartbeat that changes nothing costs almost nothing, however many partitions there are.
+// TestHeartbeatsOfTenThousandPartitions: a heartbeat that changes nothing costs almost nothing,
+// however many partitions there are.
 func TestHeartbeatsOfTenThousandPartitions(t *testing.T) {
 	s := State{Image: metadata.Empty(), Limits: Limits{PartitionsPerRequest: 10_000, Partitions: 200_000}}
 	run := func(command any) {
@@ -245,8 +247,9 @@ func TestHeartbeatsOfTenThousandPartitions(t *testing.T) {
 	}
 }
 
-// TestHandOverNeedsAVoter: a leader with a slow disk keeps its leadership if only a broker that is no voter has a fast one. Otherwise the
-// leadership would go round among slow voters, and no broker would get a lease.
+// TestHandOverNeedsAVoter: a leader with a slow disk keeps its leadership if only a broker that is
+// no voter has a fast one. Otherwise the leadership would go round among slow voters, and no broker
+// would get a lease.
 func TestHandOverNeedsAVoter(t *testing.T) {
 	s := State{Image: metadata.Empty()}
 	var voters []metadata.Voter

@@ -8,7 +8,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// partitionChange collects the changes of one partition until record turns them into a metadata record.
+// partitionChange collects the changes of one partition until record turns them into a metadata
+// record.
 type partitionChange struct {
 	topic *metadata.Topic
 	old   *metadata.Partition
@@ -22,8 +23,9 @@ func change(topic *metadata.Topic, p *metadata.Partition, reason string) *partit
 	return &partitionChange{topic: topic, old: p, next: *p, reason: reason}
 }
 
-// record returns the record of the change, nil if nothing differs. img is the image that the change is decided on. The ELR
-// follows from the ISR (KIP-966). A new leader gets a new leader epoch, and so does the leader of a partition that loses a replica; see replicaLeaves.
+// record returns the record of the change, nil if nothing differs. img is the image that the change
+// is decided on. The ELR follows from the ISR (KIP-966). A new leader gets a new leader epoch, and
+// so does the leader of a partition that loses a replica; see replicaLeaves.
 func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 	c.next.ELR = c.eligible(img)
 	m := &pb.PartitionChanged{TopicId: c.topic.ID[:], Index: c.old.Index}
@@ -58,13 +60,16 @@ func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 	return &pb.Record{Reason: c.reason, Kind: &pb.Record_PartitionChanged{PartitionChanged: m}}
 }
 
-// replicaLeaves reports whether a broker loses its replica. Until that broker learns of the loss, it may follow in the old leader epoch, and deletes its log afterwards. If the broker got the replica back meanwhile, the leader would count a log that is about to be deleted as in sync.
+// replicaLeaves reports whether a broker loses its replica. Until that broker learns of the loss,
+// it may follow in the old leader epoch, and deletes its log afterwards. If the broker got the
+// replica back meanwhile, the leader would count a log that is about to be deleted as in sync.
 func (c *partitionChange) replicaLeaves() bool {
 	return slices.ContainsFunc(c.old.Replicas, func(id kafka.BrokerID) bool { return !slices.Contains(c.next.Replicas, id) })
 }
 
-// eligible returns the ELR after the change. The ELR is empty while the ISR has min.insync.replicas members, because the high
-// watermark then advances without the other replicas. With fewer members, former members of ISR and ELR still have all committed records.
+// eligible returns the ELR after the change. The ELR is empty while the ISR has min.insync.replicas
+// members, because the high watermark then advances without the other replicas. With fewer members,
+// former members of ISR and ELR still have all committed records.
 func (c *partitionChange) eligible(img *metadata.Image) []kafka.BrokerID {
 	if !img.UnderMinInsync(c.topic, &c.next) {
 		return nil

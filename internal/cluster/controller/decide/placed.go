@@ -10,7 +10,9 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// Replicas that an operator has placed stay where they are. A placed partition is marked by Partition.PlacedFrom, and a broker that has lost its last replica to such moves by metadata.EmptiedKey.
+// Replicas that an operator has placed stay where they are. A placed partition is marked by
+// Partition.PlacedFrom, and a broker that has lost its last replica to such moves by
+// metadata.EmptiedKey.
 
 func (s State) marksPlaced() bool { return s.Image.Level() >= metadata.PlacedLevel }
 
@@ -40,7 +42,8 @@ func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.Br
 	return from
 }
 
-// release returns the record that releases a partition, or nil if the partition is not placed and no cancellation would make it placed.
+// release returns the record that releases a partition, or nil if the partition is not placed and
+// no cancellation would make it placed.
 func (s State) release(topic *metadata.Topic, p *metadata.Partition, reason string) *pb.Record {
 	ch := change(topic, p, reasonOr(reason, "replicas")+"; released")
 	ch.next.PlacedFrom = nil
@@ -50,7 +53,8 @@ func (s State) release(topic *metadata.Topic, p *metadata.Partition, reason stri
 	return ch.record(s.Image)
 }
 
-// forgetVacated removes a broker from the mark, because a later broker with the same ID is a new broker.
+// forgetVacated removes a broker from the mark, because a later broker with the same ID is a new
+// broker.
 func (c *partitionChange) forgetVacated(id kafka.BrokerID) {
 	if !slices.Contains(c.old.Vacated(), id) {
 		return
@@ -60,8 +64,10 @@ func (c *partitionChange) forgetVacated(id kafka.BrokerID) {
 	}
 }
 
-// checkEmptied refuses a replica that the cluster has assigned to an emptied broker by a plan older than the mark. Such a replica is allowed if it replaces a replica on a broker that is down, or that drains to the emptied broker.
-// A move that only adds replicas is allowed, too: an operator has asked for it.
+// checkEmptied refuses a replica that the cluster has assigned to an emptied broker by a plan older
+// than the mark. Such a replica is allowed if it replaces a replica on a broker that is down, or
+// that drains to the emptied broker. A move that only adds replicas is allowed, too: an operator
+// has asked for it.
 func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
 	if r.Placement != metadata.KeepPlacement {
 		return nil
@@ -76,7 +82,9 @@ func (s State) checkEmptied(p *metadata.Partition, r metadata.Reassign) error {
 	return nil
 }
 
-// emptiedBy returns the records that mark brokers as emptied if a command's accepted moves leave them without a replica, and that unmark brokers that get a replica. A broker is marked when the moves start, because from then on plans count it as empty.
+// emptiedBy returns the records that mark brokers as emptied if a command's accepted moves leave
+// them without a replica, and that unmark brokers that get a replica. A broker is marked when the
+// moves start, because from then on plans count it as empty.
 func (s State) emptiedBy(accepted []metadata.Reassign, records []*pb.Record) []*pb.Record {
 	if !s.marksPlaced() || len(records) == 0 {
 		return nil
@@ -132,7 +140,8 @@ func brokerConfigChanged(id kafka.BrokerID, m *pb.ConfigChanged, reason string) 
 	return &pb.Record{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: m}}
 }
 
-// spared reports whether a broker is emptied and therefore the last choice for new partitions. An emptied broker is not spared if no other broker could lead the partitions.
+// spared reports whether a broker is emptied and therefore the last choice for new partitions. An
+// emptied broker is not spared if no other broker could lead the partitions.
 func (s State) spared(id kafka.BrokerID) bool {
 	if !s.Image.Emptied(id) {
 		return false

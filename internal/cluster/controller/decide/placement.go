@@ -11,10 +11,11 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// place assigns the replicas of partitions first to first+count-1. It keeps no state: the starting point is a hash of the topic ID,
-// so that small topics spread, too. Each live broker is the preferred leader of every n-th partition. For the other replicas, live
-// brokers come before others, then brokers in the least-used racks. The order shifts with each round, so that the partitions of
-// one leader have followers on all brokers. Errors are Kafka's.
+// place assigns the replicas of partitions first to first+count-1. It keeps no state: the starting
+// point is a hash of the topic ID, so that small topics spread, too. Each live broker is the
+// preferred leader of every n-th partition. For the other replicas, live brokers come before
+// others, then brokers in the least-used racks. The order shifts with each round, so that the
+// partitions of one leader have followers on all brokers. Errors are Kafka's.
 func (s State) place(topic kafka.TopicID, first, count, replicationFactor int) ([][]kafka.BrokerID, error) {
 	refuse := func(format string, args ...any) error {
 		return kafka.ErrInvalidReplicationFactor.With("Unable to replicate the partition %d time(s): "+format,
@@ -50,7 +51,8 @@ func (s State) place(topic kafka.TopicID, first, count, replicationFactor int) (
 	return assignment, nil
 }
 
-// ring returns the brokers that are not cordoned, live ones first, and neighbours in different racks where possible.
+// ring returns the brokers that are not cordoned, live ones first, and neighbours in different
+// racks where possible.
 func (s State) ring() []*metadata.Broker {
 	racks := map[string][]*metadata.Broker{}
 	for b := range s.Image.Brokers() {
@@ -73,7 +75,9 @@ func (s State) ring() []*metadata.Broker {
 	return ring
 }
 
-// reluctance ranks brokers for new partitions; lower is better. After healthy brokers come brokers that are slow or shutting down, then draining brokers, then fenced brokers, and last brokers that an operator has emptied.
+// reluctance ranks brokers for new partitions; lower is better. After healthy brokers come brokers
+// that are slow or shutting down, then draining brokers, then fenced brokers, and last brokers that
+// an operator has emptied.
 func (s State) reluctance(b *metadata.Broker) int {
 	switch {
 	case s.spared(b.ID):

@@ -90,7 +90,8 @@ func TestPlacementSpreads(t *testing.T) {
 	}
 }
 
-// TestPlacementSpreadsTopics: the leaders of many topics with one partition spread over all brokers.
+// TestPlacementSpreadsTopics: the leaders of many topics with one partition spread over all
+// brokers.
 func TestPlacementSpreadsTopics(t *testing.T) {
 	s := placed(even(5, 1))
 	leaders := map[kafka.BrokerID]int{}
@@ -106,7 +107,8 @@ func TestPlacementSpreadsTopics(t *testing.T) {
 	}
 }
 
-// TestPlacementAvoidsFenced: fenced brokers lead nothing and get replicas only if there are too few live brokers.
+// TestPlacementAvoidsFenced: fenced brokers lead nothing and get replicas only if there are too few
+// live brokers.
 func TestPlacementAvoidsFenced(t *testing.T) {
 	s := placed(even(5, 1), 1, 3)
 	for _, rf := range []int{1, 2, 3, 4, 5} {
@@ -134,7 +136,8 @@ func TestPlacementAvoidsFenced(t *testing.T) {
 	}
 }
 
-// TestPlacementContinues: partitions that are added later are placed as if they had been created with the topic.
+// TestPlacementContinues: partitions that are added later are placed as if they had been created
+// with the topic.
 func TestPlacementContinues(t *testing.T) {
 	s := placed(even(7, 3))
 	id := kafka.NewTopicID()

@@ -12,8 +12,9 @@ import (
 // reassignLevel is the lowest cluster level at which the metadata can hold reassignments.
 const reassignLevel = 2
 
-// reassignPartitions starts, changes and cancels moves of replicas (KIP-455). It refuses single partitions, never the whole command,
-// and answers with one error per partition, nil if the move is accepted. Error codes are Kafka's.
+// reassignPartitions starts, changes and cancels moves of replicas (KIP-455). It refuses single
+// partitions, never the whole command, and answers with one error per partition, nil if the move is
+// accepted. Error codes are Kafka's.
 func (s State) reassignPartitions(c metadata.ReassignPartitions) (Decision, error) {
 	if s.Image.Level() < reassignLevel {
 		return Decision{}, kafka.ErrUnsupportedVersion.With("replicas can move from cluster level %d on, and the cluster is at level %d; "+
@@ -87,8 +88,9 @@ func (s State) reassign(r metadata.Reassign, keepReplicationFactor bool, reason 
 	return ch.record(s.Image), nil
 }
 
-// moveTo sets the target of the partition's replicas. Replicas that an earlier reassignment was adding and that are not wanted any
-// more leave at once; the original replicas stay until the target is in sync.
+// moveTo sets the target of the partition's replicas. Replicas that an earlier reassignment was
+// adding and that are not wanted any more leave at once; the original replicas stay until the
+// target is in sync.
 func (c *partitionChange) moveTo(original, target []kafka.BrokerID) {
 	c.next.Replicas = slices.Clone(target)
 	c.next.Reassignment = &metadata.Reassignment{Original: original, Target: slices.Clone(target), PlacedFrom: c.old.PlacedFrom}
@@ -100,7 +102,9 @@ func (c *partitionChange) moveTo(original, target []kafka.BrokerID) {
 	c.completeReassignment()
 }
 
-// completeReassignment makes the target the partition's replicas once all added replicas are in sync. If the number of replicas falls, all remaining replicas must be in sync. Other replicas do not count: an out-of-sync replica must not prevent its own replacement.
+// completeReassignment makes the target the partition's replicas once all added replicas are in
+// sync. If the number of replicas falls, all remaining replicas must be in sync. Other replicas do
+// not count: an out-of-sync replica must not prevent its own replacement.
 func (c *partitionChange) completeReassignment() {
 	r := c.next.Reassignment
 	if r == nil {

@@ -11,9 +11,10 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TestReassignmentHistories adds moves to the histories of TestISRHistories: operators start, change and cancel them, and a planner sends
-// moves that are based on an earlier image. The checker reads only the images: no move lowers the number of in-sync replicas, and a
-// planner's move takes effect only on the partition that it had seen.
+// TestReassignmentHistories adds moves to the histories of TestISRHistories: operators start,
+// change and cancel them, and a planner sends moves that are based on an earlier image. The checker
+// reads only the images: no move lowers the number of in-sync replicas, and a planner's move takes
+// effect only on the partition that it had seen.
 func TestReassignmentHistories(t *testing.T) {
 	moves := 0
 	for seed := range uint64(100) {
@@ -104,7 +105,8 @@ func (h *reassignHistory) arrivePlan() {
 	}
 }
 
-// checkCompletion checks a move that was completed by a change of the in-sync set. That change itself may have removed replicas.
+// checkCompletion checks a move that was completed by a change of the in-sync set. That change
+// itself may have removed replicas.
 func (h *reassignHistory) checkCompletion(before *metadata.Partition, proposals []proposedISR) {
 	after := h.partition()
 	if before.Reassignment == nil || after.Reassignment != nil {

@@ -43,7 +43,8 @@ func setAll(values map[string]*string) metadata.SetConfig {
 	return metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: values}
 }
 
-// Only an empty cluster begins to follow, and only a promotion ends it: with the directory of the other one, and new leader epochs everywhere.
+// Only an empty cluster begins to follow, and only a promotion ends it: with the directory of the
+// other one, and new leader epochs everywhere.
 func TestFollowAndPromote(t *testing.T) {
 	follow, remove := setAll(map[string]*string{metadata.FollowsKey: new("a")}), setAll(map[string]*string{metadata.FollowsKey: nil})
 	orders := kafka.TopicID{7}
@@ -83,7 +84,8 @@ func TestFollowAndPromote(t *testing.T) {
 	}
 }
 
-// A restored cluster may have topics. They wait for the end of the restore in a new leader epoch, and only a promotion ends it.
+// A restored cluster may have topics. They wait for the end of the restore in a new leader epoch,
+// and only a promotion ends it.
 func TestRestore(t *testing.T) {
 	c := newRegionCluster(t, 6)
 	own := kafka.TopicID{7}

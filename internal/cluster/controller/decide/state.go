@@ -9,10 +9,12 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// BrokerState changes a broker's state and, in the same entry, its leaderships and in-sync sets. The answer reports whether anything changed.
+// BrokerState changes a broker's state and, in the same entry, its leaderships and in-sync sets.
+// The answer reports whether anything changed.
 type BrokerState struct {
 	ID kafka.BrokerID
-	// Epoch is the registration to change, AnyEpoch for the current one. If the broker has registered again, nothing changes.
+	// Epoch is the registration to change, AnyEpoch for the current one. If the broker has
+	// registered again, nothing changes.
 	Epoch        kafka.BrokerEpoch
 	Fenced       Flag
 	ShuttingDown Flag
@@ -20,7 +22,8 @@ type BrokerState struct {
 	// Damaged are replicas of the broker that leave ISR and ELR.
 	Damaged []kafka.TopicPartition
 	Reason  string
-	// Stopped means that the broker had announced its shutdown, so that its fencing is no reason for a warning.
+	// Stopped means that the broker had announced its shutdown, so that its fencing is no reason
+	// for a warning.
 	Stopped bool
 }
 
@@ -92,8 +95,8 @@ func stateName(b *metadata.Broker) string {
 	return "unfenced"
 }
 
-// moved returns the changes of the broker's partitions after its state has changed in the image. The broker leaves in-sync sets or, if
-// it returns, is elected where there is no leader.
+// moved returns the changes of the broker's partitions after its state has changed in the image.
+// The broker leaves in-sync sets or, if it returns, is elected where there is no leader.
 func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Record {
 	leaves := b.Fenced || b.InControlledShutdown || b.Slow
 	var records []*pb.Record
@@ -128,9 +131,10 @@ func (s State) leaves(ch *partitionChange, b *metadata.Broker) {
 	}
 }
 
-// dropDamaged removes damaged replicas from ISR and ELR. The last member of an ISR stays, and remains leader: its intact records
-// can still be read, and no other replica has them. Partitions that are already changed by the records in before are left to the next
-// heartbeat, because a second change would be computed on the same state.
+// dropDamaged removes damaged replicas from ISR and ELR. The last member of an ISR stays, and
+// remains leader: its intact records can still be read, and no other replica has them. Partitions
+// that are already changed by the records in before are left to the next heartbeat, because a
+// second change would be computed on the same state.
 func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, before []*pb.Record) []*pb.Record {
 	if len(damaged) == 0 {
 		return nil
@@ -171,7 +175,8 @@ func (s State) replaceDamaged(ch *partitionChange, id kafka.BrokerID) {
 	ch.completeReassignment() // as in elect
 }
 
-// damageMatters reports whether the damaged replica is in the ISR or ELR, and another replica could replace it.
+// damageMatters reports whether the damaged replica is in the ISR or ELR, and another replica could
+// replace it.
 func (s State) damageMatters(id kafka.BrokerID, tp kafka.TopicPartition) bool {
 	p := s.Image.Partition(tp)
 	if p == nil || len(p.Replicas) == 1 {

@@ -9,7 +9,9 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// checkSuperUsers refuses a change of the cluster's super users that could leave none able to log in: no remaining super user has a password in this cluster, and the command does not assert that a usable super user remains.
+// checkSuperUsers refuses a change of the cluster's super users that could leave none able to log
+// in: no remaining super user has a password in this cluster, and the command does not assert that
+// a usable super user remains.
 func (s State) checkSuperUsers(c metadata.SetConfig, before string) error {
 	value, named := c.Values[metadata.SuperUsersKey]
 	after := ""
@@ -38,7 +40,8 @@ func (s State) checkSuperUsers(c metadata.SetConfig, before string) error {
 		"that they can log in", strings.Join(remaining, ", "))
 }
 
-// keepPassword refuses to delete the last password of a super user: the user may be the only super user, and a later user of the same name would inherit the rights.
+// keepPassword refuses to delete the last password of a super user: the user may be the only super
+// user, and a later user of the same name would inherit the rights.
 func (s State) keepPassword(c metadata.ScramChange) error {
 	principal := "User:" + c.User.Name
 	if c.Credential.Iterations != 0 || !slices.Contains(s.Image.ACLs().SuperUsers(), principal) {

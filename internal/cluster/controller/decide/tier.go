@@ -13,8 +13,9 @@ func TierUnsupported(at compat.Level) error {
 		"run `chronik cluster upgrade` once all nodes run this release", metadata.TierLevel, at)
 }
 
-// changeTier is a compare-and-set on the leader epoch and the manifest. A change that the partition already has was committed by an earlier
-// attempt. NOT_CONTROLLER means that the leader has newer metadata than this controller.
+// changeTier is a compare-and-set on the leader epoch and the manifest. A change that the partition
+// already has was committed by an earlier attempt. NOT_CONTROLLER means that the leader has newer
+// metadata than this controller.
 func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	if s.Image.Level() < metadata.TierLevel {
 		return Decision{}, TierUnsupported(s.Image.Level())
@@ -81,8 +82,8 @@ func (s State) forgetTier(c ForgetTier) (Decision, error) {
 	}}}, nil
 }
 
-// startWithTiers adds the tiers of a fork or a restored topic to its record. A partition begins in a leader epoch above the epochs of its records, so
-// that epochs never fall along the log.
+// startWithTiers adds the tiers of a fork or a restored topic to its record. A partition begins in
+// a leader epoch above the epochs of its records, so that epochs never fall along the log.
 func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) error {
 	switch {
 	case len(t.Tiers) == 0 && t.ForkOf.IsZero():

@@ -12,8 +12,9 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TestTierHistories runs random uploads, expirations, changes of the leader that lose records, forks and deletions against a model of the bucket.
-// Commands arrive late and in any order. The checker reads images, manifests and objects: a tier contains each of its records exactly once, as
+// TestTierHistories runs random uploads, expirations, changes of the leader that lose records,
+// forks and deletions against a model of the bucket. Commands arrive late and in any order. The
+// checker reads images, manifests and objects: a tier contains each of its records exactly once, as
 // the log has them (invariant 28).
 func TestTierHistories(t *testing.T) {
 	committed, forks := 0, 0
@@ -65,7 +66,8 @@ type tierObject struct {
 // tierEntry is an object in a manifest. A fork's last one has more records than the fork.
 type tierEntry struct{ object, end int }
 
-// tierLeader is a process that leads a partition in one epoch. It may continue after its successor has begun.
+// tierLeader is a process that leads a partition in one epoch. It may continue after its successor
+// has begun.
 type tierLeader struct {
 	epoch   kafka.LeaderEpoch
 	records []kafka.LeaderEpoch
@@ -102,7 +104,8 @@ func (h *tierHistory) do(command any) error {
 	return err
 }
 
-// register starts another process on the only broker. Its logs lack the last records that are not in the bucket.
+// register starts another process on the only broker. Its logs lack the last records that are not
+// in the bucket.
 func (h *tierHistory) register() {
 	_ = h.do(metadata.RegisterBroker{ID: 1, Directory: [16]byte{1}, Incarnation: [16]byte{byte(h.now), byte(h.now >> 8), 1}, Release: releaseNamed(0, 4)})
 	for topic := range h.s.Image.Topics() {
@@ -205,7 +208,8 @@ func (h *tierHistory) expire(id kafka.TopicID, l *tierLeader) {
 	}
 }
 
-// empty asks for the deletion of everything in the bucket. The next upload starts at any offset above the start.
+// empty asks for the deletion of everything in the bucket. The next upload starts at any offset
+// above the start.
 func (h *tierHistory) empty(id kafka.TopicID, l *tierLeader) {
 	if tier := l.tier; !tier.Empty() {
 		if h.rng.IntN(3) == 0 {
@@ -291,7 +295,8 @@ func (h *tierHistory) remove(object int) {
 	}
 }
 
-// sweep deletes expired objects that no fork needs, old ones that no manifest names, and those of deleted topics.
+// sweep deletes expired objects that no fork needs, old ones that no manifest names, and those of
+// deleted topics.
 func (h *tierHistory) sweep() {
 	for id, o := range h.objects {
 		tier := h.tier(o.topic)

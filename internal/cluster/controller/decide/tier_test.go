@@ -22,7 +22,8 @@ func parseTier(t *testing.T, text string) metadata.Tier {
 	return tier
 }
 
-// parseChangeTier reads a change of a tier. Leader epoch and base are the current ones unless they are given.
+// parseChangeTier reads a change of a tier. Leader epoch and base are the current ones unless they
+// are given.
 func (w *script) parseChangeTier(t *testing.T, d *datadriven.TestData) metadata.ChangeTier {
 	var id, partition, base, leaderEpoch int
 	var to string

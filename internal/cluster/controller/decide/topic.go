@@ -8,11 +8,13 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// metadataTopic is the name of Kafka's metadata log. chronik has no such topic, and none may be created.
+// metadataTopic is the name of Kafka's metadata log. chronik has no such topic, and none may be
+// created.
 const metadataTopic = "__cluster_metadata"
 
-// createTopics refuses single topics, never the whole command. Checks, their order and error codes are those of Kafka's
-// controller. A topic that exists with the requested ID counts as created: an earlier attempt succeeded.
+// createTopics refuses single topics, never the whole command. Checks, their order and error codes
+// are those of Kafka's controller. A topic that exists with the requested ID counts as created: an
+// earlier attempt succeeded.
 func (s State) createTopics(c CreateTopics) Decision {
 	results := make([]metadata.CreateTopicResult, len(c.Topics))
 	ids := make([]kafka.TopicID, len(c.Topics))
@@ -55,7 +57,8 @@ func (s State) createTopics(c CreateTopics) Decision {
 	return d
 }
 
-// partitionsAsked returns the number of partitions that the topic asks for; invalid numbers are refused later.
+// partitionsAsked returns the number of partitions that the topic asks for; invalid numbers are
+// refused later.
 func (s State) partitionsAsked(t metadata.CreateTopic) int {
 	switch {
 	case t.Assignment != nil:
@@ -172,7 +175,9 @@ func (s State) checkAssignment(assignment [][]kafka.BrokerID, first, replication
 	return nil
 }
 
-// checkReplicas checks the requested replicas of a partition. has lists its present replicas, and keeps the replicas that no move removes. A replica in keeps may stay on a removed broker, because other replicas may have to be replaced first.
+// checkReplicas checks the requested replicas of a partition. has lists its present replicas, and
+// keeps the replicas that no move removes. A replica in keeps may stay on a removed broker, because
+// other replicas may have to be replaced first.
 func (s State) checkReplicas(replicas, has, keeps []kafka.BrokerID) error {
 	if len(replicas) == 0 {
 		return kafka.ErrInvalidReplicaAssignment.With("The manual partition assignment includes an empty replica list.")
@@ -260,7 +265,9 @@ func (s State) createPartitions(c metadata.CreatePartitions) (Decision, error) {
 	return d, nil
 }
 
-// newPartition returns a partition without records. Its ISR consists of the live replicas; replicas on brokers that are slow or shutting down are left out if better replicas exist. placed means that an operator has chosen the replicas.
+// newPartition returns a partition without records. Its ISR consists of the live replicas; replicas
+// on brokers that are slow or shutting down are left out if better replicas exist. placed means
+// that an operator has chosen the replicas.
 func (s State) newPartition(replicas []kafka.BrokerID, placed bool) *pb.Partition {
 	p := &metadata.Partition{Replicas: replicas, Leader: kafka.NoLeader}
 	if placed && s.marksPlaced() {

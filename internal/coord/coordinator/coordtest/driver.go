@@ -8,7 +8,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// Driver runs the operations of one machine in the calling goroutine, with its own clock and timers.
+// Driver runs the operations of one machine in the calling goroutine, with its own clock and
+// timers.
 type Driver struct {
 	Now    time.Time
 	Timers *coordinator.Timers

@@ -15,7 +15,8 @@ type Logs struct {
 	byID map[kafka.TopicPartition]*Log
 }
 
-// Open returns the log of a partition for its leader in the epoch, and can serve as a service's Options.Open.
+// Open returns the log of a partition for its leader in the epoch, and can serve as a service's
+// Options.Open.
 func (l *Logs) Open(_ context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,7 +70,8 @@ func NewLog() *Log {
 	return l
 }
 
-// Lead returns the log as seen by the leader of the given epoch. Leaders of earlier epochs get errors from then on.
+// Lead returns the log as seen by the leader of the given epoch. Leaders of earlier epochs get
+// errors from then on.
 func (l *Log) Lead(epoch kafka.LeaderEpoch) (coordinator.Log, error) {
 	var err error
 	l.change(func(s *state) {

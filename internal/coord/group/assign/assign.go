@@ -11,7 +11,8 @@ import (
 type Topic struct {
 	ID         kafka.TopicID
 	Partitions int
-	// Racks has the racks of each partition's replicas. It is nil, or shorter than Partitions, if they are unknown.
+	// Racks has the racks of each partition's replicas. It is nil, or shorter than Partitions, if
+	// they are unknown.
 	Racks [][]string
 }
 
@@ -21,7 +22,8 @@ type TopicPartitions struct {
 	Partitions []int32
 }
 
-// Assignment has the partitions of one member: topics in ascending order of ID, each with at least one partition. It is immutable.
+// Assignment has the partitions of one member: topics in ascending order of ID, each with at least
+// one partition. It is immutable.
 type Assignment []TopicPartitions
 
 // Member is a member of the group.
@@ -29,11 +31,12 @@ type Member struct {
 	ID       string
 	Instance *string // group.instance.id; nil for dynamic members
 	Rack     string  // "" if unknown
-	// Topics has the IDs of the subscribed topics, including those that match a regular expression, in ascending order and without
-	// duplicates. Members with equal subscriptions should share the slice. IDs that are not in Input.Topics are ignored.
+	// Topics has the IDs of the subscribed topics, including those that match a regular expression,
+	// in ascending order and without duplicates. Members with equal subscriptions should share the
+	// slice. IDs that are not in Input.Topics are ignored.
 	Topics []kafka.TopicID
-	// Target is the member's part of the current target assignment, empty for a new member. Topics without a subscription and partitions
-	// that do not exist are ignored.
+	// Target is the member's part of the current target assignment, empty for a new member. Topics
+	// without a subscription and partitions that do not exist are ignored.
 	Target Assignment
 }
 

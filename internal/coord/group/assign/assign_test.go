@@ -219,7 +219,8 @@ func checkShares(t *testing.T, in Input, out []Assignment) {
 	}
 }
 
-// kept returns the number of partitions that stay with their member, and how many each member had that it still subscribes to.
+// kept returns the number of partitions that stay with their member, and how many each member had
+// that it still subscribes to.
 func kept(in Input, out []Assignment) (kept int, before []int) {
 	before = make([]int, len(in.Members))
 	for i, m := range in.Members {
@@ -320,7 +321,8 @@ func locals(in Input, out []Assignment) int {
 	return n
 }
 
-// Compares the number of local partitions with the best balanced assignment of small groups, by trying all.
+// Compares the number of local partitions with the best balanced assignment of small groups, by
+// trying all.
 func TestLocalPartitions(t *testing.T) {
 	exact, seeds := 0, 0
 	for seed := range testkit.Seeds(t, 400, 40) {
@@ -430,7 +432,8 @@ func large(members, topics, partitions int, racks, homogeneous bool) Input {
 	return in
 }
 
-// BenchmarkAssign measures the first assignment of 10,000 partitions to 1,000 members, and the next after a member has joined.
+// BenchmarkAssign measures the first assignment of 10,000 partitions to 1,000 members, and the next
+// after a member has joined.
 func BenchmarkAssign(b *testing.B) {
 	for _, assignor := range []Assignor{Uniform{}, Range{}} {
 		for _, homogeneous := range []bool{true, false} {

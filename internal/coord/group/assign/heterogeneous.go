@@ -5,13 +5,15 @@ import (
 	"slices"
 )
 
-// balanceRounds limits the rounds of balancing over all topics. Each round about halves the imbalance; one is enough if the subscribers of
-// each topic have equal subscriptions. The value is Kafka's.
+// balanceRounds limits the rounds of balancing over all topics. Each round about halves the
+// imbalance; one is enough if the subscribers of each topic have equal subscriptions. The value is
+// Kafka's.
 const balanceRounds = 16
 
-// heterogeneous assigns partitions if subscriptions differ. Unassigned partitions go to the subscriber with the fewest partitions, starting
-// with the topics that have the most partitions per subscriber. Then partitions of each topic move from the subscriber with the most
-// partitions to the one with the fewest, while these differ by two or more.
+// heterogeneous assigns partitions if subscriptions differ. Unassigned partitions go to the
+// subscriber with the fewest partitions, starting with the topics that have the most partitions per
+// subscriber. Then partitions of each topic move from the subscriber with the most partitions to
+// the one with the fewest, while these differ by two or more.
 type heterogeneous struct {
 	*problem
 	size  []int      // by member: number of partitions
@@ -59,7 +61,8 @@ func (h *heterogeneous) assign() []int32 {
 	return h.owner
 }
 
-// deal assigns the topic's unassigned partitions to the subscribers with the fewest partitions, preferring a subscriber in a local rack in a tie.
+// deal assigns the topic's unassigned partitions to the subscribers with the fewest partitions,
+// preferring a subscriber in a local rack in a tie.
 func (h *heterogeneous) deal(t *topic) {
 	byRack := make([]*memberHeap, h.racks.n)
 	var used []int32
@@ -143,7 +146,8 @@ func (h *heterogeneous) balance(t *topic) (moved int) {
 // pickAmong is the maximum number of partitions that pick compares.
 const pickAmong = 64
 
-// pick removes and returns one of from's partitions, preferably a partition that is local to the member to.
+// pick removes and returns one of from's partitions, preferably a partition that is local to the
+// member to.
 func (h *heterogeneous) pick(own [][]int32, from, to int32) int32 {
 	list := own[from]
 	best, most := len(list)-1, -2
@@ -167,7 +171,8 @@ func (h *heterogeneous) pick(own [][]int32, from, to int32) int32 {
 	return partition
 }
 
-// exchange swaps partitions of a topic between two members if one partition becomes local and the other does not become remote.
+// exchange swaps partitions of a topic between two members if one partition becomes local and the
+// other does not become remote.
 func (h *heterogeneous) exchange() {
 	rack := make([]int32, h.partitions)
 	for i, m := range h.owner {
@@ -208,8 +213,8 @@ type memberHeap struct {
 	before func(a, b int32) bool
 }
 
-// newMemberHeap returns an empty heap. at is a buffer with an element for each member. Its content is irrelevant, because only members that
-// were added are looked up.
+// newMemberHeap returns an empty heap. at is a buffer with an element for each member. Its content
+// is irrelevant, because only members that were added are looked up.
 func newMemberHeap(at []int32, before func(a, b int32) bool) *memberHeap {
 	return &memberHeap{at: at, before: before}
 }
@@ -224,7 +229,8 @@ func (h *memberHeap) add(m int32) {
 	h.up(len(h.items) - 1)
 }
 
-// fix restores the heap after a change of the member's order. It ignores members that are not in the heap.
+// fix restores the heap after a change of the member's order. It ignores members that are not in
+// the heap.
 func (h *memberHeap) fix(m int32) {
 	if i := h.at[m]; i != none {
 		h.up(int(i))

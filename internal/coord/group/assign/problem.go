@@ -9,7 +9,8 @@ import (
 // none is the owner of an unassigned partition.
 const none = -1
 
-// problem is an Input with indexes instead of names. Partitions are numbered across all subscribed topics.
+// problem is an Input with indexes instead of names. Partitions are numbered across all subscribed
+// topics.
 type problem struct {
 	in          Input
 	topics      []topic
@@ -120,7 +121,8 @@ func (p *problem) topic(m int, id kafka.TopicID) *topic {
 	return &p.topics[rows[i]]
 }
 
-// assignments converts the owners of all partitions to the result. A member without changes gets the slices of its target again.
+// assignments converts the owners of all partitions to the result. A member without changes gets
+// the slices of its target again.
 func (p *problem) assignments(owner []int32) []Assignment {
 	count := make([]int, len(p.in.Members))
 	for _, m := range owner {

@@ -77,8 +77,8 @@ func has(list []int32, v int32) bool {
 	return false
 }
 
-// rackLists finds partitions that can move to another rack. A partition is added whenever it enters a rack; outdated entries are removed
-// when they are found.
+// rackLists finds partitions that can move to another rack. A partition is added whenever it enters
+// a rack; outdated entries are removed when they are found.
 type rackLists struct {
 	racks *racks
 	rack  []int32 // by partition: its rack
@@ -113,7 +113,8 @@ func (l *rackLists) note(partition int) {
 	}
 }
 
-// movable returns a local partition of the rack that would also be local in the other; -1 if there is none.
+// movable returns a local partition of the rack that would also be local in the other; -1 if there
+// is none.
 func (l *rackLists) movable(rack, other int32) int {
 	return l.last(&l.moves[int(rack)*l.racks.n+int(other)], rack)
 }

@@ -5,12 +5,14 @@ import (
 	"slices"
 )
 
-// Range assigns to each member a contiguous range of every subscribed topic. Members are ordered by group.instance.id, then dynamic members
-// by ID. Topics with the same number of partitions and the same subscribers get the same ranges, as joins of streams require. As in Kafka,
-// it is not sticky: a new member moves the ranges of the members after it.
+// Range assigns to each member a contiguous range of every subscribed topic. Members are ordered by
+// group.instance.id, then dynamic members by ID. Topics with the same number of partitions and the
+// same subscribers get the same ranges, as joins of streams require. As in Kafka, it is not sticky:
+// a new member moves the ranges of the members after it.
 //
-// If racks are known and contiguous ranges are not the most local assignment, members keep the sizes of their ranges, but first receive the
-// partition numbers that are local to them in all of these topics. This is the rule of the client-side assignor (KIP-881).
+// If racks are known and contiguous ranges are not the most local assignment, members keep the
+// sizes of their ranges, but first receive the partition numbers that are local to them in all of
+// these topics. This is the rule of the client-side assignor (KIP-881).
 type Range struct{}
 
 // Name returns "range".
@@ -55,7 +57,8 @@ func staticFirst(a, b *Member) int {
 	return cmp.Compare(a.ID, b.ID)
 }
 
-// together groups the topics that get the same ranges: those with the same number of partitions and the same subscribers.
+// together groups the topics that get the same ranges: those with the same number of partitions and
+// the same subscribers.
 func (p *problem) together() [][]int {
 	var sets [][]int
 	byCount := map[int][]int{} // partitions -> indexes of sets; looked up only
@@ -123,7 +126,8 @@ func (p *problem) ranges(topics []int, subscribers []int32) []int32 {
 	return plain
 }
 
-// localIn reports whether the partitions with this number in all the topics are local to the member.
+// localIn reports whether the partitions with this number in all the topics are local to the
+// member.
 func (p *problem) localIn(topics []int, number int, m int32) bool {
 	for _, t := range topics {
 		if !p.racks.local(p.topics[t].first+number, p.racks.ofMember[m]) {

@@ -1,12 +1,14 @@
 package assign
 
-// improveRacks is the maximum number of racks for which partitions move between racks to make other partitions local. With more racks, a partition is
-// local only if its rack has capacity.
+// improveRacks is the maximum number of racks for which partitions move between racks to make other
+// partitions local. With more racks, a partition is local only if its rack has capacity.
 const improveRacks = 64
 
-// spread chooses the rack of each partition: as many partitions as possible are local, and each rack gets the fair share of its members.
-// This is a maximum flow from partitions to racks, computed with augmenting paths over the racks, of which there are few. A larger share
-// stays with the rack that reserved it. The search starts from the partitions that members keep, so that few partitions move.
+// spread chooses the rack of each partition: as many partitions as possible are local, and each
+// rack gets the fair share of its members. This is a maximum flow from partitions to racks,
+// computed with augmenting paths over the racks, of which there are few. A larger share stays with
+// the rack that reserved it. The search starts from the partitions that members keep, so that few
+// partitions move.
 type spread struct {
 	*homogeneous
 	rack     []int32 // by partition; none until the partition is placed
@@ -72,7 +74,8 @@ func (s *spread) free(rack int32) int {
 	return s.members[rack]*s.minimum + s.reserved[rack] - s.count[rack]
 }
 
-// room reports whether the rack has capacity for a partition. If necessary, it reserves a larger share.
+// room reports whether the rack has capacity for a partition. If necessary, it reserves a larger
+// share.
 func (s *spread) room(rack int32) bool {
 	if s.free(rack) > 0 {
 		return true
@@ -115,7 +118,8 @@ func (s *spread) place() {
 	}
 }
 
-// roomiest returns the rack with the most capacity, including a larger share that it could reserve; none if all are full.
+// roomiest returns the rack with the most capacity, including a larger share that it could reserve;
+// none if all are full.
 func (s *spread) roomiest(among []int32) int32 {
 	best, most := int32(none), 0
 	for _, r := range among {
@@ -130,8 +134,9 @@ func (s *spread) roomiest(among []int32) int32 {
 	return best
 }
 
-// improve makes the partition local if other partitions can move and remain local. It is a breadth-first search from the partition's local
-// racks for one that has capacity or a partition that is not local.
+// improve makes the partition local if other partitions can move and remain local. It is a
+// breadth-first search from the partition's local racks for one that has capacity or a partition
+// that is not local.
 func (s *spread) improve(partition int) {
 	clear(s.seen)
 	s.queue = s.queue[:0]

@@ -4,12 +4,12 @@ import (
 	"slices"
 )
 
-// Uniform balances all partitions over their subscribers. Balance has priority: with equal subscriptions, the members' numbers of
-// partitions differ by at most one. Second, partitions go to members in the rack of a replica, if racks are known. Third, partitions stay
-// with their members.
+// Uniform balances all partitions over their subscribers. Balance has priority: with equal
+// subscriptions, the members' numbers of partitions differ by at most one. Second, partitions go to
+// members in the rack of a replica, if racks are known. Third, partitions stay with their members.
 //
-// Kafka's assignor of this name gives the larger shares to the first members and ignores racks. Here, members keep a larger share, so that
-// fewer partitions move.
+// Kafka's assignor of this name gives the larger shares to the first members and ignores racks.
+// Here, members keep a larger share, so that fewer partitions move.
 type Uniform struct{}
 
 // Name returns "uniform".
@@ -28,7 +28,10 @@ func (Uniform) Assign(in Input) []Assignment {
 	}
 }
 
-// homogeneous assigns partitions if all members have the same subscription. Each member gets the minimum share, and some get one more partition. The assignor first chooses which partitions the members keep and the racks of the other partitions (spread.go), then the members within each rack.
+// homogeneous assigns partitions if all members have the same subscription. Each member gets the
+// minimum share, and some get one more partition. The assignor first chooses which partitions the
+// members keep and the racks of the other partitions (spread.go), then the members within each
+// rack.
 type homogeneous struct {
 	*problem
 	minimum int     // partitions of every member
@@ -54,8 +57,9 @@ func (h *homogeneous) assign() []int32 {
 	return h.fill(s)
 }
 
-// allowances returns how many partitions each member may keep, and how many of its partitions are local. Larger shares go to members that
-// have more than the minimum, first to members whose local partitions alone exceed the minimum.
+// allowances returns how many partitions each member may keep, and how many of its partitions are
+// local. Larger shares go to members that have more than the minimum, first to members whose local
+// partitions alone exceed the minimum.
 func (h *homogeneous) allowances() (allowed []int, local []int) {
 	members := len(h.in.Members)
 	owned, local := make([]int, members), make([]int, members)
@@ -115,7 +119,8 @@ func (h *homogeneous) keep(s *spread) {
 	}
 }
 
-// fill assigns the other partitions of each rack to its members in turn, so that they share the partitions of each topic.
+// fill assigns the other partitions of each rack to its members in turn, so that they share the
+// partitions of each topic.
 func (h *homogeneous) fill(s *spread) []int32 {
 	for i, m := range h.keeper {
 		if m != none && s.rack[i] != h.racks.ofMember[m] { // the partition has moved to another rack

@@ -8,10 +8,12 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// PatternMax is the maximum size of a pattern in bytes, because the size of the compiled expression grows with it.
+// PatternMax is the maximum size of a pattern in bytes, because the size of the compiled expression
+// grows with it.
 const PatternMax = 4096
 
-// cachedMax is the maximum number of patterns in a Cache. Further patterns are compiled on every use.
+// cachedMax is the maximum number of patterns in a Cache. Further patterns are compiled on every
+// use.
 const cachedMax = 10_000
 
 // Names are the topics of one version of the metadata.
@@ -26,7 +28,8 @@ func Validate(pattern string) error {
 	return err
 }
 
-// compile returns an expression that matches whole names. It first compiles the pattern alone, so that unbalanced parentheses are an error.
+// compile returns an expression that matches whole names. It first compiles the pattern alone, so
+// that unbalanced parentheses are an error.
 func compile(pattern string) (*regexp.Regexp, error) {
 	if len(pattern) > PatternMax {
 		return nil, kafka.ErrInvalidRegularExpression.With("the regular expression has %d bytes, the maximum is %d", len(pattern), PatternMax)
@@ -64,9 +67,9 @@ func newResolved(pattern string) *resolved {
 // NewCache returns an empty cache.
 func NewCache() *Cache { return &Cache{patterns: make(map[string]*resolved)} }
 
-// Resolve returns the matching topics, sorted. The slice is shared and must not be modified; the same slice is returned until the result changes. An
-// invalid pattern has no matches. The time is linear in the names, about microseconds for a hundred topics, so an operation can call
-// Resolve.
+// Resolve returns the matching topics, sorted. The slice is shared and must not be modified; the
+// same slice is returned until the result changes. An invalid pattern has no matches. The time is
+// linear in the names, about microseconds for a hundred topics, so an operation can call Resolve.
 func (c *Cache) Resolve(pattern string, names Names) []string {
 	r := c.patterns[pattern]
 	if r == nil {
@@ -107,11 +110,14 @@ func (r *resolved) matches(name string) bool {
 	return r.compiled.MatchString(name)
 }
 
-// literalsMax limits the number of literal names of a pattern, which can grow exponentially: (a|b)(a|b)(a|b)...
+// literalsMax limits the number of literal names of a pattern, which can grow exponentially:
+// (a|b)(a|b)(a|b)...
 const literalsMax = 64
 
-// literals returns the names that a pattern contains literally, alone or as alternatives: "^(__consumer_offsets|orders)$" has two, ".*" and
-// "__consumer_.*" have none. Only such a name matches an internal topic. A name can have ".*" on both sides, because some clients add the wildcards to search within names.
+// literals returns the names that a pattern contains literally, alone or as alternatives:
+// "^(__consumer_offsets|orders)$" has two, ".*" and "__consumer_.*" have none. Only such a name
+// matches an internal topic. A name can have ".*" on both sides, because some clients add the
+// wildcards to search within names.
 func literals(pattern string) []string {
 	re, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {

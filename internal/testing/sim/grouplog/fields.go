@@ -7,8 +7,9 @@ import (
 	"slices"
 )
 
-// readAssignment reads the record of a member's current assignment (KIP-848, kind 8), which kmsg does not have; nil for a tombstone.
-// Partitions that the member has not revoked yet count as its own.
+// readAssignment reads the record of a member's current assignment (KIP-848, kind 8), which kmsg
+// does not have; nil for a tombstone. Partitions that the member has not revoked yet count as its
+// own.
 func readAssignment(key, value []byte, topic [16]byte) (group, member string, a *Assignment, err error) {
 	k := fields{rest: key[2:]}
 	group, member = k.short(), k.short()
@@ -66,7 +67,8 @@ func (f *fields) uvarint() int {
 	return int(v)
 }
 
-// topics adds the partitions of an array of topics. Tagged field 0 has the epochs in which the member received them (KIP-1251).
+// topics adds the partitions of an array of topics. Tagged field 0 has the epochs in which the
+// member received them (KIP-1251).
 func (f *fields) topics(a *Assignment, topic [16]byte) {
 	for range f.uvarint() - 1 {
 		id := [16]byte(f.take(16))
@@ -101,7 +103,8 @@ func (f *fields) topics(a *Assignment, topic [16]byte) {
 	}
 }
 
-// readMember reads the metadata of a consumer group's member (kind 5); the client ID is empty for a tombstone.
+// readMember reads the metadata of a consumer group's member (kind 5); the client ID is empty for a
+// tombstone.
 func readMember(key, value []byte) (group, member, instance, clientID string, err error) {
 	k := fields{rest: key[2:]}
 	group, member = k.short(), k.short()

@@ -21,12 +21,14 @@ type Log struct {
 	fail   func(format string, args ...any)
 }
 
-// New returns an empty log. It ignores groups for which judge is false, and calls fail for each violation.
+// New returns an empty log. It ignores groups for which judge is false, and calls fail for each
+// violation.
 func New(judge func(group string) bool, fail func(format string, args ...any)) *Log {
 	return &Log{Groups: map[string]*Group{}, judge: judge, fail: fail}
 }
 
-// Group is the state of a group after the last record. Generations and epochs continue when a group with members changes its type.
+// Group is the state of a group after the last record. Generations and epochs continue when a group
+// with members changes its type.
 type Group struct {
 	Sure       bool // false if records of the group may be missing because of compaction
 	Classic    bool
@@ -56,7 +58,8 @@ type Member struct {
 	Partitions []int32
 }
 
-// Assignment is the assignment of a member under KIP-848, including partitions that it has not revoked yet.
+// Assignment is the assignment of a member under KIP-848, including partitions that it has not
+// revoked yet.
 type Assignment struct {
 	Epoch      int32
 	Partitions []int32
@@ -72,8 +75,8 @@ type Other struct {
 	Since     int32
 }
 
-// Allows reports whether the member can commit an offset of the partition with the epoch: it must have received the partition in that epoch
-// or before (KIP-1251).
+// Allows reports whether the member can commit an offset of the partition with the epoch: it must
+// have received the partition in that epoch or before (KIP-1251).
 func (a *Assignment) Allows(partition, epoch int32) bool {
 	since, has := a.Since[partition]
 	return has && since <= epoch && epoch <= a.Epoch
@@ -178,7 +181,8 @@ func (l *Log) offset(at int64, key, value []byte) *Commit {
 	return c
 }
 
-// generation checks the record of a classic group: each partition has one owner, and generations do not decrease (invariant 16).
+// generation checks the record of a classic group: each partition has one owner, and generations do
+// not decrease (invariant 16).
 func (l *Log) generation(at int64, key, value []byte) {
 	k, v := kmsg.NewGroupMetadataKey(), kmsg.NewGroupMetadataValue()
 	if err := k.ReadFrom(key); err != nil {
@@ -232,7 +236,9 @@ func (l *Log) generation(at int64, key, value []byte) {
 	}
 }
 
-// grant checks that a partition has only one owner in a generation or epoch (invariant 16), also across a migration. The successor of a static member counts as the same owner. Partitions that the successor finds at epoch 0 are not checked.
+// grant checks that a partition has only one owner in a generation or epoch (invariant 16), also
+// across a migration. The successor of a static member counts as the same owner. Partitions that
+// the successor finds at epoch 0 are not checked.
 func (l *Log) grant(at int64, group string, g *Group, what grant, owner string) {
 	if what.since <= 0 {
 		return
@@ -244,7 +250,8 @@ func (l *Log) grant(at int64, group string, g *Group, what grant, owner string) 
 	g.owners[what] = owner
 }
 
-// leaveClassic handles the tombstone of a classic group, which becomes a consumer group. An empty group starts again at generation 0.
+// leaveClassic handles the tombstone of a classic group, which becomes a consumer group. An empty
+// group starts again at generation 0.
 func (l *Log) leaveClassic(g *Group, id string) {
 	if g.Classic && len(g.Members) > 0 {
 		g.Migrations++
@@ -290,8 +297,8 @@ func (l *Log) epoch(at int64, key, value []byte) {
 	g.Generation = epoch
 }
 
-// Assigned returns the partitions of a topic in a member's assignment of protocol type "consumer", or those of all topics if topic is
-// empty.
+// Assigned returns the partitions of a topic in a member's assignment of protocol type "consumer",
+// or those of all topics if topic is empty.
 func Assigned(assignment []byte, topic string) ([]int32, error) {
 	if len(assignment) == 0 {
 		return nil, nil
@@ -323,8 +330,8 @@ func (l *Log) member(at int64, key, value []byte) {
 	}
 }
 
-// assignment checks the assignment of a member under KIP-848: no other member has the partitions or still has to revoke them, and the epoch
-// does not decrease (invariant 16).
+// assignment checks the assignment of a member under KIP-848: no other member has the partitions or
+// still has to revoke them, and the epoch does not decrease (invariant 16).
 func (l *Log) assignment(at int64, key, value []byte) {
 	group, member, now, err := readAssignment(key, value, l.Topic)
 	if err != nil {

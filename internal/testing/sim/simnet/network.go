@@ -10,11 +10,13 @@ import (
 // Options configure a [Network].
 type Options struct {
 	Seed uint64
-	// A segment takes between DelayMin and DelayMax, and one segment in SlowOneIn takes up to SlowMax. Defaults: 50 µs to 500 µs, none slow.
+	// A segment takes between DelayMin and DelayMax, and one segment in SlowOneIn takes up to
+	// SlowMax. Defaults: 50 µs to 500 µs, none slow.
 	DelayMin, DelayMax time.Duration
 	SlowOneIn          uint64
 	SlowMax            time.Duration
-	// Window is the maximum number of bytes in flight in one direction of a connection; default 256 KiB.
+	// Window is the maximum number of bytes in flight in one direction of a connection; default 256
+	// KiB.
 	Window int
 }
 
@@ -77,8 +79,8 @@ func (n *Network) hostLocked(ip string) *Host {
 	return h
 }
 
-// Boot turns the host on if needed and starts a process. Peers of connections from before a power loss receive a reset
-// when they use them.
+// Boot turns the host on if needed and starts a process. Peers of connections from before a power
+// loss receive a reset when they use them.
 func (h *Host) Boot() *Process {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
@@ -173,8 +175,8 @@ func (n *Network) Reset(a, b string) {
 	}
 }
 
-// Digest covers the link, content and time of every delivered segment. Two runs with the same digest had the same
-// traffic.
+// Digest covers the link, content and time of every delivered segment. Two runs with the same
+// digest had the same traffic.
 func (n *Network) Digest() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -96,8 +96,8 @@ func (p *pipe) pushLocked(data []byte) {
 func (p *pipe) cut() bool     { return p.net.cuts[link{p.from.ip, p.to.ip}] }
 func (p *pipe) backCut() bool { return p.net.cuts[link{p.to.ip, p.from.ip}] }
 
-// readLocked returns arrived bytes or the end of the stream. If there is nothing yet, ok is false, and a timer wakes
-// the reader.
+// readLocked returns arrived bytes or the end of the stream. If there is nothing yet, ok is false,
+// and a timer wakes the reader.
 func (p *pipe) readLocked(b []byte) (count int, err error, ok bool) {
 	if p.cut() || p.lost {
 		return 0, nil, false

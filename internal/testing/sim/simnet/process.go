@@ -25,7 +25,8 @@ type Process struct {
 	listeners map[*listener]struct{}
 }
 
-// Kill ends the process. The host's kernel closes its sockets: peers see EOF or a reset, and later dials are refused.
+// Kill ends the process. The host's kernel closes its sockets: peers see EOF or a reset, and later
+// dials are refused.
 func (p *Process) Kill() {
 	n := p.host.net
 	n.mu.Lock()
@@ -47,7 +48,8 @@ func (p *Process) Kill() {
 	n.changed.Broadcast()
 }
 
-// PowerOff ends the process and turns the host off. Data in flight is lost, and peers are not notified.
+// PowerOff ends the process and turns the host off. Data in flight is lost, and peers are not
+// notified.
 func (p *Process) PowerOff() {
 	n := p.host.net
 	n.mu.Lock()
@@ -91,7 +93,8 @@ type listener struct {
 	arrived sync.Cond
 }
 
-// Listen opens a port of the host. It ignores the host part of the address; port 0 selects a free port.
+// Listen opens a port of the host. It ignores the host part of the address; port 0 selects a free
+// port.
 func (p *Process) Listen(_, address string) (net.Listener, error) {
 	n := p.host.net
 	n.mu.Lock()

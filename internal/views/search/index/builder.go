@@ -6,13 +6,16 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// BlocksMax is the number of blocks of a file. A builder needs 8 KiB for each, and up to 16 KiB for the values of its fields.
+// BlocksMax is the number of blocks of a file. A builder needs 8 KiB for each, and up to 16 KiB for
+// the values of its fields.
 const BlocksMax = 1024
 
-// blockMax is the size of keys and values at which a block ends although its filter is not full, in bytes. A search reads whole blocks.
+// blockMax is the size of keys and values at which a block ends although its filter is not full, in
+// bytes. A search reads whole blocks.
 const blockMax = 1 << 20
 
-// Block is a range of offsets whose records have a filter of their own. It begins where the previous block ends.
+// Block is a range of offsets whose records have a filter of their own. It begins where the
+// previous block ends.
 type Block struct {
 	End          kafka.Offset
 	MinTimestamp int64 // of its records, milliseconds

@@ -18,7 +18,8 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// A range ends before its builder exceeds the stated memory. Different numbers in many fields need the most.
+// A range ends before its builder exceeds the stated memory. Different numbers in many fields need
+// the most.
 func TestBuilderMemory(t *testing.T) {
 	const limit = 40 << 20
 	r := rand.New(rand.NewPCG(1, 2))

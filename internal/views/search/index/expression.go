@@ -6,7 +6,8 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Expression says which blocks may have a record that matches a query, and also which blocks have only such records: a negation excludes the latter.
+// Expression says which blocks may have a record that matches a query, and also which blocks have
+// only such records: a negation excludes the latter.
 type Expression struct {
 	kind  kind
 	term  Term
@@ -33,7 +34,8 @@ const (
 	or
 	not
 	some // nothing is known about blocks that have only matching records
-	// Conditions on a field. A block that has all texts of the field is tested with these texts; the kinds differ in how they judge other blocks.
+	// Conditions on a field. A block that has all texts of the field is tested with these texts;
+	// the kinds differ in how they judge other blocks.
 	fieldWords
 	fieldExists
 	fieldBlank
@@ -73,7 +75,8 @@ func Prefix(prefix string) Expression {
 	return And(short, long)
 }
 
-// Pairs matches records in which each of the folded words is directly followed by the next word somewhere.
+// Pairs matches records in which each of the folded words is directly followed by the next word
+// somewhere.
 func Pairs(words []string) Expression {
 	var all []Expression
 	for i := 1; i < len(words); i++ {
@@ -92,7 +95,8 @@ func Some(e Expression) Expression {
 	return Expression{kind: some, of: []Expression{e}}
 }
 
-// In matches records with a field that has all words of a list, begins with a prefix unless it is "", and passes the test.
+// In matches records with a field that has all words of a list, begins with a prefix unless it is
+// "", and passes the test.
 func In(field text.FieldName, words []string, prefix string, test Test) Expression {
 	all := []Expression{{kind: has, term: wordTerm(uint64(field))}, Prefix(prefix)}
 	for _, word := range words {
@@ -123,7 +127,9 @@ func Blank(field text.FieldName, test Test) Expression {
 	return Expression{kind: fieldBlank, field: field, test: test, of: inFilter(field)}
 }
 
-// Between matches records with a field that is a number within bounds, as the test does. low and high are the first and the last place whose text.Number.Text passes the test. With low above high, a rounded number may still pass.
+// Between matches records with a field that is a number within bounds, as the test does. low and
+// high are the first and the last place whose text.Number.Text passes the test. With low above
+// high, a rounded number may still pass.
 func Between(field text.FieldName, low, high text.Number, test Test) Expression {
 	return Expression{kind: fieldSpan, field: field, test: test, span: span{low, high}, of: inFilter(field)}
 }
@@ -165,7 +171,8 @@ func And(all ...Expression) Expression {
 	return e.simplified(Every)
 }
 
-// within adds the conditions that the only number of a field has to pass together, such as amount:>5 AND amount:<9.
+// within adds the conditions that the only number of a field has to pass together, such as
+// amount:>5 AND amount:<9.
 func (e *Expression) within() {
 	spans := map[text.FieldName][]Expression{}
 	for _, other := range e.of {
@@ -203,7 +210,8 @@ func Or(all ...Expression) Expression {
 	return e.simplified(None)
 }
 
-// either adds the conditions that all texts of a field together may pass, such as level:(info OR warn).
+// either adds the conditions that all texts of a field together may pass, such as level:(info OR
+// warn).
 func (e *Expression) either() {
 	tests := map[text.FieldName][]Test{}
 	for _, other := range e.of {

@@ -6,13 +6,15 @@ import (
 
 const (
 	filterBits = 1 << 16
-	// filterFull is the number of set bits at which a block ends. With 30% of the bits, one in 123 words that are not in the block seems to be in it. Such a block is read in vain.
+	// filterFull is the number of set bits at which a block ends. With 30% of the bits, one in 123
+	// words that are not in the block seems to be in it. Such a block is read in vain.
 	filterFull = filterBits * 3 / 10
-	// prefixShort and prefixLong are the lengths of the prefixes that the index has, in bytes. A word of prefixLong bytes has only the short prefix.
+	// prefixShort and prefixLong are the lengths of the prefixes that the index has, in bytes. A
+	// word of prefixLong bytes has only the short prefix.
 	prefixShort = 3
 	prefixLong  = 5
-	// pairsMax is the number of bits that pairs of words may set. Logs have few different pairs. Prose has so many that they would double the
-	// index, and its words alone exclude most blocks.
+	// pairsMax is the number of bits that pairs of words may set. Logs have few different pairs.
+	// Prose has so many that they would double the index, and its words alone exclude most blocks.
 	pairsMax = filterFull / 4
 )
 
@@ -24,7 +26,8 @@ func wordTerm(hash uint64) Term {
 	return Term{uint16(hash), uint16(hash >> 16), uint16(hash >> 32), uint16(hash >> 47)} // the highest bit is always set
 }
 
-// prefixTerm returns the term of the first bytes of a folded word. It has only two bits, because there are many prefixes and each excludes little.
+// prefixTerm returns the term of the first bytes of a folded word. It has only two bits, because
+// there are many prefixes and each excludes little.
 func prefixTerm(head uint64, bytes int) Term {
 	h := (head & (1<<(8*bytes) - 1)) * 0x9e3779b97f4a7c15
 	return Term{uint16(h >> 48), uint16(h >> 32), uint16(h >> 48), uint16(h >> 32)}
@@ -33,13 +36,16 @@ func prefixTerm(head uint64, bytes int) Term {
 // containerOf returns the hash that says that a field is an object or an array.
 func containerOf(field text.FieldName) uint64 { return field.With(8) }
 
-// hasDigit reports whether the beginning of a word has a digit. The index has no pairs with such words, of which there are too many.
+// hasDigit reports whether the beginning of a word has a digit. The index has no pairs with such
+// words, of which there are too many.
 func hasDigit(head uint64) bool {
 	const ones = 0x0101010101010101
 	return (head+(0x80-'0')*ones)&^(head+(0x7f-'9')*ones)&(0x80*ones) != 0
 }
 
-// rare reports whether a word with this beginning is probably as rare as its combination with a field, such as an identifier. The index has no such combinations, which would take half of its size.
+// rare reports whether a word with this beginning is probably as rare as its combination with a
+// field, such as an identifier. The index has no such combinations, which would take half of its
+// size.
 func rare(head uint64) bool { return head>>32 != 0 && hasDigit(head) }
 
 const recentHashes = 1 << 10

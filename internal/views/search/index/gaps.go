@@ -7,7 +7,10 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Gaps encode the ranges in which a set has no numbers, in one byte for most numbers: the distance to the next number, rounded to 5 bits. So the set seems to have about 2% of the numbers between its members, whatever their distribution is. The first byte is the unit of the distances, as a power of two.
+// Gaps encode the ranges in which a set has no numbers, in one byte for most numbers: the distance
+// to the next number, rounded to 5 bits. So the set seems to have about 2% of the numbers between
+// its members, whatever their distribution is. The first byte is the unit of the distances, as a
+// power of two.
 
 // jump precedes a unit (1 byte) and a number (8): where numbers become sparse or dense.
 const jump = 0xff
@@ -17,7 +20,8 @@ const (
 	unitMax = 57 // the distances of all numbers fit
 )
 
-// distances has the smallest distance that a byte stands for, and how many distances it covers, in units.
+// distances has the smallest distance that a byte stands for, and how many distances it covers, in
+// units.
 var distances = func() (table [jump]struct{ from, count uint64 }) {
 	for c := range uint64(jump) {
 		table[c].from, table[c].count = c, 1
@@ -37,7 +41,8 @@ func distanceByte(distance uint64) byte {
 	return byte(min(jump, uint64(e)<<5|distance>>(e-1)&31))
 }
 
-// covered returns the numbers for which a byte stands, with an exclusive end. next is the end of the previous range.
+// covered returns the numbers for which a byte stands, with an exclusive end. next is the end of
+// the previous range.
 func covered(next text.Number, c, unit byte) (first, end text.Number) {
 	d := &distances[c]
 	first = next + text.Number(d.from<<unit)
@@ -96,7 +101,8 @@ func unitOf(sorted []text.Number, coarser int) byte {
 	return byte(min(unitMax, max(0, length-6)+2*coarser))
 }
 
-// covers iterates over the ranges of numbers that gaps cover, each from first up to, but not including, end. The first range is the smallest number.
+// covers iterates over the ranges of numbers that gaps cover, each from first up to, but not
+// including, end. The first range is the smallest number.
 type covers struct {
 	rest       []byte
 	unit       byte
@@ -122,7 +128,8 @@ func (c *covers) next() bool {
 	return true
 }
 
-// mayHave reports whether the numbers may include one from low to high. low and high lie strictly between the smallest and the largest number.
+// mayHave reports whether the numbers may include one from low to high. low and high lie strictly
+// between the smallest and the largest number.
 func mayHave(gaps []byte, smallest, low, high text.Number) bool {
 	for c := coversOf(gaps, smallest); c.next() && c.first <= high; {
 		if c.end > low {

@@ -9,7 +9,8 @@ import (
 // Matching returns the blocks that may have records that match an expression, as a bitmap.
 func (r *Range) Matching(e Expression) (blocks []byte, err error) { return r.find(e, false) }
 
-// find returns the blocks that may have matching records or, with all, blocks that have only matching records.
+// find returns the blocks that may have matching records or, with all, blocks that have only
+// matching records.
 func (r *Range) find(e Expression, all bool) (blocks []byte, err error) {
 	switch e.kind {
 	case every:
@@ -90,13 +91,15 @@ func (r *Range) term(t Term) ([]byte, error) {
 	return blocks, nil
 }
 
-// Marks are the names under which a block says that its filter has all terms of a kind. No field has these names.
+// Marks are the names under which a block says that its filter has all terms of a kind. No field
+// has these names.
 const (
 	longPrefixes text.FieldName = 5
 	allPairs     text.FieldName = 7
 )
 
-// marked returns the blocks whose filter has a term, and the blocks without the mark for such terms.
+// marked returns the blocks whose filter has a term, and the blocks without the mark for such
+// terms.
 func (r *Range) marked(t Term, mark text.FieldName) ([]byte, error) {
 	blocks, err := r.term(t)
 	if err != nil {
@@ -169,7 +172,8 @@ func (t *tester) passes(value []byte) bool {
 	return passes
 }
 
-// matches reports whether a block may have matching records or, with all, surely has only matching records. content is the block's entry for the field.
+// matches reports whether a block may have matching records or, with all, surely has only matching
+// records. content is the block's entry for the field.
 func (t *tester) matches(e *Expression, content []byte, all bool) bool {
 	flags, content := content[0], content[1:]
 	if e.once && flags&single == 0 {
@@ -204,7 +208,8 @@ func (t *tester) matches(e *Expression, content []byte, all bool) bool {
 	return false
 }
 
-// widened moves both ends outwards by some places if a block has rounded numbers: at the places next to an end, such numbers may be on either side of the end.
+// widened moves both ends outwards by some places if a block has rounded numbers: at the places
+// next to an end, such numbers may be on either side of the end.
 func (s span) widened(flags byte, places int) span {
 	if flags&hasRounded == 0 {
 		return s
@@ -212,7 +217,8 @@ func (s span) widened(flags byte, places int) span {
 	return span{s.low - text.Number(places), s.high + text.Number(places)}
 }
 
-// meets reports whether numbers may be in the span. Only the smallest and the largest number are known, and perhaps the gaps.
+// meets reports whether numbers may be in the span. Only the smallest and the largest number are
+// known, and perhaps the gaps.
 func (s span) meets(numbers span, gaps []byte) bool {
 	switch {
 	case s.high < numbers.low || numbers.high < s.low || s.low > s.high:

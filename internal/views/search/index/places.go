@@ -7,8 +7,10 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// Places say in which parts of a block the numbers of a field are. So a search for records that have numbers in two spans passes over the blocks that
-// have such numbers only in different records. There is a list of places for the smallest number and for each range that the gaps cover.
+// Places say in which parts of a block the numbers of a field are. So a search for records that
+// have numbers in two spans passes over the blocks that have such numbers only in different
+// records. There is a list of places for the smallest number and for each range that the gaps
+// cover.
 
 const (
 	blockParts = 127
@@ -27,7 +29,8 @@ type placed struct {
 // placesOf returns the name under which a block has the places of a field.
 func placesOf(field text.FieldName) text.FieldName { return text.FieldName(field.With(6)) }
 
-// appendPlaces appends the places of sorted numbers with their gaps, in a block with so many records. It appends nothing if they would say little.
+// appendPlaces appends the places of sorted numbers with their gaps, in a block with so many
+// records. It appends nothing if they would say little.
 func appendPlaces(dst []byte, numbers []placed, gaps []byte, records int) []byte {
 	before, lists := len(dst), 0
 	c := coversOf(gaps, numbers[0].number)
@@ -89,7 +92,8 @@ func placesIn(lists, gaps []byte, smallest text.Number, s span) (found places) {
 	return found
 }
 
-// spans returns the conditions on numbers of which a record has to meet one; nil if the expression may match other records.
+// spans returns the conditions on numbers of which a record has to meet one; nil if the expression
+// may match other records.
 func (e *Expression) spans() (spans []Expression) {
 	if e.kind == fieldSpan {
 		return []Expression{*e}

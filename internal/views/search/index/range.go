@@ -14,7 +14,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A file consists of pages with a checksum each. The first pages have the head and the blocks, the next pages the rows of the filters, and the last pages the values of fields.
+// A file consists of pages with a checksum each. The first pages have the head and the blocks, the
+// next pages the rows of the filters, and the last pages the values of fields.
 const (
 	pageSize    = 4096
 	pageContent = pageSize - 4
@@ -144,7 +145,8 @@ func (r *Range) row(bit int, dst []byte) error {
 	return nil
 }
 
-// Write writes the range to an empty file, which it does not sync: a file that a power failure damages is rebuilt.
+// Write writes the range to an empty file, which it does not sync: a file that a power failure
+// damages is rebuilt.
 func (b *Builder) Write(file vfs.File, id kafka.TopicPartition, epoch kafka.LeaderEpoch) error {
 	n := len(b.blocks)
 	w := pageWriter{file: file}

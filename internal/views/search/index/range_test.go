@@ -156,8 +156,9 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Files stay valid after an upgrade. So whatever changes the filters of a record has to raise Rules, unless it only adds terms and
-// blocks say that they have them, as for long prefixes and pairs.
+// Files stay valid after an upgrade. So whatever changes the filters of a record has to raise
+// Rules, unless it only adds terms and blocks say that they have them, as for long prefixes and
+// pairs.
 func TestFormat(t *testing.T) {
 	for pairs, want := range map[int]uint32{0: 0x10f91dd4, pairsMax: 0xb223d0b5} { // with pairs and without
 		f := Filter{pairs: pairs}

@@ -17,7 +17,8 @@ const (
 	valuesMax  = 6 << 10 // bytes of texts, and different numbers with gaps, of all fields
 )
 
-// values collects a block's summary: the values of its fields, and the words that all its records have.
+// values collects a block's summary: the values of its fields, and the words that all its records
+// have.
 type values struct {
 	records int
 	common  common
@@ -62,7 +63,8 @@ func (v *values) add(s *text.Splitter) {
 	}
 }
 
-// field returns the field with a name, nil if there are too many. In most records, a field has the position at which it was first found.
+// field returns the field with a name, nil if there are too many. In most records, a field has the
+// position at which it was first found.
 func (v *values) field(name text.FieldName, position int) *field {
 	if position < len(v.fields) && v.fields[position].name == name {
 		return &v.fields[position]
@@ -256,7 +258,8 @@ func (f *field) appendTo(dst []byte, v *values) []byte {
 	n := len(v.sorted)
 	now := span{v.sorted[0], v.sorted[n-1]}
 	dst = le.AppendUint64(le.AppendUint64(dst, uint64(now.low)), uint64(now.high))
-	// Numbers that grow from block to block, such as times, are found by their smallest and largest value alone.
+	// Numbers that grow from block to block, such as times, are found by their smallest and largest
+	// value alone.
 	if grows := now.apart(f.before); !grows && !f.coarse && n > 2 && n <= v.room {
 		v.room -= n
 		start := len(dst)

@@ -22,7 +22,8 @@ type bound struct {
 	place     text.Number
 	number    []byte
 	exclusive bool
-	// unrounded is the result of comparing the number that stands for the place with the bound's number.
+	// unrounded is the result of comparing the number that stands for the place with the bound's
+	// number.
 	unrounded int
 }
 
@@ -48,7 +49,8 @@ func (b *bound) compare(place text.Number, number []byte) int {
 	return b.unrounded
 }
 
-// admits reports whether a number is within the bound. side is positive if the number is on the inner side.
+// admits reports whether a number is within the bound. side is positive if the number is on the
+// inner side.
 func (b *bound) admits(side int) bool { return side > 0 || side == 0 && !b.exclusive }
 
 func (b *between) matches(s *text.Splitter, _ int32) bool {
@@ -85,7 +87,8 @@ func (b *between) needles() []clause {
 	return []clause{{{text: b.name, next: b.begins, name: true}}}
 }
 
-// begins reports whether JSON that follows the name of a field may begin with a number within the bounds.
+// begins reports whether JSON that follows the name of a field may begin with a number within the
+// bounds.
 func (b *between) begins(rest []byte) bool {
 	if rest = skipSpace(rest); len(rest) == 0 || rest[0] != ':' {
 		return false

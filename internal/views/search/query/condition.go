@@ -185,7 +185,8 @@ func (p *phrase) expression(int32) index.Expression {
 	return index.Some(index.And(all...)) // some records with these words: they have to be consecutive
 }
 
-// alone returns a test whether a condition matches a record that has only the field of the condition.
+// alone returns a test whether a condition matches a record that has only the field of the
+// condition.
 func alone(c condition) index.Test {
 	return func(one *text.Splitter) bool { return c.matches(one, 0) }
 }

@@ -37,13 +37,15 @@ type inForms struct{ or }
 // needles returns the needles of the first form, whose names and words are part of the other forms.
 func (f inForms) needles() []clause { return f.or[0].needles() }
 
-// formsMax is the number of names in a path up to which all forms are sought. dottedMax is the number up to which the last names may form one name with dots.
+// formsMax is the number of names in a path up to which all forms are sought. dottedMax is the
+// number up to which the last names may form one name with dots.
 const (
 	formsMax  = 4
 	dottedMax = 16
 )
 
-// formsOf returns the fields with a path in an object. Names may have dots: {"log":{"level":1}} and {"log.level":1} have the same path.
+// formsOf returns the fields with a path in an object. Names may have dots: {"log":{"level":1}} and
+// {"log.level":1} have the same path.
 func formsOf(object text.FieldName, path []string) (forms []text.FieldName) {
 	for ; len(path) > dottedMax; path = path[1:] {
 		object = object.Of([]byte(path[0]))
@@ -61,7 +63,8 @@ func formsOf(object text.FieldName, path []string) (forms []text.FieldName) {
 	return forms
 }
 
-// nameOf returns the field with a path. key, value, header and partition are parts of the record; all other names are of the value's JSON document.
+// nameOf returns the field with a path. key, value, header and partition are parts of the record;
+// all other names are of the value's JSON document.
 func (p *parser) nameOf(start int, path []string) (fieldOf, error) {
 	f, inner := text.FieldName(0), path
 	switch strings.ToLower(path[0]) {

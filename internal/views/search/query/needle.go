@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// needle is a text that matching records have, in any case, unless it is hidden (hidden.go). A search for it in the bytes of a batch is several times as
-// fast as splitting the records.
+// needle is a text that matching records have, in any case, unless it is hidden (hidden.go). A
+// search for it in the bytes of a batch is several times as fast as splitting the records.
 type needle struct {
 	text []byte // ASCII, in lower case
 	// next tests what follows the text; nil for any.
@@ -148,7 +148,9 @@ func lower(c byte) byte {
 	return c
 }
 
-// endOfName returns the name of a field in JSON, in lower case, with the quote after it, nil if it has several forms. The quote before it is left out, because the name may be part of a name with dots.
+// endOfName returns the name of a field in JSON, in lower case, with the quote after it, nil if it
+// has several forms. The quote before it is left out, because the name may be part of a name with
+// dots.
 func endOfName(name string) []byte {
 	if strings.IndexFunc(name, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '/' }) >= 0 {
 		return nil

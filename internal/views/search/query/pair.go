@@ -8,14 +8,16 @@ import (
 // caseBit is the bit in which the cases of an ASCII letter differ.
 const caseBit = 0x20
 
-// pair is two bytes of a needle. Few places of a text have both, and many places can be tested for them at once.
+// pair is two bytes of a needle. Few places of a text have both, and many places can be tested for
+// them at once.
 type pair struct {
 	at            int // position of the first byte in the needle
 	distance      int
 	first, second byte
 }
 
-// in returns the first position at which data has the pair, -1 if there is none. It ignores the caseBit of all bytes.
+// in returns the first position at which data has the pair, -1 if there is none. It ignores the
+// caseBit of all bytes.
 func (p *pair) in(data []byte) int {
 	if len(data) <= p.distance {
 		return -1
@@ -23,8 +25,8 @@ func (p *pair) in(data []byte) int {
 	return indexPair(data[:len(data)-p.distance], data[p.distance:], p.first, p.second)
 }
 
-// indexPairPortable returns the first position at which firsts has first and seconds has second, apart from their caseBit; -1 if there is none. Both
-// slices have the same length.
+// indexPairPortable returns the first position at which firsts has first and seconds has second,
+// apart from their caseBit; -1 if there is none. Both slices have the same length.
 func indexPairPortable(firsts, seconds []byte, first, second byte) int {
 	const ones, highBits = 0x0101010101010101, 0x8080808080808080
 	i := 0

@@ -11,7 +11,8 @@ func indexPair(firsts, seconds []byte, first, second byte) int {
 	return indexPairSSE2(&firsts[0], &seconds[:len(firsts)][0], len(firsts), uint32(first|caseBit)*ones, uint32(second|caseBit)*ones)
 }
 
-// indexPairSSE2 is [indexPairPortable] for n bytes, at least vectorBytes. first and second have their byte four times, with the caseBit.
+// indexPairSSE2 is [indexPairPortable] for n bytes, at least vectorBytes. first and second have
+// their byte four times, with the caseBit.
 //
 //go:noescape
 func indexPairSSE2(firsts, seconds *byte, n int, first, second uint32) int

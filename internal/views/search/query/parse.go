@@ -190,8 +190,8 @@ func (p *parser) term() (condition, error) {
 	return p.fieldValue(name, p.text[start:p.at+1])
 }
 
-// fieldBefore returns the name before the first colon or equals sign, "" if the text does not begin with a name. Times such as 2026-12-24T08:00 and
-// URLs have colons, too.
+// fieldBefore returns the name before the first colon or equals sign, "" if the text does not begin
+// with a name. Times such as 2026-12-24T08:00 and URLs have colons, too.
 func fieldBefore(s string) string {
 	i := strings.IndexAny(s, ":= \t\r\n()\"")
 	if i < 1 || s[i] != ':' && s[i] != '=' || strings.HasPrefix(s[i:], "://") || s[0] != 'T' && strings.Trim(s[:i], "0123456789-T") == "" {

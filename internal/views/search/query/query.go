@@ -26,8 +26,8 @@ func (q *Query) Matches(words *text.Splitter, partition int32) bool {
 	return q.root == nil || q.root.matches(words, partition)
 }
 
-// Expression returns which blocks of a partition's index may have matching records. It matches no block if the partition has no matching
-// records.
+// Expression returns which blocks of a partition's index may have matching records. It matches no
+// block if the partition has no matching records.
 func (q *Query) Expression(partition int32) index.Expression {
 	if q.root == nil {
 		return index.Every
@@ -35,7 +35,8 @@ func (q *Query) Expression(partition int32) index.Expression {
 	return q.root.expression(partition)
 }
 
-// Scanner finds the records of batches that match a query. It reuses its memory and is not safe for concurrent use.
+// Scanner finds the records of batches that match a query. It reuses its memory and is not safe for
+// concurrent use.
 type Scanner struct {
 	Query     *Query
 	Partition int32
@@ -46,8 +47,9 @@ type Scanner struct {
 	hidden int   // position of the next character that may hide a needle
 }
 
-// Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data are its decompressed records. The record is valid
-// during the call. Errors are those of Batch.Views.
+// Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data
+// are its decompressed records. The record is valid during the call. Errors are those of
+// Batch.Views.
 //
 // Most batches and records are excluded by the query's needles.
 func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit func(*record.View)) error {
@@ -89,8 +91,8 @@ func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit
 	return c.Err
 }
 
-// seek returns the position of the first needle, perhaps hidden, of the first clause from a position on, which must not decrease; the length of data if there
-// is none.
+// seek returns the position of the first needle, perhaps hidden, of the first clause from a
+// position on, which must not decrease; the length of data if there is none.
 func (s *Scanner) seek(data []byte, from int) int {
 	if s.hidden < from {
 		s.hidden = from + beforeHidden(data[from:], s.Query.leads)

@@ -13,7 +13,8 @@ var (
 	endsWithTime = regexp.MustCompile(`\d\d:\d\d([.,]\d+)?$`)
 )
 
-// phraseOrTime returns the condition for the words of a text. If the text ends with a date or a time, it also matches the times of RFC 3339 that begin with that date or time.
+// phraseOrTime returns the condition for the words of a text. If the text ends with a date or a
+// time, it also matches the times of RFC 3339 that begin with that date or time.
 func phraseOrTime(field text.FieldName, given string, words []string, prefix bool) condition {
 	p := newPhrase(field, words, prefix)
 	continued := func(letter string, prefix bool) condition {

@@ -15,7 +15,8 @@ const (
 // Header returns the name of a header.
 func Header(name []byte) FieldName { return header.Of(name) }
 
-// Of returns the name of a field in a JSON object. Letters match in any case. The fields of a value have the parent name 0.
+// Of returns the name of a field in a JSON object. Letters match in any case. The fields of a value
+// have the parent name 0.
 func (f FieldName) Of(name []byte) FieldName {
 	return FieldName(mix(uint64(f), nameHash(name)) | 1<<63)
 }
@@ -41,7 +42,8 @@ func nameHash(name []byte) uint64 {
 	return hash
 }
 
-// documentOf returns the JSON document that a text seems to be, or nil. Serializers of schema registries put five bytes before it.
+// documentOf returns the JSON document that a text seems to be, or nil. Serializers of schema
+// registries put five bytes before it.
 func documentOf(text []byte) []byte {
 	if len(text) > 5 && text[0] == 0 {
 		text = text[5:]

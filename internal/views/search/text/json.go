@@ -18,7 +18,8 @@ type document struct {
 	text []byte
 	p    int   // position of the next byte, or -1 if the text is not JSON
 	at   int32 // position of text in the record
-	// escapes is set if a string has escapes. Then the words are read string by string. Otherwise the words are already in s.Words, and word is the index of the next one.
+	// escapes is set if a string has escapes. Then the words are read string by string. Otherwise
+	// the words are already in s.Words, and word is the index of the next one.
 	escapes bool
 	word    int
 	depth   int // of the containers in s.open
@@ -28,15 +29,16 @@ type document struct {
 // namesKept is the number of names that are remembered of the last document.
 const namesKept = 32
 
-// knownName is a name of the last document. Most records of a topic have the same names in the same order, so that a comparison identifies them.
+// knownName is a name of the last document. Most records of a topic have the same names in the same
+// order, so that a comparison identifies them.
 type knownName struct {
 	text   []byte // with quotes and colon
 	object FieldName
 	name   FieldName
 }
 
-// document appends the fields of a JSON document that starts at position at, and its words if it has escapes. It returns false if the text is
-// not JSON. It does not check the digits of numbers.
+// document appends the fields of a JSON document that starts at position at, and its words if it
+// has escapes. It returns false if the text is not JSON. It does not check the digits of numbers.
 func (s *Splitter) document(text []byte, at int32, root FieldName, word int, escapes bool) bool {
 	d := document{s: s, text: text, at: at, word: word, escapes: escapes}
 	name := root
@@ -114,7 +116,8 @@ func (d *document) close() {
 	}
 }
 
-// name reads the name of an object's field and the colon after it. A name is not part of the field, but its words are in the text.
+// name reads the name of an object's field and the colon after it. A name is not part of the field,
+// but its words are in the text.
 func (d *document) name(object FieldName) FieldName {
 	begin := d.space()
 	known := &d.s.names[d.names%namesKept]

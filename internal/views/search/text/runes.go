@@ -128,7 +128,8 @@ func classOf(r rune) class {
 // unspaced are the scripts without spaces between words.
 var unspaced = []*unicode.RangeTable{unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar}
 
-// foldFully returns Unicode's full case folding of a character, normalized. Unlike in Unicode, the Turkish İ and ı fold to i: a query does not say its language, and I is the capital of i and ı.
+// foldFully returns Unicode's full case folding of a character, normalized. Unlike in Unicode, the
+// Turkish İ and ı fold to i: a query does not say its language, and I is the capital of i and ı.
 func foldFully(r rune) string {
 	folded := strings.Map(foldSimply, cases.Fold().String(norm.NFD.String(string(r))))
 	return norm.NFC.String(strings.ReplaceAll(folded, "i"+string(dotAbove), "i"))

@@ -15,7 +15,8 @@ type Word struct {
 	from, to int32 // the word before folding; see Splitter.text
 }
 
-// Field is a named text of a record: its key, its value, a header, or a scalar of a JSON document in one of them.
+// Field is a named text of a record: its key, its value, a header, or a scalar of a JSON document
+// in one of them.
 type Field struct {
 	Name     FieldName
 	From, To int32 // its words: Splitter.Words[From:To]
@@ -23,7 +24,8 @@ type Field struct {
 	end      int32
 }
 
-// Splitter holds the words and fields of one record. The zero value is ready to use. It reuses memory and is not safe for concurrent use.
+// Splitter holds the words and fields of one record. The zero value is ready to use. It reuses
+// memory and is not safe for concurrent use.
 type Splitter struct {
 	Words  []Word
 	Fields []Field
@@ -32,8 +34,8 @@ type Splitter struct {
 	// FieldsOnly leaves out the words, which takes less than half of the time.
 	FieldsOnly bool
 
-	// The texts of the record count as one after the other: key, value and headers, and copies of strings whose escapes were decoded. They
-	// are valid until the record's memory is reused.
+	// The texts of the record count as one after the other: key, value and headers, and copies of
+	// strings whose escapes were decoded. They are valid until the record's memory is reused.
 	texts  []span
 	length int32
 	spare  []byte // for decoded strings
@@ -66,7 +68,8 @@ func (s *Splitter) reset() {
 	s.Containers = s.Containers[:0]
 }
 
-// One replaces the words and fields by those of a single field with a text, which is not read as JSON.
+// One replaces the words and fields by those of a single field with a text, which is not read as
+// JSON.
 func (s *Splitter) One(name FieldName, text []byte) {
 	s.reset()
 	start := s.add(text)
@@ -114,7 +117,8 @@ func (s *Splitter) text(from, to int32) []byte {
 	return nil
 }
 
-// TextOf returns the text of a field: the bytes of the key, the value or the header, or the decoded text of a JSON scalar.
+// TextOf returns the text of a field: the bytes of the key, the value or the header, or the decoded
+// text of a JSON scalar.
 func (s *Splitter) TextOf(f *Field) []byte { return s.text(f.start, f.end) }
 
 // HasPrefix reports whether a word begins with a folded prefix.

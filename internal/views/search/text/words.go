@@ -10,8 +10,8 @@ import (
 
 // words appends the words of a text that starts at position at.
 //
-// This is the hot path of the index. It makes a bitmap of the bytes that are part of words, 64 at a time, and visits its edges, so that the
-// processor rarely mispredicts a branch.
+// This is the hot path of the index. It makes a bitmap of the bytes that are part of words, 64 at a
+// time, and visits its edges, so that the processor rarely mispredicts a branch.
 func (s *Splitter) words(text []byte, at int32) {
 	if s.FieldsOnly {
 		return
@@ -68,7 +68,8 @@ func (s *Splitter) longWord(text []byte, from, to int, at int32) {
 	s.Words = append(s.Words, Word{Hash: hash, Head: head, from: at + int32(from), to: at + int32(to)})
 }
 
-// foreignWords appends the words of text[from:to], which has characters outside of ASCII. Invalid UTF-8 separates words.
+// foreignWords appends the words of text[from:to], which has characters outside of ASCII. Invalid
+// UTF-8 separates words.
 func (s *Splitter) foreignWords(text []byte, from, to int, at int32) {
 	table, word, composed, start := runes(), s.folded[:0], true, from
 	end := func(p int) {
@@ -162,7 +163,8 @@ const (
 	highBits = 0x80 * ones
 )
 
-// wordMap returns a bitmap of the bytes that are part of words: letters, digits, and all from 0x80 on.
+// wordMap returns a bitmap of the bytes that are part of words: letters, digits, and all from 0x80
+// on.
 func wordMap(block *[64]byte) (in uint64) {
 	for i := 0; i < 64; i += 8 {
 		x := binary.LittleEndian.Uint64(block[i:])

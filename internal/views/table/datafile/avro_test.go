@@ -23,7 +23,8 @@ import (
 	"chronik/internal/views/table/typed/avro"
 )
 
-// writeTyped returns a file with the values, under a schema that has all columns that the source's decoders need, beginning with s.
+// writeTyped returns a file with the values, under a schema that has all columns that the source's
+// decoders need, beginning with s.
 func writeTyped(t testing.TB, s *schema.Schema, source typed.Source, values ...[]byte) (*File, *schema.Schema) {
 	t.Helper()
 	for range 10 {
@@ -47,8 +48,8 @@ func writeTyped(t testing.TB, s *schema.Schema, source typed.Source, values ...[
 	return nil, nil
 }
 
-// TestAvroRoundTrip writes random values of random schemas, of which each is a change of the one before, into one table, and makes values
-// of its rows again.
+// TestAvroRoundTrip writes random values of random schemas, of which each is a change of the one
+// before, into one table, and makes values of its rows again.
 func TestAvroRoundTrip(t *testing.T) {
 	for seed := range testkit.Seeds(t, 300, 40) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -280,7 +281,8 @@ func tagOf(n *lib.SchemaNode) string {
 	return n.Type
 }
 
-// restoreRecord returns the record that a row or struct has, as the documentation of tables describes it.
+// restoreRecord returns the record that a row or struct has, as the documentation of tables
+// describes it.
 func restoreRecord(n *lib.SchemaNode, columns []*schema.Field, row map[int]any) any {
 	m := object{}
 	for i := range n.Fields {

@@ -11,7 +11,9 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// Copy adds the rows of another file of the same table, except the rows that drop chooses; a nil drop keeps all rows. Columns that the file does not have are null. Copy and Add exclude each other.
+// Copy adds the rows of another file of the same table, except the rows that drop chooses; a nil
+// drop keeps all rows. Columns that the file does not have are null. Copy and Add exclude each
+// other.
 func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) bool) error {
 	f, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
 	if err != nil {
@@ -125,7 +127,8 @@ func (w *Writer) copyColumn(leaf int, c *column, group parquet.RowGroup, there m
 	return nil
 }
 
-// eachPage calls f for the values of each page, which has whole rows, without the values of dropped rows.
+// eachPage calls f for the values of each page, which has whole rows, without the values of dropped
+// rows.
 func eachPage(chunk parquet.ColumnChunk, rows chosen, f func([]parquet.Value) error) error {
 	pages := chunk.Pages()
 	defer pages.Close()

@@ -110,7 +110,8 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// TestCopy merges files with fewer columns than the table has by now. The result must be the file that a writer with all columns writes.
+// TestCopy merges files with fewer columns than the table has by now. The result must be the file
+// that a writer with all columns writes.
 func TestCopy(t *testing.T) {
 	for seed := range testkit.Seeds(t, 40, 10) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -153,7 +154,8 @@ func TestCopy(t *testing.T) {
 	}
 }
 
-// randomObject returns an object whose fields always have the same types, so that it fits its columns.
+// randomObject returns an object whose fields always have the same types, so that it fits its
+// columns.
 func randomObject(rng *rand.Rand, depth int) string {
 	fields := []string{`"id":7`}
 	for _, name := range []string{"a", "b", "c"} {

@@ -60,7 +60,8 @@ func resize(n []byte, size int) []byte {
 	return append(bytes.Repeat([]byte{fill}, size-len(n)), n...)
 }
 
-// decimalBound returns the bound of a decimal in Iceberg's form: the fewest bytes, the highest first.
+// decimalBound returns the bound of a decimal in Iceberg's form: the fewest bytes, the highest
+// first.
 func decimalBound(stored []byte, precision int) []byte {
 	n := bytes.Clone(stored)
 	switch {

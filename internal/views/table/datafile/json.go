@@ -14,7 +14,8 @@ import (
 // depthMax limits how deep the shape of a value is examined; schema.Evolve makes no deeper columns.
 const depthMax = 6
 
-// parseObject returns the value if it is a JSON object that columns can hold without changing a character.
+// parseObject returns the value if it is a JSON object that columns can hold without changing a
+// character.
 func parseObject(value []byte) *jsonlite.Value {
 	start := bytes.TrimLeft(value, " \t\r\n")
 	if len(start) == 0 || start[0] != '{' || !utf8.Valid(value) || loneSurrogate(value) {
@@ -85,7 +86,8 @@ func (w *Writer) object(parent *column, children []*column, sources map[string][
 	return complete
 }
 
-// fits reports whether a column holds the value without loss. Objects fit a struct: their fields are examined one by one.
+// fits reports whether a column holds the value without loss. Objects fit a struct: their fields
+// are examined one by one.
 func fits(c *column, v *jsonlite.Value) bool {
 	switch c.Kind {
 	case schema.Boolean:
@@ -136,7 +138,8 @@ func fits(c *column, v *jsonlite.Value) bool {
 	return ok
 }
 
-// put writes a value that fits the column, or null. It reports whether the column holds the whole value.
+// put writes a value that fits the column, or null. It reports whether the column holds the whole
+// value.
 func (w *Writer) put(c *column, v *jsonlite.Value, rep, def int) bool {
 	if v == nil || v.Kind() == jsonlite.Null {
 		w.nulls(c, rep, def)

@@ -18,7 +18,8 @@ import (
 	"chronik/internal/views/table/typed/protobuf"
 )
 
-// TestProtobufRoundTrip writes random messages of random schemas into one table, and makes messages of its rows again.
+// TestProtobufRoundTrip writes random messages of random schemas into one table, and makes messages
+// of its rows again.
 func TestProtobufRoundTrip(t *testing.T) {
 	whole, complete := 0, 0
 	for seed := range testkit.Seeds(t, 200, 30) {
@@ -160,7 +161,8 @@ func randomScalar(rng *rand.Rand, f protoreflect.FieldDescriptor) protoreflect.V
 	return protoreflect.ValueOfEnum([]protoreflect.EnumNumber{0, 5, 77}[rng.IntN(3)])
 }
 
-// restoreMessage sets the fields that a row or struct has, as the documentation of tables describes it.
+// restoreMessage sets the fields that a row or struct has, as the documentation of tables describes
+// it.
 func restoreMessage(m protoreflect.Message, columns []*schema.Field, row map[int]any) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// readRows returns the rows of a file by field ID: nil, a parquet.Value, []any for a list, [][2]any for a map and map[int]any for a struct.
+// readRows returns the rows of a file by field ID: nil, a parquet.Value, []any for a list, [][2]any
+// for a map and map[int]any for a struct.
 func readRows(t testing.TB, s *schema.Schema, content []byte) []map[int]any {
 	t.Helper()
 	f, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)))

@@ -12,7 +12,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// boundMax is the length to which bounds of texts and bytes are cut, as Iceberg does by default: characters or bytes.
+// boundMax is the length to which bounds of texts and bytes are cut, as Iceberg does by default:
+// characters or bytes.
 const boundMax = 16
 
 // stats returns the statistics of a written file. Columns inside lists have only a size.

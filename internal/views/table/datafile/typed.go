@@ -48,7 +48,8 @@ func (p *plan) missing() bool {
 	return false
 }
 
-// ErrColumns is returned by Add for a record whose schema needs more columns. Writer.Misses names these columns.
+// ErrColumns is returned by Add for a record whose schema needs more columns. Writer.Misses names
+// these columns.
 var ErrColumns = errors.New("the table has no columns for the schema")
 
 // plansOf returns the plans of a decoder's columns.
@@ -73,7 +74,8 @@ func (w *Writer) plansOf(d typed.Decoder) ([]*plan, error) {
 	return plans, nil
 }
 
-// typed writes the columns of a value whose schema is known. It returns the bytes that kafka.value has to keep.
+// typed writes the columns of a value whose schema is known. It returns the bytes that kafka.value
+// has to keep.
 func (w *Writer) typed(r *record.Record) ([]byte, error) {
 	d, encoded, err := w.format.Source.Find(r)
 	if err != nil && !errors.Is(err, typed.ErrNoSchema) {

@@ -297,7 +297,8 @@ func writeJSON(t *testing.T, s *schema.Schema, f Format, value string) (string, 
 	}
 }
 
-// TestStatedLater: a column with a stated type comes before older ones of the same field, also inside of lists.
+// TestStatedLater: a column with a stated type comes before older ones of the same field, also
+// inside of lists.
 func TestStatedLater(t *testing.T) {
 	const value = `{"price":12.5,"items":[{"price":0.5}]}`
 	before, s := writeJSON(t, schema.First(), Format{Objects: true}, value)
@@ -314,7 +315,8 @@ func TestStatedLater(t *testing.T) {
 	}
 }
 
-// TestMapOfNumbers: the names of a JSON object are no keys for a map of numbers, which Protobuf has.
+// TestMapOfNumbers: the names of a JSON object are no keys for a map of numbers, which Protobuf
+// has.
 func TestMapOfNumbers(t *testing.T) {
 	file, err := protobuf.Compile(`syntax = "proto3"; message M { map<int64, string> labels = 1; }`, nil)
 	if err != nil {

@@ -61,7 +61,8 @@ func NewWriter(s *schema.Schema, f Format) *Writer {
 	return w
 }
 
-// Add writes a record. It keeps r's slices until the next call of Flush or Close. After ErrColumns and errors of the format's source, the file keeps the earlier records.
+// Add writes a record. It keeps r's slices until the next call of Flush or Close. After ErrColumns
+// and errors of the format's source, the file keeps the earlier records.
 func (w *Writer) Add(partition int32, r *record.Record) error {
 	for i := range w.values {
 		w.marks[i] = len(w.values[i])
@@ -94,7 +95,8 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 	return nil
 }
 
-// json writes the columns of a JSON object. It returns the bytes that kafka.value has to keep: value, or nil.
+// json writes the columns of a JSON object. It returns the bytes that kafka.value has to keep:
+// value, or nil.
 func (w *Writer) json(value, encoded []byte) []byte {
 	v := parseObject(encoded)
 	if v == nil {
@@ -116,7 +118,8 @@ func (w *Writer) empty() {
 	}
 }
 
-// filled reports whether the current row has a value in a column. A row without any would look like a record without a value.
+// filled reports whether the current row has a value in a column. A row without any would look like
+// a record without a value.
 func (w *Writer) filled(columns []*column) bool {
 	for _, c := range columns {
 		for _, leaf := range c.leaves {

@@ -15,7 +15,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestTwoWriters: of two commits to the same version, one wins, also if the response to it is lost. The other one fails, and succeeds after the table was loaded again.
+// TestTwoWriters: of two commits to the same version, one wins, also if the response to it is lost.
+// The other one fails, and succeeds after the table was loaded again.
 func TestTwoWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := testkit.Context(t, time.Hour)
@@ -54,7 +55,8 @@ func (l lostResponses) Create(ctx context.Context, key string, content io.Reader
 	return errors.Join(l.Bucket.Create(ctx, key, content, size), errors.New("the connection was closed before the response"))
 }
 
-// TestSnapshotsAreBounded: with short intervals, or with a clock that stands still because it was ahead, the metadata do not grow for ever.
+// TestSnapshotsAreBounded: with short intervals, or with a clock that stands still because it was
+// ahead, the metadata do not grow for ever.
 func TestSnapshotsAreBounded(t *testing.T) {
 	for _, interval := range []time.Duration{0, time.Second, time.Minute} {
 		now := time.UnixMilli(1_800_000_000_000)
@@ -94,8 +96,8 @@ func (f *frozenHint) List(ctx context.Context, prefix, after string) iter.Seq2[b
 	return f.Bucket.List(ctx, prefix, after)
 }
 
-// TestOldHint: readers find the last version although the hint is old, also after the version that it names was deleted. A store that lists nothing does not make the table
-// a new one.
+// TestOldHint: readers find the last version although the hint is old, also after the version that
+// it names was deleted. A store that lists nothing does not make the table a new one.
 func TestOldHint(t *testing.T) {
 	ctx := testkit.Context(t, time.Minute)
 	b := &frozenHint{Bucket: bucket.NewMem(clock.System{}, 1)}

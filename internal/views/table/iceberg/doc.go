@@ -1,9 +1,13 @@
 // Package iceberg reads and writes the metadata of Apache Iceberg tables, version 2, in a bucket.
 //
-// A table is a directory with the subdirectories data and metadata. Each commit creates metadata/v<N>.metadata.json, which fails if another writer has created it: of two writers, one wins, and the other loads the table again. All other files of the commit are written first. After an unknown outcome the file shows who won. Only version-hint.text is ever overwritten; it helps engines without a catalog to find the last version.
+// A table is a directory with the subdirectories data and metadata. Each commit creates
+// metadata/v<N>.metadata.json, which fails if another writer has created it: of two writers, one
+// wins, and the other loads the table again. All other files of the commit are written first. After
+// an unknown outcome the file shows who won. Only version-hint.text is ever overwritten; it helps
+// engines without a catalog to find the last version.
 //
-// [Table] is one version of a table, with the changes that lead to the next: [Table.Append], [Table.Replace]. A table has no partitions:
-// statistics of each file let engines skip it.
+// [Table] is one version of a table, with the changes that lead to the next: [Table.Append],
+// [Table.Replace]. A table has no partitions: statistics of each file let engines skip it.
 //
 // Iceberg's paths are absolute, so a table in a copy of its bucket needs [Table.Relocate].
 //

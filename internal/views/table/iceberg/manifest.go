@@ -34,7 +34,8 @@ const (
 	deleted  = 2
 )
 
-// entry is a data file in a manifest. The numbers of an added file are null: it inherits those of the manifest.
+// entry is a data file in a manifest. The numbers of an added file are null: it inherits those of
+// the manifest.
 type entry struct {
 	Status             int32    `avro:"status"`
 	SnapshotID         *int64   `avro:"snapshot_id"`

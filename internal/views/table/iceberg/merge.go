@@ -15,7 +15,8 @@ const (
 	SmallBytes = 16 << 20
 )
 
-// Merge is a set of manifests that can be replaced by one, and their small data files, which can be replaced by larger ones.
+// Merge is a set of manifests that can be replaced by one, and their small data files, which can be
+// replaced by larger ones.
 type Merge struct {
 	Small []DataFile
 
@@ -23,8 +24,8 @@ type Merge struct {
 	keep    []manifest
 }
 
-// Mergeable returns the next merge, or nil if there is none. The number of manifests, and of files that are not large, stays below a multiple
-// of the logarithm of the number of rows.
+// Mergeable returns the next merge, or nil if there is none. The number of manifests, and of files
+// that are not large, stays below a multiple of the logarithm of the number of rows.
 func (t *Table) Mergeable(ctx context.Context) (*Merge, error) {
 	list, err := t.list(ctx)
 	if err != nil {
@@ -69,7 +70,8 @@ func (t *Table) merge(ctx context.Context, list, chosen []manifest) (*Merge, err
 	return m, nil
 }
 
-// Containing returns the manifests and data files to replace in order to replace the chosen data files; nil if no file is chosen.
+// Containing returns the manifests and data files to replace in order to replace the chosen data
+// files; nil if no file is chosen.
 func (t *Table) Containing(ctx context.Context, chosen func(*DataFile) bool) (*Merge, error) {
 	list, err := t.list(ctx)
 	if err != nil {
@@ -99,7 +101,8 @@ func (t *Table) Containing(ctx context.Context, chosen func(*DataFile) bool) (*M
 	return m, nil
 }
 
-// live returns the files that a manifest adds to the table's contents, with the numbers that they inherit.
+// live returns the files that a manifest adds to the table's contents, with the numbers that they
+// inherit.
 func (t *Table) live(ctx context.Context, m *manifest) ([]entry, error) {
 	entries, err := t.entries(ctx, m)
 	if err != nil {
@@ -122,7 +125,8 @@ func (t *Table) live(ctx context.Context, m *manifest) ([]entry, error) {
 	return entries, nil
 }
 
-// Replace commits a merge: files has the records of m.Small, each once. The errors are those of Append.
+// Replace commits a merge: files has the records of m.Small, each once. The errors are those of
+// Append.
 func (t *Table) Replace(ctx context.Context, m *Merge, files []DataFile, c Change) (*Table, error) {
 	return t.replace(ctx, "replace", m, files, c)
 }

@@ -9,7 +9,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestDeletedEntries: the entry of a removed file names the snapshot that removed it, as readers of changes expect. The others name the one that added them.
+// TestDeletedEntries: the entry of a removed file names the snapshot that removed it, as readers of
+// changes expect. The others name the one that added them.
 func TestDeletedEntries(t *testing.T) {
 	ctx := testkit.Context(t, time.Minute)
 	table := Create(bucket.NewMem(clock.System{}, 1), "t")

@@ -105,14 +105,16 @@ func (m *Metadata) Total(name string) int64 {
 
 const (
 	metadataLogMax = 100
-	// The newest snapshots are kept, one of each minute for an hour, and one of each hour for five days. Their number is bounded, however short the interval between
-	// two commits is, also if a clock that was ahead has given all of them the same time.
+	// The newest snapshots are kept, one of each minute for an hour, and one of each hour for five
+	// days. Their number is bounded, however short the interval between two commits is, also if a
+	// clock that was ahead has given all of them the same time.
 	keepNewest  = 100
 	keepMinutes = time.Hour
 	keepHours   = 5 * 24 * time.Hour
 )
 
-// expire drops old snapshots without a tag, and schemas that no snapshot has. The files stay until Table.Sweep finds that nothing refers to them.
+// expire drops old snapshots without a tag, and schemas that no snapshot has. The files stay until
+// Table.Sweep finds that nothing refers to them.
 func (m *Metadata) expire(now time.Time) {
 	tagged := map[int64]bool{}
 	for _, r := range m.Refs {

@@ -19,10 +19,13 @@ var (
 	ErrIncomplete = errors.New("the copy of the table is incomplete")
 )
 
-// keptProperty is the time, in milliseconds since 1970, of the newest data file that Sweep must keep although no snapshot names it. Versions that Relocate has abandoned may be the only versions with records that the topic no longer has, and their manifests may be lost.
+// keptProperty is the time, in milliseconds since 1970, of the newest data file that Sweep must
+// keep although no snapshot names it. Versions that Relocate has abandoned may be the only versions
+// with records that the topic no longer has, and their manifests may be lost.
 const keptProperty = "chronik.data-kept-until"
 
-// Moved reports whether the table was written at another location: in the bucket of which this bucket is a copy, or under another name of this bucket.
+// Moved reports whether the table was written at another location: in the bucket of which this
+// bucket is a copy, or under another name of this bucket.
 func (t *Table) Moved() bool { return t.Meta.Location != Location(t.bucket, t.dir) }
 
 // Holds reports whether a path is below the table's directory in this bucket.
@@ -235,7 +238,8 @@ func (r *relocator) rewriteList(ctx context.Context, s *Snapshot) (string, error
 	return r.t.writeList(ctx, s, list)
 }
 
-// rewriteManifest reads a manifest once more, because the entries of all manifests may not fit into memory.
+// rewriteManifest reads a manifest once more, because the entries of all manifests may not fit into
+// memory.
 func (r *relocator) rewriteManifest(ctx context.Context, m *manifest, to *moved) error {
 	if !to.stale {
 		to.path, to.length = Location(r.t.bucket, r.t.Key(m.Path)), m.Length

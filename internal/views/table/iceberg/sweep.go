@@ -9,11 +9,13 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// sweepAge is the least age of a file that is deleted. A commit with an unknown outcome may still need its files, and a query may still read
-// a snapshot that has expired.
+// sweepAge is the least age of a file that is deleted. A commit with an unknown outcome may still
+// need its files, and a query may still read a snapshot that has expired.
 const sweepAge = 3 * 24 * time.Hour
 
-// Sweep deletes old files that no snapshot of the table names: files of failed commits, merged files, and old metadata. It returns their number. It deletes nothing, and returns ErrOutside, while the table names a file at another location.
+// Sweep deletes old files that no snapshot of the table names: files of failed commits, merged
+// files, and old metadata. It returns their number. It deletes nothing, and returns ErrOutside,
+// while the table names a file at another location.
 func (t *Table) Sweep(ctx context.Context, now time.Time) (int, error) {
 	needed, err := t.needed(ctx)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestSweepWithClockAhead: a node whose clock is ahead does not delete the files of a commit that is in progress.
+// TestSweepWithClockAhead: a node whose clock is ahead does not delete the files of a commit that
+// is in progress.
 func TestSweepWithClockAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := testkit.Context(t, 1000*time.Hour)

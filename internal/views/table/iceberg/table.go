@@ -69,7 +69,9 @@ func Load(ctx context.Context, b bucket.Bucket, dir string) (*Table, error) {
 	return load(ctx, b, dir, last)
 }
 
-// missing returns the error for a table of which the store lists no version. It is bucket.ErrNotFound only if there has never been a version: otherwise, the next commit would begin the table anew, with all records once more.
+// missing returns the error for a table of which the store lists no version. It is
+// bucket.ErrNotFound only if there has never been a version: otherwise, the next commit would begin
+// the table anew, with all records once more.
 func missing(ctx context.Context, b bucket.Bucket, dir string) error {
 	hint, err := bucket.ReadAll(ctx, b, dir+hintKey, 32)
 	switch {
@@ -81,11 +83,12 @@ func missing(ctx context.Context, b bucket.Bucket, dir string) error {
 	return fmt.Errorf("table %s: the store lists no version, although there was version %s; to begin the table anew, delete its directory", Location(b, dir), hint)
 }
 
-// hintedMax is the number of versions after the hint that LoadHinted looks for one by one. The hint is old if the store does not let it be overwritten.
+// hintedMax is the number of versions after the hint that LoadHinted looks for one by one. The hint
+// is old if the store does not let it be overwritten.
 const hintedMax = 20
 
-// LoadHinted is Load for readers: it begins at the version hint, which needs fewer requests and finds a version that was the last one
-// at some time during the call or shortly before.
+// LoadHinted is Load for readers: it begins at the version hint, which needs fewer requests and
+// finds a version that was the last one at some time during the call or shortly before.
 func LoadHinted(ctx context.Context, b bucket.Bucket, dir string) (*Table, error) {
 	hint, err := bucket.ReadAll(ctx, b, dir+hintKey, 32)
 	version, invalid := strconv.Atoi(string(hint))
@@ -232,8 +235,9 @@ type Change struct {
 	Now        time.Time
 }
 
-// Append commits new files and returns the new version. The error is ErrLost if another writer was first. After any other error the outcome
-// is unknown: load the table again, and do not delete the files.
+// Append commits new files and returns the new version. The error is ErrLost if another writer was
+// first. After any other error the outcome is unknown: load the table again, and do not delete the
+// files.
 func (t *Table) Append(ctx context.Context, files []DataFile, c Change) (*Table, error) {
 	list, err := t.list(ctx)
 	if err != nil {
@@ -246,7 +250,8 @@ func (t *Table) Append(ctx context.Context, files []DataFile, c Change) (*Table,
 	return t.commit(ctx, "append", entries, list, c)
 }
 
-// commit writes the next version: its files are those of the manifests in keep and those in entries.
+// commit writes the next version: its files are those of the manifests in keep and those in
+// entries.
 func (t *Table) commit(ctx context.Context, operation string, entries []entry, keep []manifest, c Change) (*Table, error) {
 	next := t.Meta.next()
 	if c.Schema != nil && c.Schema.ID != next.CurrentSchemaID {
@@ -342,7 +347,8 @@ func (t *Table) write(ctx context.Context, key string, content []byte) error {
 	return err
 }
 
-// create reports whether the object has the content. It is false if another writer has created the object.
+// create reports whether the object has the content. It is false if another writer has created the
+// object.
 func (t *Table) create(ctx context.Context, key string, content []byte) (bool, error) {
 	err := t.bucket.Create(ctx, key, bytes.NewReader(content), int64(len(content)))
 	if err == nil {
@@ -376,12 +382,14 @@ func (t *Table) publish(ctx context.Context, next *Metadata, list []manifest) (*
 	return n, nil
 }
 
-// Hint writes the version where engines without a catalog look for it. If it fails, they find an older version.
+// Hint writes the version where engines without a catalog look for it. If it fails, they find an
+// older version.
 func (t *Table) Hint(ctx context.Context) error {
 	return t.bucket.Replace(ctx, t.dir+hintKey, []byte(strconv.Itoa(t.Version)))
 }
 
-// summary returns the numbers of a snapshot, from the numbers of the previous snapshot and the changed files.
+// summary returns the numbers of a snapshot, from the numbers of the previous snapshot and the
+// changed files.
 func summary(operation string, before *Metadata, entries []entry) map[string]string {
 	var files, rows, size, gone, goneRows, goneSize int64
 	for i := range entries {

@@ -162,7 +162,8 @@ func (c *Client) ask(ctx context.Context, address string) (a *answer, next bool,
 	return a, false, nil
 }
 
-// refusal returns the error of a response. Only a registry's own error codes say that a schema does not exist: a wrong address also gets the status 404.
+// refusal returns the error of a response. Only a registry's own error codes say that a schema does
+// not exist: a wrong address also gets the status 404.
 func refusal(address string, response *http.Response, body []byte) error {
 	var e struct {
 		Code    int    `json:"error_code"`

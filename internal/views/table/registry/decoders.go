@@ -102,8 +102,8 @@ func (d *Decoders) Find(r *record.Record) (typed.Decoder, []byte, error) {
 	return s.avro, encoded, nil
 }
 
-// identify returns the ID of a value's schema, and what follows it. If the ID is in a header, encoded is the value; otherwise it is nil, because the
-// value follows as well.
+// identify returns the ID of a value's schema, and what follows it. If the ID is in a header,
+// encoded is the value; otherwise it is nil, because the value follows as well.
 func identify(r *record.Record) (id ID, rest, encoded []byte) {
 	for i := len(r.Headers) - 1; i >= 0; i-- {
 		if h := r.Headers[i]; h.Key == header && len(h.Value) >= 17 && h.Value[0] == 1 {
@@ -116,7 +116,8 @@ func identify(r *record.Record) (id ID, rest, encoded []byte) {
 	return ID{Number: binary.BigEndian.Uint32(r.Value[1:])}, r.Value[5:], nil
 }
 
-// indexesLen returns the length of the message indexes at the start of b: their number and each of them, as signed varints.
+// indexesLen returns the length of the message indexes at the start of b: their number and each of
+// them, as signed varints.
 func indexesLen(b []byte) int {
 	count, n := binary.Varint(b)
 	for range max(0, min(count, int64(len(b)))) {
@@ -157,7 +158,8 @@ func (s *loaded) message(encoded []byte) (typed.Decoder, error) {
 	return d, nil
 }
 
-// Load loads a schema. A schema that does not exist, or that cannot be read, counts as loaded: its values remain bytes.
+// Load loads a schema. A schema that does not exist, or that cannot be read, counts as loaded: its
+// values remain bytes.
 func (d *Decoders) Load(ctx context.Context, id ID) error {
 	schema, err := d.schemas.Schema(ctx, id)
 	s := &loaded{}

@@ -1,5 +1,7 @@
-// Package registry finds the schemas of values that Confluent's serializers wrote: each value, or a header, begins with the number of its schema in a
-// schema registry.
+// Package registry finds the schemas of values that Confluent's serializers wrote: each value, or a
+// header, begins with the number of its schema in a schema registry.
 //
-// [Decoders] is a typed.Source with the decoders of all schemas in use. It sends no requests while a file is written: a schema that it lacks ends the file, and is loaded before the next file (leader.go of package table). It reads schemas through [Schemas], which [Client] implements.
+// [Decoders] is a typed.Source with the decoders of all schemas in use. It sends no requests while
+// a file is written: a schema that it lacks ends the file, and is loaded before the next file
+// (leader.go of package table). It reads schemas through [Schemas], which [Client] implements.
 package registry

@@ -24,7 +24,8 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// serve returns the configuration of a registry with these responses by path. Unknown schemas get its own error, other paths that of a proxy.
+// serve returns the configuration of a registry with these responses by path. Unknown schemas get
+// its own error, other paths that of a proxy.
 func serve(t *testing.T, responses map[string]string) config.Registry {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()

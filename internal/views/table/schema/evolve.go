@@ -14,7 +14,8 @@ const (
 	nameMaxBytes = 200
 )
 
-// Evolve returns the schema with columns for the values in misses, or s itself if no column has to be added.
+// Evolve returns the schema with columns for the values in misses, or s itself if no column has to
+// be added.
 func (s *Schema) Evolve(misses *Shape) *Schema {
 	e := evolution{nextID: s.LastID() + 1, leaves: s.Leaves(), paths: map[string]bool{}}
 	e.index("", s.Fields)
@@ -84,7 +85,8 @@ func (e *evolution) deepen(prefix string, f *Field, s *Shape, depth int) *Field 
 	return &deeper
 }
 
-// column returns a new column, or nil if the limit of columns is reached or nothing is known of its contents.
+// column returns a new column, or nil if the limit of columns is reached or nothing is known of its
+// contents.
 func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, depth int) *Field {
 	before := *e
 	f := &Field{ID: e.nextID, Source: source, Kind: kind}
@@ -121,7 +123,8 @@ func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, d
 var reserved = []string{"_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number", "_change_type",
 	"_change_ordinal", "_commit_snapshot_id"}
 
-// name returns the name of a new column: the name of the JSON field, with a number if that name is taken.
+// name returns the name of a new column: the name of the JSON field, with a number if that name is
+// taken.
 func (e *evolution) name(prefix, wanted string) string {
 	wanted = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -139,7 +142,8 @@ func (e *evolution) name(prefix, wanted string) string {
 	return name
 }
 
-// kind returns the type of a new column: the type of most values, because the other values get columns of their own. It is "" if the values do not reveal a type: null, {} and [].
+// kind returns the type of a new column: the type of most values, because the other values get
+// columns of their own. It is "" if the values do not reveal a type: null, {} and [].
 func (s *Shape) kind(depth int) Kind {
 	numbers := s.Seen[LongType] + s.Seen[WideType] + s.Seen[DoubleType]
 	most, kind := 0, Kind("")

@@ -32,7 +32,8 @@ func AsDouble(text string) (float64, bool) {
 	return f, digits == sameDigits && exponent == sameExponent
 }
 
-// exponentMax is beyond the exponents of all numbers that columns hold. Sums with it do not overflow.
+// exponentMax is beyond the exponents of all numbers that columns hold. Sums with it do not
+// overflow.
 const exponentMax = 1 << 30
 
 // decimal returns a number as 0.digits * 10^exponent, without zeros at the ends of digits.
@@ -54,7 +55,8 @@ func decimal(text string) (digits string, exponent int) {
 	return trimmed, exponent
 }
 
-// AsDecimal returns a JSON number as the unscaled integer of a decimal, the highest byte first, if the decimal has all its digits.
+// AsDecimal returns a JSON number as the unscaled integer of a decimal, the highest byte first, if
+// the decimal has all its digits.
 func AsDecimal(text string, precision, scale int) ([]byte, bool) {
 	digits, exponent := decimal(text)
 	if digits == "" {
@@ -71,7 +73,8 @@ func AsDecimal(text string, precision, scale int) ([]byte, bool) {
 	return TwosComplement(n), ok
 }
 
-// DecimalHolds reports whether an unscaled integer, the highest byte first, has at most that many digits.
+// DecimalHolds reports whether an unscaled integer, the highest byte first, has at most that many
+// digits.
 func DecimalHolds(unscaled []byte, precision int) bool {
 	bits := precision * 3 // the lowest number of bits of 10^precision, rounded down
 	if 8*len(unscaled) <= bits {

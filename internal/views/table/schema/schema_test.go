@@ -68,7 +68,8 @@ func TestEvolve(t *testing.T) {
 func TestEvolveAgain(t *testing.T) {
 	s := First().Evolve(observe(t, `{"a":1,"b":{"c":"x"},"d":[{"e":1}]}`))
 	before := describe(s)
-	// What an existing column does not hold goes into a column beside it; the old ones stay as they are.
+	// What an existing column does not hold goes into a column beside it; the old ones stay as they
+	// are.
 	s2 := s.Evolve(observe(t, `{"a":1.5}`))
 	if want := "a long, b struct<c: string>, d list<struct<e: long>>, a_double double"; describe(s2) != want {
 		t.Errorf("got %s, want %s", describe(s2), want)

@@ -7,7 +7,8 @@ import (
 // Type is the type of a JSON value.
 type Type int
 
-// The types. A wide integer is one that a double does not hold exactly; a number that neither type holds is text.
+// The types. A wide integer is one that a double does not hold exactly; a number that neither type
+// holds is text.
 const (
 	ObjectType Type = iota
 	ArrayType
@@ -19,7 +20,8 @@ const (
 	types
 )
 
-// Shape counts the types of the values of a JSON field, including its inner fields and elements. The zero value means that no value was seen.
+// Shape counts the types of the values of a JSON field, including its inner fields and elements.
+// The zero value means that no value was seen.
 type Shape struct {
 	Seen    [types]int    `json:"seen,omitzero"`    // the number of values by type
 	Fields  []*NamedShape `json:"fields,omitempty"` // in the order in which they were seen
@@ -65,7 +67,8 @@ func (s *Shape) Elements() *Shape {
 	return s.Element
 }
 
-// shapeFieldsMax limits the fields of a shape. Nothing is lost at the limit: the values are kept whole.
+// shapeFieldsMax limits the fields of a shape. Nothing is lost at the limit: the values are kept
+// whole.
 const shapeFieldsMax = 2 * LeavesMax
 
 // Observe adds a value, with its contents down to depth levels.

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Holds reports whether a column can have all values of a field with a stated type. A struct always can: its fields are checked one by one.
+// Holds reports whether a column can have all values of a field with a stated type. A struct always
+// can: its fields are checked one by one.
 func (f *Field) Holds(stated *Field) bool {
 	switch {
 	case f.Kind != stated.Kind:

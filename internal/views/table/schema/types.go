@@ -7,7 +7,8 @@ import (
 	"unicode"
 )
 
-// ParseTypes reads the types of JSON fields as people state them, such as "price decimal(12,2), customer struct<since: date>".
+// ParseTypes reads the types of JSON fields as people state them, such as "price decimal(12,2),
+// customer struct<since: date>".
 func ParseTypes(text string) ([]*Field, error) {
 	p := typeParser{rest: text}
 	fields, err := p.fields(0)

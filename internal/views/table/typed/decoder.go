@@ -14,20 +14,25 @@ import (
 type Decoder interface {
 	// Columns returns the columns of a value, without IDs.
 	Columns() []*schema.Field
-	// Decode returns one Value for each column, in memory of the arena and of the encoded value. It reports whether the columns hold the whole value. An error means that the value does not match the schema.
+	// Decode returns one Value for each column, in memory of the arena and of the encoded value. It
+	// reports whether the columns hold the whole value. An error means that the value does not
+	// match the schema.
 	Decode(a *Arena, encoded []byte) (values []Value, complete bool, err error)
 }
 
 // Source finds the schema of a record's value.
 type Source interface {
-	// Find returns the decoder, and the bytes to decode; a nil decoder stands for JSON. The error is ErrNoSchema if the value has no schema. After any other error, the record cannot be written yet.
+	// Find returns the decoder, and the bytes to decode; a nil decoder stands for JSON. The error
+	// is ErrNoSchema if the value has no schema. After any other error, the record cannot be
+	// written yet.
 	Find(r *record.Record) (d Decoder, encoded []byte, err error)
 }
 
 // ErrNoSchema is returned for a value that names no schema, or one that does not exist.
 var ErrNoSchema = errors.New("the value has no schema")
 
-// Recover is deferred where libraries read schemas and values, which can be anything that users write. It turns a panic, which would end the node, into an error.
+// Recover is deferred where libraries read schemas and values, which can be anything that users
+// write. It turns a panic, which would end the node, into an error.
 func Recover(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("this cannot be read: %v", p)
@@ -43,7 +48,8 @@ func (o One) Find(r *record.Record) (Decoder, []byte, error) { return o.Decoder,
 // Value is the content of one column for a record's value. The zero value is null.
 type Value struct {
 	Scalar parquet.Value // a decimal has the bytes of its unscaled integer, the highest first
-	// Items are the fields of a struct, the elements of a list, or the keys and values of a map in turn. Items is empty but not nil if there are none.
+	// Items are the fields of a struct, the elements of a list, or the keys and values of a map in
+	// turn. Items is empty but not nil if there are none.
 	Items []Value
 }
 

@@ -8,7 +8,8 @@ import (
 	"chronik/internal/views/table/schema"
 )
 
-// Part is how one type becomes columns; V is the decoder's form of a value. Most types have one column.
+// Part is how one type becomes columns; V is the decoder's form of a value. Most types have one
+// column.
 type Part[V any] struct {
 	Columns []*schema.Field
 	// Put stores a value in the columns. It reports whether they hold the whole value.
@@ -21,7 +22,8 @@ const (
 	columnsMax = 4 * schema.LeavesMax // schema.Evolve takes the first schema.LeavesMax
 )
 
-// Budget bounds the columns of one schema: a few types that contain each other many times could have millions.
+// Budget bounds the columns of one schema: a few types that contain each other many times could
+// have millions.
 type Budget struct{ columns, depth int }
 
 // Enter reports whether a nested type can have columns. Leave it afterwards.
@@ -30,7 +32,8 @@ func (b *Budget) Enter() bool { b.depth++; return b.depth <= depthMax && b.colum
 // Leave ends a nested type.
 func (b *Budget) Leave() { b.depth-- }
 
-// Scalar returns a part with one column. put returns false for a value that the column does not hold.
+// Scalar returns a part with one column. put returns false for a value that the column does not
+// hold.
 func Scalar[V any](b *Budget, name string, column schema.Field, put func(v V) (parquet.Value, bool)) Part[V] {
 	b.columns++
 	column.Name, column.Source = name, name
@@ -43,7 +46,9 @@ func Scalar[V any](b *Budget, name string, column schema.Field, put func(v V) (p
 	}}
 }
 
-// Struct returns the part of a type with fields. field returns the value of one field, or false if it is null. A struct without fields is a boolean, which is true, because tables have no empty structs.
+// Struct returns the part of a type with fields. field returns the value of one field, or false if
+// it is null. A struct without fields is a boolean, which is true, because tables have no empty
+// structs.
 func Struct[V any](b *Budget, name string, fields []Part[V], field func(v V, i int) (V, bool)) Part[V] {
 	s := &schema.Field{Name: name, Source: name, Kind: schema.Struct}
 	for _, f := range fields {
@@ -71,7 +76,8 @@ func PutFields[V any](a *Arena, v V, fields []Part[V], columns []Value, field fu
 	return complete
 }
 
-// List returns the part of a list. elements returns its elements, and false for an element that is null.
+// List returns the part of a list. elements returns its elements, and false for an element that is
+// null.
 func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq2[V, bool])) Part[V] {
 	element = inner(element, "element")
 	list := &schema.Field{Name: name, Source: name, Kind: schema.List, Fields: element.Columns}
@@ -89,7 +95,8 @@ func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq
 	}}
 }
 
-// Map returns the part of a map. entries returns the number of entries, and their keys and values in turn, with false for a value that is null.
+// Map returns the part of a map. entries returns the number of entries, and their keys and values
+// in turn, with false for a value that is null.
 func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Seq2[V, bool])) Part[V] {
 	key, value = inner(key, "key"), inner(value, "value")
 	key.Columns[0].Required = true
@@ -115,7 +122,8 @@ func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Se
 	}}
 }
 
-// inner returns the part as the element of a list or map, which has one column: several become the fields of a struct.
+// inner returns the part as the element of a list or map, which has one column: several become the
+// fields of a struct.
 func inner[V any](p Part[V], name string) Part[V] {
 	if len(p.Columns) > 1 {
 		fields, put := p.Columns, p.Put

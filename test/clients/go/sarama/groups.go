@@ -93,7 +93,8 @@ func (m *member) leave() error {
 	return err
 }
 
-// everything does what a program with an old sarama does, which is configured with the broker's version.
+// everything does what a program with an old sarama does, which is configured with the broker's
+// version.
 func everything(v sarama.KafkaVersion) error {
 	old := func() *sarama.Config {
 		c := config()
@@ -254,7 +255,8 @@ func pair(name string, strategy sarama.BalanceStrategy) error {
 	return b.leave()
 }
 
-// static restarts a member with an instance ID within its session, which must not cause a rebalance.
+// static restarts a member with an instance ID within its session, which must not cause a
+// rebalance.
 func static() error {
 	group, shared := topic("static"), topic("static")
 	admin, err := sarama.NewClusterAdmin([]string{bootstrap}, config())

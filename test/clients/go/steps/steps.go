@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Values returns n values, always the same ones: of different lengths, one of them empty, not all text.
+// Values returns n values, always the same ones: of different lengths, one of them empty, not all
+// text.
 func Values(n int) [][]byte {
 	values := make([][]byte, n)
 	for i := range values {

@@ -37,7 +37,8 @@ func plain() []avro.SchemaOpt {
 	return options
 }
 
-// New returns the decoder of a schema. References are schemas whose types it uses; each reference follows the schemas that it uses itself.
+// New returns the decoder of a schema. References are schemas whose types it uses; each reference
+// follows the schemas that it uses itself.
 func New(text string, references ...string) (*Decoder, error) {
 	var cache avro.SchemaCache
 	for i, r := range references {
@@ -94,7 +95,8 @@ func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, e
 	return columns, typed.PutFields(a, v, d.fields, columns, fieldOf(d.names)), nil
 }
 
-// Raw returns the decoder of values as Confluent's serializers write them: bytes that are not part of another type have no length.
+// Raw returns the decoder of values as Confluent's serializers write them: bytes that are not part
+// of another type have no length.
 func (d *Decoder) Raw() typed.Decoder {
 	if d.schema.Root().Type == "bytes" {
 		return raw{d}

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// TestDecode decodes unusual values. want has the columns that are not null, and "incomplete" if they do not hold all of the value.
+// TestDecode decodes unusual values. want has the columns that are not null, and "incomplete" if
+// they do not hold all of the value.
 func TestDecode(t *testing.T) {
 	const node = `{"type": "record", "name": "Node", "fields": [{"name": "name", "type": "string"}, {"name": "tags", "type": ["null", {"type": "map", "values": ["null", "string"]}]},
 		{"name": "next", "type": ["null", "Node"]}]}`

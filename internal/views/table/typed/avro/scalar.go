@@ -66,7 +66,8 @@ func text(v any) (parquet.Value, bool) {
 	return parquet.ValueOf(s), utf8.ValidString(s)
 }
 
-// timestamp returns the part of a time since 1970. Nanoseconds have a second column for the digits beyond microseconds.
+// timestamp returns the part of a time since 1970. Nanoseconds have a second column for the digits
+// beyond microseconds.
 func timestamp(b *typed.Budget, name string, kind schema.Kind, unit string) typed.Part[any] {
 	column := schema.Field{Kind: kind}
 	switch unit {
@@ -85,7 +86,8 @@ func timestamp(b *typed.Budget, name string, kind schema.Kind, unit string) type
 	})
 }
 
-// decimalTextMax is the number of bytes up to which a decimal with a higher precision than tables have becomes text.
+// decimalTextMax is the number of bytes up to which a decimal with a higher precision than tables
+// have becomes text.
 const decimalTextMax = 1024
 
 func (c *compiler) decimal(name string, n *avro.SchemaNode) typed.Part[any] {

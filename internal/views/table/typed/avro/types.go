@@ -42,7 +42,8 @@ func (c *compiler) part(name string, n *avro.SchemaNode) typed.Part[any] {
 	return c.part(name, s.Root())
 }
 
-// nested returns the part of a type with inner types. A type that contains itself, or is too deep, becomes JSON text.
+// nested returns the part of a type with inner types. A type that contains itself, or is too deep,
+// becomes JSON text.
 func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 	full := fullName(n)
 	defer c.budget.Leave()
@@ -62,7 +63,8 @@ func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 	return typed.Struct(&c.budget, name, fields, fieldOf(names))
 }
 
-// element returns the part of the elements of an array or a map. It has a column even if all values are null.
+// element returns the part of the elements of an array or a map. It has a column even if all values
+// are null.
 func (c *compiler) element(n *avro.SchemaNode) typed.Part[any] {
 	p := c.part("value", n)
 	if len(p.Columns) == 0 {
@@ -85,7 +87,8 @@ func (c *compiler) record(n *avro.SchemaNode) (fields []typed.Part[any], names [
 	return fields, names
 }
 
-// fullName returns the name of a named type with its namespace, as the tags of unions have it; "" for other types.
+// fullName returns the name of a named type with its namespace, as the tags of unions have it; ""
+// for other types.
 func fullName(n *avro.SchemaNode) string {
 	switch n.Type {
 	case "record", "error", "enum", "fixed":

@@ -17,7 +17,9 @@ type branch struct {
 	columns []int // of the union's columns
 }
 
-// union returns the part of a union. Each type has its own column, except that types with equal columns share one. Of several records, the first has the name of the field; the columns of the other records, and of records without fields, end with the record's name.
+// union returns the part of a union. Each type has its own column, except that types with equal
+// columns share one. Of several records, the first has the name of the field; the columns of the
+// other records, and of records without fields, end with the record's name.
 func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 	types := make([]*avro.SchemaNode, 0, len(n.Branches))
 	for i := range n.Branches {

@@ -14,7 +14,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// Bundle returns a schema that needs no other files: the source itself, or a descriptor set with the files that it imports. open opens the imported files.
+// Bundle returns a schema that needs no other files: the source itself, or a descriptor set with
+// the files that it imports. open opens the imported files.
 func Bundle(source string, open func(path string) (io.ReadCloser, error)) (string, error) {
 	if _, err := Compile(source, nil); err == nil {
 		return source, nil

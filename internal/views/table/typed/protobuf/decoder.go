@@ -43,10 +43,12 @@ func (d *Decoder) Message() protoreflect.MessageDescriptor { return d.message }
 // Columns implements typed.Decoder.
 func (d *Decoder) Columns() []*schema.Field { return d.columns }
 
-// decoding ignores extensions that this program happens to know: they are unknown fields, like any that the schema lacks.
+// decoding ignores extensions that this program happens to know: they are unknown fields, like any
+// that the schema lacks.
 var decoding = proto.UnmarshalOptions{AllowPartial: true, Resolver: new(protoregistry.Types)}
 
-// Decode implements typed.Decoder. A value with fields that the schema does not have is not complete.
+// Decode implements typed.Decoder. A value with fields that the schema does not have is not
+// complete.
 func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, error) {
 	m := dynamicpb.NewMessage(d.message)
 	if err := decoding.Unmarshal(encoded, m); err != nil {
@@ -60,7 +62,8 @@ func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, e
 	return columns, typed.PutFields(a, v, d.parts, columns, fieldOf(d.fields)) && complete, nil
 }
 
-// fieldOf returns the fields of a message. An absent field is null if the schema distinguishes absence from the default value.
+// fieldOf returns the fields of a message. An absent field is null if the schema distinguishes
+// absence from the default value.
 func fieldOf(fields []protoreflect.FieldDescriptor) func(v value, i int) (value, bool) {
 	return func(v value, i int) (value, bool) {
 		m := v.Message()

@@ -33,7 +33,9 @@ const mainFile = "//schema.proto"
 // compileMax bounds the time for one schema.
 const compileMax = 10 * time.Second
 
-// Compile reads a schema: the source of a .proto file, or a FileDescriptorSet or FileDescriptorProto in base64. References are the files that it imports, by name. The files of google/protobuf, google/type and confluent need not be there.
+// Compile reads a schema: the source of a .proto file, or a FileDescriptorSet or
+// FileDescriptorProto in base64. References are the files that it imports, by name. The files of
+// google/protobuf, google/type and confluent need not be there.
 func Compile(text string, references map[string]string) (*File, error) {
 	files := map[string]protocompile.SearchResult{}
 	name, implicit := mainFile, map[protoreflect.FullName]bool{}
@@ -73,7 +75,8 @@ func Compile(text string, references map[string]string) (*File, error) {
 	return &File{compiled[0], implicit}, nil
 }
 
-// descriptors returns the files of a descriptor set, or of a single descriptor, in base64; nil for a source.
+// descriptors returns the files of a descriptor set, or of a single descriptor, in base64; nil for
+// a source.
 func descriptors(text string) []*descriptorpb.FileDescriptorProto {
 	b, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
@@ -109,7 +112,8 @@ func nameFields(messages []*descriptorpb.DescriptorProto) {
 	}
 }
 
-// Decoder returns the decoder of a message with that name, which may lack the package. An empty name stands for the first message.
+// Decoder returns the decoder of a message with that name, which may lack the package. An empty
+// name stands for the first message.
 func (f *File) Decoder(name string) (*Decoder, error) {
 	all := messages(f.descriptor.Messages(), nil)
 	if len(all) == 0 {

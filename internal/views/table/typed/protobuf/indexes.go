@@ -20,7 +20,8 @@ import (
 // field map<K, V> declares none; a descriptor, and a source that a registry has made from one,
 // declare a message for the map's entries.
 //
-// The serializers for Go and Python always count entries. Indexes that name no declared message can only come from these serializers.
+// The serializers for Go and Python always count entries. Indexes that name no declared message can
+// only come from these serializers.
 func (f *File) At(indexes []int) (*Decoder, error) {
 	for _, skipped := range []map[protoreflect.FullName]bool{f.implicit, nil} {
 		if m := f.at(indexes, skipped); m != nil && !m.IsMapEntry() {

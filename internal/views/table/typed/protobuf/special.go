@@ -58,7 +58,8 @@ func (c *compiler) text(name string) typed.Part[value] {
 	})
 }
 
-// unknown reports whether a message has fields that its schema lacks, at any depth. JSON text does not have them.
+// unknown reports whether a message has fields that its schema lacks, at any depth. JSON text does
+// not have them.
 func unknown(m protoreflect.Message) bool {
 	found := len(m.GetUnknown()) > 0
 	m.Range(func(f protoreflect.FieldDescriptor, v value) bool {
@@ -77,10 +78,12 @@ func unknown(m protoreflect.Message) bool {
 	return found
 }
 
-// fieldMeta is the number of the option confluent.field_meta. Its field params is a map with the number 2.
+// fieldMeta is the number of the option confluent.field_meta. Its field params is a map with the
+// number 2.
 const fieldMeta = 1088
 
-// submessages returns the texts, bytes or messages with that field number. Options that come from a descriptor are not decoded otherwise.
+// submessages returns the texts, bytes or messages with that field number. Options that come from a
+// descriptor are not decoded otherwise.
 func submessages(b []byte, number protowire.Number) [][]byte {
 	var all [][]byte
 	for len(b) > 0 {
@@ -101,7 +104,8 @@ func submessages(b []byte, number protowire.Number) [][]byte {
 	return all
 }
 
-// decimal returns the part of a confluent.type.Decimal if the field's options state its precision and scale. Without them, it is a struct.
+// decimal returns the part of a confluent.type.Decimal if the field's options state its precision
+// and scale. Without them, it is a struct.
 func (c *compiler) decimal(name string, f protoreflect.FieldDescriptor) (typed.Part[value], bool) {
 	m := f.Message()
 	if m.FullName() != "confluent.type.Decimal" || f.Options() == nil {

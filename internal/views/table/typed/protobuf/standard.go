@@ -18,7 +18,9 @@ func isStandard(path string) bool {
 	return err == nil
 }
 
-// checkPackages returns an error if a schema or one of its imports defines messages of google.protobuf: messages with the names of standard ones would be mistaken for the standard messages. It also checks the entries of their maps.
+// checkPackages returns an error if a schema or one of its imports defines messages of
+// google.protobuf: messages with the names of standard ones would be mistaken for the standard
+// messages. It also checks the entries of their maps.
 func checkPackages(f protoreflect.FileDescriptor, seen map[string]bool) error {
 	if seen[f.Path()] || isStandard(f.Path()) {
 		return nil

@@ -23,7 +23,8 @@ func TestImpostors(t *testing.T) {
 	if _, err := Compile(`syntax = "proto3"; import "own.proto"; message M { google.protobuf.Timestamp at = 1; }`, map[string]string{"own.proto": own}); err == nil || !strings.Contains(err.Error(), "package google.protobuf") {
 		t.Errorf("an import in google.protobuf: %v", err)
 	}
-	// A descriptor set has all files, also the standard ones. Those that come with the compiler count.
+	// A descriptor set has all files, also the standard ones. Those that come with the compiler
+	// count.
 	changed := protodesc.ToFileDescriptorProto(timestamppb.File_google_protobuf_timestamp_proto)
 	changed.MessageType[0].Field[0].Type = descriptorpb.FieldDescriptorProto_TYPE_STRING.Enum()
 	for name, text := range map[string]string{
@@ -53,7 +54,8 @@ func TestImpostors(t *testing.T) {
 	}
 }
 
-// TestGeneratedDescriptor reads a schema as Python and .NET register it: the descriptor in generated code, which has no JSON names.
+// TestGeneratedDescriptor reads a schema as Python and .NET register it: the descriptor in
+// generated code, which has no JSON names.
 func TestGeneratedDescriptor(t *testing.T) {
 	f, err := Compile(`syntax = "proto3"; import "google/protobuf/descriptor.proto"; extend google.protobuf.FieldOptions { string my_note = 50000; }
 		message M { extend google.protobuf.MessageOptions { int32 my_size = 50001; } string first_name = 1 [(my_note) = "x"]; }`, nil)

@@ -98,7 +98,8 @@ func (c *compiler) single(name string, f protoreflect.FieldDescriptor) typed.Par
 	return one(schema.Long, func(v value) parquet.Value { return parquet.Int64Value(v.Int()) })
 }
 
-// message returns the part of a message. A message that contains itself, or is too deep, becomes JSON text.
+// message returns the part of a message. A message that contains itself, or is too deep, becomes
+// JSON text.
 func (c *compiler) message(name string, m protoreflect.MessageDescriptor) typed.Part[value] {
 	if p, ok := c.special(name, m); ok {
 		return p
@@ -111,7 +112,8 @@ func (c *compiler) message(name string, m protoreflect.MessageDescriptor) typed.
 	return known(typed.Struct(&c.budget, name, parts, fieldOf(fields)))
 }
 
-// known wraps the part of a message, so that a value is not complete if it has fields that its schema lacks.
+// known wraps the part of a message, so that a value is not complete if it has fields that its
+// schema lacks.
 func known(p typed.Part[value]) typed.Part[value] {
 	put := p.Put
 	p.Put = func(a *typed.Arena, v value, columns []typed.Value) bool {

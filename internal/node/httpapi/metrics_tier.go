@@ -1,7 +1,7 @@
 package httpapi
 
 // tierSamples collects the state of tiered storage. Apache Kafka's metrics with the same meaning
-// are in docs/reference/http.md.
+// are in docs/reference/metrics.md.
 func (c *Components) tierSamples(out samples) {
 	img := c.Metadata.Image()
 	var bytes, objects int64

@@ -43,7 +43,7 @@ func TestStacksHaveNoArguments(t *testing.T) {
 	w := httptest.NewRecorder()
 	getGoroutines(w, httptest.NewRequest(http.MethodGet, "/debug/pprof/goroutine?debug=2", nil))
 	stacks := w.Body.String()
-	if !strings.Contains(stacks, "admin.TestStacksHaveNoArguments(...)\n") || regexp.MustCompile(`[({ ]0x`).MatchString(stacks) {
+	if !strings.Contains(stacks, "httpapi.TestStacksHaveNoArguments(...)\n") || regexp.MustCompile(`[({ ]0x`).MatchString(stacks) {
 		t.Error(stacks)
 	}
 }

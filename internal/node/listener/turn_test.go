@@ -81,7 +81,7 @@ func TestPendingRepliesNeedNoWriteLoop(t *testing.T) {
 	for range n {
 		clients = append(clients, dial(t, s))
 	}
-	before := goroutinesIn("server.(*connection).writeLoop") // of other tests
+	before := goroutinesIn("listener.(*connection).writeLoop") // of other tests
 	for round := range int32(3) {
 		for _, c := range clients {
 			c.send(round, produce(9, "t", []byte("records")))
@@ -104,7 +104,7 @@ func TestPendingRepliesNeedNoWriteLoop(t *testing.T) {
 			}
 		}
 	}
-	if got := goroutinesIn("server.(*connection).writeLoop"); got > before {
+	if got := goroutinesIn("listener.(*connection).writeLoop"); got > before {
 		t.Errorf("%d write loops run", got-before)
 	}
 }

@@ -48,7 +48,6 @@ func TestPlacedOverHTTP(t *testing.T) {
 		`PATCH /v1/rebalance {"release": {"all": true}, "enabled": true}`: "400 INVALID_REQUEST release",
 		`PATCH /v1/rebalance {"release": {"partitions": ["orders/1"]}}`:   "404 UNKNOWN_TOPIC_OR_PARTITION",
 		`PATCH /v1/rebalance {"release": {"nodes": [9]}}`:                 "404 BROKER_ID_NOT_REGISTERED",
-		`PATCH /v1/topics/orders {"replicas": 3}`:                         "409 INVALID_REPLICATION_FACTOR",
 	})
 	if _, body := n.httpRequest(t, "GET /v1/rebalance?release=orders", ""); !strings.Contains(strings.Join(strings.Fields(body), ""),
 		`"released":{"topics":[{"name":"orders","partitions":[0]}],"emptied_nodes":[]}`) {

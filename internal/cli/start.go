@@ -18,6 +18,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/loglevel"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller"
@@ -228,7 +229,7 @@ func stopNode(cfg *config.Config, node *broker.Broker, logger *slog.Logger, sign
 
 // fatalExit returns the error of a node that had to stop.
 func fatalExit(err error) error {
-	if !errors.Is(err, controller.ErrOldCopy) {
+	if !errors.Is(err, controller.ErrOldCopy) && !errors.Is(err, kafka.ErrStaleBrokerEpoch) {
 		err = fmt.Errorf("stopped: cannot make data durable: %w", err)
 	}
 	return &exitError{exitFatal, err}

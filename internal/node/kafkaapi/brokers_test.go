@@ -32,12 +32,11 @@ func (c *cluster) fence(id kafka.BrokerID, fenced bool) {
 	c.t.Helper()
 	ctrl := c.Store.(*controller.Controller)
 	b := ctrl.Image().Broker(id)
-	var err error
-	if fenced { // until the new process is ready
+	hb := metadata.Heartbeat{Broker: id, Epoch: b.Epoch, Incarnation: b.Incarnation, Applied: b.StateOffset, Ready: true, ShuttingDown: fenced}
+	_, err := ctrl.Heartbeat(c.t.Context(), hb)
+	if fenced && err == nil { // a restart: fenced until the new process is ready
 		_, err = ctrl.RegisterBroker(c.t.Context(), metadata.RegisterBroker{ID: id, Incarnation: [16]byte(kafka.NewTopicID()), Directory: b.Directory,
 			Rack: b.Rack, Endpoints: b.Endpoints})
-	} else {
-		_, err = ctrl.Heartbeat(c.t.Context(), metadata.Heartbeat{Broker: id, Epoch: b.Epoch, Incarnation: b.Incarnation, Applied: b.StateOffset, Ready: true})
 	}
 	if err != nil {
 		c.t.Fatal(err)

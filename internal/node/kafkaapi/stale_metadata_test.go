@@ -346,8 +346,13 @@ func theDeadAreNotNamed(t *testing.T) {
 		t.Errorf("waited for a reachable broker: %v", took)
 	}
 	lost.Store(true)
-	time.AfterFunc(100*time.Millisecond, func() { c.fence(2, true) })
+	fenced := make(chan struct{})
+	time.AfterFunc(100*time.Millisecond, func() {
+		defer close(fenced)
+		c.fence(2, true)
+	})
 	within("decided", 1, 0, 100*time.Millisecond)
+	<-fenced
 	if p := c.Store.Image().Partition(offsets.TopicPartition(0)); p.Leader != 1 {
 		t.Errorf("%+v", p)
 	}

@@ -144,12 +144,14 @@ func (s State) checkRegistration(c metadata.RegisterBroker) error {
 		}
 	}
 	if old := s.Image.Broker(c.ID); old != nil && old.Incarnation != c.Incarnation && s.Leased[c.ID] {
-		if old.Directory == c.Directory {
+		switch {
+		case old.Directory != c.Directory:
+			return kafka.ErrDuplicateBrokerRegistration.With("another process is registered as broker %d, with another data directory, and "+
+				"is alive; give this one a node.id of its own, or stop the other one", c.ID)
+		case !old.InControlledShutdown: // a restart does not wait for the proof of death
 			return kafka.ErrDuplicateBrokerRegistration.With("another process is registered as broker %d and is alive; one of the two "+
 				"runs on a copy of the other's data directory. To add a node, start it on an empty directory with a node.id of its own", c.ID)
 		}
-		return kafka.ErrDuplicateBrokerRegistration.With("another process is registered as broker %d, with another data directory, and "+
-			"is alive; give this one a node.id of its own, or stop the other one", c.ID)
 	}
 	for b := range s.Image.Brokers() {
 		if b.ID != c.ID && b.Directory == c.Directory {

@@ -38,11 +38,12 @@ func planServer(t *testing.T, status int, body string) string {
 // TestResizeRestsOnItsPlan: a partition that has changed since the plan does not move.
 func TestResizeRestsOnItsPlan(t *testing.T) {
 	addr := nodeWithOrders(t)
-	for epoch, want := range map[string]string{
-		`, "partition_epoch": 0`: "",
-		`, "partition_epoch": 7`: "orders/1 changed after the moves were planned, and did not move: run the command again",
-		``:                       "", // the plan of an older release
+	for _, step := range [][2]string{
+		{`, "partition_epoch": 0`, ""},
+		{`, "partition_epoch": 7`, "orders/1 changed after the moves were planned, and did not move: run the command again"},
+		{``, ""}, // the plan of an older release; last, because it places the partition and raises its epoch
 	} {
+		epoch, want := step[0], step[1]
 		plan := `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": 0}, {"topic": "orders", "partition": 1, "to": [1]` + epoch + `}]}`
 		cmd := &cobra.Command{}
 		cmd.SetContext(t.Context())

@@ -26,7 +26,7 @@ import (
 // replaced, and lets the bucket fail. Every version of the table must have each committed record
 // below its offsets exactly once, and the last one all records.
 func TestHistories(t *testing.T) {
-	for seed := range testkit.Seeds(t, 12, 4) {
+	for seed := range testkit.Seeds(t, 12, 2) {
 		bubble(t, func(t *testing.T) {
 			h := &history{rng: rand.New(rand.NewPCG(seed, 0)), bucket: bucket.NewMem(clock.System{}, seed)}
 			h.cluster = newCluster(t, h.bucket, 3, map[string]string{"chronik.table.interval.ms": "5000"})

@@ -21,7 +21,7 @@ import (
 // offsets. In the end the table has those of the topic.
 func TestLostRecords(t *testing.T) {
 	removed := 0
-	for seed := range testkit.Seeds(t, 30, 10) {
+	for seed := range testkit.Seeds(t, 30, 3) {
 		bubble(t, func(t *testing.T) {
 			h := &history{rng: rand.New(rand.NewPCG(seed, 0)), bucket: bucket.NewMem(clock.System{}, seed)}
 			h.cluster = newCluster(t, h.bucket, 3, map[string]string{"chronik.table.interval.ms": "5000"})

@@ -134,7 +134,15 @@ func TestDifferenceInTier(t *testing.T) {
 	if err := r.a.flushTier(r.ctx, r.a.Image().Topic("orders")); err != nil {
 		t.Fatal(err)
 	}
-	testkit.Eventually(t, "the tier in the second cluster", func() bool { tier := r.b.Image().Partition(at).Tier; return tier != nil && tier.End == 5 })
+	testkit.Eventually(t, "the tier in the second cluster", func() bool {
+		p, err := r.b.replicas.Partition(at) // it gets the tier after the image
+		return err == nil && !p.Tier().Empty() && p.Tier().End == 5
+	})
 	r.publish(cluster, 8, now+1, at, batches{5, after, []string{"5", "6"}})
-	testkit.Eventually(t, "the difference", r.state(5, true))
+	testkit.Eventually(t, "the difference", func() bool {
+		if r.state(7, false)() {
+			t.Fatal("the records after the difference were appended")
+		}
+		return r.state(5, true)()
+	})
 }

@@ -122,6 +122,8 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 			g.hash = m.hashTopics(g).all
 		}
 		g.records(tx)
+	} else if old.state != Empty { // the last members left during a rebalance, and the log still has them
+		tx.Append(groupRecord(old))
 	}
 	tx.Append(groupTombstone(old.id))
 	if len(g.members) > 0 {

@@ -1,6 +1,9 @@
 package wal
 
 import (
+	"errors"
+	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -136,6 +139,22 @@ func TestStreamWaitsOnlyForItsReferences(t *testing.T) {
 		waits.Wait()
 		if err := l.Close(); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// funcReference is a referenced file that syncs by calling a function.
+type funcReference func() error
+
+func (f funcReference) Sync() error { return f() }
+
+func TestSyncsOfReferencesAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refs := slices.Repeat([]Reference{slowReference(time.Second)}, 3*referenceSyncsMax)
+		refs = append(refs, funcReference(func() error { return io.ErrShortWrite }))
+		began := time.Now()
+		if err := new(Log).syncReferences(refs); !errors.Is(err, io.ErrShortWrite) || time.Since(began) != 3*time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"chronik/internal/base/vfs"
 )
@@ -319,6 +320,10 @@ func (l *Log) completed(g *group, err error) {
 	l.inCompleter.Add(-1)
 }
 
+// referenceSyncsMax limits the syncs in progress, because each one blocks a thread. It is far above
+// the number at which a disk or its journal is busy.
+const referenceSyncsMax = 128
+
 func (l *Log) syncReferences(refs []Reference) error {
 	l.stats.referenceSyncs.Add(int64(len(refs)))
 	if len(refs) == 1 {
@@ -326,8 +331,13 @@ func (l *Log) syncReferences(refs []Reference) error {
 	}
 	errs := make([]error, len(refs))
 	var wait sync.WaitGroup
-	for i, ref := range refs {
-		wait.Go(func() { errs[i] = ref.Sync() })
+	var taken atomic.Int64
+	for range min(len(refs), referenceSyncsMax) {
+		wait.Go(func() {
+			for i := taken.Add(1) - 1; i < int64(len(refs)); i = taken.Add(1) - 1 {
+				errs[i] = refs[i].Sync()
+			}
+		})
 	}
 	wait.Wait()
 	return errors.Join(errs...)

@@ -27,6 +27,12 @@ const variablesHint = "KAFKA_* variables are read like server.properties. Set ch
 // clusterID is the one variable of these images without the prefix.
 const clusterID = "CLUSTER_ID"
 
+// createTopics is a variable of older images. It is no key, but users miss its effect.
+const (
+	createTopics    = "KAFKA_CREATE_TOPICS"
+	createTopicsWhy = "no topic is created from it; name a file with the topics in CHRONIK_APPLY_FILE"
+)
+
 // variable is an environment variable for one of Kafka's images.
 type variable struct {
 	name, value string
@@ -106,16 +112,18 @@ func selectForImages(src Sources, l *loading) (forImages, []Ignored) {
 	default:
 		return given, nil
 	}
+	var unread []Ignored
 	for _, v := range given.variables {
 		if v.isKey() {
 			names = append(names, v.name)
+		} else if v.name == createTopics {
+			unread = append(unread, Ignored{Name: v.name, Place: v.name, Why: createTopicsWhy})
 		}
 	}
-	if len(names) == 0 {
-		return forImages{}, nil
+	if slices.Sort(names); len(names) > 0 {
+		unread = append(unread, Ignored{Name: strings.Join(names, ", "), Place: "environment", Why: why + "; set " + VariablesKey + " to on or off"})
 	}
-	slices.Sort(names)
-	return forImages{}, []Ignored{{Name: strings.Join(names, ", "), Place: "environment", Why: why + "; set " + VariablesKey + " to on or off"}}
+	return forImages{}, unread
 }
 
 // ofVariable reports whether a KAFKA_* variable has given the setting.

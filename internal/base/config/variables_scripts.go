@@ -20,6 +20,8 @@ func (l *loading) scriptVariables(given forImages, host Host) []variable {
 		switch listener := clientAuthVariable().FindStringSubmatch(v.name); {
 		case v.name == clusterID || v.name == "KAFKA_KRAFT_CLUSTER_ID":
 			l.ignore(v, "the cluster chooses a unique ID, which chronik cluster status shows")
+		case v.name == createTopics:
+			l.ignore(v, createTopicsWhy)
 		case v.name == "KAFKA_SSL_KEYSTORE_FILENAME" || v.name == "KAFKA_SSL_TRUSTSTORE_FILENAME":
 			line(strings.TrimSuffix(v.key, "filename")+"location", secretsDirectory+v.value)
 		case v.name == "KAFKA_TLS_CLIENT_AUTH":

@@ -176,6 +176,16 @@ func TestVariablesWithoutEffectAreNamedOnce(t *testing.T) {
 	}
 }
 
+// The variable is named whether or not the others are read.
+func TestCreateTopicsVariable(t *testing.T) {
+	for _, others := range []string{"", inImage, "KAFKA_NUM_PARTITIONS=2 ", "CHRONIK_DATA=/earlier "} {
+		ignored := loaded(t, environOf(others+"KAFKA_CREATE_TOPICS=a:1:1")).Ignored()
+		if len(ignored) != 1 || ignored[0].Variable() != "KAFKA_CREATE_TOPICS" || !strings.Contains(ignored[0].Why, "CHRONIK_APPLY_FILE") {
+			t.Errorf("with %q: %+v", others, ignored)
+		}
+	}
+}
+
 // Earlier releases ignored the variables, so users may have them for other programs.
 func TestVariablesOfOtherPrograms(t *testing.T) {
 	const forClients = "KAFKA_HOME=/opt/kafka KAFKA_COMPRESSION_TYPE=none KAFKA_SASL_JAAS_CONFIG=x KAFKA_LOG_DIR=/var/log "

@@ -14,20 +14,16 @@ func Unmounted(dir string) string {
 	if err != nil {
 		return ""
 	}
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return ""
-	}
-	dir, err = filepath.Abs(dir)
-	if err != nil {
-		return ""
-	}
-	return unmounted(string(fstab), string(mounts), resolve(dir))
+	return inMounts(dir, func(mounts, dir string) string { return unmounted(string(fstab), mounts, dir) })
 }
 
 // VolumeOf returns the mount point of the file system that has dir, if that file system outlasts a
 // container. It returns "" for the root file system and for memory.
-func VolumeOf(dir string) string {
+func VolumeOf(dir string) string { return inMounts(dir, volumeOf) }
+
+// inMounts calls find with the process's mounts and the real path of dir. It returns "" if either
+// is unknown.
+func inMounts(dir string, find func(mounts, dir string) string) string {
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		return ""
@@ -36,7 +32,7 @@ func VolumeOf(dir string) string {
 	if err != nil {
 		return ""
 	}
-	return volumeOf(string(mounts), resolve(dir))
+	return find(string(mounts), resolve(dir))
 }
 
 func volumeOf(mounts, dir string) (volume string) {

@@ -1,7 +1,3 @@
-// Image builds the last stage of a Dockerfile as an OCI archive, without a container engine. The
-// directory STAGES/ARCH stands for the root of the earlier stage.
-//
-//	image -dockerfile FILE -stages STAGES -o FILE ARCH...
 package main
 
 import (

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
-	"chronik/internal/cli/connect"
 	"chronik/internal/cli/state"
 	"chronik/internal/cluster/metadata"
 )
@@ -70,10 +69,9 @@ func (c *cluster) alterConfigs(ctx context.Context, parts []alteration, check bo
 	if err != nil {
 		return nil, err
 	}
-	results := map[string]error{}
-	for _, r := range resp.Resources {
-		results[r.ResourceName] = connect.BrokerError(r.ErrorCode, r.ErrorMessage)
-	}
+	results := byName(resp.Resources, func(r kmsg.IncrementalAlterConfigsResponseResource) (string, int16, *string) {
+		return r.ResourceName, r.ErrorCode, r.ErrorMessage
+	})
 	return inOrder(parts, func(a alteration) string { return a.ResourceName }, results), nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/schema"
 	"chronik/internal/cli/state"
@@ -221,6 +222,16 @@ func joinSome(errs []error) error {
 		errs = append(errs[:errorsShown:errorsShown], fmt.Errorf("and %s", output.Counted(more, "more error")))
 	}
 	return errors.Join(errs...)
+}
+
+// byName returns the errors in the parts of a response by their names.
+func byName[T any](parts []T, result func(T) (name string, code int16, message *string)) map[string]error {
+	results := map[string]error{}
+	for _, part := range parts {
+		name, code, message := result(part)
+		results[name] = connect.BrokerError(code, message)
+	}
+	return results
 }
 
 // inOrder returns the errors of named results in the order of the request, which the client does

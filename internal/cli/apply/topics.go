@@ -183,10 +183,9 @@ func (c *cluster) createTopics(ctx context.Context, parts []kmsg.CreateTopicsReq
 	if err != nil {
 		return nil, err
 	}
-	results := map[string]error{}
-	for _, t := range resp.Topics {
-		results[t.Topic] = connect.BrokerError(t.ErrorCode, t.ErrorMessage)
-	}
+	results := byName(resp.Topics, func(t kmsg.CreateTopicsResponseTopic) (string, int16, *string) {
+		return t.Topic, t.ErrorCode, t.ErrorMessage
+	})
 	return inOrder(parts, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }, results), nil
 }
 
@@ -197,10 +196,9 @@ func (c *cluster) createPartitions(ctx context.Context, parts []kmsg.CreateParti
 	if err != nil {
 		return nil, err
 	}
-	results := map[string]error{}
-	for _, t := range resp.Topics {
-		results[t.Topic] = connect.BrokerError(t.ErrorCode, t.ErrorMessage)
-	}
+	results := byName(resp.Topics, func(t kmsg.CreatePartitionsResponseTopic) (string, int16, *string) {
+		return t.Topic, t.ErrorCode, t.ErrorMessage
+	})
 	return inOrder(parts, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }, results), nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"chronik/internal/cli/devcluster"
 )
 
 func TestApplyFileOnThreeNodes(t *testing.T) {
@@ -36,4 +38,23 @@ func TestApplyFileOnThreeNodes(t *testing.T) {
 	// A confirmation ends the problem.
 	runSteps(t, addr, []step{{stdin: "topics: {a: {config: {retention.ms: 1}}}", args: "apply - --yes", want: "applied"}})
 	awaitHealth(t, web, "apply_file", false)
+}
+
+func TestApplyFilesDiffer(t *testing.T) {
+	dir := t.TempDir()
+	addrs, err := devcluster.FreeAddresses(4)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cluster, web := addrs[:2], addrs[2:]
+	files := []string{filepath.Join(dir, "1.yaml"), filepath.Join(dir, "2.yaml")}
+	writeState(t, files[0], "topics: {a: {config: {segment.ms: 66}}, b: {}}")
+	writeState(t, files[1], "topics: {a: {config: {segment.ms: 77}}, b: {}}")
+	for i, id := range []string{"1", "2"} {
+		startCommand(t, "start", "--data", filepath.Join(dir, id), "--kafka", "127.0.0.1:0", "--http", web[i], "--set", "node.id="+id,
+			"--set", "cluster.voters=1@"+cluster[0]+",2@"+cluster[1], "--set", "apply.file="+files[i])
+	}
+	awaitHealth(t, web[0], "Nodes with equal files: (1), (2)", true)
+	writeState(t, files[1], "# the same state\ntopics:\n  b: {}\n  a: {config: {segment.ms: 66}}")
+	awaitHealth(t, web[0], `"ok"`, true)
 }

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/pace"
+	"chronik/internal/cli/state"
 	"chronik/internal/node/broker"
 )
 
@@ -79,7 +81,11 @@ func (w *watcher) apply(ctx context.Context) error {
 	if w.stamp != before {
 		w.failures, w.open = 0, nil
 	}
+	if err == nil {
+		err = w.identify(want)
+	}
 	if err != nil {
+		w.Identify("")
 		w.failures = max(w.failures, quietFailures)
 		return err
 	}
@@ -111,6 +117,13 @@ func (w *watcher) apply(ctx context.Context) error {
 		w.Logger.Info("file applied", "file", w.File, "changes", done)
 	}
 	return joinSome(append(p.unmet, err))
+}
+
+// identify publishes a digest that comments, order and the names of files do not change.
+func (w *watcher) identify(want *state.State) error {
+	text, err := want.Encode()
+	w.Identify(fmt.Sprintf("%x", sha256.Sum256(text)))
+	return err
 }
 
 // limitTo takes the changes of other fields of the file out of the run. Changes of what topics keep

@@ -39,8 +39,14 @@ type Inside struct {
 // applying is how far the node is with apply.file; see [Inside.Report].
 type applying struct {
 	problem atomic.Pointer[health.Finding]
-	failed  atomic.Bool // the problem will not end by waiting for other nodes
-	done    atomic.Bool // at least once since the start
+	digest  atomic.Value // string; see Inside.Identify
+	failed  atomic.Bool  // the problem will not end by waiting for other nodes
+	done    atomic.Bool  // at least once since the start
+}
+
+func (a *applying) status() (digest string, problem *health.Finding) {
+	digest, _ = a.digest.Load().(string)
+	return digest, a.problem.Load()
 }
 
 // errUnformed marks the failures of [Inside.Formed].
@@ -134,6 +140,10 @@ func (in *Inside) Resize(ctx context.Context, name string, replicas int) error {
 	errs, err := in.b.handlers.Store.ReassignPartitions(ctx, cmd)
 	return errors.Join(append(errs, err)...)
 }
+
+// Identify sets the digest of the file's content, by which health checks compare the nodes' files;
+// "" if the file is not valid.
+func (in *Inside) Identify(digest string) { in.b.applying.digest.Store(digest) }
 
 // Report shows in the node's health why the file is not applied; nil means that it is.
 func (in *Inside) Report(since time.Time, err error) {

@@ -269,7 +269,7 @@ func (b *Broker) serve(ctx context.Context) error {
 			Tier: b.uploads, TierReader: b.remote, Search: b.search, Records: b.records(), LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
 			BucketProblems: b.BucketProblems, Schemas: b.schemas, SchemaServer: b.schemaServer,
-			Timeline: b.timeline, Rates: b.startRates(ctx), Unapplied: b.applying.problem.Load,
+			Timeline: b.timeline, Rates: b.startRates(ctx), ApplyFile: b.applying.status,
 		})
 	} else {
 		(&httpapi.Components{NodeID: b.id, API: b.handlers, Server: b.server, Peers: b.peers}).ServePeers()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -68,7 +69,7 @@ func (c *Checker) Check(f Facts) api.HealthView {
 		v.Problems = append(v.Problems, f.explain(fault)...)
 	}
 	if !v.OwnTopics {
-		reported = f.withSlowNodes(reported)
+		reported = append(f.withSlowNodes(reported), f.differentFiles()...)
 	}
 	v.Problems = append(v.Problems, reported...)
 	c.date(v.Problems, f.Now, v.OwnTopics)
@@ -151,6 +152,30 @@ func (f *Facts) withSlowNodes(reported []api.HealthProblem) []api.HealthProblem 
 		reported[i].Since, reported[i].AtLeast = b.Since, true
 	}
 	return reported
+}
+
+// differentFiles returns a problem if the nodes that have an apply.file disagree about its content.
+func (f *Facts) differentFiles() []api.HealthProblem {
+	nodes := map[string][]kafka.BrokerID{}
+	for _, id := range slices.Sorted(maps.Keys(f.Reports)) {
+		if digest := f.Reports[id].ApplyDigest; digest != "" {
+			nodes[digest] = append(nodes[digest], id)
+		}
+	}
+	if len(nodes) < 2 {
+		return nil
+	}
+	var groups []string
+	for _, ids := range nodes {
+		groups = append(groups, "("+list(ids)+")")
+	}
+	slices.Sort(groups)
+	return []api.HealthProblem{{
+		Kind: "apply_files_differ", Severity: api.HealthWarning, Summary: "The nodes have different files in apply.file",
+		Why: "Nodes with equal files: " + strings.Join(groups, ", ") +
+			". Where the files disagree, the node that starts or reads its file last wins.",
+		Next: "Give all nodes the same file. A changed ConfigMap needs about a minute to reach all pods.",
+	}}
 }
 
 // date gives the problems without a time that of the first check in an unbroken series. Problems of

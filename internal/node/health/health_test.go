@@ -189,3 +189,18 @@ func TestNoPromiseWithoutAController(t *testing.T) {
 		}
 	}
 }
+
+func TestDifferentApplyFiles(t *testing.T) {
+	c := newCluster(t)
+	have := func(digests ...string) {
+		for i, digest := range digests {
+			c.Reports[kafka.BrokerID(i+1)] = Report{ApplyDigest: digest}
+		}
+	}
+	have("a", "", "a")
+	c.want("ok")
+	have("a", "b", "a")
+	c.want("warning", "The nodes have different files in apply.file, at least since 100: Nodes with equal files: (1, 3), (2). Whe")
+	c.Visible = func(string) bool { return true }
+	c.want("ok")
+}

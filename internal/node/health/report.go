@@ -16,6 +16,8 @@ type Report struct {
 	OwnTopics      bool                `json:"own_topics"` // as in api.HealthView
 	Problems       []api.HealthProblem `json:"problems"`   // Since is zero if unknown
 	BucketProblems []string            `json:"bucket_problems"`
+	// ApplyDigest identifies the content of apply.file; "" without a valid file.
+	ApplyDigest string `json:"apply_digest,omitempty"`
 }
 
 // Kind is a kind of problems, with its texts.

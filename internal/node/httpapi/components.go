@@ -67,8 +67,8 @@ type Components struct {
 	Now          func() time.Time
 
 	BucketProblems func() []string // why nodes cannot use the bucket, as far as this node knows
-	// Unapplied returns why apply.file is not applied; nil if it is.
-	Unapplied func() *health.Finding
+	// ApplyFile returns health.Report.ApplyDigest, and why apply.file is not applied; nil if it is.
+	ApplyFile func() (digest string, unapplied *health.Finding)
 
 	server *Server      // set by Attach
 	lags   *lag.History // set by Attach

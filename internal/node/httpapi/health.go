@@ -61,9 +61,13 @@ func (c *Components) healthReport(ctx context.Context, visible func(topic string
 	}
 	c.checkBucket(b)
 	c.checkCertificates(b)
-	if c.Unapplied != nil {
-		if f := c.Unapplied(); f != nil {
-			b.Add(*f)
+	if c.ApplyFile != nil {
+		digest, unapplied := c.ApplyFile()
+		if unapplied != nil {
+			b.Add(*unapplied)
+		}
+		if !report.OwnTopics {
+			report.ApplyDigest = digest
 		}
 	}
 	c.checkTransactions(ctx, b)

@@ -149,6 +149,54 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
+// Helm cannot check the keys, so the pod must fail with a reason that Kubernetes shows.
+func TestMisspelledKey(t *testing.T) {
+	all := render(t, `--set=config.num\.partition=6`)
+	if _, err := configOf(t, all, 0); err == nil || !strings.Contains(err.Error(), "unknown key num.partition, did you mean num.partitions?") {
+		t.Errorf("the pod's configuration: %v", err)
+	}
+	container := find(t, all, "StatefulSet", "chronik").part("spec.template.spec.containers.0")
+	if policy := container.text("terminationMessagePolicy"); policy != "FallbackToLogsOnError" {
+		t.Errorf("terminationMessagePolicy: %q", policy)
+	}
+}
+
+func TestProbesAndVolume(t *testing.T) {
+	for name, values := range variants {
+		pod := find(t, render(t, values...), "StatefulSet", "chronik").part("spec.template.spec")
+		for field, want := range map[string]string{
+			// No deadline may restart a node that replays or catches up.
+			"containers.0.livenessProbe.httpGet.path":  "/healthz",
+			"containers.0.readinessProbe.httpGet.path": "/readyz?replicas=in-sync",
+			// A new volume belongs to root, and a change of all files would delay each start.
+			"securityContext.fsGroup":             "65532",
+			"securityContext.fsGroupChangePolicy": "OnRootMismatch",
+		} {
+			if got := pod.text(field); got != want {
+				t.Errorf("%s: %s is %q, want %q", name, field, got, want)
+			}
+		}
+		if probe := pod.part("containers.0.startupProbe"); probe != nil {
+			t.Errorf("%s: a startup probe: %v", name, probe)
+		}
+	}
+}
+
+// The text of --set-file apply=FILE reaches the pods unchanged.
+func TestApplyFromFile(t *testing.T) {
+	const text = "# {{ .Values }}\ntopics:\n  010: {config: {retention.ms: 9007199254740993}}\n"
+	file := filepath.Join(t.TempDir(), "cluster.yaml")
+	must(t, os.WriteFile(file, []byte(text), 0o600))
+	all := render(t, "--set-file=apply="+file)
+	if got := find(t, all, "ConfigMap", "chronik-apply").part("data")["cluster.yaml"]; got != text {
+		t.Errorf("the ConfigMap has %q", got)
+	}
+	c, err := configOf(t, all, 0)
+	if must(t, err); c.ApplyFile != "/etc/chronik/apply/cluster.yaml" {
+		t.Errorf("apply.file=%s", c.ApplyFile)
+	}
+}
+
 func TestTemplateIsIndependentOfSize(t *testing.T) {
 	template := func(args ...string) object {
 		return find(t, render(t, append(args, variants["everything"]...)...), "StatefulSet", "chronik").part("spec.template")

@@ -20,6 +20,7 @@ resources:
   limits: {memory: 2Gi}
 
 # Configuration keys of the nodes, such as num.partitions: 6. Pass secrets through env.
+# A pod with an unknown key does not start.
 config: {}
 env: []  # further variables of the nodes, as in a container
 

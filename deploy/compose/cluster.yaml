@@ -8,7 +8,7 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   restart: unless-stopped
-  stop_grace_period: 20s # above shutdown.max.ms
+  stop_grace_period: 50s # a stop may wait 30 s for replicas, and then take 10 s
 
 x-cluster: &cluster
   CHRONIK_CLUSTER_VOTERS: 1@kafka-1:9291,2@kafka-2:9291,3@kafka-3:9291

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// ShutdownLimitKey is the key of [Config.ShutdownLimit].
+const ShutdownLimitKey = "shutdown.max.ms"
+
 const (
 	hour   = 3600 * 1000 // milliseconds
 	minute = 60 * 1000
@@ -65,9 +68,11 @@ var nodeKeys = []Key{
 		flag("log-level"),
 	words("log.format", []string{"text", "json"}, func(c *Config) *string { return &c.LogFormat },
 		"The format of the log.").flag("log-format"),
-	duration("shutdown.max.ms", Long, 10_000, 1, func(c *Config) *time.Duration { return &c.ShutdownLimit },
+	duration(ShutdownLimitKey, Long, 10_000, 1, func(c *Config) *time.Duration { return &c.ShutdownLimit },
 		"The maximum duration of a clean stop, in milliseconds. After it the process exits; "+
-			"no acknowledged record is lost, but the next start replays more.").own(),
+			"no acknowledged record is lost, but the next start replays more. "+
+			"A node that partitions need first waits up to 30 s for replicas that are catching up. "+
+			"If this key is set, that wait counts toward it, and takes at most half of it.").own(),
 	number("node.id", Int, 1, 0, math.MaxInt32, func(c *Config) *int32 { return &c.NodeID },
 		"The node's ID in its cluster. A data directory keeps the ID that it was created with."),
 	reported(text("broker.rack", "", func(c *Config) *string { return &c.Rack }, nil,

@@ -17,7 +17,7 @@ import (
 const (
 	restartMin = 300 * time.Millisecond // pause before the restart of a node that served clients
 	restartMax = 8 * time.Second        // longest pause before the restart of a node that failed to start, repeatedly
-	stopMax    = time.Minute            // longer than shutdown.max.ms, by which a node ends itself
+	stopMax    = time.Minute            // longer than the stop of a node with the defaults
 )
 
 // exitUsage is the exit code for an invalid configuration, after which a restart would fail again.

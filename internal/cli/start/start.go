@@ -227,34 +227,6 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	}
 }
 
-// stopNode closes the node within shutdown.max.ms. A second signal or a fatal error stops it
-// immediately.
-func stopNode(cfg *config.Config, node *broker.Broker, logger *slog.Logger, signals <-chan os.Signal, fatal <-chan error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), cfg.ShutdownLimit)
-	defer cancel()
-	closed := make(chan error, 1)
-	go func() { closed <- node.Close(ctx) }()
-	late := clock.System{}.NewTimer(cfg.ShutdownLimit + cfg.ShutdownLimit/2) // in case Close ignores ctx
-	defer late.Stop()
-	select {
-	case err := <-closed:
-		if errors.Is(err, context.DeadlineExceeded) {
-			logger.Warn("requests aborted at shutdown", "error", err)
-			return exit.With(exit.Cut, errors.New("stopped after shutdown.max.ms with requests in progress; no acknowledged record is lost"))
-		}
-		if err != nil {
-			return fmt.Errorf("stop: %w", err)
-		}
-		return nil
-	case <-signals:
-		return exit.With(exit.Cut, errors.New("stopped immediately by a second signal; no acknowledged record is lost"))
-	case err := <-fatal:
-		return fatalExit(err)
-	case <-late.C():
-		return exit.With(exit.Cut, errors.New("stopped after shutdown.max.ms; no acknowledged record is lost"))
-	}
-}
-
 // fatalExit returns the error of a node that had to stop.
 func fatalExit(err error) error {
 	if !errors.Is(err, controller.ErrOldCopy) && !errors.Is(err, kafka.ErrStaleBrokerEpoch) {

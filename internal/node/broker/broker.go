@@ -157,6 +157,8 @@ type Broker struct {
 	applying applying // see Applied
 	recovery recovery // see InSync
 
+	stopping, servedInCluster bool // see BeginStop
+
 	stops       []func(context.Context) error // see onStop
 	stopStreams func()
 	// background is the work that stops right after the last request. Its parts wait for each other

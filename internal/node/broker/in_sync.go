@@ -15,7 +15,7 @@ import (
 )
 
 // Two rules keep a rolling restart from taking partitions below min.insync.replicas. InSync tells
-// whoever restarts the nodes when to go on, and awaitReplicas helps if that was too early.
+// whoever restarts the nodes when to go on, and BeginStop helps if that was too early.
 
 // recovery tracks the replicas of a node that have not been in sync since its start.
 type recovery struct {
@@ -95,20 +95,34 @@ const (
 	// awaitReplicasMax bounds the wait for a replica that does not get in sync at all.
 	awaitReplicasMax  = 30 * time.Second
 	awaitReplicasPoll = 100 * time.Millisecond
+	// awaitReplicasQuiet is the wait after which an operator wonders why the node does not stop.
+	awaitReplicasQuiet = 50 * awaitReplicasPoll
 )
 
-// awaitReplicas delays a stop while partitions need this node until other replicas have caught up.
-// It leaves half of shutdown.max.ms for the stop itself.
-func (b *Broker) awaitReplicas(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, min(b.cfg.ShutdownLimit/2, awaitReplicasMax))
+// BeginStop makes the node not ready, and waits while partitions need it until other replicas have
+// caught up: for at most 30 s, or until ctx ends. Only the first call has an effect. Close begins
+// with such a call, so BeginStop is for a caller who gives the wait a time of its own.
+func (b *Broker) BeginStop(ctx context.Context) {
+	if b.stopping {
+		return
+	}
+	b.stopping, b.servedInCluster = true, b.agent != nil && b.Ready() == nil
+	b.setState("the node is stopping")
+	if !b.servedInCluster {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, awaitReplicasMax)
 	defer cancel()
-	for first := true; b.leaseValid(); first = false { // without a controller, no in-sync set changes
-		needed := neededUntilCaughtUp(b.controller.Image(), b.id, b.connectionLost)
+	for waited := time.Duration(0); ; waited += awaitReplicasPoll {
+		needed := neededUntilCaughtUp(b.controller.Image(), b.id, b.running())
 		if needed == 0 {
 			return
 		}
-		if first {
+		switch waited {
+		case 0:
 			b.log.Info("the stop waits for replicas that are catching up", "partitions", needed)
+		case awaitReplicasQuiet:
+			b.log.Warn("the stop still waits for replicas that are catching up", "partitions", needed)
 		}
 		b.streams.Hurry()
 		if !clock.Sleep(ctx, b.deps.Clock, awaitReplicasPoll) {
@@ -119,15 +133,20 @@ func (b *Broker) awaitReplicas(ctx context.Context) {
 	}
 }
 
-// neededUntilCaughtUp counts the partitions that would have too few in-sync replicas without the
-// broker, and have a replica that is catching up.
-func neededUntilCaughtUp(img *metadata.Image, id kafka.BrokerID, lost func(kafka.BrokerID) bool) (count int) {
-	var running []kafka.BrokerID
-	for b := range img.Brokers() {
-		if b.ID != id && !b.Fenced && !b.InControlledShutdown && !b.Slow && !lost(b.ID) {
-			running = append(running, b.ID)
+// running returns the other brokers that are connected and do not stop. A fenced or slow one
+// counts: on a busy machine that state passes, and this node may not have learned of its end yet.
+func (b *Broker) running() (ids []kafka.BrokerID) {
+	for other := range b.controller.Image().Brokers() {
+		if s, _ := b.peers.Status(other.ID); s.Connected && !s.Left && !other.InControlledShutdown {
+			ids = append(ids, other.ID)
 		}
 	}
+	return ids
+}
+
+// neededUntilCaughtUp counts the partitions that would have too few in-sync replicas without the
+// broker, and have a replica that is catching up on a running one.
+func neededUntilCaughtUp(img *metadata.Image, id kafka.BrokerID, running []kafka.BrokerID) (count int) {
 	for topic, p := range img.Partitions() {
 		catchesUp := func(other kafka.BrokerID) bool { return lags(p, other) }
 		if p.Leader != kafka.NoLeader && slices.ContainsFunc(running, catchesUp) && img.Needs(topic, p, id) {

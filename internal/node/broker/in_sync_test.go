@@ -2,19 +2,25 @@ package broker
 
 import (
 	"bytes"
+	"maps"
+	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/testing/clustertest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
 )
 
 // laggingCluster returns three nodes, of which the third has restarted and does not catch up with
@@ -94,6 +100,87 @@ func TestStopWithoutCatchingUp(t *testing.T) {
 	if log := second.log.String(); !strings.Contains(log, "stopping before other replicas have caught up") {
 		t.Errorf("no warning in:\n%s", log)
 	}
+}
+
+// Topics that cannot keep their minimum through a restart delay neither a stop nor readiness, and a
+// node that is down leaves the others ready.
+func TestRollWithTooFewReplicas(t *testing.T) {
+	c := newCluster(t, 3, "broker.lease.ms=600000")
+	adm, ctx := kadm.NewClient(c.client()), testkit.Context(t, 3*time.Minute)
+	topics := map[string]int16{"one": 1, "two": 2}
+	for name, replicas := range topics {
+		if _, err := adm.CreateTopic(ctx, 3, replicas, map[string]*string{"min.insync.replicas": new("2")}, name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	settle := func() {
+		for name, replicas := range topics {
+			testkit.Eventually(t, "all nodes are in sync, and know it of "+name, func() bool {
+				return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return n.InSync() != nil || !hasInSync(n, name, int(replicas)) })
+			})
+		}
+	}
+	for i := range c.nodes {
+		settle()
+		stopped := c.nodes[i]
+		if c.stop(i); strings.Contains(stopped.log.String(), "the stop waits") {
+			t.Errorf("the stop of node %d has waited", i+1)
+		}
+		for _, n := range c.nodes {
+			if n != nil && n.InSync() != nil {
+				t.Errorf("node %d without node %d: %v", n.id, i+1, n.InSync())
+			}
+		}
+		if c.start(i); t.Failed() {
+			return
+		}
+	}
+	settle()
+}
+
+// hasInSync reports whether all partitions of a topic have a leader and that many in-sync replicas.
+func hasInSync(n *testNode, name string, replicas int) bool {
+	topic := n.Image().Topic(name)
+	if topic == nil {
+		return false
+	}
+	for p := range topic.Partitions.All() {
+		if len(p.ISR) != replicas || p.Leader == kafka.NoLeader {
+			return false
+		}
+	}
+	return true
+}
+
+// A liveness probe passes however long the replay after a crash takes.
+func TestLiveWhileReplaying(t *testing.T) {
+	t.Parallel()
+	disk, addr := vfstest.NewMem(0), freePorts(t, 1)[0]
+	crashed := startNode(t, load(t, "/data"), disk)
+	produce(t, crashed, "events", 0, 10)
+	faults := vfstest.NewFault(disk.Kill(), clock.System{})
+	_ = crashed.Close(testkit.Context(t, time.Minute)) // fails for lack of a disk
+
+	var probed sync.Once
+	statuses := map[string]int{}
+	faults.Add(vfstest.Rule{Path: "/data/wal/", Op: vfstest.OpRead, Hook: func(vfstest.Operation, string) {
+		probed.Do(func() {
+			for _, path := range []string{"/healthz", "/readyz", "/readyz?replicas=in-sync"} {
+				req, _ := http.NewRequestWithContext(testkit.Context(t, time.Minute), "GET", "http://"+addr+path, nil)
+				req.Close = true
+				if resp, err := http.DefaultClient.Do(req); err == nil {
+					statuses[path] = resp.StatusCode
+					_ = resp.Body.Close()
+				}
+			}
+		})
+	}})
+	n := startNode(t, load(t, "/data", "http="+addr), faults)
+	defer n.stop(t)
+	if want := map[string]int{"/healthz": 200, "/readyz": 503, "/readyz?replicas=in-sync": 503}; !maps.Equal(statuses, want) {
+		t.Errorf("during the replay: %v", statuses)
+	}
+	consume(t, n, 10, kgo.ConsumeTopics("events"))
 }
 
 // Replicas that cannot catch up, or that a move adds, do not keep a node from being ready.

@@ -69,12 +69,10 @@ func (b *Broker) Start(ctx context.Context) error {
 // and writes a checkpoint, so that the next start has nothing to replay. The error says what did
 // not finish before ctx ended; acknowledged records are durable nevertheless.
 func (b *Broker) Close(ctx context.Context) error {
-	inCluster := b.agent != nil && b.Ready() == nil
-	b.setState("the node is stopping")
-	if inCluster {
-		b.awaitReplicas(ctx)
-	}
-	if inCluster && b.backups != nil { // while this node still has its partitions and groups
+	waiting, cancel := context.WithTimeout(ctx, b.cfg.ShutdownLimit/2) // the rest is for the stop
+	defer cancel()
+	b.BeginStop(waiting)
+	if b.servedInCluster && b.backups != nil { // while this node still has its partitions and groups
 		b.backups.SaveAtStop(ctx, b.leaseValid)
 	}
 	if b.agent != nil && b.groups != nil { // before the listeners close, so that clients find the new leaders

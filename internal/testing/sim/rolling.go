@@ -59,13 +59,15 @@ func (r *roller) createThrottled() bool {
 }
 
 // roll restarts each node twice. The first round goes on as soon as a node serves, so that the next
-// stop has to wait. The second one waits for InSync, while another node cannot resolve the name of
-// the restarted one for some time.
+// stop has to wait, also through a pause of that node. The second one waits for InSync, while
+// another node cannot resolve the name of the restarted one for some time.
 func (r *roller) roll() {
 	var longest time.Duration
 	order := r.rng.Perm(len(r.nodes))
 	for _, i := range order {
 		longest = max(longest, r.restart(r.nodes[i], (*broker.Broker).Ready))
+		r.later(200*time.Millisecond, func() { r.nodes[i].gate.set(true) })
+		r.later(1200*time.Millisecond, func() { r.nodes[i].gate.set(false) })
 	}
 	if longest < time.Second {
 		r.fail("no stop has waited for replicas: the longest took %v", longest)
@@ -92,7 +94,6 @@ func (r *roller) restart(n *node, ready func(*broker.Broker) error) time.Duratio
 	if !within(convergeLimit, 100*time.Millisecond, func() bool { return n.image() != nil && ready(n.running().broker) == nil }) {
 		r.fail("n%d is not ready %v after its start", n.id, convergeLimit)
 	}
-	time.Sleep(10 * time.Millisecond) // until all images have the node
 	for p := range r.newest().Topic(topic).Partitions.All() {
 		for _, change := range p.History {
 			if len(change.ISR) < 2 {

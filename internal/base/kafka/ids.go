@@ -103,3 +103,11 @@ type TimestampOffset struct {
 	Offset      Offset
 	LeaderEpoch LeaderEpoch
 }
+
+// EraEpochs is the number of leader epochs in an era. Elections never use them up. A partition
+// begins the next era when its producer IDs get another meaning, because its records so far came
+// from another cluster. Replicas forget their producers at the first batch of a later era.
+const EraEpochs = 1 << 24
+
+// Era returns the era of a leader epoch; see [EraEpochs].
+func (e LeaderEpoch) Era() uint8 { return uint8(max(e, 0) / EraEpochs) }

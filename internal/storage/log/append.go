@@ -27,6 +27,9 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 	l.mu.Lock()
 	err := l.usableLocked(false)
 	next, last, segmentBytes := l.mu.end, l.mu.epochs.last().Epoch, l.mu.config.SegmentBytes
+	if err == nil {
+		l.mu.producers.enter(epoch) // before the batches are checked against the producers
+	}
 	l.mu.Unlock()
 	if err != nil {
 		return Placement{}, err

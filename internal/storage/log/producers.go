@@ -2,6 +2,7 @@ package log
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sort"
 
@@ -95,6 +96,7 @@ type producers struct {
 	ongoing      []transaction // by first
 	unreplicated []transaction // by first
 	end          kafka.Offset
+	era          uint8         // of the leader epochs; see kafka.EraEpochs
 	epochs       *epochHistory // if set, a scan of the segments adds the leader epochs
 }
 
@@ -122,6 +124,15 @@ func (s *producers) put(id kafka.ProducerID, p *producer) {
 	}
 	q := *p
 	s.byID[id] = &q
+}
+
+// enter forgets the producers if a leader epoch is in a later era. A producer with an open
+// transaction stays, so that the transaction can end.
+func (s *producers) enter(epoch kafka.LeaderEpoch) {
+	if era := epoch.Era(); era > s.era {
+		s.era = era
+		maps.DeleteFunc(s.byID, func(_ kafka.ProducerID, p *producer) bool { return p.txnFirst == kafka.NoOffset })
+	}
 }
 
 // begin adds an open transaction.
@@ -184,6 +195,7 @@ func (s *producers) expire(nowMillis, ageMillis int64) int {
 // batch that the leader accepted, including batches of an older epoch.
 func (s *producers) apply(b record.Batch, m *marker, nowMillis int64) (aborted *AbortedTransaction) {
 	defer func() { s.end = b.NextOffset() }()
+	s.enter(b.LeaderEpoch())
 	id := b.ProducerID()
 	if !b.HasProducerID() || b.Control() && m == nil && b.Count() > 0 {
 		return nil

@@ -37,11 +37,22 @@ func (l *Log) ResetState() (ResetState, error) {
 			b.Epochs = append(b.Epochs, e)
 		}
 	}
-	state := l.mu.producers.before(b.Offset, aborted)
+	state := l.producersBeforeLocked(b.Offset, aborted)
 	if len(state.byID) > 0 {
 		b.Producers = state.encode(b.Offset, l.mu.generation)
 	}
 	return b, nil
+}
+
+// producersBeforeLocked is producers.before, in the era of the offset.
+func (l *Log) producersBeforeLocked(offset kafka.Offset, aborted []AbortedTransaction) producers {
+	state := l.mu.producers.before(offset, aborted)
+	for _, e := range l.mu.epochs {
+		if e.Offset <= offset {
+			state.era = min(e.Epoch.Era(), l.mu.producers.era)
+		}
+	}
+	return state
 }
 
 // before returns the producer state at an earlier offset, as far as it can be derived. The result

@@ -114,7 +114,7 @@ func (l *Log) ProducersAt(offset kafka.Offset) ([]byte, error) {
 	}
 	if state.byID == nil {
 		l.mu.Lock()
-		state = l.mu.producers.before(offset, nil)
+		state = l.producersBeforeLocked(offset, nil)
 		l.mu.Unlock()
 	}
 	if len(state.byID) == 0 {

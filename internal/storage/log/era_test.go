@@ -1,0 +1,33 @@
+package log
+
+import (
+	"testing"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// Followers and recovery forget the producers of an era once, also across a snapshot.
+func TestProducersEndWithTheirEra(t *testing.T) {
+	var s producers
+	apply := func(id kafka.ProducerID, epoch kafka.LeaderEpoch) {
+		b := record.NewBuilder()
+		b.BaseOffset, b.LeaderEpoch, b.ProducerID, b.ProducerEpoch, b.BaseSequence = s.end, epoch, id, 0, 0
+		b.Add(0, nil, nil)
+		s.apply(b.Build(), nil, 0)
+		var err error
+		if s, _, err = decodeProducers(s.encode(s.end, 0), s.end); err != nil {
+			t.Fatal(err)
+		}
+	}
+	apply(1, 0)
+	apply(2, kafka.EraEpochs-1)
+	if len(s.byID) != 2 {
+		t.Fatalf("%d producers in the first era, want 2", len(s.byID))
+	}
+	apply(3, kafka.EraEpochs)
+	apply(4, kafka.EraEpochs+1)
+	if len(s.byID) != 2 || s.byID[3] == nil || s.byID[4] == nil {
+		t.Errorf("producers in the second era: %v, want 3 and 4", s.byID)
+	}
+}

@@ -9,4 +9,5 @@
 //   - certs, textfile, crc32c, cursor: certificates, text encodings, checksums, binary decoding
 //   - shell: quoting of commands
 //   - histogram, loglevel: latencies, log levels
+//   - login: the properties with which Kafka clients connect and authenticate
 package base

@@ -58,6 +58,9 @@ var commandNeeds = map[string]needs{
 	"cluster may-stop":    {},
 	"apply":               {topic: "create,delete,alter,alter-configs", group: "alter-configs", cluster: "alter,alter-configs"},
 	"export":              {topic: "describe,describe-configs", group: "describe-configs", cluster: "describe,describe-configs"},
+	"link":                {cluster: "describe,alter"},
+	"link list":           {},
+	"link status":         {},
 	"verify":              {topic: "create,write,read,delete"},
 	"bench":               {topic: "create,write,read,delete", group: "read"},
 }

@@ -9,6 +9,7 @@
 //   - user, acl, quota, cert: security
 //   - cluster, health, explain, audit, log: operation and diagnosis
 //   - tier, restore, region: the bucket
+//   - link: migration from another Kafka cluster
 //   - bench, verify: measurements, and tests of a running cluster
 //
 // The commands share these packages:

@@ -20,6 +20,7 @@ import (
 	"chronik/internal/cli/group"
 	"chronik/internal/cli/health"
 	"chronik/internal/cli/input"
+	"chronik/internal/cli/link"
 	"chronik/internal/cli/log"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/produce"
@@ -133,6 +134,7 @@ func commands() []*cobra.Command {
 		verify.Command(),
 		restore.Command(),
 		region.Command(),
+		link.Command(),
 		bench.Command(),
 		log.Command(),
 		newVersion(),

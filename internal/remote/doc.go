@@ -1,8 +1,9 @@
-// Package remote holds what uses an object store. An upload starts in tier, has the layout of
-// format, and goes to a bucket. A node without a bucket runs none of this.
+// Package remote holds what uses an object store or another cluster. An upload starts in tier, has
+// the layout of format, and goes to a bucket. A node without a bucket runs only link.
 //
 //   - bucket, format: S3-compatible stores and directories; the objects that hold records
 //   - tier, recall: uploads and retention of the older part of logs; fetches from there
 //   - backup: the metadata in the bucket, the proof of owning it, and restores
 //   - publish, standby: the newest records for a second region; the cluster that follows them
+//   - link: topics that are copied from another Kafka cluster; it needs no bucket
 package remote

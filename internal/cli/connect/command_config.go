@@ -2,21 +2,17 @@ package connect
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
-	"golang.org/x/oauth2/clientcredentials"
 
 	"chronik/internal/base/config"
-	"chronik/internal/base/textfile"
+	"chronik/internal/base/login"
 	"chronik/internal/cli/output"
 )
 
@@ -28,19 +24,12 @@ func (c *Flags) readCommandConfig(flags *pflag.FlagSet) error {
 		return nil
 	}
 	text, err := os.ReadFile(file)
-	if err == nil {
-		text, err = textfile.Decode(text)
-	}
 	if err != nil {
 		return fmt.Errorf("--command-config: %w", err)
 	}
-	p, err := config.ParseProperties(text)
+	settings, err := login.Read(text)
 	if err != nil {
-		return fmt.Errorf("--command-config %s: invalid properties file", file) // the error may quote a password
-	}
-	settings := map[string]string{}
-	for name, value := range p.Map() {
-		settings[name] = strings.TrimSpace(value)
+		return fmt.Errorf("--command-config %s: %w", file, err)
 	}
 	if servers := config.SplitList(settings["bootstrap.servers"]); len(servers) > 0 && !flags.Changed("bootstrap") && os.Getenv(EnvBootstrap) == "" {
 		c.Bootstrap = servers
@@ -76,95 +65,20 @@ func (c *Flags) takeFetchWait(settings map[string]string) error {
 	return nil
 }
 
-// ignore notes a setting without effect, unless it may be a part of a password or key whose line
-// lacks its continuation.
-func (s *security) ignore(name, value string) {
-	if value != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789._") == "" {
-		s.ignored = append(s.ignored, name)
-	}
-}
-
-// protocols are the values of security.protocol.
-var protocols = []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
-
-// apply applies the settings that no flag has set. As in Kafka, security.protocol decides whether
-// the other settings matter.
+// apply applies the settings that no flag has set.
 func (s *security) apply(settings map[string]string) error {
-	protocol := strings.ToUpper(cmp.Or(settings["security.protocol"], protocols[0]))
-	if !slices.Contains(protocols, protocol) {
-		return fmt.Errorf("security.protocol=%s: want one of %s", protocol, strings.Join(protocols, ", "))
-	}
-	withTLS, withSASL := strings.HasSuffix(protocol, "SSL"), strings.HasPrefix(protocol, "SASL")
-	s.tls, s.ignored = s.tls || withTLS, nil
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		value := settings[name]
-		if strings.HasPrefix(name, "ssl.") && !withTLS || strings.HasPrefix(name, "sasl.") && !withSASL {
-			s.ignore(name, value)
-			continue
-		}
-		switch name {
-		case "sasl.mechanism":
-			s.Mechanism = cmp.Or(s.Mechanism, value)
-		case "sasl.jaas.config":
-			if err := s.applyLogin(value, settings); err != nil {
-				return fmt.Errorf("sasl.jaas.config: %w", err)
-			}
-		case "ssl.truststore.location":
-			s.ca = cmp.Or(s.ca, value)
-		case "ssl.truststore.certificates":
-			s.pem.ca = value
-		case "ssl.keystore.location":
-			s.cert = cmp.Or(s.cert, value)
-		case "ssl.keystore.certificate.chain":
-			s.pem.cert = value
-		case "ssl.keystore.key":
-			s.pem.key = value
-		case "ssl.endpoint.identification.algorithm":
-			s.anyName = value == ""
-		case "ssl.truststore.type", "ssl.keystore.type":
-			if !strings.EqualFold(value, "PEM") {
-				return fmt.Errorf("%s=%s is not supported: convert the file to PEM", name, value)
-			}
-		case "ssl.key.password":
-			return errors.New("ssl.key.password: encrypted private keys are not supported; decrypt the key with: openssl pkey")
-		case "bootstrap.servers", "security.protocol", "sasl.oauthbearer.token.endpoint.url", "sasl.oauthbearer.scope",
-			oauthCredentials + "client.id", oauthCredentials + "client.secret": // read elsewhere
-		default:
-			s.ignore(name, value)
-		}
-	}
-	return nil
-}
-
-// oauthCredentials begins the settings that replace options of the login module since Kafka 4.1.
-const oauthCredentials = "sasl.oauthbearer.client.credentials."
-
-// applyLogin reads user and password, or the client of an OAUTHBEARER issuer, from a login module.
-func (s *security) applyLogin(value string, settings map[string]string) error {
-	options, err := config.JAASOptions(value)
+	file, err := login.Parse(settings)
 	if err != nil {
 		return err
 	}
+	s.tls, s.anyName, s.ignored = s.tls || file.TLS, file.AnyName, file.Ignored
+	s.Mechanism, s.ca, s.cert = cmp.Or(s.Mechanism, file.Mechanism), cmp.Or(s.ca, file.CAFile), cmp.Or(s.cert, file.CertFile)
+	s.pem.ca, s.pem.cert, s.pem.key = file.CA, file.Cert, file.Key
 	if s.User == "" && os.Getenv(EnvUser) == "" {
-		s.User, s.Password = options["username"], options["password"]
+		s.User, s.Password = file.User, file.Password
 	}
-	endpoint := settings["sasl.oauthbearer.token.endpoint.url"]
-	if endpoint == "" || s.tokenFile != "" {
-		return nil
-	}
-	if file, ok := config.FileOfURL(endpoint); ok {
-		s.tokenFile = file
-		return nil
-	}
-	issuer := clientcredentials.Config{TokenURL: endpoint, ClientID: cmp.Or(settings[oauthCredentials+"client.id"], options["clientId"]),
-		ClientSecret: cmp.Or(settings[oauthCredentials+"client.secret"], options["clientSecret"]),
-		Scopes:       strings.Fields(cmp.Or(settings["sasl.oauthbearer.scope"], options["scope"]))}
-	s.token = func(ctx context.Context) (string, error) {
-		token, err := issuer.Token(ctx)
-		if err != nil {
-			return "", fmt.Errorf("get a token from %s: %w", endpoint, err)
-		}
-		return token.AccessToken, nil
+	if s.tokenFile = cmp.Or(s.tokenFile, file.TokenFile); s.tokenFile == "" && file.Issuer != nil {
+		s.token = file.Issuer.Token
 	}
 	return nil
 }

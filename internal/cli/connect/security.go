@@ -16,10 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/login"
 	"chronik/internal/base/textfile"
 )
 
@@ -91,11 +90,7 @@ func (c *Flags) Options(flags *pflag.FlagSet) ([]kgo.Opt, error) {
 func (s *security) usesTLS() bool { return s.tls || s.ca != "" || s.cert != "" }
 
 func (s *security) tlsConfig() (*tls.Config, error) {
-	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if s.anyName {
-		conf.InsecureSkipVerify = true
-		conf.VerifyConnection = func(state tls.ConnectionState) error { return verifyChain(state, conf.RootCAs) }
-	}
+	conf := login.NewTLS(s.anyName)
 	if s.ca != "" || s.pem.ca != "" {
 		pem, err := pemText("--tls-ca", s.ca, s.pem.ca)
 		if err != nil {
@@ -125,16 +120,6 @@ func (s *security) tlsConfig() (*tls.Config, error) {
 	}
 	conf.Certificates = []tls.Certificate{pair}
 	return conf, nil
-}
-
-// verifyChain checks a broker's certificate, but not its name.
-func verifyChain(state tls.ConnectionState, roots *x509.CertPool) error {
-	o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-	for _, c := range state.PeerCertificates[1:] {
-		o.Intermediates.AddCert(c)
-	}
-	_, err := state.PeerCertificates[0].Verify(o)
-	return err
 }
 
 // pemText returns the contents of a file, or text if no file is given.
@@ -177,13 +162,8 @@ func (s *security) Login() (sasl.Mechanism, error) {
 	if err := s.readPassword(); err != nil {
 		return nil, err
 	}
-	switch mechanism {
-	case config.Plain:
-		return plain.Auth{User: s.User, Pass: s.Password}.AsMechanism(), nil
-	case config.ScramSHA256, "":
-		return scram.Auth{User: s.User, Pass: s.Password}.AsSha256Mechanism(), nil
-	case config.ScramSHA512:
-		return scram.Auth{User: s.User, Pass: s.Password}.AsSha512Mechanism(), nil
+	if m := login.WithPassword(mechanism, s.User, s.Password); m != nil {
+		return m, nil
 	}
 	return nil, fmt.Errorf("--sasl-mechanism %s: want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", s.Mechanism)
 }

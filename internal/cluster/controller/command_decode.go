@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -75,6 +77,8 @@ func decodeCommand(data []byte) (Command, error) {
 		c.Command, err = mirrorPartitionsOf(k.MirrorPartitions)
 	case *pb.Command_Promote:
 		c.Command = decide.Promote{Directory: k.Promote.GetDirectory()}
+	case *pb.Command_ChangeLink:
+		c.Command, err = changeLinkOf(k.ChangeLink)
 	case *pb.Command_DescribeQuorum:
 		c.Command = describeQuorum{}
 	default:
@@ -311,4 +315,12 @@ func producerIDsOf(m *pb.AllocateProducerIDs) any {
 		return decide.SkipProducerIDs{Above: kafka.ProducerID(above)}
 	}
 	return decide.AllocateProducerIDs{}
+}
+
+// changeLinkOf refuses fields of a later release, because the command would do less than asked.
+func changeLinkOf(text []byte) (c metadata.ChangeLink, err error) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	err = d.Decode(&c)
+	return c, err
 }

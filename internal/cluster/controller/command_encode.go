@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -49,17 +50,9 @@ func encodeCommand(c Command) ([]byte, error) {
 		m.Kind = &pb.Command_ChangeAcls{ChangeAcls: &pb.ChangeAcls{Removed: metadata.RuleMessages(k.Remove), Added: metadata.RuleMessages(k.Add),
 			Reason: utf8Text(k.Reason)}}
 	case metadata.ChangeScramCredentials:
-		change := &pb.ChangeScramCredentials{Reason: utf8Text(k.Reason), EndConnections: k.EndConnections}
-		for _, c := range k.Changes {
-			change.Credentials = append(change.Credentials, metadata.ScramMessage(c.User, c.Credential))
-		}
-		m.Kind = &pb.Command_ChangeScramCredentials{ChangeScramCredentials: change}
+		m.Kind = &pb.Command_ChangeScramCredentials{ChangeScramCredentials: scramMessage(k)}
 	case metadata.ChangeQuotas:
-		change := &pb.ChangeQuotas{Reason: utf8Text(k.Reason)}
-		for _, c := range k.Changes {
-			change.Quotas = append(change.Quotas, metadata.QuotaMessage(c.Entity, c.Values))
-		}
-		m.Kind = &pb.Command_ChangeQuotas{ChangeQuotas: change}
+		m.Kind = &pb.Command_ChangeQuotas{ChangeQuotas: quotasMessage(k)}
 	case decide.RaiseLevel:
 		m.Kind = &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: int32(k.To)}}
 	case metadata.ChangeVoter:
@@ -76,12 +69,34 @@ func encodeCommand(c Command) ([]byte, error) {
 		m.Kind = &pb.Command_MirrorPartitions{MirrorPartitions: mirrorMessage(k)}
 	case decide.Promote:
 		m.Kind = &pb.Command_Promote{Promote: &pb.Promote{Directory: k.Directory}}
+	case metadata.ChangeLink:
+		text, err := json.Marshal(k)
+		if err != nil {
+			return nil, err
+		}
+		m.Kind = &pb.Command_ChangeLink{ChangeLink: text}
 	case describeQuorum:
 		m.Kind = &pb.Command_DescribeQuorum{DescribeQuorum: &pb.DescribeQuorum{}}
 	default:
 		return nil, fmt.Errorf("commands of type %T cannot be forwarded", k)
 	}
 	return proto.Marshal(m)
+}
+
+func quotasMessage(k metadata.ChangeQuotas) *pb.ChangeQuotas {
+	change := &pb.ChangeQuotas{Reason: utf8Text(k.Reason)}
+	for _, c := range k.Changes {
+		change.Quotas = append(change.Quotas, metadata.QuotaMessage(c.Entity, c.Values))
+	}
+	return change
+}
+
+func scramMessage(k metadata.ChangeScramCredentials) *pb.ChangeScramCredentials {
+	change := &pb.ChangeScramCredentials{Reason: utf8Text(k.Reason), EndConnections: k.EndConnections}
+	for _, c := range k.Changes {
+		change.Credentials = append(change.Credentials, metadata.ScramMessage(c.User, c.Credential))
+	}
+	return change
 }
 
 func mirrorMessage(k metadata.MirrorPartitions) *pb.MirrorPartitions {

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -161,6 +162,8 @@ func repeatable(command any) bool {
 	// change again.
 	case metadata.SetConfig:
 		return c.Base > 0
+	case metadata.ChangeLink:
+		return c.Repeatable()
 	case decide.CreateTopics, metadata.RegisterBroker, decide.AllocateProducerIDs,
 		decide.SkipProducerIDs, decide.RaiseLevel, metadata.ChangeTier, decide.ForgetTier,
 		metadata.ClaimBucket,
@@ -318,4 +321,15 @@ func (c *Controller) SetPartitionLeader(ctx context.Context, cmd metadata.SetPar
 // partition epoch.
 func (c *Controller) UpdateISR(ctx context.Context, cmd metadata.UpdateISR) (kafka.PartitionEpoch, error) {
 	return ask[kafka.PartitionEpoch](ctx, c, cmd, false)
+}
+
+// ChangeLink changes a link, its topics or their partitions.
+func (c *Controller) ChangeLink(ctx context.Context, cmd metadata.ChangeLink, validateOnly bool) error {
+	// An older release has no such command. This node may not have applied a new level yet.
+	if c.Image().Level() < metadata.LinkLevel {
+		if err := cmp.Or(c.Barrier(ctx), c.Image().CheckLinkLevel()); err != nil {
+			return err
+		}
+	}
+	return c.do(ctx, cmd, validateOnly)
 }

@@ -85,6 +85,8 @@ func (f *fold) record(r *pb.Record) {
 		if f.img.secret == nil {
 			f.img.secret = slices.Clone(k.SecretCreated.GetSecret())
 		}
+	default:
+		f.linkRecord(meta, r)
 	}
 }
 
@@ -167,6 +169,7 @@ func (f *fold) topicDeleted(meta EventMeta, id kafka.TopicID) {
 	f.img.partitionCount -= topic.Partitions.Len()
 	f.img.removeForks(topic)
 	f.dropTier(topic)
+	f.img.unlink(topic)
 	deleted := f.img.deleted
 	if len(deleted) >= deletedLength {
 		deleted = deleted[len(deleted)-deletedLength+1:]

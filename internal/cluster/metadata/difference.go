@@ -32,6 +32,7 @@ func Difference(before, after *Image) iter.Seq[Event] {
 		for topic := range after.Topics() {
 			d.topic(before.TopicByID(topic.ID), topic)
 		}
+		d.links()
 	}
 }
 

@@ -72,6 +72,12 @@ func check(r *pb.Record) error {
 		return id("ID of a claim", k.BucketClaimed.GetId())
 	case *pb.Record_SecretCreated:
 		return checkSecret(k.SecretCreated.GetSecret())
+	case *pb.Record_TopicLinked:
+		return checkLinkedTopic(k.TopicLinked)
+	case *pb.Record_PartitionLinked:
+		return id("topic ID", k.PartitionLinked.GetTopicId())
+	case *pb.Record_LinkChanged, *pb.Record_LinkRemoved:
+		return nil
 	case *pb.Record_ConfigChanged, *pb.Record_BrokerFencing, *pb.Record_BrokerRemoved,
 		*pb.Record_ProducerIdsAllocated, *pb.Record_LeaderEpochsRaised:
 		return nil

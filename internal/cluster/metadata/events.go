@@ -98,6 +98,11 @@ type (
 		EventMeta
 		Level compat.Level
 	}
+	// LinkChanged means that a link, or the state of some of its topics or partitions, changed.
+	LinkChanged struct {
+		EventMeta
+		Link string
+	}
 	// SnapshotInstalled replaces events that the bus no longer has. Handle it with Difference.
 	SnapshotInstalled struct {
 		EventMeta

@@ -49,6 +49,8 @@ type Image struct {
 	forks   tree[kafka.TopicID, []kafka.TopicID] // the topics with a Share of the key
 	secret  []byte
 	claims  []Claim // oldest first; replaced by each change
+
+	links links
 }
 
 type resourceConfig struct {
@@ -75,6 +77,11 @@ func Empty() *Image {
 		dropped:   newTree[kafka.TopicID, DroppedTier](byID),
 		forks:     newTree[kafka.TopicID, []kafka.TopicID](byID),
 		userForms: newTree[UserForm, int](compareUserForms),
+		links: links{
+			byName:     newTree[string, *Link](strings.Compare),
+			topics:     newTree[kafka.TopicID, *LinkedTopic](byID),
+			partitions: newTree[kafka.TopicPartition, LinkedPartition](kafka.TopicPartition.Compare),
+		},
 	}
 }
 

@@ -116,6 +116,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		DroppedTiers:     int64(img.dropped.len()),
 		Secret:           img.secret,
 		FormedWithUsers:  img.formedWithUsers,
+		LinkItems:        img.links.len(),
 	}
 	header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
 	for _, c := range img.claims {
@@ -161,4 +162,5 @@ func (w *chunkWriter) addImage(img *Image) {
 			w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Partition{Partition: withHistory(p)}})
 		}
 	}
+	w.addLinks(img)
 }

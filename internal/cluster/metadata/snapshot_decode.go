@@ -121,6 +121,8 @@ func (r *SnapshotReader) Image() (*Image, error) {
 			ErrCorruptSnapshot, r.img.acls.Len(), r.img.credentials.len(), r.img.quotas.Len(), h.GetAcls(), h.GetScramCredentials(), h.GetQuotas())
 	case int64(r.img.dropped.len()) != h.GetDroppedTiers():
 		return nil, fmt.Errorf("%w: it has %d dropped tiers instead of %d", ErrCorruptSnapshot, r.img.dropped.len(), h.GetDroppedTiers())
+	case r.img.links.len() != h.GetLinkItems():
+		return nil, fmt.Errorf("%w: it has %d items of links instead of %d", ErrCorruptSnapshot, r.img.links.len(), h.GetLinkItems())
 	}
 	return r.img, nil
 }
@@ -170,7 +172,7 @@ func (r *SnapshotReader) item(item *pb.SnapshotItem) error {
 		(&fold{img: r.img}).quotaChanged(k.Quota)
 		return nil
 	}
-	return errors.New("item of unknown kind")
+	return r.linkItem(item)
 }
 
 func (r *SnapshotReader) start(m *pb.SnapshotHeader) error {

@@ -71,6 +71,8 @@ type Store interface {
 	ForgetTier(ctx context.Context, id kafka.TopicID) error
 	// ClaimBucket adds a claim to Image.Claims.
 	ClaimBucket(ctx context.Context, cmd ClaimBucket) error
+	// ChangeLink changes a link, its topics or their partitions: completely or not at all.
+	ChangeLink(ctx context.Context, cmd ChangeLink, validateOnly bool) error
 }
 
 // CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults,

@@ -47,6 +47,9 @@ const (
 
 	ClientCall Method = 50 // call: a Kafka request of an HTTP client; at any level, like PartitionBounds
 	ClientGet  Method = 51 // call: a GET of /v1 for an HTTP client; at any level, like PartitionBounds
+
+	LinkStatus Method = 60 // call: what a node has of a link's source; from level 10 on
+	LinkLogin  Method = 61 // call: the login at a link's source, encrypted for the caller; from level 10 on
 )
 
 // methods is the one table of names.
@@ -85,6 +88,8 @@ var methods = map[Method]string{
 	LogBounds:          "LogBounds",
 	ClientCall:         "ClientCall",
 	ClientGet:          "ClientGet",
+	LinkStatus:         "LinkStatus",
+	LinkLogin:          "LinkLogin",
 }
 
 func (m Method) String() string {

@@ -36,18 +36,21 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kaf
 		return kafka.NoOffset, kafka.ErrOffsetOutOfRange.With("cannot delete records of %s-%d up to offset %d: the high watermark is %d",
 			p.topic, p.id.Partition, offset, highWatermark)
 	}
-	if err := p.deleteRemote(ctx, offset); err != nil {
+	if err := p.deleteBelow(ctx, offset); err != nil {
 		return kafka.NoOffset, err
 	}
-	if offset > p.disk.LogStart() {
-		if err := p.raiseLocalStart(ctx, offset); err != nil {
-			return kafka.NoOffset, err
-		}
-		if err := p.deleteRemote(ctx, offset); err != nil { // the first upload may have been committed meanwhile
-			return kafka.NoOffset, err
-		}
-	}
 	return p.awaitLowWatermark(ctx, offset)
+}
+
+// deleteBelow raises the start of the tier and of this leader's files.
+func (p *Partition) deleteBelow(ctx context.Context, offset kafka.Offset) error {
+	if err := p.deleteRemote(ctx, offset); err != nil || offset <= p.disk.LogStart() {
+		return err
+	}
+	if err := p.raiseLocalStart(ctx, offset); err != nil {
+		return err
+	}
+	return p.deleteRemote(ctx, offset) // the first upload may have been committed meanwhile
 }
 
 // deleteRemote raises the start of the tier. Records above the end of the tier are only in the

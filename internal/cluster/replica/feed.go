@@ -44,6 +44,26 @@ func (p *Partition) setSource(s Source) {
 	p.mu.nextSource = s
 }
 
+func (p *Partition) setBarred(barred func(*metadata.Image, *metadata.Topic) error, img *metadata.Image, topic *metadata.Topic) {
+	if barred == nil {
+		return
+	}
+	err := barred(img, topic)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.barred = err
+}
+
+// clientRefusal returns why clients cannot write the partition, or nil.
+func (p *Partition) clientRefusal() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.source != nil {
+		return p.mu.source.Refusal(p.node.metadata.Image(), p.topic)
+	}
+	return p.mu.barred
+}
+
 // Source returns what feeds the partition in the current leader epoch; nil if clients write it.
 func (p *Partition) Source() Source {
 	p.mu.Lock()
@@ -158,6 +178,15 @@ func (f Feed) Delete(ctx context.Context, to kafka.Offset) error {
 		return nil
 	}
 	return f.p.raiseLocalStart(ctx, to)
+}
+
+// DeleteTiered is like Delete, but also raises the start of the tier, which must belong to this
+// cluster.
+func (f Feed) DeleteTiered(ctx context.Context, to kafka.Offset) error {
+	if err := f.check(); err != nil {
+		return err
+	}
+	return f.p.deleteBelow(ctx, min(to, f.p.HighWatermark()))
 }
 
 // Discard lets this leader remove the records from an offset on when its next leader epoch begins,

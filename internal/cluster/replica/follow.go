@@ -247,6 +247,7 @@ func (m *Manager) settle(image *metadata.Image, id kafka.TopicPartition, reconfi
 	}
 	if err == nil {
 		p.setSource(m.sourceOf(image, topic))
+		p.setBarred(m.o.Barred, image, topic)
 		err = p.apply(m.ctx, meta)
 	}
 	if err != nil && !errors.Is(err, errReadingProducers) && m.ctx.Err() == nil {

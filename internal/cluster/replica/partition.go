@@ -61,6 +61,7 @@ type guarded struct {
 	resigning   bool      // an append failed: no further appends in this epoch
 	source      Source    // feeds the partition in leaderEpoch; nil if clients write it
 	nextSource  Source    // the same for the next leader epoch
+	barred      error     // see Options.Barred
 	leaderID    kafka.BrokerID
 	leaderEpoch kafka.LeaderEpoch
 	leadsSince  kafka.LeaderEpoch    // the first of the consecutive leader epochs in which this node leads

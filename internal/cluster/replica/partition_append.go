@@ -84,6 +84,8 @@ func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 		return 0, kafka.ErrNotLeaderOrFollower
 	case p.mu.source != nil:
 		return 0, p.mu.source.Refusal(p.node.metadata.Image(), p.topic)
+	case p.mu.barred != nil && r.Origin == record.FromClient:
+		return 0, p.mu.barred
 	}
 	if r.Origin == record.FromClient && p.node.refusal != nil {
 		if err := p.node.refusal(p.Config()); err != nil {

@@ -16,6 +16,9 @@ func (p *Partition) BeginTransactionCheck(producer kafka.Producer, v2 bool) (*lo
 	if _, err := p.Bounds(kafka.NoLeaderEpoch); err != nil {
 		return nil, err
 	}
+	if err := p.clientRefusal(); err != nil { // the transaction could not end in a fed partition
+		return nil, err
+	}
 	return p.disk.BeginTransactionCheck(producer, v2)
 }
 

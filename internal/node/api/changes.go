@@ -26,6 +26,8 @@ type ResultView struct {
 	Reset *ResetView `json:"reset,omitempty"`
 	// Group is the consumer group that was deleted.
 	Group *DeletedGroup `json:"group,omitempty"`
+	// Link is the effect of a change of a link.
+	Link *LinkResult `json:"link,omitempty"`
 }
 
 // CreatedView is a new topic.

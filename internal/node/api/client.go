@@ -2,6 +2,7 @@ package api
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -26,7 +27,7 @@ const (
 	maxEventBytes    = 1 << 20
 )
 
-// Client reads the HTTP API of one node. It keeps no connection, because most callers send one
+// Client calls the HTTP API of one node. It keeps no connection, because most callers send one
 // request to each node.
 type Client struct {
 	Addr string      // host:port, with the prefix HTTPS for TLS
@@ -95,6 +96,32 @@ func (c Client) Get(ctx context.Context, path string, response any) error {
 		return fmt.Errorf("decode the response of %s: %w", url, err)
 	}
 	return nil
+}
+
+// Change sends a request that changes the cluster, with body as JSON.
+func (c Client) Change(ctx context.Context, method, path string, body any) (result ResultView, err error) {
+	text, err := json.Marshal(body)
+	if err != nil {
+		return result, err
+	}
+	req, err := http.NewRequestWithContext(ctx, method, c.URL()+path, bytes.NewReader(text))
+	if err != nil {
+		return result, err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	req.GetBody = nil // a redirect must not carry secrets to another host
+	resp, err := c.do(req)
+	if err != nil {
+		return result, fmt.Errorf("%s %s: %w", method, req.URL, unwrapURL(err))
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusCreated {
+		return result, c.refusal(resp)
+	}
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&result); err != nil {
+		return result, fmt.Errorf("decode the response of %s: %w", req.URL, err)
+	}
+	return result, nil
 }
 
 // Events calls each with the JSON of every [EventView] after the event with the ID after, or of new

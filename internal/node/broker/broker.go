@@ -39,6 +39,7 @@ import (
 	"chronik/internal/node/timeline"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/link"
 	"chronik/internal/remote/publish"
 	"chronik/internal/remote/recall"
 	"chronik/internal/remote/standby"
@@ -65,8 +66,8 @@ type Deps struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Bucket replaces the bucket that the configuration names; nil opens the configured bucket.
 	Bucket bucket.Bucket
-	// MirrorPoll is the longest time between two polls for changes of a followed cluster; 0 means
-	// the default of package standby.
+	// MirrorPoll is the longest time between two polls for changes of a followed cluster or of a
+	// link's source; 0 means the defaults of packages standby and link.
 	MirrorPoll time.Duration
 	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user
 	// at a later start if there is no super user.
@@ -129,6 +130,7 @@ type Broker struct {
 	local      *backup.Node
 	publisher  *publish.Publisher // nil without a bucket
 	mirror     *standby.Service   // nil without a bucket
+	linked     *link.Service
 	search     *search.Service
 	tables     *table.Service
 

@@ -185,6 +185,7 @@ func TestHTTPDocument(t *testing.T) {
 	requestTopicsAndSubjects(t, doc)
 	requestTables(t, doc)
 	requestAccess(t, doc)
+	requestLinks(t, doc)
 	var unused []string
 	for path, item := range doc.Paths.Map() {
 		for method := range item.Operations() {

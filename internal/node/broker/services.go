@@ -40,11 +40,12 @@ var services = []struct {
 	{startingListeners, (*Broker).startSchemas},
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
-	{startingListeners, (*Broker).startBackground}, // the backups and the next four stop together
+	{startingListeners, (*Broker).startBackground}, // the backups and the next five stop together
 	{startingListeners, (*Broker).startBalancer},
 	{startingListeners, (*Broker).startUploads},
 	{startingListeners, (*Broker).startPublisher},
 	{startingListeners, (*Broker).startStandby},
+	{startingListeners, (*Broker).startLinks},
 	{startingListeners, (*Broker).serve},
 	{fenced, (*Broker).ready},
 	{fenced, (*Broker).serveSchemas},

@@ -20,6 +20,7 @@ import (
 	"chronik/internal/node/httpapi"
 	"chronik/internal/node/kafkaapi"
 	"chronik/internal/node/listener"
+	"chronik/internal/remote/link"
 	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
 	"chronik/internal/storage/store"
@@ -187,7 +188,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 		Clock: b.deps.Clock, Logger: b.logger("replica"), Lease: b.leaseValid, BrokerEpoch: b.brokerEpoch,
 		LagMax: b.cfg.ReplicaLagMax, DamageChanged: b.damageChanged,
 		Peers:   b.endpointFrom(compareLevel, "replicas are compared from cluster level %d on, it is %d"),
-		Sources: []replica.Source{standby.Source}, Keeper: keeper, Refusal: b.refusals.For,
+		Sources: []replica.Source{standby.Source, link.Feeder}, Barred: (*metadata.Image).LinkRefusal, Keeper: keeper, Refusal: b.refusals.For,
 	})
 	b.handlers.Replicas, b.handlers.Written = b.replicas, b.store.Written
 	if err := b.openBucket(ctx); err != nil {
@@ -269,7 +270,7 @@ func (b *Broker) serve(ctx context.Context) error {
 			Tier: b.uploads, TierReader: b.remote, Search: b.search, Records: b.records(), LeaseValid: b.leaseValid, Now: b.deps.Clock.Now,
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
 			BucketProblems: b.BucketProblems, Schemas: b.schemas, SchemaServer: b.schemaServer,
-			Timeline: b.timeline, Rates: b.startRates(ctx), ApplyFile: b.applying.status,
+			Links: b.linked, Timeline: b.timeline, Rates: b.startRates(ctx), ApplyFile: b.applying.status,
 		})
 	} else {
 		(&httpapi.Components{NodeID: b.id, API: b.handlers, Server: b.server, Peers: b.peers}).ServePeers()

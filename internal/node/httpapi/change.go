@@ -81,6 +81,8 @@ var statusOf = map[int16]int{
 	kafka.ErrUnknownTopicOrPartition.Code:    http.StatusNotFound,
 	kafka.ErrUnknownTopicID.Code:             http.StatusNotFound,
 	kafka.ErrBrokerIDNotRegistered.Code:      http.StatusNotFound,
+	kafka.ErrResourceNotFound.Code:           http.StatusNotFound,
+	kafka.ErrDuplicateResource.Code:          http.StatusConflict,
 	kafka.ErrTopicAlreadyExists.Code:         http.StatusConflict,
 	kafka.ErrNoReassignmentInProgress.Code:   http.StatusConflict,
 	kafka.ErrInvalidUpdateVersion.Code:       http.StatusConflict,

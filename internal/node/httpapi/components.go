@@ -25,6 +25,7 @@ import (
 	"chronik/internal/node/timeline"
 	"chronik/internal/node/traffic"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/link"
 	"chronik/internal/remote/publish"
 	"chronik/internal/remote/recall"
 	"chronik/internal/remote/standby"
@@ -58,6 +59,7 @@ type Components struct {
 	LeaseValid   func() bool          // whether the node may serve reads and acks=1 as a leader
 	Tier         *tier.Manager        // nil without a bucket
 	TierReader   *recall.Reader       // nil without a bucket
+	Links        *link.Service
 	Search       *search.Service
 	Records      *records.Service
 	Timeline     *timeline.Timeline

@@ -29,7 +29,8 @@ const offsetsBodyMax = 4 << 20
 // accepts no body; for other structs, a missing body means an empty object.
 func decodeBody(w http.ResponseWriter, r *http.Request, into any) error {
 	limit := int64(bodyMax)
-	if _, ok := into.(*api.OffsetsChange); ok {
+	switch into.(type) {
+	case *api.OffsetsChange, *api.NewLink, *api.LinkChange: // a login may have a bundle of authorities
 		limit = offsetsBodyMax
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))

@@ -55,6 +55,8 @@ func eventView(event metadata.Event) api.EventView {
 		broker("BrokerStateChanged", e.Broker)
 	case metadata.BrokerRemoved:
 		v.Type, v.Broker = "BrokerRemoved", &e.ID
+	case metadata.LinkChanged:
+		v.Type, v.ResourceType, v.Resource = "LinkChanged", "link", e.Link
 	case metadata.SnapshotInstalled:
 		v.Type, v.From = "SnapshotInstalled", new(int64(e.Old.Offset()))
 	default:

@@ -184,16 +184,8 @@ func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r
 		}
 		cmd.Config[c.Name] = *c.Value
 	}
-	if err := cfg.CheckTopic(cmd.Config, cmd.Internal); err != nil {
+	if err := h.checkTopicConfig(img, cfg, t.Topic, cmd.Config); err != nil {
 		return cmd, kafka.ErrInvalidConfig.With("topic %s: %v", t.Topic, err)
-	}
-	if err := tables.Check(cfg, schemas.Exists(img), cmd.Config); err != nil {
-		return cmd, kafka.ErrInvalidConfig.With("topic %s: %v", t.Topic, err)
-	}
-	for _, name := range slices.Sorted(maps.Keys(cmd.Config)) {
-		if err := h.checkValidation(img, t.Topic, name, cmd.Config[name]); err != nil {
-			return cmd, kafka.ErrInvalidConfig.With("topic %s: %v", t.Topic, err)
-		}
 	}
 	cmd.Config = cfg.ForLevel(img.Level(), cmd.Config)
 	if cmd.Internal && t.Topic == kafka.OffsetsTopic {
@@ -207,6 +199,26 @@ func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r
 	assignment, err := assignmentOf(t)
 	cmd.Assignment = assignment
 	return cmd, err
+}
+
+// CheckTopicConfig returns why a new topic cannot have a configuration.
+func (h *Handlers) CheckTopicConfig(topic string, values map[string]string) error {
+	return h.checkTopicConfig(h.Store.Image(), h.Config.Load(), topic, values)
+}
+
+func (h *Handlers) checkTopicConfig(img *metadata.Image, cfg *config.Config, topic string, values map[string]string) error {
+	if err := cfg.CheckTopic(values, kafka.IsInternalTopic(topic)); err != nil {
+		return err
+	}
+	if err := tables.Check(cfg, schemas.Exists(img), values); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if err := h.checkValidation(img, topic, name, values[name]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func checkShape(t *kmsg.CreateTopicsRequestTopic) error {

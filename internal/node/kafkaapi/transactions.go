@@ -137,6 +137,8 @@ func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request) Reply {
 					row.ErrorCode, missing = kafka.ErrTopicAuthorizationFailed.Code, true
 				} else if !h.exists(ctx, &barrier, t.Topic, index) {
 					row.ErrorCode, missing = kafka.ErrUnknownTopicOrPartition.Code, true
+				} else if err := h.linkRefusal(t.Topic); err != nil {
+					row.ErrorCode, missing = kafka.CodeOf(err), true
 				}
 			}
 		}
@@ -155,6 +157,15 @@ func (h *Handlers) addPartitionsToTxn(_ context.Context, r *Request) Reply {
 		}
 		return Response{Message: resp}
 	}
+}
+
+// linkRefusal keeps linked topics out of transactions, which could not end there.
+func (h *Handlers) linkRefusal(name string) error {
+	img := h.Store.Image()
+	if topic := img.Topic(name); topic != nil {
+		return img.LinkRefusal(topic)
+	}
+	return nil
 }
 
 // exists reports whether the partition exists, waiting for a barrier first if this node does not

@@ -49,3 +49,9 @@ func (k *keys) Retrieve() (credentials.Value, error) { return k.RetrieveWithCred
 // IsExpired is false for keys without an expiry time: they are read again after the store has
 // refused them.
 func (k *keys) IsExpired() bool { return k.from == nil || k.expires && k.from.IsExpired() }
+
+// AWSKeys returns this node's AWS credentials, from the same places as for a bucket.
+func AWSKeys(instance bool) (id, secret, sessionToken string, err error) {
+	v, err := credentials.New(&keys{instance: instance}).GetWithContext(nil)
+	return v.AccessKeyID, v.SecretAccessKey, v.SessionToken, err
+}

@@ -15,16 +15,16 @@ var wings = []struct {
 	name     string
 	packages string
 }{
-	{"base", "kafka clock pace memory service shell textfile histogram loglevel crc32c cursor compat acl wire record vfs certs config"},
+	{"base", "kafka clock pace memory service shell textfile histogram loglevel crc32c cursor compat acl wire record vfs certs config login"},
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
 	{"coord", "coordinator group txn schemas"},
-	{"remote", "bucket format recall backup tier publish standby"},
+	{"remote", "bucket format recall backup tier publish standby link"},
 	{"views", "search table"},
 	{"node", "api history traffic timeline health records auditlog auth protection quota kafkaapi listener producer restproxy console lag httpapi schemaapi broker"},
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group txn acl user quota cert apply start dev " +
-		"health explain audit log tier restore region bench verify ."},
+		"health explain audit log tier restore region link bench verify ."},
 	{"testing", "testkit peertest vfstest buckettest coordtest clustertest sim tidy"},
 }
 
@@ -112,7 +112,7 @@ func TestWingsAreDescribed(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim"},
+	"net":                   {"internal/base/wire", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim"},
 	"os":                    {"internal/base/wire", "internal/base/certs", "internal/node/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/listener", "internal/node/httpapi", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest"},
 	"net/http":              {"internal/node/api", "internal/node/console", "internal/node/httpapi", "internal/node/schemaapi", "internal/node/restproxy", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},

@@ -137,6 +137,8 @@ func (s State) Decide(command any) (Decision, error) {
 		return s.mirrorPartitions(c)
 	case Promote:
 		return s.promote(c)
+	case metadata.ChangeLink:
+		return s.changeLink(c)
 	case RaiseLevel:
 		return s.raiseLevel(c)
 	}

@@ -92,6 +92,10 @@ func (s State) createTopic(t metadata.CreateTopic) (*pb.Record, error) {
 	if s.Image.WasDeleted(t.ID) || s.Image.HasDroppedTier(t.ID) {
 		return nil, kafka.ErrInvalidRequest.With("topic %q was created with this ID, %s, and deleted since; create it with another ID", t.Name, t.ID)
 	}
+	if l := s.Image.LinkedTopic(t.ForkOf); l != nil && l.State.Fed() && t.Shares == nil {
+		return nil, kafka.ErrPolicyViolation.With("topic %q cannot be forked while it follows link %s: "+
+			"the fork would inherit the producers and open transactions of the link's source", s.Image.TopicByID(t.ForkOf).Name, l.Link)
+	}
 	for key, value := range t.Config {
 		if err := s.checkConfig(key, value); err != nil {
 			return nil, err
@@ -211,13 +215,27 @@ func (s State) deleteTopic(c DeleteTopic) (Decision, error) {
 	if s.Image.TopicByID(c.ID).HoldsSchemas() {
 		return Decision{}, refuseForSchemas("be deleted")
 	}
-	return Decision{Records: []*pb.Record{{
-		Reason: reasonOr(c.Reason, "topic deleted"),
-		Kind:   &pb.Record_TopicDeleted{TopicDeleted: &pb.TopicDeleted{Id: c.ID[:]}},
-	}}}, nil
+	records, err := s.leaveLink(s.Image.TopicByID(c.ID))
+	if err != nil {
+		return Decision{}, err
+	}
+	return Decision{Records: append(records, topicDeleted(c.ID, reasonOr(c.Reason, "topic deleted")))}, nil
+}
+
+func topicDeleted(id kafka.TopicID, reason string) *pb.Record {
+	return &pb.Record{Reason: reason, Kind: &pb.Record_TopicDeleted{TopicDeleted: &pb.TopicDeleted{Id: id[:]}}}
 }
 
 func (s State) createPartitions(c metadata.CreatePartitions) (Decision, error) {
+	if topic := s.Image.Topic(c.Topic); topic != nil && s.Image.Follows() == "" {
+		if err := s.Image.LinkRefusal(topic); err != nil {
+			return Decision{}, err
+		}
+	}
+	return s.addPartitions(c)
+}
+
+func (s State) addPartitions(c metadata.CreatePartitions) (Decision, error) {
 	topic := s.Image.Topic(c.Topic)
 	if topic == nil {
 		return Decision{}, kafka.ErrUnknownTopicOrPartition.With("there is no topic %q", c.Topic)

@@ -108,6 +108,7 @@ type Command struct {
 	//	*Command_MirrorPartitions
 	//	*Command_Promote
 	//	*Command_ClaimBucket
+	//	*Command_ChangeLink
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -369,6 +370,15 @@ func (x *Command) GetClaimBucket() *ClaimBucket {
 	return nil
 }
 
+func (x *Command) GetChangeLink() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ChangeLink); ok {
+			return x.ChangeLink
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -461,6 +471,10 @@ type Command_ClaimBucket struct {
 	ClaimBucket *ClaimBucket `protobuf:"bytes,40,opt,name=claim_bucket,json=claimBucket,proto3,oneof"` // from level 8 on
 }
 
+type Command_ChangeLink struct {
+	ChangeLink []byte `protobuf:"bytes,41,opt,name=change_link,json=changeLink,proto3,oneof"` // from level 10 on: the JSON of metadata.ChangeLink
+}
+
 func (*Command_CreateTopics) isCommand_Kind() {}
 
 func (*Command_DeleteTopic) isCommand_Kind() {}
@@ -504,6 +518,8 @@ func (*Command_MirrorPartitions) isCommand_Kind() {}
 func (*Command_Promote) isCommand_Kind() {}
 
 func (*Command_ClaimBucket) isCommand_Kind() {}
+
+func (*Command_ChangeLink) isCommand_Kind() {}
 
 // Answer is the answer to a Command.
 type Answer struct {
@@ -3166,7 +3182,7 @@ var File_internal_cluster_metadata_metadatapb_command_proto protoreflect.FileDes
 
 const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\n" +
-	"2internal/cluster/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a3internal/cluster/metadata/metadatapb/metadata.proto\"\x96\x0e\n" +
+	"2internal/cluster/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a3internal/cluster/metadata/metadatapb/metadata.proto\"\xb9\x0e\n" +
 	"\aCommand\x12#\n" +
 	"\rvalidate_only\x18\x01 \x01(\bR\fvalidateOnly\x12\x1d\n" +
 	"\n" +
@@ -3200,7 +3216,9 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"forgetTier\x12T\n" +
 	"\x11mirror_partitions\x18  \x01(\v2%.chronik.metadata.v1.MirrorPartitionsH\x00R\x10mirrorPartitions\x128\n" +
 	"\apromote\x18! \x01(\v2\x1c.chronik.metadata.v1.PromoteH\x00R\apromote\x12E\n" +
-	"\fclaim_bucket\x18( \x01(\v2 .chronik.metadata.v1.ClaimBucketH\x00R\vclaimBucketB\x06\n" +
+	"\fclaim_bucket\x18( \x01(\v2 .chronik.metadata.v1.ClaimBucketH\x00R\vclaimBucket\x12!\n" +
+	"\vchange_link\x18) \x01(\fH\x00R\n" +
+	"changeLinkB\x06\n" +
 	"\x04kindJ\x04\b\x11\x10\x12J\x04\b\x12\x10\x13J\x04\b\x16\x10\x17\"\xa1\x04\n" +
 	"\x06Answer\x12\x1d\n" +
 	"\n" +
@@ -3583,6 +3601,7 @@ func file_internal_cluster_metadata_metadatapb_command_proto_init() {
 		(*Command_MirrorPartitions)(nil),
 		(*Command_Promote)(nil),
 		(*Command_ClaimBucket)(nil),
+		(*Command_ChangeLink)(nil),
 	}
 	file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*Answer_CreateTopics)(nil),

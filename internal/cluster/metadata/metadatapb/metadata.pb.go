@@ -117,6 +117,10 @@ type Record struct {
 	//	*Record_TierForgotten
 	//	*Record_SecretCreated
 	//	*Record_BucketClaimed
+	//	*Record_LinkChanged
+	//	*Record_LinkRemoved
+	//	*Record_TopicLinked
+	//	*Record_PartitionLinked
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -337,6 +341,42 @@ func (x *Record) GetBucketClaimed() *BucketClaim {
 	return nil
 }
 
+func (x *Record) GetLinkChanged() *Link {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_LinkChanged); ok {
+			return x.LinkChanged
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetLinkRemoved() *LinkRemoved {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_LinkRemoved); ok {
+			return x.LinkRemoved
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetTopicLinked() *LinkedTopic {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_TopicLinked); ok {
+			return x.TopicLinked
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetPartitionLinked() *LinkedPartition {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_PartitionLinked); ok {
+			return x.PartitionLinked
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -417,6 +457,22 @@ type Record_BucketClaimed struct {
 	BucketClaimed *BucketClaim `protobuf:"bytes,25,opt,name=bucket_claimed,json=bucketClaimed,proto3,oneof"` // from level 8 on
 }
 
+type Record_LinkChanged struct {
+	LinkChanged *Link `protobuf:"bytes,30,opt,name=link_changed,json=linkChanged,proto3,oneof"` // this and the next three from level 10 on
+}
+
+type Record_LinkRemoved struct {
+	LinkRemoved *LinkRemoved `protobuf:"bytes,31,opt,name=link_removed,json=linkRemoved,proto3,oneof"`
+}
+
+type Record_TopicLinked struct {
+	TopicLinked *LinkedTopic `protobuf:"bytes,32,opt,name=topic_linked,json=topicLinked,proto3,oneof"`
+}
+
+type Record_PartitionLinked struct {
+	PartitionLinked *LinkedPartition `protobuf:"bytes,33,opt,name=partition_linked,json=partitionLinked,proto3,oneof"`
+}
+
 func (*Record_ClusterFormed) isRecord_Kind() {}
 
 func (*Record_TopicCreated) isRecord_Kind() {}
@@ -454,6 +510,14 @@ func (*Record_TierForgotten) isRecord_Kind() {}
 func (*Record_SecretCreated) isRecord_Kind() {}
 
 func (*Record_BucketClaimed) isRecord_Kind() {}
+
+func (*Record_LinkChanged) isRecord_Kind() {}
+
+func (*Record_LinkRemoved) isRecord_Kind() {}
+
+func (*Record_TopicLinked) isRecord_Kind() {}
+
+func (*Record_PartitionLinked) isRecord_Kind() {}
 
 // ClusterFormed is the first record of a cluster. From then on each voter is a fenced broker with epoch 0, until its process registers.
 type ClusterFormed struct {
@@ -2791,6 +2855,426 @@ func (x *SecretCreated) GetSecret() []byte {
 	return nil
 }
 
+// Link is the complete state of a link to another Kafka cluster. It contains no secret.
+type Link struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Bootstrap       []string               `protobuf:"bytes,2,rep,name=bootstrap,proto3" json:"bootstrap,omitempty"`
+	ClusterId       string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // of the source
+	Topics          []string               `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`                        // patterns, as is the next
+	Exclude         []string               `protobuf:"bytes,5,rep,name=exclude,proto3" json:"exclude,omitempty"`
+	BytesPerSecond  int64                  `protobuf:"varint,6,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	Paused          bool                   `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	Login           string                 `protobuf:"bytes,8,opt,name=login,proto3" json:"login,omitempty"` // the name of a file on the nodes
+	TopicConfig     []*ConfigEntry         `protobuf:"bytes,9,rep,name=topic_config,json=topicConfig,proto3" json:"topic_config,omitempty"`
+	Options         []*ConfigEntry         `protobuf:"bytes,10,rep,name=options,proto3" json:"options,omitempty"`
+	CreatedMs       int64                  `protobuf:"varint,11,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	OwnProducerIds  int64                  `protobuf:"varint,12,opt,name=own_producer_ids,json=ownProducerIds,proto3" json:"own_producer_ids,omitempty"`
+	ProducerIdFloor int64                  `protobuf:"varint,13,opt,name=producer_id_floor,json=producerIdFloor,proto3" json:"producer_id_floor,omitempty"`
+	Offset          int64                  `protobuf:"varint,14,opt,name=offset,proto3" json:"offset,omitempty"` // of the last change; only in snapshots
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Link) Reset() {
+	*x = Link{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Link) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Link) ProtoMessage() {}
+
+func (x *Link) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Link.ProtoReflect.Descriptor instead.
+func (*Link) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *Link) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Link) GetBootstrap() []string {
+	if x != nil {
+		return x.Bootstrap
+	}
+	return nil
+}
+
+func (x *Link) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *Link) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *Link) GetExclude() []string {
+	if x != nil {
+		return x.Exclude
+	}
+	return nil
+}
+
+func (x *Link) GetBytesPerSecond() int64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *Link) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *Link) GetLogin() string {
+	if x != nil {
+		return x.Login
+	}
+	return ""
+}
+
+func (x *Link) GetTopicConfig() []*ConfigEntry {
+	if x != nil {
+		return x.TopicConfig
+	}
+	return nil
+}
+
+func (x *Link) GetOptions() []*ConfigEntry {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *Link) GetCreatedMs() int64 {
+	if x != nil {
+		return x.CreatedMs
+	}
+	return 0
+}
+
+func (x *Link) GetOwnProducerIds() int64 {
+	if x != nil {
+		return x.OwnProducerIds
+	}
+	return 0
+}
+
+func (x *Link) GetProducerIdFloor() int64 {
+	if x != nil {
+		return x.ProducerIdFloor
+	}
+	return 0
+}
+
+func (x *Link) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+// LinkRemoved removes a link, and the state of its topics and their partitions. The topics stay.
+type LinkRemoved struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkRemoved) Reset() {
+	*x = LinkRemoved{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkRemoved) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkRemoved) ProtoMessage() {}
+
+func (x *LinkRemoved) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkRemoved.ProtoReflect.Descriptor instead.
+func (*LinkRemoved) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *LinkRemoved) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// LinkedTopic is the complete state of a topic in a link. It is ignored if the topic or the link does not exist.
+type LinkedTopic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Link          string                 `protobuf:"bytes,2,opt,name=link,proto3" json:"link,omitempty"`
+	SourceId      []byte                 `protobuf:"bytes,3,opt,name=source_id,json=sourceId,proto3" json:"source_id,omitempty"` // 16 bytes, all zero if the source has no topic IDs
+	State         string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	CreatedMs     int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	SinceMs       int64                  `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	Notes         []*ConfigEntry         `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkedTopic) Reset() {
+	*x = LinkedTopic{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkedTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkedTopic) ProtoMessage() {}
+
+func (x *LinkedTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkedTopic.ProtoReflect.Descriptor instead.
+func (*LinkedTopic) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *LinkedTopic) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *LinkedTopic) GetLink() string {
+	if x != nil {
+		return x.Link
+	}
+	return ""
+}
+
+func (x *LinkedTopic) GetSourceId() []byte {
+	if x != nil {
+		return x.SourceId
+	}
+	return nil
+}
+
+func (x *LinkedTopic) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *LinkedTopic) GetCreatedMs() int64 {
+	if x != nil {
+		return x.CreatedMs
+	}
+	return 0
+}
+
+func (x *LinkedTopic) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *LinkedTopic) GetNotes() []*ConfigEntry {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+// LinkedPartition is the complete state of a partition of a linked topic. It is ignored if the topic is not linked.
+type LinkedPartition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Index         int32                  `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Start         int64                  `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"`
+	StopCause     string                 `protobuf:"bytes,4,opt,name=stop_cause,json=stopCause,proto3" json:"stop_cause,omitempty"` // empty if the partition has not stopped
+	StopFrom      int64                  `protobuf:"varint,5,opt,name=stop_from,json=stopFrom,proto3" json:"stop_from,omitempty"`
+	StopTo        int64                  `protobuf:"varint,6,opt,name=stop_to,json=stopTo,proto3" json:"stop_to,omitempty"`
+	StopText      string                 `protobuf:"bytes,7,opt,name=stop_text,json=stopText,proto3" json:"stop_text,omitempty"`
+	Order         string                 `protobuf:"bytes,8,opt,name=order,proto3" json:"order,omitempty"`
+	Skipped       int64                  `protobuf:"varint,9,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	AcceptedTo    int64                  `protobuf:"varint,10,opt,name=accepted_to,json=acceptedTo,proto3" json:"accepted_to,omitempty"`
+	Cutover       int64                  `protobuf:"varint,11,opt,name=cutover,proto3" json:"cutover,omitempty"`
+	SinceMs       int64                  `protobuf:"varint,12,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkedPartition) Reset() {
+	*x = LinkedPartition{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkedPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkedPartition) ProtoMessage() {}
+
+func (x *LinkedPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkedPartition.ProtoReflect.Descriptor instead.
+func (*LinkedPartition) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *LinkedPartition) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *LinkedPartition) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LinkedPartition) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *LinkedPartition) GetStopCause() string {
+	if x != nil {
+		return x.StopCause
+	}
+	return ""
+}
+
+func (x *LinkedPartition) GetStopFrom() int64 {
+	if x != nil {
+		return x.StopFrom
+	}
+	return 0
+}
+
+func (x *LinkedPartition) GetStopTo() int64 {
+	if x != nil {
+		return x.StopTo
+	}
+	return 0
+}
+
+func (x *LinkedPartition) GetStopText() string {
+	if x != nil {
+		return x.StopText
+	}
+	return ""
+}
+
+func (x *LinkedPartition) GetOrder() string {
+	if x != nil {
+		return x.Order
+	}
+	return ""
+}
+
+func (x *LinkedPartition) GetSkipped() int64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *LinkedPartition) GetAcceptedTo() int64 {
+	if x != nil {
+		return x.AcceptedTo
+	}
+	return 0
+}
+
+func (x *LinkedPartition) GetCutover() int64 {
+	if x != nil {
+		return x.Cutover
+	}
+	return 0
+}
+
+func (x *LinkedPartition) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 // SnapshotHeader is the first item of a snapshot.
 type SnapshotHeader struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -2816,13 +3300,14 @@ type SnapshotHeader struct {
 	Secret           []byte         `protobuf:"bytes,17,opt,name=secret,proto3" json:"secret,omitempty"`                                             // from level 4 on
 	FormedWithUsers  bool           `protobuf:"varint,20,opt,name=formed_with_users,json=formedWithUsers,proto3" json:"formed_with_users,omitempty"` // from level 5 on: ClusterFormed had users
 	Claims           []*BucketClaim `protobuf:"bytes,25,rep,name=claims,proto3" json:"claims,omitempty"`                                             // from level 8 on; oldest first
+	LinkItems        int64          `protobuf:"varint,30,opt,name=link_items,json=linkItems,proto3" json:"link_items,omitempty"`                     // from level 10 on: the number of links, linked topics and linked partitions
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +3319,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +3332,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{37}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SnapshotHeader) GetOffset() int64 {
@@ -2983,6 +3468,13 @@ func (x *SnapshotHeader) GetClaims() []*BucketClaim {
 	return nil
 }
 
+func (x *SnapshotHeader) GetLinkItems() int64 {
+	if x != nil {
+		return x.LinkItems
+	}
+	return 0
+}
+
 // SnapshotTopic is a topic of the image. Its partitions follow as separate items, by index.
 type SnapshotTopic struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -3001,7 +3493,7 @@ type SnapshotTopic struct {
 
 func (x *SnapshotTopic) Reset() {
 	*x = SnapshotTopic{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3505,7 @@ func (x *SnapshotTopic) String() string {
 func (*SnapshotTopic) ProtoMessage() {}
 
 func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3518,7 @@ func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTopic.ProtoReflect.Descriptor instead.
 func (*SnapshotTopic) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{38}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SnapshotTopic) GetName() string {
@@ -3102,7 +3594,7 @@ type SnapshotBroker struct {
 
 func (x *SnapshotBroker) Reset() {
 	*x = SnapshotBroker{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3606,7 @@ func (x *SnapshotBroker) String() string {
 func (*SnapshotBroker) ProtoMessage() {}
 
 func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3619,7 @@ func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBroker.ProtoReflect.Descriptor instead.
 func (*SnapshotBroker) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{39}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SnapshotBroker) GetRegistration() *BrokerRegistered {
@@ -3192,7 +3684,7 @@ type SnapshotConfig struct {
 
 func (x *SnapshotConfig) Reset() {
 	*x = SnapshotConfig{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3696,7 @@ func (x *SnapshotConfig) String() string {
 func (*SnapshotConfig) ProtoMessage() {}
 
 func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3709,7 @@ func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotConfig.ProtoReflect.Descriptor instead.
 func (*SnapshotConfig) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{40}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SnapshotConfig) GetResourceType() int32 {
@@ -3249,7 +3741,8 @@ func (x *SnapshotConfig) GetConfigOffset() int64 {
 }
 
 // SnapshotItem is an item of a snapshot: first the header, then brokers by ID, configurations by type and name, rules of access control,
-// credentials by user and mechanism, quotas by entity, dropped tiers by topic ID, and topics by name, each followed by its partitions.
+// credentials by user and mechanism, quotas by entity, dropped tiers by topic ID, and topics by name, each followed by its partitions;
+// then links by name, linked topics by ID, and linked partitions by topic ID and index.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Item:
@@ -3263,6 +3756,9 @@ type SnapshotItem struct {
 	//	*SnapshotItem_ScramCredential
 	//	*SnapshotItem_Quota
 	//	*SnapshotItem_DroppedTier
+	//	*SnapshotItem_Link
+	//	*SnapshotItem_LinkedTopic
+	//	*SnapshotItem_LinkedPartition
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3270,7 +3766,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3778,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3791,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -3386,6 +3882,33 @@ func (x *SnapshotItem) GetDroppedTier() *DroppedTier {
 	return nil
 }
 
+func (x *SnapshotItem) GetLink() *Link {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Link); ok {
+			return x.Link
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotItem) GetLinkedTopic() *LinkedTopic {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_LinkedTopic); ok {
+			return x.LinkedTopic
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotItem) GetLinkedPartition() *LinkedPartition {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_LinkedPartition); ok {
+			return x.LinkedPartition
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -3426,6 +3949,18 @@ type SnapshotItem_DroppedTier struct {
 	DroppedTier *DroppedTier `protobuf:"bytes,9,opt,name=dropped_tier,json=droppedTier,proto3,oneof"`
 }
 
+type SnapshotItem_Link struct {
+	Link *Link `protobuf:"bytes,10,opt,name=link,proto3,oneof"`
+}
+
+type SnapshotItem_LinkedTopic struct {
+	LinkedTopic *LinkedTopic `protobuf:"bytes,11,opt,name=linked_topic,json=linkedTopic,proto3,oneof"`
+}
+
+type SnapshotItem_LinkedPartition struct {
+	LinkedPartition *LinkedPartition `protobuf:"bytes,12,opt,name=linked_partition,json=linkedPartition,proto3,oneof"`
+}
+
 func (*SnapshotItem_Header) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Broker) isSnapshotItem_Item() {}
@@ -3444,6 +3979,12 @@ func (*SnapshotItem_Quota) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_DroppedTier) isSnapshotItem_Item() {}
 
+func (*SnapshotItem_Link) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_LinkedTopic) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_LinkedPartition) isSnapshotItem_Item() {}
+
 // SnapshotChunk is the content of a chunk of a snapshot.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3454,7 +3995,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +4007,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +4020,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{42}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SnapshotChunk) GetItems() []*SnapshotItem {
@@ -3497,7 +4038,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x05Entry\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x125\n" +
-	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\x96\f\n" +
+	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\xb7\x0e\n" +
 	"\x06Record\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12K\n" +
 	"\x0ecluster_formed\x18\x02 \x01(\v2\".chronik.metadata.v1.ClusterFormedH\x00R\rclusterFormed\x12H\n" +
@@ -3519,7 +4060,11 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\ftier_changed\x18\x11 \x01(\v2 .chronik.metadata.v1.TierChangedH\x00R\vtierChanged\x12K\n" +
 	"\x0etier_forgotten\x18\x12 \x01(\v2\".chronik.metadata.v1.TierForgottenH\x00R\rtierForgotten\x12K\n" +
 	"\x0esecret_created\x18\x13 \x01(\v2\".chronik.metadata.v1.SecretCreatedH\x00R\rsecretCreated\x12I\n" +
-	"\x0ebucket_claimed\x18\x19 \x01(\v2 .chronik.metadata.v1.BucketClaimH\x00R\rbucketClaimedB\x06\n" +
+	"\x0ebucket_claimed\x18\x19 \x01(\v2 .chronik.metadata.v1.BucketClaimH\x00R\rbucketClaimed\x12>\n" +
+	"\flink_changed\x18\x1e \x01(\v2\x19.chronik.metadata.v1.LinkH\x00R\vlinkChanged\x12E\n" +
+	"\flink_removed\x18\x1f \x01(\v2 .chronik.metadata.v1.LinkRemovedH\x00R\vlinkRemoved\x12E\n" +
+	"\ftopic_linked\x18  \x01(\v2 .chronik.metadata.v1.LinkedTopicH\x00R\vtopicLinked\x12Q\n" +
+	"\x10partition_linked\x18! \x01(\v2$.chronik.metadata.v1.LinkedPartitionH\x00R\x0fpartitionLinkedB\x06\n" +
 	"\x04kind\"\xd5\x01\n" +
 	"\rClusterFormed\x12\x1d\n" +
 	"\n" +
@@ -3704,7 +4249,52 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x03set\x18\x02 \x03(\v2\x1f.chronik.metadata.v1.QuotaValueR\x03set\x12\x18\n" +
 	"\aremoved\x18\x03 \x03(\tR\aremoved\"'\n" +
 	"\rSecretCreated\x12\x16\n" +
-	"\x06secret\x18\x01 \x01(\fR\x06secret\"\xb6\x05\n" +
+	"\x06secret\x18\x01 \x01(\fR\x06secret\"\xef\x03\n" +
+	"\x04Link\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tbootstrap\x18\x02 \x03(\tR\tbootstrap\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x16\n" +
+	"\x06topics\x18\x04 \x03(\tR\x06topics\x12\x18\n" +
+	"\aexclude\x18\x05 \x03(\tR\aexclude\x12(\n" +
+	"\x10bytes_per_second\x18\x06 \x01(\x03R\x0ebytesPerSecond\x12\x16\n" +
+	"\x06paused\x18\a \x01(\bR\x06paused\x12\x14\n" +
+	"\x05login\x18\b \x01(\tR\x05login\x12C\n" +
+	"\ftopic_config\x18\t \x03(\v2 .chronik.metadata.v1.ConfigEntryR\vtopicConfig\x12:\n" +
+	"\aoptions\x18\n" +
+	" \x03(\v2 .chronik.metadata.v1.ConfigEntryR\aoptions\x12\x1d\n" +
+	"\n" +
+	"created_ms\x18\v \x01(\x03R\tcreatedMs\x12(\n" +
+	"\x10own_producer_ids\x18\f \x01(\x03R\x0eownProducerIds\x12*\n" +
+	"\x11producer_id_floor\x18\r \x01(\x03R\x0fproducerIdFloor\x12\x16\n" +
+	"\x06offset\x18\x0e \x01(\x03R\x06offset\"!\n" +
+	"\vLinkRemoved\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xe1\x01\n" +
+	"\vLinkedTopic\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
+	"\x04link\x18\x02 \x01(\tR\x04link\x12\x1b\n" +
+	"\tsource_id\x18\x03 \x01(\fR\bsourceId\x12\x14\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\x12\x1d\n" +
+	"\n" +
+	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x19\n" +
+	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\x126\n" +
+	"\x05notes\x18\a \x03(\v2 .chronik.metadata.v1.ConfigEntryR\x05notes\"\xd0\x02\n" +
+	"\x0fLinkedPartition\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x05R\x05index\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\x03R\x05start\x12\x1d\n" +
+	"\n" +
+	"stop_cause\x18\x04 \x01(\tR\tstopCause\x12\x1b\n" +
+	"\tstop_from\x18\x05 \x01(\x03R\bstopFrom\x12\x17\n" +
+	"\astop_to\x18\x06 \x01(\x03R\x06stopTo\x12\x1b\n" +
+	"\tstop_text\x18\a \x01(\tR\bstopText\x12\x14\n" +
+	"\x05order\x18\b \x01(\tR\x05order\x12\x18\n" +
+	"\askipped\x18\t \x01(\x03R\askipped\x12\x1f\n" +
+	"\vaccepted_to\x18\n" +
+	" \x01(\x03R\n" +
+	"acceptedTo\x12\x18\n" +
+	"\acutover\x18\v \x01(\x03R\acutover\x12\x19\n" +
+	"\bsince_ms\x18\f \x01(\x03R\asinceMs\"\xd5\x05\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -3726,7 +4316,9 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\rdropped_tiers\x18\x10 \x01(\x03R\fdroppedTiers\x12\x16\n" +
 	"\x06secret\x18\x11 \x01(\fR\x06secret\x12*\n" +
 	"\x11formed_with_users\x18\x14 \x01(\bR\x0fformedWithUsers\x128\n" +
-	"\x06claims\x18\x19 \x03(\v2 .chronik.metadata.v1.BucketClaimR\x06claims\"\x9b\x02\n" +
+	"\x06claims\x18\x19 \x03(\v2 .chronik.metadata.v1.BucketClaimR\x06claims\x12\x1d\n" +
+	"\n" +
+	"link_items\x18\x1e \x01(\x03R\tlinkItems\"\x9b\x02\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -3750,7 +4342,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\rresource_type\x18\x01 \x01(\x05R\fresourceType\x12#\n" +
 	"\rresource_name\x18\x02 \x01(\tR\fresourceName\x128\n" +
 	"\x06config\x18\x03 \x03(\v2 .chronik.metadata.v1.ConfigEntryR\x06config\x12#\n" +
-	"\rconfig_offset\x18\x04 \x01(\x03R\fconfigOffset\"\xd6\x04\n" +
+	"\rconfig_offset\x18\x04 \x01(\x03R\fconfigOffset\"\xa1\x06\n" +
 	"\fSnapshotItem\x12=\n" +
 	"\x06header\x18\x01 \x01(\v2#.chronik.metadata.v1.SnapshotHeaderH\x00R\x06header\x12=\n" +
 	"\x06broker\x18\x02 \x01(\v2#.chronik.metadata.v1.SnapshotBrokerH\x00R\x06broker\x12=\n" +
@@ -3760,7 +4352,11 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x03acl\x18\x06 \x01(\v2\x1c.chronik.metadata.v1.AclRuleH\x00R\x03acl\x12Q\n" +
 	"\x10scram_credential\x18\a \x01(\v2$.chronik.metadata.v1.ScramCredentialH\x00R\x0fscramCredential\x129\n" +
 	"\x05quota\x18\b \x01(\v2!.chronik.metadata.v1.QuotaChangedH\x00R\x05quota\x12E\n" +
-	"\fdropped_tier\x18\t \x01(\v2 .chronik.metadata.v1.DroppedTierH\x00R\vdroppedTierB\x06\n" +
+	"\fdropped_tier\x18\t \x01(\v2 .chronik.metadata.v1.DroppedTierH\x00R\vdroppedTier\x12/\n" +
+	"\x04link\x18\n" +
+	" \x01(\v2\x19.chronik.metadata.v1.LinkH\x00R\x04link\x12E\n" +
+	"\flinked_topic\x18\v \x01(\v2 .chronik.metadata.v1.LinkedTopicH\x00R\vlinkedTopic\x12Q\n" +
+	"\x10linked_partition\x18\f \x01(\v2$.chronik.metadata.v1.LinkedPartitionH\x00R\x0flinkedPartitionB\x06\n" +
 	"\x04item\"H\n" +
 	"\rSnapshotChunk\x127\n" +
 	"\x05items\x18\x01 \x03(\v2!.chronik.metadata.v1.SnapshotItemR\x05itemsB.Z,chronik/internal/cluster/metadata/metadatapbb\x06proto3"
@@ -3777,7 +4373,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP() []by
 	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescData
 }
 
-var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Entry)(nil),                  // 0: chronik.metadata.v1.Entry
 	(*Record)(nil),                 // 1: chronik.metadata.v1.Record
@@ -3816,12 +4412,16 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*QuotaValue)(nil),             // 34: chronik.metadata.v1.QuotaValue
 	(*QuotaChanged)(nil),           // 35: chronik.metadata.v1.QuotaChanged
 	(*SecretCreated)(nil),          // 36: chronik.metadata.v1.SecretCreated
-	(*SnapshotHeader)(nil),         // 37: chronik.metadata.v1.SnapshotHeader
-	(*SnapshotTopic)(nil),          // 38: chronik.metadata.v1.SnapshotTopic
-	(*SnapshotBroker)(nil),         // 39: chronik.metadata.v1.SnapshotBroker
-	(*SnapshotConfig)(nil),         // 40: chronik.metadata.v1.SnapshotConfig
-	(*SnapshotItem)(nil),           // 41: chronik.metadata.v1.SnapshotItem
-	(*SnapshotChunk)(nil),          // 42: chronik.metadata.v1.SnapshotChunk
+	(*Link)(nil),                   // 37: chronik.metadata.v1.Link
+	(*LinkRemoved)(nil),            // 38: chronik.metadata.v1.LinkRemoved
+	(*LinkedTopic)(nil),            // 39: chronik.metadata.v1.LinkedTopic
+	(*LinkedPartition)(nil),        // 40: chronik.metadata.v1.LinkedPartition
+	(*SnapshotHeader)(nil),         // 41: chronik.metadata.v1.SnapshotHeader
+	(*SnapshotTopic)(nil),          // 42: chronik.metadata.v1.SnapshotTopic
+	(*SnapshotBroker)(nil),         // 43: chronik.metadata.v1.SnapshotBroker
+	(*SnapshotConfig)(nil),         // 44: chronik.metadata.v1.SnapshotConfig
+	(*SnapshotItem)(nil),           // 45: chronik.metadata.v1.SnapshotItem
+	(*SnapshotChunk)(nil),          // 46: chronik.metadata.v1.SnapshotChunk
 }
 var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	1,  // 0: chronik.metadata.v1.Entry.records:type_name -> chronik.metadata.v1.Record
@@ -3844,54 +4444,64 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	12, // 17: chronik.metadata.v1.Record.tier_forgotten:type_name -> chronik.metadata.v1.TierForgotten
 	36, // 18: chronik.metadata.v1.Record.secret_created:type_name -> chronik.metadata.v1.SecretCreated
 	13, // 19: chronik.metadata.v1.Record.bucket_claimed:type_name -> chronik.metadata.v1.BucketClaim
-	6,  // 20: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
-	31, // 21: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
-	4,  // 22: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
-	5,  // 23: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
-	6,  // 24: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
-	22, // 25: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
-	15, // 26: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
-	9,  // 27: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
-	10, // 28: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
-	17, // 29: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
-	16, // 30: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	10, // 31: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
-	15, // 32: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
-	21, // 33: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
-	21, // 34: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
-	21, // 35: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
-	16, // 36: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	21, // 37: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
-	22, // 38: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
-	25, // 39: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
-	5,  // 40: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
-	29, // 41: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
-	29, // 42: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
-	31, // 43: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
-	33, // 44: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
-	34, // 45: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
-	6,  // 46: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
-	6,  // 47: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
-	13, // 48: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
-	22, // 49: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,  // 50: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	24, // 51: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	22, // 52: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	37, // 53: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	39, // 54: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	40, // 55: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	38, // 56: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	15, // 57: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	29, // 58: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	31, // 59: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	35, // 60: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	14, // 61: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	41, // 62: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	37, // 20: chronik.metadata.v1.Record.link_changed:type_name -> chronik.metadata.v1.Link
+	38, // 21: chronik.metadata.v1.Record.link_removed:type_name -> chronik.metadata.v1.LinkRemoved
+	39, // 22: chronik.metadata.v1.Record.topic_linked:type_name -> chronik.metadata.v1.LinkedTopic
+	40, // 23: chronik.metadata.v1.Record.partition_linked:type_name -> chronik.metadata.v1.LinkedPartition
+	6,  // 24: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
+	31, // 25: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
+	4,  // 26: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
+	5,  // 27: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
+	6,  // 28: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
+	22, // 29: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
+	15, // 30: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
+	9,  // 31: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
+	10, // 32: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
+	17, // 33: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
+	16, // 34: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	10, // 35: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
+	15, // 36: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
+	21, // 37: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
+	21, // 38: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
+	21, // 39: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
+	16, // 40: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	21, // 41: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
+	22, // 42: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
+	25, // 43: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
+	5,  // 44: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
+	29, // 45: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
+	29, // 46: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
+	31, // 47: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
+	33, // 48: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
+	34, // 49: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
+	22, // 50: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
+	22, // 51: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
+	22, // 52: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
+	6,  // 53: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
+	6,  // 54: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
+	13, // 55: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
+	22, // 56: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,  // 57: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	24, // 58: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	22, // 59: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	41, // 60: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	43, // 61: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	44, // 62: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	42, // 63: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	15, // 64: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	29, // 65: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	31, // 66: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	35, // 67: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	14, // 68: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	37, // 69: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
+	39, // 70: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
+	40, // 71: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
+	45, // 72: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_metadata_proto_init() }
@@ -3919,9 +4529,13 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*Record_TierForgotten)(nil),
 		(*Record_SecretCreated)(nil),
 		(*Record_BucketClaimed)(nil),
+		(*Record_LinkChanged)(nil),
+		(*Record_LinkRemoved)(nil),
+		(*Record_TopicLinked)(nil),
+		(*Record_PartitionLinked)(nil),
 	}
 	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[19].OneofWrappers = []any{}
-	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41].OneofWrappers = []any{
+	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
 		(*SnapshotItem_Broker)(nil),
 		(*SnapshotItem_Config)(nil),
@@ -3931,6 +4545,9 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*SnapshotItem_ScramCredential)(nil),
 		(*SnapshotItem_Quota)(nil),
 		(*SnapshotItem_DroppedTier)(nil),
+		(*SnapshotItem_Link)(nil),
+		(*SnapshotItem_LinkedTopic)(nil),
+		(*SnapshotItem_LinkedPartition)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3938,7 +4555,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc), len(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,178 @@
+package login
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/textfile"
+)
+
+// Properties are the settings of a Kafka client, by Kafka's names.
+type Properties map[string]string
+
+// Names of properties that callers read or set.
+const (
+	BootstrapKey = "bootstrap.servers"
+	ProtocolKey  = "security.protocol"
+)
+
+// MSKIAM is the SASL mechanism of Amazon MSK.
+const MSKIAM = "AWS_MSK_IAM"
+
+// Settings are what properties say about TLS and SASL.
+type Settings struct {
+	TLS              bool
+	AnyName          bool   // accept any broker name in the certificate
+	CAFile, CertFile string // PEM files
+	CA, Cert, Key    string // PEM texts
+
+	Mechanism      string
+	User, Password string
+	TokenFile      string
+	Issuer         *Issuer // nil without one
+	AWS            AWSKeys
+	// AWSRole asks for the keys of the machine's role (the option awsInstanceRole=true).
+	AWSRole bool
+
+	Ignored []string // names that have no effect
+}
+
+// AWSKeys are the credentials for MSKIAM.
+type AWSKeys struct{ ID, Secret, SessionToken string }
+
+// Read decodes a properties file.
+func Read(text []byte) (Properties, error) {
+	text, err := textfile.Decode(text)
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := config.ParseProperties(text)
+	if err != nil {
+		return nil, errors.New("invalid properties file") // the error may quote a password
+	}
+	p := Properties{}
+	for name, value := range parsed.Map() {
+		p[name] = strings.TrimSpace(value)
+	}
+	return p, nil
+}
+
+// protocols are the values of security.protocol.
+var protocols = []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
+
+// Parse interprets properties. As in Kafka, security.protocol decides whether the others matter.
+func Parse(p Properties) (*Settings, error) {
+	protocol := strings.ToUpper(cmp.Or(p[ProtocolKey], protocols[0]))
+	if !slices.Contains(protocols, protocol) {
+		return nil, fmt.Errorf("security.protocol=%s: want one of %s", protocol, strings.Join(protocols, ", "))
+	}
+	s, withSASL := &Settings{TLS: strings.HasSuffix(protocol, "SSL")}, strings.HasPrefix(protocol, "SASL")
+	for _, name := range slices.Sorted(maps.Keys(p)) {
+		value := p[name]
+		if strings.HasPrefix(name, "ssl.") && !s.TLS || strings.HasPrefix(name, "sasl.") && !withSASL {
+			s.ignore(name, value)
+			continue
+		}
+		switch name {
+		case "sasl.mechanism":
+			s.Mechanism = value
+		case "sasl.jaas.config":
+			if err := s.parseModule(value, p); err != nil {
+				return nil, fmt.Errorf("sasl.jaas.config: %w", err)
+			}
+		case "ssl.truststore.location":
+			s.CAFile = value
+		case "ssl.truststore.certificates":
+			s.CA = value
+		case "ssl.keystore.location":
+			s.CertFile = value
+		case "ssl.keystore.certificate.chain":
+			s.Cert = value
+		case "ssl.keystore.key":
+			s.Key = value
+		case "ssl.endpoint.identification.algorithm":
+			s.AnyName = value == ""
+		case "ssl.truststore.type", "ssl.keystore.type":
+			if !strings.EqualFold(value, "PEM") {
+				return nil, fmt.Errorf("%s=%s is not supported: convert the file to PEM", name, value)
+			}
+		case "ssl.key.password":
+			return nil, errors.New("ssl.key.password: encrypted private keys are not supported; decrypt the key with: openssl pkey")
+		case BootstrapKey, ProtocolKey, "sasl.oauthbearer.token.endpoint.url", "sasl.oauthbearer.scope",
+			oauthCredentials + "client.id", oauthCredentials + "client.secret": // read elsewhere
+		default:
+			s.ignore(name, value)
+		}
+	}
+	return s, nil
+}
+
+// ignore notes a setting without effect, unless it may be a part of a password or key whose line
+// lacks its continuation.
+func (s *Settings) ignore(name, value string) {
+	if value != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789._") == "" {
+		s.Ignored = append(s.Ignored, name)
+	}
+}
+
+// oauthCredentials begins the settings that replace options of the login module since Kafka 4.1.
+const oauthCredentials = "sasl.oauthbearer.client.credentials."
+
+// parseModule reads the credentials from a login module.
+func (s *Settings) parseModule(value string, p Properties) error {
+	options, err := config.JAASOptions(value)
+	if err != nil {
+		return err
+	}
+	s.User, s.Password = options["username"], options["password"]
+	s.AWS = AWSKeys{options["awsAccessKeyId"], options["awsSecretAccessKey"], options["awsSessionToken"]}
+	s.AWSRole = options["awsInstanceRole"] == "true"
+	for _, name := range []string{"awsRoleArn", "awsProfileName"} { // the login would be another identity's
+		if options[name] != "" {
+			return fmt.Errorf("%s is not supported: give the keys with awsAccessKeyId and awsSecretAccessKey, or set awsInstanceRole=true", name)
+		}
+	}
+	endpoint := p["sasl.oauthbearer.token.endpoint.url"]
+	if file, ok := config.FileOfURL(endpoint); ok {
+		s.TokenFile = file
+	} else if endpoint != "" {
+		s.Issuer = &Issuer{URL: endpoint, ClientID: cmp.Or(p[oauthCredentials+"client.id"], options["clientId"]),
+			Secret: cmp.Or(p[oauthCredentials+"client.secret"], options["clientSecret"]),
+			Scopes: strings.Fields(cmp.Or(p["sasl.oauthbearer.scope"], options["scope"]))}
+	}
+	return nil
+}
+
+// Inline returns the properties with the contents of the PEM files in place of their names.
+func Inline(p Properties, readFile func(name string) ([]byte, error)) (Properties, error) {
+	s, err := Parse(p)
+	if err != nil {
+		return nil, err
+	}
+	p = maps.Clone(p)
+	for _, f := range []struct{ name, file, into string }{
+		{"ssl.truststore.location", s.CAFile, "ssl.truststore.certificates"},
+		{"ssl.keystore.location", s.CertFile, "ssl.keystore.certificate.chain"},
+	} {
+		if delete(p, f.name); f.file == "" {
+			continue
+		}
+		text, err := readFile(f.file)
+		if err == nil {
+			text, err = textfile.Decode(text)
+		}
+		if err == nil && !strings.Contains(string(text), "-----BEGIN") {
+			err = fmt.Errorf("%s is not a PEM file; convert it with keytool and openssl", f.file)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", f.name, err)
+		}
+		p[f.into] = string(text)
+	}
+	return p, nil
+}

@@ -1,0 +1,83 @@
+package link
+
+import (
+	"errors"
+	"math"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/base/login"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/api"
+)
+
+// sourceFlags say how the nodes log in at the source.
+type sourceFlags struct {
+	file    string
+	onNodes bool
+}
+
+func addSourceFlags(cmd *cobra.Command) *sourceFlags {
+	s := &sourceFlags{}
+	cmd.Flags().StringVar(&s.file, "source-config", "",
+		"log in at the source with the Kafka client properties in this `FILE`, which the nodes receive with the PEM files that it names")
+	cmd.Flags().BoolVar(&s.onNodes, "node-config", false,
+		"log in with links/NAME.properties in each node's data directory, which may name the node's files and use its AWS credentials")
+	cmd.MarkFlagsMutuallyExclusive("source-config", "node-config")
+	return s
+}
+
+// login returns nil if no flag was given.
+func (s *sourceFlags) login(cmd *cobra.Command) (*api.LinkLogin, error) {
+	if s.onNodes {
+		return &api.LinkLogin{OnNodes: true}, nil
+	}
+	if s.file == "" {
+		return nil, nil
+	}
+	text, err := os.ReadFile(s.file)
+	if err != nil {
+		return nil, exit.Usagef("--source-config: %v", err)
+	}
+	p, err := login.Read(text)
+	if err == nil {
+		p, err = login.Inline(p, os.ReadFile)
+	}
+	var settings *login.Settings
+	if err == nil {
+		settings, err = login.Parse(p)
+	}
+	if err != nil {
+		return nil, exit.Usagef("--source-config %s: %v", s.file, err)
+	}
+	for _, name := range settings.Ignored {
+		delete(p, name)
+	}
+	if len(settings.Ignored) > 0 {
+		output.Note(cmd, "--source-config %s: ignored: %s", s.file, strings.Join(settings.Ignored, ", "))
+	}
+	return &api.LinkLogin{Properties: p}, nil
+}
+
+// rate is a flag with a number of bytes per second.
+type rate int64
+
+func (r *rate) Type() string { return "RATE" }
+
+func (r *rate) String() string { return strconv.FormatInt(int64(*r), 10) }
+
+func (r *rate) Set(text string) error {
+	size := strings.TrimSuffix(strings.ToLower(text), "/s")
+	number := strings.TrimRight(size, "kmgib")
+	unit := map[string]float64{"": 1, "b": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9, "kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30}[size[len(number):]]
+	n, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
+	if bytes := n * unit; err != nil || unit == 0 || !(bytes == 0 || bytes >= 1 && bytes < math.MaxInt64) {
+		return errors.New("want bytes per second, such as 100MB or 1GiB, or 0 for no limit")
+	}
+	*r = rate(n * unit)
+	return nil
+}

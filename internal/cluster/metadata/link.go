@@ -1,0 +1,213 @@
+package metadata
+
+import (
+	"iter"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+)
+
+// LinkLevel is the lowest cluster level with links.
+const LinkLevel compat.Level = 10
+
+// Link copies topics from another Kafka cluster, the source, with their offsets. It is immutable.
+type Link struct {
+	Name      string   `json:"name"`
+	Bootstrap []string `json:"bootstrap"`  // host:port of brokers of the source
+	ClusterID string   `json:"cluster_id"` // of the source; nothing is read from another cluster
+	// Topics and Exclude are patterns of names; see Selects.
+	Topics         []string `json:"topics"`
+	Exclude        []string `json:"exclude"`
+	BytesPerSecond int64    `json:"bytes_per_second"` // of all nodes together; 0 for no limit
+	Paused         bool     `json:"paused"`
+	// Login is the name of the nodes' file with TLS settings and secrets; empty if there are none.
+	Login string `json:"login"`
+	// TopicConfig overrides the source's configuration of the topics that the link creates.
+	TopicConfig map[string]string `json:"topic_config"`
+	// Options select what the link copies besides records.
+	Options map[string]string `json:"options"`
+
+	// The controller sets the remaining fields.
+	Created time.Time `json:"created"`
+	// Since the link was created, this cluster has allocated producer IDs from ProducerIDFloor on,
+	// and before that, below OwnProducerIDs.
+	OwnProducerIDs  kafka.ProducerID `json:"own_producer_ids"`
+	ProducerIDFloor kafka.ProducerID `json:"producer_id_floor"`
+	Offset          Offset           `json:"offset"` // of the last change
+}
+
+// Selects reports whether the link copies the source's topic of that name. Patterns have the syntax
+// of path.Match. A name that begins with "_" belongs to the source's own services more often than
+// not, so only a pattern that begins with "_" selects it.
+func (l *Link) Selects(topic string) bool {
+	matches := func(pattern string) bool {
+		ok, _ := path.Match(pattern, topic) // the controller has checked the pattern
+		return ok
+	}
+	selects := func(pattern string) bool {
+		return matches(pattern) && (!strings.HasPrefix(topic, "_") || strings.HasPrefix(pattern, "_"))
+	}
+	return !kafka.IsInternalTopic(topic) && slices.ContainsFunc(l.Topics, selects) && !slices.ContainsFunc(l.Exclude, matches)
+}
+
+// LinkState is the state of a linked topic:
+//
+//	following ⇄ draining ⇄ sealed → open ⇄ returning → returned
+//
+// A sealed topic can also follow again, and a returned one can be opened again.
+type LinkState string
+
+// The states of a linked topic.
+const (
+	LinkFollowing LinkState = "following" // the leaders fetch from the source
+	LinkDraining  LinkState = "draining"  // likewise, but a cutover has begun
+	LinkSealed    LinkState = "sealed"    // nobody writes, so that the ends of the logs stand still
+	LinkOpen      LinkState = "open"      // clients write; nothing is ever fetched again
+	LinkReturning LinkState = "returning" // clients cannot add records, but transactions can end
+	LinkReturned  LinkState = "returned"  // likewise; the source has the records
+)
+
+// Fed reports whether all records of the topic come from the source.
+func (s LinkState) Fed() bool { return s.Fetches() || s == LinkSealed }
+
+// Fetches reports whether the leaders fetch from the source.
+func (s LinkState) Fetches() bool { return s == LinkFollowing || s == LinkDraining }
+
+// LinkedTopic is the state of a topic that a link has created. It is immutable.
+type LinkedTopic struct {
+	ID       kafka.TopicID `json:"id"`
+	Link     string        `json:"link"`
+	SourceID kafka.TopicID `json:"source_id"` // zero if the source has no topic IDs
+	State    LinkState     `json:"state"`
+	Created  time.Time     `json:"created"`
+	Since    time.Time     `json:"since"` // of State
+	// Notes record the progress of a cutover or return, so that any node can continue it.
+	Notes map[string]string `json:"notes"`
+}
+
+// StopCause is why a partition has stopped following its source.
+type StopCause string
+
+// The causes, with the meaning of LinkStop.From and LinkStop.To.
+const (
+	StopLost      StopCause = "lost"      // the source has deleted the unread offsets [From, To)
+	StopTruncated StopCause = "truncated" // the source has lost the copied offsets [From, To)
+	StopRecreated StopCause = "recreated" // the source has another topic of that name
+	StopDiffers   StopCause = "differs"   // the source has other records, at To or before
+	StopCompacted StopCause = "compacted" // the source may have removed tombstones in [From, To)
+)
+
+// LinkStop describes a stop. The zero value means that the partition has not stopped.
+type LinkStop struct {
+	Cause StopCause    `json:"cause"`
+	From  kafka.Offset `json:"from"`
+	To    kafka.Offset `json:"to"`
+	Text  string       `json:"text"` // for people
+}
+
+// LinkOrder is an operator's decision about a stopped partition.
+type LinkOrder string
+
+// The orders.
+const (
+	OrderRetry   LinkOrder = "retry"   // compare again; the partition stops if the cause remains
+	OrderSkip    LinkOrder = "skip"    // accept StopLost or StopCompacted
+	OrderDiscard LinkOrder = "discard" // remove the records of StopTruncated
+)
+
+// LinkedPartition is the state of a partition of a linked topic. Most have the zero value.
+type LinkedPartition struct {
+	// Start is where the copy begins. The leader passes no other offset without its records, unless
+	// the source has a gap there.
+	Start kafka.Offset `json:"start"`
+	Stop  LinkStop     `json:"stop"`
+	Order LinkOrder    `json:"order"` // that the leader has yet to carry out
+	// Skipped is the number of lost offsets that an operator has accepted.
+	Skipped int64 `json:"skipped"`
+	// AcceptedTo is the offset below which an operator has accepted StopCompacted.
+	AcceptedTo kafka.Offset `json:"accepted_to"`
+	// Cutover is the first offset that did not come from the source, once the topic is not fed.
+	Cutover kafka.Offset `json:"cutover"`
+	Since   time.Time    `json:"since"` // of the last stop or order
+}
+
+// Stopped reports whether the partition has stopped following its source.
+func (p LinkedPartition) Stopped() bool { return p.Stop.Cause != "" }
+
+// links is the part of an image that is about links.
+type links struct {
+	byName     tree[string, *Link]
+	topics     tree[kafka.TopicID, *LinkedTopic]
+	partitions tree[kafka.TopicPartition, LinkedPartition] // without zero values
+}
+
+func (l links) len() int64 { return int64(l.byName.len() + l.topics.len() + l.partitions.len()) }
+
+// Link returns the link of that name, nil if there is none.
+func (img *Image) Link(name string) *Link {
+	l, _ := img.links.byName.get(name)
+	return l
+}
+
+// LinkCount returns the number of links.
+func (img *Image) LinkCount() int { return img.links.byName.len() }
+
+// Links yields the links, sorted by name.
+func (img *Image) Links() iter.Seq[*Link] {
+	return func(yield func(*Link) bool) {
+		for _, l := range img.links.byName.all() {
+			if !yield(l) {
+				return
+			}
+		}
+	}
+}
+
+// LinkedTopic returns the state of a topic in its link; nil if it has no link.
+func (img *Image) LinkedTopic(id kafka.TopicID) *LinkedTopic {
+	t, _ := img.links.topics.get(id)
+	return t
+}
+
+// LinkedTopics yields the topics of a link, sorted by ID.
+func (img *Image) LinkedTopics(link string) iter.Seq2[*Topic, *LinkedTopic] {
+	return func(yield func(*Topic, *LinkedTopic) bool) {
+		for id, t := range img.links.topics.all() {
+			if t.Link == link && !yield(img.TopicByID(id), t) {
+				return
+			}
+		}
+	}
+}
+
+// LinkedPartition returns the state of a partition in its link.
+func (img *Image) LinkedPartition(id kafka.TopicPartition) LinkedPartition {
+	p, _ := img.links.partitions.get(id)
+	return p
+}
+
+// LinkRefusal returns why a link keeps clients from writing a topic; nil if none does.
+func (img *Image) LinkRefusal(topic *Topic) error {
+	switch t := img.LinkedTopic(topic.ID); {
+	case t == nil || t.State == LinkOpen:
+		return nil
+	case t.State.Fed():
+		return kafka.ErrPolicyViolation.With("topic %s follows link %s: change it at the link's source, "+
+			"or open it for writing with `chronik link cutover %s`", topic.Name, t.Link, topic.Name)
+	default:
+		return kafka.ErrPolicyViolation.With("topic %s was handed back to the source of link %s: change it there", topic.Name, t.Link)
+	}
+}
+
+// CheckLinkLevel returns an error if the cluster's level does not allow links.
+func (img *Image) CheckLinkLevel() error {
+	if img.level >= LinkLevel {
+		return nil
+	}
+	return kafka.ErrUnsupportedVersion.With("links need cluster level %d, and this cluster is at level %d; "+
+		"run `chronik cluster upgrade` once all nodes run this release", LinkLevel, img.level)
+}

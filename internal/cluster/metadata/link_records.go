@@ -1,0 +1,186 @@
+package metadata
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// linkRecord applies a record about a link.
+func (f *fold) linkRecord(meta EventMeta, r *pb.Record) {
+	var name string
+	switch k := r.GetKind().(type) {
+	case *pb.Record_LinkChanged:
+		name = f.img.putLink(k.LinkChanged, f.img.offset)
+	case *pb.Record_LinkRemoved:
+		name = k.LinkRemoved.GetName()
+		for topic := range f.img.LinkedTopics(name) {
+			f.img.unlink(topic)
+		}
+		f.img.links.byName = f.img.links.byName.without(name)
+	case *pb.Record_TopicLinked:
+		name = f.img.putLinkedTopic(k.TopicLinked)
+	case *pb.Record_PartitionLinked:
+		name = f.img.putLinkedPartition(k.PartitionLinked)
+	}
+	e := LinkChanged{meta, name}
+	if n := len(f.events); name != "" && (n == 0 || f.events[n-1] != Event(e)) {
+		f.events = append(f.events, e)
+	}
+}
+
+// putLink and the next two functions return the name of the link that has changed, or "".
+func (img *Image) putLink(m *pb.Link, offset Offset) string {
+	img.links.byName = img.links.byName.with(m.GetName(), &Link{
+		Name: m.GetName(), Bootstrap: m.GetBootstrap(), ClusterID: m.GetClusterId(), Topics: m.GetTopics(), Exclude: m.GetExclude(),
+		BytesPerSecond: m.GetBytesPerSecond(), Paused: m.GetPaused(), Login: m.GetLogin(),
+		TopicConfig: ConfigOf(m.GetTopicConfig()), Options: ConfigOf(m.GetOptions()), Created: timeOrZero(m.GetCreatedMs()),
+		OwnProducerIDs: kafka.ProducerID(m.GetOwnProducerIds()), ProducerIDFloor: kafka.ProducerID(m.GetProducerIdFloor()), Offset: offset,
+	})
+	return m.GetName()
+}
+
+func (img *Image) putLinkedTopic(m *pb.LinkedTopic) string {
+	id := kafka.TopicID(m.GetTopicId())
+	if img.TopicByID(id) == nil || img.Link(m.GetLink()) == nil {
+		return ""
+	}
+	img.links.topics = img.links.topics.with(id, &LinkedTopic{
+		ID: id, Link: m.GetLink(), SourceID: kafka.TopicID(m.GetSourceId()), State: LinkState(m.GetState()),
+		Created: timeOrZero(m.GetCreatedMs()), Since: timeOrZero(m.GetSinceMs()), Notes: ConfigOf(m.GetNotes()),
+	})
+	return m.GetLink()
+}
+
+func (img *Image) putLinkedPartition(m *pb.LinkedPartition) string {
+	id := kafka.TopicPartition{Topic: kafka.TopicID(m.GetTopicId()), Partition: m.GetIndex()}
+	topic := img.LinkedTopic(id.Topic)
+	if topic == nil || img.Partition(id) == nil {
+		return ""
+	}
+	p := LinkedPartition{
+		Start: kafka.Offset(m.GetStart()), Order: LinkOrder(m.GetOrder()), Skipped: m.GetSkipped(),
+		Stop:       LinkStop{StopCause(m.GetStopCause()), kafka.Offset(m.GetStopFrom()), kafka.Offset(m.GetStopTo()), m.GetStopText()},
+		AcceptedTo: kafka.Offset(m.GetAcceptedTo()), Cutover: kafka.Offset(m.GetCutover()), Since: timeOrZero(m.GetSinceMs()),
+	}
+	if p == (LinkedPartition{}) {
+		img.links.partitions = img.links.partitions.without(id)
+	} else {
+		img.links.partitions = img.links.partitions.with(id, p)
+	}
+	return topic.Link
+}
+
+// unlink removes the state of a topic from its link.
+func (img *Image) unlink(topic *Topic) {
+	if img.LinkedTopic(topic.ID) == nil {
+		return
+	}
+	img.links.topics = img.links.topics.without(topic.ID)
+	for p := range topic.Partitions.All() {
+		img.links.partitions = img.links.partitions.without(topic.TopicPartition(p.Index))
+	}
+}
+
+// LinkMessage returns the message of a link, without its offset.
+func LinkMessage(l *Link) *pb.Link {
+	return &pb.Link{
+		Name: l.Name, Bootstrap: l.Bootstrap, ClusterId: l.ClusterID, Topics: l.Topics, Exclude: l.Exclude,
+		BytesPerSecond: l.BytesPerSecond, Paused: l.Paused, Login: l.Login,
+		TopicConfig: ConfigEntries(l.TopicConfig), Options: ConfigEntries(l.Options), CreatedMs: millisOrZero(l.Created),
+		OwnProducerIds: int64(l.OwnProducerIDs), ProducerIdFloor: int64(l.ProducerIDFloor),
+	}
+}
+
+// LinkedTopicMessage returns the message of a linked topic.
+func LinkedTopicMessage(t *LinkedTopic) *pb.LinkedTopic {
+	return &pb.LinkedTopic{
+		TopicId: slices.Clone(t.ID[:]), Link: t.Link, SourceId: slices.Clone(t.SourceID[:]), State: string(t.State),
+		CreatedMs: millisOrZero(t.Created), SinceMs: millisOrZero(t.Since), Notes: ConfigEntries(t.Notes),
+	}
+}
+
+// LinkedPartitionMessage returns the message of a linked partition.
+func LinkedPartitionMessage(id kafka.TopicPartition, p LinkedPartition) *pb.LinkedPartition {
+	return &pb.LinkedPartition{
+		TopicId: id.Topic[:], Index: id.Partition, Start: int64(p.Start), Order: string(p.Order), Skipped: p.Skipped,
+		StopCause: string(p.Stop.Cause), StopFrom: int64(p.Stop.From), StopTo: int64(p.Stop.To), StopText: p.Stop.Text,
+		AcceptedTo: int64(p.AcceptedTo), Cutover: int64(p.Cutover), SinceMs: millisOrZero(p.Since),
+	}
+}
+
+func millisOrZero(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixMilli()
+}
+
+func timeOrZero(millis int64) time.Time {
+	if millis == 0 {
+		return time.Time{}
+	}
+	return timeOf(millis)
+}
+
+func checkLinkedTopic(m *pb.LinkedTopic) error {
+	if len(m.GetTopicId()) != 16 || len(m.GetSourceId()) != 16 {
+		return fmt.Errorf("IDs of a linked topic have %d and %d bytes, want 16", len(m.GetTopicId()), len(m.GetSourceId()))
+	}
+	return nil
+}
+
+func (w *chunkWriter) addLinks(img *Image) {
+	for l := range img.Links() {
+		m := LinkMessage(l)
+		m.Offset = int64(l.Offset)
+		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Link{Link: m}})
+	}
+	for _, t := range img.links.topics.all() {
+		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_LinkedTopic{LinkedTopic: LinkedTopicMessage(t)}})
+	}
+	for id, p := range img.links.partitions.all() {
+		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_LinkedPartition{LinkedPartition: LinkedPartitionMessage(id, p)}})
+	}
+}
+
+// linkItem reads an item about a link. The count in the header reveals items that were ignored.
+func (r *SnapshotReader) linkItem(item *pb.SnapshotItem) error {
+	switch k := item.GetItem().(type) {
+	case *pb.SnapshotItem_Link:
+		r.img.putLink(k.Link, Offset(k.Link.GetOffset()))
+	case *pb.SnapshotItem_LinkedTopic:
+		if err := checkLinkedTopic(k.LinkedTopic); err != nil {
+			return err
+		}
+		r.img.putLinkedTopic(k.LinkedTopic)
+	case *pb.SnapshotItem_LinkedPartition:
+		if n := len(k.LinkedPartition.GetTopicId()); n != 16 {
+			return fmt.Errorf("topic ID of a linked partition has %d bytes, want 16", n)
+		}
+		r.img.putLinkedPartition(k.LinkedPartition)
+	default:
+		return errors.New("item of unknown kind")
+	}
+	return nil
+}
+
+// links names all links if anything about links differs.
+func (d *difference) links() {
+	a, b := d.before.links, d.after.links
+	if a.byName.root == b.byName.root && a.topics.root == b.topics.root && a.partitions.root == b.partitions.root {
+		return
+	}
+	for l := range d.before.Links() {
+		if d.after.Link(l.Name) == nil {
+			d.emit(LinkChanged{d.meta, l.Name})
+		}
+	}
+	for l := range d.after.Links() {
+		d.emit(LinkChanged{d.meta, l.Name})
+	}
+}

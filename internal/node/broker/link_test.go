@@ -1,0 +1,473 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
+)
+
+// linked is a source and a node with the link "old" to it.
+type linked struct {
+	t              *testing.T
+	ctx            context.Context
+	source, target *testNode
+	there          *kgo.Client
+	admin          *kadm.Client // of the source
+}
+
+func startLinkNode(t *testing.T, set ...string) *testNode {
+	n := startNode(t, load(t, "/data", append(set, "http.admin.tokens="+tokenFile(t), "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...), vfstest.NewMem(0))
+	t.Cleanup(func() { n.stop(t) })
+	return n
+}
+
+func newLinked(t *testing.T, target *testNode) *linked {
+	l := &linked{t: t, ctx: testkit.Context(t, 2*time.Minute), source: startLinkNode(t), target: target}
+	l.there = l.source.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))
+	t.Cleanup(l.there.Close)
+	l.admin = kadm.NewClient(l.there)
+	return l
+}
+
+func (l *linked) create(fields string) {
+	l.t.Helper()
+	addrs, _ := l.source.Serves()
+	l.target.change(l.t, "POST /v1/links", fmt.Sprintf(`{"name":"old","source":[%q]%s}`, addrs[0], fields))
+}
+
+// write writes one batch.
+func (l *linked) write(client *kgo.Client, topic string, partition int32, records int) {
+	l.t.Helper()
+	var all []*kgo.Record
+	for i := range records {
+		all = append(all, &kgo.Record{Topic: topic, Partition: partition, Key: fmt.Append(nil, i), Value: fmt.Append(nil, time.Now().UnixNano())})
+	}
+	if err := client.ProduceSync(l.ctx, all...).FirstErr(); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *linked) trim(topic string, offset int64) {
+	l.t.Helper()
+	offsets := kadm.Offsets{}
+	offsets.AddOffset(topic, 0, offset, -1)
+	if resp, err := l.admin.DeleteRecords(l.ctx, offsets); err != nil || resp.Error() != nil {
+		l.t.Fatal(err, resp.Error())
+	}
+}
+
+// await waits until the status of a partition meets a condition.
+func (l *linked) await(topic string, partition int, what string, ok func(api.LinkedPartitionView) bool) (p api.LinkedPartitionView) {
+	l.t.Helper()
+	var text string
+	met := false
+	defer func() {
+		if !met {
+			l.t.Logf("status: %s", text)
+		}
+	}()
+	testkit.Eventually(l.t, fmt.Sprintf("%s-%d: %s", topic, partition, what), func() bool {
+		var s api.LinkStatusView
+		_, text = l.target.get(l.t, "/v1/links/old")
+		_ = json.Unmarshal([]byte(text), &s) // an error has no topics
+		for _, v := range s.Topics {
+			if v.Name == topic && partition < len(v.Partitions) {
+				p = v.Partitions[partition]
+				met = ok(p)
+			}
+		}
+		return met
+	})
+	return p
+}
+
+func (l *linked) awaitEnd(topic string, partition int, end kafka.Offset) {
+	l.t.Helper()
+	l.await(topic, partition, fmt.Sprint("the end ", end), func(p api.LinkedPartitionView) bool { return p.End == end && p.SourceEnd == end })
+}
+
+func (l *linked) awaitStop(topic, cause, text string) {
+	l.t.Helper()
+	if p := l.await(topic, 0, "a stop", func(p api.LinkedPartitionView) bool { return p.Stopped != "" }); p.Stopped != cause || !strings.Contains(p.Waits, text) {
+		l.t.Fatalf("stopped as %s: %s; want %s: %s", p.Stopped, p.Waits, cause, text)
+	}
+}
+
+func (l *linked) pause(paused bool) {
+	l.t.Helper()
+	l.target.change(l.t, "PATCH /v1/links/old", fmt.Sprintf(`{"paused":%t}`, paused))
+	testkit.Eventually(l.t, "the end of all fetches", func() bool {
+		for _, p := range l.target.linked.Local("old").Partitions {
+			if paused && p.SourceEnd != kafka.NoOffset {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// logOf returns the start and the bytes of a node's replica.
+func logOf(t *testing.T, n *testNode, topic string, partition int32) (start kafka.Offset, all []byte) {
+	t.Helper()
+	p, err := n.replicas.Partition(n.Image().Topic(topic).TopicPartition(partition))
+	if err != nil {
+		t.Fatal(err)
+	}
+	log, err := p.Log()
+	start = p.LocalStart()
+	for next := start; err == nil && next < p.LogEnd(); {
+		all, next, err = log.ReadCopy(all, next, 1<<20, p.LogEnd(), true)
+	}
+	if err != nil && !errors.Is(err, kafka.ErrOffsetOutOfRange) { // the start may move
+		t.Fatal(err)
+	}
+	return start, all
+}
+
+func (l *linked) awaitEqual(n *testNode, topic string, partition int32) {
+	l.t.Helper()
+	start, want := logOf(l.t, l.source, topic, partition)
+	testkit.Eventually(l.t, "equal logs", func() bool {
+		at, got := logOf(l.t, n, topic, partition)
+		return at == start && bytes.Equal(got, want)
+	})
+}
+
+func (l *linked) move(topic string, states ...metadata.LinkState) {
+	l.t.Helper()
+	id := l.target.Image().Topic(topic).ID
+	for _, to := range states {
+		change := metadata.ChangeLinkedTopic{ID: id, From: l.target.Image().LinkedTopic(id).State, To: to}
+		if err := l.target.linked.Change(l.ctx, metadata.ChangeLink{Link: "old", Topics: []metadata.ChangeLinkedTopic{change}}, false); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+func (l *linked) open(topic string) (err error) {
+	l.t.Helper()
+	l.move(topic, metadata.LinkDraining, metadata.LinkSealed)
+	testkit.Eventually(l.t, "the leaders of the sealed topic", func() bool {
+		err = l.target.linked.Open(l.ctx, "old", []string{topic})
+		return !errors.Is(err, kafka.ErrInvalidUpdateVersion)
+	})
+	return err
+}
+
+// produceAs sends the first batch of a producer, and returns its offset.
+func produceAs(t *testing.T, n *testNode, topic string, id kafka.ProducerID) (offset int64, err error) {
+	t.Helper()
+	b := record.NewBuilder()
+	b.ProducerID, b.ProducerEpoch, b.BaseSequence = id, 0, 0
+	b.Add(time.Now().UnixMilli(), nil, []byte("value"))
+	req := produceOnce(topic, n.Image().Topic(topic).ID, "")
+	req.Topics[0].Partitions[0].Records = b.Build()
+	client := n.client(t)
+	defer client.Close()
+	testkit.Eventually(t, "a leader", func() bool {
+		resp, failed := client.SeedBrokers()[0].Request(t.Context(), req)
+		if failed != nil {
+			t.Fatal(failed)
+		}
+		p := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		offset, err = p.BaseOffset, kerr.ErrorForCode(p.ErrorCode)
+		return !kerr.IsRetriable(err)
+	})
+	return offset, err
+}
+
+func requestLinks(t *testing.T, doc *httpDocument) {
+	l := newLinked(t, startLinkNode(t))
+	l.target.document = doc
+	createTopic(t, l.admin, "orders", 1)
+	l.create("")
+	l.awaitEnd("orders", 0, 0)
+	for _, request := range []string{"GET /v1/links", "GET /v1/links/old"} {
+		if status, text := l.target.httpRequest(t, request, ""); status != 200 {
+			t.Errorf("%s: %d %s", request, status, text)
+		}
+	}
+	l.target.change(t, "PATCH /v1/links/old", `{"bytes_per_second":1000}`)
+	l.target.change(t, "POST /v1/links/old/resume?dry_run=true", `{"topic":"orders","action":"recopy"}`)
+	l.target.change(t, "DELETE /v1/links/old", `{"topics":true}`)
+}
+
+func TestLinkCopiesTopics(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t, startLinkNode(t))
+	if _, err := l.admin.CreateTopic(l.ctx, 1, 1, map[string]*string{"retention.ms": new("123456789")}, "orders"); err != nil {
+		t.Fatal(err)
+	}
+	createTopic(t, l.admin, "_service", 1)
+	l.write(l.there, "orders", 0, 10)
+	l.trim("orders", 4) // inside a batch
+	txn := l.source.client(t, kgo.TransactionalID("t"), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	defer txn.Close()
+	for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+		_ = txn.BeginTransaction() // the write reports a failure
+		l.write(txn, "orders", 0, 3)
+		if err := txn.EndTransaction(l.ctx, end); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.create("")
+	l.awaitEnd("orders", 0, 18)
+	l.awaitEqual(l.target, "orders", 0)
+	if img := l.target.Image(); img.Topic("orders").Config["retention.ms"] != "123456789" || img.Topic("_service") != nil {
+		t.Errorf("configuration %v, _service %v", img.Topic("orders").Config, img.Topic("_service"))
+	}
+
+	if _, err := l.admin.UpdatePartitions(l.ctx, 2, "orders"); err != nil {
+		t.Fatal(err)
+	}
+	createTopic(t, l.admin, "later", 1)
+	l.write(l.there, "later", 0, 2)
+	l.awaitEnd("later", 0, 2)
+	l.awaitEnd("orders", 1, 0)
+	l.trim("orders", 18) // an idle partition
+	l.awaitEqual(l.target, "orders", 0)
+
+	img := l.target.Image()
+	again, err := metadata.DecodeSnapshot(img.EncodeSnapshot())
+	if id := img.Topic("orders").TopicPartition(0); err != nil || !bytes.Equal(again.EncodeSnapshot(), img.EncodeSnapshot()) || again.LinkedPartition(id).Start != 4 {
+		t.Errorf("the snapshot has lost the link: %v", err)
+	}
+}
+
+func TestLinkedTopicsRefuseChanges(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t, startLinkNode(t))
+	createTopic(t, l.admin, "orders", 1)
+	createTopic(t, l.admin, "own", 1)
+	here := kadm.NewClient(closing(t, l.target))
+	createTopic(t, here, "own", 1)
+	addrs, _ := l.source.Serves()
+	self, _ := l.target.Serves()
+	for body, want := range map[string]string{
+		fmt.Sprintf(`{"name":"old","source":[%q]}`, addrs[0]):                                                                                         "another topic of that name",
+		fmt.Sprintf(`{"name":"old","source":[%q]}`, self[0]):                                                                                          "is this cluster",
+		fmt.Sprintf(`{"name":"../x","source":[%q]}`, addrs[0]):                                                                                        "not a name of a link",
+		fmt.Sprintf(`{"name":"old","source":[%q],"login":{"on_nodes":true}}`, addrs[0]):                                                               "lacks the login",
+		fmt.Sprintf(`{"name":"old","source":[%q],"login":{"properties":{"security.protocol":"SSL","ssl.keystore.location":"/data/node"}}}`, addrs[0]): "needs a file",
+	} {
+		if status, text := l.target.httpRequest(t, "POST /v1/links", body); status != 400 || !strings.Contains(text, want) {
+			t.Errorf("%s: %d %s, want %s", body, status, text, want)
+		}
+	}
+	l.create(`,"exclude":["own"]`)
+	l.awaitEnd("orders", 0, 0)
+	_, produced := produceAs(t, l.target, "orders", 1)
+	_, deleted := here.DeleteTopic(l.ctx, "orders")
+	added, _ := here.UpdatePartitions(l.ctx, 2, "orders")
+	txn := l.target.client(t, kgo.TransactionalID("t"))
+	defer txn.Close()
+	_ = txn.BeginTransaction() // the write reports a failure
+	for what, err := range map[string]error{"produce": produced, "delete": deleted, "partitions": added["orders"].Err,
+		"transaction": txn.ProduceSync(l.ctx, &kgo.Record{Topic: "orders"}).FirstErr()} {
+		if !errors.Is(err, kerr.PolicyViolation) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	if status, text := l.target.httpRequest(t, "DELETE /v1/links/old", ""); status != 400 || !strings.Contains(text, "orders of link old") {
+		t.Errorf("delete the link: %d %s", status, text)
+	}
+	l.target.change(t, "DELETE /v1/links/old", `{"topics":true}`)
+	if img := l.target.Image(); img.Topic("orders") != nil || img.Topic("own") == nil || img.LinkCount() != 0 {
+		t.Error("the deletion has left the link or its topic, or taken another topic")
+	}
+}
+
+// A producer of this cluster is not the source's producer of the same ID.
+func TestLinkOpensTopics(t *testing.T) {
+	t.Parallel()
+	for _, own := range []bool{false, true} {
+		l := newLinked(t, startLinkNode(t))
+		want := int64(0) // without producers of its own, the cluster recognizes the source's batch
+		if own {
+			produce(t, l.target, "own", 0, 1)
+			want = 1
+		}
+		createTopic(t, l.admin, "orders", 1)
+		if _, err := produceAs(t, l.source, "orders", 0); err != nil {
+			t.Fatal(err)
+		}
+		l.create("")
+		l.awaitEnd("orders", 0, 1)
+		if err := l.open("orders"); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			if offset, err := produceAs(t, l.target, "orders", 0); offset != want || err != nil {
+				t.Errorf("own producers %t: offset %d, %v; want %d", own, offset, err, want)
+			}
+		}
+		l.move("orders", metadata.LinkReturning)
+		testkit.Eventually(t, "the refusal", func() bool {
+			_, err := produceAs(t, l.target, "orders", 0)
+			return errors.Is(err, kerr.PolicyViolation)
+		})
+		if _, err := kadm.NewClient(closing(t, l.target)).DeleteTopic(l.ctx, "orders"); err != nil || l.target.Image().Link("old").Selects("orders") {
+			t.Errorf("the link would copy the deleted topic again: %v", err)
+		}
+	}
+}
+
+func TestLinkStopsAtLossesOfTheSource(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t, startLinkNode(t))
+	createTopic(t, l.admin, "orders", 1)
+	l.write(l.there, "orders", 0, 5)
+	l.create("")
+	l.awaitEnd("orders", 0, 5)
+
+	l.pause(true)
+	l.write(l.there, "orders", 0, 5)
+	l.write(l.there, "orders", 0, 5)
+	l.trim("orders", 10)
+	l.pause(false)
+	l.awaitStop("orders", "lost", "offsets 5 to 9")
+	l.target.change(t, "POST /v1/links/old/resume", `{"topic":"orders"}`)
+	l.awaitStop("orders", "lost", "offsets 5 to 9")
+	l.target.change(t, "POST /v1/links/old/resume", `{"topic":"orders","action":"skip"}`)
+	l.awaitEnd("orders", 0, 15)
+	l.awaitEqual(l.target, "orders", 0)
+	l.await("orders", 0, "the count of skipped offsets", func(p api.LinkedPartitionView) bool { return p.Skipped == 5 })
+
+	if _, err := l.admin.DeleteTopic(l.ctx, "orders"); err != nil {
+		t.Fatal(err)
+	}
+	createTopic(t, l.admin, "orders", 1)
+	l.write(closing(t, l.source), "orders", 0, 20)
+	l.awaitStop("orders", "recreated", "--recopy")
+	l.target.change(t, "POST /v1/links/old/resume", `{"topic":"orders","action":"recopy"}`)
+	l.awaitEnd("orders", 0, 20)
+	l.awaitEqual(l.target, "orders", 0)
+}
+
+// The source loses its newest records, as after an unclean election, and gets other ones.
+func TestLinkDiscardsWhatTheSourceHasLost(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t, startLinkNode(t))
+	disk, cfg := vfstest.NewMem(0), load(t, "/data", "kafka="+freePorts(t, 1)[0])
+	l.source = startNode(t, cfg, disk)
+	produce(t, l.source, "orders", 0, 5)
+	l.create("")
+	l.awaitEnd("orders", 0, 5)
+	produce(t, l.source, "orders", 5, 9)
+	l.awaitEnd("orders", 0, 9)
+	l.pause(true)
+	id := l.source.Image().Topic("orders").TopicPartition(0)
+	p := l.source.store.Partition(id)
+	if err := p.Truncate(l.ctx, 5); err != nil {
+		t.Fatal(err)
+	}
+	l.source.stop(t)
+	l.source = startNode(t, cfg, disk)
+	defer l.source.stop(t)
+	produce(t, l.source, "orders", 100, 110)
+	l.pause(false)
+	l.awaitStop("orders", "truncated", "offsets 5 to 8")
+	l.target.change(t, "POST /v1/links/old/resume", `{"topic":"orders","action":"discard"}`)
+	l.awaitEnd("orders", 0, 15)
+	l.awaitEqual(l.target, "orders", 0)
+}
+
+// All nodes get the login, and a new leader continues the copy.
+func TestLinkInACluster(t *testing.T) {
+	t.Parallel()
+	const password = "top secret"
+	c := newCluster(t, 3, "http.admin.tokens="+tokenFile(t))
+	c.awaitReady()
+	l := &linked{t: t, ctx: testkit.Context(t, 2*time.Minute), target: c.nodes[0]}
+	module := `org.apache.kafka.common.security.plain.PlainLoginModule required `
+	cfg, err := config.Load(config.Sources{
+		Set:     []string{"data=/data", "http=none", "kafka=sasl://127.0.0.1:0,127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN"},
+		Environ: []string{"CHRONIK_SASL_JAAS_CONFIG=" + module + `user_link="` + password + `";`},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.source = startNode(t, cfg, vfstest.NewMem(0))
+	defer l.source.stop(t)
+	addrs, _ := l.source.Serves()
+	there, err := kgo.NewClient(kgo.SeedBrokers(addrs[1]), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer there.Close()
+	createTopic(t, kadm.NewClient(there), "orders", 3)
+	body, _ := json.Marshal(api.NewLink{Name: "old", Source: []string{strings.TrimPrefix(addrs[0], "sasl://")}, Login: &api.LinkLogin{Properties: map[string]string{
+		"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.jaas.config": module + `username="link" password="` + password + `";`}}})
+	l.target.change(t, "POST /v1/links", string(body))
+	for round := range 2 {
+		for partition := range 3 {
+			l.write(there, "orders", int32(partition), 5)
+			l.awaitEnd("orders", partition, kafka.Offset(5+5*round))
+			l.awaitEqual(c.nodes[1], "orders", int32(partition))
+			l.awaitEqual(c.nodes[2], "orders", int32(partition))
+		}
+		if round == 0 {
+			c.stop(0)
+			l.target = c.nodes[1]
+		}
+	}
+	_, status := l.target.get(t, "/v1/links/old")
+	if all := status + l.target.log.String() + string(l.target.Image().EncodeSnapshot()); strings.Contains(all, password) {
+		t.Error("the password is in the status, the log or the metadata")
+	}
+	if err := l.open("orders"); err != nil {
+		t.Fatal(err)
+	}
+	l.target.change(t, "DELETE /v1/links/old", "")
+	testkit.Eventually(t, "the removal of the login", func() bool {
+		names, err := c.disks[2].ReadDir("/data/links")
+		return err == nil && len(names) == 0
+	})
+}
+
+// A promoted cluster continues the link of the cluster that it has replaced.
+func TestLinkSurvivesAPromotion(t *testing.T) {
+	t.Parallel()
+	r := newRegions(t, "http.admin.tokens="+tokenFile(t))
+	l := newLinked(t, r.a)
+	createTopic(t, l.admin, "orders", 1)
+	l.write(l.there, "orders", 0, 2)
+	l.trim("orders", 2)
+	l.write(l.there, "orders", 0, 5)
+	l.create(`,"topic_config":{"remote.storage.enable":"true"}`)
+	l.awaitEnd("orders", 0, 7)
+	if err := r.a.uploads.FlushPartition(l.ctx, r.a.Image().Topic("orders").TopicPartition(0)); err != nil {
+		t.Fatal(err)
+	}
+	r.follow()
+	testkit.Eventually(t, "the tier of the linked topic", func() bool {
+		topic := r.b.Image().Topic("orders")
+		return topic != nil && r.b.Image().LinkedTopic(topic.ID) != nil && r.b.Image().TierOf(topic.TopicPartition(0)).End == 7
+	})
+	r.promote()
+	l.target = r.b
+	l.write(l.there, "orders", 0, 5)
+	l.awaitEnd("orders", 0, 12)
+	l.trim("orders", 7)
+	testkit.Eventually(t, "the deletion in the tier", func() bool {
+		return r.b.Image().TierOf(r.b.Image().Topic("orders").TopicPartition(0)).Start == 7
+	})
+}

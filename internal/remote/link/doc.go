@@ -1,0 +1,26 @@
+// Package link copies topics from another Kafka cluster, the source, with their offsets.
+//
+// The metadata contain the links and the states of their topics and partitions
+// ([metadata.Link]). The controller's node creates the topics and partitions that a link selects
+// (discover.go). Each node fetches the partitions that it leads: a fetcher decides what each
+// partition needs (fetcher.go, prepare.go), and one session for each broker of the source fetches
+// and appends (session.go, receive.go). Secrets are files on the nodes (logins.go).
+//
+// Invariants:
+//
+//   - A fed partition has the source's batches, unchanged but for a missing leader epoch and for
+//     old message formats (legacy.go). Nobody else writes it.
+//   - A log continues only after its end was compared with the source: by leader epoch and by its
+//     last batch, after every error and every change of a leader on either side.
+//   - A log passes an offset without its record only below the start in the metadata, or where the
+//     source has a gap. Any other loss stops the partition until an operator decides.
+//   - A topic becomes writable in one entry with its new leader epochs and producer IDs, and only
+//     after it was sealed (open.go). It is never fed again.
+//   - A node sends a login only to the addresses that came with it, and uses its own files and
+//     roles only if a file of its operator says so.
+//   - This package changes nothing at the source.
+//   - Everything is derived from the metadata, the logs and the source, so that any node can repeat
+//     any step after a crash.
+//
+// Start reading at service.go, then fetcher.go and session.go.
+package link

@@ -1,0 +1,144 @@
+package link
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+)
+
+// Positions that all formats share.
+const (
+	lengthAt = 8
+	magicAt  = 16
+)
+
+// legacyMax limits the messages in a compressed message of format 0 or 1, in bytes.
+const legacyMax = responseMax
+
+// wholeBatches returns the complete batches of a response in format 2, and the number of messages
+// that had an older format. Without those, the result is a part of data.
+func wholeBatches(codecs *record.Codecs, data []byte) (batches []byte, converted int, err error) {
+	batches = data[:0]
+	for rest := data; ; {
+		entry, err := nextEntry(rest)
+		if entry == nil {
+			return batches, converted, err
+		}
+		rest = rest[len(entry):]
+		if entry[magicAt] < 2 {
+			messages, err := readMessages(codecs, entry)
+			if err == nil {
+				if converted == 0 {
+					batches = batches[:len(batches):len(batches)] // the next append must not overwrite data
+				}
+				batches, err = appendMessages(codecs, batches, messages)
+			}
+			if converted += len(messages); err != nil {
+				return nil, 0, fmt.Errorf("message at offset %d: %w", binary.BigEndian.Uint64(entry), err)
+			}
+		} else if b, _, err := record.Next(entry); err != nil || b.LastOffsetDelta() < 0 {
+			return nil, 0, fmt.Errorf("invalid batch at offset %d: %v", binary.BigEndian.Uint64(entry), err)
+		} else if converted == 0 {
+			batches = data[:len(batches)+len(entry)]
+		} else {
+			batches = append(batches, entry...)
+		}
+	}
+}
+
+// nextEntry returns the first batch or message; nil if data ends before its end.
+func nextEntry(data []byte) ([]byte, error) {
+	if len(data) <= magicAt {
+		return nil, nil
+	}
+	size := record.LogOverhead + int64(int32(binary.BigEndian.Uint32(data[lengthAt:])))
+	switch {
+	case size <= magicAt:
+		return nil, fmt.Errorf("an entry of the log has the size %d", size)
+	case size > int64(len(data)):
+		return nil, nil
+	}
+	return data[:size], nil
+}
+
+// Attributes of a message.
+const (
+	codecMask     = 0x07
+	logAppendTime = 0x08
+)
+
+func readMessage(entry []byte) (m kmsg.MessageV1, err error) {
+	switch {
+	case binary.BigEndian.Uint32(entry[record.LogOverhead:]) != crc32.ChecksumIEEE(entry[magicAt:]):
+		return m, errors.New("wrong checksum")
+	case entry[magicAt] == 1:
+		err = m.ReadFrom(entry)
+		return m, err
+	}
+	var old kmsg.MessageV0
+	err = old.ReadFrom(entry)
+	return kmsg.MessageV1{Offset: old.Offset, Attributes: old.Attributes & codecMask, Timestamp: record.NoTimestamp, Key: old.Key, Value: old.Value}, err
+}
+
+// readMessages returns a message, or the messages in a compressed one with its attributes.
+func readMessages(codecs *record.Codecs, entry []byte) (all []kmsg.MessageV1, err error) {
+	outer, err := readMessage(entry)
+	if err != nil || outer.Attributes&codecMask == 0 {
+		return []kmsg.MessageV1{outer}, err
+	}
+	data, err := codecs.Decompress(nil, record.Codec(outer.Attributes&codecMask), outer.Value, legacyMax)
+	if err != nil {
+		return nil, err
+	}
+	for len(data) > 0 {
+		if entry, _ = nextEntry(data); entry == nil {
+			return nil, errors.New("the compressed messages are incomplete")
+		}
+		m, err := readMessage(entry)
+		if err != nil {
+			return nil, err
+		}
+		if m.Attributes = outer.Attributes; outer.Attributes&logAppendTime != 0 {
+			m.Timestamp = outer.Timestamp
+		}
+		all, data = append(all, m), data[len(entry):]
+	}
+	if len(all) == 0 {
+		return nil, errors.New("the compressed message is empty")
+	}
+	if outer.Magic == 1 { // offsets are relative, and the outer one is that of the last message
+		base := outer.Offset - all[len(all)-1].Offset
+		for i := range all {
+			all[i].Offset += base
+		}
+	}
+	return all, nil
+}
+
+// appendMessages appends one batch for each run of consecutive offsets. The batches must not depend
+// on where a response ends, because all leaders of the copy have to build the same ones.
+func appendMessages(codecs *record.Codecs, dst []byte, messages []kmsg.MessageV1) (_ []byte, err error) {
+	b := record.NewBuilder()
+	for i, m := range messages {
+		if b.Count() == 0 {
+			b.BaseOffset, b.Codec = kafka.Offset(m.Offset), record.Codec(m.Attributes&codecMask)
+			if m.Attributes&logAppendTime != 0 {
+				b.TimestampType = record.LogAppendTime
+			}
+		}
+		b.Add(m.Timestamp, m.Key, m.Value)
+		if i+1 == len(messages) || messages[i+1].Offset != m.Offset+1 {
+			if dst, err = b.AppendTo(dst, codecs); err != nil {
+				return nil, err
+			}
+			b.Reset()
+		}
+	}
+	return dst, nil
+}

@@ -1,0 +1,243 @@
+package link
+
+import (
+	"context"
+	"crypto/ecdh"
+	"crypto/hpke"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/login"
+	"chronik/internal/base/pace"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+)
+
+// A login is a set of client properties in a file of Options.Dir. There are two kinds:
+//
+//   - A sent login came with the request that created or changed the link. It has a random name,
+//     never changes, and nodes get it from each other. It must be complete in itself.
+//   - An operator has put a node's own login there, under the name of the link. Only such a login
+//     may name files or use the machine's AWS credentials. It is never sent to another node.
+//
+// Both contain bootstrap.servers, which must include the link's addresses.
+const (
+	sentSuffix = ".login"
+	ownSuffix  = ".properties"
+	// sweepPause is the pause after a sweep of the logins has failed.
+	sweepPause = 10 * time.Second
+)
+
+// OwnLogin returns the value of metadata.Link.Login for a login that operators put on the nodes.
+func OwnLogin(link string) string { return link + ownSuffix }
+
+type logins struct {
+	o *Options
+	// changing is read-locked from saving a login until the link refers to it.
+	changing sync.RWMutex
+}
+
+// file returns the path of a login. The name comes from the metadata.
+func (g *logins) file(name string) string { return path.Join(g.o.Dir, path.Base(name)) }
+
+// read returns this node's login for a link.
+func (g *logins) read(l *metadata.Link) (p login.Properties, err error) {
+	if l.Login == "" {
+		return nil, nil
+	}
+	text, err := vfs.ReadFile(g.o.FS, g.file(l.Login))
+	switch {
+	case err != nil:
+		return nil, err
+	case l.Login != OwnLogin(l.Name):
+		if json.Unmarshal(text, &p) != nil { // the error may quote a password
+			return nil, fmt.Errorf("%s is damaged: %w", g.file(l.Login), fs.ErrNotExist)
+		}
+	default:
+		if p, err = login.Read(text); err == nil {
+			p, err = login.Inline(p, g.readFile)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", g.file(l.Login), err)
+		}
+	}
+	allowed := config.SplitList(p[login.BootstrapKey])
+	if i := slices.IndexFunc(l.Bootstrap, func(address string) bool { return !slices.Contains(allowed, address) }); i >= 0 {
+		return nil, fmt.Errorf("the login is not for %s: its %s lacks that address", l.Bootstrap[i], login.BootstrapKey)
+	}
+	return p, nil
+}
+
+func (g *logins) readFile(name string) ([]byte, error) { return vfs.ReadFile(g.o.FS, name) }
+
+// current reports whether a node's own login, and the certificates that it names, are unchanged.
+func (g *logins) current(l *metadata.Link, used login.Properties) bool {
+	if l.Login != OwnLogin(l.Name) {
+		return true
+	}
+	p, err := g.read(l)
+	return err == nil && maps.Equal(p, used)
+}
+
+// load is like read, but asks the other nodes for a sent login that this node lacks.
+func (g *logins) load(ctx context.Context, l *metadata.Link) (login.Properties, error) {
+	p, err := g.read(l)
+	switch {
+	case !errors.Is(err, fs.ErrNotExist):
+		return p, err
+	case l.Login == OwnLogin(l.Name):
+		return nil, fmt.Errorf("node %d lacks the login of link %s, which each node needs in %s: %w", g.o.NodeID, l.Name, g.file(l.Login), err)
+	}
+	for b := range g.o.Store.Image().Brokers() {
+		if b.ID == g.o.NodeID || b.Fenced || g.o.Peers == nil {
+			continue
+		}
+		if text, err := g.ask(ctx, b.ID, l.Login); err == nil {
+			if err := g.write(l.Login, text); err != nil {
+				return nil, err
+			}
+			return g.read(l)
+		}
+	}
+	return nil, fmt.Errorf("node %d lacks the login of link %s, and no other node that runs has it; "+
+		"give it again with `chronik link update %s --source-config FILE`", g.o.NodeID, l.Name, l.Name)
+}
+
+// save stores a sent login and returns its name.
+func (g *logins) save(p login.Properties) (string, error) {
+	text, err := json.Marshal(p)
+	if err != nil {
+		return "", err
+	}
+	name := strings.ToLower(rand.Text()) + sentSuffix
+	return name, g.write(name, text)
+}
+
+func (g *logins) write(name string, text []byte) error {
+	err := g.o.FS.MkdirAll(g.o.Dir)
+	if err == nil {
+		err = g.o.FS.SyncDir(path.Dir(g.o.Dir))
+	}
+	if err == nil {
+		err = vfs.ReplaceFile(private{g.o.FS}, g.file(name), text)
+	}
+	if err != nil {
+		return fmt.Errorf("save the login of a link: %w", err)
+	}
+	return nil
+}
+
+// private creates files that only the node's user can read.
+type private struct{ vfs.FS }
+
+func (p private) Create(name string) (vfs.File, error) {
+	f, err := p.FS.Create(name)
+	if err != nil || f.OSFile() == nil {
+		return f, err
+	}
+	if err := f.OSFile().Chmod(0o600); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// sweep removes the sent logins that no link refers to, at the start and after each change.
+func (g *logins) sweep(ctx context.Context, changed <-chan struct{}) {
+	for {
+		if err := g.removeUnused(ctx); err != nil {
+			pace.SleepOrWake(ctx, g.o.Clock, sweepPause, changed)
+		} else {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+func (g *logins) removeUnused(ctx context.Context) error {
+	g.changing.Lock()
+	names, err := g.o.FS.ReadDir(g.o.Dir)
+	g.changing.Unlock()
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return !strings.HasSuffix(strings.TrimSuffix(name, vfs.TempSuffix), sentSuffix)
+	})
+	if len(names) == 0 {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestMax)
+	defer cancel()
+	if err := g.o.Store.Barrier(ctx); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if !g.used(strings.TrimSuffix(name, vfs.TempSuffix)) {
+			err = errors.Join(err, g.o.FS.Remove(g.file(name)))
+		}
+	}
+	return err
+}
+
+func (g *logins) used(name string) bool {
+	for l := range g.o.Store.Image().Links() {
+		if l.Login == name {
+			return true
+		}
+	}
+	return false
+}
+
+// loginRequest has a new public key, so that the login is not readable on a network without TLS.
+type loginRequest struct {
+	Login string `json:"login"`
+	Key   []byte `json:"key"`
+}
+
+var loginRPC = peer.RPC[*loginRequest, []byte]{Method: peer.LinkLogin, Request: peer.JSON[loginRequest](), Response: peer.Raw}
+
+func (g *logins) ask(ctx context.Context, node kafka.BrokerID, name string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeMax)
+	defer cancel()
+	key, err := hpke.DHKEM(ecdh.X25519()).GenerateKey()
+	if err != nil {
+		return nil, err
+	}
+	sealed, err := loginRPC.Call(ctx, g.o.Peers, node, &loginRequest{name, key.PublicKey().Bytes()})
+	if err != nil {
+		return nil, err
+	}
+	return hpke.Open(key, hpke.HKDFSHA256(), hpke.AES256GCM(), []byte(name), sealed)
+}
+
+func (g *logins) serve(_ context.Context, _ peer.Identity, r *loginRequest) ([]byte, error) {
+	if !strings.HasSuffix(r.Login, sentSuffix) || !g.used(r.Login) {
+		return nil, kafka.ErrResourceNotFound.With("no link has the login %q", r.Login)
+	}
+	text, err := g.readFile(g.file(r.Login))
+	if err != nil || !json.Valid(text) {
+		return nil, kafka.ErrResourceNotFound.With("node %d lacks the login %q", g.o.NodeID, r.Login)
+	}
+	key, err := hpke.DHKEM(ecdh.X25519()).NewPublicKey(r.Key)
+	if err != nil {
+		return nil, err
+	}
+	return hpke.Seal(key, hpke.HKDFSHA256(), hpke.AES256GCM(), []byte(r.Login), text)
+}

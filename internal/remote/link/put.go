@@ -1,0 +1,87 @@
+package link
+
+import (
+	"context"
+	"maps"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/login"
+	"chronik/internal/cluster/metadata"
+)
+
+// Try returns a client of the source of a link that need not exist yet, and the source's topics.
+// sent is a new login; with nil, l.Login applies. The caller closes the client.
+func (s *Service) Try(ctx context.Context, l *metadata.Link, sent login.Properties) (source *Source, c *Catalog, err error) {
+	for _, address := range l.Bootstrap {
+		if host, _, err := config.SplitHostPort(address); err != nil || host == "" || strings.ContainsAny(address, "/@,") {
+			return nil, nil, kafka.ErrInvalidRequest.With("an address of the source is not HOST:PORT")
+		}
+	}
+	if sent == nil {
+		source, err = s.Connect(ctx, l)
+	} else {
+		anonymous := *l
+		anonymous.Login = "" // so that the properties cannot pass for the node's own
+		source, err = s.connect(&anonymous, sent)
+	}
+	if err != nil {
+		return nil, nil, kafka.ErrInvalidConfig.With("%v", err)
+	}
+	if c, err = source.Catalog(ctx, nil); err != nil {
+		source.Close()
+		return nil, nil, kafka.ErrInvalidConfig.With("%v; check the address and the login, and that node %d reaches the source", err, s.o.NodeID)
+	}
+	return source, c, nil
+}
+
+// Put creates a link if l.Offset is 0, and otherwise replaces it. sent is a new login, or nil. With
+// try, the source must respond; a new link is also refused if it could not copy a selected topic.
+// The result is nil without try.
+func (s *Service) Put(ctx context.Context, l metadata.Link, sent login.Properties, try, validateOnly bool) (plan *Plan, err error) {
+	cmd := metadata.ChangeLink{Link: l.Name, Put: &l, Reason: "link " + l.Name + " set up"}
+	if err := s.Change(ctx, cmd, true); err != nil { // before any connection is made
+		return nil, err
+	}
+	if err := s.o.CheckTopic("", l.TopicConfig); err != nil {
+		return nil, kafka.ErrInvalidConfig.With("%v", err)
+	}
+	if try {
+		if plan, err = s.tryPlan(ctx, &l, sent); err != nil {
+			return nil, err
+		}
+	}
+	if sent != nil && !validateOnly {
+		s.logins.changing.RLock()
+		defer s.logins.changing.RUnlock()
+		sent = maps.Clone(sent)
+		sent[login.BootstrapKey] = strings.Join(l.Bootstrap, ",")
+		if l.Login, err = s.logins.save(sent); err != nil {
+			return nil, err
+		}
+	}
+	return plan, s.Change(ctx, cmd, validateOnly)
+}
+
+// tryPlan also sets the link's cluster ID.
+func (s *Service) tryPlan(ctx context.Context, l *metadata.Link, sent login.Properties) (*Plan, error) {
+	source, catalog, err := s.Try(ctx, l, sent)
+	if err != nil {
+		return nil, err
+	}
+	defer source.Close()
+	if l.ClusterID = catalog.ClusterID; l.ClusterID == s.o.Store.Image().ClusterID() {
+		return nil, kafka.ErrInvalidRequest.With("the source is this cluster, %s; give the address of another one", l.ClusterID)
+	}
+	plan, err := s.Plan(ctx, l, source, catalog)
+	switch {
+	case err != nil:
+		return nil, kafka.ErrInvalidConfig.With("%v", err)
+	case l.Offset == 0 && len(plan.Problems) > 0:
+		const shown = 10
+		return nil, kafka.ErrInvalidConfig.With("the link could not copy %d of its topics:\n%s",
+			len(plan.Problems), strings.Join(plan.Problems[:min(shown, len(plan.Problems))], "\n"))
+	}
+	return plan, nil
+}

@@ -1,0 +1,205 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+)
+
+// arrived is the part of a response for one partition.
+type arrived struct {
+	*kmsg.FetchResponseTopicPartition
+	id        kafka.TopicID
+	topic     string
+	batches   []byte // complete, and of format 2
+	converted int
+	err       error
+}
+
+// receive returns what a response adds to the logs, and the size of its records.
+func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []piece, size int, err error) {
+	f := s.f
+	var all []arrived
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		for j := range t.Partitions {
+			a := arrived{FetchResponseTopicPartition: &t.Partitions[j], id: t.TopicID, topic: t.Topic}
+			if a.err = kerr.ErrorForCode(a.ErrorCode); a.err == nil {
+				a.batches, a.converted, a.err = wholeBatches(f.s.o.Codecs, a.RecordBatches)
+			}
+			all, size = append(all, a), size+len(a.RecordBatches)
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if ok, err := s.continueLocked(resp); !ok {
+		return nil, 0, err
+	}
+	for i := range all {
+		a := &all[i]
+		if a.topic == "" {
+			a.topic = s.names[a.id]
+		}
+		// A partition that was added during the request is not known yet.
+		if t := s.known[Name{a.topic, a.Partition}]; t != nil {
+			if r, ok := s.receiveLocked(t, a, began); ok {
+				pieces = append(pieces, piece{t, r})
+			}
+		}
+	}
+	s.answered = began
+	return pieces, size, nil
+}
+
+func (s *session) receiveLocked(t *stint, a *arrived, began time.Time) (r compactedRange, ok bool) {
+	f, p := s.f, t.partition
+	// chronik gives this error once to each new member of a session, if the topic has got
+	// partitions lately. The leader epoch in the fetch makes it safe to ask again.
+	if t.doubted = !t.doubted && t.sourceEpoch >= 0 && errors.Is(a.err, kerr.NotLeaderForPartition); t.doubted {
+		return r, false
+	}
+	if a.err != nil {
+		p.outside = errors.Is(a.err, kerr.OffsetOutOfRange)
+		f.failLocked(p, fmt.Errorf("fetch offset %d from the source: %w", t.offset(), a.err))
+		return r, false
+	}
+	p.synced, p.waits = p.syncedLocked(), ""
+	p.sourceStart, p.sourceStable, p.sourceEnd = kafka.Offset(a.LogStartOffset), kafka.Offset(a.LastStableOffset), kafka.Offset(a.HighWatermark)
+	if t.mustBegin(a.batches) {
+		if p.beginAt != kafka.NoOffset {
+			f.releaseLocked(p)
+		}
+		return r, false
+	}
+	before := t.offset()
+	r, report := t.take(a.batches, began)
+	if report != nil {
+		f.reportLocked(p, report)
+		return r, false
+	}
+	if t.offset() != before {
+		s.changed[t.name] = t
+	}
+	p.bytes, p.offsets, p.converted = p.bytes+int64(len(r.Batches)), p.offsets+int64(r.Next-r.From), p.converted+int64(a.converted)
+	if t.last != nil {
+		return r, false
+	}
+	if p.trimTo = p.sourceStart; p.trimTo > 0 && p.trimTo > p.LogStart() {
+		signal(f.wake)
+	}
+	if t.end >= p.mark.end {
+		p.synced, p.mark.end, p.mark.at = later(p.synced, p.mark.at), p.sourceEnd, began
+	}
+	if len(r.Batches) == 0 {
+		p.fails = 0
+	}
+	return r, r.Next > r.From
+}
+
+// mustBegin reports whether the log has to move up to the copy's start before it takes batches, and
+// sets beginAt once that is known: the first batch may begin below the start. A log that began with
+// a gap could not be uploaded.
+func (t *stint) mustBegin(batches []byte) bool {
+	start := t.state.Start
+	if start == 0 || t.end > start {
+		return false
+	}
+	if len(batches) > 0 {
+		start = max(t.end, min(start, record.Batch(batches).BaseOffset()))
+	} else if t.sourceEnd > start {
+		return true // the response had no room for the first batch
+	}
+	if t.end == start && t.LocalStart() == start {
+		return false
+	}
+	t.beginAt = start
+	return true
+}
+
+// take returns the batches that continue the log, and advances the stint. It patches their epochs.
+func (t *stint) take(batches []byte, now time.Time) (compactedRange, *metadata.LinkReport) {
+	r, epoch, cleaned := compactedRange{From: t.end, Next: t.end}, t.lastEpoch, false
+	var timestamp int64
+	for rest := batches; len(rest) > 0; {
+		b := record.Batch(rest[:record.Batch(rest).Size()])
+		if t.last != nil && b.NextOffset() >= t.end {
+			if how := t.compare(b); how != "" {
+				return r, t.differs(t.end-1, how)
+			}
+			t.last = nil
+		}
+		switch {
+		case b.NextOffset() <= r.From && r.Batches == nil: // the log has it
+			rest = rest[len(b):]
+			continue
+		case b.BaseOffset() < r.Next && b.Count() == 0 && r.Batches == nil: // it stands for a gap
+			r.Next, cleaned, rest = b.NextOffset(), true, rest[len(b):]
+			continue
+		case b.BaseOffset() < r.Next:
+			return r, t.differs(r.Next, fmt.Sprintf("its batch begins at offset %d", b.BaseOffset()))
+		case b.LeaderEpoch() < 0:
+			b.SetLeaderEpoch(max(epoch, 0))
+		case b.LeaderEpoch() < epoch:
+			return r, t.differs(b.BaseOffset(), fmt.Sprintf("its leader epoch falls from %d to %d", epoch, b.LeaderEpoch()))
+		case b.LeaderEpoch() >= t.epoch:
+			return r, &metadata.LinkReport{SourceEpoch: new(b.LeaderEpoch())}
+		}
+		if r.Batches == nil {
+			r.Batches = rest
+		}
+		cleaned = cleaned || b.BaseOffset() > r.Next || b.Count() <= b.LastOffsetDelta()
+		r.Next, epoch, timestamp, rest = b.NextOffset(), b.LeaderEpoch(), b.MaxTimestamp(), rest[len(b):]
+	}
+	if cleaned {
+		if report := t.checkPause(now); report != nil {
+			return r, report
+		}
+	}
+	if t.end, t.lastEpoch = r.Next, epoch; r.Batches != nil {
+		t.lastTimestamp = timestamp
+	}
+	return r, nil
+}
+
+// compare returns how the source's batch at the log's last offset differs from the log's, or "".
+// Each side compacts on its own, which keeps the offsets and the producer of a batch, or removes it.
+func (t *stint) compare(b record.Batch) string {
+	own, compacted := t.last, t.Config().CleanupPolicy.Compact
+	switch {
+	case compacted && (b.BaseOffset() >= t.end || b.Count() == 0):
+		return ""
+	case b.NextOffset() != t.end:
+		return fmt.Sprintf("its batch has offsets %d to %d", b.BaseOffset(), b.LastOffset())
+	case b.ProducerID() != own.ProducerID() || b.BaseSequence() != own.BaseSequence():
+		return "its batch is from another producer"
+	case b.LeaderEpoch() >= 0 && b.LeaderEpoch() != own.LeaderEpoch():
+		return fmt.Sprintf("its batch has leader epoch %d instead of %d", b.LeaderEpoch(), own.LeaderEpoch())
+	case b.CRC() != own.CRC() && !compacted:
+		return "its batch has another checksum"
+	}
+	return ""
+}
+
+// checkPause is called when the source has compacted records that the log lacks. A tombstone or
+// marker that was written after synced stays for delete.retention.ms. Later it may be gone, while
+// this log still has the deleted value or the open transaction.
+//
+// With this rule the log has the deletions of all its records, so that its replicas need no
+// log.CompactedRange.Deletes.
+func (t *stint) checkPause(now time.Time) *metadata.LinkReport {
+	c, behind := t.Config(), now.Sub(t.synced)
+	if !c.CleanupPolicy.Compact || behind.Milliseconds() <= c.DeleteRetentionMillis || t.end < t.state.AcceptedTo ||
+		t.end <= max(t.LocalStart(), t.state.Start) {
+		return nil
+	}
+	return t.stop(metadata.StopCompacted, t.end, t.sourceEnd, "the copy was behind for %s, longer than delete.retention.ms, and the source has "+
+		"compacted offsets from %d on, so that deletions may be missing; copy the topic anew with `chronik link resume %s --recopy`, "+
+		"or accept that with --skip", behind.Round(time.Second), t.end, t.name.Topic)
+}

@@ -1,0 +1,214 @@
+package link
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/login"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+)
+
+const (
+	dialMax = 10 * time.Second
+	// responseMax limits a response of the source, and with it the size of a batch, in bytes.
+	responseMax = 256 << 20
+)
+
+// Source is a client of a link's source. It connects at the first request.
+type Source struct {
+	*kgo.Client
+	link       *metadata.Link
+	properties login.Properties
+}
+
+// Connect returns a client with this node's login for a link. extra are further options, such as
+// those of a consumer. The caller closes the client.
+func (s *Service) Connect(ctx context.Context, l *metadata.Link, extra ...kgo.Opt) (*Source, error) {
+	p, err := s.logins.load(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	return s.connect(l, p, extra...)
+}
+
+func (s *Service) connect(l *metadata.Link, p login.Properties, extra ...kgo.Opt) (*Source, error) {
+	settings, err := login.Parse(p)
+	if err != nil {
+		return nil, err
+	}
+	if needs := settings.NeedsMachine(); needs != "" && l.Login != OwnLogin(l.Name) {
+		return nil, fmt.Errorf("the login needs %s of the nodes, which only their operator can allow: "+
+			"put the properties, with %s, into %s on each node, and use --node-config", needs, login.BootstrapKey, s.logins.file(OwnLogin(l.Name)))
+	}
+	conf, err := settings.TLSConfig()
+	if err != nil {
+		return nil, err
+	}
+	mechanism, err := settings.SASL(login.Machine{ReadFile: s.logins.readFile, AWS: awsKeys})
+	if err != nil {
+		return nil, err
+	}
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(l.Bootstrap...), kgo.ClientID("chronik-link"), kgo.Dialer(s.dialer(conf)), kgo.DisableClientMetrics(),
+		kgo.RequestTimeoutOverhead(requestMax), kgo.RetryTimeout(5 * time.Second), kgo.BrokerMaxReadBytes(responseMax),
+		kgo.MetadataMinAge(100 * time.Millisecond),
+	}
+	if mechanism != nil {
+		opts = append(opts, kgo.SASL(mechanism))
+	}
+	client, err := kgo.NewClient(append(opts, extra...)...)
+	if err != nil {
+		return nil, err
+	}
+	return &Source{Client: client, link: l, properties: p}, nil
+}
+
+func awsKeys(role bool) (login.AWSKeys, error) {
+	id, secret, token, err := bucket.AWSKeys(role)
+	return login.AWSKeys{ID: id, Secret: secret, SessionToken: token}, err
+}
+
+func (s *Service) dialer(conf *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, dialMax)
+		defer cancel()
+		conn, err := s.o.Dial(ctx, network, address)
+		if err != nil || conf == nil {
+			return conn, err
+		}
+		named := conf.Clone()
+		named.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address
+		secure := tls.Client(conn, named)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			_ = conn.Close()
+			return nil, fmt.Errorf("TLS with %s: %w", address, err)
+		}
+		return secure, nil
+	}
+}
+
+// Catalog is what the source says about its topics.
+type Catalog struct {
+	ClusterID string
+	Brokers   int
+	Topics    map[string]*SourceTopic
+}
+
+// SourceTopic is a topic of the source.
+type SourceTopic struct {
+	Name       string
+	ID         kafka.TopicID // zero if the source has no topic IDs
+	Internal   bool
+	Err        error
+	Partitions []SourcePartition // by index
+}
+
+// SourcePartition is a partition of the source.
+type SourcePartition struct {
+	Leader      kafka.BrokerID    // negative if there is none
+	LeaderEpoch kafka.LeaderEpoch // negative if the source does not say
+}
+
+// Catalog returns the named topics, or with nil all that the login may describe. It fails if
+// another cluster than the link's responds.
+func (s *Source) Catalog(ctx context.Context, topics []string) (*Catalog, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestMax)
+	defer cancel()
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(ctx, s.Client)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s for its topics: %w", strings.Join(s.link.Bootstrap, ","), err)
+	}
+	if resp.Version < 4 { // older brokers create the topics that a client asks for, and lack Fetch v4
+		return nil, errors.New("the source is older than Kafka 0.11; upgrade it first")
+	}
+	c := &Catalog{Brokers: len(resp.Brokers), Topics: map[string]*SourceTopic{}}
+	if resp.ClusterID != nil {
+		c.ClusterID = *resp.ClusterID
+	}
+	if s.link.ClusterID != "" && c.ClusterID != s.link.ClusterID {
+		return nil, fmt.Errorf("cluster %q responds at %s, but link %s copies cluster %s; correct the address with `chronik link update`",
+			c.ClusterID, strings.Join(s.link.Bootstrap, ","), s.link.Name, s.link.ClusterID)
+	}
+	for _, rt := range resp.Topics {
+		if rt.Topic == nil {
+			continue
+		}
+		t := &SourceTopic{Name: *rt.Topic, ID: rt.TopicID, Internal: rt.IsInternal, Err: kerr.ErrorForCode(rt.ErrorCode),
+			Partitions: slices.Repeat([]SourcePartition{{kafka.NoLeader, kafka.NoLeaderEpoch}}, len(rt.Partitions))}
+		for _, p := range rt.Partitions {
+			if p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
+				t.Partitions[p.Partition] = SourcePartition{kafka.BrokerID(p.Leader), kafka.LeaderEpoch(p.LeaderEpoch)}
+			}
+		}
+		c.Topics[t.Name] = t
+	}
+	return c, nil
+}
+
+// Name identifies a partition in both clusters.
+type Name struct {
+	Topic string
+	Index int32
+}
+
+func (n Name) String() string { return fmt.Sprintf("%s-%d", n.Topic, n.Index) }
+
+// Positions for Source.Offsets.
+const (
+	Latest   int64 = -1
+	Earliest int64 = -2
+)
+
+// Offsets returns the log starts or the high watermarks of partitions. The result lacks those for
+// which the source has named no offset; the error is one of the reasons.
+func (s *Source) Offsets(ctx context.Context, position int64, partitions []Name) (map[Name]kafka.Offset, error) {
+	found := map[Name]kafka.Offset{}
+	if len(partitions) == 0 {
+		return found, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestMax)
+	defer cancel()
+	req, at := kmsg.NewPtrListOffsetsRequest(), map[string]int{}
+	for _, n := range partitions {
+		if _, ok := at[n.Topic]; !ok {
+			at[n.Topic], req.Topics = len(req.Topics), append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: n.Topic})
+		}
+		p, t := kmsg.NewListOffsetsRequestTopicPartition(), &req.Topics[at[n.Topic]]
+		p.Partition, p.Timestamp = n.Index, position
+		t.Partitions = append(t.Partitions, p)
+	}
+	resp, err := req.RequestWith(ctx, s.Client)
+	if resp == nil {
+		return found, err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if n := (Name{t.Topic, p.Partition}); p.ErrorCode != 0 {
+				err = fmt.Errorf("list the offsets of %s: %w", n, kerr.ErrorForCode(p.ErrorCode))
+			} else if p.Offset >= 0 {
+				found[n] = kafka.Offset(p.Offset)
+			}
+		}
+	}
+	if err == nil && len(found) < len(partitions) {
+		err = fmt.Errorf("the source has named the offsets of only %d of %d partitions", len(found), len(partitions))
+	}
+	return found, err
+}

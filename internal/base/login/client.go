@@ -96,7 +96,7 @@ func (s *Settings) NeedsMachine() string {
 	return ""
 }
 
-// SASL returns the mechanism; nil without authentication. It uses m only if [Settings.NeedsMachine].
+// SASL returns the mechanism; nil without authentication. For m, see [Settings.NeedsMachine].
 func (s *Settings) SASL(m Machine) (sasl.Mechanism, error) {
 	switch mechanism := strings.ToUpper(s.Mechanism); {
 	case mechanism == MSKIAM:

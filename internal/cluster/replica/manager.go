@@ -45,7 +45,7 @@ type Options struct {
 	Peers peer.Endpoint
 	// Sources feed partitions in place of clients.
 	Sources []Source
-	// Barred returns why clients must not add records to a topic that no source feeds, or nil. It is
+	// Barred returns why clients must not add records to a topic without a source, or nil. It is
 	// called when the metadata of a partition change. Transactions can still end. It may be nil.
 	Barred func(img *metadata.Image, topic *metadata.Topic) error
 	// Keeper is needed if partitions have older records elsewhere.

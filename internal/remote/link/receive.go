@@ -169,7 +169,7 @@ func (t *stint) take(batches []byte, now time.Time) (compactedRange, *metadata.L
 }
 
 // compare returns how the source's batch at the log's last offset differs from the log's, or "".
-// Each side compacts on its own, which keeps the offsets and the producer of a batch, or removes it.
+// Each side compacts on its own, which removes a batch or keeps its offsets and its producer.
 func (t *stint) compare(b record.Batch) string {
 	own, compacted := t.last, t.Config().CleanupPolicy.Compact
 	switch {

@@ -23,6 +23,7 @@ Clients can read linked topics, but not write them. The flags for connections ar
 	}
 	c := connect.AddClusterFlags(cmd)
 	cmd.AddCommand(newCreate(c), newList(c), newStatus(c), newUpdate(c), newResume(c), newDelete(c))
+	cmd.AddCommand(newVerify(c), newCutover(c))
 	return cmd
 }
 

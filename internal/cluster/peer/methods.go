@@ -50,6 +50,7 @@ const (
 
 	LinkStatus Method = 60 // call: what a node has of a link's source; from level 10 on
 	LinkLogin  Method = 61 // call: the login at a link's source, encrypted for the caller; from level 10 on
+	LinkAbort  Method = 64 // call: abort the transactions of a sealed partition; from level 10 on
 )
 
 // methods is the one table of names.
@@ -90,6 +91,7 @@ var methods = map[Method]string{
 	ClientGet:          "ClientGet",
 	LinkStatus:         "LinkStatus",
 	LinkLogin:          "LinkLogin",
+	LinkAbort:          "LinkAbort",
 }
 
 func (m Method) String() string {

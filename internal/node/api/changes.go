@@ -28,6 +28,8 @@ type ResultView struct {
 	Group *DeletedGroup `json:"group,omitempty"`
 	// Link is the effect of a change of a link.
 	Link *LinkResult `json:"link,omitempty"`
+	// Progress is that of a verification, a cutover or a return of linked topics.
+	Progress *LinkProgress `json:"progress,omitempty"`
 }
 
 // CreatedView is a new topic.

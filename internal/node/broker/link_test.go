@@ -207,6 +207,8 @@ func requestLinks(t *testing.T, doc *httpDocument) {
 	}
 	l.target.change(t, "PATCH /v1/links/old", `{"bytes_per_second":1000}`)
 	l.target.change(t, "POST /v1/links/old/resume?dry_run=true", `{"topic":"orders","action":"recopy"}`)
+	l.target.change(t, "POST /v1/links/old/verify", `{}`)
+	l.target.change(t, "POST /v1/links/old/cutover?dry_run=true", `{"topics":["orders"]}`)
 	l.target.change(t, "DELETE /v1/links/old", `{"topics":true}`)
 }
 

@@ -14,7 +14,7 @@ const linksDir = "links"
 func (b *Broker) startLinks(context.Context) error {
 	b.linked = link.New(link.Options{
 		NodeID: b.id, Store: b.controller, Replicas: b.replicas, CheckTopic: b.handlers.CheckTopicConfig, Peers: b.endpoint(),
-		FS: b.deps.FS, Dir: path.Join(b.cfg.DataDir, linksDir), Dial: b.deps.Dial, Codecs: b.codecs,
+		FS: b.deps.FS, Dir: path.Join(b.cfg.DataDir, linksDir), Dial: b.deps.Dial, Codecs: b.codecs, Memory: b.cfg.Memory,
 		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.logger("link"),
 	})
 	b.background.Go(b.linked.Run)

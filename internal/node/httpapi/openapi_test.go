@@ -150,6 +150,8 @@ var operations = map[string]operation{
 	"PATCH /v1/links/{link}":               {summary: "Change the topics, the rate, the source's address or the login of a link, or pause it", body: api.LinkChange{}},
 	"DELETE /v1/links/{link}":              {summary: "Delete a link", body: api.LinkDeletion{}},
 	"POST /v1/links/{link}/resume":         {summary: "Let the stopped partitions of a linked topic continue", body: api.LinkResumption{}},
+	"POST /v1/links/{link}/verify":         {summary: "Compare linked topics with their source; repeat until the step is done", body: api.LinkVerification{}},
+	"POST /v1/links/{link}/cutover":        {summary: "Open linked topics for writing; repeat until the step is done", body: api.LinkCutover{}},
 	"GET /v1/region":                       {summary: "How this cluster follows another one", response: api.RegionView{}, errors: []int{404, 503}},
 	"GET /v1/groups":                       {summary: "The consumer groups that the node coordinates", response: api.GroupList{}},
 	"GET /v1/groups/{group}":               {summary: "A consumer group that the node coordinates", response: api.GroupView{}, errors: []int{404, 421}},

@@ -87,6 +87,8 @@ var routes = []route{
 	{"PATCH", "/v1/links/{link}", change(changeLink)},
 	{"DELETE", "/v1/links/{link}", change(deleteLink)},
 	{"POST", "/v1/links/{link}/resume", change(resumeLink)},
+	{"POST", "/v1/links/{link}/verify", change(verifyLink)},
+	{"POST", "/v1/links/{link}/cutover", change(cutOverLink)},
 	{"GET", "/v1/groups", func(s *Server) http.HandlerFunc { return s.respond(s.getGroups) }},
 	{"GET", "/v1/groups/{group...}", func(s *Server) http.HandlerFunc { return s.respond(s.getGroup) }},
 	{"GET", "/v1/consumer-groups", readAs(whenServing(getConsumerGroups))},

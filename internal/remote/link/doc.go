@@ -6,6 +6,9 @@
 // partition needs (fetcher.go, prepare.go), and one session for each broker of the source fetches
 // and appends (session.go, receive.go). Secrets are files on the nodes (logins.go).
 //
+// An operator's client drives a verification or a cutover by repeating one call (steps.go). Each
+// call takes the steps that the metadata call for; what takes longer is a job (jobs.go).
+//
 // Invariants:
 //
 //   - A fed partition has the source's batches, unchanged but for a missing leader epoch and for
@@ -18,7 +21,7 @@
 //     after it was sealed (open.go). It is never fed again.
 //   - A node sends a login only to the addresses that came with it, and uses its own files and
 //     roles only if a file of its operator says so.
-//   - This package changes nothing at the source.
+//   - This package changes nothing at the source, except on request: the fence of a cutover.
 //   - Everything is derived from the metadata, the logs and the source, so that any node can repeat
 //     any step after a crash.
 //

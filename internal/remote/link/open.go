@@ -15,6 +15,12 @@ func (s *Service) Open(ctx context.Context, link string, topics []string) error 
 	if err != nil {
 		return err
 	}
+	return s.open(ctx, status, topics)
+}
+
+// open opens topics at the ends in status, unless a partition has another leader epoch by now.
+func (s *Service) open(ctx context.Context, status *Status, topics []string) error {
+	link := status.Link.Name
 	cmd := metadata.ChangeLink{Link: link, Reason: "cutover from link " + link}
 	for _, name := range topics {
 		topic, linked, err := Linked(status.Image, link, name)

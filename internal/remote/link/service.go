@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
 	"chronik/internal/base/service"
 	"chronik/internal/base/vfs"
@@ -32,6 +33,7 @@ type Options struct {
 	Dir        string // of the logins
 	Dial       func(ctx context.Context, network, address string) (net.Conn, error)
 	Codecs     *record.Codecs
+	Memory     memory.Limit
 	// Poll is the time between two looks at the topics of a source; 0 means 5 s.
 	Poll   time.Duration
 	Clock  clock.Clock
@@ -50,6 +52,7 @@ const (
 type Service struct {
 	o      Options
 	logins logins
+	jobs   jobs
 	mu     struct {
 		sync.Mutex
 		running map[string]*running
@@ -75,6 +78,7 @@ func New(o Options) *Service {
 	if o.Peers != nil {
 		statusRPC.Handle(o.Peers, s.serveStatus)
 		loginRPC.Handle(o.Peers, s.logins.serve)
+		abortRPC.Handle(o.Peers, s.serveAbort)
 	}
 	return s
 }
@@ -106,6 +110,7 @@ func (s *Service) Run(ctx context.Context) {
 	changed := make(chan struct{}, 1)
 	defer service.Start(ctx, func(ctx context.Context) { s.logins.sweep(ctx, changed) })()
 	defer s.reconcile(ctx, metadata.Empty())
+	defer s.jobs.stop()
 	s.reconcile(ctx, img)
 	for range cursor.Batches(ctx) {
 		if s.reconcile(ctx, s.o.Store.Image()) {
@@ -177,6 +182,9 @@ func (s *Service) lead(ctx context.Context, r *running, source *Source) {
 		problems, err = s.discover(ctx, r.link, source)
 	}
 	s.note(ctx, r, "discover topics", err)
+	grown, err := s.watch(ctx, r.link, source)
+	s.note(ctx, r, "watch the source of open topics", err)
+	problems = append(problems, grown...)
 	r.mu.Lock()
 	before := r.problems
 	r.problems = problems

@@ -1,0 +1,137 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/api"
+)
+
+// noteEvery is the time between two notes on the same step.
+const noteEvery = 10 * time.Second
+
+// stepper repeats the request of a verification, a cutover or a return until its last step.
+type stepper struct {
+	c       *connect.ClusterFlags
+	waitMax time.Duration
+	dryRun  bool
+	undo    string // says how to take back what was done so far
+}
+
+func addStepFlags(cmd *cobra.Command, c *connect.ClusterFlags) *stepper {
+	s := &stepper{c: c}
+	cmd.Flags().DurationVar(&s.waitMax, "max-wait", 5*time.Minute, "give up after this time without reading or completing a step")
+	c.AddJSON(cmd)
+	return s
+}
+
+// run returns the last response, with the changes and warnings of all. It prints these as they
+// arrive. body returns the next request's body.
+func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.LinkProgress) any) (*api.LinkProgress, error) {
+	last := &api.LinkProgress{}
+	var bytes int64
+	seen := map[string]bool{}
+	for moved, noted := time.Now(), (time.Time{}); ; {
+		result, err := send(cmd, s.c, request{method: http.MethodPost, path: path, body: body(last), dryRun: s.dryRun})
+		switch status := api.Status(err); {
+		case err == nil && result.Progress == nil:
+			return nil, errors.New("the node's response has no progress; is it a node of this release?")
+		case err == nil:
+			if err := s.print(cmd, last, result.Progress); err != nil {
+				return nil, err
+			}
+			last = result.Progress
+		case status > 0 && status < http.StatusInternalServerError, cmd.Context().Err() != nil:
+			return nil, err
+		default: // another node continues
+			last.Waits = err.Error()
+			time.Sleep(500 * time.Millisecond)
+		}
+		if last.Step == api.LinkStepDone {
+			return last, nil
+		}
+		if !seen[last.Step] || last.Bytes > bytes {
+			moved, seen[last.Step] = time.Now(), true
+		}
+		if bytes = last.Bytes; s.dryRun && err == nil || time.Since(moved) > s.waitMax {
+			return nil, fmt.Errorf("%s; the same command continues from here%s", output.Printable(waiting(last)), s.undo)
+		}
+		if time.Since(noted) >= noteEvery {
+			noted = time.Now()
+			output.Note(cmd, "%s", output.Printable(waiting(last)))
+		}
+	}
+}
+
+func waiting(p *api.LinkProgress) string {
+	if p.Bytes > 0 && (p.Step == "verify" || p.Step == "copy") {
+		return fmt.Sprintf("%s: %s (%s so far)", p.Step, p.Waits, output.Size(p.Bytes))
+	}
+	return strings.TrimPrefix(p.Step+": "+p.Waits, ": ")
+}
+
+// print prints what is new in next, and adds to next what the earlier responses have said.
+func (s *stepper) print(cmd *cobra.Command, before, next *api.LinkProgress) error {
+	out := output.Lines{W: cmd.OutOrStdout()}
+	for _, what := range next.Did {
+		if !slices.Contains(before.Did, what) {
+			if before.Did = append(before.Did, what); !s.c.JSON {
+				out.Printf("%s", what)
+			}
+		}
+	}
+	for _, what := range next.Warnings {
+		if !slices.Contains(before.Warnings, what) {
+			before.Warnings = append(before.Warnings, what)
+			output.Note(cmd, "warning: %s", output.Printable(what))
+		}
+	}
+	next.Did, next.Warnings = before.Did, before.Warnings
+	return out.Err
+}
+
+// chosen returns the link and the topics of a command's arguments. With all, these are the topics
+// of the link that have one of the states.
+func chosen(cmd *cobra.Command, c *connect.ClusterFlags, args []string, all bool, name string, states ...string) (link string, topics []string, err error) {
+	if all == (len(args) > 0) {
+		return "", nil, exit.Usagef("want either topics or --all")
+	}
+	if len(args) > 0 && name != "" {
+		return name, args, nil
+	}
+	if len(args) > 0 {
+		status, err := statusOfTopic(cmd, c, args[0])
+		if err != nil {
+			return "", nil, err
+		}
+		return status.Link.Name, args, nil
+	}
+	l, err := theLink(cmd, c, strings.Fields(name))
+	if err != nil {
+		return "", nil, err
+	}
+	var status api.LinkStatusView
+	if err := c.Get(cmd.Context(), linkPath(l.Name), &status); err != nil {
+		return "", nil, err
+	}
+	for _, t := range status.Topics {
+		if states == nil || slices.Contains(states, t.State) {
+			topics = append(topics, t.Name)
+		}
+	}
+	if topics == nil {
+		return "", nil, fmt.Errorf("link %s has no such topic; see `chronik link status`", l.Name)
+	}
+	return l.Name, topics, nil
+}
+
+const linkHelp = "the `NAME` of the link, if there are several"

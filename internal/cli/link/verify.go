@@ -1,0 +1,78 @@
+package link
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/api"
+)
+
+func newVerify(c *connect.ClusterFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "verify [TOPIC...]",
+		Short: "Read both clusters again, and compare their records",
+		Long: `Compare the offset, timestamp, key, value and headers of each record with the source, and whether it is committed.
+Of compacted topics, compare the last value of each key. Producers may run meanwhile. The command fails if there is a
+difference, and prints the first one of each partition. A later cutover compares only the newer records.`,
+		Example: `  chronik link verify
+  chronik link verify orders payments`,
+	}
+	s, name := addStepFlags(cmd, c), cmd.Flags().String("link", "", linkHelp)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		link, topics, err := chosen(cmd, c, args, len(args) == 0, *name)
+		if err != nil {
+			return err
+		}
+		p, err := s.run(cmd, linkPath(link)+"/verify", func(previous *api.LinkProgress) any {
+			return api.LinkVerification{Topics: topics, Run: previous.Run}
+		})
+		if err != nil {
+			return err
+		}
+		differ := 0
+		for _, r := range p.Compared {
+			if r.Difference != "" {
+				differ++
+			}
+		}
+		err = c.Print(cmd, p, func(w io.Writer) error { return printCompared(w, p.Compared, differ == 0) })
+		if err == nil && differ > 0 {
+			err = fmt.Errorf("found a difference in %d of %s", differ, output.Counted(len(p.Compared), "partition"))
+		}
+		return err
+	}
+	return cmd
+}
+
+func printCompared(w io.Writer, all []api.ComparedPartition, equal bool) error {
+	var rows [][]string
+	var notes []string
+	records := 0
+	for _, r := range all {
+		result, hash := "equal", r.Hash[:min(len(r.Hash), 16)]
+		switch {
+		case r.Difference != "":
+			result, hash, notes = "differs", "-", append(notes, fmt.Sprintf("%s/%d: %s", r.Topic, r.Partition, r.Difference))
+		case r.Compacted:
+			result = "equal by key"
+		}
+		if r.Difference == "" && r.SourceStart < r.From {
+			notes = append(notes, fmt.Sprintf("%s/%d: offsets %d to %d were not compared: only the source had them", r.Topic, r.Partition, r.SourceStart, r.From-1))
+		}
+		records += int(r.Records)
+		rows = append(rows, output.Row(r.Topic, r.Partition, r.From, r.To, r.Records, r.Committed, hash, result))
+	}
+	out := output.Lines{W: w}
+	out.Table([]string{"TOPIC", "PARTITION", "FROM", "TO", "RECORDS", "COMMITTED", "SHA-256", "RESULT"}, rows)
+	for _, note := range notes {
+		out.Printf("%s", note)
+	}
+	if equal {
+		out.Printf("no difference in %s of %s", output.Counted(records, "record"), output.Counted(len(all), "partition"))
+	}
+	return out.Err
+}

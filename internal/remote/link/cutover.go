@@ -1,0 +1,299 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// Cutover is where the records of this cluster's own clients begin in a partition.
+type Cutover struct {
+	Topic     string
+	Partition int32
+	Offset    kafka.Offset
+}
+
+// cutover is one call of Service.Cutover.
+type cutover struct {
+	*steps
+	// ends are those of the source at the last look, and still is since when they have not moved.
+	ends  map[Name]kafka.Offset
+	still time.Time
+}
+
+// Cutover takes the next steps to open topics for writing, all at once:
+//
+//	following: verify what is copied, while producers may still run
+//	draining:  fence the source, and wait until both clusters end at the same stable offsets
+//	sealed:    verify the rest, copy the groups, compare the ends again, and open
+//
+// If the source moves while the topics are sealed, they drain again.
+func (s *Service) Cutover(ctx context.Context, r Request) (*Progress, error) {
+	c := &cutover{}
+	return s.advance(ctx, r, func(steps *steps, ctx context.Context) error {
+		c.steps = steps
+		return c.next(ctx)
+	})
+}
+
+func (c *cutover) next(ctx context.Context) error {
+	status, all, err := c.look(ctx)
+	if err != nil {
+		return err
+	}
+	if back := inState(all, metadata.LinkReturning, metadata.LinkReturned); len(back) > 0 {
+		return refusal("topic %s is %s; open it again with `chronik link back --cancel %[1]s`", back[0].Name, back[0].State)
+	}
+	fed := inState(all, metadata.LinkFollowing, metadata.LinkDraining, metadata.LinkSealed)
+	switch {
+	case c.Cancel && len(fed) < len(all):
+		return refusal("topic %s is open for writing; return it with `chronik link back %[1]s`", inState(all, metadata.LinkOpen)[0].Name)
+	case c.Cancel:
+		return c.cancel(ctx, fed)
+	case len(fed) == 0:
+		c.finish(ctx, status.Image, all)
+		return nil
+	case c.Force:
+		return c.force(ctx, status, fed)
+	}
+	ends, err := c.sourceEnds(ctx, status, fed)
+	switch following := inState(fed, metadata.LinkFollowing); {
+	case errors.Is(err, errPartitions) && len(inState(fed, metadata.LinkSealed)) > 0 && !c.DryRun:
+		return c.move(ctx, inState(fed, metadata.LinkSealed), metadata.LinkDraining, nil)
+	case err != nil:
+		return err
+	case c.DryRun:
+		return c.rehearse(ctx, status, fed, ends)
+	case len(following) > 0:
+		if _, err := c.planFence(ctx, following); err != nil { // a refusal should not follow hours of reading
+			return err
+		}
+		if err := c.verifyRest(following, early); err != nil {
+			return err
+		}
+		return c.move(ctx, following, metadata.LinkDraining, nil)
+	case len(inState(fed, metadata.LinkDraining)) > 0:
+		return c.drain(ctx, status, fed, ends)
+	}
+	return c.open(ctx, status, fed, ends)
+}
+
+var errPartitions = errors.New("the source has new partitions")
+
+// sourceEnds returns the source's high watermarks, unless the copy cannot reach them.
+func (c *cutover) sourceEnds(ctx context.Context, status *Status, topics []linkedTopic) (map[Name]kafka.Offset, error) {
+	if status.Link.Paused {
+		return nil, refusal("link %s is paused; continue it with `chronik link update %[1]s --paused=false`", c.Link)
+	}
+	if err := c.connect(ctx); err != nil {
+		return nil, err
+	}
+	catalog, err := c.source.Catalog(ctx, namesOf(topics))
+	if err != nil {
+		return nil, fmt.Errorf("%w; if the source is lost, use --force", err)
+	}
+	for _, t := range topics {
+		for _, n := range partitionsOf(t) {
+			if state := status.Image.LinkedPartition(t.TopicPartition(n.Index)); state.Stopped() {
+				return nil, refusal("%s has stopped: %s", n, state.Stop.Text)
+			}
+		}
+		there := catalog.Topics[t.Name]
+		switch missing, err := absent(t, there); {
+		case err != nil:
+			return nil, err
+		case missing != "":
+			return nil, refusal("topic %s: %s; --force opens the copy as it is", t.Name, missing)
+		case len(there.Partitions) > t.Partitions.Len():
+			return nil, fmt.Errorf("topic %s: %w", t.Name, errPartitions)
+		}
+	}
+	return c.source.Offsets(ctx, Latest, partitionsOf(topics...))
+}
+
+// behind returns why the copy is not complete; nil if all in-sync replicas have all that the source
+// has. The copy then has the source's open transactions, too.
+func behind(status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
+	for _, n := range partitionsOf(topics...) {
+		switch p, ok := status.Partitions[n]; {
+		case !ok:
+			return fmt.Errorf("the leader of %s has not responded", n)
+		case p.End != ends[n] && p.Waits != "":
+			return fmt.Errorf("%s ends at offset %d, and at the source at %d: %s", n, p.End, ends[n], p.Waits)
+		case p.End != ends[n]:
+			return fmt.Errorf("%s ends at offset %d, and at the source at %d", n, p.End, ends[n])
+		case p.HighWatermark < p.End:
+			return fmt.Errorf("the in-sync replicas of %s do not have all records yet", n)
+		case p.LastStable < p.End:
+			return fmt.Errorf("%s has an open transaction at offset %d, which its producer or its timeout has to end at the source", n, p.LastStable)
+		}
+	}
+	return nil
+}
+
+func (c *cutover) drain(ctx context.Context, status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
+	c.Step = StepFence
+	if err := c.fence(ctx, topics); err != nil {
+		return err
+	}
+	c.Step = StepDrain
+	now := c.s.o.Clock.Now()
+	if !maps.Equal(ends, c.ends) {
+		c.ends, c.still = ends, now
+	}
+	err := behind(status, topics, ends)
+	switch sealed := inState(topics, metadata.LinkSealed); {
+	case err != nil && len(sealed) > 0: // of an earlier cutover with other topics
+		return c.move(ctx, sealed, metadata.LinkDraining, nil)
+	case err != nil:
+		return err
+	case now.Sub(c.still) < min(holdMax/2, c.s.o.Poll): // each seal begins a leader epoch
+		return errors.New("the source has got records a moment ago; stop its producers")
+	}
+	return c.move(ctx, topics, metadata.LinkSealed, nil)
+}
+
+// open relies on the ends in status. They cannot move, and a later leader epoch fails the change.
+func (c *cutover) open(ctx context.Context, status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
+	c.Step = StepDrain
+	for _, n := range partitionsOf(topics...) {
+		if p, ok := status.Partitions[n]; ok && (p.End != ends[n] || p.LastStable < p.End && p.HighWatermark == p.End) {
+			return c.move(ctx, topics, metadata.LinkDraining, nil)
+		}
+	}
+	if err := behind(status, topics, ends); err != nil {
+		return err
+	}
+	unverified := slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool {
+		return slices.EqualFunc(partitionsOf(t), verifiedTo(status.Image, t), func(n Name, to kafka.Offset) bool { return to == ends[n] })
+	})
+	if !c.NoVerify && (len(unverified) > 0 || c.s.jobs.has(c.jobKey(late))) {
+		if err := c.verifyRest(unverified, late); err != nil {
+			return err
+		}
+		return errAgain
+	}
+	for _, t := range topics { // the fence takes a moment to reach all brokers
+		if c.s.o.Clock.Now().Sub(t.Since).Abs() < c.s.o.Poll {
+			return fmt.Errorf("the source has to stand still for %s", c.s.o.Poll)
+		}
+	}
+	c.Step = StepGroups
+	withMembers, err := c.s.CopyGroups(ctx, c.link, c.source, namesOf(topics))
+	if err != nil {
+		return fmt.Errorf("copy the offsets of groups: %w", err)
+	}
+	c.Step = StepOpen
+	if now, err := c.sourceEnds(ctx, status, topics); err != nil {
+		return err
+	} else if !maps.Equal(now, ends) {
+		return errAgain
+	}
+	if len(withMembers) > 0 {
+		c.warn("these groups still have members at the source, whose later commits are not copied: %s", some(withMembers))
+	}
+	return c.openAll(ctx, status, topics)
+}
+
+func (c *cutover) openAll(ctx context.Context, status *Status, topics []linkedTopic) error {
+	if err := c.s.open(ctx, status, namesOf(topics)); err != nil {
+		return err
+	}
+	c.did("opened for writing: %s", some(namesOf(topics)))
+	return errAgain
+}
+
+// The two verifications of a cutover.
+const (
+	early = "before the fence"
+	late  = "after the last write"
+)
+
+// verifyRest compares what no verification has compared yet.
+func (c *cutover) verifyRest(topics []linkedTopic, when string) error {
+	if c.NoVerify {
+		return nil
+	}
+	c.Step, c.Compared = StepVerify, nil
+	if err := c.verify(c.jobKey(when), namesOf(topics), false); err != nil {
+		return err
+	}
+	var records int64
+	for _, r := range c.Compared {
+		if records += r.Records; r.Difference != "" {
+			return refusal("%s differs from the source: %s; copy the topic anew with `chronik link resume %s --recopy`, accept that with "+
+				"--no-verify, or lift the fence with --cancel", Name{r.Topic, r.Partition}, r.Difference, r.Topic)
+		}
+	}
+	if c.Compared = nil; records > 0 {
+		c.did("verified %d more records %s", records, when)
+	}
+	return nil
+}
+
+// rehearse says what a cutover would do, and what it would wait for.
+func (c *cutover) rehearse(ctx context.Context, status *Status, topics []linkedTopic, ends map[Name]kafka.Offset) error {
+	if err := c.fence(ctx, topics); err != nil {
+		return err
+	}
+	var lag, unverified int64
+	for _, t := range topics {
+		known := verifiedTo(status.Image, t)
+		for _, n := range partitionsOf(t) {
+			p := status.Partitions[n]
+			lag += int64(max(0, ends[n]-max(p.HighWatermark, status.Image.LinkedPartition(t.TopicPartition(n.Index)).Start)))
+			unverified += int64(max(0, ends[n]-max(p.Start, known[n.Index])))
+		}
+	}
+	if err := behind(status, topics, ends); err != nil {
+		c.did("would wait for %d offsets: %v", lag, err)
+	}
+	if !c.NoVerify {
+		c.did("would verify %d offsets", unverified)
+	}
+	c.did("would copy the offsets of groups, and open for writing: %s", some(namesOf(topics)))
+	return nil
+}
+
+// cancel changes the states first, so that no cutover that is under way opens unfenced topics.
+func (c *cutover) cancel(ctx context.Context, topics []linkedTopic) error {
+	if begun := inState(topics, metadata.LinkDraining, metadata.LinkSealed); len(begun) > 0 && c.DryRun {
+		c.did("would follow the source again: %s", some(namesOf(begun)))
+	} else if len(begun) > 0 {
+		err := c.move(ctx, begun, metadata.LinkFollowing, nil)
+		if errors.Is(err, errAgain) {
+			c.did("following the source again: %s", some(namesOf(begun)))
+		}
+		return err
+	}
+	c.Step = StepFence
+	return c.unfence(ctx, topics)
+}
+
+func (c *cutover) finish(ctx context.Context, img *metadata.Image, topics []linkedTopic) {
+	for _, t := range topics {
+		for p := range t.Partitions.All() {
+			c.Cutovers = append(c.Cutovers, Cutover{t.Name, p.Index, img.LinkedPartition(t.TopicPartition(p.Index)).Cutover})
+		}
+	}
+	if c.Force {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeMax)
+	defer cancel()
+	err := c.connect(ctx)
+	if err == nil {
+		var grown []string
+		grown, err = c.source.growth(ctx, img, topics)
+		c.Warnings = append(c.Warnings, grown...)
+	}
+	if err != nil {
+		c.warn("cannot tell whether the source has grown since the cutover: %v", err)
+	}
+}

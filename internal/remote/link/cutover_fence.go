@@ -1,0 +1,271 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/cluster/metadata"
+)
+
+// Fence says how a cutover keeps producers from writing at the source.
+type Fence string
+
+// The first rule for a topic locks all readers out of a cluster that allows everything that no rule
+// covers (allow.everyone.if.no.acl.found). FenceAllow keeps that access.
+const (
+	FenceAuto  Fence = "auto"           // as the source needs; none if the source does not permit any
+	FenceDeny  Fence = "deny"           // DENY WRITE for everyone
+	FenceAllow Fence = "deny-and-allow" // also ALLOW ALL for everyone, on topics without rules
+	FenceNone  Fence = "none"
+)
+
+// fenceNote is the key of the rules that a cutover adds for a topic, as FenceDeny or FenceAllow. It
+// is noted first, so that no rule is at the source without the note.
+const fenceNote = "fence"
+
+const (
+	everyone    = "User:*"
+	allowAllKey = "allow.everyone.if.no.acl.found"
+)
+
+// fenceRules returns the rules that a cutover has noted for a topic.
+func fenceRules(topic string, notes map[string]string) (rules []kmsg.CreateACLsRequestCreation) {
+	rule := func(p kmsg.ACLPermissionType, o kmsg.ACLOperation) kmsg.CreateACLsRequestCreation {
+		return kmsg.CreateACLsRequestCreation{
+			ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: topic, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: everyone, Host: "*", PermissionType: p, Operation: o,
+		}
+	}
+	switch Fence(notes[fenceNote]) {
+	case FenceAllow: // first, so that readers never lose their access
+		rules = append(rules, rule(kmsg.ACLPermissionTypeAllow, kmsg.ACLOperationAll))
+		fallthrough
+	case FenceDeny:
+		rules = append(rules, rule(kmsg.ACLPermissionTypeDeny, kmsg.ACLOperationWrite))
+	}
+	return rules
+}
+
+// planFence returns the fence of each topic that lacks one at the source.
+func (c *cutover) planFence(ctx context.Context, topics []linkedTopic) (plan map[string]Fence, err error) {
+	if c.Fence == FenceNone {
+		return nil, nil
+	}
+	rules, err := c.source.topicRules(ctx)
+	if err != nil {
+		return nil, c.unfenced(err)
+	}
+	plan = map[string]Fence{}
+	var bare []string
+	for _, t := range topics {
+		switch covered, fenced := coverage(rules, t.Name); {
+		case fenced:
+		case t.Notes[fenceNote] != "": // the rules may be there in part
+			plan[t.Name] = Fence(t.Notes[fenceNote])
+		default:
+			if plan[t.Name] = FenceDeny; !covered {
+				bare = append(bare, t.Name)
+			}
+		}
+	}
+	if len(plan) == 0 {
+		return nil, nil
+	}
+	if err := c.source.mayAlter(ctx); err != nil {
+		return nil, c.unfenced(err)
+	}
+	fence := cmp.Or(c.Fence, FenceAuto)
+	if fence == FenceAuto && len(bare) > 0 {
+		if fence, err = c.source.fenceOfBare(ctx, bare); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range bare {
+		plan[name] = fence
+	}
+	return plan, nil
+}
+
+// unfenced turns the error of a source that permits no fence into a warning, unless the operator
+// has asked for a fence.
+func (c *cutover) unfenced(err error) error {
+	var why string
+	switch {
+	case errors.Is(err, kerr.SecurityDisabled), errors.Is(err, kerr.UnsupportedVersion):
+		why = "it has no access control"
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		why = "the link's login lacks ALTER on the cluster"
+	default:
+		return fmt.Errorf("fence the source: %w", err)
+	}
+	if cmp.Or(c.Fence, FenceAuto) != FenceAuto {
+		return refusal("the source cannot be fenced: %s; stop all producers, and use --fence none", why)
+	}
+	c.warn("the source is not fenced, because %s: what producers write there after the cutover is not copied", why)
+	return nil
+}
+
+// fence adds the missing rules at the source.
+func (c *cutover) fence(ctx context.Context, topics []linkedTopic) error {
+	plan, err := c.planFence(ctx, topics)
+	if err != nil || len(plan) == 0 {
+		return err
+	}
+	req := kmsg.NewPtrCreateACLsRequest()
+	var notes []metadata.ChangeLinkedTopic
+	var denied, allowed []string
+	for _, t := range topics {
+		if fence := plan[t.Name]; fence != "" {
+			notes, denied = append(notes, noting(t, fenceNote, string(fence))), append(denied, t.Name)
+			req.Creations = append(req.Creations, fenceRules(t.Name, map[string]string{fenceNote: string(fence)})...)
+			if fence == FenceAllow {
+				allowed = append(allowed, t.Name)
+			}
+		}
+	}
+	verb := "would add"
+	if !c.DryRun {
+		if err := c.s.changeTopics(ctx, c.Link, notes); err != nil {
+			return err
+		}
+		resp, err := req.RequestWith(ctx, c.source.Client)
+		for i := 0; err == nil && i < len(resp.Results); i++ {
+			err = kerr.ErrorForCode(resp.Results[i].ErrorCode)
+		}
+		if verb = "added"; err != nil {
+			return c.unfenced(err)
+		}
+	}
+	if len(allowed) > 0 {
+		c.did("%s ALLOW ALL for %s at the source, to keep the access to topics without rules: %s", verb, everyone, some(allowed))
+	}
+	c.did("%s DENY WRITE for %s at the source: %s", verb, everyone, some(denied))
+	return nil
+}
+
+// unfence removes the rules that a cutover has added, and then their notes.
+func (c *steps) unfence(ctx context.Context, topics []linkedTopic) error {
+	req := kmsg.NewPtrDeleteACLsRequest()
+	var notes []metadata.ChangeLinkedTopic
+	var names []string
+	for _, t := range topics {
+		rules := fenceRules(t.Name, t.Notes)
+		for _, r := range slices.Backward(rules) {
+			req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
+				ResourceType: r.ResourceType, ResourceName: &r.ResourceName, ResourcePatternType: r.ResourcePatternType,
+				Principal: &r.Principal, Host: &r.Host, PermissionType: r.PermissionType, Operation: r.Operation,
+			})
+		}
+		if len(rules) > 0 {
+			notes, names = append(notes, noting(t, fenceNote, "")), append(names, t.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	if c.DryRun {
+		c.did("would remove the fence at the source: %s", some(names))
+		return nil
+	}
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	if _, err := c.source.Catalog(ctx, names); err != nil { // it checks the cluster's ID
+		return err
+	}
+	resp, err := req.RequestWith(ctx, c.source.Client)
+	for i := 0; err == nil && i < len(resp.Results); i++ {
+		err = kerr.ErrorForCode(resp.Results[i].ErrorCode)
+		for _, m := range resp.Results[i].MatchingACLs {
+			err = cmp.Or(err, kerr.ErrorForCode(m.ErrorCode))
+		}
+	}
+	switch {
+	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.SecurityDisabled):
+		c.warn("the link may not change the source's rules; if it has DENY WRITE for %s, remove that there: %s", everyone, some(names))
+	case err != nil:
+		return fmt.Errorf("remove the fence at the source: %w", err)
+	default:
+		c.did("removed the fence at the source: %s", some(names))
+	}
+	return c.s.changeTopics(ctx, c.Link, notes)
+}
+
+// topicRules returns the source's rules for topics.
+func (s *Source) topicRules(ctx context.Context) ([]kmsg.DescribeACLsResponseResource, error) {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, s.Client)
+	if err != nil {
+		if versions, failed := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.Client); failed == nil &&
+			!slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == req.Key() }) {
+			err = kerr.UnsupportedVersion
+		}
+		return nil, err
+	}
+	return resp.Resources, kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// coverage reports whether any rule applies to a topic, and whether one is a fence.
+func coverage(rules []kmsg.DescribeACLsResponseResource, topic string) (covered, fenced bool) {
+	for _, r := range rules {
+		prefixed := r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed
+		if prefixed && !strings.HasPrefix(topic, r.ResourceName) || !prefixed && r.ResourceName != topic && r.ResourceName != "*" {
+			continue
+		}
+		for _, a := range r.ACLs {
+			covered = true
+			fenced = fenced || a.Principal == everyone && a.Host == "*" && a.PermissionType == kmsg.ACLPermissionTypeDeny && a.Operation == kmsg.ACLOperationWrite
+		}
+	}
+	return covered, fenced
+}
+
+// mayAlter returns CLUSTER_AUTHORIZATION_FAILED if the source says that the login cannot add rules.
+// Before Kafka 2.8, only the attempt tells.
+func (s *Source) mayAlter(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, s.Client)
+	if err == nil && resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations >= 0 && resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationAlter) == 0 {
+		return kerr.ClusterAuthorizationFailed
+	}
+	return nil
+}
+
+// fenceOfBare returns the fence for topics without rules. A guess could lock readers out, or let
+// everyone read.
+func (s *Source) fenceOfBare(ctx context.Context, topics []string) (Fence, error) {
+	brokers, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, s.Client)
+	if err != nil || len(brokers.Brokers) == 0 {
+		return "", fmt.Errorf("ask the source for its brokers: %w", cmp.Or(err, errNoAnswer))
+	}
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(brokers.Brokers[0].NodeID)}}
+	resp, err := req.RequestWith(ctx, s.Client)
+	if err != nil {
+		return "", fmt.Errorf("read the configuration of the source: %w", err)
+	}
+	if len(resp.Resources) == 1 && resp.Resources[0].ErrorCode == 0 {
+		configs := resp.Resources[0].Configs
+		switch i := slices.IndexFunc(configs, func(e kmsg.DescribeConfigsResponseResourceConfig) bool { return e.Name == allowAllKey }); {
+		case i < 0:
+			return FenceDeny, nil
+		case configs[i].Value == nil: // Kafka hides the values of its plug-ins' keys
+		case strings.EqualFold(strings.TrimSpace(*configs[i].Value), "true"):
+			return FenceAllow, nil
+		default:
+			return FenceDeny, nil
+		}
+	}
+	return "", refusal("the source has no rule for %s, and does not show its %s: if that is true, use --fence %s, which keeps "+
+		"everyone's access except writing; otherwise use --fence %s", some(topics), allowAllKey, FenceAllow, FenceDeny)
+}

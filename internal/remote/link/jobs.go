@@ -1,0 +1,116 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/service"
+)
+
+const (
+	// jobsMax limits the verifications and returns that run on a node.
+	jobsMax = 4
+	// jobIdleMax is the time after which a job ends if nobody has asked for it.
+	jobIdleMax = 30 * time.Second
+)
+
+// errRuns means that a job has not ended yet.
+var errRuns = errors.New("reading the records")
+
+// jobs are the steps that take longer than a call. A job is only in this node's memory; a call that
+// does not find its job starts it anew.
+type jobs struct {
+	working sync.WaitGroup
+	running atomic.Int32
+	mu      sync.Mutex
+	byKey   map[string]*job
+	stopped bool
+}
+
+type job struct {
+	bytes  atomic.Int64 // read so far
+	asked  atomic.Bool
+	cancel context.CancelFunc
+	done   chan struct{}
+	// Valid once done is closed:
+	result Progress
+	err    error
+}
+
+// jobKey returns the key of a job of this request.
+func (c *steps) jobKey(what string) string {
+	return fmt.Sprintf("%q %s %t %s", what, c.Link, c.DryRun, c.Topics)
+}
+
+// has reports whether a job runs, or has a result that no call has taken.
+func (all *jobs) has(key string) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.byKey[key] != nil
+}
+
+// await starts the job of a key unless it exists, and takes its result if it has ended.
+func (c *steps) await(key string, work func(context.Context, *job) error) error {
+	all := &c.s.jobs
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	j := all.byKey[key]
+	if j == nil {
+		if all.stopped || all.running.Load() >= jobsMax {
+			return fmt.Errorf("node %d runs at most %d verifications and returns at a time", c.s.o.NodeID, jobsMax)
+		}
+		j = all.startLocked(c.s.o.Clock, key, work)
+	}
+	j.asked.Store(true)
+	c.Bytes = j.bytes.Load()
+	select {
+	case <-j.done:
+	default:
+		return errRuns
+	}
+	delete(all.byKey, key)
+	j.cancel()
+	c.Did, c.Warnings = append(c.Did, j.result.Did...), append(c.Warnings, j.result.Warnings...)
+	c.Compared = append(c.Compared, j.result.Compared...)
+	return j.err
+}
+
+func (all *jobs) startLocked(clk clock.Clock, key string, work func(context.Context, *job) error) *job {
+	ctx, cancel := context.WithCancel(context.Background()) // the job outlives the call
+	j := &job{cancel: cancel, done: make(chan struct{})}
+	if all.byKey == nil {
+		all.byKey = map[string]*job{}
+	}
+	all.byKey[key] = j
+	all.running.Add(1)
+	all.working.Go(func() {
+		defer service.Start(ctx, func(ctx context.Context) {
+			j.err = work(ctx, j)
+			all.running.Add(-1)
+			close(j.done)
+		})()
+		for clock.Sleep(ctx, clk, jobIdleMax) && j.asked.Swap(false) {
+		}
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		if all.byKey[key] == j {
+			delete(all.byKey, key)
+		}
+	})
+	return j
+}
+
+func (all *jobs) stop() {
+	all.mu.Lock()
+	all.stopped = true
+	for _, j := range all.byKey {
+		j.cancel()
+	}
+	all.mu.Unlock()
+	all.working.Wait()
+}

@@ -196,3 +196,19 @@ groups:
           severity: warning
         annotations:
           summary: "The table of {{ $labels.topic }} is not continued."
+  # Only clusters with a link to another Kafka cluster have these metrics.
+  - name: chronik-links
+    rules:
+      - alert: ChronikLinkStopped
+        expr: sum by (job, namespace, link) (chronik_link_partitions_stopped) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanize }} partitions have stopped following the link {{ $labels.link }}."
+      - alert: ChronikLinkFailing
+        expr: sum by (job, namespace, link) (chronik_link_partitions_waiting + chronik_link_problems) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The link {{ $labels.link }} cannot copy everything from its source."

@@ -47,6 +47,7 @@ func TestAlerts(t *testing.T) {
 	damage(t, single)
 	p.fires("single", "RecordsDamaged", "CompactionFailing")
 	breakNodes(p, three)
+	breakLink(t, p, first)
 	breakBucket(t, p, first, second)
 
 	_, all := rules(t)
@@ -145,6 +146,14 @@ func breakNodes(p *prometheus, c *cluster) {
 	c.Start()
 	p.await(`absent(ALERTS{job="three", severity="critical"})`)
 	c.Kill()
+}
+
+func breakLink(t *testing.T, p *prometheus, c *cluster) {
+	c.source.run("topic", "delete", "linked")
+	p.fires("first", "LinkFailing")
+	c.source.run("topic", "create", "linked", "--partitions", "1")
+	p.fires("first", "LinkStopped")
+	must(t, c.source.Stop())
 }
 
 func breakBucket(t *testing.T, p *prometheus, first, second *cluster) {

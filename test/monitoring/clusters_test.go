@@ -20,7 +20,8 @@ import (
 type cluster struct {
 	*node.Cluster
 	t      *testing.T
-	bucket string // a directory
+	bucket string   // a directory
+	source *cluster // of a link
 }
 
 func start(t *testing.T, nodes int, set ...string) *cluster {
@@ -40,6 +41,9 @@ func startRegions(t *testing.T) (first, second *cluster) {
 	first.run("region", "publish", "1s")
 	first.produce("t", 10, time.Now())
 	first.commit("g", "t", 5)
+	first.source = start(t, 1)
+	first.source.run("topic", "create", "linked", "--partitions", "1")
+	first.run("link", "create", first.source.Member(1).Kafka)
 	second = start(t, 1, set...)
 	second.run("region", "follow")
 	return first, second

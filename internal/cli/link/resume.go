@@ -3,6 +3,7 @@ package link
 import (
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -69,7 +70,7 @@ func statusOfTopic(cmd *cobra.Command, c *connect.ClusterFlags, topic string) (*
 	}
 	for _, l := range all.Links {
 		var status api.LinkStatusView
-		if err := c.Get(cmd.Context(), linkPath(l.Name), &status); err != nil {
+		if err := c.Get(cmd.Context(), linkPath(l.Name)+"?topic="+url.QueryEscape(topic), &status); err != nil {
 			return nil, err
 		}
 		if slices.ContainsFunc(status.Topics, func(t api.LinkedTopicView) bool { return t.Name == topic }) {

@@ -1,15 +1,25 @@
 package link
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"net/url"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/api"
+)
+
+// Without --all, the status fits on a screen.
+const (
+	rowsMax  = 20
+	linesMax = 10
 )
 
 func newList(c *connect.ClusterFlags) *cobra.Command {
@@ -36,8 +46,15 @@ func newList(c *connect.ClusterFlags) *cobra.Command {
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status [LINK]", Short: "Show how far the topics of a link are behind, and why partitions have stopped",
-		Example: "  chronik link status", Args: cobra.MaximumNArgs(1),
+		Long: `Show the lag of a link in records, bytes and seconds, the time left, and why partitions have stopped or wait.
+Of many topics or partitions, the command lists those that need attention or are furthest behind. JSON has all of them.`,
+		Example: `  chronik link status
+  chronik link status --topic orders`,
+		Args: cobra.MaximumNArgs(1),
 	}
+	var o statusOptions
+	cmd.Flags().StringVar(&o.topic, "topic", "", "list the partitions of this `TOPIC`")
+	cmd.Flags().BoolVar(&o.all, "all", false, "list all topics or partitions, and all problems")
 	c.AddJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		l, err := theLink(cmd, c, args)
@@ -45,43 +62,167 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 			return err
 		}
 		var status api.LinkStatusView
-		if err := c.Get(cmd.Context(), linkPath(l.Name), &status); err != nil {
+		if err := c.Get(cmd.Context(), linkPath(l.Name)+"?topic="+url.QueryEscape(o.topic), &status); err != nil {
 			return err
 		}
-		return c.Print(cmd, status, func(w io.Writer) error { return printStatus(w, &status) })
+		if o.topic != "" && len(status.Topics) == 0 {
+			return fmt.Errorf("link %s has no topic %q; `chronik link status --all` shows its topics", l.Name, o.topic)
+		}
+		return c.Print(cmd, status, func(w io.Writer) error { return printStatus(w, &status, o) })
 	}
 	return cmd
 }
 
-func printStatus(w io.Writer, s *api.LinkStatusView) error {
-	var rows [][]string
-	notes := s.Problems
-	for _, t := range s.Topics {
-		var records, bytes int64
-		stopped, known := 0, true
-		for _, p := range t.Partitions {
-			if p.LagRecords != nil {
-				records, bytes = records+*p.LagRecords, bytes+p.LagBytes
-			}
-			if known = known && p.LagRecords != nil; p.Stopped != "" {
-				stopped++
-			}
-			if p.Waits != "" {
-				notes = append(notes, fmt.Sprintf("%s/%d: %s", t.Name, p.Partition, p.Waits))
-			}
+type statusOptions struct {
+	topic string
+	all   bool
+}
+
+// statusRow is a topic or a partition.
+type statusRow struct {
+	cells []string
+	lag   api.LinkLag
+}
+
+func printStatus(w io.Writer, s *api.LinkStatusView, o statusOptions) error {
+	header, noun, rows := []string{"TOPIC", "STATE", "PARTITIONS"}, "topic", topicRows(s.Topics)
+	if o.topic != "" {
+		header, noun, rows = []string{"PARTITION", "STATE", "END", "SOURCE"}, "partition", partitionRows(&s.Topics[0])
+	}
+	var notes []string
+	if n := len(rows); n > rowsMax && !o.all {
+		slices.SortStableFunc(rows, func(a, b statusRow) int {
+			return cmp.Or(b.lag.Stopped-a.lag.Stopped, b.lag.Waiting-a.lag.Waiting,
+				cmp.Compare(b.lag.Records, a.lag.Records), min(1, b.lag.Partitions)-min(1, a.lag.Partitions))
+		})
+		rows, notes = rows[:rowsMax], []string{"and " + output.Counted(n-rowsMax, "more "+noun) + "; --all lists them"}
+	}
+	var cells [][]string
+	for _, row := range rows {
+		cells = append(cells, append(row.cells, lagCells(row.lag)...))
+	}
+	if err := printLines(w, append(statusSummary(s), "")); err != nil {
+		return err
+	}
+	if err := output.Table(w, append(header, "LAG", "BYTES", "BEHIND"), cells); err != nil {
+		return err
+	}
+	for _, lines := range [][]string{holdLines(s.Holds), s.Problems} {
+		if n := len(lines); n > linesMax && !o.all {
+			lines = append(lines[:linesMax:linesMax], fmt.Sprintf("and %d more; --all lists them", n-linesMax))
 		}
-		if known {
-			rows = append(rows, output.Row(t.Name, t.State, len(t.Partitions), stopped, records, output.Size(bytes)))
-		} else {
-			rows = append(rows, output.Row(t.Name, t.State, len(t.Partitions), stopped, "-", "-"))
+		if len(lines) > 0 {
+			notes = slices.Concat(notes, []string{""}, lines)
 		}
 	}
-	_, err := fmt.Fprintln(w, output.Printable(fmt.Sprintf("link %s copies cluster %s at %s", s.Link.Name, s.Link.Cluster, strings.Join(s.Link.Source, ","))))
-	if err == nil {
-		err = output.Table(w, []string{"TOPIC", "STATE", "PARTITIONS", "STOPPED", "LAG", "BYTES"}, rows)
+	return printLines(w, notes)
+}
+
+func printLines(w io.Writer, lines []string) error {
+	for _, line := range lines {
+		if _, err := fmt.Fprintln(w, output.Printable(line)); err != nil {
+			return err
+		}
 	}
-	for i := 0; i < len(notes) && err == nil; i++ {
-		_, err = fmt.Fprintln(w, output.Printable(notes[i]))
+	return nil
+}
+
+func statusSummary(s *api.LinkStatusView) []string {
+	lines := []string{fmt.Sprintf("link %s copies cluster %s at %s", s.Link.Name, s.Link.Cluster, strings.Join(s.Link.Source, ","))}
+	add := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	if s.Lag.Skipped > 0 {
+		add("skipped: %s that the source deleted before they were copied", output.Counted(int(s.Lag.Skipped), "offset"))
 	}
-	return err
+	if s.Idle != "" || s.Lag.Partitions == 0 {
+		return append(lines, cmp.Or(s.Idle, "no topic follows the source"))
+	}
+	known := fmt.Sprintf("%s, %s, %s", output.Counted(int(s.Lag.Records), "record"), output.Size(s.Lag.Bytes), secondsOr(s.Lag.Seconds, "unknown time"))
+	switch s.Lag.Unknown {
+	case 0:
+		add("lag:     %s", known)
+	case s.Lag.Partitions:
+		add("lag:     unknown")
+	default:
+		add("lag:     %s; unknown in %d of %d partitions", known, s.Lag.Unknown, s.Lag.Partitions)
+	}
+	limit, left := "", "unknown"
+	if s.Link.BytesPerSecond > 0 {
+		limit = fmt.Sprintf(" (at most %s/s)", output.Size(s.Link.BytesPerSecond))
+	}
+	if s.CopiedPerSecond > 0 && s.GrowthPerSecond >= s.CopiedPerSecond {
+		left = "the copy does not catch up at this rate"
+	}
+	add("rate:    %s/s%s; the source grows by %s/s", output.Size(s.CopiedPerSecond), limit, output.Size(s.GrowthPerSecond))
+	add("left:    %s", secondsOr(s.SecondsLeft, left))
+	return lines
+}
+
+func topicRows(topics []api.LinkedTopicView) (rows []statusRow) {
+	for _, t := range topics {
+		state := t.State
+		if t.Lag.Stopped > 0 {
+			state += fmt.Sprintf(", %d stopped", t.Lag.Stopped)
+		}
+		if t.Lag.Waiting > 0 {
+			state += fmt.Sprintf(", %d waiting", t.Lag.Waiting)
+		}
+		rows = append(rows, statusRow{output.Row(t.Name, state, t.PartitionCount), t.Lag})
+	}
+	return rows
+}
+
+func partitionRows(t *api.LinkedTopicView) (rows []statusRow) {
+	for _, p := range t.Partitions {
+		state, lag := t.State, api.LinkLag{Partitions: 1, Unknown: 1, Bytes: p.LagBytes, Seconds: p.LagSeconds}
+		if p.LagRecords != nil {
+			lag.Records, lag.Unknown = *p.LagRecords, 0
+		}
+		switch {
+		case p.Stopped != "":
+			state, lag.Stopped = "stopped: "+p.Stopped, 1
+		case p.Waits != "":
+			state, lag.Waiting = "waiting", 1
+		case p.Cutover != nil:
+			state += fmt.Sprintf(", cut over at %d", *p.Cutover)
+		}
+		rows = append(rows, statusRow{output.Row(p.Partition, state, output.Offset(int64(p.End)), output.Offset(int64(p.SourceEnd))), lag})
+	}
+	return rows
+}
+
+func lagCells(lag api.LinkLag) []string {
+	if lag.Unknown == lag.Partitions {
+		return output.Row("-", "-", secondsOr(lag.Seconds, "-"))
+	}
+	atLeast := ""
+	if lag.Unknown > 0 {
+		atLeast = ">="
+	}
+	return output.Row(fmt.Sprint(atLeast, lag.Records), atLeast+output.Size(lag.Bytes), secondsOr(lag.Seconds, "-"))
+}
+
+func holdLines(holds []api.LinkHold) (lines []string) {
+	for _, h := range holds {
+		verb, others := "waits", ""
+		if h.Stopped != "" {
+			verb = "has stopped"
+		}
+		if h.Partitions > 1 {
+			others = "; likewise " + strings.Join(h.Examples[1:], ", ")
+		}
+		if more := h.Partitions - len(h.Examples); more > 0 {
+			others += fmt.Sprintf(" and %d more", more)
+		}
+		lines = append(lines, fmt.Sprintf("%s %s: %s%s", h.Examples[0], verb, h.Why, others))
+	}
+	return lines
+}
+
+// secondsOr formats seconds, or returns unknown for nil.
+func secondsOr(seconds *float64, unknown string) string {
+	if seconds == nil {
+		return unknown
+	}
+	const century = 100 * 365 * 86400 // more would overflow
+	return output.Duration(time.Duration(min(*seconds, century) * float64(time.Second)))
 }

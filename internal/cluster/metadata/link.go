@@ -190,6 +190,21 @@ func (img *Image) LinkedPartition(id kafka.TopicPartition) LinkedPartition {
 	return p
 }
 
+// LinkChanges returns the linked topics that are new or have changed since an earlier image, and
+// the partitions whose state has changed. The time depends on the number of changes.
+func (img *Image) LinkChanges(before *Image) (topics []kafka.TopicID, partitions []kafka.TopicPartition) {
+	old, now := before.links, img.links
+	topics = slices.DeleteFunc(old.topics.unshared(nil, now.topics.root), func(id kafka.TopicID) bool {
+		return before.LinkedTopic(id) == img.LinkedTopic(id)
+	})
+	removed := slices.DeleteFunc(now.partitions.unshared(nil, old.partitions.root), func(id kafka.TopicPartition) bool {
+		return img.LinkedPartition(id) != LinkedPartition{}
+	})
+	return topics, slices.DeleteFunc(old.partitions.unshared(removed, now.partitions.root), func(id kafka.TopicPartition) bool {
+		return before.LinkedPartition(id) == img.LinkedPartition(id)
+	})
+}
+
 // LinkRefusal returns why a link keeps clients from writing a topic; nil if none does.
 func (img *Image) LinkRefusal(topic *Topic) error {
 	switch t := img.LinkedTopic(topic.ID); {

@@ -63,6 +63,24 @@ func (t tree[K, V]) all() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) { t.root.walk(yield) }
 }
 
+// unshared appends the keys of the nodes below n that t does not share. If both are versions of one
+// tree, these are the keys that have changed and those on the paths to them.
+func (t tree[K, V]) unshared(keys []K, n *treeNode[K, V]) []K {
+	if n == nil {
+		return keys
+	}
+	for own := t.root; own != nil; {
+		if own == n {
+			return keys
+		} else if t.compare(n.key, own.key) < 0 {
+			own = own.left
+		} else {
+			own = own.right
+		}
+	}
+	return t.unshared(append(t.unshared(keys, n.left), n.key), n.right)
+}
+
 func (n *treeNode[K, V]) walk(yield func(K, V) bool) bool {
 	return n == nil || n.left.walk(yield) && yield(n.key, n.value) && n.right.walk(yield)
 }

@@ -1,10 +1,6 @@
 package api
 
-import (
-	"time"
-
-	"chronik/internal/base/kafka"
-)
+import "time"
 
 // NewLink is the body of POST /v1/links.
 type NewLink struct {
@@ -80,37 +76,4 @@ type LinkView struct {
 	Created        time.Time         `json:"created"`
 	States         map[string]int    `json:"states"` // the number of topics in each state
 	Stopped        int               `json:"stopped_partitions"`
-}
-
-// LinkStatusView is the response to GET /v1/links/{link}.
-type LinkStatusView struct {
-	Link     LinkView          `json:"link"`
-	Problems []string          `json:"problems"`
-	Topics   []LinkedTopicView `json:"topics"`
-}
-
-// LinkedTopicView is a topic that a link has created.
-type LinkedTopicView struct {
-	Name       string                `json:"name"`
-	State      string                `json:"state"` // following, draining, sealed, open, returning or returned
-	Since      time.Time             `json:"since"`
-	Partitions []LinkedPartitionView `json:"partitions"`
-}
-
-// LinkedPartitionView compares a partition with the same partition of the source.
-type LinkedPartitionView struct {
-	Partition int32        `json:"partition"`
-	End       kafka.Offset `json:"end_offset"`        // of the committed records; -1 if unknown
-	SourceEnd kafka.Offset `json:"source_end_offset"` // as last fetched; -1 if unknown
-	// LagRecords is null if the source's end is unknown.
-	LagRecords *int64 `json:"lag_records"`
-	LagBytes   int64  `json:"lag_bytes"` // an estimate
-	// Synced is a time at which the source had no record that the copy lacks, or the start of the
-	// first copy.
-	Synced    *time.Time    `json:"synced"`
-	Waits     string        `json:"waits,omitempty"`   // why the partition makes no progress
-	Stopped   string        `json:"stopped,omitempty"` // lost, truncated, recreated, differs or compacted
-	Skipped   int64         `json:"skipped_records,omitempty"`
-	Converted int64         `json:"converted_records,omitempty"` // from message formats 0 and 1
-	Cutover   *kafka.Offset `json:"cutover_offset,omitempty"`
 }

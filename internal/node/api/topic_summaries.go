@@ -40,6 +40,7 @@ const (
 	FeatureIndexed   = "indexed"
 	FeatureTable     = "table"
 	FeatureValidated = "validated"
+	FeatureLinked    = "linked" // a link keeps clients from writing the topic
 )
 
 // TopicPartitions is the response to GET /v1/topics/TOPIC/partitions.

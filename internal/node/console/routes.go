@@ -19,7 +19,7 @@ type route struct {
 func allRoutes() []route {
 	return slices.Concat(
 		overviewRoutes(), nodeRoutes(), topicRoutes(), recordRoutes(), produceRoutes(), groupRoutes(),
-		explainRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), accessRoutes(),
+		explainRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), linkRoutes(), accessRoutes(),
 	)
 }
 
@@ -48,6 +48,7 @@ var sections = []section{
 	{"", "moves", "Moves", "m", "M2 3v10M5 8h9l-3-3m3 3-3 3"},
 	{"", "backups", "Backups", "b", "M1.5 3h13v3h-13zM3 6v7.5h10V6M6.5 9h3"},
 	{"", "region", "Second region", "r", "M8 1.8a6.2 6.2 0 1 0 .01 0M2 8h12M8 2q-5 6 0 12 5-6 0-12"},
+	{"", "links", "Links", "l", "M10 2.5h4v11h-4M1.5 8h9L8 5.5M10.5 8 8 10.5"},
 
 	{"Access", "users", "Users", "u", "M8 2a2.8 2.8 0 1 0 .01 0M2.5 14.5a5.5 4.5 0 0 1 11 0"},
 	{"", "acls", "ACLs", "a", "M8 1.5 2.5 3.5V8q0 4.5 5.5 6.5 5.5-2 5.5-6.5V3.5zM5.8 8l1.6 1.6 3-3.2"},

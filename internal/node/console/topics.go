@@ -136,6 +136,9 @@ func topicFrame(r *request, topic, template string, data any) *page {
 	for _, feature := range features {
 		p.Badges = append(p.Badges, badge{Text: feature})
 	}
+	if slices.Contains(features, api.FeatureLinked) { // records come from the link's source
+		p.Buttons = []anchor{{Label: "Links", URL: "links"}}
+	}
 	if r.path == "table" || slices.Contains(features, api.FeatureTable) {
 		p.Tabs = append(p.Tabs, tab("Table", "table"))
 	}

@@ -61,6 +61,12 @@ var (
 		"Check the access of both regions to the bucket.", "chronik region status"}
 	Replaced = Kind{"region_replaced", api.HealthCritical, "Node {node} refuses writes, because another cluster has taken over", false,
 		"Move the clients to the promoted cluster.", "chronik region status"}
+	LinkStopped = Kind{"link_stopped", api.HealthWarning, "{partitions} led by node {node} stopped following a link", true,
+		"Decide how to go on before the source deletes more records.", "chronik link status"}
+	LinkWaits = Kind{"link_waits", api.HealthWarning, "Node {node} cannot copy {partitions} from the source of a link", true,
+		"Check the source, the network and the link's login; the node tries again.", "chronik link status"}
+	LinkFails = Kind{"link", api.HealthWarning, "A link has problems on node {node}", false,
+		"Remove the cause; the node tries again.", "chronik link status"}
 	Expiring = Kind{"certificate_expiring", api.HealthWarning, "A certificate of node {node} expires soon", false,
 		"Replace the file; no restart is needed.", ""}
 	Expired = Kind{"certificate_expired", api.HealthCritical, "A certificate of node {node} has expired", false,

@@ -71,6 +71,7 @@ func getExplanation(c *Components, r *http.Request) (any, int, error) {
 	}
 	c.explainStorage(r, &e, t.TopicPartition(p.Index))
 	c.explainPublisher(r, &e, t)
+	c.explainLink(r, &e, img, t, p)
 	if p.Reassignment != nil && c.Balancer != nil {
 		e.WaitsFor = append(e.WaitsFor, c.Balancer.Explain(r.Context(), t.TopicPartition(p.Index), p.Reassignment))
 	}

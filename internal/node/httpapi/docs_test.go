@@ -36,6 +36,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Second region", "A cluster that follows another one has `chronik_region_lag_*` and `chronik_region_failing`. Every\n" +
 		"node with a bucket has `chronik_region_refusing`. The others exist while the cluster publishes. See\n" +
 		"[Second region](../features/region.md#the-lag) for normal values.", "region_"},
+	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Migrate from Kafka](../features/migration.md#watch-the-copy).", "link_"},
 	{"Tables", "The node that commits a [table](../features/tables.md) reports it.", "table_"},
 	{"Schema registry", "Only a node that uses the [registry](../features/schemas.md) has these metrics.", "schemas_"},
 	{"Search", "See [Search](../features/search.md#the-index).", "search"},

@@ -55,6 +55,7 @@ func (c *Components) clusterSamples(out samples) {
 	c.tierSamples(out)
 	c.regionSamples(out)
 	c.publisherSamples(out)
+	c.linkSamples(out)
 	if c.BucketProblems != nil {
 		out.gauge("chronik_bucket_problems",
 			"The reasons that this node knows why nodes cannot use the bucket until an operator acts.",

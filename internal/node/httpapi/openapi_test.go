@@ -49,6 +49,11 @@ var searchParameters = []parameter{
 	{"timeout", "string", "The time after which the response has what was found, 20s by default."},
 }
 
+var linkParameters = []parameter{
+	{"topic", "string", "List only this topic. The other fields are still those of the whole link."},
+	{"partitions", "boolean", "With false, the topics are listed without their partitions."},
+}
+
 func listParameters(sort string) []parameter {
 	return []parameter{
 		{"name", "string", "Only names that contain this text, in any case."},
@@ -146,7 +151,7 @@ var operations = map[string]operation{
 		query: []parameter{{"directory", "string", "Return what a restore from this directory would do instead."}}},
 	"GET /v1/links":                        {summary: "The links to other Kafka clusters", response: api.LinksView{}},
 	"POST /v1/links":                       {summary: "Copy topics from another Kafka cluster, with their offsets", body: api.NewLink{}},
-	"GET /v1/links/{link}":                 {summary: "A link with the progress of its topics and partitions", response: api.LinkStatusView{}, errors: []int{404, 503}},
+	"GET /v1/links/{link}":                 {summary: "A link with the progress of its topics and partitions", response: api.LinkStatusView{}, errors: []int{400, 404, 503}, query: linkParameters},
 	"PATCH /v1/links/{link}":               {summary: "Change the topics, the rate, the source's address or the login of a link, or pause it", body: api.LinkChange{}},
 	"DELETE /v1/links/{link}":              {summary: "Delete a link", body: api.LinkDeletion{}},
 	"POST /v1/links/{link}/resume":         {summary: "Let the stopped partitions of a linked topic continue", body: api.LinkResumption{}},

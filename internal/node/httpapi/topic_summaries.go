@@ -83,6 +83,7 @@ func (c *Components) topicSummary(img *metadata.Image, t *metadata.Topic, may fu
 	add(api.FeatureIndexed, keys.Search)
 	add(api.FeatureTable, keys.Table)
 	add(api.FeatureValidated, keys.Validation.On())
+	add(api.FeatureLinked, img.LinkRefusal(t) != nil)
 	return s
 }
 

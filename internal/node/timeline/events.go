@@ -68,8 +68,13 @@ func (t *Timeline) applyLocked(batch metadata.Batch) {
 	t.image = batch.Image
 	// The controller records the effects of a node's state before the state; readers want the cause
 	// first.
+	var links []string
 	for _, e := range batch.Events {
 		t.clusterEventLocked(before, e)
+		if e, ok := e.(metadata.LinkChanged); ok && !slices.Contains(links, e.Link) {
+			links = append(links, e.Link)
+			t.linkEventsLocked(before, e)
+		}
 	}
 	var last *metadata.Partition // one record causes up to three events
 	seen := map[kafka.TopicPartition]*metadata.Partition{}

@@ -63,6 +63,7 @@ type Service struct {
 type running struct {
 	link    *metadata.Link
 	fetcher *fetcher
+	speed   speedometer
 	stop    func()
 
 	mu       sync.Mutex
@@ -154,6 +155,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 
 // run connects to the source, and again when the login has changed.
 func (s *Service) run(ctx context.Context, r *running) {
+	defer service.Start(ctx, func(ctx context.Context) { r.speed.run(ctx, r.fetcher) })()
 	for ctx.Err() == nil {
 		source, err := s.Connect(ctx, r.link) // also while paused, so that the node gets the login
 		if s.note(ctx, r, "connect", err); err != nil {

@@ -22,6 +22,7 @@ type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
 	// Bytes were appended since the node started or the link last changed.
 	Bytes      int64             `json:"bytes"`
+	Speed      Speed             `json:"speed"`
 	Problems   []string          `json:"problems"`
 	Partitions []PartitionStatus `json:"partitions"` // that the node leads
 }
@@ -67,6 +68,7 @@ type Status struct {
 	Image      *metadata.Image
 	Link       *metadata.Link
 	Bytes      map[kafka.BrokerID]int64 // see NodeStatus
+	Speeds     map[kafka.BrokerID]Speed
 	Problems   []string
 	Partitions map[Name]PartitionStatus // without those whose current leader has not responded
 }
@@ -87,6 +89,13 @@ func (s *Service) Local(link string) *NodeStatus {
 	s.mu.Lock()
 	r := s.mu.running[link]
 	s.mu.Unlock()
+	var usual float64
+	if r != nil {
+		r.fetcher.mu.Lock()
+		n.Bytes, usual = r.fetcher.mu.bytes, r.fetcher.offsetBytesLocked()
+		r.fetcher.mu.Unlock()
+		n.Speed = r.speed.read()
+	}
 	for topic, linked := range img.LinkedTopics(link) {
 		for m := range topic.Partitions.All() {
 			if m.Leader != s.o.NodeID {
@@ -94,7 +103,7 @@ func (s *Service) Local(link string) *NodeStatus {
 			}
 			if p, ok := s.partitionStatus(topic, m, linked.State); ok {
 				if r != nil {
-					r.fetcher.describe(topic.TopicPartition(m.Index), &p)
+					r.fetcher.describe(topic.TopicPartition(m.Index), &p, usual)
 				}
 				n.Partitions = append(n.Partitions, p)
 			}
@@ -103,9 +112,6 @@ func (s *Service) Local(link string) *NodeStatus {
 	if r == nil {
 		return n
 	}
-	r.fetcher.mu.Lock()
-	n.Bytes = r.fetcher.mu.bytes
-	r.fetcher.mu.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n.Problems = slices.Clone(r.problems)
@@ -113,6 +119,18 @@ func (s *Service) Local(link string) *NodeStatus {
 		n.Problems = append(n.Problems, fmt.Sprintf("node %d cannot %s: %s", n.Node, what, r.failed[what]))
 	}
 	return n
+}
+
+// LocalPartition returns the status of a partition; false unless this node leads it.
+func (s *Service) LocalPartition(topic *metadata.Topic, m *metadata.Partition, linked *metadata.LinkedTopic) (PartitionStatus, bool) {
+	s.mu.Lock()
+	r := s.mu.running[linked.Link]
+	s.mu.Unlock()
+	p, ok := s.partitionStatus(topic, m, linked.State)
+	if ok && r != nil {
+		r.fetcher.describe(topic.TopicPartition(m.Index), &p, 0)
+	}
+	return p, ok
 }
 
 func (s *Service) partitionStatus(topic *metadata.Topic, m *metadata.Partition, state metadata.LinkState) (status PartitionStatus, ok bool) {
@@ -144,8 +162,8 @@ func (s *Service) partitionStatus(topic *metadata.Topic, m *metadata.Partition, 
 	return status, true
 }
 
-// describe adds what the fetcher knows.
-func (f *fetcher) describe(id kafka.TopicPartition, status *PartitionStatus) {
+// describe adds what the fetcher knows. usual is the size of an offset in other partitions.
+func (f *fetcher) describe(id kafka.TopicPartition, status *PartitionStatus, usual float64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p := f.mu.partitions[id]
@@ -158,9 +176,7 @@ func (f *fetcher) describe(id kafka.TopicPartition, status *PartitionStatus) {
 	if synced := p.syncedLocked(); !synced.IsZero() {
 		status.Synced = synced.UnixMilli()
 	}
-	if p.offsets > 0 {
-		status.LagBytes = int64(float64(status.Lag()) * float64(p.bytes) / float64(p.offsets))
-	}
+	status.LagBytes = int64(float64(status.Lag()) * p.offsetBytes(usual))
 }
 
 // Find returns the link of a name, after a barrier if this node does not know the link.
@@ -185,7 +201,7 @@ func (s *Service) Status(ctx context.Context, link string) (*Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeMax)
 	defer cancel()
 	img := s.o.Store.Image()
-	status := &Status{Image: img, Link: l, Bytes: map[kafka.BrokerID]int64{}, Partitions: map[Name]PartitionStatus{}}
+	status := &Status{Image: img, Link: l, Bytes: map[kafka.BrokerID]int64{}, Speeds: map[kafka.BrokerID]Speed{}, Partitions: map[Name]PartitionStatus{}}
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for b := range img.Brokers() {
@@ -196,7 +212,7 @@ func (s *Service) Status(ctx context.Context, link string) (*Status, error) {
 			n := s.ask(ctx, b.ID, link)
 			mu.Lock()
 			defer mu.Unlock()
-			status.Bytes[b.ID], status.Problems = n.Bytes, append(status.Problems, n.Problems...)
+			status.Bytes[b.ID], status.Speeds[b.ID], status.Problems = n.Bytes, n.Speed, append(status.Problems, n.Problems...)
 			for _, p := range n.Partitions {
 				if topic := img.Topic(p.Topic); topic != nil {
 					if m := topic.Partitions.At(p.Index); m != nil && m.LeaderEpoch == p.LeaderEpoch {

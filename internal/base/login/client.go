@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/aws"
@@ -26,9 +27,14 @@ type Issuer struct {
 	Scopes                []string
 }
 
+// tokenMax limits the request for a token. A client waits for it without a limit of its own.
+const tokenMax = 20 * time.Second
+
 // Token requests a token. The error does not quote the response, which whoever chose the URL may
 // not be allowed to read.
 func (i *Issuer) Token(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, tokenMax)
+	defer cancel()
 	token, err := (&clientcredentials.Config{TokenURL: i.URL, ClientID: i.ClientID, ClientSecret: i.Secret, Scopes: i.Scopes}).Token(ctx)
 	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
 		err = fmt.Errorf("status %d %s", refused.Response.StatusCode, refused.ErrorCode)
@@ -110,17 +116,19 @@ func (s *Settings) SASL(m Machine) (sasl.Mechanism, error) {
 	case mechanism == config.OAuthBearer && s.Issuer != nil:
 		return oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
 			token, err := s.Issuer.Token(ctx)
-			return oauth.Auth{Token: token}, err
+			return oauth.Auth{Token: token, Extensions: s.Extensions}, err
 		}), nil
 	case mechanism == config.OAuthBearer && s.TokenFile != "":
 		return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
 			text, err := m.ReadFile(s.TokenFile)
-			return oauth.Auth{Token: strings.TrimSpace(string(text))}, err
+			return oauth.Auth{Token: strings.TrimSpace(string(text)), Extensions: s.Extensions}, err
 		}), nil
 	case mechanism == config.OAuthBearer:
 		return nil, errors.New("OAUTHBEARER needs sasl.jaas.config and sasl.oauthbearer.token.endpoint.url")
-	case mechanism == "" && s.User == "":
+	case !s.WithSASL:
 		return nil, nil
+	case mechanism == "" && s.User == "":
+		return nil, errors.New("security.protocol asks for SASL, which needs sasl.mechanism and sasl.jaas.config")
 	}
 	mechanism := WithPassword(s.Mechanism, s.User, s.Password)
 	switch {

@@ -31,11 +31,14 @@ type Settings struct {
 	CAFile, CertFile string // PEM files
 	CA, Cert, Key    string // PEM texts
 
+	WithSASL       bool // security.protocol asks for a login
 	Mechanism      string
 	User, Password string
 	TokenFile      string
 	Issuer         *Issuer // nil without one
-	AWS            AWSKeys
+	// Extensions go with a token (KIP-342). Confluent Cloud finds the cluster and the pool by them.
+	Extensions map[string]string
+	AWS        AWSKeys
 	// AWSRole asks for the keys of the machine's role (the option awsInstanceRole=true).
 	AWSRole bool
 
@@ -65,22 +68,29 @@ func Read(text []byte) (Properties, error) {
 // protocols are the values of security.protocol.
 var protocols = []string{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
 
+func (p Properties) usesTLS() bool { return strings.HasSuffix(strings.ToUpper(p[ProtocolKey]), "SSL") }
+
 // Parse interprets properties. As in Kafka, security.protocol decides whether the others matter.
+// The mechanism, the user and the password may also have librdkafka's names.
 func Parse(p Properties) (*Settings, error) {
 	protocol := strings.ToUpper(cmp.Or(p[ProtocolKey], protocols[0]))
 	if !slices.Contains(protocols, protocol) {
 		return nil, fmt.Errorf("security.protocol=%s: want one of %s", protocol, strings.Join(protocols, ", "))
 	}
-	s, withSASL := &Settings{TLS: strings.HasSuffix(protocol, "SSL")}, strings.HasPrefix(protocol, "SASL")
+	s := &Settings{TLS: p.usesTLS(), WithSASL: strings.HasPrefix(protocol, "SASL")}
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		value := p[name]
-		if strings.HasPrefix(name, "ssl.") && !s.TLS || strings.HasPrefix(name, "sasl.") && !withSASL {
+		if strings.HasPrefix(name, "ssl.") && !s.TLS || strings.HasPrefix(name, "sasl.") && !s.WithSASL {
 			s.ignore(name, value)
 			continue
 		}
 		switch name {
-		case "sasl.mechanism":
+		case "sasl.mechanism", "sasl.mechanisms":
 			s.Mechanism = value
+		case "sasl.username":
+			s.User = value
+		case "sasl.password":
+			s.Password = value
 		case "sasl.jaas.config":
 			if err := s.parseModule(value, p); err != nil {
 				return nil, fmt.Errorf("sasl.jaas.config: %w", err)
@@ -137,6 +147,12 @@ func (s *Settings) parseModule(value string, p Properties) error {
 			return fmt.Errorf("%s is not supported: give the keys with awsAccessKeyId and awsSecretAccessKey, or set awsInstanceRole=true", name)
 		}
 	}
+	s.Extensions = map[string]string{}
+	for option, value := range options {
+		if name, ok := strings.CutPrefix(option, "extension_"); ok {
+			s.Extensions[name] = value
+		}
+	}
 	endpoint := p["sasl.oauthbearer.token.endpoint.url"]
 	if file, ok := config.FileOfURL(endpoint); ok {
 		s.TokenFile = file
@@ -146,33 +162,4 @@ func (s *Settings) parseModule(value string, p Properties) error {
 			Scopes: strings.Fields(cmp.Or(p["sasl.oauthbearer.scope"], options["scope"]))}
 	}
 	return nil
-}
-
-// Inline returns the properties with the contents of the PEM files in place of their names.
-func Inline(p Properties, readFile func(name string) ([]byte, error)) (Properties, error) {
-	s, err := Parse(p)
-	if err != nil {
-		return nil, err
-	}
-	p = maps.Clone(p)
-	for _, f := range []struct{ name, file, into string }{
-		{"ssl.truststore.location", s.CAFile, "ssl.truststore.certificates"},
-		{"ssl.keystore.location", s.CertFile, "ssl.keystore.certificate.chain"},
-	} {
-		if delete(p, f.name); f.file == "" {
-			continue
-		}
-		text, err := readFile(f.file)
-		if err == nil {
-			text, err = textfile.Decode(text)
-		}
-		if err == nil && !strings.Contains(string(text), "-----BEGIN") {
-			err = fmt.Errorf("%s is not a PEM file; convert it with keytool and openssl", f.file)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", f.name, err)
-		}
-		p[f.into] = string(text)
-	}
-	return p, nil
 }

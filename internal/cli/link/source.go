@@ -24,7 +24,7 @@ type sourceFlags struct {
 func addSourceFlags(cmd *cobra.Command) *sourceFlags {
 	s := &sourceFlags{}
 	cmd.Flags().StringVar(&s.file, "source-config", "",
-		"log in at the source with the Kafka client properties in this `FILE`, which the nodes receive with the PEM files that it names")
+		"log in at the source with the Kafka client properties in this `FILE`, which the nodes receive with the truststore and the keystore that it names")
 	cmd.Flags().BoolVar(&s.onNodes, "node-config", false,
 		"log in with links/NAME.properties in each node's data directory, which may name the node's files and use its AWS credentials")
 	cmd.MarkFlagsMutuallyExclusive("source-config", "node-config")

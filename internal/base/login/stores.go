@@ -1,0 +1,130 @@
+package login
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/pavlo-v-chernykh/keystore-go/v4"
+	"software.sslmate.com/src/go-pkcs12"
+
+	"chronik/internal/base/textfile"
+)
+
+const jksMagic = "\xfe\xed\xfe\xed"
+
+// Inline returns the properties with PEM texts in place of the files of the truststore and the
+// keystore, which may be PEM, JKS or PKCS #12. The result lacks the passwords of the files.
+func Inline(p Properties, readFile func(name string) ([]byte, error)) (Properties, error) {
+	p = maps.Clone(p)
+	for _, f := range []struct {
+		prefix, into string
+		open         func(data []byte, password, keyPassword string) ([]byte, error)
+	}{
+		{"ssl.truststore.", "ssl.truststore.certificates", openTruststore},
+		{"ssl.keystore.", "ssl.keystore.certificate.chain", openKeystore},
+	} {
+		file, password := p[f.prefix+"location"], p[f.prefix+"password"]
+		for _, name := range []string{"location", "password", "type"} { // the content says the type
+			delete(p, f.prefix+name)
+		}
+		if file == "" || !p.usesTLS() {
+			continue
+		}
+		data, err := readFile(file)
+		if err != nil {
+			return nil, fmt.Errorf("%slocation: %w", f.prefix, err)
+		}
+		text, err := textfile.Decode(data)
+		if err != nil || !bytes.Contains(text, []byte("-----BEGIN")) {
+			if text, err = f.open(data, password, cmp.Or(p["ssl.key.password"], password)); err != nil {
+				return nil, fmt.Errorf("%slocation: cannot read %s as PEM, JKS or PKCS #12 with %spassword: %w", f.prefix, file, f.prefix, err)
+			}
+		}
+		p[f.into] = string(text)
+	}
+	if !strings.Contains(p["ssl.keystore.certificate.chain"]+p["ssl.keystore.key"], "ENCRYPTED") {
+		delete(p, "ssl.key.password")
+	}
+	_, err := Parse(p)
+	return p, err
+}
+
+func appendPEM(text []byte, kind string, der []byte) []byte {
+	return append(text, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})...)
+}
+
+// openTruststore returns the certificates. Like Java, it also trusts that of a private key.
+func openTruststore(data []byte, password, _ string) (text []byte, err error) {
+	if !bytes.HasPrefix(data, []byte(jksMagic)) {
+		all, err := pkcs12.DecodeTrustStore(data, password)
+		if err != nil {
+			_, own, _, withKey := pkcs12.DecodeChain(data, password)
+			if withKey != nil {
+				return nil, err
+			}
+			all = []*x509.Certificate{own}
+		}
+		for _, c := range all {
+			text = appendPEM(text, "CERTIFICATE", c.Raw)
+		}
+		return text, nil
+	}
+	store := keystore.New(keystore.WithOrderedAliases())
+	// The password only serves a checksum, which Java does not check without one.
+	if err := store.Load(bytes.NewReader(data), []byte(password)); err != nil && (password != "" || err.Error() != "got invalid digest") {
+		return nil, err
+	}
+	for _, alias := range store.Aliases() {
+		if entry, err := store.GetTrustedCertificateEntry(alias); err == nil {
+			text = appendPEM(text, "CERTIFICATE", entry.Certificate.Content)
+		} else if chain, _ := store.GetPrivateKeyEntryCertificateChain(alias); len(chain) > 0 {
+			text = appendPEM(text, "CERTIFICATE", chain[0].Content)
+		}
+	}
+	if text == nil {
+		return nil, errors.New("the file has no certificate")
+	}
+	return text, nil
+}
+
+// openKeystore returns the only private key and its chain of certificates.
+func openKeystore(data []byte, password, keyPassword string) (text []byte, err error) {
+	if !bytes.HasPrefix(data, []byte(jksMagic)) {
+		key, own, chain, err := pkcs12.DecodeChain(data, password)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range append([]*x509.Certificate{own}, chain...) {
+			text = appendPEM(text, "CERTIFICATE", c.Raw)
+		}
+		der, err := x509.MarshalPKCS8PrivateKey(key)
+		return appendPEM(text, "PRIVATE KEY", der), err
+	}
+	store, keys := keystore.New(), 0
+	if err := store.Load(bytes.NewReader(data), []byte(password)); err != nil {
+		return nil, err
+	}
+	for _, alias := range store.Aliases() {
+		if !store.IsPrivateKeyEntry(alias) {
+			continue
+		}
+		entry, err := store.GetPrivateKeyEntry(alias, []byte(keyPassword))
+		if err != nil {
+			return nil, fmt.Errorf("check ssl.key.password: %w", err)
+		}
+		for _, c := range entry.CertificateChain {
+			text = appendPEM(text, "CERTIFICATE", c.Content)
+		}
+		text, keys = appendPEM(text, "PRIVATE KEY", entry.PrivateKey), keys+1
+	}
+	if keys != 1 {
+		return nil, fmt.Errorf("the file has %d private keys, want one", keys)
+	}
+	return text, nil
+}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math/bits"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -92,7 +94,11 @@ func readMessages(codecs *record.Codecs, entry []byte) (all []kmsg.MessageV1, er
 	if err != nil || outer.Attributes&codecMask == 0 {
 		return []kmsg.MessageV1{outer}, err
 	}
-	data, err := codecs.Decompress(nil, record.Codec(outer.Attributes&codecMask), outer.Value, legacyMax)
+	codec := record.Codec(outer.Attributes & codecMask)
+	if codec == record.LZ4 && outer.Magic == 0 {
+		outer.Value = repairLZ4(outer.Value)
+	}
+	data, err := codecs.Decompress(nil, codec, outer.Value, legacyMax)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +125,37 @@ func readMessages(codecs *record.Codecs, entry []byte) (all []kmsg.MessageV1, er
 		}
 	}
 	return all, nil
+}
+
+// repairLZ4 returns a frame with the right checksum of its header. In format 0, Kafka computes that
+// checksum over the wrong bytes (KIP-57); the message's CRC covers the header, too.
+func repairLZ4(frame []byte) []byte {
+	const flagsAt, hasSize = 4, 0x08
+	end := flagsAt + 2
+	if len(frame) > flagsAt && frame[flagsAt]&hasSize != 0 {
+		end += 8
+	}
+	if len(frame) <= end {
+		return frame
+	}
+	frame = slices.Clone(frame)
+	frame[end] = byte(xxh32(frame[flagsAt:end]) >> 8)
+	return frame
+}
+
+// xxh32 is xxHash32 with seed 0, for fewer than 16 bytes.
+func xxh32(b []byte) uint32 {
+	const prime1, prime2, prime3, prime4, prime5 = 2654435761, 2246822519, 3266489917, 668265263, 374761393
+	h := prime5 + uint32(len(b))
+	for ; len(b) >= 4; b = b[4:] {
+		h = bits.RotateLeft32(h+binary.LittleEndian.Uint32(b)*prime3, 17) * prime4
+	}
+	for _, c := range b {
+		h = bits.RotateLeft32(h+uint32(c)*prime5, 11) * prime1
+	}
+	h = (h ^ h>>15) * prime2
+	h = (h ^ h>>13) * prime3
+	return h ^ h>>16
 }
 
 // appendMessages appends one batch for each run of consecutive offsets. The batches must not depend

@@ -54,7 +54,9 @@ func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []p
 			}
 		}
 	}
-	s.answered = began
+	if resp.ThrottleMillis == 0 { // beyond its quota, a client gets no records
+		s.answered = began
+	}
 	return pieces, size, nil
 }
 

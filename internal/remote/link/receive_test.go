@@ -3,11 +3,13 @@ package link
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"slices"
 	"testing"
 
+	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
@@ -64,6 +66,22 @@ func TestOldFormatsKeepOffsetsAndTimestamps(t *testing.T) {
 	data[20]++
 	if _, _, err := wholeBatches(codecs, data); err == nil {
 		t.Error("a damaged message was accepted")
+	}
+}
+
+func TestLZ4OfFormat0(t *testing.T) {
+	for _, size := range []uint64{0, 27} { // the header may have the size of the content
+		var frame bytes.Buffer
+		w := lz4.NewWriter(&frame)
+		err := w.Apply(lz4.SizeOption(size))
+		_, written := w.Write(message(0, 7, 0, 0, []byte("a")))
+		if err := errors.Join(err, written, w.Close()); err != nil {
+			t.Fatal(err)
+		}
+		frame.Bytes()[6+min(size, 8)]++
+		if _, converted, err := wholeBatches(new(record.Codecs), message(0, 7, int8(record.LZ4), 0, frame.Bytes())); converted != 1 || err != nil {
+			t.Errorf("size %d: %d converted, %v", size, converted, err)
+		}
 	}
 }
 

@@ -39,7 +39,7 @@ func TestKafkaConnect(t *testing.T) {
 	c := start(t, "lines")
 	classpath := jars(t, "java", "streams")
 	dir := t.TempDir()
-	workers := map[string]*process{}
+	workers := map[string]*node.JVM{}
 	var address string
 	for i := range 2 {
 		address = node.FreeAddr(t)
@@ -81,17 +81,17 @@ func TestKafkaConnect(t *testing.T) {
 		return nil
 	})
 	victim := workers[status.Tasks[0].Worker]
-	t.Logf("kill %s", victim.name)
-	victim.kill()
+	t.Logf("kill %s", victim.Name)
+	victim.Kill()
 	out.await(t, out.count()+some)
-	victim.start()
+	victim.Start()
 	configure("3000") // a new generation of the task fences the last one
 	out.await(t, out.count()+some)
 
 	lines := stop()
 	out.await(t, lines)
 	for _, w := range workers {
-		w.kill()
+		w.Kill()
 	}
 	checkOnce(t, committed(t, c, "lines"), lines)
 }

@@ -19,13 +19,13 @@ func TestFlink(t *testing.T) {
 			killNodes(t, c, out, "copy", "flink-copy")
 
 			t.Log("kill Flink")
-			job.kill()
-			job.start()
+			job.Kill()
+			job.Start()
 			out.await(t, out.count()+some)
 
 			lines := stop()
 			out.await(t, lines)
-			job.kill()
+			job.Kill()
 			checkOnce(t, committed(t, c, "copy"), lines)
 		})
 	}

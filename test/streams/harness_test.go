@@ -9,15 +9,12 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/cli/devcluster"
 	"chronik/test/node"
 )
 
@@ -90,17 +87,6 @@ func eventually(t *testing.T, what string, check func(context.Context) error) {
 	}
 }
 
-// process is a Java program, which can be killed and started again.
-type process struct {
-	t      *testing.T
-	name   string
-	args   []string
-	log    string
-	cmd    *exec.Cmd
-	ended  chan struct{}
-	killed atomic.Bool
-}
-
 // jars returns a class path with the programs of dir and what scripts/clients.sh installed for
 // them.
 func jars(t *testing.T, dir, set string) string {
@@ -118,50 +104,9 @@ func jars(t *testing.T, dir, set string) string {
 }
 
 // java starts a program; its log is shown if the test fails.
-func java(t *testing.T, name, classpath string, args ...string) *process {
+func java(t *testing.T, name, classpath string, args ...string) *node.JVM {
 	t.Helper()
-	p := &process{t: t, name: name, log: filepath.Join(t.TempDir(), "log"), args: append([]string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-		"-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
-		"-Dorg.slf4j.simpleLogger.log.org.apache.kafka.common.config=warn", "-cp", classpath}, args...)}
-	p.start()
-	t.Cleanup(func() {
-		p.kill()
-		if out, _ := os.ReadFile(p.log); t.Failed() {
-			t.Logf("end of the log of %s:\n%s", name, out[max(0, len(out)-20_000):])
-		}
-	})
-	return p
-}
-
-func (p *process) start() {
-	p.t.Helper()
-	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	defer log.Close()
-	p.cmd = exec.Command("java", p.args...)
-	p.cmd.Stdout, p.cmd.Stderr = log, log
-	p.cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	cmd, ended := p.cmd, make(chan struct{})
-	p.ended = ended
-	p.killed.Store(false)
-	go func() {
-		defer close(ended)
-		if err := cmd.Wait(); !p.killed.Load() {
-			p.t.Errorf("%s ended: %v", p.name, err)
-		}
-	}()
-}
-
-// kill ends the process with SIGKILL. That it ends otherwise is an error.
-func (p *process) kill() {
-	p.killed.Store(true)
-	_ = p.cmd.Process.Kill()
-	<-p.ended
+	return node.StartJVM(t, name, append([]string{"-cp", classpath}, args...)...)
 }
 
 // tail reads the committed records of a topic as they arrive.

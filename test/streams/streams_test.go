@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/test/node"
 )
 
 // words returns the three words of a line.
@@ -17,7 +19,7 @@ func words(line int) string { return fmt.Sprintf("a%d b%d c%d", line%3, line%10,
 func TestKafkaStreams(t *testing.T) {
 	c := start(t, "lines", "counts")
 	classpath := jars(t, "java", "streams")
-	run := func(name string) *process {
+	run := func(name string) *node.JVM {
 		return java(t, name, classpath, "WordCount", strings.Join(c.Bootstrap(), ","), t.TempDir())
 	}
 	first, second := run("instance 1"), run("instance 2")
@@ -27,15 +29,15 @@ func TestKafkaStreams(t *testing.T) {
 	killNodes(t, c, out, "counts", "wordcount")
 
 	t.Log("kill instance 1")
-	first.kill()
+	first.Kill()
 	out.await(t, out.count()+some)
-	first.start()
+	first.Start()
 	out.await(t, out.count()+some)
 
 	lines := stop()
 	out.await(t, 3*lines)
-	first.kill()
-	second.kill()
+	first.Kill()
+	second.Kill()
 	want := map[string]int64{}
 	for i := range lines {
 		for word := range strings.FieldsSeq(words(i)) {

@@ -9,6 +9,7 @@
 # `clients.sh prometheus` installs Prometheus (conda-forge, or else Debian), for `make monitoring`.
 # `clients.sh iproute` installs ip (Debian), for `make containers`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
+# `clients.sh kafka2` installs Apache Kafka 2.8 with ZooKeeper, for `make links`.
 # `clients.sh kubernetes` installs Helm, the servers of Kubernetes and etcd (conda-forge), for `make chart`.
 # `clients.sh shellcheck ruff eslint` installs the linters of `make check`.
 set -u
@@ -95,6 +96,8 @@ avro() { provide avro "$(sum test/clients/java/schemas/pom.xml)"; }
 install_avro() { maven test/clients/java/schemas "$1"; }
 streams() { provide streams "$(sum test/streams/java/pom.xml)"; }
 install_streams() { maven test/streams/java "$1"; }
+kafka2() { provide kafka2 "$(sum test/link/kafka2/pom.xml)"; }
+install_kafka2() { maven test/link/kafka2 "$1"; }
 flink() { provide flink "$(sum test/streams/flink/pom.xml)"; }
 install_flink() { maven test/streams/flink "$1"; }
 junit() { provide junit "$(sum test/examples/pom.xml)"; } # with Testcontainers, for the examples of the manual

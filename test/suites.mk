@@ -171,6 +171,14 @@ streams: build ## soak: exactly-once processing with Kafka Streams, Kafka Connec
 	$(REQUIRE) streams flink
 	CHRONIK_STREAMS=1 $(RUN_TESTS) -timeout 60m ./test/streams $(QUIETLY)
 
+links: build ## soak: migrations from Apache Kafka 4.3.1 and 2.8 under load and kills, with all logins, a group and Kafka Streams
+	$(REQUIRE) java streams kafka2
+	CHRONIK_LINKS=1 $(RUN_TESTS) -timeout 60m ./test/link -skip TestCosts $(QUIETLY)
+
+link-costs: build ## soak: rate and memory of a link's first copy from Apache Kafka, and the cost of 10,000 idle partitions (6 GB)
+	$(REQUIRE) java streams
+	CHRONIK_LINKS=1 $(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 30m ./test/link -run TestCosts
+
 images: build ## soak: like containers, with an archive for amd64 and arm64
 	$(INSTALL) iproute
 	MAKEFLAGS= $(RUN_TESTS) -timeout 60m ./test/containers -architectures 'amd64 arm64' $(QUIETLY)

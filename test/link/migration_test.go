@@ -1,0 +1,204 @@
+package link
+
+import (
+	"context"
+	"encoding/binary"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/test/node"
+)
+
+var rounds = flag.Int("rounds", 3, "how often a broker of the source and a node are killed")
+
+const (
+	changelog   = "wordcount-counts-changelog"
+	repartition = "wordcount-words-repartition"
+)
+
+// compacting makes Kafka's cleaner work all the time.
+var compacting = []string{"cleanup.policy=compact", "segment.ms=2000", "min.cleanable.dirty.ratio=0.01"}
+
+// migrate copies topics under load while brokers and nodes are killed. Producers, a group and an
+// application of Kafka Streams stop at the source, and go on at chronik.
+func migrate(t *testing.T, k *apache) {
+	for _, topic := range []string{"plain", "transactions", "lines", "counts"} {
+		k.createTopic(topic, 3)
+	}
+	k.createTopic("compacted", 3, compacting...)
+	k.createTopic("balances", 3, compacting...)
+	durable := []string{"plain", "transactions", "compacted", "balances", "lines", "counts", changelog}
+	writers, app := &load{copies: map[string]int{}}, &wordCount{t: t, want: map[string]int64{}}
+	writers.start(t, k.apps, "there")
+	app.start(k.apps)
+	_, stopGroup := consume(t, k.apps)
+	app.feed(k.apps)
+	app.await(k.apps)
+	writers.await(t, 100)
+
+	c := startTarget(t, 3)
+	source, login := strings.Join(k.sasl, ","), k.scram()
+	c.link("create", source, "--source-config", login, "--exclude", "old-*")
+	for round := range *rounds {
+		broker, member := k.brokers[round%len(k.brokers)], c.Members[round%3]
+		app.feed(k.apps)
+		step(t, "kill broker %d and node %d", round%len(k.brokers)+1, member.ID)
+		broker.Kill()
+		member.Kill()
+		if len(k.brokers) > 1 {
+			writers.await(t, 50)
+			c.awaitCopy(k, durable...)
+		}
+		broker.Start()
+		member.Start()
+		k.awaitInSync()
+		writers.await(t, 50)
+		c.awaitCopy(k, durable...)
+		awaitInSync(t, kadm.NewClient(client(t, c.Bootstrap())), 3)
+	}
+	step(t, "kill all nodes")
+	c.Kill()
+	writers.await(t, 50)
+	c.Start()
+	c.awaitCopy(k, durable...)
+	c.link(append([]string{"verify"}, durable...)...) // under load
+
+	step(t, "stop the applications, with input left")
+	consumed := stopGroup()
+	app.await(k.apps)
+	app.feed(k.apps)
+	app.jvm.Kill()
+	app.feed(k.apps)
+	writers.await(t, 20)
+	writers.stop()
+	awaitTransactions(t, k)
+	recopyPurged(t, c, k)
+	c.awaitCopy(k, append(durable, repartition)...)
+	for _, topic := range durable {
+		checkEqual(t, k.apps, c.Bootstrap(), topic, topic == "compacted" || topic == "balances" || topic == changelog)
+	}
+	c.link("verify")
+	k.allow(kadm.NewACLs().Allow("User:link").Clusters().Operations(kadm.OpAlter))
+	c.link(append([]string{"cutover", repartition}, durable...)...)
+
+	here := c.Bootstrap()
+	writers.start(t, here, "here")
+	app.start(here)
+	app.feed(here)
+	awaitGroup, stopGroup := consume(t, here)
+	writers.await(t, 50)
+	writers.stop()
+	all := slices.Concat(read(t, here, "plain", kgo.ReadCommitted()), read(t, here, "transactions", kgo.ReadCommitted()))
+	writers.check(t, "the topics", all)
+	awaitGroup(len(all) - len(consumed))
+	writers.check(t, "the group", append(consumed, stopGroup()...))
+	app.await(here)
+	for _, m := range c.Members {
+		if strings.Contains(m.Log(), password) {
+			t.Errorf("the log of node %d contains the password", m.ID)
+		}
+	}
+}
+
+// awaitTransactions waits until the source has ended the transactions of killed producers.
+func awaitTransactions(t *testing.T, k *apache) {
+	t.Helper()
+	eventually(t, "no transaction is open", func(ctx context.Context) error {
+		stable, err := k.admin.ListCommittedOffsets(ctx)
+		ends(t, k.admin).Each(func(end kadm.ListedOffset) {
+			if at, _ := stable.Lookup(end.Topic, end.Partition); at.Offset != end.Offset {
+				err = fmt.Errorf("%s-%d is stable up to %d of %d", end.Topic, end.Partition, at.Offset, end.Offset)
+			}
+		})
+		return err
+	})
+}
+
+// recopyPurged does what the manual says about repartition topics: Kafka Streams deletes the
+// records that it has processed, also while the link cannot read them.
+func recopyPurged(t *testing.T, c *target, k *apache) {
+	t.Helper()
+	want := ends(t, k.admin, repartition)[repartition]
+	eventually(t, "the repartition topic is copied", func(context.Context) error {
+		s, err := c.status()
+		if err != nil {
+			return err
+		}
+		copied := 0
+		for _, topic := range s.Topics {
+			for _, p := range topic.Partitions {
+				if topic.Name == repartition && p.Stopped == "lost" {
+					c.link("resume", repartition, "--recopy")
+					return fmt.Errorf("partition %d: %s", p.Partition, p.Waits)
+				} else if topic.Name == repartition && int64(p.End) == want[p.Partition].Offset {
+					copied++
+				}
+			}
+		}
+		if copied < len(want) {
+			return fmt.Errorf("%d of %d partitions", copied, len(want))
+		}
+		return nil
+	})
+}
+
+// wordCount is the application of test/streams, with processing.guarantee=exactly_once_v2.
+type wordCount struct {
+	t    *testing.T
+	jvm  *node.JVM
+	want map[string]int64
+}
+
+// start runs the application without local state.
+func (w *wordCount) start(addrs []string) {
+	jars := libraries(w.t, "streams")
+	classes := node.CompileJava(w.t, jars, "../streams/java/WordCount.java")
+	w.jvm = node.StartJVM(w.t, "Kafka Streams", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars+"/*:"+classes,
+		"WordCount", strings.Join(addrs, ","), w.t.TempDir())
+}
+
+func (w *wordCount) feed(addrs []string) {
+	w.t.Helper()
+	var lines []*kgo.Record
+	for i := range 300 {
+		words := []string{fmt.Sprint("a", i%3), fmt.Sprint("b", i%10), fmt.Sprint("c", i%50)}
+		lines = append(lines, &kgo.Record{Topic: "lines", Key: fmt.Append(nil, i), Value: []byte(strings.Join(words, " "))})
+		for _, word := range words {
+			w.want[word]++
+		}
+	}
+	cl := client(w.t, addrs)
+	defer cl.Close()
+	if err := cl.ProduceSync(w.t.Context(), lines...).FirstErr(); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// await demands that the counts of each word are 1, 2, 3 and so on, up to that of the input.
+func (w *wordCount) await(addrs []string) {
+	w.t.Helper()
+	cl := client(w.t, addrs, kgo.ConsumeTopics("counts"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	defer cl.Close()
+	got := map[string]int64{}
+	eventually(w.t, "all words are counted", func(context.Context) error {
+		for r := range cl.PollFetches(nil).RecordsAll() { //lint:ignore SA1012 nil returns what has arrived
+			word, n := string(r.Key), int64(binary.BigEndian.Uint64(r.Value))
+			if got[word]++; n != got[word] || n > w.want[word] {
+				w.t.Fatalf("counts-%d offset %d: %s has count %d after %d, and %d in the input", r.Partition, r.Offset, word, n, got[word]-1, w.want[word])
+			}
+		}
+		for word, n := range w.want {
+			if got[word] != n {
+				return fmt.Errorf("%s has count %d of %d", word, got[word], n)
+			}
+		}
+		return nil
+	})
+	step(w.t, "each input of Kafka Streams is once in the output")
+}

@@ -21,47 +21,98 @@ const (
 	dryRunHelp = "check the request and change nothing"
 )
 
+// linkFlags describe a new link.
+type linkFlags struct {
+	body   api.NewLink
+	set    []string
+	source *sourceFlags
+}
+
+func addLinkFlags(cmd *cobra.Command) *linkFlags {
+	l, f := &linkFlags{source: addSourceFlags(cmd)}, cmd.Flags()
+	f.StringVar(&l.body.Name, "name", "kafka", "the name of the link")
+	f.StringSliceVar(&l.body.Topics, "topics", []string{"*"}, topicsHelp)
+	f.StringSliceVar(&l.body.Exclude, "exclude", nil, "leave out the topics that match these `PATTERNS`")
+	f.Var((*rate)(&l.body.BytesPerSecond), "rate", rateHelp)
+	f.StringArrayVar(&l.set, "topic-config", nil, "set `KEY=VALUE` on the new topics, such as remote.storage.enable=true; repeatable")
+	addScopeFlags(cmd, &l.body.Scope)
+	return l
+}
+
+func addScopeFlags(cmd *cobra.Command, s *api.LinkScope) {
+	f := cmd.Flags()
+	f.StringSliceVar(&s.Skip, "skip", nil, "do not copy these `PARTS`: groups, acls, quotas, schemas")
+	f.StringSliceVar(&s.Groups, "groups", nil, "copy only the offsets of the groups that match these `PATTERNS`")
+	f.StringVar(&s.SchemasTopic, "schemas-topic", "", "the `TOPIC` of the source's schema registry, if not _schemas")
+	f.StringVar(&s.SchemaContext, "schema-context", "", "copy the source's schemas into this `CONTEXT`, such as .old, where their IDs are free")
+}
+
+// changedScope returns the scope with the flags that were given; nil if none was.
+func changedScope(cmd *cobra.Command, s, given api.LinkScope) (changed *api.LinkScope) {
+	f := cmd.Flags()
+	if f.Changed("skip") {
+		s.Skip, changed = given.Skip, &s
+	}
+	if f.Changed("groups") {
+		s.Groups, changed = given.Groups, &s
+	}
+	if f.Changed("schemas-topic") {
+		s.SchemasTopic, changed = given.SchemasTopic, &s
+	}
+	if f.Changed("schema-context") {
+		s.SchemaContext, changed = given.SchemaContext, &s
+	}
+	return changed
+}
+
+func (l *linkFlags) link(cmd *cobra.Command, addresses string) (body api.NewLink, err error) {
+	values, err := input.KeyValues("--topic-config", l.set)
+	if err != nil {
+		return body, err
+	}
+	if body = l.body; len(body.Topics) == 0 {
+		return body, exit.Usagef("--topics is empty: want at least one pattern")
+	}
+	body.Source, body.TopicConfig = config.SplitList(addresses), map[string]string{}
+	for key, value := range values {
+		body.TopicConfig[key] = *value
+	}
+	body.Login, err = l.source.login(cmd)
+	return body, err
+}
+
+func noteFindings(cmd *cobra.Command, r *api.LinkResult) {
+	for _, f := range r.Findings {
+		output.Note(cmd, "%s", findingText(f))
+	}
+}
+
 func newCreate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create HOST:PORT[,HOST:PORT...]",
 		Short: "Begin to copy topics from another Kafka cluster",
 		Long: `Begin to copy topics from another Kafka cluster, which does not change. The link needs the rights READ and
-DESCRIBE_CONFIGS on the topics there. It is refused if this cluster has a topic with the name of a selected one.`,
+DESCRIBE_CONFIGS on the topics there. It is refused if this cluster has a topic with the name of a selected one.
+It also copies offsets of groups, access rules, quotas and schemas, and names those that it has to leave out.`,
 		Example: `  chronik link create kafka:9092
   chronik link create kafka:9093 --source-config client.properties --topics 'orders,payments.*' --rate 100MB`,
 		Args: cobra.ExactArgs(1),
 	}
-	var body api.NewLink
 	var dryRun bool
-	var set []string
-	source, f := addSourceFlags(cmd), cmd.Flags()
-	f.StringVar(&body.Name, "name", "kafka", "the name of the link")
-	f.StringSliceVar(&body.Topics, "topics", []string{"*"}, topicsHelp)
-	f.StringSliceVar(&body.Exclude, "exclude", nil, "leave out the topics that match these `PATTERNS`")
-	f.Var((*rate)(&body.BytesPerSecond), "rate", rateHelp)
-	f.StringArrayVar(&set, "topic-config", nil, "set `KEY=VALUE` on the new topics, such as remote.storage.enable=true; repeatable")
-	f.BoolVar(&dryRun, "dry-run", false, dryRunHelp)
+	flags := addLinkFlags(cmd)
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, dryRunHelp)
 	c.AddJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		values, err := input.KeyValues("--topic-config", set)
+		body, err := flags.link(cmd, args[0])
 		if err != nil {
 			return err
 		}
-		if len(body.Topics) == 0 {
-			return exit.Usagef("--topics is empty: want at least one pattern")
-		}
-		body.Source, body.TopicConfig = config.SplitList(args[0]), map[string]string{}
-		for key, value := range values {
-			body.TopicConfig[key] = *value
-		}
-		if body.Login, err = source.login(cmd); err != nil {
-			return err
-		}
-		result, err := send(cmd, c, request{http.MethodPost, "/v1/links", body, dryRun, source.file != ""})
+		result, err := send(cmd, c, request{http.MethodPost, "/v1/links", body, dryRun, flags.source.file != ""})
 		if err != nil {
 			return err
 		}
 		return c.Print(cmd, result, func(io.Writer) error {
+			noteFindings(cmd, result.Link)
 			verb := map[bool]string{false: "copies", true: "would copy"}[dryRun]
 			if topics := result.Link.Topics; len(topics) > 0 {
 				return output.Printf(cmd, "link %s %s %s: %s\n", body.Name, verb, output.Counted(len(topics), "topic"), output.SomeOf(topics))
@@ -75,7 +126,7 @@ DESCRIBE_CONFIGS on the topics there. It is refused if this cluster has a topic 
 func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update [LINK]",
-		Short: "Change the topics, the rate or the login of a link, or pause it",
+		Short: "Change what a link copies, its rate or its login, or pause it",
 		Long:  `Change a link. A topic that is linked goes on following when the link no longer selects it, but can then be deleted.`,
 		Example: `  chronik link update --rate 500MB
   chronik link update kafka --source-config client.properties`,
@@ -93,7 +144,10 @@ func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 	f.Var((*rate)(&bytesPerSecond), "rate", rateHelp)
 	f.BoolVar(&paused, "paused", false, "stop fetching; --paused=false continues")
 	f.BoolVar(&dryRun, "dry-run", false, dryRunHelp)
-	cmd.MarkFlagsOneRequired("source", "topics", "exclude", "unexclude", "rate", "paused", "source-config", "node-config")
+	var scope api.LinkScope
+	addScopeFlags(cmd, &scope)
+	cmd.MarkFlagsOneRequired("source", "topics", "exclude", "unexclude", "rate", "paused", "source-config", "node-config",
+		"skip", "groups", "schemas-topic", "schema-context")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		l, err := theLink(cmd, c, args)
 		if err != nil {
@@ -102,6 +156,7 @@ func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 		if len(exclude)+len(include) > 0 {
 			body.Exclude = new(slices.DeleteFunc(append(l.Exclude, exclude...), func(pattern string) bool { return slices.Contains(include, pattern) }))
 		}
+		body.Scope = changedScope(cmd, l.Scope, scope)
 		if f.Changed("rate") {
 			body.BytesPerSecond = &bytesPerSecond
 		}
@@ -115,6 +170,7 @@ func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		noteFindings(cmd, result.Link)
 		for _, problem := range result.Link.Problems {
 			output.Note(cmd, "%s", output.Printable(problem))
 		}

@@ -22,7 +22,7 @@ func Command() *cobra.Command {
 Clients can read linked topics, but not write them. The flags for connections are those of this cluster.`,
 	}
 	c := connect.AddClusterFlags(cmd)
-	cmd.AddCommand(newCreate(c), newList(c), newStatus(c), newUpdate(c), newResume(c), newDelete(c))
+	cmd.AddCommand(newCheck(c), newCreate(c), newList(c), newStatus(c), newUpdate(c), newResume(c), newDelete(c))
 	cmd.AddCommand(newVerify(c), newCutover(c))
 	return cmd
 }

@@ -107,7 +107,7 @@ func printStatus(w io.Writer, s *api.LinkStatusView, o statusOptions) error {
 	if err := output.Table(w, append(header, "LAG", "BYTES", "BEHIND"), cells); err != nil {
 		return err
 	}
-	for _, lines := range [][]string{holdLines(s.Holds), s.Problems} {
+	for _, lines := range [][]string{holdLines(s.Holds), s.Problems, s.Notes} {
 		if n := len(lines); n > linesMax && !o.all {
 			lines = append(lines[:linesMax:linesMax], fmt.Sprintf("and %d more; --all lists them", n-linesMax))
 		}

@@ -3,6 +3,7 @@ package metadata
 import (
 	"iter"
 	"path"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -28,7 +29,7 @@ type Link struct {
 	Login string `json:"login"`
 	// TopicConfig overrides the source's configuration of the topics that the link creates.
 	TopicConfig map[string]string `json:"topic_config"`
-	// Options select what the link copies besides records.
+	// Options select what the link copies besides records; see also LinkCopiedPrefix.
 	Options map[string]string `json:"options"`
 
 	// The controller sets the remaining fields.
@@ -38,6 +39,24 @@ type Link struct {
 	OwnProducerIDs  kafka.ProducerID `json:"own_producer_ids"`
 	ProducerIDFloor kafka.ProducerID `json:"producer_id_floor"`
 	Offset          Offset           `json:"offset"` // of the last change
+}
+
+// LinkCopiedPrefix begins the keys of Link.Options that list what the link has copied.
+const LinkCopiedPrefix = "copied."
+
+// SameSettings reports whether two links differ only in what they have copied.
+func (l *Link) SameSettings(other *Link) bool {
+	settings := func(l Link) Link {
+		options := map[string]string{}
+		for key, value := range l.Options {
+			if !strings.HasPrefix(key, LinkCopiedPrefix) {
+				options[key] = value
+			}
+		}
+		l.Options, l.Offset = options, 0
+		return l
+	}
+	return l == other || l != nil && other != nil && reflect.DeepEqual(settings(*l), settings(*other))
 }
 
 // Selects reports whether the link copies the source's topic of that name. Patterns have the syntax

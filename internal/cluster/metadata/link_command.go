@@ -3,6 +3,7 @@ package metadata
 import (
 	"time"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 )
 
@@ -29,6 +30,8 @@ type ChangeLink struct {
 	Orders []OrderPartition `json:"orders,omitempty"`
 	// Recopy deletes topics that are fed, so that the link copies them anew.
 	Recopy []kafka.TopicID `json:"recopy,omitempty"`
+	// Access changes rules or quotas as the source has.
+	Access *CopyAccess `json:"access,omitempty"`
 	// Inherit takes the state of a link from the cluster that this one follows or restores.
 	Inherit *InheritLink `json:"inherit,omitempty"`
 }
@@ -43,6 +46,17 @@ type DeleteLink struct {
 	Topics bool `json:"topics"` // delete the topics that are fed or returned
 }
 
+// CopyAccess changes rules or quotas, and sets the option LinkCopiedPrefix+Kind to Copied. It fails
+// with INVALID_UPDATE_VERSION unless the link's Offset is Base.
+type CopyAccess struct {
+	Base   Offset        `json:"base"`
+	Add    []acl.Rule    `json:"add"`
+	Remove []acl.Rule    `json:"remove"`
+	Quotas []QuotaChange `json:"quotas"`
+	Kind   string        `json:"kind"`
+	Copied string        `json:"copied"`
+}
+
 // FollowTopic describes a topic of the source.
 type FollowTopic struct {
 	Name     string            `json:"name"`
@@ -50,6 +64,7 @@ type FollowTopic struct {
 	SourceID kafka.TopicID     `json:"source_id"`
 	Config   map[string]string `json:"config"` // of a new topic; the caller has validated it
 	Starts   []kafka.Offset    `json:"starts"` // the source's log start of each partition
+	Notes    map[string]string `json:"notes"`  // of a new topic
 }
 
 // ChangeLinkedTopic moves a topic from one state to another, or keeps the state if both are equal.

@@ -48,9 +48,11 @@ const (
 	ClientCall Method = 50 // call: a Kafka request of an HTTP client; at any level, like PartitionBounds
 	ClientGet  Method = 51 // call: a GET of /v1 for an HTTP client; at any level, like PartitionBounds
 
-	LinkStatus Method = 60 // call: what a node has of a link's source; from level 10 on
-	LinkLogin  Method = 61 // call: the login at a link's source, encrypted for the caller; from level 10 on
-	LinkAbort  Method = 64 // call: abort the transactions of a sealed partition; from level 10 on
+	LinkStatus  Method = 60 // call: what a node has of a link's source; from level 10 on
+	LinkLogin   Method = 61 // call: the login at a link's source, encrypted for the caller; from level 10 on
+	LinkOffsets Method = 62 // call: to a group coordinator, the offsets at a link's source; from level 10 on
+	LinkSurvey  Method = 63 // call: a node's disk, groups and access control, for a link; from level 10 on
+	LinkAbort   Method = 64 // call: abort the transactions of a sealed partition; from level 10 on
 )
 
 // methods is the one table of names.
@@ -91,6 +93,8 @@ var methods = map[Method]string{
 	ClientGet:          "ClientGet",
 	LinkStatus:         "LinkStatus",
 	LinkLogin:          "LinkLogin",
+	LinkOffsets:        "LinkOffsets",
+	LinkSurvey:         "LinkSurvey",
 	LinkAbort:          "LinkAbort",
 }
 

@@ -22,6 +22,8 @@ type Commit struct {
 	// Copied marks offsets that come from another cluster. Such a commit needs no member and is
 	// accepted even if the group has members.
 	Copied bool
+
+	linked bool // see committed
 }
 
 // CommitTopic is a topic of a Commit.
@@ -85,7 +87,7 @@ func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string,
 			p := &t.Partitions[j]
 			c := committed{
 				partition: p.Partition, offset: kafka.Offset(p.Offset), leaderEpoch: kafka.LeaderEpoch(p.LeaderEpoch),
-				commitTime: tx.Millis(), expireTime: expire, topicID: t.ID,
+				commitTime: tx.Millis(), expireTime: expire, topicID: t.ID, linked: r.linked,
 			}
 			if t.Times != nil {
 				c.commitTime = t.Times[j]

@@ -21,6 +21,7 @@ type committed struct {
 	partition   int32
 	leaderEpoch kafka.LeaderEpoch // of the last consumed record; NoLeaderEpoch if unknown
 	place       kafka.Offset      // position in the log relative to other commits, see transactions.written
+	linked      bool              // copied from the source of a link, not committed by a client here
 }
 
 // groupOffsets are the committed offsets of a group, sorted by topic.

@@ -64,6 +64,9 @@ func offsetKey(group, topic string, partition int32) []byte {
 	return key.AppendTo(make([]byte, 0, 10+len(group)+len(topic)))
 }
 
+// linkedTag marks committed.linked in the value of an offset. Kafka counts its tags from 0.
+const linkedTag = 10_000
+
 func offsetRecord(group, topic string, c *committed) coordinator.Record {
 	v := kmsg.NewOffsetCommitValue()
 	v.Version, v.TopicID = offsetValueVersion, c.topicID
@@ -72,6 +75,9 @@ func offsetRecord(group, topic string, c *committed) coordinator.Record {
 	}
 	v.Offset, v.LeaderEpoch, v.Metadata = int64(c.offset), int32(c.leaderEpoch), c.metadata
 	v.CommitTimestamp, v.ExpireTimestamp = c.commitTime, c.expireTime
+	if c.linked {
+		v.UnknownTags.Set(linkedTag, []byte{1})
+	}
 	return coordinator.Record{
 		Key:   offsetKey(group, topic, c.partition),
 		Value: v.AppendTo(make([]byte, 0, 64+len(c.metadata))),
@@ -124,6 +130,9 @@ func (m *Machine) replayOffset(rec coordinator.Replayed) error {
 	c := committed{
 		partition: key.Partition, offset: kafka.Offset(v.Offset), leaderEpoch: kafka.NoLeaderEpoch, metadata: v.Metadata,
 		commitTime: v.CommitTimestamp, expireTime: -1, topicID: v.TopicID, place: rec.Offset + 1,
+	}
+	if v.UnknownTags.Len() > 0 {
+		v.UnknownTags.Each(func(tag uint32, _ []byte) { c.linked = c.linked || tag == linkedTag })
 	}
 	if v.Version >= 3 {
 		c.leaderEpoch = kafka.LeaderEpoch(v.LeaderEpoch)

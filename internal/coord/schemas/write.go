@@ -26,6 +26,7 @@ type change struct {
 	SetMode       *modeChange `json:"setMode,omitempty"`
 	DeleteMode    *modeChange `json:"deleteMode,omitempty"`
 	DeleteContext bool        `json:"deleteContext,omitempty"`
+	Merge         *merge      `json:"merge,omitempty"` // from level 10 on
 }
 
 type modeChange struct {
@@ -255,6 +256,8 @@ func (s *Service) lead(ctx context.Context, c *change) *outcome {
 			out.Mode, err = m.deleteMode(tx, c.Scope, c.DeleteMode.Recursive)
 		case c.DeleteContext:
 			err = m.deleteContext(tx, contextOf(c.Scope))
+		case c.Merge != nil:
+			err = m.merge(tx, c.Merge)
 		default:
 			err = NotPermitted.With("The leader of _schemas does not know this change; upgrade node %d.", s.opts.NodeID)
 		}

@@ -30,6 +30,8 @@ type ResultView struct {
 	Link *LinkResult `json:"link,omitempty"`
 	// Progress is that of a verification, a cutover or a return of linked topics.
 	Progress *LinkProgress `json:"progress,omitempty"`
+	// Check says whether another Kafka cluster can move here.
+	Check *LinkCheck `json:"check,omitempty"`
 }
 
 // CreatedView is a new topic.

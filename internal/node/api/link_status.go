@@ -20,7 +20,8 @@ type LinkStatusView struct {
 	// the source grows faster.
 	SecondsLeft *float64          `json:"seconds_left"`
 	Problems    []string          `json:"problems"`
-	Holds       []LinkHold        `json:"holds"` // stops first
+	Notes       []string          `json:"notes,omitempty"` // what the link leaves out by design
+	Holds       []LinkHold        `json:"holds"`           // stops first
 	Topics      []LinkedTopicView `json:"topics"`
 }
 

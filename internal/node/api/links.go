@@ -13,6 +13,7 @@ type NewLink struct {
 	BytesPerSecond int64             `json:"bytes_per_second,omitempty"` // of all nodes together; by default no limit
 	TopicConfig    map[string]string `json:"topic_config,omitempty"`     // overrides that of the source in new topics
 	Login          *LinkLogin        `json:"login,omitempty"`
+	Scope          LinkScope         `json:"scope,omitzero"`
 }
 
 // LinkLogin says how the nodes log in at the source. Without either field, they do not.
@@ -33,6 +34,7 @@ type LinkChange struct {
 	BytesPerSecond *int64     `json:"bytes_per_second,omitempty"`
 	Paused         *bool      `json:"paused,omitempty"`
 	Login          *LinkLogin `json:"login,omitempty"`
+	Scope          *LinkScope `json:"scope,omitempty"` // replaces all of the scope
 }
 
 // LinkDeletion is the body of DELETE /v1/links/{link}.
@@ -55,6 +57,8 @@ type LinkResult struct {
 	Topics   []string `json:"topics,omitempty"`   // that will be created or get partitions
 	Resumed  []int32  `json:"resumed,omitempty"`  // partitions
 	Problems []string `json:"problems,omitempty"` // why selected topics cannot be copied
+	// Findings say what else the link leaves out.
+	Findings []LinkFinding `json:"findings,omitempty"`
 }
 
 // LinksView is the response to GET /v1/links.
@@ -71,6 +75,7 @@ type LinkView struct {
 	Exclude        []string          `json:"exclude"`
 	BytesPerSecond int64             `json:"bytes_per_second"`
 	TopicConfig    map[string]string `json:"topic_config,omitempty"`
+	Scope          LinkScope         `json:"scope"`
 	Paused         bool              `json:"paused"`
 	Login          string            `json:"login"` // none, sent or on_nodes
 	Created        time.Time         `json:"created"`

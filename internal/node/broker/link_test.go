@@ -198,6 +198,7 @@ func requestLinks(t *testing.T, doc *httpDocument) {
 	l := newLinked(t, startLinkNode(t))
 	l.target.document = doc
 	createTopic(t, l.admin, "orders", 1)
+	l.check("")
 	l.create("")
 	l.awaitEnd("orders", 0, 0)
 	for _, request := range []string{"GET /v1/links", "GET /v1/links/old"} {

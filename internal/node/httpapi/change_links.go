@@ -55,7 +55,7 @@ func (c *changeRequest) putLink(ctx context.Context, l metadata.Link, given *api
 	plan, err := c.Links.Put(ctx, l, sent, try, c.dryRun)
 	v.Link = &api.LinkResult{Name: l.Name}
 	if plan != nil {
-		v.Link.Problems = plan.Problems
+		v.Link.Problems, v.Link.Findings = plan.Problems, linkFindings(plan.Findings)
 		for _, t := range plan.Follow {
 			v.Link.Topics = append(v.Link.Topics, t.Name)
 		}
@@ -70,6 +70,14 @@ func createLink(ctx context.Context, c *changeRequest, body *api.NewLink) (v api
 	if err := c.needs(acl.Alter); err != nil {
 		return v, err
 	}
+	l, err := newLink(body)
+	if err != nil {
+		return v, err
+	}
+	return c.putLink(ctx, l, body.Login, true)
+}
+
+func newLink(body *api.NewLink) (metadata.Link, error) {
 	l := metadata.Link{
 		Name: body.Name, Bootstrap: body.Source, Topics: body.Topics, Exclude: body.Exclude,
 		BytesPerSecond: body.BytesPerSecond, TopicConfig: body.TopicConfig,
@@ -77,7 +85,8 @@ func createLink(ctx context.Context, c *changeRequest, body *api.NewLink) (v api
 	if l.Topics == nil {
 		l.Topics = []string{"*"}
 	}
-	return c.putLink(ctx, l, body.Login, true)
+	err := link.SetScope(&l, link.Scope(body.Scope))
+	return l, err
 }
 
 func changeLink(ctx context.Context, c *changeRequest, body *api.LinkChange) (v api.ResultView, err error) {
@@ -94,6 +103,11 @@ func changeLink(ctx context.Context, c *changeRequest, body *api.LinkChange) (v 
 	}
 	l.Exclude, l.BytesPerSecond = *cmp.Or(body.Exclude, &l.Exclude), *cmp.Or(body.BytesPerSecond, &l.BytesPerSecond)
 	l.Paused = *cmp.Or(body.Paused, &l.Paused)
+	if body.Scope != nil {
+		if err := link.SetScope(&l, link.Scope(*body.Scope)); err != nil {
+			return v, err
+		}
+	}
 	// A link can be paused or slowed while its source does not respond.
 	return c.putLink(ctx, l, body.Login, body.Source != nil || body.Login != nil || body.Topics != nil)
 }

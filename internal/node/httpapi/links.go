@@ -29,7 +29,7 @@ func getLinks(c *Components, _ *http.Request) (any, int, error) {
 func linkView(img *metadata.Image, l *metadata.Link) api.LinkView {
 	v := api.LinkView{
 		Name: l.Name, Source: l.Bootstrap, Cluster: l.ClusterID, Topics: l.Topics, Exclude: append([]string{}, l.Exclude...),
-		BytesPerSecond: l.BytesPerSecond, TopicConfig: l.TopicConfig, Paused: l.Paused, Created: l.Created, States: map[string]int{},
+		BytesPerSecond: l.BytesPerSecond, TopicConfig: l.TopicConfig, Paused: l.Paused, Created: l.Created, Scope: api.LinkScope(link.ScopeOf(l)), States: map[string]int{},
 		Login: cmp.Or(map[string]string{"": "none", link.OwnLogin(l.Name): "on_nodes"}[l.Login], "sent"),
 	}
 	for topic, t := range img.LinkedTopics(l.Name) {
@@ -67,7 +67,7 @@ func getLink(c *Components, r *http.Request) (any, int, error) {
 func linkStatusView(s *link.Status, now time.Time) api.LinkStatusView {
 	w := watchLink(s.Image, s.Link, now)
 	v := api.LinkStatusView{
-		Link: linkView(s.Image, s.Link), Idle: w.idle, Problems: append([]string{}, s.Problems...), Topics: []api.LinkedTopicView{},
+		Link: linkView(s.Image, s.Link), Idle: w.idle, Problems: append([]string{}, s.Problems...), Notes: s.Notes, Topics: []api.LinkedTopicView{},
 	}
 	var topics []*metadata.Topic
 	for topic := range s.Image.LinkedTopics(s.Link.Name) {

@@ -84,6 +84,15 @@ func (h *Handlers) layers(img *metadata.Image) *config.Layers {
 	}
 }
 
+// Setting returns the value of a broker key as DescribeConfigs does; "" for an unknown key.
+func (h *Handlers) Setting(name string) string {
+	k, img := config.BrokerKey(name), h.Store.Image()
+	if k == nil {
+		return ""
+	}
+	return h.effective(withClusterDefault(img, h.layers(img).Broker(k))).Value
+}
+
 func (h *Handlers) thisBroker() metadata.Resource {
 	return metadata.Resource{Type: metadata.BrokerResource, Name: strconv.Itoa(int(h.NodeID))}
 }

@@ -2,13 +2,320 @@ package link
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group"
+)
+
+const (
+	// offsetsPerCall is the number of offsets after which a call to a coordinator is full.
+	offsetsPerCall = 2000
+	// lastCopyTries, with their pauses, last as long as an election.
+	lastCopyTries = 10
 )
 
 // CopyGroups copies the source's committed offsets in the named topics, as far as these are fed.
 // withMembers are the groups, sorted, that read one of the topics and still have members at the
 // source. An error means that some offsets were not copied. Any node can call it, and repeat it.
 func (s *Service) CopyGroups(ctx context.Context, link *metadata.Link, source *Source, topics []string) (withMembers []string, err error) {
-	return nil, nil
+	if ScopeOf(link).skips(partGroups) {
+		return nil, nil
+	}
+	for try := 1; ; try++ {
+		withMembers, err = s.newCopier(link, source).copyGroupsLast(ctx, topics)
+		if err == nil || try == lastCopyTries || errors.Is(err, errDenied) ||
+			!clock.Sleep(ctx, s.o.Clock, pace.Backoff(20*time.Millisecond, retryPause, try)) {
+			return withMembers, err
+		}
+	}
+}
+
+var errDenied = errors.New(whyUnread(kerr.GroupAuthorizationFailed))
+
+func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (withMembers []string, err error) {
+	e := newEstate(c.o.Store.Image(), c.link, nil)
+	topics = slices.DeleteFunc(slices.Sorted(slices.Values(topics)), func(name string) bool { return !has(e.topics.linked, name) })
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	groups, err := c.readGroupsLast(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range groups {
+		if g.hasMembers() {
+			withMembers = append(withMembers, g.id)
+		}
+	}
+	if _, err := c.commitOffsets(ctx, e.img, groups); err != nil {
+		return withMembers, err
+	}
+	failed := tally{}
+	for _, g := range groups {
+		if g.err != nil {
+			failed.add(whyUnread(g.err), g.id)
+		}
+	}
+	if denied := failed[errDenied.Error()]; denied != nil {
+		return withMembers, fmt.Errorf("cannot copy the offsets of the groups %s: %w", someOf(denied), errDenied)
+	}
+	for _, why := range slices.Sorted(maps.Keys(failed)) {
+		err = errors.Join(err, fmt.Errorf("cannot copy the offsets of the groups %s: %s", someOf(failed[why]), why))
+	}
+	return withMembers, err
+}
+
+// readGroupsLast returns the groups that have offsets in the topics, or an error.
+func (c *copier) readGroupsLast(ctx context.Context, topics []string) ([]*sourceGroup, error) {
+	scope := ScopeOf(c.link)
+	groups, err := c.source.groups(ctx, scope)
+	if err != nil {
+		return nil, fmt.Errorf("%w; to do without the offsets of groups, run `chronik link update --skip groups`", err)
+	}
+	// A list silently lacks the groups whose coordinator moves, but earlier copies have named them.
+	nodes, err := c.survey(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range groups {
+		delete(nodes.Groups, g.id)
+	}
+	var unlisted []*sourceGroup
+	for _, id := range slices.Sorted(maps.Keys(nodes.Groups)) {
+		if scope.selectsGroup(id) && slices.ContainsFunc(nodes.Groups[id], func(topic string) bool { return has(topics, topic) }) {
+			unlisted = append(unlisted, &sourceGroup{id: id})
+		}
+	}
+	c.source.readOffsets(ctx, slices.Concat(groups, unlisted), topics, true)
+	groups = append(groups, slices.DeleteFunc(unlisted, func(g *sourceGroup) bool { return errors.Is(g.err, kerr.GroupAuthorizationFailed) })...)
+	groups = slices.DeleteFunc(groups, func(g *sourceGroup) bool { return g.err == nil && g.offsets == nil })
+	if err := c.source.readStates(ctx, groups); err != nil {
+		return nil, err
+	}
+	// A group that still runs nearly always has an open transaction, and is named anyway.
+	c.source.readOffsets(ctx, slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool {
+		return !g.hasMembers() || !errors.Is(g.err, kerr.UnstableOffsetCommit)
+	}), topics, false)
+	slices.SortFunc(groups, compareGroups)
+	return groups, nil
+}
+
+// copyGroups leaves sealed topics to the cutover, whose copy an older one must not overtake.
+func (c *copier) copyGroups(ctx context.Context, e *estate) (found findings, err error) {
+	topics := slices.DeleteFunc(slices.Clone(e.topics.linked), func(name string) bool {
+		return !e.img.LinkedTopic(e.img.Topic(name).ID).State.Fetches()
+	})
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	groups, err := c.source.groups(ctx, ScopeOf(c.link))
+	if err != nil {
+		found = unreadable(partGroups, err)
+	}
+	c.source.readOffsets(ctx, groups, topics, false)
+	hashes := map[string]uint64{}
+	changed := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool {
+		hashes[g.id] = hashOffsets(e.img, g.offsets)
+		return g.offsets == nil || hashes[g.id] == c.groups[g.id]
+	})
+	results, err := c.commitOffsets(ctx, e.img, changed)
+	if err != nil {
+		return found, err
+	}
+	failed, noted := tally{}, tally{}
+	for _, g := range groups {
+		r := results[g.id]
+		switch {
+		case g.err != nil:
+			failed.add(whyUnread(g.err), g.id)
+		case r.InUse != nil:
+			noted.add("offsets are not copied while members read the topics here", g.id)
+		case g.kind == "share":
+			noted.add("the state of share groups is not copied", g.id)
+		}
+		if g.err != nil || r.InUse != nil || r.partial {
+			delete(hashes, g.id)
+		}
+	}
+	c.groups = hashes
+	found.addAll(Warning, partGroups, "offsets are not copied: %s (%s)", failed)
+	found.addAll(Notice, partGroups, "%s: %s", noted)
+	return found, nil
+}
+
+func hashOffsets(img *metadata.Image, offsets []committed) uint64 {
+	h := fnv.New64a()
+	for _, o := range offsets {
+		id := img.Topic(o.Topic).ID // a new copy of the topic has no offsets, and another state drops these
+		fmt.Fprintf(h, "%s %s %d %d %q", id[:], img.LinkedTopic(id).State, o.Index, o.Offset, o.Metadata)
+	}
+	return h.Sum64()
+}
+
+// offsetsCall has offsets for one coordinator.
+type offsetsCall struct {
+	// Image is the metadata offset at which the source was read. The offsets of a topic count while
+	// it has the ID and the state that it had then.
+	Image  metadata.Offset        `json:"image"`
+	Topics map[string]copiedTopic `json:"topics"`
+	Groups []groupOffsets         `json:"groups"`
+}
+
+type copiedTopic struct {
+	ID    kafka.TopicID      `json:"id"`
+	State metadata.LinkState `json:"state"`
+}
+
+type groupOffsets struct {
+	ID      []byte      `json:"id"` // need not be UTF-8
+	Offsets []committed `json:"offsets"`
+}
+
+type groupResult struct {
+	InUse []string `json:"in_use,omitempty"`
+	Error string   `json:"error,omitempty"`
+
+	partial bool // an offset was cut at the end of the copy, or left out
+}
+
+var offsetsRPC = peer.RPC[*offsetsCall, *[]groupResult]{
+	Method: peer.LinkOffsets, Request: peer.JSON[offsetsCall](), Response: peer.JSON[[]groupResult](),
+}
+
+// commitOffsets commits offsets that were read after img was taken, and sets the errors of groups.
+func (c *copier) commitOffsets(ctx context.Context, img *metadata.Image, groups []*sourceGroup) (map[string]groupResult, error) {
+	if len(groups) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 4*requestMax)
+	defer cancel()
+	status, err := c.Status(ctx, c.link.Name)
+	if err != nil {
+		return nil, err
+	}
+	results, byNode := map[string]groupResult{}, map[kafka.BrokerID][]*sourceGroup{}
+	for _, g := range groups {
+		if results[g.id] = (groupResult{partial: g.clamp(img, status)}); len(g.offsets) == 0 {
+			continue
+		}
+		node := c.o.Groups.LeaderOf(g.id)
+		if node == kafka.NoLeader || len(byNode) == 0 { // creates the topic, and waits until it is loaded
+			if node, err = c.o.Groups.Coordinator(ctx, g.id); err != nil {
+				g.err = err
+				continue
+			}
+		}
+		byNode[node] = append(byNode[node], g)
+	}
+	for _, node := range slices.Sorted(maps.Keys(byNode)) {
+		for rest := byNode[node]; len(rest) > 0; {
+			n := 0
+			for size := 0; n < len(rest) && size < offsetsPerCall; n++ {
+				size += len(rest[n].offsets)
+			}
+			c.callCoordinator(ctx, img, node, rest[:n], results)
+			rest = rest[n:]
+		}
+	}
+	return results, nil
+}
+
+// clamp cuts the offsets at the ends of the copy: beyond, a consumer would be reset.
+func (g *sourceGroup) clamp(img *metadata.Image, status *Status) (partial bool) {
+	kept := g.offsets[:0]
+	for _, o := range g.offsets {
+		topic := img.Topic(o.Topic)
+		sealed := img.LinkedTopic(topic.ID).State == metadata.LinkSealed
+		switch p, ok := status.Partitions[Name{o.Topic, o.Index}]; {
+		case topic.Partitions.At(o.Index) == nil, replaced(status.Image, topic.TopicPartition(o.Index)):
+			partial = true
+		case !ok, sealed && p.HighWatermark < min(p.End, o.Offset):
+			if partial = true; sealed {
+				g.err = fmt.Errorf("the leader of %s-%d here has not committed all records yet", o.Topic, o.Index)
+			}
+		default:
+			partial = partial || o.Offset > p.HighWatermark
+			o.Offset = min(o.Offset, p.HighWatermark)
+			kept = append(kept, o)
+		}
+	}
+	g.offsets = kept
+	return partial
+}
+
+func (c *copier) callCoordinator(ctx context.Context, img *metadata.Image, node kafka.BrokerID, groups []*sourceGroup, results map[string]groupResult) {
+	call := &offsetsCall{Image: img.Offset(), Topics: map[string]copiedTopic{}}
+	for _, g := range groups {
+		call.Groups = append(call.Groups, groupOffsets{[]byte(g.id), g.offsets})
+		for _, o := range g.offsets {
+			id := img.Topic(o.Topic).ID
+			call.Topics[o.Topic] = copiedTopic{id, img.LinkedTopic(id).State}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestMax)
+	defer cancel()
+	var answers *[]groupResult
+	var err error
+	if node == c.o.NodeID {
+		answers, err = c.serveOffsets(ctx, peer.Identity{}, call)
+	} else {
+		answers, err = offsetsRPC.Call(ctx, c.o.Peers, node, call)
+	}
+	for i, g := range groups {
+		switch {
+		case err != nil || len(*answers) != len(groups):
+			g.err = fmt.Errorf("node %d does not take them: %v", node, err)
+		case (*answers)[i].Error != "":
+			g.err = errors.New((*answers)[i].Error)
+		default:
+			results[g.id] = groupResult{InUse: (*answers)[i].InUse, partial: results[g.id].partial}
+		}
+	}
+}
+
+func (s *Service) serveOffsets(ctx context.Context, _ peer.Identity, call *offsetsCall) (*[]groupResult, error) {
+	if err := s.o.Store.WaitApplied(ctx, call.Image); err != nil {
+		return nil, err
+	}
+	states := map[kafka.TopicID]metadata.LinkState{}
+	for _, t := range call.Topics {
+		states[t.ID] = t.State
+	}
+	current := func(id kafka.TopicID) bool {
+		t := s.o.Store.Image().LinkedTopic(id)
+		return t != nil && t.State.Fed() && t.State == states[id]
+	}
+	promises := make([]*coordinator.Promise[[]string], len(call.Groups))
+	for i, g := range call.Groups {
+		r := &group.Copy{Group: string(g.ID), Current: current}
+		for _, o := range g.Offsets {
+			if n := len(r.Topics); n == 0 || r.Topics[n-1].Name != o.Topic {
+				r.Topics = append(r.Topics, group.CommitTopic{Name: o.Topic, ID: call.Topics[o.Topic].ID})
+			}
+			p, t := kmsg.NewOffsetCommitRequestTopicPartition(), &r.Topics[len(r.Topics)-1]
+			p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = o.Index, int64(o.Offset), -1, new(string(o.Metadata))
+			t.Partitions = append(t.Partitions, p)
+		}
+		promises[i] = s.o.Groups.Copy(r)
+	}
+	results := make([]groupResult, len(promises))
+	for i, p := range promises {
+		inUse, err := p.Wait(ctx)
+		results[i] = groupResult{InUse: inUse, Error: reasonOf(err)}
+	}
+	return &results, nil
 }

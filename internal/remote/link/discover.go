@@ -5,29 +5,23 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
-
-// keptKeys decide which records a topic keeps and accepts. A new topic gets their effective values,
-// because the defaults of the two clusters may differ.
-var keptKeys = []string{
-	"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms",
-	"max.message.bytes", "message.timestamp.type", "compression.type",
-}
 
 // Plan is what a link has to create so that this cluster has all that the link selects.
 type Plan struct {
 	Follow []metadata.FollowTopic
 	// Problems say which selected topics cannot be copied, and why.
 	Problems []string
+	// Findings are about the rest that the link copies. Only Put sets them.
+	Findings []Finding
+
+	configs map[string]SourceConfig // of the new topics
+	left    tally                   // what their configurations leave out
 }
 
 // discover creates what is missing. Nothing is remembered between two calls.
@@ -60,7 +54,7 @@ func (s *Service) discover(ctx context.Context, l *metadata.Link, source *Source
 
 // Plan compares the source's topics with those of this cluster. It changes nothing.
 func (s *Service) Plan(ctx context.Context, l *metadata.Link, source *Source, catalog *Catalog) (*Plan, error) {
-	img, plan := s.o.Store.Image(), &Plan{}
+	img, plan := s.o.Store.Image(), &Plan{left: tally{}}
 	var wanted []*SourceTopic
 	var names []Name
 	var created []string
@@ -80,8 +74,8 @@ func (s *Service) Plan(ctx context.Context, l *metadata.Link, source *Source, ca
 			names = append(names, Name{name, int32(i)})
 		}
 	}
-	configs, err := source.TopicConfigs(ctx, created)
-	if err != nil {
+	var err error
+	if plan.configs, err = source.TopicConfigs(ctx, created); err != nil {
 		return nil, err
 	}
 	starts, startsErr := source.Offsets(ctx, Earliest, names)
@@ -91,7 +85,8 @@ func (s *Service) Plan(ctx context.Context, l *metadata.Link, source *Source, ca
 		if here := img.Topic(there.Name); here != nil {
 			f.ID = here.ID
 		} else {
-			f.Config, err = s.topicConfig(l, there.Name, configs[there.Name])
+			f.Config, err = s.topicConfig(l, there.Name, plan.configs[there.Name], plan.left)
+			f.Notes = map[string]string{configNote: noteOf(f.Config)}
 		}
 		for i := range there.Partitions {
 			start, ok := starts[Name{there.Name, int32(i)}]
@@ -120,6 +115,8 @@ func lacks(img *metadata.Image, l *metadata.Link, here *metadata.Topic, there *S
 		return false, ""
 	case here != nil:
 		return false, "this cluster has another topic of that name; delete that, or leave the name out with --exclude"
+	case img.Collision(there.Name) != "":
+		return false, "its name collides with topic " + img.Collision(there.Name) + " of this cluster; leave it out with --exclude"
 	case there.Err != nil:
 		return false, there.Err.Error()
 	}
@@ -128,61 +125,4 @@ func lacks(img *metadata.Image, l *metadata.Link, here *metadata.Topic, there *S
 
 func recreated(t *metadata.LinkedTopic, there *SourceTopic) bool {
 	return !t.SourceID.IsZero() && !there.ID.IsZero() && t.SourceID != there.ID
-}
-
-// SourceConfig is the configuration of a topic of the source.
-type SourceConfig struct {
-	Values map[string]string // the effective ones
-	Set    []string          // the keys that are set on the topic itself
-	Err    error
-}
-
-// TopicConfigs returns the configurations of topics; each has an entry.
-func (s *Source) TopicConfigs(ctx context.Context, topics []string) (map[string]SourceConfig, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestMax)
-	defer cancel()
-	all := map[string]SourceConfig{}
-	for names := range slices.Chunk(topics, 500) {
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		for _, name := range names {
-			all[name] = SourceConfig{Err: kerr.UnknownTopicOrPartition}
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
-		}
-		resp, err := req.RequestWith(ctx, s.Client)
-		if err != nil {
-			return nil, fmt.Errorf("read the configuration of the source's topics: %w", err)
-		}
-		for _, r := range resp.Resources {
-			c := SourceConfig{Values: map[string]string{}, Err: kerr.ErrorForCode(r.ErrorCode)}
-			for _, e := range r.Configs {
-				if e.Value != nil {
-					c.Values[e.Name] = *e.Value
-				}
-				if e.Source == kmsg.ConfigSourceDynamicTopicConfig {
-					c.Set = append(c.Set, e.Name)
-				}
-			}
-			all[r.ResourceName] = c
-		}
-	}
-	return all, nil
-}
-
-// topicConfig returns the configuration of a new topic. This cluster's retention must not delete
-// what the source keeps, so a topic is not created without it.
-func (s *Service) topicConfig(l *metadata.Link, topic string, there SourceConfig) (map[string]string, error) {
-	if there.Err != nil {
-		return nil, fmt.Errorf("cannot read its configuration, which needs DESCRIBE_CONFIGS at the source: %w", there.Err)
-	}
-	values := map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"} // for sources that do not say
-	for _, key := range keptKeys {
-		if value, ok := there.Values[key]; ok && (config.DecidesWhatIsKept(key) || config.TopicKey(key).Check(value) == nil) {
-			values[key] = value
-		}
-	}
-	maps.Copy(values, l.TopicConfig)
-	if strings.Contains(values["cleanup.policy"], "compact") { // compacted topics cannot be tiered
-		delete(values, metadata.RemoteStorageKey)
-	}
-	return values, s.o.CheckTopic(topic, values)
 }

@@ -6,6 +6,9 @@
 // partition needs (fetcher.go, prepare.go), and one session for each broker of the source fetches
 // and appends (session.go, receive.go). Secrets are files on the nodes (logins.go).
 //
+// The controller's node also copies schemas, configuration, offsets of groups, rules and quotas
+// (copy.go). A check plans the same copies, and carries out none (check.go).
+//
 // An operator's client drives a verification or a cutover by repeating one call (steps.go). Each
 // call takes the steps that the metadata call for; what takes longer is a job (jobs.go).
 //
@@ -19,6 +22,8 @@
 //     source has a gap. Any other loss stops the partition until an operator decides.
 //   - A topic becomes writable in one entry with its new leader epochs and producer IDs, and only
 //     after it was sealed (open.go). It is never fed again.
+//   - A copy changes only rules and quotas that the link has made, and removes no schema or offset.
+//     What it leaves out is a finding in the status.
 //   - A node sends a login only to the addresses that came with it, and uses its own files and
 //     roles only if a file of its operator says so.
 //   - This package changes nothing at the source, except on request: the fence of a cutover.

@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 
 	"chronik/internal/base/config"
@@ -74,7 +75,7 @@ func (s *Service) tryPlan(ctx context.Context, l *metadata.Link, sent login.Prop
 	if l.ClusterID = catalog.ClusterID; l.ClusterID == s.o.Store.Image().ClusterID() {
 		return nil, kafka.ErrInvalidRequest.With("the source is this cluster, %s; give the address of another one", l.ClusterID)
 	}
-	plan, err := s.Plan(ctx, l, source, catalog)
+	plan, err := s.planNew(ctx, l, source, catalog)
 	switch {
 	case err != nil:
 		return nil, kafka.ErrInvalidConfig.With("%v", err)
@@ -83,5 +84,22 @@ func (s *Service) tryPlan(ctx context.Context, l *metadata.Link, sent login.Prop
 		return nil, kafka.ErrInvalidConfig.With("the link could not copy %d of its topics:\n%s",
 			len(plan.Problems), strings.Join(plan.Problems[:min(shown, len(plan.Problems))], "\n"))
 	}
+	c := s.newInspection(l, source, catalog, plan)
+	c.run(ctx)
+	plan.Findings = c.Findings
+	return plan, nil
+}
+
+// planNew is Plan without the topics that the login cannot read.
+func (s *Service) planNew(ctx context.Context, l *metadata.Link, source *Source, catalog *Catalog) (*Plan, error) {
+	plan, err := s.Plan(ctx, l, source, catalog)
+	if err != nil {
+		return nil, err
+	}
+	denied := source.unreadable(ctx, catalog, plan.Follow)
+	for _, name := range denied {
+		plan.Problems = append(plan.Problems, "topic "+name+": the login lacks READ at the source")
+	}
+	plan.Follow = slices.DeleteFunc(plan.Follow, func(f metadata.FollowTopic) bool { return has(denied, f.Name) })
 	return plan, nil
 }

@@ -5,12 +5,12 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
@@ -19,6 +19,8 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/schemas"
 )
 
 // Options of a Service.
@@ -28,12 +30,19 @@ type Options struct {
 	Replicas *replica.Manager
 	// CheckTopic returns why a new topic cannot have a configuration.
 	CheckTopic func(name string, config map[string]string) error
-	Peers      peer.Endpoint // nil on a node without peers
-	FS         vfs.FS
-	Dir        string // of the logins
-	Dial       func(ctx context.Context, network, address string) (net.Conn, error)
-	Codecs     *record.Codecs
-	Memory     memory.Limit
+	Groups     *group.Service
+	Schemas    *schemas.Service
+	Config     *config.Live
+	// Setting returns the value of a broker key on this node.
+	Setting func(key string) string
+	// Volume returns the size of the disk and its free space, in bytes.
+	Volume func() (total, usable int64, err error)
+	Peers  peer.Endpoint // nil on a node without peers
+	FS     vfs.FS
+	Dir    string // of the logins
+	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
+	Codecs *record.Codecs
+	Memory memory.Limit
 	// Poll is the time between two looks at the topics of a source; 0 means 5 s.
 	Poll   time.Duration
 	Clock  clock.Clock
@@ -65,10 +74,12 @@ type running struct {
 	fetcher *fetcher
 	speed   speedometer
 	stop    func()
+	copier  *copier // only for lead
 
 	mu       sync.Mutex
-	failed   map[string]string // by activity, why it fails
-	problems []string          // of the last discovery on this node
+	failed   map[string]string   // by activity, why it fails
+	problems []string            // of the last discovery on this node
+	found    map[string]findings // of the last copy of each part on this node
 }
 
 // New returns a Service; Run starts it.
@@ -79,6 +90,8 @@ func New(o Options) *Service {
 	if o.Peers != nil {
 		statusRPC.Handle(o.Peers, s.serveStatus)
 		loginRPC.Handle(o.Peers, s.logins.serve)
+		offsetsRPC.Handle(o.Peers, s.serveOffsets)
+		surveyRPC.Handle(o.Peers, s.serveSurvey)
 		abortRPC.Handle(o.Peers, s.serveAbort)
 	}
 	return s
@@ -131,7 +144,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	}
 	after := map[string]*running{}
 	for name, r := range before {
-		if l := img.Link(name); img.Follows() == "" && (l == r.link || reflect.DeepEqual(l, r.link)) {
+		if l := img.Link(name); img.Follows() == "" && r.link.SameSettings(l) {
 			after[name] = r
 			signal(r.fetcher.wake)
 		} else {
@@ -141,7 +154,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	}
 	for l := range img.Links() {
 		if after[l.Name] == nil && img.Follows() == "" {
-			r := &running{link: l, failed: map[string]string{}}
+			r := &running{link: l, failed: map[string]string{}, found: map[string]findings{}}
 			r.fetcher = newFetcher(s, r)
 			r.stop = service.Start(ctx, func(ctx context.Context) { s.run(ctx, r) })
 			after[l.Name], changed = r, true
@@ -193,6 +206,11 @@ func (s *Service) lead(ctx context.Context, r *running, source *Source) {
 	r.mu.Unlock()
 	if len(problems) > 0 && !slices.Equal(before, problems) && ctx.Err() == nil {
 		s.o.Logger.Warn("a link cannot copy everything; see chronik link status", "link", r.link.Name, "problems", len(problems), "first", problems[0])
+	}
+	if s.o.Store.Controller() != s.o.NodeID {
+		s.stopCopying(ctx, r)
+	} else if err == nil {
+		s.copyParts(ctx, r, source)
 	}
 }
 

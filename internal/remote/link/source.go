@@ -103,7 +103,9 @@ func (s *Service) dialer(conf *tls.Config) func(ctx context.Context, network, ad
 type Catalog struct {
 	ClusterID string
 	Brokers   int
-	Topics    map[string]*SourceTopic
+	// FirstBroker is the ID of one of them.
+	FirstBroker int32
+	Topics      map[string]*SourceTopic
 }
 
 // SourceTopic is a topic of the source.
@@ -111,6 +113,7 @@ type SourceTopic struct {
 	Name       string
 	ID         kafka.TopicID // zero if the source has no topic IDs
 	Internal   bool
+	Replicas   int
 	Err        error
 	Partitions []SourcePartition // by index
 }
@@ -139,6 +142,9 @@ func (s *Source) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 		return nil, errors.New("the source is older than Kafka 0.11; upgrade it first")
 	}
 	c := &Catalog{Brokers: len(resp.Brokers), Topics: map[string]*SourceTopic{}}
+	if len(resp.Brokers) > 0 {
+		c.FirstBroker = resp.Brokers[0].NodeID
+	}
 	if resp.ClusterID != nil {
 		c.ClusterID = *resp.ClusterID
 	}
@@ -153,6 +159,7 @@ func (s *Source) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 		t := &SourceTopic{Name: *rt.Topic, ID: rt.TopicID, Internal: rt.IsInternal, Err: kerr.ErrorForCode(rt.ErrorCode),
 			Partitions: slices.Repeat([]SourcePartition{{kafka.NoLeader, kafka.NoLeaderEpoch}}, len(rt.Partitions))}
 		for _, p := range rt.Partitions {
+			t.Replicas = max(t.Replicas, len(p.Replicas))
 			if p.Partition >= 0 && int(p.Partition) < len(t.Partitions) {
 				t.Partitions[p.Partition] = SourcePartition{kafka.BrokerID(p.Leader), kafka.LeaderEpoch(p.LeaderEpoch)}
 			}

@@ -24,7 +24,8 @@ type NodeStatus struct {
 	Bytes      int64             `json:"bytes"`
 	Speed      Speed             `json:"speed"`
 	Problems   []string          `json:"problems"`
-	Partitions []PartitionStatus `json:"partitions"` // that the node leads
+	Notes      []string          `json:"notes,omitempty"` // what the link leaves out by design
+	Partitions []PartitionStatus `json:"partitions"`      // that the node leads
 }
 
 // PartitionStatus is a linked partition as its leader sees it.
@@ -70,6 +71,7 @@ type Status struct {
 	Bytes      map[kafka.BrokerID]int64 // see NodeStatus
 	Speeds     map[kafka.BrokerID]Speed
 	Problems   []string
+	Notes      []string
 	Partitions map[Name]PartitionStatus // without those whose current leader has not responded
 }
 
@@ -114,7 +116,8 @@ func (s *Service) Local(link string) *NodeStatus {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n.Problems = slices.Clone(r.problems)
+	n.Problems, n.Notes = r.findingsLocked()
+	n.Problems = append(n.Problems, r.problems...)
 	for _, what := range slices.Sorted(maps.Keys(r.failed)) {
 		n.Problems = append(n.Problems, fmt.Sprintf("node %d cannot %s: %s", n.Node, what, r.failed[what]))
 	}
@@ -213,6 +216,7 @@ func (s *Service) Status(ctx context.Context, link string) (*Status, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			status.Bytes[b.ID], status.Speeds[b.ID], status.Problems = n.Bytes, n.Speed, append(status.Problems, n.Problems...)
+			status.Notes = append(status.Notes, n.Notes...)
 			for _, p := range n.Partitions {
 				if topic := img.Topic(p.Topic); topic != nil {
 					if m := topic.Partitions.At(p.Index); m != nil && m.LeaderEpoch == p.LeaderEpoch {

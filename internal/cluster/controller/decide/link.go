@@ -67,6 +67,8 @@ func (c *linkChange) decide() error {
 		return eachOnce(cmd.Reports, func(r metadata.LinkReport) kafka.TopicPartition { return r.Partition }, c.report)
 	case cmd.Orders != nil:
 		return eachOnce(cmd.Orders, func(o metadata.OrderPartition) kafka.TopicPartition { return o.Partition }, c.order)
+	case cmd.Access != nil:
+		return c.copyAccess(cmd.Access)
 	case cmd.Recopy != nil:
 		return eachOnce(cmd.Recopy, func(id kafka.TopicID) kafka.TopicID { return id }, c.recopy)
 	}

@@ -68,7 +68,7 @@ func (c *linkChange) createLinked(f *metadata.FollowTopic) error {
 	}
 	c.records = []*pb.Record{record}
 	c.putTopic(&metadata.LinkedTopic{
-		ID: f.ID, Link: c.link.Name, SourceID: f.SourceID, State: metadata.LinkFollowing, Created: c.cmd.Time, Since: c.cmd.Time,
+		ID: f.ID, Link: c.link.Name, SourceID: f.SourceID, State: metadata.LinkFollowing, Created: c.cmd.Time, Since: c.cmd.Time, Notes: f.Notes,
 	})
 	return nil
 }

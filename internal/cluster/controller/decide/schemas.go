@@ -58,6 +58,9 @@ func (s State) checkSchemasChange(c metadata.SetConfig) error {
 	if _, kept := after[metadata.SchemasKey]; topic.HoldsSchemas() && !kept {
 		return refuseForSchemas("lose the key " + metadata.SchemasKey)
 	}
+	if t := s.Image.LinkedTopic(topic.ID); t != nil && t.State != metadata.LinkOpen && metadata.ClaimsSchemas(after) {
+		return s.Image.LinkRefusal(topic)
+	}
 	return s.checkSchemas(topic.Name, topic.Partitions.Len(), after)
 }
 

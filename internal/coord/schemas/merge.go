@@ -1,0 +1,239 @@
+package schemas
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+)
+
+const (
+	// foreignRoom is the number of IDs that this registry leaves to another one that is in use.
+	foreignRoom = 100_000
+	// mergeBytes is the size after which a merge continues with another change.
+	mergeBytes = 256 << 10
+)
+
+// Foreign is the state of another registry, read from its topic. It is not safe for concurrent use.
+type Foreign struct {
+	context string
+	state   *state
+	decoder decoder
+	// Invalid is the number of records that were skipped.
+	Invalid int
+}
+
+// NewForeign returns an empty state, in which the other registry's default context has the given
+// name.
+func NewForeign(context string) *Foreign { return &Foreign{context: context, state: newState()} }
+
+// CheckContext returns an error unless name is that of a context, such as ".old".
+func CheckContext(name string) error {
+	if !strings.HasPrefix(name, ".") || strings.Contains(name, ":") || checkSubject(Qualify(name, "x")) != nil {
+		return fmt.Errorf("%.100q is not the name of a context: want one like .old", name)
+	}
+	return nil
+}
+
+// Apply applies the next record of the topic.
+func (f *Foreign) Apply(offset kafka.Offset, rec coordinator.Record) {
+	e, err := f.decoder.decode(rec)
+	if err == nil && e.spelling != "" && !e.tombstone {
+		// Redpanda's nodes all write, and name the offset that they expect. Of two, the first wins.
+		var key struct{ Seq *kafka.Offset }
+		if json.Unmarshal(rec.Key, &key) == nil && key.Seq != nil && *key.Seq != offset {
+			return
+		}
+	}
+	switch {
+	case err != nil, e.other != nil, e.Type == modeType:
+	case e.Type == noopType:
+		for context, id := range e.mark.Highest {
+			context = contextOf(Qualify(f.context, Qualify(context, "x")))
+			f.state.highest[context] = max(f.state.highest[context], id)
+		}
+	default:
+		if e.spelling, e.Subject = "", Qualify(f.context, e.Subject); e.version != nil {
+			e.version.Subject = e.Subject
+		}
+		err = f.state.apply(e)
+	}
+	if err != nil {
+		f.Invalid++
+	}
+}
+
+// Merger is what a registry lacks of another one.
+type Merger struct {
+	Subjects, Versions int // of the other registry
+	// Conflicts are the versions that stay out, and Settings the subjects and contexts whose
+	// configuration does, by the reason.
+	Conflicts, Settings map[string][]string
+
+	change merge
+}
+
+// merge is a change with records of another registry.
+type merge struct {
+	Records []coordinator.Record `json:"records"`
+	// Highest are IDs, by context, up to which this registry gives none.
+	Highest map[string]int32 `json:"highest"`
+}
+
+// PlanMerge compares this registry with another one, and changes nothing. A merge adds versions
+// with their IDs, unless the ID, the version or the subject has another meaning here. It removes
+// nothing. With follow, it also deletes softly and changes configurations as the other one has.
+func (s *Service) PlanMerge(ctx context.Context, theirs *Foreign, follow bool) (*Merger, error) {
+	if at := s.place(); at.topic.IsZero() { // without starting the registry
+		return planMerge(newState(), theirs.state, follow), nil
+	} else if !at.owned {
+		return nil, NotPermitted.With("this cluster has a topic _schemas that does not belong to the built-in registry")
+	}
+	if err := s.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	defer View{s}.unlock()
+	return planMerge(View{s}.lock(), theirs.state, follow), nil
+}
+
+func planMerge(ours, theirs *state, follow bool) *Merger {
+	m := &Merger{Subjects: len(theirs.subjects), Conflicts: map[string][]string{}, Settings: map[string][]string{}}
+	refused := map[versionKey]string{}
+	var versions []*Version
+	for subject, all := range theirs.subjects {
+		own := ours.hasOwn(subject, theirs)
+		for _, v := range all {
+			if why := ours.conflict(v, own); why != "" {
+				refused[v.key()] = why
+			}
+		}
+		versions = append(versions, all...)
+	}
+	for queue := slices.Collect(maps.Keys(refused)); len(queue) > 0; queue = queue[1:] {
+		for _, by := range theirs.referrers[queue[0]] {
+			if refused[by.key()] == "" && ours.version(by.key()) == nil {
+				refused[by.key()], queue = "they refer to a version that is not copied", append(queue, by.key())
+			}
+		}
+	}
+	// By ID, so that a version follows those that it refers to.
+	slices.SortFunc(versions, func(a, b *Version) int { return cmp.Or(cmp.Compare(a.ID, b.ID), compareVersions(*a, *b)) })
+	m.Versions, m.change.Highest = len(versions), map[string]int32{}
+	for _, v := range versions {
+		switch old, why := ours.version(v.key()), refused[v.key()]; {
+		case why != "":
+			m.Conflicts[why] = append(m.Conflicts[why], fmt.Sprintf("%s version %d (ID %d)", v.Subject, v.Version, v.ID))
+		case old == nil, follow && v.Deleted && !old.Deleted && ours.checkWritable(v.Subject) == nil:
+			m.change.Records = append(m.change.Records, versionEntry(*v).record())
+		}
+	}
+	for context, id := range theirs.highest {
+		if id <= math.MaxInt32-2*foreignRoom && ours.highest[context] < id+foreignRoom/2 && len(m.change.Records) > 0 {
+			m.change.Highest[context] = id + foreignRoom
+		}
+	}
+	m.planConfigs(ours, theirs, follow)
+	return m
+}
+
+// hasOwn reports whether the subject's latest version is not the other registry's. A version that
+// is added to such a subject would change what its clients get.
+func (s *state) hasOwn(subject string, theirs *state) bool {
+	v := s.version(versionKey{subject, Latest})
+	if v == nil {
+		return false
+	}
+	same := theirs.version(v.key())
+	return same == nil || same.ID != v.ID || !same.means(v.Schema)
+}
+
+func (s *Schema) means(other *Schema) bool { return s.equal(other) || s.sameJSON(other) }
+
+// conflict returns why the state can neither take nor already has a version; "" if it can or has.
+func (s *state) conflict(v *Version, ownSubject bool) string {
+	switch old, uses := s.version(v.key()), s.ids[v.idKey()]; {
+	case len(uses) > 0 && !uses[0].means(v.Schema):
+		return "their IDs belong to other schemas here"
+	case old != nil && old.ID == v.ID:
+		return ""
+	case old != nil, ownSubject:
+		return "their subjects have other versions here"
+	case s.checkWritable(v.Subject) != nil:
+		return "the registry is read-only here"
+	}
+	return ""
+}
+
+func (m *Merger) planConfigs(ours, theirs *state, follow bool) {
+	shared := map[string]bool{} // scopes whose configuration holds for a subject of this registry
+	for subject := range ours.subjects {
+		if ours.hasOwn(subject, theirs) {
+			shared[subject], shared[Qualify(contextOf(subject), "")], shared[everywhere] = true, true, true
+		}
+	}
+	for _, scope := range slices.Sorted(maps.Keys(theirs.configs)) {
+		want := theirs.configs[scope]
+		name := cmp.Or(scope, "the default context")
+		switch old, exists := ours.configs[scope]; {
+		case exists && bytes.Equal(AppendJSON(nil, old), AppendJSON(nil, want)):
+		case shared[scope] && reflect.DeepEqual(ours.config(scope), theirs.config(scope)):
+		case shared[scope]:
+			m.Settings["they would apply to subjects of this cluster"] = append(m.Settings["they would apply to subjects of this cluster"], name)
+		case exists && !follow, ours.checkWritable(scope) != nil:
+			m.Settings["this cluster has other ones"] = append(m.Settings["this cluster has other ones"], name)
+		default:
+			m.change.Records = append(m.change.Records, configEntry(scope, want).record())
+		}
+	}
+}
+
+// Merge carries out a plan. After an error, a part may be done, and a new plan has the rest.
+func (s *Service) Merge(ctx context.Context, m *Merger) error {
+	part, size := merge{Highest: m.change.Highest}, 0
+	for i, rec := range m.change.Records {
+		if part.Records, size = append(part.Records, rec), size+rec.Size(); size < mergeBytes && i+1 < len(m.change.Records) {
+			continue
+		}
+		if _, err := s.write(ctx, &change{Merge: &part}); err != nil {
+			return err
+		}
+		part, size = merge{}, 0
+	}
+	return nil
+}
+
+// merge writes records of another registry. They were compared with an older state.
+func (m *machine) merge(tx *coordinator.Tx, c *merge) error {
+	var entries []entry
+	contexts, highest := map[string]bool{DefaultContext: true}, maps.Clone(c.Highest)
+	maps.DeleteFunc(highest, func(context string, id int32) bool { return id <= m.highest[context] })
+	if next := m.mark; len(highest) > 0 {
+		next.Highest = union(next.Highest, highest)
+		entries = append(entries, markEntry(next))
+	}
+	for _, rec := range c.Records {
+		e, err := m.decoder.decode(rec)
+		if err != nil || e.tombstone || e.Type != schemaType && e.Type != configType {
+			return NotPermitted.With("The record %.200s cannot be merged.", rec.Key)
+		}
+		if v := e.version; v != nil {
+			if why := m.conflict(v, false); why != "" {
+				return NotPermitted.With("Versions of subject '%s' cannot be merged: %s.", v.Subject, why)
+			}
+			if context := contextOf(v.Subject); !contexts[context] && !m.contexts[context] {
+				entries, contexts[context] = append(entries, contextEntry(context)), true
+			}
+		}
+		entries = append(entries, e)
+	}
+	return m.write(tx, entries...)
+}

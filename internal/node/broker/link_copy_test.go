@@ -1,0 +1,478 @@
+package broker
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
+)
+
+// linkedTo is newLinked with a given source.
+func linkedTo(t *testing.T, source, target *testNode) *linked {
+	l := &linked{t: t, ctx: testkit.Context(t, 3*time.Minute), source: source, target: target}
+	addrs, _ := source.Serves()
+	var err error
+	if l.there, err = kgo.NewClient(kgo.SeedBrokers(addrs[len(addrs)-1]), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerBatchMaxBytes(4<<20), kgo.ProducerBatchCompression(kgo.NoCompression())); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(l.there.Close)
+	l.admin = kadm.NewClient(l.there)
+	return l
+}
+
+// awaitSaid waits until a problem or a note of the status has all the texts.
+func (l *linked) awaitSaid(texts ...string) {
+	l.t.Helper()
+	var s api.LinkStatusView
+	said := false
+	defer func() {
+		if !said {
+			l.t.Logf("problems %q, notes %q", s.Problems, s.Notes)
+		}
+	}()
+	testkit.Eventually(l.t, fmt.Sprintf("the status says %q", texts), func() bool {
+		_, text := l.target.get(l.t, "/v1/links/old")
+		_ = json.Unmarshal([]byte(text), &s) // an error says nothing
+		said = slices.ContainsFunc(slices.Concat(s.Problems, s.Notes), func(line string) bool { return hasAll(line, texts) })
+		return said
+	})
+}
+
+func hasAll(line string, texts []string) bool {
+	return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) })
+}
+
+func (l *linked) commitOffset(admin *kadm.Client, group, topic string, at int64) {
+	l.t.Helper()
+	offsets := kadm.Offsets{}
+	offsets.Add(kadm.Offset{Topic: topic, At: at, LeaderEpoch: 0, Metadata: fmt.Sprint("at ", at)})
+	testkit.Eventually(l.t, "a commit of "+group, func() bool { return admin.CommitAllOffsets(l.ctx, group, offsets) == nil })
+}
+
+// awaitOffset waits until a group of the target has an offset in partition 0.
+func (l *linked) awaitOffset(admin *kadm.Client, group, topic string, at int64) (got kadm.OffsetResponse) {
+	l.t.Helper()
+	testkit.Eventually(l.t, fmt.Sprintf("group %s at offset %d of %s", group, at, topic), func() bool {
+		all, _ := admin.FetchOffsets(l.ctx, group) // an error has no offsets
+		var ok bool
+		got, ok = all.Lookup(topic, 0)
+		return ok && got.At == at
+	})
+	return got
+}
+
+// lastCopy is what a cutover does. It also stands for any number of periodic copies.
+func (l *linked) lastCopy(topics ...string) (withMembers, problems []string) {
+	l.t.Helper()
+	old := l.target.Image().Link("old")
+	source, err := l.target.linked.Connect(l.ctx, old)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer source.Close()
+	testkit.Eventually(l.t, "the last copy of the groups", func() bool {
+		withMembers, err = l.target.linked.CopyGroups(l.ctx, old, source, topics)
+		return err == nil
+	})
+	return withMembers, l.target.linked.CopySettings(l.ctx, old, source)
+}
+
+func (l *linked) joinGroup(n *testNode, group, topic string) *kgo.Client {
+	member := n.client(l.t, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+	admin := kadm.NewClient(member)
+	testkit.Eventually(l.t, "a member of "+group, func() bool {
+		all, err := admin.DescribeGroups(l.ctx, group)
+		return err == nil && all[group].State == "Stable"
+	})
+	return member
+}
+
+// The records have one timestamp, so that only their numbers tell them apart.
+func TestLinkCopiesOffsetsAsNumbers(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t, startLinkNode(t))
+	here := kadm.NewClient(closing(t, l.target))
+	createTopic(t, l.admin, "orders", 1)
+	createTopic(t, l.admin, "own", 1)
+	createTopic(t, here, "own", 1)
+	now := time.Now()
+	for range 10 {
+		if err := l.there.ProduceSync(l.ctx, &kgo.Record{Topic: "orders", Timestamp: now}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l.commitOffset(here, "billing", "own", 0)
+	l.commitOffset(l.admin, "billing", "own", 5)
+	l.commitOffset(l.admin, "billing", "orders", 7)
+	l.commitOffset(l.admin, "ahead", "orders", 15)
+	l.commitOffset(l.admin, "unselected", "orders", 1)
+	l.create(`,"exclude":["own"],"scope":{"groups":["billing","a*"]}`)
+	if got := l.awaitOffset(here, "billing", "orders", 7); got.LeaderEpoch != -1 || got.Metadata != "at 7" {
+		t.Errorf("copied %+v", got)
+	}
+	l.awaitOffset(here, "ahead", "orders", 10) // no negative lag
+	l.write(l.there, "orders", 0, 10)
+	l.awaitOffset(here, "ahead", "orders", 15)
+	l.commitOffset(l.admin, "billing", "orders", 2) // a reset
+	l.commitOffset(l.admin, "a/b", "orders", 3)
+	l.awaitOffset(here, "billing", "orders", 2)
+	l.awaitOffset(here, "a/b", "orders", 3)
+	l.lastCopy("orders", "own")
+	l.awaitOffset(here, "billing", "own", 0)
+	if all, err := here.FetchOffsets(l.ctx, "unselected"); err != nil || len(all) > 0 {
+		t.Errorf("a group that is not selected has %v, %v", all, err)
+	}
+}
+
+func TestLinkDoesNotRewindGroupsThatHaveMoved(t *testing.T) {
+	t.Parallel()
+	disk := vfstest.NewMem(0)
+	cfg := load(t, "/data", "http.admin.tokens="+tokenFile(t), "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0")
+	l := linkedTo(t, startLinkNode(t, "group.initial.rebalance.delay.ms=0"), startNode(t, cfg, disk))
+	defer func() { l.target.stop(t) }()
+	here := kadm.NewClient(closing(t, l.target))
+	restart := func() {
+		l.target.stop(t)
+		l.target = startNode(t, cfg, disk)
+		here = kadm.NewClient(closing(t, l.target))
+		l.awaitEnd("other", 0, 10)
+	}
+	for _, topic := range []string{"orders", "other"} {
+		createTopic(t, l.admin, topic, 1)
+		l.write(l.there, topic, 0, 10)
+	}
+	for _, group := range []string{"early", "late", "reset", "reading"} {
+		l.commitOffset(l.admin, group, "orders", 4)
+	}
+	l.create("")
+	for _, group := range []string{"early", "late", "reset", "reading"} {
+		l.awaitOffset(here, group, "orders", 4)
+	}
+
+	member := l.joinGroup(l.target, "reading", "orders")
+	l.commitOffset(l.admin, "reading", "orders", 6)
+	l.commitOffset(l.admin, "reading", "other", 6)
+	l.awaitSaid("members read the topics here", "reading")
+	l.awaitOffset(here, "reading", "other", 6)
+	l.awaitOffset(here, "reading", "orders", 4)
+	member.Close()
+
+	l.commitOffset(here, "early", "orders", 8)
+	restart()
+	l.commitOffset(l.admin, "reset", "orders", 1) // the offset here is still known as a copy
+	l.awaitOffset(here, "reset", "orders", 1)
+	defer l.joinGroup(l.source, "reset", "orders").Close()
+	l.move("orders", metadata.LinkDraining, metadata.LinkSealed)
+	l.commitOffset(l.admin, "late", "orders", 9)
+	if withMembers, _ := l.lastCopy("orders"); !slices.Equal(withMembers, []string{"reset"}) {
+		t.Errorf("with members: %v", withMembers)
+	}
+	l.awaitOffset(here, "early", "orders", 8)
+	l.awaitOffset(here, "late", "orders", 9)
+
+	if err := l.open("orders"); err != nil {
+		t.Fatal(err)
+	}
+	l.commitOffset(l.admin, "late", "orders", 2)
+	l.commitOffset(l.admin, "late", "other", 3)
+	restart()
+	l.lastCopy("orders", "other")
+	l.awaitOffset(here, "late", "other", 3)
+	l.awaitOffset(here, "late", "orders", 9)
+}
+
+func (l *linked) alterTopic(admin *kadm.Client, topic string, values map[string]*string) {
+	l.t.Helper()
+	var all []kadm.AlterConfig
+	for key, value := range values {
+		if all = append(all, kadm.AlterConfig{Name: key, Value: value}); value == nil {
+			all[len(all)-1].Op = kadm.DeleteConfig
+		}
+	}
+	if resp, err := admin.AlterTopicConfigs(l.ctx, all, topic); err != nil || resp[0].Err != nil {
+		l.t.Fatal(err, resp)
+	}
+}
+
+func (l *linked) awaitConfig(topic string, want map[string]string) {
+	l.t.Helper()
+	testkit.Eventually(l.t, fmt.Sprint("the configuration ", want), func() bool {
+		t := l.target.Image().Topic(topic)
+		return t != nil && !slices.ContainsFunc(slices.Collect(maps.Keys(want)), func(key string) bool { return t.Config[key] != want[key] })
+	})
+}
+
+func TestLinkFollowsConfiguration(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t, startLinkNode(t, "log.retention.ms=999999999"), startLinkNode(t))
+	createTopic(t, l.admin, "other", 1)
+	if _, err := l.admin.CreateTopic(l.ctx, 1, 1, map[string]*string{
+		"segment.ms": new("600000"), "min.insync.replicas": new("1"), "max.message.bytes": new("3000000"),
+	}, "orders"); err != nil {
+		t.Fatal(err)
+	}
+	if err := l.there.ProduceSync(l.ctx, &kgo.Record{Topic: "orders", Value: make([]byte, 2<<20)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	l.create(`,"topic_config":{"retention.bytes":"7000000000"}`)
+	l.awaitEnd("orders", 0, 1)
+	l.awaitConfig("orders", map[string]string{"retention.ms": "999999999", "segment.ms": "600000", "min.insync.replicas": "", "max.message.bytes": "3000000"})
+	l.awaitSaid("min.insync.replicas is not copied", "orders")
+
+	l.alterTopic(kadm.NewClient(closing(t, l.target)), "orders", map[string]*string{"max.message.bytes": new("5000000"), "segment.bytes": new("2000000")})
+	l.alterTopic(l.admin, "orders", map[string]*string{"retention.ms": new("888888888"), "retention.bytes": new("6000000000"), "segment.ms": nil})
+	want := map[string]string{"retention.ms": "888888888", "retention.bytes": "7000000000", "segment.ms": "", "max.message.bytes": "5000000", "segment.bytes": "2000000"}
+	l.awaitConfig("orders", want)
+
+	if err := l.open("orders"); err != nil {
+		t.Fatal(err)
+	}
+	l.alterTopic(l.admin, "orders", map[string]*string{"retention.ms": new("1")}) // to free the source's disks
+	l.alterTopic(l.admin, "other", map[string]*string{"retention.ms": new("777777777")})
+	l.awaitConfig("other", map[string]string{"retention.ms": "777777777"})
+	l.lastCopy()
+	l.awaitConfig("orders", want)
+}
+
+var controlled = []string{"acl=true", "super.users=User:ANONYMOUS;User:alice"}
+
+// linkRule returns a rule; a name that ends with * after other letters is a prefix.
+func linkRule(p acl.Permission, user string, o acl.Operation, resource acl.Resource, name string) acl.Rule {
+	r := acl.Rule{Resource: resource, Pattern: acl.Literal, Name: name, Principal: "User:" + user, Host: acl.Any, Operation: o, Permission: p}
+	if prefix, ok := strings.CutSuffix(name, "*"); ok && prefix != "" {
+		r.Pattern, r.Name = acl.Prefixed, prefix
+	}
+	return r
+}
+
+func (l *linked) changeRules(n *testNode, add, remove []acl.Rule) {
+	l.t.Helper()
+	if err := n.controller.ChangeACLs(l.ctx, metadata.ChangeACLs{Add: add, Remove: remove}); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *linked) awaitRules(want ...acl.Rule) {
+	l.t.Helper()
+	var got []acl.Rule
+	slices.SortFunc(want, acl.Compare)
+	defer func() {
+		if !slices.Equal(got, want) {
+			l.t.Logf("rules\n%v, want\n%v", got, want)
+		}
+	}()
+	testkit.Eventually(l.t, "the rules", func() bool {
+		got = slices.SortedFunc(l.target.Image().ACLs().Rules(), acl.Compare)
+		return slices.Equal(got, want)
+	})
+}
+
+func TestLinkCopiesRulesIntoAClusterInUse(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t, startLinkNode(t, controlled...), startLinkNode(t, controlled...))
+	here := kadm.NewClient(closing(t, l.target))
+	createTopic(t, l.admin, "orders", 1)
+	createTopic(t, l.admin, "other", 1)
+	createTopic(t, here, "own", 1)
+	l.commitOffset(here, "local", "own", 0)
+	l.commitOffset(l.admin, "billing", "orders", 0)
+	write, prefix := linkRule(acl.Allow, "shop", acl.Write, acl.Topic, "orders"), linkRule(acl.Allow, "shop", acl.Write, acl.TransactionalID, "shop-*")
+	revoked, removed := linkRule(acl.Allow, "gone", acl.Read, acl.Topic, "ord*"), linkRule(acl.Allow, "unwanted", acl.Read, acl.Topic, "orders")
+	own, both := linkRule(acl.Allow, "local", acl.Read, acl.Topic, "orders"), linkRule(acl.Allow, "both", acl.Read, acl.Topic, "orders")
+	l.changeRules(l.target, []acl.Rule{own, both}, nil)
+	l.changeRules(l.source, []acl.Rule{write, prefix, revoked, removed, both,
+		linkRule(acl.Deny, "local", acl.Write, acl.Topic, "*"), linkRule(acl.Allow, "billing", acl.Read, acl.Group, "*"),
+		linkRule(acl.Allow, "admin", acl.Alter, acl.Cluster, acl.ClusterName), linkRule(acl.Deny, "local", acl.All, acl.Topic, "own"),
+	}, nil)
+	l.create("")
+	stay := []acl.Rule{own, both, write, prefix, linkRule(acl.Allow, "billing", acl.Read, acl.Group, "billing"),
+		linkRule(acl.Deny, "local", acl.Write, acl.Topic, "orders"), linkRule(acl.Deny, "local", acl.Write, acl.Topic, "other")}
+	l.awaitRules(append(stay, revoked, removed)...)
+	l.awaitSaid("own clients", "User:admin ALTER on the cluster")
+	l.awaitSaid("own topics", "ALL on topic own")
+
+	l.changeRules(l.target, nil, []acl.Rule{removed})
+	l.changeRules(l.source, nil, []acl.Rule{revoked, both})
+	l.awaitRules(stay...)
+
+	// A fence, and then an operator who locks everybody out of the source.
+	l.move("orders", metadata.LinkDraining)
+	l.changeRules(l.source, []acl.Rule{linkRule(acl.Allow, "*", acl.All, acl.Topic, "orders"), linkRule(acl.Deny, "*", acl.Write, acl.Topic, "orders")}, nil)
+	l.lastCopy()
+	if err := l.open("orders"); err != nil {
+		t.Fatal(err)
+	}
+	l.changeRules(l.source, []acl.Rule{linkRule(acl.Deny, "shop", acl.All, acl.Topic, "o*")}, []acl.Rule{write, prefix})
+	l.awaitSaid("the source has lost", "User:shop WRITE on topic orders")
+	l.awaitRules(append(stay, linkRule(acl.Deny, "shop", acl.All, acl.Topic, "other"))...)
+}
+
+// A node without the key acl refuses to start in a cluster that has rules.
+func TestLinkCopiesRulesOnlyWhereNodesCanStartWithThem(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t, startLinkNode(t, controlled...), startLinkNode(t))
+	createTopic(t, l.admin, "orders", 1)
+	rules := []acl.Rule{linkRule(acl.Allow, "shop", acl.All, acl.Topic, "*"), linkRule(acl.Allow, "admin", acl.Alter, acl.Cluster, acl.ClusterName)}
+	l.changeRules(l.source, rules, nil)
+	l.create("")
+	l.awaitSaid("lack the key acl")
+	l.awaitRules()
+
+	l.target = startLinkNode(t, "acl=false")
+	l.create("")
+	l.awaitRules(rules...)
+}
+
+func (l *linked) setQuota(n *testNode, e metadata.QuotaEntity, value *float64) {
+	l.t.Helper()
+	change := metadata.QuotaChange{Entity: e, Values: map[string]*float64{metadata.ProducerByteRateQuota: value}}
+	if errs, err := n.controller.ChangeQuotas(l.ctx, metadata.ChangeQuotas{Changes: []metadata.QuotaChange{change}}, false); err != nil || errs[0] != nil {
+		l.t.Fatal(errs, err)
+	}
+}
+
+func (l *linked) awaitQuotas(want map[string]float64) {
+	l.t.Helper()
+	testkit.Eventually(l.t, fmt.Sprint("the quotas ", want), func() bool {
+		got := map[string]float64{}
+		for e, values := range l.target.Image().Quotas().All() {
+			got[e.String()] = values[metadata.ProducerByteRateQuota]
+		}
+		return maps.Equal(got, want)
+	})
+}
+
+func quotaOfUser(name string) metadata.QuotaEntity {
+	return metadata.QuotaEntity{User: metadata.QuotaPart{Name: name, Default: name == ""}}
+}
+
+func TestLinkCopiesQuotas(t *testing.T) {
+	t.Parallel()
+	l := newLinked(t, startLinkNode(t))
+	createTopic(t, l.admin, "orders", 1)
+	createTopic(t, kadm.NewClient(closing(t, l.target)), "own", 1)
+	for _, user := range []string{"", "changed", "removed", "both"} {
+		l.setQuota(l.source, quotaOfUser(user), new(1e6))
+	}
+	l.setQuota(l.target, quotaOfUser("both"), new(5e6))
+	l.setQuota(l.target, quotaOfUser("own"), new(5e6))
+	l.create("")
+	l.awaitQuotas(map[string]float64{"user changed": 1e6, "user removed": 1e6, "user both": 5e6, "user own": 5e6})
+	l.awaitSaid("another value", "producer_byte_rate=1000000 of user both")
+	l.awaitSaid("defaults would apply", "default user")
+	l.setQuota(l.source, quotaOfUser("changed"), new(2e6))
+	l.setQuota(l.source, quotaOfUser("both"), nil)
+	l.setQuota(l.source, quotaOfUser("removed"), nil)
+	l.awaitQuotas(map[string]float64{"user changed": 2e6, "user both": 5e6, "user own": 5e6})
+}
+
+func awaitSchema(r registryClient, path, want string) {
+	r.t.Helper()
+	testkit.Eventually(r.t, path+" has "+want, func() bool {
+		_, text := r.send("GET", path, "")
+		return strings.Contains(text, want)
+	})
+}
+
+func TestLinkCopiesSchemasWithTheirIDs(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t, startLinkNode(t, withRegistry), startLinkNode(t, withRegistry))
+	there, here := registryOf(t, l.source), registryOf(t, l.target)
+	there.want("PUT", "/config", `{"compatibility":"NONE"}`, "NONE")
+	there.register("orders-value", 10)
+	there.register("other-value", 20)
+	there.register("orders-value", 30)
+	l.create("")
+	awaitSchema(here, "/subjects/orders-value/versions/2", `"id":3`)
+	awaitSchema(here, "/config", "NONE")
+	here.wantID(2, 20)
+
+	// Both registries give IDs.
+	own, later := here.register("own-value", 40), there.register("later-value", 50)
+	there.want("DELETE", "/subjects/orders-value/versions/1", "", "1")
+	awaitSchema(here, "/subjects/orders-value/versions", "[2]")
+	here.wantID(later, 50)
+	here.wantID(own, 40)
+	here.wantID(1, 10)
+}
+
+func TestLinkKeepsTheSchemasOfThisCluster(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t, startLinkNode(t, withRegistry), startLinkNode(t, withRegistry))
+	there, here := registryOf(t, l.source), registryOf(t, l.target)
+	there.want("PUT", "/config", `{"compatibility":"NONE"}`, "NONE")
+	there.register("orders-value", 10)
+	there.register("own-value", 20)
+	there.register("own-value", 30)
+	there.register("free-value", 40)
+	here.register("own-value", 99)
+	l.create("")
+	l.awaitSaid("IDs belong to other schemas", "orders-value version 1 (ID 1)", "--schema-context")
+	l.awaitSaid("subjects have other versions", "own-value version 2 (ID 3)")
+	l.awaitSaid("settings are not copied", "default context")
+	awaitSchema(here, "/subjects/free-value/versions/1", `"id":4`)
+
+	l.target.change(t, "PATCH /v1/links/old", `{"scope":{"schema_context":".old"}}`)
+	awaitSchema(here, "/contexts/.old/subjects/orders-value/versions/1", `"id":1`)
+	awaitSchema(here, "/contexts/.old/subjects/own-value/versions", "[1,2]")
+	awaitSchema(here, "/config/:.old:", "NONE")
+	here.wantID(1, 99)
+	here.want("GET", "/subjects/own-value/versions", "", "[1]")
+	here.want("GET", "/config", "", "BACKWARD")
+}
+
+// What a link has made follows from the metadata, also for the next controller.
+func TestLinkCopiesAfterAChangeOfTheController(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, append([]string{"http.admin.tokens=" + tokenFile(t), "offsets.topic.num.partitions=3"}, controlled...)...)
+	c.awaitReady()
+	l := linkedTo(t, startLinkNode(t, controlled...), c.nodes[0])
+	client := c.client()
+	defer client.Close()
+	here, groups := kadm.NewClient(client), []string{"a", "b", "c"} // one in each partition
+	createTopic(t, l.admin, "orders", 1)
+	l.write(l.there, "orders", 0, 5)
+	first, second := linkRule(acl.Allow, "first", acl.Read, acl.Topic, "orders"), linkRule(acl.Deny, "second", acl.DescribeConfigs, acl.TransactionalID, "t*")
+	l.changeRules(l.source, []acl.Rule{first}, nil)
+	for _, group := range groups {
+		l.commitOffset(l.admin, group, "orders", 4)
+	}
+	l.create("")
+	l.awaitRules(first)
+	for _, group := range groups {
+		l.awaitOffset(here, group, "orders", 4)
+	}
+	c.awaitFullISR("orders")
+	c.awaitFullISR("__consumer_offsets")
+
+	controller := -1
+	testkit.Eventually(t, "a controller", func() bool {
+		controller = slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.controller.Controller() == n.id })
+		return controller >= 0
+	})
+	c.stop(controller)
+	l.target = c.nodes[(controller+1)%3]
+	createTopic(t, l.admin, "later", 1)
+	l.changeRules(l.source, []acl.Rule{second}, []acl.Rule{first})
+	l.awaitEnd("later", 0, 0)
+	l.awaitRules(second)
+	for _, group := range groups {
+		l.commitOffset(l.admin, group, "orders", 2)
+		l.awaitOffset(here, group, "orders", 2)
+	}
+	l.target = c.nodes[(controller+2)%3]
+	l.lastCopy("orders")
+}

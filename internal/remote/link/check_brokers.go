@@ -1,0 +1,77 @@
+package link
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+)
+
+// comparedKeys are the keys of brokers whose values clients notice.
+var comparedKeys = []string{
+	"auto.create.topics.enable", "delete.topic.enable", "num.partitions", "log.cleanup.policy", "log.message.timestamp.type", "message.max.bytes",
+	"group.min.session.timeout.ms", "group.max.session.timeout.ms", "group.max.size", "offset.metadata.max.bytes", "offsets.retention.minutes",
+	"transaction.max.timeout.ms", "transactional.id.expiration.ms",
+}
+
+// checkBrokers compares the features and the settings of the two clusters.
+func (c *inspection) checkBrokers(ctx context.Context) (found findings) {
+	if v, err := c.source.versions(ctx); err == nil {
+		c.Version = v.VersionGuess()
+		found = checkVersions(v)
+	}
+	theirs, err := c.source.brokerConfig(ctx, c.catalog)
+	if err != nil {
+		found.add(Notice, "brokers", "their settings are not compared: %v", err)
+		return found
+	}
+	var differ []string
+	for _, key := range comparedKeys {
+		if there, ok := theirs[key]; ok {
+			if here := c.o.Setting(key); here != there {
+				differ = append(differ, fmt.Sprintf("%s is %s there and %s here", key, there, here))
+			}
+		}
+	}
+	if differ != nil {
+		found.add(Notice, "brokers", "their settings are not copied: %s", strings.Join(differ, "; "))
+	}
+	return found
+}
+
+func checkVersions(v *kversion.Versions) (found findings) {
+	if metadata, _ := v.LookupMaxKeyVersion(kmsg.Metadata.Int16()); metadata < 7 {
+		found.add(Notice, "brokers", "the source names no leader epochs (Kafka 2.1), so that only the last batch shows a truncation")
+	} else if metadata < 10 {
+		found.add(Notice, "brokers", "the source has no topic IDs (Kafka 2.8), so that only its records show that a topic was recreated")
+	}
+	if fetch, _ := v.LookupMaxKeyVersion(kmsg.OffsetFetch.Int16()); fetch < 7 {
+		found.add(Notice, partGroups, "the source does not say which offsets are in an open transaction (Kafka 2.5): stop such groups cleanly")
+	}
+	return found
+}
+
+// brokerConfig returns the configuration of one broker.
+func (s *Source) brokerConfig(ctx context.Context, catalog *Catalog) (map[string]string, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(catalog.FirstBroker), ConfigNames: comparedKeys},
+	}
+	resp, err := req.RequestWith(ctx, s.Client)
+	values := map[string]string{}
+	for i := 0; err == nil && i < len(resp.Resources); i++ {
+		err = kerr.ErrorForCode(resp.Resources[i].ErrorCode)
+		for _, e := range resp.Resources[i].Configs {
+			if e.Value != nil {
+				values[e.Name] = *e.Value
+			}
+		}
+	}
+	if err != nil {
+		return nil, s.whyFailed(ctx, kmsg.DescribeConfigs, "DESCRIBE_CONFIGS", err)
+	}
+	return values, nil
+}

@@ -1,0 +1,267 @@
+package link
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// keptKeys decide which records a topic keeps and accepts. A topic gets their effective values,
+// because the defaults of the two clusters may differ.
+var keptKeys = []string{
+	"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms",
+	"max.message.bytes", "message.timestamp.type", "compression.type", beforeKey, afterKey,
+}
+
+const (
+	beforeKey = "message.timestamp.before.max.ms"
+	afterKey  = "message.timestamp.after.max.ms"
+	// differenceKey is both of these before Kafka 3.6, and their default until Kafka 4.
+	differenceKey = "message.timestamp.difference.max.ms"
+	// configNote has the configuration that the link has last given a topic, as JSON.
+	configNote = "config"
+)
+
+// SourceConfig is the configuration of a topic of the source.
+type SourceConfig struct {
+	Values map[string]string // the effective ones
+	Set    []string          // the keys that are set on the topic itself
+	Err    error
+}
+
+func (c SourceConfig) tiered() bool {
+	return c.Values[metadata.RemoteStorageKey] == "true" || c.Values["confluent.tier.enable"] == "true" || c.Values["redpanda.remote.write"] == "true"
+}
+
+// TopicConfigs returns the configurations of topics. Each has an entry; it is empty if the source
+// lacks DescribeConfigs.
+func (s *Source) TopicConfigs(ctx context.Context, topics []string) (map[string]SourceConfig, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestMax)
+	defer cancel()
+	all := map[string]SourceConfig{}
+	for names := range slices.Chunk(topics, 500) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, name := range names {
+			all[name] = SourceConfig{Err: kerr.UnknownTopicOrPartition}
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+		}
+		resp, err := req.RequestWith(ctx, s.Client)
+		if err != nil {
+			if err = s.whyFailed(ctx, kmsg.DescribeConfigs, "DESCRIBE_CONFIGS", err); !errors.Is(err, errNoAPI) {
+				return nil, fmt.Errorf("read the configuration of topics: %w", err)
+			}
+			for _, name := range topics {
+				all[name] = SourceConfig{}
+			}
+			break
+		}
+		for _, r := range resp.Resources {
+			c := SourceConfig{Values: map[string]string{}, Err: kerr.ErrorForCode(r.ErrorCode)}
+			for _, e := range r.Configs {
+				if e.Value == nil {
+					continue
+				}
+				c.Values[e.Name] = *e.Value
+				if e.Source == kmsg.ConfigSourceDynamicTopicConfig || resp.Version == 0 && !e.IsDefault {
+					c.Set = append(c.Set, e.Name)
+				}
+			}
+			all[r.ResourceName] = c
+		}
+	}
+	return all, nil
+}
+
+// ownKey returns why a key is this cluster's decision; "" if it is not.
+func ownKey(key string) string {
+	switch k := config.TopicKey(key); {
+	case k == nil:
+		return "this cluster has no such key"
+	case key == "min.insync.replicas", key == "unclean.leader.election.enable", strings.HasSuffix(key, ".throttled.replicas"):
+		return "replication is this cluster's own"
+	case strings.HasPrefix(key, "remote."), strings.HasPrefix(key, "local.retention."):
+		return "tiering is this cluster's own; see --topic-config"
+	case key == metadata.SchemasKey:
+		return "the registry is this cluster's own"
+	case k.NoEffect != "":
+		return "it has no effect here"
+	}
+	return ""
+}
+
+// translated returns the source's values in the terms of this cluster.
+func (c SourceConfig) translated() map[string]string {
+	const unlimited = "9223372036854775807"
+	values := map[string]string{"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"} // for sources that do not say
+	for _, key := range slices.Concat(keptKeys, c.Set) {
+		if value, ok := c.Values[key]; ok && key != differenceKey {
+			values[key] = value
+		}
+	}
+	for _, key := range []string{beforeKey, afterKey} {
+		if both, ok := c.Values[differenceKey]; ok && (values[key] == "" || values[key] == unlimited) {
+			values[key] = both
+		}
+	}
+	if values["delete.retention.ms"] == "-1" { // Redpanda keeps tombstones by default
+		values["delete.retention.ms"] = unlimited
+	}
+	if values["cleanup.policy"] == "none" {
+		values["cleanup.policy"] = ""
+	}
+	return values
+}
+
+// topicConfig returns the configuration of a linked topic, and adds what it leaves out to left.
+// This cluster's retention must not delete what the source keeps, so there is none without it.
+func (s *Service) topicConfig(l *metadata.Link, topic string, there SourceConfig, left tally) (map[string]string, error) {
+	if there.Err != nil {
+		return nil, fmt.Errorf("cannot read its configuration, which needs DESCRIBE_CONFIGS at the source: %w", there.Err)
+	}
+	if len(there.Values) == 0 {
+		left.add("the source does not say its configuration, so that only the source's deletions apply", topic)
+	}
+	values := there.translated()
+	if context := ScopeOf(l).SchemaContext; context != "" && slices.ContainsFunc(there.Set, func(key string) bool {
+		return config.EnablesValidation(key, values[key])
+	}) && !slices.Contains(there.Set, "confluent.schema.validation.context.name") {
+		values["confluent.schema.validation.context.name"] = context
+	}
+	for key, value := range values {
+		why := ownKey(key)
+		if _, given := l.TopicConfig[key]; given || why == "" && config.DecidesWhatIsKept(key) {
+			continue
+		}
+		if why == "" && slices.Contains(keptKeys, key) {
+			why = reasonOf(config.TopicKey(key).Check(value))
+		} else if why == "" {
+			why = reasonOf(s.o.CheckTopic("", map[string]string{key: value}))
+		}
+		if why != "" {
+			left.add(fmt.Sprintf("%s is not copied: %s", key, why), topic)
+			delete(values, key)
+		}
+	}
+	maps.Copy(values, l.TopicConfig)
+	fitTiering(values)
+	return values, s.o.CheckTopic(topic, values)
+}
+
+func reasonOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// fitTiering removes the keys, given for all topics of a link, that one topic cannot have.
+func fitTiering(values map[string]string) {
+	if strings.Contains(values["cleanup.policy"], "compact") {
+		delete(values, metadata.RemoteStorageKey)
+	}
+	for _, total := range []string{"retention.ms", "retention.bytes"} {
+		limit, _ := strconv.ParseInt(values[total], 10, 64)
+		local, err := strconv.ParseInt(values["local."+total], 10, 64)
+		if local == -1 {
+			local = math.MaxInt64
+		}
+		if err == nil && limit >= 0 && local > limit {
+			delete(values, "local."+total)
+		}
+	}
+}
+
+func noteOf(values map[string]string) string {
+	text, _ := json.Marshal(values) // strings
+	return string(text)
+}
+
+func (c *copier) copyConfigs(ctx context.Context, e *estate) (found findings, err error) {
+	configs, err := c.source.TopicConfigs(ctx, e.topics.linked)
+	if err != nil {
+		return nil, err
+	}
+	left, failed, changed := tally{}, tally{}, map[string]map[string]string{}
+	for _, name := range e.topics.linked {
+		if errors.Is(configs[name].Err, kerr.UnknownTopicOrPartition) { // its partitions say so
+			continue
+		}
+		if want, err := c.topicConfig(c.link, name, configs[name], left); err != nil {
+			failed.add(err.Error(), name)
+		} else if noteOf(want) != e.img.LinkedTopic(e.img.Topic(name).ID).Notes[configNote] {
+			changed[name] = want
+		}
+	}
+	if len(changed) > 0 {
+		names := slices.Sorted(maps.Keys(changed))
+		catalog, err := c.source.Catalog(ctx, names) // the retention of a new topic of that name must not apply
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			if err := c.changeConfig(ctx, e.img.Topic(name).ID, catalog.Topics[name], changed[name]); err != nil {
+				failed.add(err.Error(), name)
+			}
+		}
+	}
+	found.addAll(Warning, partConfig, "changes are not copied: %s (%s)", failed)
+	found.addAll(Notice, partConfig, "%s (%s)", left)
+	return found, nil
+}
+
+// changeConfig sets the keys that have changed at the source, so that changes made here last.
+func (c *copier) changeConfig(ctx context.Context, id kafka.TopicID, there *SourceTopic, want map[string]string) error {
+	img := c.o.Store.Image()
+	topic, t := img.TopicByID(id), img.LinkedTopic(id)
+	if t == nil || !t.State.Fed() || there == nil || there.Err != nil || recreated(t, there) || replaced(img, topic.TopicPartition(0)) {
+		return nil
+	}
+	var before map[string]string
+	_ = json.Unmarshal([]byte(t.Notes[configNote]), &before) // without a note, all keys count as changed
+	values, next := map[string]*string{}, map[string]string{}
+	maps.Copy(next, topic.Config)
+	for key, value := range want {
+		if old, ok := before[key]; !ok || old != value {
+			values[key], next[key] = &value, value
+		}
+	}
+	for key, old := range before {
+		if _, ok := want[key]; !ok && next[key] == old && key != metadata.RemoteStorageKey {
+			values[key] = nil
+			delete(next, key)
+		}
+	}
+	if err := c.o.CheckTopic(topic.Name, next); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestMax)
+	defer cancel()
+	reason := "as in the source of link " + c.link.Name
+	if err := c.o.Store.SetConfig(ctx, metadata.SetConfig{
+		Resource: metadata.Resource{Type: metadata.TopicResource, Name: topic.Name}, Values: values, Base: img.Offset(), Reason: reason,
+	}, false); err != nil {
+		return err
+	}
+	return c.Change(ctx, metadata.ChangeLink{Link: c.link.Name, Reason: reason, Topics: []metadata.ChangeLinkedTopic{
+		{ID: id, From: t.State, To: t.State, Notes: map[string]*string{configNote: new(noteOf(want))}},
+	}}, false)
+}
+
+// replaced reports whether the source's partition has other records than the copy.
+func replaced(img *metadata.Image, id kafka.TopicPartition) bool {
+	cause := img.LinkedPartition(id).Stop.Cause
+	return cause == metadata.StopRecreated || cause == metadata.StopDiffers || cause == metadata.StopTruncated
+}

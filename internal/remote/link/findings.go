@@ -1,0 +1,56 @@
+package link
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Severity says how much a finding matters.
+type Severity string
+
+// The severities.
+const (
+	Blocker Severity = "error"   // the topics cannot move like this
+	Warning Severity = "warning" // clients may notice, unless the operator acts
+	Notice  Severity = "note"    // a difference by design
+)
+
+// Finding is something that a link does not copy, or that differs between the two clusters.
+type Finding struct {
+	Severity Severity `json:"severity"`
+	About    string   `json:"about"` // such as "topics" or "acls"
+	Text     string   `json:"text"`
+}
+
+type findings []Finding
+
+func (f *findings) add(s Severity, about, format string, args ...any) {
+	*f = append(*f, Finding{s, about, fmt.Sprintf(format, args...)})
+}
+
+// tally collects names by a statement that holds for them, so that thousands make one finding.
+type tally map[string][]string
+
+func (t tally) add(statement, name string) { t[statement] = append(t[statement], name) }
+
+// addAll adds a finding for each statement. format gets the statement, then the names.
+func (f *findings) addAll(s Severity, about, format string, t tally) {
+	const statementsMax = 50
+	for i, statement := range slices.Sorted(maps.Keys(t)) {
+		if i == statementsMax {
+			f.add(s, about, "and %d more like these", len(t)-i)
+			break
+		}
+		f.add(s, about, format, statement, someOf(t[statement]))
+	}
+}
+
+func someOf(names []string) string {
+	const shown = 10
+	if names = slices.Compact(slices.Sorted(slices.Values(names))); len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return strings.Join(names, ", ")
+}

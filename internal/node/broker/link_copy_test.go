@@ -464,7 +464,7 @@ func TestLinkCopiesAfterAChangeOfTheController(t *testing.T) {
 		return controller >= 0
 	})
 	c.stop(controller)
-	l.target = c.nodes[(controller+1)%3]
+	l.target, here = c.nodes[(controller+1)%3], kadm.NewClient(c.client()) // which has cached no coordinator
 	createTopic(t, l.admin, "later", 1)
 	l.changeRules(l.source, []acl.Rule{second}, []acl.Rule{first})
 	l.awaitEnd("later", 0, 0)

@@ -185,6 +185,9 @@ func (c *cutover) open(ctx context.Context, status *Status, topics []linkedTopic
 		}
 	}
 	c.Step = StepGroups
+	for _, problem := range c.s.CopySettings(ctx, c.link, c.source) {
+		c.warn("not copied: %s", problem)
+	}
 	withMembers, err := c.s.CopyGroups(ctx, c.link, c.source, namesOf(topics))
 	if err != nil {
 		return fmt.Errorf("copy the offsets of groups: %w", err)

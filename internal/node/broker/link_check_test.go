@@ -47,7 +47,7 @@ func wantFindings(t *testing.T, found []api.LinkFinding, texts ...string) {
 
 func TestLinkCheck(t *testing.T) {
 	t.Parallel()
-	l := linkedTo(t, startLinkNode(t, append([]string{withRegistry, "transaction.max.timeout.ms=3600000"}, controlled...)...), startLinkNode(t, "acl=false"))
+	l := linkedPair(t, startLinkNode(t, append([]string{withRegistry, "transaction.max.timeout.ms=3600000"}, controlled...)...), startLinkNode(t, "acl=false"))
 	createTopic(t, l.admin, "orders", 2)
 	createTopic(t, l.admin, "own", 1)
 	createTopic(t, l.admin, "_service", 1)
@@ -112,7 +112,7 @@ func TestLinkNamesMissingRightsAtItsCreation(t *testing.T) {
 	}
 	source := startNode(t, cfg, vfstest.NewMem(0))
 	t.Cleanup(func() { source.stop(t) })
-	l := linkedTo(t, source, startLinkNode(t))
+	l := linkedPair(t, source, startLinkNode(t))
 	for _, topic := range []string{"orders", "unread", "unconfigured"} {
 		createTopic(t, l.admin, topic, 1)
 		l.write(l.there, topic, 0, 100)

@@ -20,7 +20,7 @@ import (
 )
 
 // linkedTo is newLinked with a given source.
-func linkedTo(t *testing.T, source, target *testNode) *linked {
+func linkedPair(t *testing.T, source, target *testNode) *linked {
 	l := &linked{t: t, ctx: testkit.Context(t, 3*time.Minute), source: source, target: target}
 	addrs, _ := source.Serves()
 	var err error
@@ -141,7 +141,7 @@ func TestLinkDoesNotRewindGroupsThatHaveMoved(t *testing.T) {
 	t.Parallel()
 	disk := vfstest.NewMem(0)
 	cfg := load(t, "/data", "http.admin.tokens="+tokenFile(t), "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0")
-	l := linkedTo(t, startLinkNode(t, "group.initial.rebalance.delay.ms=0"), startNode(t, cfg, disk))
+	l := linkedPair(t, startLinkNode(t, "group.initial.rebalance.delay.ms=0"), startNode(t, cfg, disk))
 	defer func() { l.target.stop(t) }()
 	here := kadm.NewClient(closing(t, l.target))
 	restart := func() {
@@ -217,7 +217,7 @@ func (l *linked) awaitConfig(topic string, want map[string]string) {
 
 func TestLinkFollowsConfiguration(t *testing.T) {
 	t.Parallel()
-	l := linkedTo(t, startLinkNode(t, "log.retention.ms=999999999"), startLinkNode(t))
+	l := linkedPair(t, startLinkNode(t, "log.retention.ms=999999999"), startLinkNode(t))
 	createTopic(t, l.admin, "other", 1)
 	if _, err := l.admin.CreateTopic(l.ctx, 1, 1, map[string]*string{
 		"segment.ms": new("600000"), "min.insync.replicas": new("1"), "max.message.bytes": new("3000000"),
@@ -282,7 +282,7 @@ func (l *linked) awaitRules(want ...acl.Rule) {
 
 func TestLinkCopiesRulesIntoAClusterInUse(t *testing.T) {
 	t.Parallel()
-	l := linkedTo(t, startLinkNode(t, controlled...), startLinkNode(t, controlled...))
+	l := linkedPair(t, startLinkNode(t, controlled...), startLinkNode(t, controlled...))
 	here := kadm.NewClient(closing(t, l.target))
 	createTopic(t, l.admin, "orders", 1)
 	createTopic(t, l.admin, "other", 1)
@@ -323,7 +323,7 @@ func TestLinkCopiesRulesIntoAClusterInUse(t *testing.T) {
 // A node without the key acl refuses to start in a cluster that has rules.
 func TestLinkCopiesRulesOnlyWhereNodesCanStartWithThem(t *testing.T) {
 	t.Parallel()
-	l := linkedTo(t, startLinkNode(t, controlled...), startLinkNode(t))
+	l := linkedPair(t, startLinkNode(t, controlled...), startLinkNode(t))
 	createTopic(t, l.admin, "orders", 1)
 	rules := []acl.Rule{linkRule(acl.Allow, "shop", acl.All, acl.Topic, "*"), linkRule(acl.Allow, "admin", acl.Alter, acl.Cluster, acl.ClusterName)}
 	l.changeRules(l.source, rules, nil)
@@ -389,7 +389,7 @@ func awaitSchema(r registryClient, path, want string) {
 
 func TestLinkCopiesSchemasWithTheirIDs(t *testing.T) {
 	t.Parallel()
-	l := linkedTo(t, startLinkNode(t, withRegistry), startLinkNode(t, withRegistry))
+	l := linkedPair(t, startLinkNode(t, withRegistry), startLinkNode(t, withRegistry))
 	there, here := registryOf(t, l.source), registryOf(t, l.target)
 	there.want("PUT", "/config", `{"compatibility":"NONE"}`, "NONE")
 	there.register("orders-value", 10)
@@ -411,7 +411,7 @@ func TestLinkCopiesSchemasWithTheirIDs(t *testing.T) {
 
 func TestLinkKeepsTheSchemasOfThisCluster(t *testing.T) {
 	t.Parallel()
-	l := linkedTo(t, startLinkNode(t, withRegistry), startLinkNode(t, withRegistry))
+	l := linkedPair(t, startLinkNode(t, withRegistry), startLinkNode(t, withRegistry))
 	there, here := registryOf(t, l.source), registryOf(t, l.target)
 	there.want("PUT", "/config", `{"compatibility":"NONE"}`, "NONE")
 	there.register("orders-value", 10)
@@ -439,7 +439,7 @@ func TestLinkCopiesAfterAChangeOfTheController(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, append([]string{"http.admin.tokens=" + tokenFile(t), "offsets.topic.num.partitions=3"}, controlled...)...)
 	c.awaitReady()
-	l := linkedTo(t, startLinkNode(t, controlled...), c.nodes[0])
+	l := linkedPair(t, startLinkNode(t, controlled...), c.nodes[0])
 	client := c.client()
 	defer client.Close()
 	here, groups := kadm.NewClient(client), []string{"a", "b", "c"} // one in each partition

@@ -23,7 +23,7 @@ Clients can read linked topics, but not write them. The flags for connections ar
 	}
 	c := connect.AddClusterFlags(cmd)
 	cmd.AddCommand(newCheck(c), newCreate(c), newList(c), newStatus(c), newUpdate(c), newResume(c), newDelete(c))
-	cmd.AddCommand(newVerify(c), newCutover(c))
+	cmd.AddCommand(newVerify(c), newCutover(c), newBack(c))
 	return cmd
 }
 

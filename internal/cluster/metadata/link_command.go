@@ -75,6 +75,8 @@ type ChangeLinkedTopic struct {
 	From  LinkState          `json:"from"`
 	To    LinkState          `json:"to"`
 	Notes map[string]*string `json:"notes"` // nil removes a note
+	// KeepNotes leaves the notes that exist as they are.
+	KeepNotes bool `json:"keep_notes,omitempty"`
 }
 
 // OpenPartition is what the leader of a sealed partition has committed. The leader epoch must be

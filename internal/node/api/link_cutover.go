@@ -20,6 +20,13 @@ type LinkCutover struct {
 	Cancel   bool   `json:"cancel,omitempty"` // remove the fence, and follow the source again
 }
 
+// LinkReturn is the body of POST /v1/links/{link}/back. The client repeats the request until the
+// step is done.
+type LinkReturn struct {
+	Topics []string `json:"topics"`
+	Cancel bool     `json:"cancel,omitempty"` // open the topics for writing again
+}
+
 // LinkStepDone is the last step of a verification, a cutover or a return.
 const LinkStepDone = "done"
 

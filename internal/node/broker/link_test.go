@@ -210,6 +210,10 @@ func requestLinks(t *testing.T, doc *httpDocument) {
 	l.target.change(t, "POST /v1/links/old/resume?dry_run=true", `{"topic":"orders","action":"recopy"}`)
 	l.target.change(t, "POST /v1/links/old/verify", `{}`)
 	l.target.change(t, "POST /v1/links/old/cutover?dry_run=true", `{"topics":["orders"]}`)
+	createTopic(t, l.admin, "opened", 1)
+	l.awaitEnd("opened", 0, 0)
+	l.done("cutover", `{"topics":["opened"]}`)
+	l.target.change(t, "POST /v1/links/old/back?dry_run=true", `{"topics":["opened"]}`)
 	l.target.change(t, "DELETE /v1/links/old", `{"topics":true}`)
 }
 

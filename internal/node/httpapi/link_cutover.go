@@ -33,6 +33,13 @@ func cutOverLink(ctx context.Context, c *changeRequest, body *api.LinkCutover) (
 	return c.advanceLink(ctx, r, c.Links.Cutover)
 }
 
+func returnLink(ctx context.Context, c *changeRequest, body *api.LinkReturn) (api.ResultView, error) {
+	if len(body.Topics) == 0 {
+		return api.ResultView{}, refuseField("topics", "want at least one topic")
+	}
+	return c.advanceLink(ctx, link.Request{Topics: body.Topics, Cancel: body.Cancel}, c.Links.Back)
+}
+
 // advanceLink takes the next steps. They read this cluster's records with the client's rights.
 func (c *changeRequest) advanceLink(
 	ctx context.Context, r link.Request, advance func(context.Context, link.Request) (*link.Progress, error),

@@ -158,6 +158,7 @@ var operations = map[string]operation{
 	"POST /v1/links/{link}/resume":         {summary: "Let the stopped partitions of a linked topic continue", body: api.LinkResumption{}},
 	"POST /v1/links/{link}/verify":         {summary: "Compare linked topics with their source; repeat until the step is done", body: api.LinkVerification{}},
 	"POST /v1/links/{link}/cutover":        {summary: "Open linked topics for writing; repeat until the step is done", body: api.LinkCutover{}},
+	"POST /v1/links/{link}/back":           {summary: "Return opened topics to their source; repeat until the step is done", body: api.LinkReturn{}},
 	"GET /v1/region":                       {summary: "How this cluster follows another one", response: api.RegionView{}, errors: []int{404, 503}},
 	"GET /v1/groups":                       {summary: "The consumer groups that the node coordinates", response: api.GroupList{}},
 	"GET /v1/groups/{group}":               {summary: "A consumer group that the node coordinates", response: api.GroupView{}, errors: []int{404, 421}},

@@ -90,6 +90,7 @@ var routes = []route{
 	{"POST", "/v1/links/{link}/resume", change(resumeLink)},
 	{"POST", "/v1/links/{link}/verify", change(verifyLink)},
 	{"POST", "/v1/links/{link}/cutover", change(cutOverLink)},
+	{"POST", "/v1/links/{link}/back", change(returnLink)},
 	{"GET", "/v1/groups", func(s *Server) http.HandlerFunc { return s.respond(s.getGroups) }},
 	{"GET", "/v1/groups/{group...}", func(s *Server) http.HandlerFunc { return s.respond(s.getGroup) }},
 	{"GET", "/v1/consumer-groups", readAs(whenServing(getConsumerGroups))},

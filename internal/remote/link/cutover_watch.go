@@ -46,7 +46,7 @@ func (s *Source) growth(ctx context.Context, img *metadata.Image, topics []linke
 	ends, err := s.Offsets(ctx, Latest, names)
 	for _, t := range topics {
 		there := catalog.Topics[t.Name]
-		if there == nil {
+		if there == nil || t.Notes[returnNote] != "" { // a return has sent records
 			continue
 		}
 		var more kafka.Offset

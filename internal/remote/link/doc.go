@@ -26,7 +26,8 @@
 //     What it leaves out is a finding in the status.
 //   - A node sends a login only to the addresses that came with it, and uses its own files and
 //     roles only if a file of its operator says so.
-//   - This package changes nothing at the source, except on request: the fence of a cutover.
+//   - This package changes nothing at the source, except on request: the fence of a cutover, and
+//     the records and offsets of a return (back.go).
 //   - Everything is derived from the metadata, the logs and the source, so that any node can repeat
 //     any step after a crash.
 //

@@ -102,6 +102,9 @@ func (c *linkChange) changeTopic(change metadata.ChangeLinkedTopic) error {
 	t.State, t.Notes = change.To, map[string]string{}
 	maps.Copy(t.Notes, old.Notes)
 	for key, value := range change.Notes {
+		if _, ok := t.Notes[key]; ok && change.KeepNotes {
+			continue
+		}
 		if delete(t.Notes, key); value != nil {
 			t.Notes[key] = *value
 		}

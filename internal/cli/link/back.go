@@ -1,0 +1,44 @@
+package link
+
+import (
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/api"
+)
+
+func newBack(c *connect.ClusterFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "back TOPIC...",
+		Short: "Return to the source what was written since the cutover",
+		Long: `Refuse writes, remove the fence at the source, and send it the committed records and the offsets of groups.
+The command says where offsets differ. After any failure, the same command continues.`,
+		Example: `  chronik link back orders payments`,
+	}
+	var body api.LinkReturn
+	s, f := addStepFlags(cmd, c), cmd.Flags()
+	all, name := f.Bool("all", false, "all topics of the link that were opened"), f.String("link", "", linkHelp)
+	f.BoolVar(&body.Cancel, "cancel", false, "open the topics for writing again")
+	f.BoolVar(&s.dryRun, "dry-run", false, "say what would be done, and change nothing")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		link, topics, err := chosen(cmd, c, args, *all, *name, "open", "returning", "returned")
+		if err != nil {
+			return err
+		}
+		body.Topics = topics
+		p, err := s.run(cmd, linkPath(link)+"/back", func(*api.LinkProgress) any { return body })
+		if err != nil {
+			return err
+		}
+		return c.Print(cmd, p, func(io.Writer) error {
+			if body.Cancel || s.dryRun {
+				return nil
+			}
+			return output.Println(cmd, "the topics are returned; start their clients with the address of the source")
+		})
+	}
+	return cmd
+}

@@ -85,6 +85,9 @@ func noteFindings(cmd *cobra.Command, r *api.LinkResult) {
 	for _, f := range r.Findings {
 		output.Note(cmd, "%s", findingText(f))
 	}
+	for _, what := range r.Warnings {
+		output.Note(cmd, "warning: %s", output.Printable(what))
+	}
 }
 
 func newCreate(c *connect.ClusterFlags) *cobra.Command {
@@ -199,9 +202,11 @@ func newDelete(c *connect.ClusterFlags) *cobra.Command {
 	cmd.Flags().BoolVar(&body.Topics, "delete-topics", false, "also delete the link's topics that are not open for writing")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, dryRunHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if _, err := send(cmd, c, request{method: http.MethodDelete, path: linkPath(args[0]), body: body, dryRun: dryRun}); err != nil {
+		result, err := send(cmd, c, request{method: http.MethodDelete, path: linkPath(args[0]), body: body, dryRun: dryRun})
+		if err != nil {
 			return err
 		}
+		noteFindings(cmd, result.Link)
 		return output.Printf(cmd, "%s link %s\n", did(dryRun, "deleted", "delete"), args[0])
 	}
 	return cmd

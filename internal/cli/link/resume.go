@@ -54,7 +54,7 @@ func newResume(c *connect.ClusterFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if *actions["recopy"] {
+		if noteFindings(cmd, result.Link); *actions["recopy"] {
 			return output.Printf(cmd, "%s topic %s, which link %s then copies anew\n", did(*dryRun, "deleted", "delete"), body.Topic, status.Link.Name)
 		}
 		return output.Printf(cmd, "%s %s of topic %s\n", did(*dryRun, "resumed", "resume"), output.Counted(len(result.Link.Resumed), "partition"), body.Topic)

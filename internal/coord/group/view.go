@@ -52,6 +52,7 @@ type OffsetView struct {
 	Offset    kafka.Offset
 	Committed time.Time
 	Metadata  string // from the client
+	Linked    bool   // copied from the source of a link, not committed by a client here
 }
 
 // View returns the state of a group; ok is false if the group does not exist.
@@ -109,7 +110,7 @@ func (m *Machine) Views() []View {
 
 func (m *Machine) viewOffsets(v *View) {
 	for topic, c := range m.offsets[v.Group].all() {
-		v.Offsets = append(v.Offsets, OffsetView{topic, c.partition, c.offset, time.UnixMilli(c.commitTime), c.metadata})
+		v.Offsets = append(v.Offsets, OffsetView{topic, c.partition, c.offset, time.UnixMilli(c.commitTime), c.metadata, c.linked})
 	}
 }
 

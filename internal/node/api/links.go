@@ -57,6 +57,7 @@ type LinkResult struct {
 	Topics   []string `json:"topics,omitempty"`   // that will be created or get partitions
 	Resumed  []int32  `json:"resumed,omitempty"`  // partitions
 	Problems []string `json:"problems,omitempty"` // why selected topics cannot be copied
+	Warnings []string `json:"warnings,omitempty"` // what a deletion loses, or leaves at the source
 	// Findings say what else the link leaves out.
 	Findings []LinkFinding `json:"findings,omitempty"`
 }

@@ -117,9 +117,27 @@ func deleteLink(ctx context.Context, c *changeRequest, body *api.LinkDeletion) (
 	if err != nil {
 		return v, err
 	}
-	cmd := metadata.ChangeLink{Link: l.Name, Reason: "link " + l.Name + " deleted", Delete: &metadata.DeleteLink{Topics: body.Topics}}
+	for topic, t := range c.Metadata.Image().LinkedTopics(l.Name) {
+		if body.Topics && t.State != metadata.LinkOpen {
+			if err := c.mayDelete(topic.Name); err != nil {
+				return v, err
+			}
+		}
+	}
 	v.Link = &api.LinkResult{Name: l.Name}
-	return v, c.auditLink(c.Links.Change(ctx, cmd, c.dryRun), "delete link %s, with its topics: %t", l.Name, body.Topics)
+	v.Link.Warnings, err = c.Links.Delete(ctx, l.Name, body.Topics, c.dryRun)
+	return v, c.auditLink(err, "delete link %s, with its topics: %t", l.Name, body.Topics)
+}
+
+// mayDelete returns why DeleteTopics would refuse the client.
+func (c *changeRequest) mayDelete(topic string) error {
+	if err := c.checkAccess(c.client, acl.Delete, acl.Topic, topic); err != nil {
+		return err
+	}
+	if !c.API.Config.Load().DeleteTopics {
+		return kafka.ErrTopicDeletionDisabled.With("cannot delete topic %s: delete.topic.enable is false on this broker", topic)
+	}
+	return nil
 }
 
 func resumeLink(ctx context.Context, c *changeRequest, body *api.LinkResumption) (v api.ResultView, err error) {
@@ -140,7 +158,12 @@ func resumeLink(ctx context.Context, c *changeRequest, body *api.LinkResumption)
 		if body.Partition != nil {
 			return v, refuseField("partition", "recopy deletes all partitions of the topic; name only the topic")
 		}
-		cmd.Recopy, v.Link.Topics = []kafka.TopicID{topic.ID}, []string{topic.Name}
+		if err := c.mayDelete(topic.Name); err != nil {
+			return v, err
+		}
+		v.Link.Topics = []string{topic.Name}
+		v.Link.Warnings, err = c.Links.Recopy(ctx, l.Name, topic.Name, c.dryRun)
+		return v, c.auditLink(err, "delete topic %s of link %s, to copy it anew", topic.Name, l.Name)
 	case metadata.OrderRetry, metadata.OrderSkip, metadata.OrderDiscard:
 		for p := range topic.Partitions.All() {
 			if id := topic.TopicPartition(p.Index); img.LinkedPartition(id).Stopped() && *cmp.Or(body.Partition, &p.Index) == p.Index {

@@ -45,7 +45,7 @@ func (c *Components) linkSamples(out samples) {
 			out.fraction("chronik_link_lag_seconds",
 				"The longest time since a partition had all records of the source, in seconds; absent while unknown.", *lag.Seconds, "link", l.Name)
 		}
-		out.gauge("chronik_link_skipped_records", "Offsets that the source deleted before they were copied, as an operator has accepted.", lag.Skipped, "link", l.Name)
+		out.gauge("chronik_link_skipped_records", "Offsets that the source deleted before they were copied, and that the copy has passed.", lag.Skipped, "link", l.Name)
 		out.counter("chronik_link_copied_bytes_total", "Bytes of record batches that this node has copied since the link last changed.", n.Bytes, "link", l.Name)
 		out.gauge("chronik_link_problems", "Other failures that this node knows, such as topics that cannot be created.", int64(len(n.Problems)), "link", l.Name)
 		out.gauge("chronik_link_paused", "1 while the link is paused, else 0.", truth(l.Paused), "link", l.Name)
@@ -95,7 +95,7 @@ func (c *Components) explainLink(r *http.Request, e *api.Explanation, img *metad
 		note("the source ends at offset %d: the copy is %d records (about %d bytes) and %.0f s behind", p.SourceEnd, *p.LagRecords, p.LagBytes, *p.LagSeconds)
 	}
 	if p.Skipped > 0 {
-		note("the source deleted %d offsets before they were copied, and an operator has accepted that", p.Skipped)
+		note("the source deleted %d offsets before they were copied, and the copy has gone on without them", p.Skipped)
 	}
 	switch {
 	case p.Stopped != "":

@@ -198,6 +198,9 @@ func (c *cutover) open(ctx context.Context, status *Status, topics []linkedTopic
 	} else if !maps.Equal(now, ends) {
 		return errAgain
 	}
+	if err := c.source.settled(ctx, partitionsOf(topics...), ends); err != nil {
+		return err
+	}
 	if len(withMembers) > 0 {
 		c.warn("these groups still have members at the source, whose later commits are not copied: %s", some(withMembers))
 	}
@@ -230,8 +233,8 @@ func (c *cutover) verifyRest(topics []linkedTopic, when string) error {
 	var records int64
 	for _, r := range c.Compared {
 		if records += r.Records; r.Difference != "" {
-			return refusal("%s differs from the source: %s; copy the topic anew with `chronik link resume %s --recopy`, accept that with "+
-				"--no-verify, or lift the fence with --cancel", Name{r.Topic, r.Partition}, r.Difference, r.Topic)
+			return refusal("%s differs from the source: %s; accept that with --no-verify, or lift the fence with --cancel "+
+				"and copy the topic anew with `chronik link resume %s --recopy`", Name{r.Topic, r.Partition}, r.Difference, r.Topic)
 		}
 	}
 	if c.Compared = nil; records > 0 {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 )
@@ -95,10 +94,7 @@ func (s *Service) serveAbort(ctx context.Context, _ peer.Identity, r *abortReque
 		if producer.TransactionStart == kafka.NoOffset {
 			continue
 		}
-		marker := record.Batch(record.AppendEndTransaction(nil, producer.ID, producer.Epoch,
-			record.EndTransaction{Type: record.ControlAbort, CoordinatorEpoch: max(producer.CoordinatorEpoch, 0)}, s.o.Clock.Now().UnixMilli()))
-		marker.SetBaseOffset(markers.Next)
-		marker.SetLeaderEpoch(r.LeaderEpoch)
+		marker := abortMarker(producer, markers.Next, r.LeaderEpoch, s.o.Clock.Now().UnixMilli())
 		markers.Batches, markers.Next = append(markers.Batches, marker...), markers.Next+1
 		resp.Aborted = append(resp.Aborted, fmt.Sprintf("the transaction of producer %d in %s from offset %d",
 			producer.ID, Name{p.Topic(), r.Partition.Partition}, producer.TransactionStart))

@@ -4,7 +4,8 @@
 // ([metadata.Link]). The controller's node creates the topics and partitions that a link selects
 // (discover.go). Each node fetches the partitions that it leads: a fetcher decides what each
 // partition needs (fetcher.go, prepare.go), and one session for each broker of the source fetches
-// and appends (session.go, receive.go). Secrets are files on the nodes (logins.go).
+// and appends (session.go, receive.go), unless a partition has to stop (stops.go). Secrets are
+// files on the nodes (logins.go).
 //
 // The controller's node also copies schemas, configuration, offsets of groups, rules and quotas
 // (copy.go). A check plans the same copies, and carries out none (check.go).
@@ -19,7 +20,8 @@
 //   - A log continues only after its end was compared with the source: by leader epoch and by its
 //     last batch, after every error and every change of a leader on either side.
 //   - A log passes an offset without its record only below the start in the metadata, or where the
-//     source has a gap. Any other loss stops the partition until an operator decides.
+//     source has a gap. That start rises only as an operator has decided, or for records that no
+//     client can miss, and the status counts them.
 //   - A topic becomes writable in one entry with its new leader epochs and producer IDs, and only
 //     after it was sealed (open.go). It is never fed again.
 //   - A copy changes only rules and quotas that the link has made, and removes no schema or offset.

@@ -129,6 +129,8 @@ type survey struct {
 	OmitACL []kafka.BrokerID `json:"omit_acl"`
 	// Groups has the topics in which each group has offsets.
 	Groups map[string][]string `json:"groups"`
+	// Moved has, by group, the offsets that clients have committed here in the request's topic.
+	Moved map[string][]string `json:"moved,omitempty"`
 }
 
 type disk struct {
@@ -137,7 +139,8 @@ type disk struct {
 }
 
 type surveyRequest struct {
-	Groups bool `json:"groups"`
+	Groups bool   `json:"groups"`
+	Topic  string `json:"topic,omitempty"` // for survey.Moved
 }
 
 var surveyRPC = peer.RPC[*surveyRequest, *survey]{Method: peer.LinkSurvey, Request: peer.JSON[surveyRequest](), Response: peer.JSON[survey]()}
@@ -147,7 +150,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyReq
 	if err != nil {
 		return nil, err
 	}
-	v := &survey{Disks: []disk{{total, free}}, Groups: map[string][]string{}}
+	v := &survey{Disks: []disk{{total, free}}, Groups: map[string][]string{}, Moved: map[string][]string{}}
 	if s.o.Config.Load().OmitsACL() {
 		v.OmitACL = append(v.OmitACL, s.o.NodeID)
 	}
@@ -164,6 +167,9 @@ func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyReq
 	for _, g := range views {
 		for _, o := range g.Offsets {
 			v.Groups[g.Group] = append(v.Groups[g.Group], o.Topic)
+			if o.Topic == r.Topic && !o.Linked {
+				v.Moved[g.Group] = append(v.Moved[g.Group], fmt.Sprintf("%s/%d at %d", o.Topic, o.Partition, o.Offset))
+			}
 		}
 		v.Groups[g.Group] = slices.Compact(v.Groups[g.Group])
 	}
@@ -172,6 +178,10 @@ func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyReq
 
 // survey asks all live nodes.
 func (s *Service) survey(ctx context.Context, groups bool) (*survey, error) {
+	return s.surveyOf(ctx, &surveyRequest{Groups: groups})
+}
+
+func (s *Service) surveyOf(ctx context.Context, r *surveyRequest) (*survey, error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeMax)
 	defer cancel()
 	live := slices.DeleteFunc(slices.Collect(s.o.Store.Image().Brokers()), func(b *metadata.Broker) bool { return b.Fenced })
@@ -180,9 +190,9 @@ func (s *Service) survey(ctx context.Context, groups bool) (*survey, error) {
 	for i, b := range live {
 		asked.Go(func() (err error) {
 			if b.ID == s.o.NodeID {
-				parts[i], err = s.serveSurvey(ctx, peer.Identity{}, &surveyRequest{groups})
+				parts[i], err = s.serveSurvey(ctx, peer.Identity{}, r)
 			} else {
-				parts[i], err = surveyRPC.Call(ctx, s.o.Peers, b.ID, &surveyRequest{groups})
+				parts[i], err = surveyRPC.Call(ctx, s.o.Peers, b.ID, r)
 			}
 			if err != nil {
 				return fmt.Errorf("ask node %d: %w", b.ID, err)
@@ -193,10 +203,11 @@ func (s *Service) survey(ctx context.Context, groups bool) (*survey, error) {
 	if err := asked.Wait(); err != nil {
 		return nil, err
 	}
-	all := &survey{Groups: map[string][]string{}}
+	all := &survey{Groups: map[string][]string{}, Moved: map[string][]string{}}
 	for _, part := range parts {
 		all.Disks, all.OmitACL = append(all.Disks, part.Disks...), append(all.OmitACL, part.OmitACL...)
 		maps.Copy(all.Groups, part.Groups)
+		maps.Copy(all.Moved, part.Moved)
 	}
 	return all, nil
 }

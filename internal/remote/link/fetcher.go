@@ -35,6 +35,8 @@ type fetcher struct {
 	wake    chan struct{}
 	limiter pace.Limiter
 	working sync.WaitGroup // sessions and chores
+	// adopted is the last image whose partitions were all adopted; only for run.
+	adopted *metadata.Image
 
 	mu struct {
 		sync.Mutex
@@ -46,8 +48,8 @@ type fetcher struct {
 	}
 }
 
-func newFetcher(s *Service, r *running) *fetcher {
-	f := &fetcher{s: s, r: r, wake: make(chan struct{}, 1)}
+func newFetcher(s *Service, r *running, img *metadata.Image) *fetcher {
+	f := &fetcher{s: s, r: r, wake: make(chan struct{}, 1), adopted: img}
 	f.mu.partitions, f.mu.sessions = map[kafka.TopicPartition]*partition{}, map[kafka.BrokerID]*session{}
 	return f
 }
@@ -95,7 +97,7 @@ func (f *fetcher) adopt(img *metadata.Image) (complete bool) {
 				led[id] = p
 			} else if local := f.s.leading(id, m.LeaderEpoch); local != nil {
 				led[id] = &partition{
-					Partition: local, name: Name{topic.Name, m.Index}, epoch: m.LeaderEpoch, topic: linked, state: state,
+					Partition: local, name: Name{topic.Name, m.Index}, epoch: m.LeaderEpoch, topic: linked, state: state, fresh: f.adopted.Partition(id) == nil,
 					sourceStart: kafka.NoOffset, sourceStable: kafka.NoOffset, sourceEnd: kafka.NoOffset, beginAt: kafka.NoOffset,
 				}
 			} else {
@@ -103,13 +105,16 @@ func (f *fetcher) adopt(img *metadata.Image) (complete bool) {
 			}
 		}
 	}
+	if complete {
+		f.adopted = img
+	}
 	delete(leaders, kafka.NoLeader)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for id, old := range before {
 		if p := led[id]; p != old {
 			if f.releaseLocked(old); p != nil {
-				p.synced, p.converted = old.synced, old.converted
+				p.synced, p.converted, p.fresh = old.synced, old.converted, old.fresh
 			}
 		}
 	}
@@ -172,7 +177,14 @@ func (f *fetcher) choreLocked(ctx context.Context, p *partition, start kafka.Off
 	p.busy = true
 	skips := p.beginAt != kafka.NoOffset
 	f.working.Go(func() {
-		err := f.raiseStart(ctx, p, start, skips)
+		var report *metadata.LinkReport
+		var err error
+		if skips {
+			report, err = p.skip(start)
+		}
+		if report == nil && err == nil {
+			err = p.raiseStart(ctx, start)
+		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.mu.chores--
@@ -181,20 +193,17 @@ func (f *fetcher) choreLocked(ctx context.Context, p *partition, start kafka.Off
 		}
 		if err != nil {
 			f.failLocked(p, err)
+		} else if report != nil {
+			f.reportLocked(p, report)
 		}
 		signal(f.wake)
 	})
 }
 
-// raiseStart deletes the records below an offset. With skips, the log may end before it.
-func (f *fetcher) raiseStart(ctx context.Context, p *partition, start kafka.Offset, skips bool) error {
+// raiseStart deletes the records below an offset.
+func (p *partition) raiseStart(ctx context.Context, start kafka.Offset) error {
 	ctx, cancel := context.WithTimeout(ctx, requestMax)
 	defer cancel()
-	if end := p.LogEnd(); skips && end < start {
-		if err := p.feed().Append(compactedRange{From: end, Next: start}); err != nil {
-			return err
-		}
-	}
 	if err := p.feed().Await(ctx, start, time.Time{}); err != nil {
 		return err
 	}
@@ -215,7 +224,9 @@ func (f *fetcher) report(ctx context.Context) error {
 		cmd := metadata.ChangeLink{Link: f.r.link.Name, Reason: "reported by the leader"}
 		for _, p := range chunk { // no session has these partitions, so the reports do not change
 			r := *p.report
-			r.Partition, r.LeaderEpoch = p.ID(), p.epoch
+			if r.Partition, r.LeaderEpoch = p.ID(), p.epoch; r.Stop != nil {
+				r.Stop = p.advise(*r.Stop)
+			}
 			cmd.Reports = append(cmd.Reports, r)
 		}
 		if err := f.s.Change(ctx, cmd, false); err != nil {

@@ -1,7 +1,6 @@
 package link
 
 import (
-	"fmt"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -25,6 +24,7 @@ type partition struct {
 	report  *metadata.LinkReport // for the controller; the partition waits for the result
 	beginAt kafka.Offset         // where a chore has to make the log begin; see receive
 	outside bool                 // the source has answered OFFSET_OUT_OF_RANGE
+	fresh   bool                 // this fetcher has seen its creation, and has not fetched it yet
 	fails   int                  // in a row
 	retryAt time.Time
 	waits   string // why the partition makes no progress
@@ -57,6 +57,7 @@ type stint struct {
 	// last is the header of the log's last batch, until the source's batch was compared with it.
 	last    record.Batch
 	doubted bool // the last response was NOT_LEADER_OR_FOLLOWER
+	empty   int  // responses without records since the last one with some of this partition
 }
 
 func (p *partition) feed() replica.Feed { return p.Feed(p.epoch) }
@@ -84,33 +85,4 @@ func later(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// stop returns the report that stops the partition.
-func (p *partition) stop(cause metadata.StopCause, from, to kafka.Offset, format string, args ...any) *metadata.LinkReport {
-	return &metadata.LinkReport{Stop: &metadata.LinkStop{Cause: cause, From: from, To: to, Text: fmt.Sprintf(format, args...)}}
-}
-
-func (p *partition) truncated(from, to kafka.Offset) *metadata.LinkReport {
-	return p.stop(metadata.StopTruncated, from, to, "the source has lost offsets %d to %d, which were copied; "+
-		"remove them here with `chronik link resume %s/%d --discard`", from, to-1, p.name.Topic, p.name.Index)
-}
-
-func (p *partition) differs(at kafka.Offset, how string) *metadata.LinkReport {
-	return p.stop(metadata.StopDiffers, 0, at, "the source has other records than this copy at offset %d: %s; "+
-		"copy the topic anew with `chronik link resume %s --recopy`", at, how, p.name.Topic)
-}
-
-// lost returns the report for offsets that the source has deleted before they were copied.
-func (p *partition) lost(from, to kafka.Offset) *metadata.LinkReport {
-	advice := fmt.Sprintf("go on without them with `chronik link resume %s/%d --skip`", p.name.Topic, p.name.Index)
-	open := p.OpenTransaction() != ""
-	if open { // it would block read_committed consumers for ever
-		advice = fmt.Sprintf("a transaction may have ended there, so copy the topic anew with `chronik link resume %s --recopy`", p.name.Topic)
-	}
-	r := p.stop(metadata.StopLost, from, to, "the source has deleted offsets %d to %d before they were copied; %s", from, to-1, advice)
-	if p.state.Order == metadata.OrderSkip && !open {
-		r.Stop, r.Skip = nil, r.Stop
-	}
-	return r
 }

@@ -82,7 +82,7 @@ func (c *candidate) locate(there *SourceTopic) {
 	case there.Err != nil:
 		c.err = fmt.Errorf("the source does not describe the topic: %w", there.Err)
 	case recreated(c.topic, there):
-		c.report = c.stop(metadata.StopRecreated, 0, c.end, "the source has another topic of that name, with the ID %s instead of %s; "+
+		c.report = stopReport(metadata.StopRecreated, 0, c.end, "the source has another topic of that name, with the ID %s instead of %s; "+
 			"replace this copy with `chronik link resume %s --recopy`", there.ID, c.topic.SourceID, c.name.Topic)
 	case int(c.name.Index) >= len(there.Partitions):
 		c.err = fmt.Errorf("the topic has only %d partitions at the source", len(there.Partitions))
@@ -153,6 +153,9 @@ func compareEpochs(ctx context.Context, source *Source, all []*candidate) {
 
 func (c *candidate) compareEpoch(p kmsg.OffsetForLeaderEpochResponseTopicPartition) {
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
+	case err == nil && c.endsInOwnEpoch(): // the leader has confirmed its epoch
+		c.report = c.differs(c.end-1, "its leader epoch is lower")
+		return
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), err == nil && (p.LeaderEpoch < 0 || p.EndOffset < 0):
 		return // before Kafka 2.3, or the source does not know; the last batch decides
 	case err != nil:

@@ -55,9 +55,34 @@ func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []p
 		}
 	}
 	if resp.ThrottleMillis == 0 { // beyond its quota, a client gets no records
-		s.answered = began
+		if s.answered = began; size == 0 {
+			pieces = append(pieces, s.passGapsLocked(began)...)
+		}
 	}
 	return pieces, size, nil
+}
+
+// passGapsLocked follows a response that had room for any batch, and has none. Older releases of
+// Kafka can compact the last batch of a log away (KAFKA-17076), so that no record arrives below the
+// high watermark. The next record would pass such a gap; only a cutover cannot wait for that, and
+// its verification reads the range again.
+func (s *session) passGapsLocked(now time.Time) (pieces []piece) {
+	for name, t := range s.behind {
+		if linked := s.f.s.o.Store.Image().LinkedTopic(t.topic.ID); linked == nil || linked.State != metadata.LinkDraining {
+			continue
+		}
+		if t.empty++; t.empty < gapResponses {
+			continue
+		}
+		if report := t.checkPause(now); report != nil {
+			s.f.reportLocked(t.partition, report)
+			continue
+		}
+		pieces = append(pieces, piece{t, compactedRange{From: t.end, Next: t.sourceEnd}})
+		t.end, t.last, s.changed[name] = t.sourceEnd, nil, t
+		delete(s.behind, name)
+	}
+	return pieces
 }
 
 func (s *session) receiveLocked(t *stint, a *arrived, began time.Time) (r compactedRange, ok bool) {
@@ -72,7 +97,7 @@ func (s *session) receiveLocked(t *stint, a *arrived, began time.Time) (r compac
 		f.failLocked(p, fmt.Errorf("fetch offset %d from the source: %w", t.offset(), a.err))
 		return r, false
 	}
-	p.synced, p.waits = p.syncedLocked(), ""
+	p.synced, p.waits, p.fresh = p.syncedLocked(), "", false
 	p.sourceStart, p.sourceStable, p.sourceEnd = kafka.Offset(a.LogStartOffset), kafka.Offset(a.LastStableOffset), kafka.Offset(a.HighWatermark)
 	if t.mustBegin(a.batches) {
 		if p.beginAt != kafka.NoOffset {
@@ -87,13 +112,17 @@ func (s *session) receiveLocked(t *stint, a *arrived, began time.Time) (r compac
 		return r, false
 	}
 	if t.offset() != before {
-		s.changed[t.name] = t
+		s.changed[t.name], t.empty = t, 0
+	}
+	if delete(s.behind, t.name); t.end < p.sourceEnd && t.Config().CleanupPolicy.Compact {
+		s.behind[t.name] = t
 	}
 	p.bytes, p.offsets, p.converted = p.bytes+int64(len(r.Batches)), p.offsets+int64(r.Next-r.From), p.converted+int64(a.converted)
 	if t.last != nil {
 		return r, false
 	}
-	if p.trimTo = p.sourceStart; p.trimTo > 0 && p.trimTo > p.LogStart() {
+	if p.sourceStart > 0 && p.sourceStart > p.LogStart() && !ownRetention(f.r.link) {
+		p.trimTo = p.sourceStart
 		signal(f.wake)
 	}
 	if t.end >= p.mark.end {
@@ -103,6 +132,11 @@ func (s *session) receiveLocked(t *stint, a *arrived, began time.Time) (r compac
 		p.fails = 0
 	}
 	return r, r.Next > r.From
+}
+
+// ownRetention reports whether the link's topics keep records that the source has deleted.
+func ownRetention(l *metadata.Link) bool {
+	return l.TopicConfig["retention.ms"] != "" || l.TopicConfig["retention.bytes"] != ""
 }
 
 // mustBegin reports whether the log has to move up to the copy's start before it takes batches, and
@@ -202,6 +236,6 @@ func (t *stint) checkPause(now time.Time) *metadata.LinkReport {
 		return nil
 	}
 	return t.stop(metadata.StopCompacted, t.end, t.sourceEnd, "the copy was behind for %s, longer than delete.retention.ms, and the source has "+
-		"compacted offsets from %d on, so that deletions may be missing; copy the topic anew with `chronik link resume %s --recopy`, "+
-		"or accept that with --skip", behind.Round(time.Second), t.end, t.name.Topic)
+		"compacted offsets from %d on, so that deletions may be missing; copy the topic anew with `chronik link resume %s --recopy`",
+		behind.Round(time.Second), t.end, t.name.Topic)
 }

@@ -155,7 +155,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	for l := range img.Links() {
 		if after[l.Name] == nil && img.Follows() == "" {
 			r := &running{link: l, failed: map[string]string{}, found: map[string]findings{}}
-			r.fetcher = newFetcher(s, r)
+			r.fetcher = newFetcher(s, r, img)
 			r.stop = service.Start(ctx, func(ctx context.Context) { s.run(ctx, r) })
 			after[l.Name], changed = r, true
 		}

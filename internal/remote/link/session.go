@@ -27,6 +27,8 @@ const (
 	uncommittedMax = 4
 	// commitMax is how long a session waits for replicas before it gives their partitions back.
 	commitMax = 5 * time.Second
+	// gapResponses is the number of responses without any record that show a gap at a log's end.
+	gapResponses = 10
 )
 
 type compactedRange = log.CompactedRange
@@ -44,6 +46,7 @@ type session struct {
 	changed map[Name]*stint        // since the last request
 	removed map[Name]kafka.TopicID // likewise
 	known   map[Name]*stint        // for which the source has an offset
+	behind  map[Name]*stint        // compacted, and below the source's end
 	id      int32                  // 0 if the source has no session
 	epoch   int32                  // of the next request
 	byName  bool                   // a topic has no ID
@@ -61,7 +64,7 @@ func (f *fetcher) sessionLocked(ctx context.Context, source *Source, broker kafk
 	s := f.mu.sessions[broker]
 	if s == nil {
 		s = &session{f: f, source: source, broker: broker, stints: map[Name]*stint{}, names: map[kafka.TopicID]string{},
-			changed: map[Name]*stint{}, removed: map[Name]kafka.TopicID{}, known: map[Name]*stint{}}
+			changed: map[Name]*stint{}, removed: map[Name]kafka.TopicID{}, known: map[Name]*stint{}, behind: map[Name]*stint{}}
 		f.mu.sessions[broker] = s
 		f.working.Go(func() { s.run(ctx) })
 	}
@@ -84,6 +87,7 @@ func (s *session) removeLocked(t *stint) {
 	delete(s.stints, t.name)
 	delete(s.changed, t.name)
 	delete(s.known, t.name)
+	delete(s.behind, t.name)
 }
 
 // run ends when the session has no partitions. An error takes all of them.

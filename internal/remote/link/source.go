@@ -186,6 +186,28 @@ const (
 // Offsets returns the log starts or the high watermarks of partitions. The result lacks those for
 // which the source has named no offset; the error is one of the reasons.
 func (s *Source) Offsets(ctx context.Context, position int64, partitions []Name) (map[Name]kafka.Offset, error) {
+	return s.offsetsAs(ctx, asConsumer, position, partitions)
+}
+
+// Replica IDs in ListOffsets. A debugging tool gets the log's end instead of the high watermark.
+const asConsumer, asDebugger int32 = -1, -2
+
+// settled returns an error if a leader has records beyond ends. A slow replica may hold the high
+// watermark for longer than a cutover waits, and their producers are acknowledged afterwards.
+func (s *Source) settled(ctx context.Context, partitions []Name, ends map[Name]kafka.Offset) error {
+	logEnds, err := s.offsetsAs(ctx, asDebugger, Latest, partitions)
+	for _, n := range partitions {
+		if logEnds[n] > ends[n] {
+			return fmt.Errorf("%s has records from offset %d on that the source's replicas have not committed yet", n, ends[n])
+		}
+	}
+	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable { // the source tells only consumers
+		return nil
+	}
+	return err
+}
+
+func (s *Source) offsetsAs(ctx context.Context, replica int32, position int64, partitions []Name) (map[Name]kafka.Offset, error) {
 	found := map[Name]kafka.Offset{}
 	if len(partitions) == 0 {
 		return found, nil
@@ -193,6 +215,7 @@ func (s *Source) Offsets(ctx context.Context, position int64, partitions []Name)
 	ctx, cancel := context.WithTimeout(ctx, requestMax)
 	defer cancel()
 	req, at := kmsg.NewPtrListOffsetsRequest(), map[string]int{}
+	req.ReplicaID = replica
 	for _, n := range partitions {
 		if _, ok := at[n.Topic]; !ok {
 			at[n.Topic], req.Topics = len(req.Topics), append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: n.Topic})

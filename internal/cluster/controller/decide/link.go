@@ -197,10 +197,14 @@ func (c *linkChange) delete(withTopics bool) error {
 // topic again.
 func (s State) leaveLink(topic *metadata.Topic) ([]*pb.Record, error) {
 	t := s.Image.LinkedTopic(topic.ID)
-	if t == nil || s.Image.Follows() != "" || !s.Image.Link(t.Link).Selects(topic.Name) {
+	switch {
+	case t == nil || s.Image.Follows() != "":
 		return nil, nil
-	}
-	if t.State.Fed() {
+	case t.State.Fed() && t.State != metadata.LinkFollowing:
+		return nil, cutoverBegun(topic)
+	case !s.Image.Link(t.Link).Selects(topic.Name):
+		return nil, nil
+	case t.State.Fed():
 		return nil, kafka.ErrPolicyViolation.With("topic %s follows link %s, which would copy it again; "+
 			"first run `chronik link update %s --exclude %s`", topic.Name, t.Link, t.Link, topic.Name)
 	}

@@ -142,7 +142,7 @@ func (c *linkChange) open(partitions []metadata.OpenPartition) error {
 			c.putTopic(&opened)
 		}
 		state := c.Image.LinkedPartition(o.Partition)
-		state.Cutover, state.Order = o.End, ""
+		state.Cutover, state.Stop, state.Order = o.End, metadata.LinkStop{}, ""
 		c.putPartition(o.Partition, state)
 		epoch := p.LeaderEpoch + metadata.LinkEpochs
 		// A producer of this cluster must not be mistaken for the source's producer of the same ID.
@@ -183,7 +183,7 @@ func (c *linkChange) report(r metadata.LinkReport) error {
 	case r.Stop != nil && !state.Stopped():
 		state.Stop, state.Order, state.Since = *r.Stop, "", c.cmd.Time
 		state.Stop.Text = strings.ToValidUTF8(state.Stop.Text, "?")
-	case r.Skip != nil && state.Order == metadata.OrderSkip && r.Skip.To > state.Start:
+	case r.Skip != nil && !state.Stopped() && r.Skip.To > state.Start:
 		state.Start, state.Order = r.Skip.To, ""
 		state.Skipped += int64(r.Skip.To - r.Skip.From)
 	case r.Discard && state.Order == metadata.OrderDiscard:
@@ -228,7 +228,7 @@ func (c *linkChange) order(o metadata.OrderPartition) error {
 		state.Stop, state.Order = metadata.LinkStop{}, ""
 	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopLost:
 		state.Stop, state.Order = metadata.LinkStop{}, o.Order
-	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopCompacted:
+	case o.Order == metadata.OrderSkip && stop.Cause == metadata.StopCompacted && stop.To > stop.From: // as the leader permits
 		state.Stop, state.AcceptedTo = metadata.LinkStop{}, stop.To
 	case o.Order == metadata.OrderDiscard && stop.Cause == metadata.StopTruncated:
 		if err := c.checkDiscard(topic, c.Image.Partition(o.Partition), stop); err != nil {
@@ -250,9 +250,17 @@ func (c *linkChange) recopy(id kafka.TopicID) error {
 		return err
 	case !t.State.Fed():
 		return kafka.ErrPolicyViolation.With("topic %s is %s: it may have records that the source of link %s lacks", topic.Name, t.State, t.Link)
+	case t.State != metadata.LinkFollowing:
+		return cutoverBegun(topic)
 	case !c.link.Selects(topic.Name):
 		return kafka.ErrPolicyViolation.With("link %s no longer selects topic %s, and would not copy it again", t.Link, topic.Name)
 	}
 	c.records = append(c.records, topicDeleted(id, c.reason()))
 	return nil
+}
+
+// cutoverBegun refuses a deletion, with which the note of the fence at the source would be lost.
+func cutoverBegun(topic *metadata.Topic) error {
+	return kafka.ErrPolicyViolation.With("the cutover of topic %s has begun, and may have fenced the source; "+
+		"first run `chronik link cutover %[1]s --cancel`", topic.Name)
 }

@@ -1,0 +1,112 @@
+package link
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/log"
+)
+
+// purgedSuffixes end the names of the topics whose records Kafka Streams deletes as soon as it has
+// processed them.
+var purgedSuffixes = []string{"-repartition", "-subscription-registration-topic", "-subscription-response-topic"}
+
+func stopReport(cause metadata.StopCause, from, to kafka.Offset, format string, args ...any) *metadata.LinkReport {
+	return &metadata.LinkReport{Stop: &metadata.LinkStop{Cause: cause, From: from, To: to, Text: fmt.Sprintf(format, args...)}}
+}
+
+// endsInOwnEpoch reports whether the last record has a leader epoch of this cluster, which the
+// source has not reached. A restore can have the records after a cutover without the cutover.
+func (t *stint) endsInOwnEpoch() bool {
+	return t.sourceEpoch >= 0 && t.lastEpoch > max(t.sourceEpoch, metadata.LinkEpochs)
+}
+
+// stop returns the report that stops the partition. Its advice must not delete own records.
+func (t *stint) stop(cause metadata.StopCause, from, to kafka.Offset, format string, args ...any) *metadata.LinkReport {
+	if t.endsInOwnEpoch() {
+		return stopReport(metadata.StopDiffers, 0, t.end-1, "offset %d has leader epoch %d, and the source is at %d, so the last records were "+
+			"probably written in this cluster, after a cutover that a restore or promotion has missed; "+
+			"keep them with `chronik link cutover %s --force`, since --recopy would delete them", t.end-1, t.lastEpoch, t.sourceEpoch, t.name.Topic)
+	}
+	return stopReport(cause, from, to, format, args...)
+}
+
+func (t *stint) truncated(from, to kafka.Offset) *metadata.LinkReport {
+	return t.stop(metadata.StopTruncated, from, to, "the source has lost offsets %d to %d, which were copied; "+
+		"remove them here with `chronik link resume %s/%d --discard`", from, to-1, t.name.Topic, t.name.Index)
+}
+
+func (t *stint) differs(at kafka.Offset, how string) *metadata.LinkReport {
+	return t.stop(metadata.StopDiffers, 0, at, "the source has other records than this copy at offset %d: %s; "+
+		"copy the topic anew with `chronik link resume %s --recopy`", at, how, t.name.Topic)
+}
+
+// lost returns the report for offsets that the source has deleted before they were copied. Nobody
+// can miss them if the copy has not begun yet, or if their only reader has deleted them.
+func (t *stint) lost(from, to kafka.Offset) *metadata.LinkReport {
+	r := t.stop(metadata.StopLost, from, to, "the source has deleted offsets %d to %d before they were copied; go on without them "+
+		"and without the older records with `chronik link resume %s/%d --skip`", from, to-1, t.name.Topic, t.name.Index)
+	needless := t.fresh && t.end <= t.state.Start ||
+		slices.ContainsFunc(purgedSuffixes, func(suffix string) bool { return strings.HasSuffix(t.name.Topic, suffix) })
+	if r.Stop.Cause == metadata.StopLost && (needless || t.state.Order == metadata.OrderSkip) {
+		r.Stop, r.Skip = nil, r.Stop
+	}
+	return r
+}
+
+// skip makes the log end at a later offset, below which the caller then deletes everything.
+//
+// The markers of open transactions may be among the skipped offsets, so ABORT markers take their
+// place. They apply only to records that are deleted: if such a transaction goes on at the source,
+// its next batch begins it anew here. The report is set if the markers do not fit.
+func (p *partition) skip(to kafka.Offset) (*metadata.LinkReport, error) {
+	r := compactedRange{From: p.LogEnd(), Next: to}
+	if r.From >= to {
+		return nil, nil
+	}
+	open, err := p.openTransactions()
+	if err != nil {
+		return nil, err
+	}
+	if kafka.Offset(len(open)) > to-r.From {
+		return stopReport(metadata.StopLost, r.From, to, "the source has deleted offsets %d to %d before they were copied, and some of %d open "+
+			"transactions may have ended there; copy the topic anew with `chronik link resume %s --recopy`", r.From, to-1, len(open), p.name.Topic), nil
+	}
+	for i, producer := range open {
+		r.Batches = append(r.Batches, abortMarker(producer, r.From+kafka.Offset(i), max(p.LastEpoch(), 0), max(producer.LastTimestamp, 0))...)
+	}
+	return nil, p.feed().Append(r)
+}
+
+func abortMarker(producer log.ProducerState, at kafka.Offset, epoch kafka.LeaderEpoch, millis int64) record.Batch {
+	marker := record.Batch(record.AppendEndTransaction(nil, producer.ID, producer.Epoch,
+		record.EndTransaction{Type: record.ControlAbort, CoordinatorEpoch: max(producer.CoordinatorEpoch, 0)}, millis))
+	marker.SetBaseOffset(at)
+	marker.SetLeaderEpoch(epoch)
+	return marker
+}
+
+func (p *partition) openTransactions() ([]log.ProducerState, error) {
+	producers, err := p.Producers()
+	return slices.DeleteFunc(producers, func(s log.ProducerState) bool { return s.TransactionStart == kafka.NoOffset }), err
+}
+
+// advise completes StopCompacted, which cannot be accepted with an open transaction: if the source
+// has removed its ABORT marker, the producer's next COMMIT would commit the aborted records here.
+// The empty range tells the controller so.
+func (p *partition) advise(stop metadata.LinkStop) *metadata.LinkStop {
+	if stop.Cause != metadata.StopCompacted {
+		return &stop
+	}
+	settled := p.LogEnd() == stop.From // otherwise an append is under way
+	if open, err := p.openTransactions(); settled && err == nil && len(open) == 0 {
+		stop.Text += ", or accept that with --skip"
+	} else {
+		stop.To, stop.Text = stop.From, stop.Text+", since the end of a transaction may be missing, too"
+	}
+	return &stop
+}

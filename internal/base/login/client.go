@@ -8,42 +8,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/aws"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
-	"golang.org/x/oauth2"
-	"golang.org/x/oauth2/clientcredentials"
 
 	"chronik/internal/base/config"
 )
-
-// Issuer is where an OAUTHBEARER client gets its tokens.
-type Issuer struct {
-	URL, ClientID, Secret string
-	Scopes                []string
-}
-
-// tokenMax limits the request for a token. A client waits for it without a limit of its own.
-const tokenMax = 20 * time.Second
-
-// Token requests a token. The error does not quote the response, which whoever chose the URL may
-// not be allowed to read.
-func (i *Issuer) Token(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, tokenMax)
-	defer cancel()
-	token, err := (&clientcredentials.Config{TokenURL: i.URL, ClientID: i.ClientID, ClientSecret: i.Secret, Scopes: i.Scopes}).Token(ctx)
-	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		err = fmt.Errorf("status %d %s", refused.Response.StatusCode, refused.ErrorCode)
-	}
-	if err != nil {
-		return "", errors.New(config.URLWithoutCredentials(fmt.Sprintf("get a token from %s: %v", i.URL, err)))
-	}
-	return token.AccessToken, nil
-}
 
 // NewTLS returns the TLS configuration of a client, without certificates.
 func NewTLS(anyName bool) *tls.Config {
@@ -88,7 +61,8 @@ func (s *Settings) TLSConfig() (*tls.Config, error) {
 type Machine struct {
 	ReadFile func(name string) ([]byte, error)
 	// AWS returns the keys of the machine's role, or else those of the environment.
-	AWS func(role bool) (AWSKeys, error)
+	AWS    func(role bool) (AWSKeys, error)
+	Tokens *Tokens
 }
 
 // NeedsMachine returns what the settings take from the machine that uses them, or "".
@@ -115,7 +89,7 @@ func (s *Settings) SASL(m Machine) (sasl.Mechanism, error) {
 		}), nil
 	case mechanism == config.OAuthBearer && s.Issuer != nil:
 		return oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
-			token, err := s.Issuer.Token(ctx)
+			token, err := m.Tokens.Get(ctx, s.Issuer)
 			return oauth.Auth{Token: token, Extensions: s.Extensions}, err
 		}), nil
 	case mechanism == config.OAuthBearer && s.TokenFile != "":

@@ -44,7 +44,8 @@ const (
 func OwnLogin(link string) string { return link + ownSuffix }
 
 type logins struct {
-	o *Options
+	o      *Options
+	tokens *login.Tokens
 	// changing is read-locked from saving a login until the link refers to it.
 	changing sync.RWMutex
 }

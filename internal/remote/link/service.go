@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/login"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
 	"chronik/internal/base/service"
@@ -86,7 +87,7 @@ type running struct {
 func New(o Options) *Service {
 	o.Poll = cmp.Or(o.Poll, defaultPoll)
 	s := &Service{o: o}
-	s.logins.o = &s.o
+	s.logins.o, s.logins.tokens = &s.o, &login.Tokens{Clock: o.Clock}
 	if o.Peers != nil {
 		statusRPC.Handle(o.Peers, s.serveStatus)
 		loginRPC.Handle(o.Peers, s.logins.serve)

@@ -56,7 +56,7 @@ func (s *Service) connect(l *metadata.Link, p login.Properties, extra ...kgo.Opt
 	if err != nil {
 		return nil, err
 	}
-	mechanism, err := settings.SASL(login.Machine{ReadFile: s.logins.readFile, AWS: awsKeys})
+	mechanism, err := settings.SASL(login.Machine{ReadFile: s.logins.readFile, AWS: awsKeys, Tokens: s.logins.tokens})
 	if err != nil {
 		return nil, err
 	}

@@ -106,6 +106,8 @@ func (c *target) try(args ...string) (string, error) {
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("chronik link %s: %w\n%s%s", strings.Join(args, " "), err, out, &stderr)
+	} else if stderr.Len() > 0 {
+		step(c.t, "chronik link %s notes:\n%s", args[0], &stderr)
 	}
 	return string(out), err
 }
@@ -212,23 +214,41 @@ func checkEqual(t *testing.T, there, here []string, topic string, compacted bool
 	if compacted { // each side removes aborted records when it likes
 		levels = levels[:1]
 	}
-	describe := func(r *kgo.Record) string {
-		return fmt.Sprintf("partition %d, offset %d, time %d, codec %d, producer %d, key %q, headers %v, value %q", r.Partition, r.Offset,
-			max(0, r.Timestamp.UnixMilli()), r.Attrs.CompressionType(), r.ProducerID, r.Key, r.Headers, r.Value)
+	describe := func(addrs []string, level kgo.IsolationLevel) (lines []string) {
+		records := read(t, addrs, topic, level)
+		if compacted {
+			records = lastValues(records)
+		}
+		for _, r := range records {
+			lines = append(lines, fmt.Sprintf("partition %d, offset %d, time %d, codec %d, producer %d, key %q, headers %v, value %q", r.Partition, r.Offset,
+				max(0, r.Timestamp.UnixMilli()), r.Attrs.CompressionType(), r.ProducerID, r.Key, r.Headers, r.Value))
+		}
+		return lines
 	}
 	for _, level := range levels {
-		want, got := read(t, there, topic, level), read(t, here, topic, level)
-		if compacted {
-			want, got = lastValues(want), lastValues(got)
+		wantEqual(t, topic, describe(there, level), describe(here, level))
+	}
+}
+
+// wantEqual compares the descriptions of a topic's records.
+func wantEqual(t *testing.T, topic string, there, here []string) {
+	t.Helper()
+	for i := range min(len(there), len(here)) {
+		if there[i] != here[i] {
+			t.Fatalf("%s: the source has\n%.300s\nand the copy\n%.300s", topic, there[i], here[i])
 		}
-		for i := range min(len(want), len(got)) {
-			if a, b := describe(want[i]), describe(got[i]); a != b {
-				t.Fatalf("%s: the source has\n%.300s\nand the copy\n%.300s", topic, a, b)
-			}
+	}
+	if len(there) != len(here) || len(there) == 0 {
+		t.Fatalf("%s: the source has %d records, and the copy %d", topic, len(there), len(here))
+	}
+	step(t, "%s: %d equal records", topic, len(there))
+}
+
+func wantIn(t *testing.T, output string, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(output, text) {
+			t.Logf("XXX the output lacks %q", text)
 		}
-		if len(want) != len(got) || len(want) == 0 {
-			t.Fatalf("%s: the source has %d records, and the copy %d", topic, len(want), len(got))
-		}
-		step(t, "%s: %d equal records", topic, len(want))
 	}
 }

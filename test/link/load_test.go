@@ -67,6 +67,7 @@ func (l *load) write(t *testing.T, addrs []string, name, transactionalID, topic,
 	}
 	cl := client(t, addrs, opts...)
 	for round := 0; t.Context().Err() == nil; round++ {
+		began := time.Now()
 		var records []*kgo.Record
 		for i := range 60 {
 			r := &kgo.Record{Topic: topic, Key: fmt.Append(nil, rand.IntN(200)), Value: fmt.Append(nil, name, " ", round, i, padding),
@@ -88,7 +89,7 @@ func (l *load) write(t *testing.T, addrs []string, name, transactionalID, topic,
 				break
 			}
 		}
-		time.Sleep(300 * time.Millisecond)
+		time.Sleep(min(max(300*time.Millisecond, time.Since(began)), 3*time.Second)) // leave time for the others
 	}
 	cl.Close()
 }

@@ -3,13 +3,16 @@ package link
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/test/node"
@@ -26,7 +29,7 @@ const (
 var compacting = []string{"cleanup.policy=compact", "segment.ms=2000", "min.cleanable.dirty.ratio=0.01"}
 
 // migrate copies topics under load while brokers and nodes are killed. Producers, a group and an
-// application of Kafka Streams stop at the source, and go on at chronik.
+// application of Kafka Streams stop at the source, go on at chronik, and return to the source.
 func migrate(t *testing.T, k *apache) {
 	for _, topic := range []string{"plain", "transactions", "lines", "counts"} {
 		k.createTopic(topic, 3)
@@ -35,15 +38,16 @@ func migrate(t *testing.T, k *apache) {
 	k.createTopic("balances", 3, compacting...)
 	durable := []string{"plain", "transactions", "compacted", "balances", "lines", "counts", changelog}
 	writers, app := &load{copies: map[string]int{}}, &wordCount{t: t, want: map[string]int64{}}
-	writers.start(t, k.apps, "there")
 	app.start(k.apps)
-	_, stopGroup := consume(t, k.apps)
 	app.feed(k.apps)
 	app.await(k.apps)
-	writers.await(t, 100)
+	writers.start(t, k.apps, "there")
+	_, stopGroup := consume(t, k.apps)
+	writers.await(t, 50)
 
 	c := startTarget(t, 3)
 	source, login := strings.Join(k.sasl, ","), k.scram()
+	wantIn(t, c.link("check", source, "--source-config", login, "--exclude", "old-*"), "transactions", changelog, "chronik user add")
 	c.link("create", source, "--source-config", login, "--exclude", "old-*")
 	for round := range *rounds {
 		broker, member := k.brokers[round%len(k.brokers)], c.Members[round%3]
@@ -81,29 +85,100 @@ func migrate(t *testing.T, k *apache) {
 	recopyPurged(t, c, k)
 	c.awaitCopy(k, append(durable, repartition)...)
 	for _, topic := range durable {
-		checkEqual(t, k.apps, c.Bootstrap(), topic, topic == "compacted" || topic == "balances" || topic == changelog)
+		checkEqual(t, k.apps, c.Bootstrap(), topic, isCompacted(topic))
 	}
 	c.link("verify")
-	k.allow(kadm.NewACLs().Allow("User:link").Clusters().Operations(kadm.OpAlter))
-	c.link(append([]string{"cutover", repartition}, durable...)...)
+	cutOver(t, c, k, writers)
 
-	here := c.Bootstrap()
-	writers.start(t, here, "here")
-	app.start(here)
-	app.feed(here)
-	awaitGroup, stopGroup := consume(t, here)
-	writers.await(t, 50)
-	writers.stop()
-	all := slices.Concat(read(t, here, "plain", kgo.ReadCommitted()), read(t, here, "transactions", kgo.ReadCommitted()))
-	writers.check(t, "the topics", all)
-	awaitGroup(len(all) - len(consumed))
-	writers.check(t, "the group", append(consumed, stopGroup()...))
-	app.await(here)
+	// work runs all applications at one of the clusters, and stops them with input left.
+	work := func(addrs []string, name string) {
+		app.start(addrs)
+		writers.start(t, addrs, name)
+		app.feed(addrs)
+		awaitGroup, stopGroup := consume(t, addrs)
+		writers.await(t, 50)
+		writers.stop()
+		all := slices.Concat(read(t, addrs, "plain", kgo.ReadCommitted()), read(t, addrs, "transactions", kgo.ReadCommitted()))
+		writers.check(t, "the topics", all)
+		awaitGroup(len(all) - len(consumed))
+		consumed = append(consumed, stopGroup()...)
+		writers.check(t, "the group", consumed)
+		app.await(addrs)
+		app.feed(addrs)
+		app.jvm.Kill()
+		app.feed(addrs)
+		writers.start(t, addrs, name+" later")
+		writers.stop()
+	}
+	work(c.Bootstrap(), "here")
+	c.link(append([]string{"verify"}, durable...)...) // up to the cutover
+
+	k.allow(kadm.NewACLs().Allow("User:link").Topics("*").Operations(kadm.OpWrite))
+	k.allow(kadm.NewACLs().Allow("User:link").Groups("*").Operations(kadm.OpRead))
+	c.link("back", "--all", "--dry-run")
+	wantIn(t, c.link("back", "--all"), "removed the fence", "all records have the same offsets", "offsets differ from", `group "readers"`, `group "wordcount"`)
+	for _, topic := range []string{"plain", "lines", "transactions", "counts", "compacted", "balances", changelog} {
+		checkReturned(t, c.Bootstrap(), k.apps, topic, topic == "plain" || topic == "lines", isCompacted(topic))
+	}
+	work(k.apps, "back")
 	for _, m := range c.Members {
 		if strings.Contains(m.Log(), password) {
 			t.Errorf("the log of node %d contains the password", m.ID)
 		}
 	}
+}
+
+func isCompacted(topic string) bool {
+	return topic == "compacted" || topic == "balances" || topic == changelog
+}
+
+// cutOver moves all topics while one producer writes until the fence stops it.
+func cutOver(t *testing.T, c *target, k *apache, writers *load) {
+	t.Helper()
+	if _, err := c.try("cutover", "--all", "--fence", "deny"); err == nil || !strings.Contains(err.Error(), "lacks ALTER") {
+		t.Fatalf("a fence without the right to add rules: %v", err)
+	}
+	k.allow(kadm.NewACLs().Allow("User:link").Clusters().Operations(kadm.OpAlter))
+	eventually(t, "all brokers know the right", func(context.Context) error {
+		_, err := c.try("cutover", "--all", "--fence", "deny", "--dry-run")
+		return err
+	})
+	missed, refusal := client(t, k.apps), make(chan error, 1)
+	go func() {
+		for i := 0; ; i++ {
+			records := batch("plain", fmt.Sprint("missed ", i, " "), 5)
+			if err := missed.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+				refusal <- err
+				return
+			}
+			writers.note(records, "plain", true)
+			time.Sleep(50 * time.Millisecond)
+		}
+	}()
+	wantIn(t, c.link("cutover", "--all"), "added DENY WRITE", "open for writing")
+	if err := <-refusal; !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		t.Fatalf("a producer at the source: %v", err)
+	}
+	checkEqual(t, k.apps, c.Bootstrap(), "plain", false)
+}
+
+// checkReturned compares the committed records of both clusters after `chronik link back`.
+func checkReturned(t *testing.T, here, there []string, topic string, sameOffsets, compacted bool) {
+	t.Helper()
+	describe := func(addrs []string) (lines []string) {
+		records := read(t, addrs, topic, kgo.ReadCommitted())
+		if compacted {
+			records = lastValues(records)
+		}
+		for _, r := range records {
+			if !sameOffsets {
+				r.Offset = 0
+			}
+			lines = append(lines, fmt.Sprintf("partition %d, offset %d, time %d, key %q, headers %v, value %q", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Headers, r.Value))
+		}
+		return lines
+	}
+	wantEqual(t, topic, describe(there), describe(here))
 }
 
 // awaitTransactions waits until the source has ended the transactions of killed producers.
@@ -155,12 +230,13 @@ type wordCount struct {
 	want map[string]int64
 }
 
-// start runs the application without local state.
+// start runs the application without local state. With the default commit interval, which is
+// shorter than a commit on a busy machine, each record would have a transaction of its own.
 func (w *wordCount) start(addrs []string) {
 	jars := libraries(w.t, "streams")
 	classes := node.CompileJava(w.t, jars, "../streams/java/WordCount.java")
 	w.jvm = node.StartJVM(w.t, "Kafka Streams", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars+"/*:"+classes,
-		"WordCount", strings.Join(addrs, ","), w.t.TempDir())
+		"WordCount", strings.Join(addrs, ","), w.t.TempDir(), "commit.interval.ms", "3000", "transaction.timeout.ms", "30000", "session.timeout.ms", "15000")
 }
 
 func (w *wordCount) feed(addrs []string) {

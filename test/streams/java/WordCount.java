@@ -8,7 +8,7 @@ import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 
-/** WordCount BOOTSTRAP STATE_DIR: counts the words of "lines" exactly once and writes each new count to "counts". */
+/** WordCount BOOTSTRAP STATE_DIR [KEY VALUE]...: counts the words of "lines" exactly once and writes each new count to "counts". */
 public class WordCount {
     public static void main(String[] args) {
         Properties p = new Properties();
@@ -20,6 +20,7 @@ public class WordCount {
         p.put("repartition.purge.interval.ms", 1000);
         p.put("session.timeout.ms", 6000);
         p.put("heartbeat.interval.ms", 1000);
+        for (int i = 2; i < args.length; i += 2) p.put(args[i], args[i + 1]);
         StreamsBuilder b = new StreamsBuilder();
         b.stream("lines", Consumed.with(Serdes.String(), Serdes.String()))
             .flatMapValues(line -> List.of(line.split(" ")))

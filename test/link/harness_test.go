@@ -248,7 +248,7 @@ func wantIn(t *testing.T, output string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		if !strings.Contains(output, text) {
-			t.Logf("XXX the output lacks %q", text)
+			t.Errorf("the output lacks %q", text)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func migrate(t *testing.T, k *apache) {
 	k.createTopic("compacted", 3, compacting...)
 	k.createTopic("balances", 3, compacting...)
 	durable := []string{"plain", "transactions", "compacted", "balances", "lines", "counts", changelog}
-	writers, app := &load{copies: map[string]int{}}, &wordCount{t: t, want: map[string]int64{}}
+	writers, app := &load{copies: map[string]int{}}, &wordCount{t: t, state: t.TempDir(), want: map[string]int64{}}
 	app.start(k.apps)
 	app.feed(k.apps)
 	app.await(k.apps)
@@ -45,7 +45,7 @@ func migrate(t *testing.T, k *apache) {
 	_, stopGroup := consume(t, k.apps)
 	writers.await(t, 50)
 
-	c := startTarget(t, 3)
+	c := startTarget(t, 3, "acl=true", "allow.everyone.if.no.acl.found=true")
 	source, login := strings.Join(k.sasl, ","), k.scram()
 	wantIn(t, c.link("check", source, "--source-config", login, "--exclude", "old-*"), "transactions", changelog, "chronik user add")
 	c.link("create", source, "--source-config", login, "--exclude", "old-*")
@@ -76,9 +76,7 @@ func migrate(t *testing.T, k *apache) {
 	step(t, "stop the applications, with input left")
 	consumed := stopGroup()
 	app.await(k.apps)
-	app.feed(k.apps)
-	app.jvm.Kill()
-	app.feed(k.apps)
+	app.interrupt(k.apps, len(k.brokers) > 1) // after a clean stop, it goes on with its local state
 	writers.await(t, 20)
 	writers.stop()
 	awaitTransactions(t, k)
@@ -104,9 +102,7 @@ func migrate(t *testing.T, k *apache) {
 		consumed = append(consumed, stopGroup()...)
 		writers.check(t, "the group", consumed)
 		app.await(addrs)
-		app.feed(addrs)
-		app.jvm.Kill()
-		app.feed(addrs)
+		app.interrupt(addrs, true)
 		writers.start(t, addrs, name+" later")
 		writers.stop()
 	}
@@ -120,6 +116,7 @@ func migrate(t *testing.T, k *apache) {
 	for _, topic := range []string{"plain", "lines", "transactions", "counts", "compacted", "balances", changelog} {
 		checkReturned(t, c.Bootstrap(), k.apps, topic, topic == "plain" || topic == "lines", isCompacted(topic))
 	}
+	app.state = t.TempDir() // the changelog has other offsets there
 	work(k.apps, "back")
 	for _, m := range c.Members {
 		if strings.Contains(m.Log(), password) {
@@ -160,6 +157,17 @@ func cutOver(t *testing.T, c *target, k *apache, writers *load) {
 		t.Fatalf("a producer at the source: %v", err)
 	}
 	checkEqual(t, k.apps, c.Bootstrap(), "plain", false)
+	all := kadm.NewACLs().Topics().ResourcePatternType(kadm.ACLPatternAny).Allow().AllowHosts().Deny().DenyHosts().Operations()
+	found, err := kadm.NewClient(client(t, c.Bootstrap())).DescribeACLs(t.Context(), all)
+	var rules []string
+	for _, result := range found {
+		for _, r := range result.Described {
+			rules = append(rules, fmt.Sprintln(r.Permission, r.Operation, r.Principal, r.Name))
+		}
+	}
+	if err != nil || !slices.Contains(rules, "ALLOW READ User:link *\n") || strings.Contains(fmt.Sprint(rules), "DENY") {
+		t.Errorf("want the source's rules without the fence, have %q, %v", rules, err)
+	}
 }
 
 // checkReturned compares the committed records of both clusters after `chronik link back`.
@@ -225,18 +233,19 @@ func recopyPurged(t *testing.T, c *target, k *apache) {
 
 // wordCount is the application of test/streams, with processing.guarantee=exactly_once_v2.
 type wordCount struct {
-	t    *testing.T
-	jvm  *node.JVM
-	want map[string]int64
+	t     *testing.T
+	jvm   *node.JVM
+	state string // its directory
+	want  map[string]int64
 }
 
-// start runs the application without local state. With the default commit interval, which is
-// shorter than a commit on a busy machine, each record would have a transaction of its own.
+// start runs the application. With the default commit interval, which is shorter than a commit on
+// a busy machine, each record would have a transaction of its own.
 func (w *wordCount) start(addrs []string) {
 	jars := libraries(w.t, "streams")
 	classes := node.CompileJava(w.t, jars, "../streams/java/WordCount.java")
 	w.jvm = node.StartJVM(w.t, "Kafka Streams", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars+"/*:"+classes,
-		"WordCount", strings.Join(addrs, ","), w.t.TempDir(), "commit.interval.ms", "3000", "transaction.timeout.ms", "30000", "session.timeout.ms", "15000")
+		"WordCount", strings.Join(addrs, ","), w.state, "commit.interval.ms", "3000", "transaction.timeout.ms", "30000", "session.timeout.ms", "15000")
 }
 
 func (w *wordCount) feed(addrs []string) {
@@ -254,6 +263,27 @@ func (w *wordCount) feed(addrs []string) {
 	if err := cl.ProduceSync(w.t.Context(), lines...).FirstErr(); err != nil {
 		w.t.Fatal(err)
 	}
+}
+
+// interrupt ends the application with input left, and usually with words in the repartition topic.
+func (w *wordCount) interrupt(addrs []string, kill bool) {
+	w.t.Helper()
+	admin := kadm.NewClient(client(w.t, addrs))
+	before := ends(w.t, admin, repartition)[repartition][0].Offset
+	w.feed(addrs)
+	eventually(w.t, "words are committed", func(ctx context.Context) error {
+		stable, err := admin.ListCommittedOffsets(ctx, repartition)
+		if at := stable[repartition][0].Offset; at <= before {
+			return fmt.Errorf("stable up to %d: %v", at, err)
+		}
+		return nil
+	})
+	if kill {
+		w.jvm.Kill()
+	} else {
+		w.jvm.Stop()
+	}
+	w.feed(addrs)
 }
 
 // await demands that the counts of each word are 1, 2, 3 and so on, up to that of the input.

@@ -65,9 +65,14 @@ func (p *JVM) Start() {
 }
 
 // Kill ends the process with SIGKILL.
-func (p *JVM) Kill() {
+func (p *JVM) Kill() { p.end(syscall.SIGKILL) }
+
+// Stop ends the process with SIGTERM, which runs its shutdown hooks.
+func (p *JVM) Stop() { p.end(syscall.SIGTERM) }
+
+func (p *JVM) end(s syscall.Signal) {
 	p.killed.Store(true)
-	_ = p.cmd.Process.Kill()
+	_ = p.cmd.Process.Signal(s)
 	<-p.ended
 }
 

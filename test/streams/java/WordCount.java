@@ -33,6 +33,7 @@ public class WordCount {
             System.err.println("state " + now);
             if (now == KafkaStreams.State.ERROR) Runtime.getRuntime().halt(1);
         });
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
         streams.start();
     }
 }

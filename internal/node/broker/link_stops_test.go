@@ -182,6 +182,29 @@ func TestCutoverPassesAGapAtTheEndOfTheSource(t *testing.T) {
 	}
 }
 
+// A slow replica holds the source's high watermark below a record, whose producer is acknowledged
+// later.
+func TestCutoverWaitsForTheReplicasOfTheSource(t *testing.T) {
+	t.Parallel()
+	f := newFaked(t, startLinkNode(t))
+	f.write(f.there, "orders", 0, 5)
+	f.create(api.NewLink{})
+	f.awaitEnd("orders", 0, 5)
+	var logEnd atomic.Pointer[kmsg.ListOffsetsResponseTopicPartition]
+	answer(f, kmsg.ListOffsets, func(req *kmsg.ListOffsetsRequest) kmsg.Response {
+		if req.ReplicaID == -1 {
+			return nil
+		}
+		return &kmsg.ListOffsetsResponse{Version: req.Version, Topics: []kmsg.ListOffsetsResponseTopic{
+			{Topic: "orders", Partitions: []kmsg.ListOffsetsResponseTopicPartition{*logEnd.Load()}}}}
+	})
+	const body = `{"topics":["orders"],"fence":"none"}`
+	logEnd.Store(&kmsg.ListOffsetsResponseTopicPartition{Offset: 6})
+	f.until("from offset 5 on that the source's replicas have not committed", "cutover", body)
+	logEnd.Store(&kmsg.ListOffsetsResponseTopicPartition{ErrorCode: kerr.InvalidRequest.Code}) // a source need not tell
+	f.done("cutover", body)
+}
+
 // A restore can have a record of this cluster's own leader in a topic that follows.
 func TestLinkDoesNotAdviseToDeleteOwnRecords(t *testing.T) {
 	t.Parallel()

@@ -1,11 +1,15 @@
 package sim
 
 import (
+	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -140,4 +144,30 @@ func (c *caller) close() {
 		}
 	}
 	clear(c.conns)
+}
+
+// exchangeHTTP sends one request on a new connection.
+func exchangeHTTP(process *simnet.Process, address, method, path, body string, limit time.Duration, header http.Header) (status int, text []byte, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	conn, err := process.Dial(ctx, "tcp", address)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer conn.Close()
+	req, err := http.NewRequest(method, "http://"+address+path, strings.NewReader(body))
+	if err != nil {
+		return 0, nil, err
+	}
+	req.Header = header
+	if err := errors.Join(conn.SetDeadline(time.Now().Add(limit)), req.Write(conn)); err != nil {
+		return 0, nil, err
+	}
+	resp, err := http.ReadResponse(bufio.NewReader(conn), req)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer resp.Body.Close()
+	text, err = io.ReadAll(resp.Body)
+	return resp.StatusCode, text, err
 }

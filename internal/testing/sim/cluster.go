@@ -85,6 +85,9 @@ func (c *cluster) addNodes() {
 		if p.schemas {
 			member = append(member, fmt.Sprintf("schemas=%s:%d", c.nodeIP(id), schemasPort))
 		}
+		if p.changes {
+			member = append(member, fmt.Sprintf("http=%s:%d", c.nodeIP(id), httpPort), "http.changes=on")
+		}
 		cfg, err := config.Load(config.Sources{Set: slices.Concat([]string{
 			"data=" + dataDir, "http=", fmt.Sprintf("kafka=%s:%d", c.nodeIP(id), kafkaPort), fmt.Sprintf("node.id=%d", id),
 			"wal.file.bytes=1048576", "wal.max.bytes=8388608", "metadata.wal.file.bytes=1048576", "checkpoint.bytes=1048576",

@@ -21,6 +21,7 @@ import (
 
 const (
 	kafkaPort, clusterPort = 9092, 9291
+	httpPort               = 9644
 	dataDir                = "/data"
 	// closeLimit is how long a process may take to end after its disk and network are gone.
 	closeLimit = time.Minute

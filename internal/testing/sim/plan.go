@@ -32,6 +32,7 @@ type plan struct {
 	publishes  bool // new records go to the bucket, too
 	tables     bool // the topics of producers and of transactions are also tables in the bucket
 	schemas    bool // all nodes serve the schema registry
+	changes    bool // all nodes accept changes over HTTP
 	followed   bool // another cluster follows: transactions write to a tiered topic, too
 }
 

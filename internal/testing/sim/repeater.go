@@ -34,13 +34,7 @@ func (w *repeater) run(_ int, rng *rand.Rand) {
 	c := newCaller(w.cluster, process, name)
 	defer c.close()
 	for w.pid < 0 && w.ctx.Err() == nil {
-		req := kmsg.NewPtrInitProducerIDRequest()
-		req.Version = 4
-		if resp, err := c.call(1+rng.IntN(len(w.nodes)), req, callLimit); err == nil {
-			if r := resp.(*kmsg.InitProducerIDResponse); r.ErrorCode == 0 {
-				w.pid, w.epoch = r.ProducerID, r.ProducerEpoch
-			}
-		}
+		w.register(c, 1+rng.IntN(len(w.nodes)))
 		w.sleep(50 * time.Millisecond)
 	}
 	for w.ctx.Err() == nil {
@@ -62,6 +56,18 @@ func (w *repeater) run(_ int, rng *rand.Rand) {
 		}
 		w.sleep(between(rng, time.Millisecond, 60*time.Millisecond))
 	}
+}
+
+// register asks a node for a producer ID, and reports whether the producer has one.
+func (w *repeater) register(c *caller, node int) bool {
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.Version = 4
+	if resp, err := c.call(node, req, callLimit); err == nil {
+		if r := resp.(*kmsg.InitProducerIDResponse); r.ErrorCode == 0 {
+			w.pid, w.epoch = r.ProducerID, r.ProducerEpoch
+		}
+	}
+	return w.pid >= 0
 }
 
 // send sends a record once to the partition's leader, according to a random node.

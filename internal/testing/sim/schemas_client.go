@@ -1,16 +1,12 @@
 package sim
 
 import (
-	"bufio"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -188,7 +184,8 @@ func (c *schemaClient) compareViews() error {
 // call sends a request on a new connection. All requests are valid, so a refusal is a violation;
 // after any other error the outcome is unknown.
 func (c *schemaClient) call(n *node, method, path, body string, result any) error {
-	status, text, err := c.exchange(n, method, path, body)
+	status, text, err := exchangeHTTP(c.process, fmt.Sprintf("%s:%d", n.ip, schemasPort), method, path, body, 5*time.Second,
+		http.Header{"Confluent-Accept-Unknown-Properties": {"true"}})
 	c.trace.note("n%d: %s %s: %d %.200s %v", n.id, method, path, status, text, err)
 	switch {
 	case err != nil:
@@ -199,30 +196,4 @@ func (c *schemaClient) call(n *node, method, path, body string, result any) erro
 		c.fail("invariant 33: node %d refuses %s %s: %s", n.id, method, path, text)
 	}
 	return errors.New(string(text))
-}
-
-func (c *schemaClient) exchange(n *node, method, path, body string) (status int, text []byte, err error) {
-	address := fmt.Sprintf("%s:%d", n.ip, schemasPort)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	conn, err := c.process.Dial(ctx, "tcp", address)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer conn.Close()
-	req, err := http.NewRequest(method, "http://"+address+path, strings.NewReader(body))
-	if err != nil {
-		return 0, nil, err
-	}
-	req.Header.Set("Confluent-Accept-Unknown-Properties", "true")
-	if err := errors.Join(conn.SetDeadline(time.Now().Add(5*time.Second)), req.Write(conn)); err != nil {
-		return 0, nil, err
-	}
-	resp, err := http.ReadResponse(bufio.NewReader(conn), req)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer resp.Body.Close()
-	text, err = io.ReadAll(resp.Body)
-	return resp.StatusCode, text, err
 }

@@ -247,10 +247,10 @@ func (r *reader) reached(ends map[partition]int64) bool {
 	return true
 }
 
-// compareTransactions checks that each transaction is complete or absent, including its offset
-// (invariant 11).
-func (w *workload) compareTransactions(ctx context.Context, admin *kadm.Client, there map[string]int) {
-	last := map[int]int{} // the last complete transaction by writer
+// compareOutcomes checks that each transaction is complete or absent (invariant 11). It returns the
+// last complete transaction of each writer.
+func (w *workload) compareOutcomes(there map[string]int) (last map[int]int) {
+	last = map[int]int{}
 	counts := map[txnOutcome]int{}
 	for _, t := range w.txns.all {
 		n := 0
@@ -271,6 +271,12 @@ func (w *workload) compareTransactions(ctx context.Context, admin *kadm.Client, 
 		}
 	}
 	w.trace.note("transactions: %d committed, %d aborted, %d of unknown outcome", counts[committed], counts[aborted], counts[unknown])
+	return last
+}
+
+// compareTransactions also checks that the offset is a part of its transaction.
+func (w *workload) compareTransactions(ctx context.Context, admin *kadm.Client, there map[string]int) {
+	last := w.compareOutcomes(there)
 	for writer := 1; writer <= 3; writer++ {
 		var at kadm.OffsetResponse
 		var err error

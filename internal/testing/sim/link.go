@@ -1,0 +1,262 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/api"
+	"chronik/internal/testing/sim/simnet"
+)
+
+const (
+	// purgedTopic has one partition, whose writer deletes its records as Kafka Streams does.
+	purgedTopic = "app-repartition"
+	// standStill is how long a cutover leaves topics sealed before it copies the groups.
+	standStill = 5 * time.Second
+	// cutoverLimit is how long a cutover may take, with its faults.
+	cutoverLimit = 5 * time.Minute
+)
+
+var linkedTopics = []string{topic, txnTopic, purgedTopic}
+
+// migration is a source, and a target that copies it through a link.
+type migration struct {
+	source, target *workload
+	rng            *rand.Rand // of the faults
+	operator       *simnet.Process
+	own            bool // the target has had producers before the link
+	cancels        bool // the operator cancels the first cutover
+	repeaters      []*repeater
+	group          linkedGroup
+	purged         int64 // the highest offset below which the source was asked to delete
+	kills          int
+
+	mu struct {
+		sync.Mutex
+		serving int // the node to which the operator sends requests
+	}
+}
+
+// RunLink runs a seed in which a link copies a cluster under load, and an operator repeats a
+// cutover until it succeeds. Both clusters and the network between them fail during the copy and at
+// each step (invariant 34). It must be called in a bubble of testing/synctest.
+func RunLink(seed uint64) Report {
+	rng := rand.New(rand.NewPCG(seed, 0x6c696e6b))
+	p := &plan{seed: seed, nodes: 3, partitions: 2,
+		set:      []string{"acl=true", "allow.everyone.if.no.acl.found=true", "cluster.tls=off", "log.scrub.interval.ms=60000"},
+		syncTime: slices.Repeat([]time.Duration{time.Duration(1+rng.IntN(50)) * 100 * time.Microsecond}, 3),
+		delayMin: 50 * time.Microsecond, delayMax: time.Duration(1+rng.IntN(50)) * 100 * time.Microsecond}
+	q := *p
+	if q.changes, q.set = true, []string{"acl=false", "log.scrub.interval.ms=60000"}; seed%5 == 4 {
+		q.nodes = 1
+	}
+	c := newCluster(p)
+	m := &migration{source: newWorkload(c), target: newWorkload(c.another(&q, 1, clientsMax/2)), rng: rng, own: seed%2 == 0, cancels: seed%3 == 0}
+	m.target.history = m.source.history // an offset has the same record in both clusters
+	m.operator, _ = m.target.clientMachine()
+	m.mu.serving = 1
+	c.trace.note("plan: %d nodes in the target, own producers %v, cancels %v", q.nodes, m.own, m.cancels)
+	began := time.Now()
+	m.run()
+	for _, w := range []*workload{m.source, m.target} {
+		w.cancel()
+		w.lose()
+		w.end()
+		w.running.Wait()
+	}
+	return Report{Seed: seed, Failures: append(c.failures(), m.target.failures()...), Acked: int(m.source.acked.Load() + m.target.acked.Load()),
+		Kills: m.kills, Took: time.Since(began), Digest: c.trace.digest(), Trace: c.trace.bytes()}
+}
+
+func (m *migration) run() {
+	m.source.startNodes()
+	m.target.startNodes()
+	if !m.converge("at the start") || !m.startSource() {
+		return
+	}
+	var newcomers []*repeater
+	if m.own { // they get the same IDs as the source's producers
+		newcomers = m.register(m.target)
+	}
+	time.Sleep(time.Second)
+	if !m.create() {
+		return
+	}
+	if !m.own {
+		newcomers = m.register(m.target)
+	}
+	m.startReaders()
+	m.repeat(m.target) // it is refused until the topic opens
+	for range 2 + m.rng.IntN(3) {
+		time.Sleep(between(m.rng, 0, time.Second))
+		m.injure()
+	}
+	var faults sync.WaitGroup
+	faults.Go(m.injureSteps)
+	opened := m.cutOver()
+	if faults.Wait(); !opened || !m.converge("after the cutover") {
+		return
+	}
+	m.source.stop(time.Minute)
+	ends := m.cutovers()
+	m.checkGroups(ends)
+	m.writeOnce(newcomers)
+	m.target.txns.topic = [16]byte(m.target.newest().Topic(txnTopic).ID)
+	m.target.spawn(104, m.target.transact) // with a transactional ID of the source
+	time.Sleep(time.Second)
+	m.injure()
+	if m.converge("at the end") {
+		time.Sleep(time.Second)
+		m.target.stop(time.Minute)
+		m.check(ends)
+	}
+}
+
+func (m *migration) converge(what string) bool {
+	return m.source.converge("the source "+what) && m.target.converge("the target "+what)
+}
+
+// linked returns the state of the main topic, nil while no node of the target knows it.
+func (m *migration) linked() *metadata.LinkedTopic {
+	if image := m.target.newest(); image != nil && image.Topic(topic) != nil {
+		return image.LinkedTopic(image.Topic(topic).ID)
+	}
+	return nil
+}
+
+// change sends a request of the operator. All are valid, so that a refusal is a violation unless it
+// is allowed. After any other failure the operator turns to the next node.
+func (m *migration) change(path string, body any, mayRefuse bool) (result api.ResultView, refused bool) {
+	text, _ := json.Marshal(body) // of plain structures
+	n := m.target.nodes[m.serving()-1]
+	status, answer, err := exchangeHTTP(m.operator, fmt.Sprintf("%s:%d", n.ip, httpPort), http.MethodPost, path, string(text), 25*time.Second,
+		http.Header{"Content-Type": {"application/json"}})
+	m.target.trace.note("operator: r%d: POST %s %s: %d %.600s %v", n.id, path, text, status, answer, err)
+	switch {
+	case err != nil || status >= http.StatusInternalServerError:
+		m.mu.Lock()
+		m.mu.serving = 1 + n.id%len(m.target.nodes)
+		m.mu.Unlock()
+		time.Sleep(500 * time.Millisecond)
+	case status >= http.StatusBadRequest || json.Unmarshal(answer, &result) != nil:
+		if refused = true; !mayRefuse {
+			m.target.fail("invariant 34: node %d refuses %s %s: %s", n.id, path, text, answer)
+		}
+	}
+	return result, refused
+}
+
+func (m *migration) serving() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.serving
+}
+
+func (m *migration) create() bool {
+	body := api.NewLink{Name: "old"}
+	for _, n := range m.source.nodes {
+		body.Source = append(body.Source, fmt.Sprintf("%s:%d", n.ip, kafkaPort))
+	}
+	m.change("/v1/links", body, false)
+	ok := within(time.Minute, 10*time.Millisecond, func() bool {
+		return !slices.ContainsFunc(linkedTopics, func(name string) bool { return m.target.newest().Topic(name) == nil })
+	})
+	if !ok {
+		m.target.fail("invariant 34: the link has not created its topics after a minute")
+	}
+	return ok
+}
+
+// cutOver repeats the request until the topics are open.
+func (m *migration) cutOver() bool {
+	body, cancels, waits := api.LinkCutover{Topics: linkedTopics}, m.cancels, ""
+	for began := time.Now(); time.Since(began) < cutoverLimit; {
+		if t := m.linked(); cancels && t != nil && t.State == metadata.LinkSealed {
+			body.Cancel, cancels = true, false
+		}
+		switch result, refused := m.change("/v1/links/old/cutover", body, body.Cancel); { // the topics may have opened
+		case refused && !body.Cancel:
+			return false
+		case !refused && result.Progress == nil:
+		case !refused && result.Progress.Step != api.LinkStepDone:
+			waits = result.Progress.Waits
+		case body.Cancel:
+			body.Cancel = false
+			time.Sleep(2 * time.Second) // the source's producers write again
+		default:
+			return true
+		}
+	}
+	m.target.fail("invariant 34: the cutover has not ended after %v: %s", cutoverLimit, waits)
+	return false
+}
+
+// injureSteps injects one fault as each step of the cutover begins, or else as soon as possible.
+func (m *migration) injureSteps() {
+	for _, begun := range []func(*metadata.LinkedTopic) bool{
+		func(*metadata.LinkedTopic) bool { return true },
+		func(t *metadata.LinkedTopic) bool { return t.State != metadata.LinkFollowing },
+		func(t *metadata.LinkedTopic) bool { return t.State == metadata.LinkSealed },
+		func(t *metadata.LinkedTopic) bool {
+			return t.State == metadata.LinkSealed && time.Since(t.Since) >= standStill
+		},
+		func(*metadata.LinkedTopic) bool { return false },
+	} {
+		if !within(cutoverLimit, 5*time.Millisecond, func() bool {
+			t := m.linked()
+			return t != nil && (t.State == metadata.LinkOpen || begun(t))
+		}) {
+			return
+		}
+		time.Sleep(between(m.rng, 0, []time.Duration{time.Millisecond, 30 * time.Millisecond, 300 * time.Millisecond}[m.rng.IntN(3)]))
+		m.injure()
+	}
+}
+
+// injure injects one fault, and returns when it has ended.
+func (m *migration) injure() {
+	kinds := []faultKind{faultKill, faultKill, faultPower, faultPower, faultKillAll, faultPowerAll, faultTerminate, faultPause, faultIsolate, faultOneWay, faultStall}
+	f := fault{kind: kinds[m.rng.IntN(len(kinds))], lasts: between(m.rng, 0, 4*time.Second), amount: between(m.rng, time.Second, 12*time.Second)}
+	c, side := m.target.cluster, m.rng.IntN(6)
+	if side < 2 {
+		c = m.source.cluster
+	}
+	if f.node = 1 + m.rng.IntN(len(c.nodes)); side == 2 {
+		f.node = m.serving()
+	}
+	if f.other = 1 + f.node%len(c.nodes); f.kind == faultOneWay { // longer than the source has to stand still
+		f.lasts += 2 * standStill
+	}
+	if side == 3 {
+		m.separate(f)
+		return
+	}
+	if f.kind != faultOneWay || f.node != f.other {
+		m.kills++
+		c.trace.note("nemesis: %s n%d of cluster %d for %v", f.kind, f.node, c.site, f.lasts)
+		(&nemesis{cluster: c}).inject(f, m.rng)
+	}
+}
+
+// separate cuts one node of the target, or all, off from the source.
+func (m *migration) separate(f fault) {
+	nodes := m.target.nodes
+	if m.rng.IntN(2) == 0 {
+		nodes = nodes[f.node-1 : f.node]
+	}
+	net := m.source.net
+	m.source.trace.note("nemesis: %d nodes of the target from r%d on cannot reach the source for %v", len(nodes), nodes[0].id, f.lasts)
+	for _, here := range nodes {
+		for _, there := range m.source.nodes {
+			net.Isolate(here.ip, there.ip)
+		}
+	}
+	time.Sleep(f.lasts)
+	net.HealAll()
+}

@@ -21,8 +21,10 @@ The command says where offsets differ. After any failure, the same command conti
 	var body api.LinkReturn
 	s, f := addStepFlags(cmd, c), cmd.Flags()
 	all, name := f.Bool("all", false, "all topics of the link that were opened"), f.String("link", "", linkHelp)
-	f.BoolVar(&body.Cancel, "cancel", false, "open the topics for writing again")
+	f.BoolVar(&body.Cancel, "cancel", false, "open the topics for writing again, and fence the source again")
+	f.BoolVar(&body.Force, "force", false, "return compacted topics although the source may keep keys that were deleted here")
 	f.BoolVar(&s.dryRun, "dry-run", false, "say what would be done, and change nothing")
+	cmd.MarkFlagsMutuallyExclusive("cancel", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		link, topics, err := chosen(cmd, c, args, *all, *name, "open", "returning", "returned")
 		if err != nil {

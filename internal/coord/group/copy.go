@@ -19,35 +19,51 @@ type Copy struct {
 	Current func(kafka.TopicID) bool
 }
 
-// Copy stores offsets of a link's source, and returns the topics that it has left out because
-// members read them here. An offset that a client has committed here only moves forward: its
-// consumer has moved, and the source's offset is what it has left behind.
-func (m *Machine) Copy(tx *coordinator.Tx, r *Copy) (inUse []string, err error) {
+// NotCopied has the topics in which a group has kept its own offsets.
+type NotCopied struct {
+	InUse []string // members read them here
+	Ahead []string // a client has committed a higher offset here
+}
+
+// renewals is how often a copy commits an unchanged offset again within offsets.retention.minutes.
+// The group may still run at the source, so the offset must not expire here.
+const renewals = 10
+
+// Copy stores offsets of a link's source. An offset that a client has committed here only moves
+// forward: its consumer has moved, and the source's offset is what it has left behind.
+func (m *Machine) Copy(tx *coordinator.Tx, r *Copy) (left NotCopied, err error) {
+	retention := m.limits().OffsetsRetention
 	c := &Commit{Group: r.Group, Generation: -1, RetentionMillis: -1, Copied: true, linked: true}
 	for _, t := range r.Topics {
 		switch {
 		case !r.Current(t.ID):
 			continue
 		case m.hasReader(r.Group, t.Name):
-			inUse = append(inUse, t.Name)
+			left.InUse = append(left.InUse, t.Name)
 			continue
 		}
+		ahead := false
 		t.Partitions = slices.DeleteFunc(slices.Clone(t.Partitions), func(p kmsg.OffsetCommitRequestTopicPartition) bool {
 			switch old := m.offset(r.Group, t.Name, p.Partition); {
 			case old == nil || !old.isOf(t.ID):
 				return false
 			case old.linked:
-				return old.offset == kafka.Offset(p.Offset) && old.metadata == orEmpty(p.Metadata)
+				fresh := retention < 0 || tx.Millis()-old.commitTime < retention.Milliseconds()/renewals
+				return fresh && old.offset == kafka.Offset(p.Offset) && old.metadata == orEmpty(p.Metadata)
 			default:
+				ahead = ahead || old.offset > kafka.Offset(p.Offset)
 				return old.offset >= kafka.Offset(p.Offset)
 			}
 		})
+		if ahead {
+			left.Ahead = append(left.Ahead, t.Name)
+		}
 		if len(t.Partitions) > 0 {
 			c.Topics = append(c.Topics, t)
 		}
 	}
 	if len(c.Topics) == 0 {
-		return inUse, nil
+		return left, nil
 	}
 	codes, err := m.Commit(tx, c)
 	for i := range codes {
@@ -57,7 +73,7 @@ func (m *Machine) Copy(tx *coordinator.Tx, r *Copy) (inUse []string, err error) 
 			}
 		}
 	}
-	return inUse, err
+	return left, err
 }
 
 // hasReader reports whether a member of the group subscribes to the topic.
@@ -70,6 +86,6 @@ func (m *Machine) hasReader(group, topic string) bool {
 }
 
 // Copy queues a copy of offsets; see Machine.Copy.
-func (s *Service) Copy(r *Copy) *coordinator.Promise[[]string] {
-	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([]string, error) { return m.Copy(tx, r) })
+func (s *Service) Copy(r *Copy) *coordinator.Promise[NotCopied] {
+	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (NotCopied, error) { return m.Copy(tx, r) })
 }

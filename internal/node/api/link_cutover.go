@@ -25,6 +25,7 @@ type LinkCutover struct {
 type LinkReturn struct {
 	Topics []string `json:"topics"`
 	Cancel bool     `json:"cancel,omitempty"` // open the topics for writing again
+	Force  bool     `json:"force,omitempty"`  // although compaction may have removed deletions
 }
 
 // LinkStepDone is the last step of a verification, a cutover or a return.

@@ -196,7 +196,7 @@ func TestLinkWithAnOldSource(t *testing.T) {
 	for i, group := range groups {
 		l.awaitOffset(here, group, "orders", int64(i))
 	}
-	if withMembers, problems := l.lastCopy("orders"); withMembers != nil || problems != nil {
-		t.Errorf("with members %v, problems %v", withMembers, problems)
+	if warnings, problems := l.lastCopy("orders"); warnings != nil || problems != nil {
+		t.Errorf("warnings %v, problems %v", warnings, problems)
 	}
 }

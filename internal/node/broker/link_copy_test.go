@@ -75,7 +75,7 @@ func (l *linked) awaitOffset(admin *kadm.Client, group, topic string, at int64) 
 }
 
 // lastCopy is what a cutover does. It also stands for any number of periodic copies.
-func (l *linked) lastCopy(topics ...string) (withMembers, problems []string) {
+func (l *linked) lastCopy(topics ...string) (warnings, problems []string) {
 	l.t.Helper()
 	old := l.target.Image().Link("old")
 	source, err := l.target.linked.Connect(l.ctx, old)
@@ -84,10 +84,10 @@ func (l *linked) lastCopy(topics ...string) (withMembers, problems []string) {
 	}
 	defer source.Close()
 	testkit.Eventually(l.t, "the last copy of the groups", func() bool {
-		withMembers, err = l.target.linked.CopyGroups(l.ctx, old, source, topics)
+		warnings, err = l.target.linked.CopyGroups(l.ctx, old, source, topics)
 		return err == nil
 	})
-	return withMembers, l.target.linked.CopySettings(l.ctx, old, source)
+	return warnings, l.target.linked.CopySettings(l.ctx, old, source)
 }
 
 func (l *linked) joinGroup(n *testNode, group, topic string) *kgo.Client {
@@ -132,6 +132,10 @@ func TestLinkCopiesOffsetsAsNumbers(t *testing.T) {
 	l.awaitOffset(here, "a/b", "orders", 3)
 	l.lastCopy("orders", "own")
 	l.awaitOffset(here, "billing", "own", 0)
+	if _, err := here.DeleteGroup(l.ctx, "ahead"); err != nil { // as if it had expired
+		t.Fatal(err)
+	}
+	l.awaitOffset(here, "ahead", "orders", 15)
 	if all, err := here.FetchOffsets(l.ctx, "unselected"); err != nil || len(all) > 0 {
 		t.Errorf("a group that is not selected has %v, %v", all, err)
 	}
@@ -177,9 +181,15 @@ func TestLinkDoesNotRewindGroupsThatHaveMoved(t *testing.T) {
 	defer l.joinGroup(l.source, "reset", "orders").Close()
 	l.move("orders", metadata.LinkDraining, metadata.LinkSealed)
 	l.commitOffset(l.admin, "late", "orders", 9)
-	if withMembers, _ := l.lastCopy("orders"); !slices.Equal(withMembers, []string{"reset"}) {
-		t.Errorf("with members: %v", withMembers)
+	member = l.joinGroup(l.target, "reading", "orders")
+	if warnings, _ := l.lastCopy("orders"); !slices.Equal(warnings, []string{
+		"these groups have members here, and so have not got the source's offsets: reading",
+		"these groups keep offsets that a client has committed here, and skip what they have not read at the source: early",
+		"these groups still have members at the source, whose later commits are not copied: reset",
+	}) {
+		t.Errorf("warnings: %q", warnings)
 	}
+	member.Close()
 	l.awaitOffset(here, "early", "orders", 8)
 	l.awaitOffset(here, "late", "orders", 9)
 
@@ -318,6 +328,35 @@ func TestLinkCopiesRulesIntoAClusterInUse(t *testing.T) {
 	l.changeRules(l.source, []acl.Rule{linkRule(acl.Deny, "shop", acl.All, acl.Topic, "o*")}, []acl.Rule{write, prefix})
 	l.awaitSaid("the source has lost", "User:shop WRITE on topic orders")
 	l.awaitRules(append(stay, linkRule(acl.Deny, "shop", acl.All, acl.Topic, "other"))...)
+}
+
+// Where all is allowed that no rule covers, a rule for many names would lock own clients out.
+func TestLinkSparesOwnClientsWithoutRules(t *testing.T) {
+	t.Parallel()
+	l := linkedPair(t, startLinkNode(t, controlled...), startLinkNode(t, openSource...))
+	createTopic(t, l.admin, "orders", 1)
+	createTopic(t, kadm.NewClient(closing(t, l.target)), "own", 1)
+	l.commitOffset(l.admin, "billing", "orders", 0)
+	one := linkRule(acl.Allow, "shop", acl.Write, acl.TransactionalID, "shop")
+	l.changeRules(l.source, []acl.Rule{one, linkRule(acl.Allow, "shop", acl.Write, acl.TransactionalID, "s*"), linkRule(acl.Allow, "billing", acl.Read, acl.Group, "*")}, nil)
+	l.create("")
+	l.awaitRules(one, linkRule(acl.Allow, "billing", acl.Read, acl.Group, "billing"))
+	l.awaitSaid("own clients", "User:shop WRITE")
+}
+
+func TestLinkDoesNotCopyAFenceForManyTopics(t *testing.T) {
+	t.Parallel()
+	l := linkedPair(t, startLinkNode(t, controlled...), startLinkNode(t, controlled...))
+	createTopic(t, l.admin, "orders", 1)
+	stay := []acl.Rule{linkRule(acl.Allow, "shop", acl.Write, acl.Topic, "*"), linkRule(acl.Allow, "*", acl.Read, acl.Topic, "*")}
+	l.changeRules(l.source, append([]acl.Rule{linkRule(acl.Deny, "*", acl.Write, acl.Topic, "*"),
+		linkRule(acl.Deny, "*", acl.Write, acl.Topic, "ord*"), linkRule(acl.Allow, "*", acl.All, acl.Topic, "ord*")}, stay...), nil)
+	l.create("")
+	l.awaitEnd("orders", 0, 0)
+	l.awaitRules(stay...)
+	l.awaitSaid("look like the fence")
+	l.done("cutover", orders)
+	l.awaitRules(stay...)
 }
 
 // A node without the key acl refuses to start in a cluster that has rules.

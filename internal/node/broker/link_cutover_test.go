@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,10 +16,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/api"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
 )
 
 // linkedTo is like newLinked, with keys of the source.
@@ -26,6 +31,11 @@ func linkedTo(t *testing.T, source ...string) *linked {
 	t.Cleanup(l.there.Close)
 	l.admin = kadm.NewClient(l.there)
 	return l
+}
+
+// linkConfig has the keys of startLinkNode, for a node that a test starts itself.
+func linkConfig(t *testing.T) *config.Config {
+	return load(t, "/data", "http.admin.tokens="+tokenFile(t), "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
 }
 
 // step sends one request of a verification, a cutover or a return.
@@ -117,7 +127,10 @@ func (l *linked) sourceRules() string {
 // openSource are the keys of a source that allows all that no rule covers.
 var openSource = []string{"acl=true", "allow.everyone.if.no.acl.found=true"}
 
-const orders = `{"topics":["orders"]}`
+const (
+	orders       = `{"topics":["orders"]}`
+	fencedOrders = "orders ALLOW ALL, orders DENY WRITE" // see sourceRules
+)
 
 func TestCutover(t *testing.T) {
 	t.Parallel()
@@ -142,7 +155,7 @@ func TestCutover(t *testing.T) {
 		t.Fatalf("write behind the fence: %v", err)
 	}
 	l.done("cutover", `{"topics":["payments"],"cancel":true}`, "removed the fence")
-	if l.wantState("payments", metadata.LinkFollowing); l.sourceRules() != "orders ALLOW ALL, orders DENY WRITE" {
+	if l.wantState("payments", metadata.LinkFollowing); l.sourceRules() != fencedOrders {
 		t.Fatalf("rules after the cancellation: %s", l.sourceRules())
 	}
 	end(kgo.TryCommit)
@@ -214,6 +227,70 @@ func TestCutoverDrainsAgain(t *testing.T) {
 	if p := l.done("cutover", orders, "verified 10 more records"); !slices.Equal(p.Cutovers, want) {
 		t.Errorf("cutovers %v, want %v", p.Cutovers, want)
 	}
+}
+
+// A forced cutover seals without a fence. If it ends there, the next cutover has to fence.
+func TestCutoverFencesSealedTopics(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t, openSource...)
+	createTopic(t, l.admin, "orders", 1)
+	l.create("")
+	l.awaitEnd("orders", 0, 0)
+	l.move("orders", metadata.LinkDraining, metadata.LinkSealed)
+	if l.done("cutover", orders); l.sourceRules() != fencedOrders {
+		t.Errorf("the source has the rules %q", l.sourceRules())
+	}
+}
+
+// Each request needs longer to connect than the node holds it.
+func TestCutoverFromADistantSource(t *testing.T) {
+	t.Parallel()
+	var slow atomic.Bool
+	l := linkedPair(t, startLinkNode(t), newNode(linkConfig(t), vfstest.NewMem(0)))
+	l.target.deps.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if slow.Swap(false) {
+			time.Sleep(2 * time.Second)
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	if err := l.target.Start(l.ctx); err != nil {
+		t.Fatal(err)
+	}
+	defer l.target.stop(t)
+	createTopic(t, l.admin, "orders", 1)
+	l.create("")
+	l.awaitEnd("orders", 0, 0)
+	l.move("orders", metadata.LinkDraining)
+	id := l.target.Image().Topic("orders").ID
+	testkit.Eventually(t, "the seal", func() bool {
+		slow.Store(true)
+		l.step("cutover", orders)
+		return l.target.Image().LinkedTopic(id).State != metadata.LinkDraining
+	})
+}
+
+func TestCutoverCopiesGroupsAndNamesOlderRecords(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t)
+	createTopic(t, l.admin, "orders", 1)
+	l.write(l.there, "orders", 0, 5)
+	l.write(l.there, "orders", 0, 5)
+	l.trim("orders", 2)
+	l.create("")
+	l.awaitEnd("orders", 0, 10)
+	id := l.target.Image().Topic("orders").TopicPartition(0)
+	l.move("orders", metadata.LinkDraining, metadata.LinkSealed) // ends the periodic copy of groups
+	// As retention here would, with other borders of segments.
+	testkit.Eventually(t, "the deletion", func() bool {
+		p, err := l.target.replicas.Partition(id)
+		return err == nil && p.Feed(l.target.Image().Partition(id).LeaderEpoch).Delete(l.ctx, 5) == nil
+	})
+	l.commitOffset(l.admin, "slow", "orders", 3)
+	l.commitOffset(l.admin, "fast", "orders", 9)
+	const older = "only the source has these older records: orders-0 offsets 2 to 4"
+	l.done("cutover?dry_run=true", orders, older)
+	l.done("cutover", orders, older, "only the source has, and will be reset here: slow\n")
+	l.awaitOffset(kadm.NewClient(closing(t, l.target)), "fast", "orders", 9)
 }
 
 func TestCutoverByForce(t *testing.T) {

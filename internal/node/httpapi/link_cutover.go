@@ -37,7 +37,10 @@ func returnLink(ctx context.Context, c *changeRequest, body *api.LinkReturn) (ap
 	if len(body.Topics) == 0 {
 		return api.ResultView{}, refuseField("topics", "want at least one topic")
 	}
-	return c.advanceLink(ctx, link.Request{Topics: body.Topics, Cancel: body.Cancel}, c.Links.Back)
+	if body.Cancel && body.Force {
+		return api.ResultView{}, refuseField("cancel", "excludes force")
+	}
+	return c.advanceLink(ctx, link.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force}, c.Links.Back)
 }
 
 // advanceLink takes the next steps. They read this cluster's records with the client's rights.
@@ -49,7 +52,7 @@ func (c *changeRequest) advanceLink(
 		return v, err
 	}
 	components, client := c.Components, c.client // a job outlives the request
-	r.Link, r.DryRun = l.Name, c.dryRun
+	r.Link, r.User, r.DryRun = l.Name, client.Principal, c.dryRun
 	r.Call = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
 		return components.callOn(ctx, node, client, req)
 	}

@@ -1,10 +1,12 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,8 +15,16 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// returnNote is the key of a returning in the notes of a topic. It never changes.
-const returnNote = "return"
+// Keys in the notes of a topic.
+const (
+	// returnNote has a returning. It never changes.
+	returnNote = "return"
+	// sentNote has the ends of the source's partitions after the last record of a return. It is
+	// missing while the return runs.
+	sentNote = "sent"
+	// liftedNote has the fence that a return has removed, until a cancellation has restored it.
+	liftedNote = "lifted"
+)
 
 // returning is what makes a return repeatable: the source drops a batch that arrives twice from one
 // producer, and that producer's records show how far an earlier attempt came.
@@ -38,9 +48,9 @@ func (c *steps) back(ctx context.Context) error {
 		return refusal("topic %s is %s, and has no records of its own; take back a cutover with `chronik link cutover --cancel %[1]s`", fed[0].Name, fed[0].State)
 	}
 	if c.Cancel {
-		return c.reopen(ctx, inState(all, metadata.LinkReturning, metadata.LinkReturned))
+		return c.reopen(ctx, status.Image, all)
 	}
-	topics, key := inState(all, metadata.LinkOpen, metadata.LinkReturning), c.jobKey("back")
+	topics := inState(all, metadata.LinkOpen, metadata.LinkReturning)
 	if len(topics) == 0 {
 		return nil
 	}
@@ -48,12 +58,19 @@ func (c *steps) back(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if open := inState(topics, metadata.LinkOpen); len(open) > 0 {
+		if cleaned, err := c.cleaned(ctx, open); err != nil {
+			return err
+		} else if cleaned != "" && !c.Force {
+			return refusal("%s; accept that with --force", cleaned)
+		}
+		if !c.DryRun {
+			return c.move(ctx, open, metadata.LinkReturning, map[string]*string{sentNote: nil})
+		}
+	}
 	if c.DryRun {
 		c.did("would refuse writes, and send the committed records since the cutover and the offsets of groups: %s", some(namesOf(topics)))
 		return c.unfence(ctx, topics)
-	}
-	if open := inState(topics, metadata.LinkOpen); len(open) > 0 {
-		return c.move(ctx, open, metadata.LinkReturning, nil)
 	}
 	c.Step = StepDrain
 	for _, n := range partitionsOf(topics...) {
@@ -68,27 +85,114 @@ func (c *steps) back(ctx context.Context) error {
 	if err := c.unfence(ctx, topics); err != nil {
 		return err
 	}
-	own := &steps{s: c.s, Request: c.Request, link: c.link}
-	if err := c.await(key, func(ctx context.Context, j *job) error { return own.sendAll(ctx, j, status, catalog, topics) }); err != nil {
+	if err := c.await(c.jobKey("back", topics...), func(ctx context.Context, own *steps, j *job) error {
+		return own.sendAll(ctx, j, status, catalog, topics)
+	}); err != nil {
 		return err
 	}
 	return c.move(ctx, topics, metadata.LinkReturned, nil)
 }
 
-func (c *steps) reopen(ctx context.Context, topics []linkedTopic) error {
-	switch {
-	case len(topics) == 0:
-		return nil
-	case c.DryRun:
-		c.did("would open for writing again: %s", some(namesOf(topics)))
+// cleaned says where deletions may be missing in what a return sends, or returns "".
+func (c *steps) cleaned(ctx context.Context, topics []linkedTopic) (string, error) {
+	nodes, err := c.s.survey(ctx, surveyRequest{Topics: namesOf(topics)})
+	if err != nil || nodes.Cleaned == nil {
+		return "", err
+	}
+	return fmt.Sprintf("compaction has removed tombstones or markers that were written after the cutover, "+
+		"so the source may keep keys that were deleted here: %s", someOf(nodes.Cleaned)), nil
+}
+
+// reopen opens the topics first, because the source may be lost. It then fences the source again,
+// and notes its ends, so that the link finds the records of other producers.
+func (c *steps) reopen(ctx context.Context, img *metadata.Image, topics []linkedTopic) error {
+	if barred := inState(topics, metadata.LinkReturning, metadata.LinkReturned); len(barred) > 0 && c.DryRun {
+		c.did("would open for writing again: %s", some(namesOf(barred)))
+	} else if len(barred) > 0 {
+		err := c.move(ctx, barred, metadata.LinkOpen, nil)
+		if errors.Is(err, errAgain) {
+			c.did("opened for writing again: %s", some(namesOf(barred)))
+		}
+		return err
+	}
+	topics = slices.DeleteFunc(topics, func(t linkedTopic) bool { return t.Notes[returnNote] == "" })
+	if len(topics) == 0 {
 		return nil
 	}
-	err := c.move(ctx, topics, metadata.LinkOpen, nil)
-	if errors.Is(err, errAgain) {
-		c.did("opened for writing again: %s", some(namesOf(topics)))
-		c.warn("the source may no longer be fenced, and keeps the records that it has got")
+	c.Step = StepFence
+	if err := c.refence(ctx, topics); err != nil {
+		return fmt.Errorf("the topics are open here, but the source is not fenced yet: %w", err)
 	}
+	if c.DryRun {
+		return nil
+	}
+	if err := c.noteSent(ctx, topics); err != nil {
+		return err
+	}
+	grown, err := c.source.growth(ctx, img, topics)
+	c.Warnings = append(c.Warnings, grown...)
 	return err
+}
+
+// refence restores the fences that a return has removed.
+func (c *steps) refence(ctx context.Context, topics []linkedTopic) error {
+	if err := c.connect(ctx); err != nil {
+		return err
+	}
+	if _, err := c.source.Catalog(ctx, namesOf(topics)); err != nil { // it checks the cluster's ID
+		return err
+	}
+	var changes []metadata.ChangeLinkedTopic
+	for _, c.Fence = range []Fence{FenceDeny, FenceAllow} {
+		lifted := slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool { return Fence(t.Notes[liftedNote]) != c.Fence })
+		if len(lifted) == 0 {
+			continue
+		}
+		if err := c.fence(ctx, lifted); err != nil {
+			return err
+		}
+		for _, t := range lifted {
+			changes = append(changes, noting(t, liftedNote, ""))
+		}
+	}
+	if c.DryRun {
+		return nil
+	}
+	return c.s.changeTopics(ctx, c.Link, changes)
+}
+
+// noteSent notes the source's ends after an incomplete return, and then returns errAgain.
+func (c *steps) noteSent(ctx context.Context, topics []linkedTopic) error {
+	var changes []metadata.ChangeLinkedTopic
+	for _, t := range topics {
+		if t.Notes[sentNote] != "" {
+			continue
+		}
+		if c.s.o.Clock.Now().Sub(t.Since).Abs() < c.s.o.Poll {
+			return errors.New("the last batch of the return may be under way")
+		}
+		ends, err := c.source.Offsets(ctx, Latest, partitionsOf(t))
+		if err != nil {
+			return err
+		}
+		changes = append(changes, noting(t, sentNote, noteOfEnds(t, ends)))
+	}
+	if changes != nil {
+		return cmp.Or(c.s.changeTopics(ctx, c.Link, changes), errAgain)
+	}
+	return nil
+}
+
+func endsOf(t linkedTopic, ends map[Name]kafka.Offset) (all []kafka.Offset) {
+	for _, n := range partitionsOf(t) {
+		all = append(all, ends[n])
+	}
+	return all
+}
+
+func noteOfEnds(t linkedTopic, ends map[Name]kafka.Offset) string {
+	note, _ := json.Marshal(endsOf(t, ends)) // only numbers
+	return string(note)
 }
 
 // returnable returns the source's topics if they can take the records.
@@ -118,6 +222,9 @@ func (c *steps) noteReturn(ctx context.Context, topics []linkedTopic) error {
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {
 		if t.Notes[returnNote] != "" {
+			if fence := t.Notes[fenceNote]; fence != "" && fence != t.Notes[liftedNote] {
+				changes = append(changes, noting(t, liftedNote, fence))
+			}
 			continue
 		}
 		resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c.source.Client)
@@ -132,9 +239,7 @@ func (c *steps) noteReturn(ctx context.Context, topics []linkedTopic) error {
 			return err
 		}
 		r := returning{Producer: kafka.Producer{ID: kafka.ProducerID(resp.ProducerID), Epoch: kafka.ProducerEpoch(resp.ProducerEpoch)}}
-		for _, n := range partitionsOf(t) {
-			r.Ends = append(r.Ends, ends[n])
-		}
+		r.Ends = endsOf(t, ends)
 		note, _ := json.Marshal(r) // only numbers
 		change := noting(t, returnNote, string(note))
 		change.KeepNotes = true // another node may have begun to send

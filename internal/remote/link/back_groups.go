@@ -10,10 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 )
 
 // groupOffset is a committed offset of this cluster, and its translation for the source.
@@ -22,47 +20,34 @@ type groupOffset struct {
 	here, there     kafka.Offset
 }
 
-// ownGroups returns this cluster's committed offsets in the topics, ascending in each partition.
-func (c *steps) ownGroups(ctx context.Context, img *metadata.Image, topics []linkedTopic) (map[Name][]*groupOffset, error) {
-	all, coordinators := map[Name][]*groupOffset{}, map[kafka.BrokerID]bool{}
-	if t := img.Topic(kafka.OffsetsTopic); t != nil {
-		for p := range t.Partitions.All() {
-			coordinators[p.Leader] = true
+// ownGroups returns the offsets that clients have committed here in the topics, ascending in each
+// partition. An offset that is only a copy stays out: it would undo a reset at the source.
+func (c *steps) ownGroups(ctx context.Context, topics []linkedTopic) (map[Name][]*groupOffset, error) {
+	nodes, err := c.s.survey(ctx, surveyRequest{Groups: true, Topics: namesOf(topics)})
+	if err != nil {
+		return nil, fmt.Errorf("read the offsets of groups: %w", err)
+	}
+	all, scope := map[Name][]*groupOffset{}, ScopeOf(c.link)
+	var unselected, withMembers []string
+	for _, g := range nodes.Own {
+		id := string(g.ID)
+		if scope.skips(partGroups) || !scope.selectsGroup(id) { // the source's group may be another one
+			unselected = append(unselected, id)
+			continue
+		}
+		if g.Members {
+			withMembers = append(withMembers, id)
+		}
+		for _, o := range g.Offsets {
+			n := Name{o.Topic, o.Index}
+			all[n] = append(all[n], &groupOffset{group: id, metadata: string(o.Metadata), here: o.Offset})
 		}
 	}
-	names := namesOf(topics)
-	for node := range coordinators {
-		response, err := c.Call(ctx, node, kmsg.NewPtrListGroupsRequest())
-		if err == nil {
-			err = kerr.ErrorForCode(response.(*kmsg.ListGroupsResponse).ErrorCode)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("list the groups of node %d: %w", node, err)
-		}
-		for _, g := range response.(*kmsg.ListGroupsResponse).Groups {
-			req := kmsg.NewPtrOffsetFetchRequest()
-			req.Version, req.Group = 7, g.Group // no topics: all
-			response, err := c.Call(ctx, node, req)
-			if err == nil {
-				err = kerr.ErrorForCode(response.(*kmsg.OffsetFetchResponse).ErrorCode)
-			}
-			if err != nil {
-				return nil, fmt.Errorf("read the offsets of group %q: %w", g.Group, err)
-			}
-			for _, t := range response.(*kmsg.OffsetFetchResponse).Topics {
-				if _, ok := slices.BinarySearch(names, t.Topic); !ok {
-					continue
-				}
-				if g.GroupState != "Empty" {
-					c.warn("group %q still has members here, whose later commits are not returned", g.Group)
-				}
-				for _, p := range t.Partitions {
-					if n := (Name{t.Topic, p.Partition}); p.Offset >= 0 {
-						all[n] = append(all[n], &groupOffset{group: g.Group, metadata: *cmp.Or(p.Metadata, new("")), here: kafka.Offset(p.Offset)})
-					}
-				}
-			}
-		}
+	if unselected != nil {
+		c.warn("the link does not select these groups, and does not return their offsets: %s", someOf(unselected))
+	}
+	if withMembers != nil {
+		c.warn("these groups still have members here, whose later commits are not returned: %s", someOf(withMembers))
 	}
 	for _, offsets := range all {
 		slices.SortFunc(offsets, func(a, b *groupOffset) int { return cmp.Compare(a.here, b.here) })
@@ -70,8 +55,8 @@ func (c *steps) ownGroups(ctx context.Context, img *metadata.Image, topics []lin
 	return all, nil
 }
 
-// commitThere commits translated offsets at the source. It moves no group backwards: a group that
-// has stayed at the source has only an old copy of its offsets here.
+// commitThere commits translated offsets at the source. It moves no group backwards: the group
+// may have run there since.
 func (c *steps) commitThere(ctx context.Context, all map[Name][]*groupOffset) error {
 	byGroup := map[string]map[Name]*groupOffset{}
 	for n, offsets := range all {

@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,69 +20,99 @@ import (
 	"chronik/internal/cluster/metadata"
 )
 
-// sendBytes limits the batches of a return, unless one record is larger.
-const sendBytes = 512 << 10
+const (
+	// sendBytes limits the batches of a return, unless one record is larger.
+	sendBytes = 512 << 10
+	// rangesMax limits the ranges in a warning. The last one then includes all later ones.
+	rangesMax = 10
+)
 
 // sender returns one partition. Produce chooses the offsets and refuses markers, so the offsets
 // differ from the first marker, aborted record or gap on.
 type sender struct {
 	own      cursor
-	there    *side
+	sent     cursor // at the source, over what it has got since the return began
 	topic    kafka.TopicID
 	producer kafka.Producer
 	limit    int          // of a batch, in bytes
-	base     kafka.Offset // at the source, where the producer's records begin at the earliest
 	end      kafka.Offset // at the source, after the last record that was placed
+	seen     kafka.Offset // at the source, after the last record of any producer that is known
 	sequence int32
+	holes    bool           // the source has removed records since the return began
 	groups   []*groupOffset // ascending; those that are not translated yet
 
 	records  int64
-	differs  string // says where offsets differ first
+	differs  string            // says where offsets differ first
+	foreign  [][2]kafka.Offset // ranges at the source that other producers have written
 	warnings []string
 }
 
 func (c *steps) sendAll(ctx context.Context, j *job, status *Status, catalog *Catalog, topics []linkedTopic) error {
-	if err := c.connect(ctx); err != nil {
-		return err
-	}
-	defer c.source.Close()
-	defer func() { j.result = c.Progress }()
-	offsets, err := c.ownGroups(ctx, status.Image, topics)
+	offsets, err := c.ownGroups(ctx, topics)
 	if err != nil {
 		return err
 	}
-	here, there := c.s.here(c.Call, j), c.s.there(c.source, catalog)
-	var all []*sender
-	for _, t := range topics {
-		var r returning
-		if err := json.Unmarshal([]byte(t.Notes[returnNote]), &r); err != nil {
-			return refusal("topic %s has an unreadable note of its return: %v", t.Name, err)
-		}
-		largest, _ := strconv.Atoi(t.Config["max.message.bytes"]) // 0 if it is not set
-		for _, n := range partitionsOf(t) {
-			d := &sender{there: there, topic: t.id(), producer: r.Producer, limit: min(sendBytes, cmp.Or(largest/2, sendBytes)), groups: offsets[n]}
-			if int(n.Index) < len(r.Ends) {
-				d.base = r.Ends[n.Index]
-			}
-			from := min(d.base, status.Image.LinkedPartition(t.TopicPartition(n.Index)).Cutover)
-			d.own = cursor{side: here, name: n, from: from, to: status.Partitions[n].End, compacted: true}
-			all = append(all, d)
-		}
+	all, err := c.senders(ctx, j, status, catalog, topics)
+	if err != nil {
+		return err
 	}
 	group, sending := errgroup.WithContext(ctx)
 	group.SetLimit(partitionsAtOnce)
 	for _, d := range all {
+		d.groups = offsets[d.own.name]
 		group.Go(func() error { return d.run(sending) })
 	}
 	if err := group.Wait(); err != nil {
 		return err
 	}
+	ends := map[Name]kafka.Offset{}
 	for _, d := range all {
+		ends[d.own.name] = d.end
 		c.Warnings = append(c.Warnings, d.warnings...)
 		c.Did = append(c.Did, fmt.Sprintf("returned %d records of %s, which ends at offset %d here and at %d at the source; %s",
 			d.records, d.own.name, d.own.to, d.end, cmp.Or(d.differs, "all records have the same offsets")))
 	}
-	return c.commitThere(ctx, offsets)
+	if cleaned, err := c.cleaned(ctx, topics); err != nil { // compaction has gone on meanwhile
+		return err
+	} else if cleaned != "" {
+		c.warn("%s", cleaned)
+	}
+	if err := c.commitThere(ctx, offsets); err != nil {
+		return err
+	}
+	var changes []metadata.ChangeLinkedTopic
+	for _, t := range topics {
+		changes = append(changes, noting(t, sentNote, noteOfEnds(t, ends)))
+	}
+	return c.s.changeTopics(ctx, c.Link, changes)
+}
+
+func (c *steps) senders(ctx context.Context, j *job, status *Status, catalog *Catalog, topics []linkedTopic) (all []*sender, err error) {
+	configs, err := c.source.TopicConfigs(ctx, namesOf(topics))
+	if err != nil {
+		return nil, err
+	}
+	here, there := c.s.here(c.Call, j), c.s.there(c.source, catalog)
+	compacted := func(config map[string]string) bool { return strings.Contains(config["cleanup.policy"], "compact") }
+	for _, t := range topics {
+		var r returning
+		if err := json.Unmarshal([]byte(t.Notes[returnNote]), &r); err != nil {
+			return nil, refusal("topic %s has an unreadable note of its return: %v", t.Name, err)
+		}
+		config := configs[t.Name].Values
+		largest, _ := strconv.Atoi(cmp.Or(config["max.message.bytes"], t.Config["max.message.bytes"])) // 0 if it is not set
+		for _, n := range partitionsOf(t) {
+			d := &sender{topic: t.id(), producer: r.Producer, limit: min(sendBytes, cmp.Or(largest/2, sendBytes))}
+			if int(n.Index) < len(r.Ends) {
+				d.end = r.Ends[n.Index]
+			}
+			from := min(d.end, status.Image.LinkedPartition(t.TopicPartition(n.Index)).Cutover)
+			d.own = cursor{side: here, name: n, from: from, to: status.Partitions[n].End, compacted: compacted(t.Config)}
+			d.sent = cursor{side: there, name: n, from: d.end, uncommitted: true, compacted: compacted(config)}
+			all = append(all, d)
+		}
+	}
+	return all, nil
 }
 
 // next moves to the next committed record.
@@ -103,14 +135,27 @@ func (d *sender) place(here, there kafka.Offset) {
 	d.records, d.end = d.records+1, there+1
 }
 
+// others notes that other producers have written the offsets from one up to another.
+func (d *sender) others(from, to kafka.Offset) {
+	switch n := len(d.foreign); {
+	case from >= to:
+	case n > 0 && (d.foreign[n-1][1] == from || n == rangesMax):
+		d.foreign[n-1][1] = to
+	default:
+		d.foreign = append(d.foreign, [2]kafka.Offset{from, to})
+	}
+}
+
+func (d *sender) warn(format string, args ...any) {
+	d.warnings = append(d.warnings, d.own.name.String()+": "+fmt.Sprintf(format, args...))
+}
+
 func (d *sender) run(ctx context.Context) error {
 	from := d.own.from
-	for d.end = d.base; len(d.groups) > 0 && d.groups[0].here <= from; d.groups = d.groups[1:] {
+	for ; len(d.groups) > 0 && d.groups[0].here <= from; d.groups = d.groups[1:] {
 		d.groups[0].there = d.groups[0].here
 	}
-	if d.base > from {
-		d.warnings = append(d.warnings, fmt.Sprintf("%s: the source has got offsets %d to %d from other producers; groups that have read on here skip them", d.own.name, from, d.base-1))
-	}
+	d.others(from, d.end)
 	if err := cmp.Or(d.next(ctx), d.skipSent(ctx)); err != nil {
 		return err
 	}
@@ -119,7 +164,7 @@ func (d *sender) run(ctx context.Context) error {
 	var headers []record.Header
 	for d.own.ok {
 		b.Reset()
-		b.ProducerID, b.ProducerEpoch, b.BaseSequence, b.Codec = d.producer.ID, d.producer.Epoch, d.sequence, d.own.batch.Codec()
+		b.ProducerID, b.Codec = d.producer.ID, d.own.batch.Codec()
 		for offsets = offsets[:0]; d.own.ok && (b.Count() == 0 || b.Size()+d.own.records.End-d.own.records.Begin < d.limit); {
 			headers = headers[:0]
 			for name, value := range d.own.Headers() {
@@ -131,17 +176,25 @@ func (d *sender) run(ctx context.Context) error {
 				return err
 			}
 		}
-		base, err := d.produce(ctx, b)
+		base, err := d.send(ctx, b)
 		if err != nil {
 			return err
 		}
+		d.others(d.seen, base)
 		for i, at := range offsets {
 			d.place(at, base+kafka.Offset(i))
 		}
-		d.sequence = record.AddSequence(d.sequence, int32(len(offsets)))
+		d.sequence, d.seen = record.AddSequence(d.sequence, int32(len(offsets))), d.end
 	}
 	if d.own.from > from {
-		d.warnings = append(d.warnings, fmt.Sprintf("%s: retention has deleted records between offsets %d and %d before their return", d.own.name, from, d.own.from))
+		d.warn("retention has deleted records between offsets %d and %d before their return", from, d.own.from)
+	}
+	var ranges []string
+	for _, r := range d.foreign {
+		ranges = append(ranges, fmt.Sprintf("%d to %d", r[0], r[1]-1))
+	}
+	if ranges != nil {
+		d.warn("other producers have written offsets %s at the source; groups whose returned offsets are higher skip them", strings.Join(ranges, ", "))
 	}
 	for _, g := range d.groups {
 		g.there = d.end
@@ -151,17 +204,18 @@ func (d *sender) run(ctx context.Context) error {
 
 // skipSent passes the records that an earlier attempt has sent.
 func (d *sender) skipSent(ctx context.Context) (err error) {
-	sent := cursor{side: d.there, name: d.own.name, from: d.base}
-	if sent.to, err = d.there.stable(ctx, sent.name); err != nil {
+	sent := &d.sent
+	if sent.to, err = sent.side.end(ctx, sent.name, readUncommitted); err != nil {
 		return err
 	}
 	var mine, their []byte
-	unmatched := false
+	unmatched, missing := false, sent.to-sent.from
 	for err = sent.advance(ctx); err == nil && sent.ok; err = sent.advance(ctx) {
-		if sent.batch.ProducerID() != d.producer.ID {
+		if missing--; sent.batch.ProducerID() != d.producer.ID {
+			d.others(sent.Offset, sent.Offset+1)
 			continue
 		}
-		d.sequence = record.AddSequence(sent.batch.LastSequence(), 1)
+		d.producer.Epoch, d.sequence = sent.batch.ProducerEpoch(), record.AddSequence(sent.batch.LastSequence(), 1)
 		if d.own.ok {
 			mine, their = appendContent(mine[:0], &d.own.View), appendContent(their[:0], &sent.View)
 		}
@@ -174,30 +228,45 @@ func (d *sender) skipSent(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if unmatched || sent.from > d.base {
-		d.warnings = append(d.warnings, fmt.Sprintf("%s: retention or compaction has removed records of an earlier attempt; the source may get some twice", sent.name))
+	if d.seen, d.holes = sent.to, missing > 0; unmatched || d.holes {
+		d.warn("retention or compaction has removed records of an earlier attempt; the source may get some twice")
 	}
 	return err
 }
 
 var errOvertaken = errors.New("the source has another batch in that place of the sequence; comparing again")
 
+// send produces the next batch. The records of an earlier attempt tell the sequence number. Once
+// the source has removed them, it may expect any number, and only a new epoch begins with 0.
+func (d *sender) send(ctx context.Context, b *record.Builder) (kafka.Offset, error) {
+	for d.holes && d.producer.Epoch < math.MaxInt16 {
+		d.producer.Epoch, d.sequence = d.producer.Epoch+1, 0
+		base, err := d.produce(ctx, b)
+		if d.holes = errors.Is(err, errOvertaken) || err == nil && base < d.seen; !d.holes {
+			return base, err
+		}
+	}
+	return d.produce(ctx, b)
+}
+
 func (d *sender) produce(ctx context.Context, b *record.Builder) (base kafka.Offset, err error) {
-	o := &d.there.s.o
+	there := d.sent.side
+	o := &there.s.o
+	b.ProducerEpoch, b.BaseSequence = d.producer.Epoch, d.sequence
 	batch, err := b.AppendTo(nil, o.Codecs)
 	if err != nil {
 		return 0, err
 	}
-	d.there.spend(ctx, len(batch))
+	there.spend(ctx, len(batch))
 	n, denied, overtaken := d.own.name, 0, false
-	err = d.there.atLeader(ctx, n, func(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID) error {
+	err = there.atLeader(ctx, n, func(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID) error {
 		if t := o.Store.Image().LinkedTopic(d.topic); t == nil || t.State != metadata.LinkReturning {
 			return refusal("the return was cancelled, or another call has completed it")
 		}
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = -1, 20000
 		req.Topics = []kmsg.ProduceRequestTopic{{Topic: n.Topic, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: n.Index, Records: batch}}}}
-		response, err := d.there.call(ctx, leader, req)
+		response, err := there.call(ctx, leader, req)
 		if err != nil {
 			return err
 		}
@@ -207,13 +276,17 @@ func (d *sender) produce(ctx context.Context, b *record.Builder) (base kafka.Off
 		}
 		p := resp.Topics[0].Partitions[0]
 		base, err = kafka.Offset(p.BaseOffset), kerr.ErrorForCode(p.ErrorCode)
-		if overtaken = errors.Is(err, kerr.OutOfOrderSequenceNumber) || errors.Is(err, kerr.DuplicateSequenceNumber); overtaken {
+		if overtaken = errors.Is(err, kerr.OutOfOrderSequenceNumber) || errors.Is(err, kerr.DuplicateSequenceNumber) ||
+			errors.Is(err, kerr.InvalidProducerEpoch); overtaken {
 			return nil
 		}
-		if denied++; denied < 10 && errors.Is(err, kerr.TopicAuthorizationFailed) {
+		if !errors.Is(err, kerr.TopicAuthorizationFailed) {
+			return err
+		}
+		if denied++; denied < 10 {
 			return errors.New("the broker still has the fence")
 		}
-		return err
+		return refusal("the link's login may not write; allow WRITE, remove a fence that the link has not made, and repeat the command")
 	})
 	if err == nil && overtaken {
 		err = fmt.Errorf("%s: %w", n, errOvertaken)

@@ -110,7 +110,7 @@ func (c *inspection) checkSizes(ctx context.Context) (found findings) {
 	}
 	found.addAll(Notice, "topics", "%s: %s", noted)
 	found = append(found, c.checkTime(follow, rate)...)
-	nodes, err := c.survey(ctx, false)
+	nodes, err := c.survey(ctx, surveyRequest{})
 	if err != nil {
 		found.add(Warning, "disks", "the free space is unknown: %v", err)
 		return found

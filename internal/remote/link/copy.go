@@ -30,8 +30,9 @@ type copier struct {
 	source *Source
 	due    map[string]time.Time // by part
 	// groups has a hash of each group's offsets that are copied completely.
-	groups   map[string]uint64
-	registry registry
+	groups      map[string]uint64
+	groupsSince time.Time // when groups was last empty
+	registry    registry
 }
 
 func (s *Service) newCopier(l *metadata.Link, source *Source) *copier {

@@ -26,27 +26,30 @@ const (
 	offsetsPerCall = 2000
 	// lastCopyTries, with their pauses, last as long as an election.
 	lastCopyTries = 10
+	// renewPolls is the time after which unchanged offsets go to their coordinators again, which
+	// keep them from expiring.
+	renewPolls = 60
 )
 
 // CopyGroups copies the source's committed offsets in the named topics, as far as these are fed.
-// withMembers are the groups, sorted, that read one of the topics and still have members at the
-// source. An error means that some offsets were not copied. Any node can call it, and repeat it.
-func (s *Service) CopyGroups(ctx context.Context, link *metadata.Link, source *Source, topics []string) (withMembers []string, err error) {
+// The warnings name the groups that may not continue here where they stopped at the source. An
+// error means that some offsets were not copied. Any node can call it, and repeat it.
+func (s *Service) CopyGroups(ctx context.Context, link *metadata.Link, source *Source, topics []string) (warnings []string, err error) {
 	if ScopeOf(link).skips(partGroups) {
 		return nil, nil
 	}
 	for try := 1; ; try++ {
-		withMembers, err = s.newCopier(link, source).copyGroupsLast(ctx, topics)
+		warnings, err = s.newCopier(link, source).copyGroupsLast(ctx, topics)
 		if err == nil || try == lastCopyTries || errors.Is(err, errDenied) ||
 			!clock.Sleep(ctx, s.o.Clock, pace.Backoff(20*time.Millisecond, retryPause, try)) {
-			return withMembers, err
+			return warnings, err
 		}
 	}
 }
 
 var errDenied = errors.New(whyUnread(kerr.GroupAuthorizationFailed))
 
-func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (withMembers []string, err error) {
+func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (warnings []string, err error) {
 	e := newEstate(c.o.Store.Image(), c.link, nil)
 	topics = slices.DeleteFunc(slices.Sorted(slices.Values(topics)), func(name string) bool { return !has(e.topics.linked, name) })
 	if len(topics) == 0 {
@@ -56,13 +59,12 @@ func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (withMembe
 	if err != nil {
 		return nil, err
 	}
-	for _, g := range groups {
-		if g.hasMembers() {
-			withMembers = append(withMembers, g.id)
-		}
+	results, err := c.commitOffsets(ctx, e.img, groups)
+	if err != nil {
+		return nil, err
 	}
-	if _, err := c.commitOffsets(ctx, e.img, groups); err != nil {
-		return withMembers, err
+	if warnings, err = c.groupWarnings(ctx, groups, results); err != nil {
+		return nil, err
 	}
 	failed := tally{}
 	for _, g := range groups {
@@ -71,12 +73,45 @@ func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (withMembe
 		}
 	}
 	if denied := failed[errDenied.Error()]; denied != nil {
-		return withMembers, fmt.Errorf("cannot copy the offsets of the groups %s: %w", someOf(denied), errDenied)
+		return nil, fmt.Errorf("cannot copy the offsets of the groups %s: %w", someOf(denied), errDenied)
 	}
 	for _, why := range slices.Sorted(maps.Keys(failed)) {
 		err = errors.Join(err, fmt.Errorf("cannot copy the offsets of the groups %s: %s", someOf(failed[why]), why))
 	}
-	return withMembers, err
+	return warnings, err
+}
+
+func (c *copier) groupWarnings(ctx context.Context, groups []*sourceGroup, results map[string]groupResult) (warnings []string, err error) {
+	asked := map[Name]bool{}
+	for _, r := range results {
+		for _, o := range r.belowStart {
+			asked[Name{o.Topic, o.Index}] = true
+		}
+	}
+	starts, err := c.source.Offsets(ctx, Earliest, slices.Collect(maps.Keys(asked)))
+	if err != nil {
+		return nil, err
+	}
+	named := tally{}
+	for _, g := range groups {
+		r := results[g.id]
+		if g.hasMembers() {
+			named.add("still have members at the source, whose later commits are not copied", g.id)
+		}
+		if r.InUse != nil {
+			named.add("have members here, and so have not got the source's offsets", g.id)
+		}
+		if r.Ahead != nil {
+			named.add("keep offsets that a client has committed here, and skip what they have not read at the source", g.id)
+		}
+		if slices.ContainsFunc(r.belowStart, func(o committed) bool { return starts[Name{o.Topic, o.Index}] < o.Offset }) {
+			named.add("have not read records that only the source has, and will be reset here", g.id)
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(named)) {
+		warnings = append(warnings, fmt.Sprintf("these groups %s: %s", what, someOf(named[what])))
+	}
+	return warnings, nil
 }
 
 // readGroupsLast returns the groups that have offsets in the topics, or an error.
@@ -87,7 +122,7 @@ func (c *copier) readGroupsLast(ctx context.Context, topics []string) ([]*source
 		return nil, fmt.Errorf("%w; to do without the offsets of groups, run `chronik link update --skip groups`", err)
 	}
 	// A list silently lacks the groups whose coordinator moves, but earlier copies have named them.
-	nodes, err := c.survey(ctx, true)
+	nodes, err := c.survey(ctx, surveyRequest{Groups: true})
 	if err != nil {
 		return nil, err
 	}
@@ -127,6 +162,9 @@ func (c *copier) copyGroups(ctx context.Context, e *estate) (found findings, err
 		found = unreadable(partGroups, err)
 	}
 	c.source.readOffsets(ctx, groups, topics, false)
+	if now := c.o.Clock.Now(); now.Sub(c.groupsSince) >= renewPolls*c.o.Poll {
+		c.groups, c.groupsSince = nil, now
+	}
 	hashes := map[string]uint64{}
 	changed := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool {
 		hashes[g.id] = hashOffsets(e.img, g.offsets)
@@ -187,9 +225,12 @@ type groupOffsets struct {
 
 type groupResult struct {
 	InUse []string `json:"in_use,omitempty"`
+	Ahead []string `json:"ahead,omitempty"`
 	Error string   `json:"error,omitempty"`
 
 	partial bool // an offset was cut at the end of the copy, or left out
+	// belowStart has the partitions in which the group is behind the log's start, with that start.
+	belowStart []committed
 }
 
 var offsetsRPC = peer.RPC[*offsetsCall, *[]groupResult]{
@@ -209,7 +250,7 @@ func (c *copier) commitOffsets(ctx context.Context, img *metadata.Image, groups 
 	}
 	results, byNode := map[string]groupResult{}, map[kafka.BrokerID][]*sourceGroup{}
 	for _, g := range groups {
-		if results[g.id] = (groupResult{partial: g.clamp(img, status)}); len(g.offsets) == 0 {
+		if results[g.id] = g.clamp(img, status); len(g.offsets) == 0 {
 			continue
 		}
 		node := c.o.Groups.LeaderOf(g.id)
@@ -235,26 +276,29 @@ func (c *copier) commitOffsets(ctx context.Context, img *metadata.Image, groups 
 }
 
 // clamp cuts the offsets at the ends of the copy: beyond, a consumer would be reset.
-func (g *sourceGroup) clamp(img *metadata.Image, status *Status) (partial bool) {
+func (g *sourceGroup) clamp(img *metadata.Image, status *Status) (r groupResult) {
 	kept := g.offsets[:0]
 	for _, o := range g.offsets {
 		topic := img.Topic(o.Topic)
 		sealed := img.LinkedTopic(topic.ID).State == metadata.LinkSealed
 		switch p, ok := status.Partitions[Name{o.Topic, o.Index}]; {
 		case topic.Partitions.At(o.Index) == nil, replaced(status.Image, topic.TopicPartition(o.Index)):
-			partial = true
+			r.partial = true
 		case !ok, sealed && p.HighWatermark < min(p.End, o.Offset):
-			if partial = true; sealed {
+			if r.partial = true; sealed {
 				g.err = fmt.Errorf("the leader of %s-%d here has not committed all records yet", o.Topic, o.Index)
 			}
 		default:
-			partial = partial || o.Offset > p.HighWatermark
+			if start := startOf(img, topic, p); o.Offset < start {
+				r.belowStart = append(r.belowStart, committed{Topic: o.Topic, Index: o.Index, Offset: start})
+			}
+			r.partial = r.partial || o.Offset > p.HighWatermark
 			o.Offset = min(o.Offset, p.HighWatermark)
 			kept = append(kept, o)
 		}
 	}
 	g.offsets = kept
-	return partial
+	return r
 }
 
 func (c *copier) callCoordinator(ctx context.Context, img *metadata.Image, node kafka.BrokerID, groups []*sourceGroup, results map[string]groupResult) {
@@ -282,7 +326,9 @@ func (c *copier) callCoordinator(ctx context.Context, img *metadata.Image, node 
 		case (*answers)[i].Error != "":
 			g.err = errors.New((*answers)[i].Error)
 		default:
-			results[g.id] = groupResult{InUse: (*answers)[i].InUse, partial: results[g.id].partial}
+			r := results[g.id]
+			r.InUse, r.Ahead = (*answers)[i].InUse, (*answers)[i].Ahead
+			results[g.id] = r
 		}
 	}
 }
@@ -299,7 +345,7 @@ func (s *Service) serveOffsets(ctx context.Context, _ peer.Identity, call *offse
 		t := s.o.Store.Image().LinkedTopic(id)
 		return t != nil && t.State.Fed() && t.State == states[id]
 	}
-	promises := make([]*coordinator.Promise[[]string], len(call.Groups))
+	promises := make([]*coordinator.Promise[group.NotCopied], len(call.Groups))
 	for i, g := range call.Groups {
 		r := &group.Copy{Group: string(g.ID), Current: current}
 		for _, o := range g.Offsets {
@@ -314,8 +360,8 @@ func (s *Service) serveOffsets(ctx context.Context, _ peer.Identity, call *offse
 	}
 	results := make([]groupResult, len(promises))
 	for i, p := range promises {
-		inUse, err := p.Wait(ctx)
-		results[i] = groupResult{InUse: inUse, Error: reasonOf(err)}
+		left, err := p.Wait(ctx)
+		results[i] = groupResult{InUse: left.InUse, Ahead: left.Ahead, Error: reasonOf(err)}
 	}
 	return &results, nil
 }

@@ -85,8 +85,8 @@ type rulePlan struct {
 func (s *Service) planRules(ctx context.Context, e *estate, theirs []acl.Rule, planned map[string][]string) (*rulePlan, error) {
 	access := s.o.Config.Load().Access
 	p := newRulePlan(e, access.Control && access.AllowUncovered)
-	if slices.ContainsFunc(theirs, func(r acl.Rule) bool { return !p.has(r) }) {
-		nodes, err := s.survey(ctx, e.shared())
+	if slices.ContainsFunc(theirs, func(r acl.Rule) bool { return !p.has(r) && !p.ofCutover(r) }) {
+		nodes, err := s.survey(ctx, surveyRequest{Groups: e.shared()})
 		if err != nil {
 			return nil, err
 		}
@@ -167,8 +167,11 @@ func (p *rulePlan) follow(theirs []acl.Rule) error {
 // add adds a rule that this cluster lacks, as far as it concerns what the link feeds.
 func (p *rulePlan) add(r acl.Rule) {
 	const shared = "they would apply to this cluster's own "
+	// Own clients without any rule may use names that the link cannot know: transactional IDs, and
+	// groups that have no offsets yet.
+	locks := p.lockable && p.shared() && isWide(r)
 	switch of := map[acl.Resource]names{acl.Topic: p.topics, acl.Group: p.groups}[r.Resource]; {
-	case len(covered(r, of.own)) > 0:
+	case len(covered(r, of.own)) > 0, locks && r.Resource == acl.Group:
 		linked := covered(r, of.linked)
 		for _, name := range linked {
 			narrow := r
@@ -189,29 +192,42 @@ func (p *rulePlan) add(r acl.Rule) {
 		if r.Operation != acl.IdempotentWrite || r.Permission != acl.Allow { // WRITE on a topic is enough here
 			p.left.add(shared+"clients", r.String())
 		}
-	case r.Resource != acl.Topic && r.Resource != acl.Group && r.Name == acl.Any && p.shared():
+	case r.Resource != acl.Topic && r.Resource != acl.Group && (locks || r.Name == acl.Any && p.shared()):
 		p.left.add(shared+"clients", r.String())
 	default:
 		p.want(r)
 	}
 }
 
-// ofFence reports whether a cutover may have made the rule: the denial, or what lets the readers of
-// a topic without other rules go on.
-func (p *rulePlan) ofFence(r acl.Rule, there map[acl.Rule]bool) bool {
-	if r.Resource != acl.Topic || isWide(r) || r.Principal != acl.AnyPrincipal || r.Host != acl.Any {
+func forEveryone(r acl.Rule) bool {
+	return r.Resource == acl.Topic && r.Principal == acl.AnyPrincipal && r.Host == acl.Any
+}
+
+// ofCutover reports whether a cutover may have made the rule: the denial, or what lets the readers
+// of a topic without other rules go on.
+func (p *rulePlan) ofCutover(r acl.Rule) bool {
+	topic := p.img.Topic(r.Name)
+	if !forEveryone(r) || isWide(r) || topic == nil {
 		return false
 	}
-	if topic := p.img.Topic(r.Name); topic != nil {
-		if t := p.img.LinkedTopic(topic.ID); t != nil && t.State != metadata.LinkFollowing {
-			return true
-		}
+	t := p.img.LinkedTopic(topic.ID)
+	return t != nil && t.State != metadata.LinkFollowing
+}
+
+// ofFence is like ofCutover, and also finds an operator's fence, which may be for many topics.
+func (p *rulePlan) ofFence(r acl.Rule, there map[acl.Rule]bool) bool {
+	if p.ofCutover(r) {
+		return true
 	}
 	denial := r
-	if denial.Operation, denial.Permission = acl.Write, acl.Deny; there[denial] {
-		p.noted.add("not copied, because they look like the fence of a cutover", r.String())
+	denial.Operation, denial.Permission = acl.Write, acl.Deny
+	// Without the denial, these would let everyone write.
+	opens := r.Permission == acl.Allow && (r.Operation == acl.All || r.Operation == acl.Write)
+	if !forEveryone(r) || !there[denial] || isWide(r) && r != denial && !opens {
+		return false
 	}
-	return there[denial]
+	p.noted.add("not copied, because they look like the fence of a cutover", r.String())
+	return true
 }
 
 // inUse reports whether clients that have moved may rely on the rule.

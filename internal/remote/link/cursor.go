@@ -96,9 +96,9 @@ func (c *cursor) fetch(ctx context.Context) error {
 	c.batch = nil
 	at, empty := max(c.next, c.from), 0
 	err := c.side.atLeader(ctx, c.name, func(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID) error {
-		answer, err := c.fetchAt(ctx, leader, id, at)
+		answer, throttled, err := c.fetchAt(ctx, leader, id, at)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
-			if start, err := c.side.offsetAt(ctx, leader, c.name, Earliest); err == nil && start > at {
+			if start, err := c.side.offsetAt(ctx, leader, c.name, Earliest, readUncommitted); err == nil && start > at {
 				c.from = start
 				return nil
 			}
@@ -109,11 +109,14 @@ func (c *cursor) fetch(ctx context.Context) error {
 		if err := c.take(answer); err != nil || c.next > at {
 			return err
 		}
+		if throttled {
+			return fmt.Errorf("a quota holds back the records from offset %d on", at)
+		}
 		end := kafka.Offset(answer.LastStableOffset)
 		if c.uncommitted {
 			end = kafka.Offset(answer.HighWatermark)
 		}
-		// A quota or a slow tier also leaves a response empty, so one such response proves no gap.
+		// A slow disk or tier also leaves a response empty, so one such response proves no gap.
 		if empty++; c.compacted && end > at && empty > 3 {
 			c.next = end
 			return nil
@@ -124,25 +127,25 @@ func (c *cursor) fetch(ctx context.Context) error {
 	return err
 }
 
-func (c *cursor) fetchAt(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID, at kafka.Offset) (*kmsg.FetchResponseTopicPartition, error) {
+func (c *cursor) fetchAt(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID, at kafka.Offset) (_ *kmsg.FetchResponseTopicPartition, throttled bool, err error) {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = c.name.Index, int64(at), cursorBytes
 	req := kmsg.NewPtrFetchRequest()
 	req.MinBytes, req.MaxBytes, req.MaxWaitMillis, req.SessionEpoch = 1, cursorBytes, 500, -1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: c.name.Topic, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	if !c.uncommitted {
-		req.IsolationLevel = 1
+		req.IsolationLevel = readCommitted
 	}
 	response, err := c.side.call(ctx, leader, req)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	resp := response.(*kmsg.FetchResponse)
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errNoAnswer)
+		return nil, false, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errNoAnswer)
 	}
 	answer := &resp.Topics[0].Partitions[0]
-	return answer, kerr.ErrorForCode(answer.ErrorCode)
+	return answer, resp.ThrottleMillis > 0, kerr.ErrorForCode(answer.ErrorCode)
 }
 
 // take keeps the batches of a response that end after next.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -23,8 +24,9 @@ type Cutover struct {
 type cutover struct {
 	*steps
 	// ends are those of the source at the last look, and still is since when they have not moved.
-	ends  map[Name]kafka.Offset
-	still time.Time
+	ends   map[Name]kafka.Offset
+	still  time.Time
+	waited bool // this call has waited for its second look
 }
 
 // Cutover takes the next steps to open topics for writing, all at once:
@@ -153,10 +155,15 @@ func (c *cutover) drain(ctx context.Context, status *Status, topics []linkedTopi
 		return c.move(ctx, sealed, metadata.LinkDraining, nil)
 	case err != nil:
 		return err
-	case now.Sub(c.still) < min(holdMax/2, c.s.o.Poll): // each seal begins a leader epoch
-		return errors.New("the source has got records a moment ago; stop its producers")
 	}
-	return c.move(ctx, topics, metadata.LinkSealed, nil)
+	switch rest := min(holdMax/2, c.s.o.Poll) - now.Sub(c.still); { // each seal begins a leader epoch
+	case rest <= 0:
+		return c.move(ctx, topics, metadata.LinkSealed, nil)
+	case !c.waited && clock.Sleep(ctx, c.s.o.Clock, rest): // the first look may have taken all of holdMax
+		c.waited = true
+		return errAgain
+	}
+	return errors.New("the source has got records a moment ago; stop its producers")
 }
 
 // open relies on the ends in status. They cannot move, and a later leader epoch fails the change.
@@ -169,6 +176,12 @@ func (c *cutover) open(ctx context.Context, status *Status, topics []linkedTopic
 	}
 	if err := behind(status, topics, ends); err != nil {
 		return err
+	}
+	// A forced cutover seals without a fence.
+	if plan, err := c.planFence(ctx, topics); err != nil {
+		return err
+	} else if slices.ContainsFunc(topics, func(t linkedTopic) bool { return plan[t.Name] != "" && t.Notes[fenceNote] == "" }) {
+		return c.move(ctx, topics, metadata.LinkDraining, nil)
 	}
 	unverified := slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool {
 		return slices.EqualFunc(partitionsOf(t), verifiedTo(status.Image, t), func(n Name, to kafka.Offset) bool { return to == ends[n] })
@@ -185,12 +198,10 @@ func (c *cutover) open(ctx context.Context, status *Status, topics []linkedTopic
 		}
 	}
 	c.Step = StepGroups
-	for _, problem := range c.s.CopySettings(ctx, c.link, c.source) {
-		c.warn("not copied: %s", problem)
-	}
-	withMembers, err := c.s.CopyGroups(ctx, c.link, c.source, namesOf(topics))
-	if err != nil {
-		return fmt.Errorf("copy the offsets of groups: %w", err)
+	if err := c.await(c.jobKey("groups", topics...), func(ctx context.Context, own *steps, _ *job) error {
+		return own.copyLast(ctx, status, topics)
+	}); err != nil {
+		return err
 	}
 	c.Step = StepOpen
 	if now, err := c.sourceEnds(ctx, status, topics); err != nil {
@@ -201,10 +212,48 @@ func (c *cutover) open(ctx context.Context, status *Status, topics []linkedTopic
 	if err := c.source.settled(ctx, partitionsOf(topics...), ends); err != nil {
 		return err
 	}
-	if len(withMembers) > 0 {
-		c.warn("these groups still have members at the source, whose later commits are not copied: %s", some(withMembers))
-	}
 	return c.openAll(ctx, status, topics)
+}
+
+// copyLast copies settings and groups a last time, which may take longer than a call.
+func (c *steps) copyLast(ctx context.Context, status *Status, topics []linkedTopic) error {
+	if _, err := c.source.Catalog(ctx, namesOf(topics)); err != nil { // it checks the cluster's ID
+		return err
+	}
+	for _, problem := range c.s.CopySettings(ctx, c.link, c.source) {
+		c.warn("not copied: %s", problem)
+	}
+	if err := c.warnOfOlder(ctx, status, topics); err != nil {
+		return err
+	}
+	warnings, err := c.s.CopyGroups(ctx, c.link, c.source, namesOf(topics))
+	if errors.Is(err, errDenied) {
+		return refusal("%v", err)
+	} else if err != nil {
+		return fmt.Errorf("copy the offsets of groups: %w", err)
+	}
+	c.Warnings = append(c.Warnings, warnings...)
+	return nil
+}
+
+// warnOfOlder names the records that only the source has, because retention has deleted them here.
+func (c *steps) warnOfOlder(ctx context.Context, status *Status, topics []linkedTopic) error {
+	starts, err := c.source.Offsets(ctx, Earliest, partitionsOf(topics...))
+	if err != nil {
+		return err
+	}
+	var older []string
+	for _, t := range topics {
+		for _, n := range partitionsOf(t) {
+			if p, ok := status.Partitions[n]; ok && starts[n] < startOf(status.Image, t.Topic, p) {
+				older = append(older, fmt.Sprintf("%s offsets %d to %d", n, starts[n], startOf(status.Image, t.Topic, p)-1))
+			}
+		}
+	}
+	if older != nil {
+		c.warn("only the source has these older records: %s", some(older))
+	}
+	return nil
 }
 
 func (c *cutover) openAll(ctx context.Context, status *Status, topics []linkedTopic) error {
@@ -227,7 +276,11 @@ func (c *cutover) verifyRest(topics []linkedTopic, when string) error {
 		return nil
 	}
 	c.Step, c.Compared = StepVerify, nil
-	if err := c.verify(c.jobKey(when), namesOf(topics), false); err != nil {
+	again := onDoubt
+	if when == late { // producers wait, and the fetcher stops where it may have missed a tombstone
+		again = nothing
+	}
+	if err := c.verify(c.jobKey(when), namesOf(topics), again); err != nil {
 		return err
 	}
 	var records int64
@@ -264,7 +317,7 @@ func (c *cutover) rehearse(ctx context.Context, status *Status, topics []linkedT
 		c.did("would verify %d offsets", unverified)
 	}
 	c.did("would copy the offsets of groups, and open for writing: %s", some(namesOf(topics)))
-	return nil
+	return c.warnOfOlder(ctx, status, topics)
 }
 
 // cancel changes the states first, so that no cutover that is under way opens unfenced topics.

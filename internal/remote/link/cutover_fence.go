@@ -54,7 +54,7 @@ func fenceRules(topic string, notes map[string]string) (rules []kmsg.CreateACLsR
 }
 
 // planFence returns the fence of each topic that lacks one at the source.
-func (c *cutover) planFence(ctx context.Context, topics []linkedTopic) (plan map[string]Fence, err error) {
+func (c *steps) planFence(ctx context.Context, topics []linkedTopic) (plan map[string]Fence, err error) {
 	if c.Fence == FenceNone {
 		return nil, nil
 	}
@@ -95,7 +95,7 @@ func (c *cutover) planFence(ctx context.Context, topics []linkedTopic) (plan map
 
 // unfenced turns the error of a source that permits no fence into a warning, unless the operator
 // has asked for a fence.
-func (c *cutover) unfenced(err error) error {
+func (c *steps) unfenced(err error) error {
 	var why string
 	switch {
 	case errors.Is(err, kerr.SecurityDisabled), errors.Is(err, kerr.UnsupportedVersion):
@@ -105,7 +105,7 @@ func (c *cutover) unfenced(err error) error {
 	default:
 		return fmt.Errorf("fence the source: %w", err)
 	}
-	if cmp.Or(c.Fence, FenceAuto) != FenceAuto {
+	if cmp.Or(c.Fence, FenceAuto) != FenceAuto && !c.Cancel {
 		return refusal("the source cannot be fenced: %s; stop all producers, and use --fence none", why)
 	}
 	c.warn("the source is not fenced, because %s: what producers write there after the cutover is not copied", why)
@@ -113,7 +113,7 @@ func (c *cutover) unfenced(err error) error {
 }
 
 // fence adds the missing rules at the source.
-func (c *cutover) fence(ctx context.Context, topics []linkedTopic) error {
+func (c *steps) fence(ctx context.Context, topics []linkedTopic) error {
 	plan, err := c.planFence(ctx, topics)
 	if err != nil || len(plan) == 0 {
 		return err

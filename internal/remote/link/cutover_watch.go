@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -26,6 +27,19 @@ func (s *Service) watch(ctx context.Context, l *metadata.Link, source *Source) (
 	return grown, err
 }
 
+// knownEnds returns where the source's partitions end unless other producers have written there;
+// false from the first record of a return until its end is noted.
+func knownEnds(img *metadata.Image, t linkedTopic) (ends []kafka.Offset, ok bool) {
+	if t.Notes[returnNote] != "" {
+		err := json.Unmarshal([]byte(t.Notes[sentNote]), &ends)
+		return ends, err == nil
+	}
+	for p := range t.Partitions.All() {
+		ends = append(ends, img.LinkedPartition(t.TopicPartition(p.Index)).Cutover)
+	}
+	return ends, true
+}
+
 // growth returns a sentence for each open topic that has grown at the source.
 func (s *Source) growth(ctx context.Context, img *metadata.Image, topics []linkedTopic) (grown []string, err error) {
 	if len(topics) == 0 {
@@ -46,18 +60,19 @@ func (s *Source) growth(ctx context.Context, img *metadata.Image, topics []linke
 	ends, err := s.Offsets(ctx, Latest, names)
 	for _, t := range topics {
 		there := catalog.Topics[t.Name]
-		if there == nil || t.Notes[returnNote] != "" { // a return has sent records
+		known, ok := knownEnds(img, t)
+		if there == nil || !ok {
 			continue
 		}
 		var more kafka.Offset
 		var where []string
 		for i := range int32(len(there.Partitions)) {
-			n, known := Name{t.Name, i}, img.LinkedPartition(t.TopicPartition(i)).Cutover
-			if recreated(t.LinkedTopic, there) {
-				known = 0
+			n, from := Name{t.Name, i}, kafka.Offset(0)
+			if int(i) < len(known) && !recreated(t.LinkedTopic, there) {
+				from = known[i]
 			}
-			if ends[n] > known {
-				more, where = more+ends[n]-known, append(where, fmt.Sprintf("%s from offset %d", n, known))
+			if ends[n] > from {
+				more, where = more+ends[n]-from, append(where, fmt.Sprintf("%s from offset %d", n, from))
 			}
 		}
 		if more > 0 {

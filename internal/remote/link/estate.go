@@ -9,11 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
-	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/cluster/peer"
 )
 
 // estate separates what a link feeds from what this cluster uses itself, which no copy may change.
@@ -120,94 +116,4 @@ func (c *copier) commitAccess(ctx context.Context, e *estate, change metadata.Co
 		return nil
 	}
 	return c.Change(ctx, metadata.ChangeLink{Link: c.link.Name, Reason: "as in the source of link " + c.link.Name, Access: &change}, false)
-}
-
-// survey is what the nodes know and the metadata lack.
-type survey struct {
-	Disks []disk `json:"disks"`
-	// OmitACL are the nodes without the key acl. They would not start in a cluster with rules.
-	OmitACL []kafka.BrokerID `json:"omit_acl"`
-	// Groups has the topics in which each group has offsets.
-	Groups map[string][]string `json:"groups"`
-	// Moved has, by group, the offsets that clients have committed here in the request's topic.
-	Moved map[string][]string `json:"moved,omitempty"`
-}
-
-type disk struct {
-	Total int64 `json:"total"`
-	Free  int64 `json:"free"`
-}
-
-type surveyRequest struct {
-	Groups bool   `json:"groups"`
-	Topic  string `json:"topic,omitempty"` // for survey.Moved
-}
-
-var surveyRPC = peer.RPC[*surveyRequest, *survey]{Method: peer.LinkSurvey, Request: peer.JSON[surveyRequest](), Response: peer.JSON[survey]()}
-
-func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyRequest) (*survey, error) {
-	total, free, err := s.o.Volume()
-	if err != nil {
-		return nil, err
-	}
-	v := &survey{Disks: []disk{{total, free}}, Groups: map[string][]string{}, Moved: map[string][]string{}}
-	if s.o.Config.Load().OmitsACL() {
-		v.OmitACL = append(v.OmitACL, s.o.NodeID)
-	}
-	offsets := s.o.Store.Image().Topic(kafka.OffsetsTopic)
-	if !r.Groups || offsets == nil {
-		return v, nil
-	}
-	views, responded := s.o.Groups.ShardViews(ctx)
-	for p := range offsets.Partitions.All() {
-		if p.Leader == kafka.NoLeader || p.Leader == s.o.NodeID && !responded[p.Index] {
-			return nil, kafka.ErrCoordinatorLoadInProgress.With("the groups of %s-%d are not loaded", offsets.Name, p.Index)
-		}
-	}
-	for _, g := range views {
-		for _, o := range g.Offsets {
-			v.Groups[g.Group] = append(v.Groups[g.Group], o.Topic)
-			if o.Topic == r.Topic && !o.Linked {
-				v.Moved[g.Group] = append(v.Moved[g.Group], fmt.Sprintf("%s/%d at %d", o.Topic, o.Partition, o.Offset))
-			}
-		}
-		v.Groups[g.Group] = slices.Compact(v.Groups[g.Group])
-	}
-	return v, nil
-}
-
-// survey asks all live nodes.
-func (s *Service) survey(ctx context.Context, groups bool) (*survey, error) {
-	return s.surveyOf(ctx, &surveyRequest{Groups: groups})
-}
-
-func (s *Service) surveyOf(ctx context.Context, r *surveyRequest) (*survey, error) {
-	ctx, cancel := context.WithTimeout(ctx, nodeMax)
-	defer cancel()
-	live := slices.DeleteFunc(slices.Collect(s.o.Store.Image().Brokers()), func(b *metadata.Broker) bool { return b.Fenced })
-	parts := make([]*survey, len(live))
-	var asked errgroup.Group
-	for i, b := range live {
-		asked.Go(func() (err error) {
-			if b.ID == s.o.NodeID {
-				parts[i], err = s.serveSurvey(ctx, peer.Identity{}, r)
-			} else {
-				parts[i], err = surveyRPC.Call(ctx, s.o.Peers, b.ID, r)
-			}
-			if err != nil {
-				return fmt.Errorf("ask node %d: %w", b.ID, err)
-			}
-			return nil
-		})
-	}
-	if err := asked.Wait(); err != nil {
-		return nil, err
-	}
-	all := &survey{Groups: map[string][]string{}, Moved: map[string][]string{}}
-	for _, part := range parts {
-		all.Disks, all.OmitACL = append(all.Disks, part.Disks...), append(all.OmitACL, part.OmitACL...)
-		maps.Copy(all.Groups, part.Groups)
-		maps.Copy(all.Moved, part.Moved)
-	}
-	return all, nil
 }

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// jobsMax limits the verifications and returns that run on a node.
+	// jobsMax limits the jobs that run on a node.
 	jobsMax = 4
 	// jobIdleMax is the time after which a job ends if nobody has asked for it.
 	jobIdleMax = 30 * time.Second
 )
 
 // errRuns means that a job has not ended yet.
-var errRuns = errors.New("reading the records")
+var errRuns = errors.New("in progress")
 
 // jobs are the steps that take longer than a call. A job is only in this node's memory; a call that
 // does not find its job starts it anew.
@@ -42,9 +42,27 @@ type job struct {
 	err    error
 }
 
-// jobKey returns the key of a job of this request.
-func (c *steps) jobKey(what string) string {
-	return fmt.Sprintf("%q %s %t %s", what, c.Link, c.DryRun, c.Topics)
+// jobKey returns the key of a job of this request. A job's result counts only for the user with
+// whose rights it has read, and only until one of the topics changes its state.
+func (c *steps) jobKey(what string, topics ...linkedTopic) string {
+	key := fmt.Appendf(nil, "%q %q %s %t %s", what, c.User, c.Link, c.DryRun, c.Topics)
+	for _, t := range topics {
+		key = fmt.Appendf(key, " %d", t.Since.UnixNano())
+	}
+	return string(key)
+}
+
+// job gives work its own connection and progress.
+func (c *steps) job(work func(ctx context.Context, own *steps, j *job) error) func(context.Context, *job) error {
+	own := &steps{s: c.s, Request: c.Request, link: c.link, Progress: Progress{Step: c.Step}}
+	return func(ctx context.Context, j *job) error {
+		if err := own.connect(ctx); err != nil {
+			return err
+		}
+		defer own.source.Close()
+		defer func() { j.result = own.Progress }()
+		return work(ctx, own, j)
+	}
 }
 
 // has reports whether a job runs, or has a result that no call has taken.
@@ -55,16 +73,16 @@ func (all *jobs) has(key string) bool {
 }
 
 // await starts the job of a key unless it exists, and takes its result if it has ended.
-func (c *steps) await(key string, work func(context.Context, *job) error) error {
+func (c *steps) await(key string, work func(ctx context.Context, own *steps, j *job) error) error {
 	all := &c.s.jobs
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	j := all.byKey[key]
 	if j == nil {
 		if all.stopped || all.running.Load() >= jobsMax {
-			return fmt.Errorf("node %d runs at most %d verifications and returns at a time", c.s.o.NodeID, jobsMax)
+			return fmt.Errorf("node %d runs at most %d verifications, cutovers and returns at a time", c.s.o.NodeID, jobsMax)
 		}
-		j = all.startLocked(c.s.o.Clock, key, work)
+		j = all.startLocked(c.s.o.Clock, key, c.job(work))
 	}
 	j.asked.Store(true)
 	c.Bytes = j.bytes.Load()

@@ -3,7 +3,6 @@ package link
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -21,12 +20,16 @@ func (s *Service) Recopy(ctx context.Context, link, name string, validateOnly bo
 	if t.State == metadata.LinkFollowing && t.Notes[fenceNote] != "" { // the controller refuses other states
 		return nil, refusal("the fence of topic %s is still at the source; first run `chronik link cutover %[1]s --cancel` again", name)
 	}
-	if nodes, err := s.surveyOf(ctx, &surveyRequest{Groups: true, Topic: name}); err != nil {
+	if nodes, err := s.survey(ctx, surveyRequest{Groups: true, Topics: []string{name}}); err != nil {
 		warnings = append(warnings, fmt.Sprintf("cannot tell which groups lose offsets that they have committed here: %v", err))
 	} else {
-		for _, id := range slices.Sorted(maps.Keys(nodes.Moved)) {
+		for _, g := range nodes.Own {
+			var offsets []string
+			for _, o := range g.Offsets {
+				offsets = append(offsets, fmt.Sprintf("%s/%d at %d", o.Topic, o.Index, o.Offset))
+			}
 			warnings = append(warnings, fmt.Sprintf("group %q loses the offsets that it has committed here: %s; "+
-				"stop its consumers, and set the offsets in the new copy with `chronik group reset-offsets`", id, strings.Join(nodes.Moved[id], ", ")))
+				"stop its consumers, and set the offsets in the new copy with `chronik group reset-offsets`", g.ID, strings.Join(offsets, ", ")))
 		}
 	}
 	return warnings, s.Change(ctx, metadata.ChangeLink{Link: link, Reason: "chronik link resume: recopy", Recopy: []kafka.TopicID{topic.ID}}, validateOnly)

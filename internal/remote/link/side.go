@@ -113,12 +113,18 @@ func (d *side) atLeader(ctx context.Context, n Name, try func(context.Context, k
 	}
 }
 
-// offsetAt returns the start or the last stable offset of a partition.
-func (d *side) offsetAt(ctx context.Context, leader kafka.BrokerID, n Name, position int64) (kafka.Offset, error) {
+// Isolation levels.
+const (
+	readUncommitted int8 = iota
+	readCommitted
+)
+
+// offsetAt returns the start or the end of a partition.
+func (d *side) offsetAt(ctx context.Context, leader kafka.BrokerID, n Name, position int64, isolation int8) (kafka.Offset, error) {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.Timestamp = n.Index, position
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.IsolationLevel, req.Topics = 1, []kmsg.ListOffsetsRequestTopic{{Topic: n.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
+	req.IsolationLevel, req.Topics = isolation, []kmsg.ListOffsetsRequestTopic{{Topic: n.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
 	response, err := d.call(ctx, leader, req)
 	if err != nil {
 		return 0, err
@@ -134,10 +140,10 @@ func (d *side) offsetAt(ctx context.Context, leader kafka.BrokerID, n Name, posi
 	return kafka.Offset(answer.Offset), err
 }
 
-// stable returns the last stable offset of a partition.
-func (d *side) stable(ctx context.Context, n Name) (offset kafka.Offset, err error) {
+// end returns the high watermark or the last stable offset of a partition.
+func (d *side) end(ctx context.Context, n Name, isolation int8) (offset kafka.Offset, err error) {
 	err = d.atLeader(ctx, n, func(ctx context.Context, leader kafka.BrokerID, _ kafka.TopicID) (err error) {
-		offset, err = d.offsetAt(ctx, leader, n, Latest)
+		offset, err = d.offsetAt(ctx, leader, n, Latest, isolation)
 		return err
 	})
 	return offset, err

@@ -33,15 +33,18 @@ type Call func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg
 type Request struct {
 	Link   string
 	Topics []string // for Verify, all if it is empty
+	User   string   // the principal whose rights Call has
 	Call   Call
 	DryRun bool
 	Run    string // Verify: Progress.Run of the previous call
 	Cancel bool   // Cutover and Back: return to the state before
+	// Force lets Cutover do without the source, and abort open transactions. It lets Back return
+	// topics that may have lost deletions.
+	Force bool
 
 	// Only for Cutover:
 	Fence    Fence
 	NoVerify bool
-	Force    bool // do not ask the source, and abort open transactions
 }
 
 // Step is a part of a verification, a cutover or a return.
@@ -240,6 +243,11 @@ func (s *Service) changeTopics(ctx context.Context, link string, changes []metad
 // inState returns the topics that have one of the states.
 func inState(topics []linkedTopic, states ...metadata.LinkState) []linkedTopic {
 	return slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool { return !slices.Contains(states, t.State) })
+}
+
+// startOf returns the first offset that consumers can read here.
+func startOf(img *metadata.Image, topic *metadata.Topic, p PartitionStatus) kafka.Offset {
+	return max(p.Start, img.LinkedPartition(topic.TopicPartition(p.Index)).Start)
 }
 
 func namesOf(topics []linkedTopic) []string {

@@ -71,25 +71,28 @@ func (s *Service) Verify(ctx context.Context, r Request) (*Progress, error) {
 	}
 	return s.advance(ctx, r, func(c *steps, _ context.Context) error {
 		c.Step, c.Progress.Run = StepVerify, r.Run
-		return c.verify(c.jobKey("verify "+r.Run), c.Topics, true)
+		return c.verify(c.jobKey("verify "+r.Run), c.Topics, everything)
 	})
 }
 
-// verify returns errRuns until Compared has the results. Unless whole is set, it begins where the
-// last verification ended.
-func (c *steps) verify(key string, topics []string, whole bool) error {
-	own := &steps{s: c.s, Request: c.Request, link: c.link}
-	own.Topics = topics
-	return c.await(key, func(ctx context.Context, j *job) error {
-		if err := own.connect(ctx); err != nil {
-			return err
-		}
-		defer own.source.Close()
-		return own.compareAll(ctx, j, whole)
+// depth says what a verification reads again of that which an earlier one has compared.
+type depth int
+
+const (
+	everything depth = iota
+	onDoubt          // a compacted partition, if both sides lack a newer offset
+	nothing
+)
+
+// verify returns errRuns until Compared has the results.
+func (c *steps) verify(key string, topics []string, again depth) error {
+	return c.await(key, func(ctx context.Context, own *steps, j *job) error {
+		own.Topics = topics
+		return own.compareAll(ctx, j, again)
 	})
 }
 
-func (c *steps) compareAll(ctx context.Context, j *job, whole bool) error {
+func (c *steps) compareAll(ctx context.Context, j *job, again depth) error {
 	here := c.s.here(c.Call, j)
 	status, topics, err := c.look(ctx)
 	if err != nil || len(topics) == 0 {
@@ -105,26 +108,25 @@ func (c *steps) compareAll(ctx context.Context, j *job, whole bool) error {
 	}
 	there, known := c.s.there(c.source, catalog), []kafka.Offset(nil)
 	for _, t := range topics {
-		if known = append(known, verifiedTo(status.Image, t)...); whole {
-			clear(known)
-		}
+		known = append(known, verifiedTo(status.Image, t)...)
 	}
 	group, comparing := errgroup.WithContext(ctx)
 	group.SetLimit(partitionsAtOnce)
 	for i := range all {
 		if all[i].Difference == "" {
-			group.Go(func() error { return compare(comparing, here, there, &all[i], known[i]) })
+			group.Go(func() error { return compare(comparing, here, there, &all[i], known[i], again) })
 		}
 	}
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	j.result.Compared = all
+	c.Compared = all
 	if !c.DryRun {
 		err = c.noteVerified(ctx, status.Image, topics, all)
 	}
-	if err != nil && whole { // the result stands; a cutover reads more
-		j.result.Warnings, err = []string{"the result was not saved for the cutover: " + text(err)}, nil
+	if err != nil && again == everything { // the result stands; a cutover reads more
+		c.warn("the result was not saved for the cutover: %s", text(err))
+		return nil
 	}
 	return err
 }
@@ -148,11 +150,10 @@ func (c *steps) ranges(ctx context.Context, status *Status, catalog *Catalog, to
 			if !ok {
 				return nil, fmt.Errorf("the leader of %s has not responded", n)
 			}
-			r := Compared{Topic: n.Topic, Partition: n.Index, From: p.Start, To: p.LastStable, Difference: missing}
+			r := Compared{Topic: n.Topic, Partition: n.Index, From: startOf(status.Image, t.Topic, p), To: p.LastStable, Difference: missing}
 			r.Compacted = strings.Contains(t.Config["cleanup.policy"]+configs[t.Name].Values["cleanup.policy"], "compact")
-			state := status.Image.LinkedPartition(t.TopicPartition(n.Index))
-			if r.From = max(r.From, state.Start); !t.State.Fed() {
-				r.To = state.Cutover
+			if !t.State.Fed() {
+				r.To = status.Image.LinkedPartition(t.TopicPartition(n.Index)).Cutover
 			}
 			switch {
 			case missing != "":

@@ -34,9 +34,14 @@ type difference struct {
 func (d *difference) Error() string { return fmt.Sprintf("offset %d: %s", d.at, d.how) }
 
 // compare completes r. The records below known were found equal before.
-func compare(ctx context.Context, here, there *side, r *Compared, known kafka.Offset) (err error) {
+func compare(ctx context.Context, here, there *side, r *Compared, known kafka.Offset, again depth) (err error) {
 	whole := *r
-	r.From = min(max(r.From, known), r.To)
+	if again != everything {
+		r.From = min(max(r.From, known), r.To)
+	}
+	if again == nothing {
+		whole = *r
+	}
 	if r.Compacted {
 		// The same records lead from equal states to equal states. But a gap on both sides may hide
 		// a tombstone for a value that one side has from before.

@@ -107,7 +107,7 @@ func (l *lastValues) compare(ctx context.Context, here, there *side, r *Compared
 func (l *lastValues) dropRewritten(ctx context.Context, s *side, r *Compared) (err error) {
 	c := &cursor{side: s, name: Name{r.Topic, r.Partition}, from: r.To, compacted: true}
 	if len(l.byHash) > 0 {
-		c.to, err = s.stable(ctx, c.name)
+		c.to, err = s.end(ctx, c.name, readCommitted)
 	}
 	for err == nil && len(l.byHash) > 0 {
 		if err = c.advance(ctx); !c.ok {

@@ -88,7 +88,7 @@ func logOf(text string) *fakeLog {
 
 func compareLogs(t *testing.T, here, there *fakeLog, r Compared, known kafka.Offset) Compared {
 	t.Helper()
-	if err := compare(t.Context(), here.side("this cluster"), there.side("the source"), &r, known); err != nil {
+	if err := compare(t.Context(), here.side("this cluster"), there.side("the source"), &r, known, onDoubt); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -190,5 +190,36 @@ func TestCompareKeysInPasses(t *testing.T) {
 	}
 	if differ < 20 || differ > 180 {
 		t.Errorf("%d of 200 pairs differ; the test needs both kinds", differ)
+	}
+}
+
+// While producers wait, a gap does not lead to a pass over the whole partition.
+func TestCompareOnlyNewRecords(t *testing.T) {
+	for there, want := range map[string]string{"a=2 - - b=2": "", "a=2 - b=3 b=2": "offset 2: the values differ", "a=2 - b=1 -": "offset 3: the key"} {
+		r := Compared{To: 4, Compacted: true}
+		if err := compare(t.Context(), logOf("a=1 - b=1 b=2").side("here"), logOf(there).side("there"), &r, 1, nothing); err != nil {
+			t.Fatal(err)
+		}
+		if r.From != 1 || !strings.HasPrefix(r.Difference, want) || (r.Difference == "") != (want == "") {
+			t.Errorf("%s: %+v", there, r)
+		}
+	}
+}
+
+// A source beyond its quota returns no records, which is no gap.
+func TestCursorWaitsForAQuota(t *testing.T) {
+	log, throttled := logOf("a=1"), 0
+	s := log.side("the source")
+	s.call = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+		resp, err := log.call(ctx, node, req)
+		if throttled++; throttled <= 4 {
+			fetch := resp.(*kmsg.FetchResponse)
+			fetch.ThrottleMillis, fetch.Topics[0].Partitions[0].RecordBatches = 1, nil
+		}
+		return resp, err
+	}
+	c := cursor{side: s, to: 1, compacted: true}
+	if err := c.advance(t.Context()); err != nil || !c.ok {
+		t.Errorf("the cursor has passed the record: %v", err)
 	}
 }

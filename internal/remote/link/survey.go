@@ -1,0 +1,149 @@
+package link
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+)
+
+// survey is what the nodes know and the metadata lack.
+type survey struct {
+	Disks []disk `json:"disks"`
+	// OmitACL are the nodes without the key acl. They would not start in a cluster with rules.
+	OmitACL []kafka.BrokerID `json:"omit_acl"`
+	// Groups has the topics in which each group has offsets.
+	Groups map[string][]string `json:"groups"`
+	// Shards are the partitions of __consumer_offsets whose groups are included.
+	Shards []int32 `json:"shards,omitempty"`
+	// Own are the offsets that clients have committed here in the topics of the request, by group.
+	Own []ownOffsets `json:"own,omitempty"`
+	// Cleaned are the partitions of these topics in which compaction has removed a tombstone or a
+	// marker that was written after the cutover.
+	Cleaned []string `json:"cleaned,omitempty"`
+}
+
+type ownOffsets struct {
+	groupOffsets
+	Members bool `json:"members,omitempty"`
+}
+
+type disk struct {
+	Total int64 `json:"total"`
+	Free  int64 `json:"free"`
+}
+
+type surveyRequest struct {
+	Groups bool     `json:"groups"`
+	Topics []string `json:"topics,omitempty"` // sorted
+}
+
+var surveyRPC = peer.RPC[*surveyRequest, *survey]{Method: peer.LinkSurvey, Request: peer.JSON[surveyRequest](), Response: peer.JSON[survey]()}
+
+func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyRequest) (*survey, error) {
+	total, free, err := s.o.Volume()
+	if err != nil {
+		return nil, err
+	}
+	v := &survey{Disks: []disk{{total, free}}, Groups: map[string][]string{}}
+	if s.o.Config.Load().OmitsACL() {
+		v.OmitACL = append(v.OmitACL, s.o.NodeID)
+	}
+	if v.Cleaned, err = s.cleaned(r.Topics); err != nil {
+		return nil, err
+	}
+	offsets := s.o.Store.Image().Topic(kafka.OffsetsTopic)
+	if !r.Groups || offsets == nil {
+		return v, nil
+	}
+	views, responded := s.o.Groups.ShardViews(ctx)
+	for p := range offsets.Partitions.All() {
+		if p.Leader == kafka.NoLeader || p.Leader == s.o.NodeID && !responded[p.Index] {
+			return nil, kafka.ErrCoordinatorLoadInProgress.With("the groups of %s-%d are not loaded", offsets.Name, p.Index)
+		}
+	}
+	v.Shards = slices.Sorted(maps.Keys(responded))
+	for _, g := range views {
+		own := ownOffsets{groupOffsets{ID: []byte(g.Group)}, len(g.Members) > 0}
+		for _, o := range g.Offsets {
+			if v.Groups[g.Group] = append(v.Groups[g.Group], o.Topic); !o.Linked && o.Offset >= 0 && has(r.Topics, o.Topic) {
+				own.Offsets = append(own.Offsets, committed{o.Topic, o.Partition, o.Offset, []byte(o.Metadata)})
+			}
+		}
+		if v.Groups[g.Group] = slices.Compact(v.Groups[g.Group]); own.Offsets != nil {
+			v.Own = append(v.Own, own)
+		}
+	}
+	return v, nil
+}
+
+// cleaned returns this node's part of survey.Cleaned. Followers count, since they may lead next.
+func (s *Service) cleaned(topics []string) (names []string, err error) {
+	img := s.o.Store.Image()
+	for _, name := range topics {
+		topic := img.Topic(name)
+		if topic == nil {
+			continue
+		}
+		for m := range topic.Partitions.All() {
+			id := topic.TopicPartition(m.Index)
+			p, err := s.o.Replicas.Partition(id)
+			if err != nil { // other nodes have the replicas
+				continue
+			}
+			log, err := p.Log()
+			if err != nil {
+				return nil, err
+			}
+			if log.DeletesRemovedBelow() > img.LinkedPartition(id).Cutover {
+				names = append(names, Name{name, m.Index}.String())
+			}
+		}
+	}
+	return names, nil
+}
+
+// survey asks all live nodes.
+func (s *Service) survey(ctx context.Context, r surveyRequest) (*survey, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeMax)
+	defer cancel()
+	img := s.o.Store.Image()
+	live := slices.DeleteFunc(slices.Collect(img.Brokers()), func(b *metadata.Broker) bool { return b.Fenced })
+	parts := make([]*survey, len(live))
+	var asked errgroup.Group
+	for i, b := range live {
+		asked.Go(func() (err error) {
+			if b.ID == s.o.NodeID {
+				parts[i], err = s.serveSurvey(ctx, peer.Identity{}, &r)
+			} else {
+				parts[i], err = surveyRPC.Call(ctx, s.o.Peers, b.ID, &r)
+			}
+			if err != nil {
+				return fmt.Errorf("ask node %d: %w", b.ID, err)
+			}
+			return nil
+		})
+	}
+	if err := asked.Wait(); err != nil {
+		return nil, err
+	}
+	all := &survey{Groups: map[string][]string{}}
+	for _, part := range parts {
+		all.Disks, all.OmitACL = append(all.Disks, part.Disks...), append(all.OmitACL, part.OmitACL...)
+		all.Shards, all.Own, all.Cleaned = append(all.Shards, part.Shards...), append(all.Own, part.Own...), append(all.Cleaned, part.Cleaned...)
+		maps.Copy(all.Groups, part.Groups)
+	}
+	slices.SortFunc(all.Own, func(a, b ownOffsets) int { return bytes.Compare(a.ID, b.ID) })
+	slices.Sort(all.Shards)
+	if t := img.Topic(kafka.OffsetsTopic); r.Groups && t != nil && (len(all.Shards) != t.Partitions.Len() || len(slices.Compact(all.Shards)) != t.Partitions.Len()) {
+		return nil, kafka.ErrCoordinatorLoadInProgress.With("groups are moving to another coordinator")
+	}
+	return all, nil
+}

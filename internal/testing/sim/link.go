@@ -9,8 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/api"
+	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/sim/simnet"
 )
 
@@ -32,6 +34,7 @@ type migration struct {
 	operator       *simnet.Process
 	own            bool // the target has had producers before the link
 	cancels        bool // the operator cancels the first cutover
+	forces         bool // the operator opens the topics as they are, while the source's producers go on
 	repeaters      []*repeater
 	group          linkedGroup
 	purged         int64 // the highest offset below which the source was asked to delete
@@ -56,12 +59,20 @@ func RunLink(seed uint64) Report {
 	if q.changes, q.set = true, []string{"acl=false", "log.scrub.interval.ms=60000"}; seed%5 == 4 {
 		q.nodes = 1
 	}
+	if q.tiered = seed%4 == 1; q.tiered {
+		q.set = append(q.set, "bucket=file:///bucket", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=2000")
+	}
 	c := newCluster(p)
-	m := &migration{source: newWorkload(c), target: newWorkload(c.another(&q, 1, clientsMax/2)), rng: rng, own: seed%2 == 0, cancels: seed%3 == 0}
-	m.target.history = m.source.history // an offset has the same record in both clusters
+	m := &migration{source: newWorkload(c), target: newWorkload(c.another(&q, 1, clientsMax/2)), rng: rng}
+	if m.own, m.cancels, m.forces = seed%2 == 0, seed%3 == 0, seed%7 == 4 || seed%7 == 6; !m.forces {
+		m.target.history = m.source.history // an offset has the same record in both clusters
+	}
+	if q.tiered {
+		m.target.bucket = buckettest.NewMem(clock.System{}, seed)
+	}
 	m.operator, _ = m.target.clientMachine()
 	m.mu.serving = 1
-	c.trace.note("plan: %d nodes in the target, own producers %v, cancels %v", q.nodes, m.own, m.cancels)
+	c.trace.note("plan: %d nodes in the target, tiered %v, own producers %v, cancels %v, forces %v", q.nodes, q.tiered, m.own, m.cancels, m.forces)
 	began := time.Now()
 	m.run()
 	for _, w := range []*workload{m.source, m.target} {
@@ -107,6 +118,7 @@ func (m *migration) run() {
 	ends := m.cutovers()
 	m.checkGroups(ends)
 	m.writeOnce(newcomers)
+	m.writePurged(ends)
 	m.target.txns.topic = [16]byte(m.target.newest().Topic(txnTopic).ID)
 	m.target.spawn(104, m.target.transact) // with a transactional ID of the source
 	time.Sleep(time.Second)
@@ -163,6 +175,9 @@ func (m *migration) create() bool {
 	for _, n := range m.source.nodes {
 		body.Source = append(body.Source, fmt.Sprintf("%s:%d", n.ip, kafkaPort))
 	}
+	if m.target.plan.tiered {
+		body.TopicConfig = map[string]string{"remote.storage.enable": "true", "local.retention.ms": "2000", "segment.ms": "1000"}
+	}
 	m.change("/v1/links", body, false)
 	ok := within(time.Minute, 10*time.Millisecond, func() bool {
 		return !slices.ContainsFunc(linkedTopics, func(name string) bool { return m.target.newest().Topic(name) == nil })
@@ -180,6 +195,7 @@ func (m *migration) cutOver() bool {
 		if t := m.linked(); cancels && t != nil && t.State == metadata.LinkSealed {
 			body.Cancel, cancels = true, false
 		}
+		body.Force = m.forces && !body.Cancel
 		switch result, refused := m.change("/v1/links/old/cutover", body, body.Cancel); { // the topics may have opened
 		case refused && !body.Cancel:
 			return false
@@ -210,7 +226,7 @@ func (m *migration) injureSteps() {
 	} {
 		if !within(cutoverLimit, 5*time.Millisecond, func() bool {
 			t := m.linked()
-			return t != nil && (t.State == metadata.LinkOpen || begun(t))
+			return t != nil && (t.State == metadata.LinkOpen || begun(t)) || len(m.target.failures()) > 0
 		}) {
 			return
 		}

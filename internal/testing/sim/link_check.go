@@ -3,11 +3,14 @@ package sim
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cluster/metadata"
 )
 
 // cutovers returns the offsets at which the target says that its own records begin.
@@ -42,7 +45,7 @@ func (m *migration) checkGroups(ends map[partition]int64) {
 	source, target := kadm.NewClient(m.source.client()), kadm.NewClient(m.target.client())
 	defer source.Close()
 	defer target.Close()
-	for writer := 1; writer <= 2; writer++ { // these offsets are numbers of transactions
+	for writer := 1; writer <= 2 && !m.forces; writer++ { // these offsets are numbers of transactions
 		want := min(m.source.offsetsOf(source, txnGroup(writer))[txnTopic][0].At, ends[partition{txnTopic, 0}])
 		if got := m.target.offsetsOf(target, txnGroup(writer))[txnTopic][0].At; got != want {
 			m.target.fail("invariant 34: the transactions of writer %d have committed offset %d, and the target has %d", writer, want, got)
@@ -52,7 +55,11 @@ func (m *migration) checkGroups(ends map[partition]int64) {
 	next := map[int32]int64{}
 	for p := range int32(m.source.plan.partitions) {
 		// After a rebalance, a member may commit an earlier offset again.
-		if next[p] = here[p].At; next[p] > max(there[p].At, m.group.timely[p]) || next[p] < min(there[p].At, m.group.timely[p]) {
+		least, most := min(there[p].At, m.group.timely[p]), max(there[p].At, m.group.timely[p])
+		if m.forces {
+			least, most = 0, ends[partition{topic, p}]
+		}
+		if next[p] = here[p].At; next[p] < least || next[p] > most {
 			m.target.fail("invariant 34: the group has offset %d of partition %d in the target; it committed %d before the seal, and has %d in the source",
 				next[p], p, m.group.timely[p], there[p].At)
 		}
@@ -79,7 +86,7 @@ func (m *migration) checkGroups(ends map[partition]int64) {
 // logs has the records and markers of each partition, from its start.
 type logs map[partition][]*kgo.Record
 
-// readLogs waits until no transaction is open, and reads the linked topics.
+// readLogs reads the linked topics up to their high watermarks.
 func (c *cluster) readLogs(isolation kgo.IsolationLevel) logs {
 	client := c.client(kgo.ConsumeTopics(linkedTopics...), kgo.FetchIsolationLevel(isolation), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond))
 	defer client.Close()
@@ -89,7 +96,7 @@ func (c *cluster) readLogs(isolation kgo.IsolationLevel) logs {
 	ends, err := admin.ListEndOffsets(ctx, linkedTopics...)
 	for err == nil && slices.ContainsFunc(ends.Offsets().Sorted(), func(o kadm.Offset) bool {
 		log := all[partition{o.Topic, o.Partition}]
-		return len(log) == 0 || log[len(log)-1].Offset+1 < o.At || !log[len(log)-1].Attrs.IsControl() && o.Topic != topic
+		return len(log) == 0 || log[len(log)-1].Offset+1 < o.At
 	}) {
 		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 			all[partition{r.Topic, r.Partition}] = append(all[partition{r.Topic, r.Partition}], r)
@@ -106,8 +113,13 @@ func (c *cluster) readLogs(isolation kgo.IsolationLevel) logs {
 // received. It does not rely on the verification of the cutover.
 func (m *migration) check(ends map[partition]int64) {
 	all, committed := m.target.readLogs(kgo.ReadUncommitted()), m.target.readLogs(kgo.ReadCommitted())
-	m.compareLogs(m.source.readLogs(kgo.ReadUncommitted()), all, ends)
-	m.compareLogs(m.source.readLogs(kgo.ReadCommitted()), committed, ends)
+	copied, visible := ends, m.source.readLogs(kgo.ReadCommitted())
+	if m.forces {
+		copied = withoutAborts(all, ends)
+		dropUndecided(visible, copied)
+	}
+	m.compareLogs(m.source.readLogs(kgo.ReadUncommitted()), all, copied)
+	m.compareLogs(visible, committed, copied)
 	m.checkEpochs(all, ends)
 	m.checkProducers(all, ends)
 	there := map[string]int{}
@@ -118,13 +130,59 @@ func (m *migration) check(ends map[partition]int64) {
 			}
 		}
 	}
-	m.source.compareOutcomes(there)
+	if m.target.plan.tiered {
+		m.checkTier(ends)
+	}
+	if !m.forces {
+		m.source.compareOutcomes(there)
+	}
 	if len(m.target.compareOutcomes(there)) == 0 {
 		m.target.fail("invariant 34: no transaction was committed in the target")
 	}
 	for value, by := range m.target.txns.read {
 		if there[value] == 0 {
 			m.target.fail("invariant 12: %s received record %s in the target, which belongs to no committed transaction", by, value)
+		}
+	}
+}
+
+// withoutAborts returns the ends before the markers that a forced cutover has appended.
+func withoutAborts(target logs, ends map[partition]int64) map[partition]int64 {
+	copied := maps.Clone(ends)
+	for p, log := range target {
+		for _, r := range slices.Backward(log) {
+			if r.Offset == copied[p]-1 && r.Attrs.IsControl() && r.LeaderEpoch >= metadata.LinkEpochs {
+				copied[p]--
+			}
+		}
+	}
+	return copied
+}
+
+// dropUndecided removes the records of the transactions that are open at the ends.
+func dropUndecided(source logs, ends map[partition]int64) {
+	for p, log := range source {
+		marker := map[int64]int64{} // the last one of each producer
+		for _, r := range log {
+			if r.Attrs.IsControl() && r.Offset < ends[p] {
+				marker[r.ProducerID] = r.Offset
+			}
+		}
+		source[p] = slices.DeleteFunc(log, func(r *kgo.Record) bool {
+			last, ok := marker[r.ProducerID]
+			return r.Attrs.IsTransactional() && (!ok || r.Offset > last)
+		})
+	}
+}
+
+// checkTier requires that uploads pass the cutover, also after skipped offsets.
+func (m *migration) checkTier(ends map[partition]int64) {
+	for p, end := range ends {
+		if !within(time.Minute, 200*time.Millisecond, func() bool {
+			image := m.target.newest()
+			return int64(image.TierOf(image.Topic(p.topic).TopicPartition(p.number)).End) >= end
+		}) {
+			m.target.fail("invariant 28: the uploads of %s have not reached the cutover at %d", p, end)
 		}
 	}
 }
@@ -183,6 +241,7 @@ func (m *migration) checkProducers(target logs, ends map[partition]int64) {
 		for _, w := range m.repeaters {
 			for _, s := range w.sent[number] {
 				switch offset, ok := at[s.value]; {
+				case m.forces && w.workload == m.source && !ok && s.offset >= ends[p]:
 				case s.acked && (!ok || offset != s.offset):
 					m.target.fail("invariant 34: cluster %d has acknowledged %.20q at offset %d of %s, where the target lacks it; the cutover is at %d",
 						w.site, s.value, s.offset, p, ends[p])

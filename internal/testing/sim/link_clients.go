@@ -124,6 +124,17 @@ func (m *migration) purge(_ int, rng *rand.Rand) {
 	}
 }
 
+// writePurged writes the first own record of the topic whose copy has skipped offsets.
+func (m *migration) writePurged(ends map[partition]int64) {
+	client, p := m.target.producerClient(), partition{purgedTopic, 0}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if offset, err := produceOne(ctx, client, p, "own"); err != nil || offset != ends[p] {
+		m.target.fail("invariant 34: the first own record of %s has offset %d, and the cutover is at %d: %v", p, offset, ends[p], err)
+	}
+}
+
 func (w *workload) groupMember() *kgo.Client {
 	return w.client(kgo.ConsumerGroup(linkedGroupName), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(), kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.SessionTimeout(5*time.Second), kgo.RebalanceTimeout(5*time.Second), kgo.HeartbeatInterval(time.Second))

@@ -22,16 +22,22 @@ The command says where offsets differ. After any failure, the same command conti
 	s, f := addStepFlags(cmd, c), cmd.Flags()
 	all, name := f.Bool("all", false, "all topics of the link that were opened"), f.String("link", "", linkHelp)
 	f.BoolVar(&body.Cancel, "cancel", false, "open the topics for writing again, and fence the source again")
-	f.BoolVar(&body.Force, "force", false, "return compacted topics although the source may keep keys that were deleted here")
+	f.BoolVar(&body.Force, "force", false, "go on although the source has grown, has members of the groups, or may keep deleted keys")
 	f.BoolVar(&s.dryRun, "dry-run", false, "say what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !body.Cancel && !s.dryRun {
+			s.undo = ", and --cancel lets producers write here again"
+		}
 		link, topics, err := chosen(cmd, c, args, *all, *name, "open", "returning", "returned")
 		if err != nil {
 			return err
 		}
 		body.Topics = topics
-		p, err := s.run(cmd, linkPath(link)+"/back", func(*api.LinkProgress) any { return body })
+		p, err := s.run(cmd, linkPath(link)+"/back", func(previous *api.LinkProgress) any {
+			body.Run = previous.Run
+			return body
+		})
 		if err != nil {
 			return err
 		}

@@ -43,9 +43,15 @@ transactions. After any failure, the same command continues.`,
 			return err
 		}
 		body.Topics = topics
-		p, err := s.run(cmd, linkPath(link)+"/cutover", func(*api.LinkProgress) any { return body })
+		p, err := s.run(cmd, linkPath(link)+"/cutover", func(previous *api.LinkProgress) any {
+			body.Run = previous.Run
+			return body
+		})
 		if err != nil {
 			return err
+		}
+		if *all && p.Cutovers != nil {
+			noteFollowing(cmd, c, link)
 		}
 		return c.Print(cmd, p, func(w io.Writer) error {
 			out := output.Lines{W: w}
@@ -57,10 +63,23 @@ transactions. After any failure, the same command continues.`,
 				out.Table([]string{"TOPIC", "PARTITION", "CUTOVER"}, rows)
 				out.Printf("the topics are open for writing; start their clients with the address of this cluster")
 			} else if p.Did == nil {
-				out.Printf("no cutover of these topics has begun")
+				out.Printf("no cutover of these topics has changed anything; one that still verifies them ends with Ctrl-C")
 			}
 			return out.Err
 		})
 	}
 	return cmd
+}
+
+// noteFollowing names the topics that the link has found since the command began.
+func noteFollowing(cmd *cobra.Command, c *connect.ClusterFlags, link string) {
+	var status api.LinkStatusView
+	if err := c.Get(cmd.Context(), linkPath(link)+"?partitions=false", &status); err != nil {
+		output.Note(cmd, "warning: cannot tell whether the source has new topics: %v", err)
+	}
+	for _, t := range status.Topics {
+		if t.State == "following" {
+			output.Note(cmd, "warning: topic %s is new, and still follows the source; repeat the command", t.Name)
+		}
+	}
 }

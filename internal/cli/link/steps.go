@@ -50,7 +50,12 @@ func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.L
 				return nil, err
 			}
 			last = result.Progress
-		case status > 0 && status < http.StatusInternalServerError, cmd.Context().Err() != nil:
+		case cmd.Context().Err() != nil:
+			if s.undo != "" {
+				output.Note(cmd, "interrupted; the same command continues from here%s", s.undo)
+			}
+			return nil, err
+		case status > 0 && status < http.StatusInternalServerError:
 			return nil, err
 		default: // another node continues
 			last.Waits = err.Error()

@@ -51,7 +51,7 @@ difference, and prints the first one of each partition. A later cutover compares
 func printCompared(w io.Writer, all []api.ComparedPartition, equal bool) error {
 	var rows [][]string
 	var notes []string
-	records := 0
+	records, newer := 0, 0
 	for _, r := range all {
 		result, hash := "equal", r.Hash[:min(len(r.Hash), 16)]
 		switch {
@@ -63,6 +63,9 @@ func printCompared(w io.Writer, all []api.ComparedPartition, equal bool) error {
 		if r.Difference == "" && r.SourceStart < r.From {
 			notes = append(notes, fmt.Sprintf("%s/%d: offsets %d to %d were not compared: only the source had them", r.Topic, r.Partition, r.SourceStart, r.From-1))
 		}
+		if r.Difference == "" && r.SourceEnd > r.To {
+			result, newer = fmt.Sprintf("%s; %d more at the source", result, r.SourceEnd-r.To), newer+int(r.SourceEnd-r.To)
+		}
 		records += int(r.Records)
 		rows = append(rows, output.Row(r.Topic, r.Partition, r.From, r.To, r.Records, r.Committed, hash, result))
 	}
@@ -73,6 +76,9 @@ func printCompared(w io.Writer, all []api.ComparedPartition, equal bool) error {
 	}
 	if equal {
 		out.Printf("no difference in %s of %s", output.Counted(records, "record"), output.Counted(len(all), "partition"))
+	}
+	if newer > 0 {
+		out.Printf("not compared: %s that the source has beyond these; `chronik link status` says whether they are being copied", output.Counted(newer, "offset"))
 	}
 	return out.Err
 }

@@ -105,6 +105,27 @@ func (s *Service) PlanMerge(ctx context.Context, theirs *Foreign, follow bool) (
 	return planMerge(View{s}.lock(), theirs.state, follow), nil
 }
 
+// Unknown names the versions of the built-in registry whose IDs the other one lacks, or uses for
+// other schemas. They are sorted.
+func (s *Service) Unknown(ctx context.Context, theirs *Foreign) (names []string, err error) {
+	if at := s.place(); at.topic.IsZero() || !at.owned {
+		return nil, nil
+	}
+	if err := s.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	defer View{s}.unlock()
+	for _, versions := range (View{s}).lock().subjects {
+		for _, v := range versions {
+			if uses := theirs.state.ids[v.idKey()]; len(uses) == 0 || !uses[0].means(v.Schema) {
+				names = append(names, fmt.Sprintf("%s version %d (ID %d)", v.Subject, v.Version, v.ID))
+			}
+		}
+	}
+	slices.Sort(names)
+	return names, nil
+}
+
 func planMerge(ours, theirs *state, follow bool) *Merger {
 	m := &Merger{Subjects: len(theirs.subjects), Conflicts: map[string][]string{}, Settings: map[string][]string{}}
 	refused := map[versionKey]string{}

@@ -18,6 +18,7 @@ type LinkCutover struct {
 	NoVerify bool   `json:"no_verify,omitempty"`
 	Force    bool   `json:"force,omitempty"`  // do not ask the source, and abort open transactions
 	Cancel   bool   `json:"cancel,omitempty"` // remove the fence, and follow the source again
+	Run      string `json:"run,omitempty"`    // of the previous response, so that a cancellation ends the cutover
 }
 
 // LinkReturn is the body of POST /v1/links/{link}/back. The client repeats the request until the
@@ -25,7 +26,8 @@ type LinkCutover struct {
 type LinkReturn struct {
 	Topics []string `json:"topics"`
 	Cancel bool     `json:"cancel,omitempty"` // open the topics for writing again
-	Force  bool     `json:"force,omitempty"`  // although compaction may have removed deletions
+	Force  bool     `json:"force,omitempty"`  // although records may be skipped, repeated or kept
+	Run    string   `json:"run,omitempty"`    // of the previous response, so that a cancellation ends the return
 }
 
 // LinkStepDone is the last step of a verification, a cutover or a return.
@@ -39,7 +41,7 @@ type LinkProgress struct {
 	Did      []string `json:"did,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 	Bytes    int64    `json:"bytes,omitempty"` // that the step has read so far
-	Run      string   `json:"run,omitempty"`   // identifies a verification
+	Run      string   `json:"run,omitempty"`   // for the next request
 
 	Compared []ComparedPartition `json:"compared,omitempty"`
 	Cutovers []CutoverPartition  `json:"cutovers,omitempty"`
@@ -53,11 +55,13 @@ type ComparedPartition struct {
 	To        kafka.Offset `json:"to_offset"` // exclusive
 	// SourceStart is below from_offset if the source has older records than this cluster.
 	SourceStart kafka.Offset `json:"source_start_offset"`
-	Compacted   bool         `json:"compacted"`         // the last value of each key was compared
-	Records     int64        `json:"records"`           // that both clusters have, without markers
-	Committed   int64        `json:"committed_records"` // those that a read_committed consumer gets
-	Hash        string       `json:"sha256,omitempty"`  // of those records and the markers
-	Difference  string       `json:"difference,omitempty"`
+	// SourceEnd is above to_offset if the source has newer records than were compared.
+	SourceEnd  kafka.Offset `json:"source_end_offset"`
+	Compacted  bool         `json:"compacted"`         // the last value of each key was compared
+	Records    int64        `json:"records"`           // that both clusters have, without markers
+	Committed  int64        `json:"committed_records"` // those that a read_committed consumer gets
+	Hash       string       `json:"sha256,omitempty"`  // of those records and the markers
+	Difference string       `json:"difference,omitempty"`
 }
 
 // CutoverPartition has the first offset of a partition that did not come from the source.

@@ -342,7 +342,7 @@ func TestVerifyFindsADifference(t *testing.T) {
 	l.create("")
 	l.awaitEnd("orders", 0, 17)
 	r := l.done("verify", `{"run":"a"}`).Compared[0]
-	if want := (api.ComparedPartition{Topic: "orders", From: 4, To: 17, SourceStart: 4, Records: 11, Committed: 8, Hash: r.Hash}); r != want || len(r.Hash) != 64 {
+	if want := (api.ComparedPartition{Topic: "orders", From: 4, To: 17, SourceStart: 4, SourceEnd: 17, Records: 11, Committed: 8, Hash: r.Hash}); r != want || len(r.Hash) != 64 {
 		t.Errorf("compared %+v, want %+v", r, want)
 	}
 

@@ -12,14 +12,11 @@ import (
 )
 
 func verifyLink(ctx context.Context, c *changeRequest, body *api.LinkVerification) (api.ResultView, error) {
-	if len(body.Run) > 64 {
-		return api.ResultView{}, refuseField("run", "want the value of the previous response")
-	}
 	return c.advanceLink(ctx, link.Request{Topics: body.Topics, Run: body.Run}, c.Links.Verify)
 }
 
 func cutOverLink(ctx context.Context, c *changeRequest, body *api.LinkCutover) (v api.ResultView, err error) {
-	r := link.Request{Topics: body.Topics, Fence: link.Fence(body.Fence), NoVerify: body.NoVerify, Force: body.Force, Cancel: body.Cancel}
+	r := link.Request{Topics: body.Topics, Fence: link.Fence(body.Fence), NoVerify: body.NoVerify, Force: body.Force, Cancel: body.Cancel, Run: body.Run}
 	switch {
 	case len(r.Topics) == 0:
 		return v, refuseField("topics", "want at least one topic")
@@ -40,13 +37,16 @@ func returnLink(ctx context.Context, c *changeRequest, body *api.LinkReturn) (ap
 	if body.Cancel && body.Force {
 		return api.ResultView{}, refuseField("cancel", "excludes force")
 	}
-	return c.advanceLink(ctx, link.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force}, c.Links.Back)
+	return c.advanceLink(ctx, link.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force, Run: body.Run}, c.Links.Back)
 }
 
 // advanceLink takes the next steps. They read this cluster's records with the client's rights.
 func (c *changeRequest) advanceLink(
 	ctx context.Context, r link.Request, advance func(context.Context, link.Request) (*link.Progress, error),
 ) (v api.ResultView, err error) {
+	if len(r.Run) > 64 {
+		return v, refuseField("run", "want the value of the previous response")
+	}
 	l, err := c.link(ctx)
 	if err != nil {
 		return v, err

@@ -54,15 +54,17 @@ func (c *steps) back(ctx context.Context) error {
 	if len(topics) == 0 {
 		return nil
 	}
+	open := inState(topics, metadata.LinkOpen)
+	if err := c.uncancelled(open); err != nil {
+		return err
+	}
 	catalog, err := c.returnable(ctx, topics)
 	if err != nil {
 		return err
 	}
-	if open := inState(topics, metadata.LinkOpen); len(open) > 0 {
-		if cleaned, err := c.cleaned(ctx, open); err != nil {
+	if len(open) > 0 {
+		if err := c.checkReturn(ctx, status.Image, open); err != nil {
 			return err
-		} else if cleaned != "" && !c.Force {
-			return refusal("%s; accept that with --force", cleaned)
 		}
 		if !c.DryRun {
 			return c.move(ctx, open, metadata.LinkReturning, map[string]*string{sentNote: nil})
@@ -79,10 +81,10 @@ func (c *steps) back(ctx context.Context) error {
 		}
 	}
 	c.Step = StepCopy
-	if err := c.noteReturn(ctx, topics); err != nil {
+	if err := c.lift(ctx, topics); err != nil { // first, because a fence can deny the producer ID
 		return err
 	}
-	if err := c.unfence(ctx, topics); err != nil {
+	if err := c.noteReturn(ctx, topics); err != nil {
 		return err
 	}
 	if err := c.await(c.jobKey("back", topics...), func(ctx context.Context, own *steps, j *job) error {
@@ -115,7 +117,7 @@ func (c *steps) reopen(ctx context.Context, img *metadata.Image, topics []linked
 		}
 		return err
 	}
-	topics = slices.DeleteFunc(topics, func(t linkedTopic) bool { return t.Notes[returnNote] == "" })
+	topics = slices.DeleteFunc(topics, func(t linkedTopic) bool { return t.Notes[returnNote] == "" && t.Notes[liftedNote] == "" })
 	if len(topics) == 0 {
 		return nil
 	}
@@ -165,7 +167,7 @@ func (c *steps) refence(ctx context.Context, topics []linkedTopic) error {
 func (c *steps) noteSent(ctx context.Context, topics []linkedTopic) error {
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {
-		if t.Notes[sentNote] != "" {
+		if t.Notes[sentNote] != "" || t.Notes[returnNote] == "" {
 			continue
 		}
 		if c.s.o.Clock.Now().Sub(t.Since).Abs() < c.s.o.Poll {
@@ -217,21 +219,37 @@ func (c *steps) returnable(ctx context.Context, topics []linkedTopic) (*Catalog,
 	return catalog, nil
 }
 
+// lift removes the fences, and first notes them for a cancellation.
+func (c *steps) lift(ctx context.Context, topics []linkedTopic) error {
+	var changes []metadata.ChangeLinkedTopic
+	for _, t := range topics {
+		if fence := t.Notes[fenceNote]; fence != "" && fence != t.Notes[liftedNote] {
+			changes = append(changes, noting(t, liftedNote, fence))
+		}
+	}
+	if err := c.s.changeTopics(ctx, c.Link, changes); err != nil {
+		return err
+	}
+	return c.unfence(ctx, topics)
+}
+
 // noteReturn returns errAgain if it has added notes.
 func (c *steps) noteReturn(ctx context.Context, topics []linkedTopic) error {
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {
 		if t.Notes[returnNote] != "" {
-			if fence := t.Notes[fenceNote]; fence != "" && fence != t.Notes[liftedNote] {
-				changes = append(changes, noting(t, liftedNote, fence))
-			}
 			continue
 		}
 		resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c.source.Client)
 		if err == nil {
 			err = kerr.ErrorForCode(resp.ErrorCode)
 		}
-		if err != nil {
+		switch denied := errors.Is(err, kerr.ClusterAuthorizationFailed); {
+		case denied && c.Did != nil: // this call has lifted the fence
+			return errors.New("the source's brokers still have the fence")
+		case denied:
+			return refusal("%s", mayNotWrite)
+		case err != nil:
 			return fmt.Errorf("get a producer ID from the source: %w", err)
 		}
 		ends, err := c.source.Offsets(ctx, Latest, partitionsOf(t))

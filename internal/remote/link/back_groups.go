@@ -88,7 +88,9 @@ func (c *steps) commitThere(ctx context.Context, all map[Name][]*groupOffset) er
 		}
 		results, err := admin.CommitOffsets(ctx, id, offsets)
 		if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.UnknownMemberID) {
-			return refusal("group %q has members at the source; stop them, and repeat the command", id)
+			return refusal("group %q has members at the source; stop them", id)
+		} else if errors.Is(err, kerr.GroupAuthorizationFailed) {
+			return refusal("the link's login lacks READ on group %q at the source; allow that", id)
 		} else if err != nil {
 			return fmt.Errorf("commit the offsets of group %q at the source: %w", id, err)
 		}

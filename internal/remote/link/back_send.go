@@ -25,6 +25,10 @@ const (
 	sendBytes = 512 << 10
 	// rangesMax limits the ranges in a warning. The last one then includes all later ones.
 	rangesMax = 10
+
+	sizeKey     = "max.message.bytes"
+	mayNotWrite = "the link's login may not write at the source; allow WRITE on the topics (before Kafka 2.8 also " +
+		"IDEMPOTENT_WRITE on the cluster), and remove a fence that the link has not made"
 )
 
 // sender returns one partition. Produce chooses the offsets and refuses markers, so the offsets
@@ -100,7 +104,7 @@ func (c *steps) senders(ctx context.Context, j *job, status *Status, catalog *Ca
 			return nil, refusal("topic %s has an unreadable note of its return: %v", t.Name, err)
 		}
 		config := configs[t.Name].Values
-		largest, _ := strconv.Atoi(cmp.Or(config["max.message.bytes"], t.Config["max.message.bytes"])) // 0 if it is not set
+		largest, _ := strconv.Atoi(cmp.Or(config[sizeKey], t.Config[sizeKey])) // 0 if it is not set
 		for _, n := range partitionsOf(t) {
 			d := &sender{topic: t.id(), producer: r.Producer, limit: min(sendBytes, cmp.Or(largest/2, sendBytes))}
 			if int(n.Index) < len(r.Ends) {
@@ -280,13 +284,16 @@ func (d *sender) produce(ctx context.Context, b *record.Builder) (base kafka.Off
 			errors.Is(err, kerr.InvalidProducerEpoch); overtaken {
 			return nil
 		}
+		if errors.Is(err, kerr.MessageTooLarge) {
+			return refusal("a batch of %d bytes is too large; raise %s of the topic there", len(batch), sizeKey)
+		}
 		if !errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return err
 		}
 		if denied++; denied < 10 {
 			return errors.New("the broker still has the fence")
 		}
-		return refusal("the link's login may not write; allow WRITE, remove a fence that the link has not made, and repeat the command")
+		return refusal("%s", mayNotWrite)
 	})
 	if err == nil && overtaken {
 		err = fmt.Errorf("%s: %w", n, errOvertaken)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -61,7 +63,11 @@ func (c *cutover) next(ctx context.Context) error {
 	case len(fed) == 0:
 		c.finish(ctx, status.Image, all)
 		return nil
-	case c.Force:
+	}
+	if err := c.uncancelled(inState(fed, metadata.LinkFollowing)); err != nil {
+		return err
+	}
+	if c.Force {
 		return c.force(ctx, status, fed)
 	}
 	ends, err := c.sourceEnds(ctx, status, fed)
@@ -108,6 +114,9 @@ func (c *cutover) sourceEnds(ctx context.Context, status *Status, topics []linke
 		}
 		there := catalog.Topics[t.Name]
 		switch missing, err := absent(t, there); {
+		case errors.Is(err, kerr.TopicAuthorizationFailed) && Fence(t.Notes[fenceNote]) == FenceDeny:
+			return nil, refusal("%v; if the fence is its first rule, all readers are locked out: "+
+				"use --cancel at once, and then --fence %s", err, FenceAllow)
 		case err != nil:
 			return nil, err
 		case missing != "":
@@ -317,7 +326,24 @@ func (c *cutover) rehearse(ctx context.Context, status *Status, topics []linkedT
 		c.did("would verify %d offsets", unverified)
 	}
 	c.did("would copy the offsets of groups, and open for writing: %s", some(namesOf(topics)))
+	c.warnOfMembers(ctx, topics)
 	return c.warnOfOlder(ctx, status, topics)
+}
+
+// warnOfMembers names the groups that still read the topics at the source.
+func (c *cutover) warnOfMembers(ctx context.Context, topics []linkedTopic) {
+	if ScopeOf(c.link).skips(partGroups) {
+		return
+	}
+	groups, err := c.source.groups(ctx, ScopeOf(c.link))
+	c.source.readOffsets(ctx, groups, namesOf(topics), false)
+	busy, stateErr := c.source.withMembers(ctx, slices.DeleteFunc(groups, func(g *sourceGroup) bool { return g.offsets == nil }))
+	if busy != nil {
+		c.warn("these groups still have members at the source; stop them before the cutover: %s", someOf(busy))
+	}
+	if err := errors.Join(err, stateErr); err != nil {
+		c.warn("cannot tell which groups have members at the source: %v", err)
+	}
 }
 
 // cancel changes the states first, so that no cutover that is under way opens unfenced topics.

@@ -87,6 +87,9 @@ func (c *steps) planFence(ctx context.Context, topics []linkedTopic) (plan map[s
 			return nil, err
 		}
 	}
+	if c.Fence == FenceDeny && len(bare) > 0 && c.DryRun {
+		c.warn("if the source has %s=true, the fence locks the readers of these topics out; use --fence %s then: %s", allowAllKey, FenceAllow, some(bare))
+	}
 	for _, name := range bare {
 		plan[name] = fence
 	}

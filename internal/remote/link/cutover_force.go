@@ -25,6 +25,15 @@ var abortRPC = peer.RPC[*abortRequest, *abortResponse]{Method: peer.LinkAbort, R
 func (c *cutover) force(ctx context.Context, status *Status, topics []linkedTopic) error {
 	c.Step = StepOpen
 	c.warn("the source was not asked: records and offsets of groups that the link had not copied yet are missing here")
+	var lacking []string
+	for _, n := range partitionsOf(topics...) {
+		if p := status.Partitions[n]; p.SourceEnd > p.End {
+			lacking = append(lacking, fmt.Sprintf("%s offsets %d to %d", n, p.End, p.SourceEnd-1))
+		}
+	}
+	if lacking != nil {
+		c.warn("at the last fetch, the source had records that are not copied: %s", some(lacking))
+	}
 	if c.DryRun {
 		for _, n := range partitionsOf(topics...) {
 			if p := status.Partitions[n]; p.LastStable < p.HighWatermark {

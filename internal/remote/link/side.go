@@ -107,7 +107,10 @@ func (d *side) atLeader(ctx context.Context, n Name, try func(context.Context, k
 		if err == nil {
 			return nil
 		}
-		if lasting(err) || clk.Now().Sub(began) > sidePatience || !clock.Sleep(ctx, clk, pace.Backoff(20*time.Millisecond, retryPause, fails)) {
+		if !lasting(err) && clk.Now().Sub(began) > sidePatience { // a new job would only meet it again
+			err = refusal("failing for %s: %v", sidePatience, err)
+		}
+		if lasting(err) || !clock.Sleep(ctx, clk, pace.Backoff(20*time.Millisecond, retryPause, fails)) {
 			return fmt.Errorf("%s in %s: %w", n, d.name, err)
 		}
 	}

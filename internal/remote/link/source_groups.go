@@ -155,6 +155,19 @@ func (s *Source) readStates(ctx context.Context, groups []*sourceGroup) error {
 	return nil
 }
 
+// withMembers returns the IDs of the groups that have members.
+func (s *Source) withMembers(ctx context.Context, groups []*sourceGroup) (ids []string, err error) {
+	if err := s.readStates(ctx, groups); err != nil {
+		return nil, err
+	}
+	for _, g := range groups {
+		if g.hasMembers() {
+			ids = append(ids, g.id)
+		}
+	}
+	return ids, nil
+}
+
 // whyUnread says why the offsets of a group could not be read, and what to do.
 func whyUnread(err error) string {
 	switch {

@@ -1,10 +1,12 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -36,10 +38,10 @@ type Request struct {
 	User   string   // the principal whose rights Call has
 	Call   Call
 	DryRun bool
-	Run    string // Verify: Progress.Run of the previous call
+	Run    string // Progress.Run of the previous call
 	Cancel bool   // Cutover and Back: return to the state before
-	// Force lets Cutover do without the source, and abort open transactions. It lets Back return
-	// topics that may have lost deletions.
+	// Force lets Cutover do without the source, and abort open transactions. It lets Back accept the
+	// harm that checkReturn finds.
 	Force bool
 
 	// Only for Cutover:
@@ -119,7 +121,7 @@ func (s *Service) advance(ctx context.Context, r Request, next func(*steps, cont
 			c.Step, c.Waits = StepDone, ""
 			return &c.Progress, nil
 		case lasting(err):
-			return &c.Progress, refusal("%s", text(err))
+			return &c.Progress, refusal("%s%s", text(err), c.leftBehind())
 		case errors.Is(err, errAgain) && ctx.Err() == nil:
 			continue
 		default:
@@ -129,6 +131,38 @@ func (s *Service) advance(ctx context.Context, r Request, next func(*steps, cont
 			return &c.Progress, nil
 		}
 	}
+}
+
+// leftBehind says what a refusal leaves unfinished, since it replaces the call's progress.
+func (c *steps) leftBehind() (said string) {
+	if c.Did != nil && !c.DryRun {
+		said = ". Done so far: " + strings.Join(c.Did, "; ")
+	}
+	topics, _ := c.topics(c.s.o.Store.Image()) // nothing is left of a deleted topic
+	switch {
+	case c.Cancel, c.Step == StepVerify:
+	case len(inState(topics, metadata.LinkDraining, metadata.LinkSealed)) > 0:
+		said += ". The cutover has begun: repeat it, or lift its fence with `chronik link cutover --cancel`"
+	case len(inState(topics, metadata.LinkReturning)) > 0:
+		said += ". The topics refuse writes here: repeat the command, or open them with `chronik link back --cancel`"
+	}
+	return said
+}
+
+// uncancelled ends a command that would otherwise begin anew after a cancellation. waiting are the
+// topics in the state from which the command begins. They leave it together, and Run identifies
+// them as the command's first call has seen them.
+func (c *steps) uncancelled(waiting []linkedTopic) error {
+	fields := make([]string, 0, 2*len(waiting))
+	for _, t := range waiting {
+		fields = append(fields, t.Name, strconv.FormatInt(t.Since.UnixNano(), 10))
+	}
+	now := fmt.Sprintf("%x", hashOf(fields...))
+	c.Progress.Run = cmp.Or(c.Progress.Run, c.Request.Run, now)
+	if len(waiting) > 0 && c.Progress.Run != now {
+		return refusal("another command has cancelled this one, or changed its topics; see `chronik link status`")
+	}
+	return nil
 }
 
 // refusal returns an error that waiting does not cure.

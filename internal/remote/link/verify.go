@@ -28,11 +28,13 @@ type Compared struct {
 	From, To kafka.Offset
 	// SourceStart is below From if the source has older records than this cluster.
 	SourceStart kafka.Offset
-	Compacted   bool  // the last value of each key was compared
-	Records     int64 // that both sides have, without markers
-	Committed   int64 // those of Records that a read_committed consumer gets
-	Hash        string
-	Difference  string // the first one; empty if the sides are equal
+	// SourceEnd is above To if the source has newer records than were compared.
+	SourceEnd  kafka.Offset
+	Compacted  bool  // the last value of each key was compared
+	Records    int64 // that both sides have, without markers
+	Committed  int64 // those of Records that a read_committed consumer gets
+	Hash       string
+	Difference string // the first one; empty if the sides are equal
 }
 
 // verifiedNote is the key of a verified in the notes of a topic.
@@ -124,11 +126,24 @@ func (c *steps) compareAll(ctx context.Context, j *job, again depth) error {
 	if !c.DryRun {
 		err = c.noteVerified(ctx, status.Image, topics, all)
 	}
+	if again == everything {
+		markStops(status.Image, all)
+	}
 	if err != nil && again == everything { // the result stands; a cutover reads more
 		c.warn("the result was not saved for the cutover: %s", text(err))
 		return nil
 	}
 	return err
+}
+
+// markStops makes a stop a difference: the records before it are equal, but the rest never arrives.
+func markStops(img *metadata.Image, all []Compared) {
+	for i := range all {
+		r := &all[i]
+		if state := img.LinkedPartition(img.Topic(r.Topic).TopicPartition(r.Partition)); r.Difference == "" && state.Stopped() {
+			r.Difference = fmt.Sprintf("offset %d: the copy has stopped: %s", r.To, state.Stop.Text)
+		}
+	}
 }
 
 // ranges returns what to compare, in the order of partitionsOf. It asks the source after this
@@ -157,6 +172,8 @@ func (c *steps) ranges(ctx context.Context, status *Status, catalog *Catalog, to
 			}
 			switch {
 			case missing != "":
+			case r.From < r.To && p.End < r.To:
+				r.Difference = fmt.Sprintf("offset %d: this cluster ends there, and has lost the copied records up to offset %d", p.End, r.To-1)
 			case int(n.Index) < len(there.Partitions):
 				asked = append(asked, n)
 			case t.State.Fed():
@@ -174,7 +191,7 @@ func (c *steps) ranges(ctx context.Context, status *Status, catalog *Catalog, to
 	for i := range all {
 		r := &all[i]
 		n := Name{r.Topic, r.Partition}
-		r.SourceStart, r.From = starts[n], min(max(r.From, starts[n]), r.To)
+		r.SourceStart, r.SourceEnd, r.From = starts[n], ends[n], min(max(r.From, starts[n]), r.To)
 		if end, ok := ends[n]; ok && end < r.To {
 			r.Difference = fmt.Sprintf("offset %d: the source ends there, and this cluster at %d", end, r.To)
 		}

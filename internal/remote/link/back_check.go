@@ -1,0 +1,174 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/schemas"
+)
+
+// checkReturn finds what would fail or do harm, while clients can still write here.
+func (c *steps) checkReturn(ctx context.Context, img *metadata.Image, topics []linkedTopic) error {
+	cleaned, err := c.cleaned(ctx, topics)
+	if err != nil {
+		return err
+	}
+	grown, err := c.grownBeforeReturn(ctx, img, topics)
+	if err != nil {
+		return err
+	}
+	reading, err := c.checkGroupsThere(ctx, topics)
+	if err != nil {
+		return err
+	}
+	for _, harm := range []string{cleaned, grown, reading} {
+		if harm != "" && !c.Force {
+			return refusal("%s; --force accepts that", harm)
+		} else if harm != "" {
+			c.warn("%s", harm)
+		}
+	}
+	c.warnOfFences(ctx, topics)
+	c.warnOfSchemas(ctx)
+	return c.warnOfSizes(ctx, topics)
+}
+
+// grownBeforeReturn says where the source has grown since the cutover, or returns "". A later
+// attempt recognizes the records of the first, but a copy of this cluster has another producer.
+func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topics []linkedTopic) (string, error) {
+	topics = slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool { return t.Notes[returnNote] != "" })
+	ends, err := c.source.Offsets(ctx, Latest, partitionsOf(topics...))
+	var where []string
+	for _, t := range topics {
+		for _, n := range partitionsOf(t) {
+			if from := img.LinkedPartition(t.TopicPartition(n.Index)).Cutover; ends[n] > from {
+				where = append(where, fmt.Sprintf("%s offsets %d to %d", n, from, ends[n]-1))
+			}
+		}
+	}
+	if where == nil {
+		return "", err
+	}
+	return fmt.Sprintf("the source has got records since the cutover (%s): returned groups skip them, "+
+		"and if a copy of this cluster has returned them, the source gets them twice", some(where)), err
+}
+
+// checkGroupsThere refuses groups whose offsets the source would not take, and says which groups
+// have members there, or returns "".
+func (c *steps) checkGroupsThere(ctx context.Context, topics []linkedTopic) (string, error) {
+	offsets, err := c.ownGroups(ctx, topics)
+	if err != nil || len(offsets) == 0 {
+		return "", err
+	}
+	var ids []string
+	for _, all := range offsets {
+		for _, o := range all {
+			ids = append(ids, o.group)
+		}
+	}
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	if denied, err := c.source.deniedGroups(ctx, ids); err != nil {
+		return "", err
+	} else if denied != nil {
+		return "", refusal("the link's login lacks READ at the source on the groups %s; allow that, "+
+			"or leave them out with `chronik link update --groups`", someOf(denied))
+	}
+	groups, err := c.source.groups(ctx, ScopeOf(c.link))
+	if err != nil {
+		return "", fmt.Errorf("list the groups of the source: %w", err)
+	}
+	groups = slices.DeleteFunc(groups, func(g *sourceGroup) bool { return !has(ids, g.id) })
+	busy, err := c.source.withMembers(ctx, groups)
+	if busy == nil {
+		return "", err
+	}
+	return fmt.Sprintf("the groups %s have members at the source, which would read all returned records again unless you stop them", someOf(busy)), err
+}
+
+// deniedGroups returns the groups for which the source says that the login cannot commit offsets.
+func (s *Source) deniedGroups(ctx context.Context, ids []string) (denied []string, err error) {
+	for part := range slices.Chunk(ids, groupsPerRequest) {
+		req := kmsg.NewPtrDescribeGroupsRequest()
+		req.Groups, req.IncludeAuthorizedOperations = part, true
+		for _, shard := range s.RequestSharded(ctx, req) {
+			resp, _ := shard.Resp.(*kmsg.DescribeGroupsResponse)
+			if asked, ok := shard.Req.(*kmsg.DescribeGroupsRequest); ok && errors.Is(shard.Err, kerr.GroupAuthorizationFailed) {
+				denied = append(denied, asked.Groups...)
+			} else if resp == nil {
+				return nil, fmt.Errorf("describe the source's groups: %w", cmp.Or(shard.Err, errNoAnswer))
+			} else {
+				denied = appendDenied(denied, resp)
+			}
+		}
+	}
+	return denied, nil
+}
+
+func appendDenied(ids []string, resp *kmsg.DescribeGroupsResponse) []string {
+	for _, g := range resp.Groups {
+		lacksRead := g.ErrorCode == 0 && g.AuthorizedOperations > 0 && g.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0
+		if lacksRead || g.ErrorCode == kerr.GroupAuthorizationFailed.Code {
+			ids = append(ids, g.Group)
+		}
+	}
+	return ids
+}
+
+// warnOfFences names the fences that the link cannot remove. A source that hides its rules says so
+// at the first record.
+func (c *steps) warnOfFences(ctx context.Context, topics []linkedTopic) {
+	rules, err := c.source.topicRules(ctx)
+	if err != nil {
+		return
+	}
+	mayAlter := c.source.mayAlter(ctx) == nil
+	var stay []string
+	for _, t := range topics {
+		if _, fenced := coverage(rules, t.Name); fenced && (t.Notes[fenceNote] == "" || !mayAlter) {
+			stay = append(stay, t.Name)
+		}
+	}
+	if stay != nil {
+		c.warn("the source has a rule DENY WRITE for %s that this link has not made or may not remove; remove it there: %s", everyone, some(stay))
+	}
+}
+
+// warnOfSchemas names the schemas that were registered here, which a return does not send.
+func (c *steps) warnOfSchemas(ctx context.Context) {
+	theirs := schemas.NewForeign(ScopeOf(c.link).schemaContext())
+	if copier := c.s.newCopier(c.link, c.source); !ScopeOf(c.link).skips(partSchemas) {
+		if m, _, err := copier.planSchemas(ctx, &estate{moved: true}); err == nil && m != nil {
+			theirs = copier.registry.Foreign
+		}
+	}
+	if own, err := c.s.o.Schemas.Unknown(ctx, theirs); err != nil {
+		c.warn("cannot tell whether the source lacks schemas of this cluster: %s", text(err))
+	} else if own != nil {
+		c.warn("schemas are not returned; if returned records use these, import them into the source's registry with their IDs: %s", some(own))
+	}
+}
+
+// warnOfSizes names the topics that may have records which the source refuses.
+func (c *steps) warnOfSizes(ctx context.Context, topics []linkedTopic) error {
+	configs, err := c.source.TopicConfigs(ctx, namesOf(topics))
+	var smaller []string
+	for _, t := range topics {
+		here, _ := strconv.Atoi(t.Config[sizeKey]) // 0 if it is not set
+		if there, err := strconv.Atoi(configs[t.Name].Values[sizeKey]); err == nil && there < here {
+			smaller = append(smaller, t.Name)
+		}
+	}
+	if smaller != nil {
+		c.warn("%s is lower at the source, which refuses larger records: %s", sizeKey, some(smaller))
+	}
+	return err
+}

@@ -343,3 +343,44 @@ func TestBackAfterTheSourceHasDeletedAnEarlierAttempt(t *testing.T) {
 		l.trim("orders", end)
 	}
 }
+
+// Other nodes lead the partitions and coordinate the groups, and one of them has stopped.
+func TestBackFromACluster(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, "http.admin.tokens="+tokenFile(t), "offsets.topic.num.partitions=3")
+	c.awaitReady()
+	l := linkedPair(t, startLinkNode(t), c.nodes[0])
+	createTopic(t, l.admin, "orders", 3)
+	l.cutOver(1, "")
+	client := l.target.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	defer client.Close()
+	for partition, group := range []string{"a", "b", "c"} { // one in each partition
+		l.write(client, "orders", int32(partition), 3+partition)
+		l.commitOffset(kadm.NewClient(client), group, "orders", int64(1+partition))
+	}
+	c.awaitFullISR("orders")
+	c.awaitFullISR("__consumer_offsets")
+	c.stop(0)
+	l.target = c.nodes[1]
+	l.done("back", orders, "3 records of orders-0, which ends at offset 4 here and at 4",
+		"4 records of orders-1, which ends at offset 4 here and at 4", "5 records of orders-2, which ends at offset 5 here and at 5")
+	l.wantOffsetsThere(map[string]int64{"a": 1, "b": 2, "c": 3})
+}
+
+func TestBackToEachVersion(t *testing.T) {
+	forEachVersion(t, func(t *testing.T, f *faked) {
+		f.write(f.there, "orders", 0, 3)
+		f.create(api.NewLink{})
+		f.awaitEnd("orders", 0, 3)
+		f.done("cutover", `{"topics":["orders"],"fence":"none"}`)
+		client := closing(t, f.target)
+		f.write(client, "orders", 0, 2)
+		f.commitOffset(kadm.NewClient(client), "g", "orders", 4)
+		f.done("back", orders, "returned 2 records", "at 5 at the source")
+		f.wantOffsetsThere(map[string]int64{"g": 4})
+		f.elect()
+		f.done("back", cancelOrders)
+		f.write(client, "orders", 0, 1)
+		f.done("back", orders, "returned 3 records", "at 6 at the source")
+	})
+}

@@ -40,8 +40,8 @@ type Request struct {
 	DryRun bool
 	Run    string // Progress.Run of the previous call
 	Cancel bool   // Cutover and Back: return to the state before
-	// Force lets Cutover do without the source, and abort open transactions. It lets Back accept the
-	// harm that checkReturn finds.
+	// Force lets Cutover do without the source, and abort open transactions. It lets Back accept
+	// the harm that checkReturn finds.
 	Force bool
 
 	// Only for Cutover:

@@ -122,6 +122,18 @@ func Parse(p Properties) (*Settings, error) {
 	return s, nil
 }
 
+// CheckProtocol returns an error if there are settings for TLS or SASL, but no protocol. Kafka's
+// clients then connect in plaintext, which is rarely meant.
+func (p Properties) CheckProtocol() error {
+	for name := range p {
+		if p[ProtocolKey] == "" && (strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.")) {
+			return fmt.Errorf("%s is missing or misspelled, so that the settings for TLS and SASL have no effect: set it to one of %s",
+				ProtocolKey, strings.Join(protocols, ", "))
+		}
+	}
+	return nil
+}
+
 // ignore notes a setting without effect, unless it may be a part of a password or key whose line
 // lacks its continuation.
 func (s *Settings) ignore(name, value string) {

@@ -43,6 +43,9 @@ func Inline(p Properties, readFile func(name string) ([]byte, error)) (Propertie
 		text, err := textfile.Decode(data)
 		if err != nil || !bytes.Contains(text, []byte("-----BEGIN")) {
 			if text, err = f.open(data, password, cmp.Or(p["ssl.key.password"], password)); err != nil {
+				if strings.Contains(err.Error(), "asn1: ") { // the rest is a dump of the parser's state
+					err = errors.New("the file has another format, or is damaged")
+				}
 				return nil, fmt.Errorf("%slocation: cannot read %s as PEM, JKS or PKCS #12 with %spassword: %w", f.prefix, file, f.prefix, err)
 			}
 		}

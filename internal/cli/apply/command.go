@@ -224,5 +224,5 @@ func (p *plan) runAndReport(ctx context.Context, w io.Writer) error {
 			done++
 		}
 	}
-	return printableError{fmt.Errorf("%w\n%d of %s are done; repeat the command to make the others", err, done, output.Counted(len(changes), "change"))}
+	return printableError{fmt.Errorf("%w\n%d of %s are done; remove the cause, and repeat the command to make the others", err, done, output.Counted(len(changes), "change"))}
 }

@@ -203,7 +203,7 @@ func (c *Flags) Explain(err error) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("%w\n`chronik topic list` shows all topics", err)
 	case errors.Is(err, kerr.PolicyViolation) && strings.Contains(err.Error(), kerr.PolicyViolation.Description): // the client drops the reason of the broker
-		return fmt.Errorf("%w\n`chronik explain TOPIC/PARTITION` says why, and `chronik region status` whether another cluster accepts the records", err)
+		return fmt.Errorf("%w\n`chronik explain TOPIC/PARTITION` says why; if another cluster has to take the records, see `chronik link status` or `chronik region status`", err)
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 // not return it.
 func TestExplainPolicyViolation(t *testing.T) {
 	err := (&Flags{}).Explain(fmt.Errorf("line 1: %w", kerr.PolicyViolation))
-	if !strings.Contains(err.Error(), "chronik region status") {
+	if !strings.Contains(err.Error(), "chronik region status") || !strings.Contains(err.Error(), "chronik link status") {
 		t.Errorf("the error names no next step: %v", err)
 	}
 }

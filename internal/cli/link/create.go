@@ -74,6 +74,10 @@ func (l *linkFlags) link(cmd *cobra.Command, addresses string) (body api.NewLink
 		return body, exit.Usagef("--topics is empty: want at least one pattern")
 	}
 	body.Source, body.TopicConfig = config.SplitList(addresses), map[string]string{}
+	if err := checkAddresses(body.Source); err != nil {
+		return body, err
+	}
+	trim(body.Topics, body.Exclude, body.Scope.Skip, body.Scope.Groups)
 	for key, value := range values {
 		body.TopicConfig[key] = *value
 	}
@@ -152,9 +156,18 @@ func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 	cmd.MarkFlagsOneRequired("source", "topics", "exclude", "unexclude", "rate", "paused", "source-config", "node-config",
 		"skip", "groups", "schemas-topic", "schema-context")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		trim(body.Source, body.Topics, exclude, include, scope.Skip, scope.Groups)
+		if err := checkAddresses(body.Source); err != nil {
+			return err
+		}
 		l, err := theLink(cmd, c, args)
 		if err != nil {
 			return err
+		}
+		for _, pattern := range include {
+			if !slices.Contains(l.Exclude, pattern) {
+				output.Note(cmd, "warning: --unexclude: link %s has no pattern %q; it excludes %q", l.Name, pattern, l.Exclude)
+			}
 		}
 		if len(exclude)+len(include) > 0 {
 			body.Exclude = new(slices.DeleteFunc(append(l.Exclude, exclude...), func(pattern string) bool { return slices.Contains(include, pattern) }))
@@ -207,7 +220,12 @@ func newDelete(c *connect.ClusterFlags) *cobra.Command {
 			return err
 		}
 		noteFindings(cmd, result.Link)
-		return output.Printf(cmd, "%s link %s\n", did(dryRun, "deleted", "delete"), args[0])
+		out, verb := output.Lines{W: cmd.OutOrStdout()}, did(dryRun, "deleted", "delete")
+		for _, topic := range result.Link.Topics {
+			out.Printf("%s topic %s", verb, topic)
+		}
+		out.Printf("%s link %s", verb, args[0])
+		return out.Err
 	}
 	return cmd
 }

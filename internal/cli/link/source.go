@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/login"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
@@ -45,6 +46,9 @@ func (s *sourceFlags) login(cmd *cobra.Command) (*api.LinkLogin, error) {
 	}
 	p, err := login.Read(text)
 	if err == nil {
+		err = p.CheckProtocol()
+	}
+	if err == nil {
 		p, err = login.Inline(p, os.ReadFile)
 	}
 	var settings *login.Settings
@@ -61,6 +65,25 @@ func (s *sourceFlags) login(cmd *cobra.Command) (*api.LinkLogin, error) {
 		output.Note(cmd, "--source-config %s: ignored: %s", s.file, strings.Join(settings.Ignored, ", "))
 	}
 	return &api.LinkLogin{Properties: p}, nil
+}
+
+// checkAddresses does not quote an address, which may contain a password.
+func checkAddresses(addresses []string) error {
+	for _, address := range addresses {
+		if host, _, err := config.SplitHostPort(address); err != nil || host == "" || strings.ContainsAny(address, "/@") {
+			return exit.Usagef("an address of the source is not HOST:PORT, such as kafka:9092; for TLS or SASL, give --source-config")
+		}
+	}
+	return nil
+}
+
+// trim removes the blanks that follow the commas of lists.
+func trim(lists ...[]string) {
+	for _, list := range lists {
+		for i := range list {
+			list[i] = strings.TrimSpace(list[i])
+		}
+	}
 }
 
 // rate is a flag with a number of bytes per second.

@@ -54,7 +54,7 @@ type LinkResumption struct {
 // LinkResult is the effect of a change of a link.
 type LinkResult struct {
 	Name     string   `json:"name"`
-	Topics   []string `json:"topics,omitempty"`   // that will be created or get partitions
+	Topics   []string `json:"topics,omitempty"`   // that will be created or get partitions, or that are deleted
 	Resumed  []int32  `json:"resumed,omitempty"`  // partitions
 	Problems []string `json:"problems,omitempty"` // why selected topics cannot be copied
 	Warnings []string `json:"warnings,omitempty"` // what a deletion loses, or leaves at the source

@@ -125,7 +125,7 @@ func deleteLink(ctx context.Context, c *changeRequest, body *api.LinkDeletion) (
 		}
 	}
 	v.Link = &api.LinkResult{Name: l.Name}
-	v.Link.Warnings, err = c.Links.Delete(ctx, l.Name, body.Topics, c.dryRun)
+	v.Link.Topics, v.Link.Warnings, err = c.Links.Delete(ctx, l.Name, body.Topics, c.dryRun)
 	return v, c.auditLink(err, "delete link %s, with its topics: %t", l.Name, body.Topics)
 }
 

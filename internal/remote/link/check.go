@@ -92,6 +92,7 @@ func (s *Service) Check(ctx context.Context, l metadata.Link, sent login.Propert
 	found.addAll(Blocker, "topics", "%s (%s)", problems)
 	c := s.newInspection(&l, source, catalog, plan)
 	c.report(found)
+	c.report(contested(s.o.Store.Image(), &l, plan))
 	c.run(ctx, c.checkSizes, c.checkBrokers)
 	return &c.Report, nil
 }
@@ -113,7 +114,7 @@ func (c *inspection) run(ctx context.Context, more ...func(context.Context) find
 	defer cancel()
 	c.report(c.checkNames())
 	var running sync.WaitGroup
-	for _, check := range append(more, c.checkAccess, c.checkQuotas, c.checkSchemas) {
+	for _, check := range append(more, c.checkNodes, c.checkGroupsLeft, c.checkAccess, c.checkQuotas, c.checkSchemas) {
 		running.Go(func() { c.report(check(ctx)) })
 	}
 	running.Wait()
@@ -124,18 +125,7 @@ func (c *inspection) run(ctx context.Context, more ...func(context.Context) find
 }
 
 func (c *inspection) checkNames() (found findings) {
-	left := tally{}
-	for name, t := range c.catalog.Topics {
-		switch {
-		case t.Internal, kafka.IsInternalTopic(name), c.link.Selects(name):
-		case name == ScopeOf(c.link).schemasTopic() && !ScopeOf(c.link).skips(partSchemas):
-		case strings.HasPrefix(name, "_") && (&metadata.Link{Topics: c.link.Topics}).Selects("x"+name):
-			left.add("names that begin with _ are copied only if a pattern of --topics does", name)
-		default:
-			left.add("not selected", name)
-		}
-	}
-	found.addAll(Notice, "topics", "%s: %s", left)
+	found = topicsLeft(c.o.Store.Image(), c.link, c.catalog)
 	for _, pattern := range c.link.Topics {
 		one := metadata.Link{Topics: []string{pattern}}
 		if !slices.ContainsFunc(slices.Collect(maps.Keys(c.catalog.Topics)), one.Selects) {
@@ -144,6 +134,10 @@ func (c *inspection) checkNames() (found findings) {
 	}
 	found.addAll(Notice, partConfig, "%s (%s)", c.plan.left)
 	return found
+}
+
+func (c *inspection) checkGroupsLeft(ctx context.Context) findings {
+	return c.source.groupsLeft(ctx, ScopeOf(c.link), c.estate().topics.linked)
 }
 
 // checkAccess checks groups, then the rules, which may apply to those, then their users.
@@ -199,9 +193,8 @@ func (c *inspection) checkRules(ctx context.Context, e *estate, reading map[stri
 		}
 		return nil, found
 	case err != nil:
-		if found = unreadable(partRules, err); !ScopeOf(c.link).skips(partGroups) {
-			found.add(Notice, partGroups, "the source shows only the groups and topics on which the login has DESCRIBE")
-		}
+		found = unreadable(partRules, err)
+		found.add(Notice, "topics", "the source shows only the topics on which the login has DESCRIBE")
 		return nil, found
 	}
 	p, err := c.planRules(ctx, e, theirs, reading)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -50,6 +49,7 @@ var copiedParts = []struct {
 	{partGroups, (*copier).copyGroups},
 	{partRules, (*copier).copyRules},
 	{partQuotas, (*copier).copyQuotas},
+	{leftGroups, (*copier).nameGroupsLeft}, // at its own pace, so that the offsets do not wait for it
 }
 
 // copyParts copies the parts that are due, if this node is the controller. The caller has checked
@@ -101,9 +101,10 @@ func (s *Service) keepFindings(r *running, part string, found findings) {
 	}
 }
 
-// findingsLocked returns what the link leaves out: by accident, and by design.
+// findingsLocked returns what the link leaves out: by accident, and by design. What matters
+// most comes first, since the status shows only the first lines.
 func (r *running) findingsLocked() (problems, notes []string) {
-	for _, part := range slices.Sorted(maps.Keys(r.found)) {
+	for _, part := range []string{leftTopics, leftGroups, partGroups, partRules, partQuotas, partSchemas, partConfig} {
 		for _, f := range r.found[part] {
 			if f.Severity == Notice {
 				notes = append(notes, f.About+": "+f.Text)
@@ -120,12 +121,12 @@ func (r *running) findingsLocked() (problems, notes []string) {
 func (s *Service) CopySettings(ctx context.Context, l *metadata.Link, source *Source) (problems []string) {
 	c := s.newCopier(l, source)
 	for _, part := range copiedParts {
-		if part.name == partGroups || ScopeOf(l).skips(part.name) {
+		if part.name == partGroups || part.name == leftGroups || ScopeOf(l).skips(part.name) {
 			continue
 		}
 		found, err := part.copy(c, ctx, newEstate(s.o.Store.Image(), l, nil))
 		if err != nil {
-			found.add(Warning, part.name, "%v", err)
+			found.add(Warning, part.name, "not copied: %v", err)
 		}
 		for _, f := range found {
 			if f.Severity != Notice {

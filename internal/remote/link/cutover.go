@@ -51,7 +51,10 @@ func (c *cutover) next(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if back := inState(all, metadata.LinkReturning, metadata.LinkReturned); len(back) > 0 {
+	if back := inState(all, metadata.LinkReturned); len(back) > 0 {
+		return refusal("topic %s is returned, and lacks what clients have written at the source since; %s", back[0].Name, migrateAgain(back[0].Name))
+	}
+	if back := inState(all, metadata.LinkReturning); len(back) > 0 {
 		return refusal("topic %s is %s; open it again with `chronik link back --cancel %[1]s`", back[0].Name, back[0].State)
 	}
 	fed := inState(all, metadata.LinkFollowing, metadata.LinkDraining, metadata.LinkSealed)
@@ -230,8 +233,9 @@ func (c *steps) copyLast(ctx context.Context, status *Status, topics []linkedTop
 		return err
 	}
 	for _, problem := range c.s.CopySettings(ctx, c.link, c.source) {
-		c.warn("not copied: %s", problem)
+		c.warn("%s", problem)
 	}
+	c.warnOfGroupsLeft(ctx, topics)
 	if err := c.warnOfOlder(ctx, status, topics); err != nil {
 		return err
 	}
@@ -319,14 +323,17 @@ func (c *cutover) rehearse(ctx context.Context, status *Status, topics []linkedT
 			unverified += int64(max(0, ends[n]-max(p.Start, known[n.Index])))
 		}
 	}
-	if err := behind(status, topics, ends); err != nil {
-		c.did("would wait for %d offsets: %v", lag, err)
+	if err := behind(status, topics, ends); err != nil && lag > 0 {
+		c.did("would wait for %s: %v", countOffsets(lag), err)
+	} else if err != nil {
+		c.did("would wait: %v", err)
 	}
 	if !c.NoVerify {
-		c.did("would verify %d offsets", unverified)
+		c.did("would verify %s", countOffsets(unverified))
 	}
 	c.did("would copy the offsets of groups, and open for writing: %s", some(namesOf(topics)))
 	c.warnOfMembers(ctx, topics)
+	c.warnOfGroupsLeft(ctx, topics)
 	return c.warnOfOlder(ctx, status, topics)
 }
 

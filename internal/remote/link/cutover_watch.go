@@ -76,8 +76,8 @@ func (s *Source) growth(ctx context.Context, img *metadata.Image, topics []linke
 			}
 		}
 		if more > 0 {
-			grown = append(grown, fmt.Sprintf("topic %s: the source has grown by %d offsets since the cutover, which are not copied: %s; "+
-				"stop its producers, and send their records here", t.Name, more, some(where)))
+			grown = append(grown, fmt.Sprintf("topic %s: the source has grown by %s since the cutover, which are not copied: %s; "+
+				"stop its producers, and send their records here", t.Name, countOffsets(int64(more)), some(where)))
 		}
 	}
 	return grown, err

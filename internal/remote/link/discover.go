@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -25,14 +26,14 @@ type Plan struct {
 }
 
 // discover creates what is missing. Nothing is remembered between two calls.
-func (s *Service) discover(ctx context.Context, l *metadata.Link, source *Source) (problems []string, err error) {
+func (s *Service) discover(ctx context.Context, l *metadata.Link, source *Source) (problems []string, left findings, err error) {
 	catalog, err := source.Catalog(ctx, nil)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	plan, err := s.Plan(ctx, l, source, catalog)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	errs := make([]error, len(plan.Follow))
 	var group errgroup.Group
@@ -45,11 +46,11 @@ func (s *Service) discover(ctx context.Context, l *metadata.Link, source *Source
 	}
 	_ = group.Wait() // see errs
 	for i, err := range errs {
-		if err != nil {
+		if err != nil && !errors.Is(err, kafka.ErrTopicAlreadyExists) { // the next plan says whose topic that is
 			plan.Problems = append(plan.Problems, fmt.Sprintf("topic %s: %v", plan.Follow[i].Name, err))
 		}
 	}
-	return plan.Problems, nil
+	return plan.Problems, topicsLeft(s.o.Store.Image(), l, catalog), nil
 }
 
 // Plan compares the source's topics with those of this cluster. It changes nothing.
@@ -113,8 +114,10 @@ func lacks(img *metadata.Image, l *metadata.Link, here *metadata.Topic, there *S
 	switch {
 	case there.Internal || !l.Selects(there.Name):
 		return false, ""
-	case here != nil:
-		return false, "this cluster has another topic of that name; delete that, or leave the name out with --exclude"
+	case linkOf(img, there.Name) != nil:
+		return false, "this cluster has it from link " + linkOf(img, there.Name).Name + "; leave the name out with --exclude"
+	case here != nil: // it may have moved here with a link that is deleted
+		return false, "this cluster has another topic of that name, whose records the source may lack; leave the name out with --exclude"
 	case img.Collision(there.Name) != "":
 		return false, "its name collides with topic " + img.Collision(there.Name) + " of this cluster; leave it out with --exclude"
 	case there.Err != nil:

@@ -54,3 +54,10 @@ func someOf(names []string) string {
 	}
 	return strings.Join(names, ", ")
 }
+
+func countOffsets(n int64) string {
+	if n == 1 {
+		return "1 offset"
+	}
+	return fmt.Sprintf("%d offsets", n)
+}

@@ -68,6 +68,9 @@ func (g *logins) read(l *metadata.Link) (p login.Properties, err error) {
 		}
 	default:
 		if p, err = login.Read(text); err == nil {
+			err = p.CheckProtocol()
+		}
+		if err == nil {
 			p, err = login.Inline(p, g.readFile)
 		}
 		if err != nil {
@@ -76,7 +79,10 @@ func (g *logins) read(l *metadata.Link) (p login.Properties, err error) {
 	}
 	allowed := config.SplitList(p[login.BootstrapKey])
 	if i := slices.IndexFunc(l.Bootstrap, func(address string) bool { return !slices.Contains(allowed, address) }); i >= 0 {
-		return nil, fmt.Errorf("the login is not for %s: its %s lacks that address", l.Bootstrap[i], login.BootstrapKey)
+		if l.Login != OwnLogin(l.Name) {
+			return nil, fmt.Errorf("the login is not for %s, but only for the addresses with which it was given; give --source-config again", l.Bootstrap[i])
+		}
+		return nil, fmt.Errorf("the login is not for %s: %s in %s lacks that address", l.Bootstrap[i], login.BootstrapKey, g.file(l.Login))
 	}
 	return p, nil
 }
@@ -228,7 +234,12 @@ func (g *logins) ask(ctx context.Context, node kafka.BrokerID, name string) ([]b
 	return hpke.Open(key, hpke.HKDFSHA256(), hpke.AES256GCM(), []byte(name), sealed)
 }
 
-func (g *logins) serve(_ context.Context, _ peer.Identity, r *loginRequest) ([]byte, error) {
+func (g *logins) serve(ctx context.Context, _ peer.Identity, r *loginRequest) ([]byte, error) {
+	if !g.used(r.Login) { // the caller may have applied the change of the link first
+		if err := g.o.Store.Barrier(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if !strings.HasSuffix(r.Login, sentSuffix) || !g.used(r.Login) {
 		return nil, kafka.ErrResourceNotFound.With("no link has the login %q", r.Login)
 	}

@@ -78,7 +78,8 @@ func (p *partition) acceptedAt() time.Time {
 func (c *candidate) locate(there *SourceTopic) {
 	switch {
 	case there == nil || errors.Is(there.Err, kerr.UnknownTopicOrPartition):
-		c.err = errors.New("the source has no topic of that name")
+		c.err = errors.New("the source has no topic of that name; keep this copy with `chronik link cutover TOPIC --force`, " +
+			"or exclude it from the link and delete it")
 	case there.Err != nil:
 		c.err = fmt.Errorf("the source does not describe the topic: %w", there.Err)
 	case recreated(c.topic, there):

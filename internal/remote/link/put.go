@@ -17,7 +17,7 @@ import (
 func (s *Service) Try(ctx context.Context, l *metadata.Link, sent login.Properties) (source *Source, c *Catalog, err error) {
 	for _, address := range l.Bootstrap {
 		if host, _, err := config.SplitHostPort(address); err != nil || host == "" || strings.ContainsAny(address, "/@,") {
-			return nil, nil, kafka.ErrInvalidRequest.With("an address of the source is not HOST:PORT")
+			return nil, nil, kafka.ErrInvalidRequest.With("an address of the source is not HOST:PORT, such as kafka:9092")
 		}
 	}
 	if sent == nil {
@@ -32,14 +32,18 @@ func (s *Service) Try(ctx context.Context, l *metadata.Link, sent login.Properti
 	}
 	if c, err = source.Catalog(ctx, nil); err != nil {
 		source.Close()
-		return nil, nil, kafka.ErrInvalidConfig.With("%v; check the address and the login, and that node %d reaches the source", err, s.o.NodeID)
+		advice := "check the address and the login, and that node %d reaches the source"
+		if sent == nil && l.Login == "" {
+			advice = "check the address, and that node %d reaches the source; for TLS or SASL, give --source-config"
+		}
+		return nil, nil, kafka.ErrInvalidConfig.With("%v; "+advice, err, s.o.NodeID)
 	}
 	return source, c, nil
 }
 
 // Put creates a link if l.Offset is 0, and otherwise replaces it. sent is a new login, or nil. With
-// try, the source must respond; a new link is also refused if it could not copy a selected topic.
-// The result is nil without try.
+// try, the source must respond; a new link is also refused if it could not copy a selected topic,
+// or if a node cannot connect. The result is nil without try.
 func (s *Service) Put(ctx context.Context, l metadata.Link, sent login.Properties, try, validateOnly bool) (plan *Plan, err error) {
 	cmd := metadata.ChangeLink{Link: l.Name, Put: &l, Reason: "link " + l.Name + " set up"}
 	if err := s.Change(ctx, cmd, true); err != nil { // before any connection is made
@@ -62,7 +66,11 @@ func (s *Service) Put(ctx context.Context, l metadata.Link, sent login.Propertie
 			return nil, err
 		}
 	}
-	return plan, s.Change(ctx, cmd, validateOnly)
+	if err = s.Change(ctx, cmd, validateOnly); err == nil && plan != nil {
+		// Only now, since another link may have been created meanwhile.
+		plan.Findings = append(contested(s.o.Store.Image(), &l, plan), plan.Findings...)
+	}
+	return plan, err
 }
 
 // tryPlan also sets the link's cluster ID.
@@ -86,6 +94,15 @@ func (s *Service) tryPlan(ctx context.Context, l *metadata.Link, sent login.Prop
 	}
 	c := s.newInspection(l, source, catalog, plan)
 	c.run(ctx)
+	var blockers []string
+	for i, f := range c.Findings {
+		if f.Severity == Blocker {
+			blockers, c.Findings[i].Severity = append(blockers, f.Text), Warning // a change may be the repair
+		}
+	}
+	if l.Offset == 0 && blockers != nil {
+		return nil, kafka.ErrInvalidConfig.With("%s", strings.Join(blockers, "\n"))
+	}
 	plan.Findings = c.Findings
 	return plan, nil
 }

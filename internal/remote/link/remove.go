@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,7 +12,7 @@ import (
 )
 
 // Recopy deletes a topic that follows a link, which then copies it anew. The warnings name the
-// offsets that go with the topic and that the source does not have.
+// records and the offsets of groups that go with the topic, and that the source does not have.
 func (s *Service) Recopy(ctx context.Context, link, name string, validateOnly bool) (warnings []string, err error) {
 	topic, t, err := Linked(s.o.Store.Image(), link, name)
 	if err != nil {
@@ -19,6 +20,11 @@ func (s *Service) Recopy(ctx context.Context, link, name string, validateOnly bo
 	}
 	if t.State == metadata.LinkFollowing && t.Notes[fenceNote] != "" { // the controller refuses other states
 		return nil, refusal("the fence of topic %s is still at the source; first run `chronik link cutover %[1]s --cancel` again", name)
+	}
+	if t.State == metadata.LinkFollowing {
+		if warnings, err = s.replaceable(ctx, linkedTopic{topic, t}); err != nil {
+			return nil, refusal("topic %s is not deleted, because link %s could not copy it anew: %s", name, link, text(err))
+		}
 	}
 	if nodes, err := s.survey(ctx, surveyRequest{Groups: true, Topics: []string{name}}); err != nil {
 		warnings = append(warnings, fmt.Sprintf("cannot tell which groups lose offsets that they have committed here: %v", err))
@@ -35,10 +41,84 @@ func (s *Service) Recopy(ctx context.Context, link, name string, validateOnly bo
 	return warnings, s.Change(ctx, metadata.ChangeLink{Link: link, Reason: "chronik link resume: recopy", Recopy: []kafka.TopicID{topic.ID}}, validateOnly)
 }
 
-// Delete removes a link, and with withTopics its topics that are not open. The warnings name the
-// fences of unfinished cutovers, which no command removes afterwards.
-func (s *Service) Delete(ctx context.Context, link string, withTopics, validateOnly bool) (warnings []string, err error) {
+// replaceable returns an error unless the source has a topic that the link can copy in place of t.
+func (s *Service) replaceable(ctx context.Context, t linkedTopic) (warnings []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, inspectMax)
+	defer cancel()
+	status, err := s.Status(ctx, t.Link)
+	if err != nil {
+		return nil, err
+	}
+	source, err := s.Connect(ctx, status.Link)
+	if err != nil {
+		return nil, err
+	}
+	defer source.Close()
+	catalog, err := source.Catalog(ctx, []string{t.Name})
+	if err != nil {
+		return nil, err
+	}
+	there := catalog.Topics[t.Name]
+	switch missing, err := absent(t, there); {
+	case err != nil:
+		return nil, err
+	case there == nil || there.Err != nil:
+		return nil, fmt.Errorf("%s; keep this copy with `chronik link cutover %s --force`", missing, t.Name)
+	}
+	configs, err := source.TopicConfigs(ctx, []string{t.Name})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.topicConfig(status.Link, t.Name, configs[t.Name], tally{}); err != nil {
+		return nil, err
+	}
+	if source.unreadable(ctx, catalog, []metadata.FollowTopic{{Name: t.Name, Starts: []kafka.Offset{0}}}) != nil {
+		return nil, errors.New("the login lacks READ at the source")
+	}
+	return source.onlyHere(ctx, status, catalog, []linkedTopic{t})
+}
+
+// onlyHere names the copied records that the source no longer has, before their topics are deleted.
+func (s *Source) onlyHere(ctx context.Context, status *Status, catalog *Catalog, topics []linkedTopic) (warnings []string, err error) {
+	var lost []string
+	var names []Name
+	for _, t := range topics {
+		if missing, err := absent(t, catalog.Topics[t.Name]); err != nil {
+			return nil, err
+		} else if missing != "" {
+			lost = append(lost, "all of topic "+t.Name)
+		} else {
+			names = append(names, partitionsOf(t)[:min(t.Partitions.Len(), len(catalog.Topics[t.Name].Partitions))]...)
+		}
+	}
+	starts, err := s.Offsets(ctx, Earliest, names)
+	for _, n := range names {
+		if p, ok := status.Partitions[n]; ok {
+			if from, to := startOf(status.Image, status.Image.Topic(n.Topic), p), min(starts[n], p.End); from < to {
+				lost = append(lost, fmt.Sprintf("%s offsets %d to %d", n, from, to-1))
+			}
+		}
+	}
+	if lost != nil {
+		warnings = append(warnings, "the deletion loses records that the source no longer has: "+someOf(lost))
+	}
+	return warnings, err
+}
+
+// Delete removes a link, and with withTopics its topics that are not open, which it returns. The
+// warnings name what is lost with these, and what nothing reports once the link is gone.
+func (s *Service) Delete(ctx context.Context, link string, withTopics, validateOnly bool) (deleted, warnings []string, err error) {
+	cmd := metadata.ChangeLink{Link: link, Reason: "link " + link + " deleted", Delete: &metadata.DeleteLink{Topics: withTopics}}
+	if err := s.Change(ctx, cmd, true); err != nil {
+		return nil, nil, err
+	}
+	if warnings, err = s.lastLook(ctx, link); err != nil { // the source may be switched off
+		warnings = append(warnings, "cannot tell which records only one of the clusters has: "+text(err))
+	}
 	for topic, t := range s.o.Store.Image().LinkedTopics(link) {
+		if t.State != metadata.LinkOpen {
+			deleted = append(deleted, topic.Name)
+		}
 		var rules []string
 		for _, r := range fenceRules(topic.Name, t.Notes) {
 			rules = append(rules, fmt.Sprint(r.PermissionType, " ", r.Operation))
@@ -48,6 +128,46 @@ func (s *Service) Delete(ctx context.Context, link string, withTopics, validateO
 				topic.Name, strings.Join(rules, " and "), everyone))
 		}
 	}
+	slices.Sort(deleted)
 	slices.Sort(warnings)
-	return warnings, s.Change(ctx, metadata.ChangeLink{Link: link, Reason: "link " + link + " deleted", Delete: &metadata.DeleteLink{Topics: withTopics}}, validateOnly)
+	return deleted, warnings, s.Change(ctx, cmd, validateOnly)
+}
+
+// lastLook names the records that only one cluster has when a link is deleted.
+func (s *Service) lastLook(ctx context.Context, link string) (warnings []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, inspectMax)
+	defer cancel()
+	status, err := s.Status(ctx, link)
+	if err != nil {
+		return nil, err
+	}
+	source, err := s.Connect(ctx, status.Link)
+	if err != nil {
+		return nil, err
+	}
+	defer source.Close()
+	catalog, err := source.Catalog(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	var open, others []linkedTopic
+	for topic, t := range status.Image.LinkedTopics(link) {
+		if t.State == metadata.LinkOpen {
+			open = append(open, linkedTopic{topic, t})
+		} else {
+			others = append(others, linkedTopic{topic, t})
+		}
+	}
+	var left []string
+	for name, t := range catalog.Topics {
+		if !t.Internal && !strings.HasPrefix(name, "_") && status.Image.Topic(name) == nil {
+			left = append(left, name)
+		}
+	}
+	if left != nil {
+		warnings = append(warnings, "only the source has these topics: "+someOf(left))
+	}
+	grown, err := source.growth(ctx, status.Image, open)
+	lost, failed := source.onlyHere(ctx, status, catalog, others)
+	return slices.Concat(warnings, grown, lost), errors.Join(err, failed)
 }

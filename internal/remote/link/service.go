@@ -167,12 +167,15 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 	return changed
 }
 
+// connecting is the activity without which a node fetches nothing.
+const connecting = "connect"
+
 // run connects to the source, and again when the login has changed.
 func (s *Service) run(ctx context.Context, r *running) {
 	defer service.Start(ctx, func(ctx context.Context) { r.speed.run(ctx, r.fetcher) })()
 	for ctx.Err() == nil {
 		source, err := s.Connect(ctx, r.link) // also while paused, so that the node gets the login
-		if s.note(ctx, r, "connect", err); err != nil {
+		if s.note(ctx, r, connecting, err); err != nil {
 			clock.Sleep(ctx, s.o.Clock, min(retryPause, s.o.Poll))
 			continue
 		}
@@ -193,11 +196,13 @@ func (s *Service) run(ctx context.Context, r *running) {
 // lead does the work that one node does for the whole link.
 func (s *Service) lead(ctx context.Context, r *running, source *Source) {
 	var problems []string
+	var left findings
 	var err error
 	if s.o.Store.Controller() == s.o.NodeID {
-		problems, err = s.discover(ctx, r.link, source)
+		problems, left, err = s.discover(ctx, r.link, source)
 	}
 	s.note(ctx, r, "discover topics", err)
+	s.keepFindings(r, leftTopics, left)
 	grown, err := s.watch(ctx, r.link, source)
 	s.note(ctx, r, "watch the source of open topics", err)
 	problems = append(problems, grown...)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -46,6 +47,9 @@ func (s *Service) Connect(ctx context.Context, l *metadata.Link, extra ...kgo.Op
 func (s *Service) connect(l *metadata.Link, p login.Properties, extra ...kgo.Opt) (*Source, error) {
 	settings, err := login.Parse(p)
 	if err != nil {
+		return nil, err
+	}
+	if err := p.CheckProtocol(); err != nil {
 		return nil, err
 	}
 	if needs := settings.NeedsMachine(); needs != "" && l.Login != OwnLogin(l.Name) {
@@ -105,6 +109,7 @@ type Catalog struct {
 	Brokers   int
 	// FirstBroker is the ID of one of them.
 	FirstBroker int32
+	Addresses   []string // of all brokers
 	Topics      map[string]*SourceTopic
 }
 
@@ -136,7 +141,7 @@ func (s *Source) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 	}
 	resp, err := req.RequestWith(ctx, s.Client)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s for its topics: %w", strings.Join(s.link.Bootstrap, ","), err)
+		return nil, fmt.Errorf("ask %s for its topics: %w%s", strings.Join(s.link.Bootstrap, ","), err, s.renewal(err))
 	}
 	if resp.Version < 4 { // older brokers create the topics that a client asks for, and lack Fetch v4
 		return nil, errors.New("the source is older than Kafka 0.11; upgrade it first")
@@ -144,6 +149,9 @@ func (s *Source) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 	c := &Catalog{Brokers: len(resp.Brokers), Topics: map[string]*SourceTopic{}}
 	if len(resp.Brokers) > 0 {
 		c.FirstBroker = resp.Brokers[0].NodeID
+	}
+	for _, b := range resp.Brokers {
+		c.Addresses = append(c.Addresses, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
 	}
 	if resp.ClusterID != nil {
 		c.ClusterID = *resp.ClusterID
@@ -167,6 +175,17 @@ func (s *Source) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 		c.Topics[t.Name] = t
 	}
 	return c, nil
+}
+
+// renewal says how to replace a stored login that the source refuses; "" for other errors.
+func (s *Source) renewal(err error) string {
+	switch {
+	case !errors.Is(err, kerr.SaslAuthenticationFailed) || s.link.Login == "":
+		return ""
+	case s.link.Login == OwnLogin(s.link.Name):
+		return "; correct links/" + s.link.Login + " on the nodes"
+	}
+	return "; give a new login with `chronik link update " + s.link.Name + " --source-config FILE`"
 }
 
 // Name identifies a partition in both clusters.

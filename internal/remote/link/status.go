@@ -105,7 +105,7 @@ func (s *Service) Local(link string) *NodeStatus {
 			}
 			if p, ok := s.partitionStatus(topic, m, linked.State); ok {
 				if r != nil {
-					r.fetcher.describe(topic.TopicPartition(m.Index), &p, usual)
+					r.describe(topic.TopicPartition(m.Index), linked.State, &p, usual)
 				}
 				n.Partitions = append(n.Partitions, p)
 			}
@@ -131,7 +131,7 @@ func (s *Service) LocalPartition(topic *metadata.Topic, m *metadata.Partition, l
 	s.mu.Unlock()
 	p, ok := s.partitionStatus(topic, m, linked.State)
 	if ok && r != nil {
-		r.fetcher.describe(topic.TopicPartition(m.Index), &p, 0)
+		r.describe(topic.TopicPartition(m.Index), linked.State, &p, 0)
 	}
 	return p, ok
 }
@@ -163,6 +163,16 @@ func (s *Service) partitionStatus(topic *metadata.Topic, m *metadata.Partition, 
 		}
 	}
 	return status, true
+}
+
+// describe also covers a fetcher that has never run.
+func (r *running) describe(id kafka.TopicPartition, state metadata.LinkState, status *PartitionStatus, usual float64) {
+	r.fetcher.describe(id, status, usual)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if why := r.failed[connecting]; why != "" && state.Fetches() {
+		status.Waits = why
+	}
 }
 
 // describe adds what the fetcher knows. usual is the size of an offset in other partitions.
@@ -205,6 +215,7 @@ func (s *Service) Status(ctx context.Context, link string) (*Status, error) {
 	defer cancel()
 	img := s.o.Store.Image()
 	status := &Status{Image: img, Link: l, Bytes: map[kafka.BrokerID]int64{}, Speeds: map[kafka.BrokerID]Speed{}, Partitions: map[Name]PartitionStatus{}}
+	status.Notes = nextSteps(img, link)
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for b := range img.Brokers() {
@@ -229,6 +240,34 @@ func (s *Service) Status(ctx context.Context, link string) (*Status, error) {
 	asked.Wait()
 	slices.SortFunc(status.Problems, strings.Compare)
 	return status, nil
+}
+
+// nextSteps explains the states that only a command ends. That command may have been interrupted.
+func nextSteps(img *metadata.Image, link string) (notes []string) {
+	const cutover = "; unless `chronik link cutover` still runs, repeat it, or take it back with --cancel"
+	named := tally{}
+	for topic, t := range img.LinkedTopics(link) {
+		switch t.State {
+		case metadata.LinkDraining:
+			named.add("draining: a cutover has begun, and the source may be fenced"+cutover, topic.Name)
+		case metadata.LinkSealed:
+			named.add("sealed: nothing is copied, clients cannot write here, and the source may be fenced"+cutover, topic.Name)
+		case metadata.LinkReturning:
+			named.add("returning: clients cannot write here, and the source may lack records; "+
+				"unless `chronik link back` still runs, repeat it, or take it back with --cancel", topic.Name)
+		case metadata.LinkReturned:
+			named.add("returned: clients write at the source, and nothing is copied; "+migrateAgain("TOPIC"), topic.Name)
+		}
+	}
+	for _, what := range slices.Sorted(maps.Keys(named)) {
+		state, why, _ := strings.Cut(what, ": ")
+		notes = append(notes, fmt.Sprintf("%s (%s): %s", state, someOf(named[what]), why))
+	}
+	return notes
+}
+
+func migrateAgain(topic string) string {
+	return fmt.Sprintf("to migrate again, run `chronik topic delete %s` here, then `chronik link update --unexclude %[1]s`", topic)
 }
 
 func (s *Service) ask(ctx context.Context, node kafka.BrokerID, link string) *NodeStatus {

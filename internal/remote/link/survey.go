@@ -28,6 +28,8 @@ type survey struct {
 	// Cleaned are the partitions of these topics in which compaction has removed a tombstone or a
 	// marker that was written after the cutover.
 	Cleaned []string `json:"cleaned,omitempty"`
+	// Unfit says why a probe has failed.
+	Unfit string `json:"unfit,omitempty"`
 }
 
 type ownOffsets struct {
@@ -43,11 +45,15 @@ type disk struct {
 type surveyRequest struct {
 	Groups bool     `json:"groups"`
 	Topics []string `json:"topics,omitempty"` // sorted
+	Probe  *probe   `json:"probe,omitempty"`  // instead of the rest
 }
 
 var surveyRPC = peer.RPC[*surveyRequest, *survey]{Method: peer.LinkSurvey, Request: peer.JSON[surveyRequest](), Response: peer.JSON[survey]()}
 
 func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyRequest) (*survey, error) {
+	if r.Probe != nil {
+		return &survey{Unfit: reasonOf(s.probe(ctx, r.Probe))}, nil
+	}
 	total, free, err := s.o.Volume()
 	if err != nil {
 		return nil, err

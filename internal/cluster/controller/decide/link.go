@@ -182,6 +182,9 @@ func (c *linkChange) delete(withTopics bool) error {
 		case t.State == metadata.LinkOpen:
 		case t.State == metadata.LinkReturning:
 			return kafka.ErrPolicyViolation.With("topic %s is being handed back to the source of link %s; finish that first", topic.Name, t.Link)
+		case !withTopics && t.State == metadata.LinkReturned:
+			return kafka.ErrPolicyViolation.With("topic %s was handed back to the source of link %s: "+
+				"delete its outdated copy here, or delete the link with --delete-topics", topic.Name, t.Link)
 		case !withTopics:
 			return kafka.ErrPolicyViolation.With("topic %s of link %s is %s: open it with `chronik link cutover`, "+
 				"or delete the link with --delete-topics", topic.Name, t.Link, t.State)

@@ -63,6 +63,11 @@ func TestLinkNamesGroupsThatItDoesNotSelect(t *testing.T) {
 	l.commitOffset(l.admin, "a-shop", "orders", 0)
 	wantFindings(t, l.check(`,"scope":{"skip":["groups"]}`).Findings, "no offsets are copied")
 	l.wantEverywhere(`,"topics":["orders"],"scope":{"groups":["biling","a-*"]}`, "biling matches no group", "offsets are not copied: billing")
+	l.awaitSaid("topics: not selected: other")
+	l.target.change(t, "PATCH /v1/links/old", `{"topics":["*"],"scope":{"skip":["groups"]}}`)
+	l.awaitSaid("no offsets are copied")
+	l.awaitEnd("other", 0, 0)
+	l.done("cutover", `{"topics":["other"]}`, "no offsets are copied")
 }
 
 // The login has only rights on the topic. It also meets the mistakes with passwords and addresses.
@@ -115,7 +120,11 @@ func TestRecopyKeepsTheOnlyCopy(t *testing.T) {
 		l.wantRefusal("POST /v1/links/old/resume"+flag, recopyOrders, "the source has no topic of that name")
 	}
 	if topic := l.target.Image().Topic("orders"); topic == nil || topic.ID != id {
-		t.Error("the copy is gone")
+		t.Fatal("the copy is gone")
+	}
+	l.done("cutover", `{"topics":["orders"],"force":true}`)
+	if got := l.committed(l.target, "orders", 5); len(got) != 5 {
+		t.Errorf("the advice has kept %d of 5 records", len(got))
 	}
 }
 

@@ -3,10 +3,12 @@ package login
 import (
 	"bytes"
 	"cmp"
+	"crypto"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 	"maps"
 	"strings"
 
@@ -67,11 +69,11 @@ func openTruststore(data []byte, password, _ string) (text []byte, err error) {
 	if !bytes.HasPrefix(data, []byte(jksMagic)) {
 		all, err := pkcs12.DecodeTrustStore(data, password)
 		if err != nil {
-			_, own, _, withKey := pkcs12.DecodeChain(data, password)
+			_, own, others, withKey := pkcs12.DecodeChain(data, password)
 			if withKey != nil {
 				return nil, err
 			}
-			all = []*x509.Certificate{own}
+			all = append(others, own)
 		}
 		for _, c := range all {
 			text = appendPEM(text, "CERTIFICATE", c.Raw)
@@ -96,6 +98,13 @@ func openTruststore(data []byte, password, _ string) (text []byte, err error) {
 	return text, nil
 }
 
+// certifies reports whether a certificate is that of a private key.
+func certifies(c *x509.Certificate, key any) bool {
+	signer, ok := key.(crypto.Signer)
+	public, known := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	return ok && known && public.Equal(signer.Public())
+}
+
 // openKeystore returns the only private key and its chain of certificates.
 func openKeystore(data []byte, password, keyPassword string) (text []byte, err error) {
 	if !bytes.HasPrefix(data, []byte(jksMagic)) {
@@ -103,7 +112,11 @@ func openKeystore(data []byte, password, keyPassword string) (text []byte, err e
 		if err != nil {
 			return nil, err
 		}
-		for _, c := range append([]*x509.Certificate{own}, chain...) {
+		chain = append([]*x509.Certificate{own}, chain...)
+		if at := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return certifies(c, key) }); at > 0 {
+			chain = slices.Concat(chain[at:], chain[:at]) // Java writes them in the order of its entries
+		}
+		for _, c := range chain {
 			text = appendPEM(text, "CERTIFICATE", c.Raw)
 		}
 		der, err := x509.MarshalPKCS8PrivateKey(key)

@@ -81,3 +81,26 @@ func TestStores(t *testing.T) {
 		}
 	}
 }
+
+func TestOneStoreForKeyAndAuthority(t *testing.T) {
+	var key *ecdsa.PrivateKey
+	var certs []*x509.Certificate // the authority, then the key's
+	for range 2 {
+		key = must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+		template := &x509.Certificate{SerialNumber: big.NewInt(1)}
+		certs = append(certs, must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)))))
+	}
+	want := x509.NewCertPool()
+	want.AddCert(certs[0])
+	want.AddCert(certs[1])
+	for first := range 2 {
+		store := must(pkcs12.Modern.Encode(key, certs[first], certs[1-first:2-first], "secret"))
+		p := must(Inline(Properties{
+			ProtocolKey: "ssl", "ssl.truststore.location": "a.p12", "ssl.truststore.password": "secret",
+			"ssl.keystore.location": "a.p12", "ssl.keystore.password": "secret",
+		}, func(string) ([]byte, error) { return store, nil }))
+		if conf := must(must(Parse(p)).TLSConfig()); !conf.RootCAs.Equal(want) || !conf.Certificates[0].Leaf.Equal(certs[1]) {
+			t.Errorf("certificate %d first: wrong certificates", first)
+		}
+	}
+}

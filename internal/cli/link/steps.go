@@ -16,8 +16,12 @@ import (
 	"chronik/internal/node/api"
 )
 
-// noteEvery is the time between two notes on the same step.
-const noteEvery = 10 * time.Second
+const (
+	// noteEvery is the time between two notes on the same step.
+	noteEvery = 10 * time.Second
+	// restartsMax is how often a step may read from its start again and count that as progress.
+	restartsMax = 10
+)
 
 // stepper repeats the request of a verification, a cutover or a return until its last step.
 type stepper struct {
@@ -39,7 +43,7 @@ func addStepFlags(cmd *cobra.Command, c *connect.ClusterFlags) *stepper {
 func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.LinkProgress) any) (*api.LinkProgress, error) {
 	last := &api.LinkProgress{}
 	var bytes int64
-	seen := map[string]bool{}
+	seen, restarts := map[string]bool{}, 0
 	for moved, noted := time.Now(), (time.Time{}); ; {
 		result, err := send(cmd, s.c, request{method: http.MethodPost, path: path, body: body(last), dryRun: s.dryRun})
 		switch status := api.Status(err); {
@@ -64,8 +68,13 @@ func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.L
 		if last.Step == api.LinkStepDone {
 			return last, nil
 		}
-		if !seen[last.Step] || last.Bytes > bytes {
-			moved, seen[last.Step] = time.Now(), true
+		if last.Bytes < bytes {
+			restarts++
+		}
+		if !seen[last.Step] {
+			moved, seen[last.Step], restarts = time.Now(), true, 0
+		} else if last.Bytes > bytes && restarts <= restartsMax {
+			moved = time.Now()
 		}
 		if bytes = last.Bytes; s.dryRun && err == nil || time.Since(moved) > s.waitMax {
 			return nil, fmt.Errorf("%s; the same command continues from here%s", output.Printable(waiting(last)), s.undo)

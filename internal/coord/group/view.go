@@ -66,35 +66,39 @@ func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 		return View{}, false
 	}
 	m.viewOffsets(&v)
-	v.History, v.Pending = m.history.of(id), m.txns.pendingOf(id)
+	v.History, v.Pending = m.history.of(id), m.txns.pendingOf(&id)[id]
 	return v, true
 }
 
-// pendingOf returns View.Pending.
-func (t *transactions) pendingOf(group string) map[kafka.ProducerID][]string {
-	var pending map[kafka.ProducerID][]string
+// pendingOf returns View.Pending by group: of one, or with nil of all.
+func (t *transactions) pendingOf(only *string) map[string]map[kafka.ProducerID][]string {
+	all := map[string]map[kafka.ProducerID][]string{}
 	for id, p := range t.producers {
 		for at := range p.offsets {
-			if at.group != group {
+			if only != nil && at.group != *only {
 				continue
 			}
-			if pending == nil {
-				pending = map[kafka.ProducerID][]string{}
+			if all[at.group] == nil {
+				all[at.group] = map[kafka.ProducerID][]string{}
 			}
-			pending[id] = append(pending[id], fmt.Sprintf("%s/%d", at.topic, at.partition))
+			all[at.group][id] = append(all[at.group][id], fmt.Sprintf("%s/%d", at.topic, at.partition))
 		}
-		slices.Sort(pending[id])
 	}
-	return pending
+	for _, byProducer := range all {
+		for _, partitions := range byProducer {
+			slices.Sort(partitions)
+		}
+	}
+	return all
 }
 
 // Views returns the state of all groups, sorted by ID, without history and waits. Members are
 // empty.
 func (m *Machine) Views() []View {
 	var all []View
-	limits := m.limits()
+	limits, pending := m.limits(), m.txns.pendingOf(nil)
 	for _, id := range m.groupIDs() {
-		v := View{Group: id, Type: classicType}
+		v := View{Group: id, Type: classicType, Pending: pending[id]}
 		if g := m.groups[id]; g != nil {
 			v.State, v.Epoch, v.Protocol, v.Members = g.state.String(), g.generation, orEmpty(g.protocol), make([]MemberView, len(g.members))
 		} else {

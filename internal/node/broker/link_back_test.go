@@ -27,7 +27,10 @@ import (
 	"chronik/internal/testing/vfstest"
 )
 
-const cancelOrders = `{"topics":["orders"],"cancel":true}`
+const (
+	cancelOrders = `{"topics":["orders"],"cancel":true}`
+	forceOrders  = `{"topics":["orders"],"force":true}`
+)
 
 func TestBack(t *testing.T) {
 	t.Parallel()
@@ -210,7 +213,8 @@ func TestBackCancelledWatchesTheSource(t *testing.T) {
 	}
 	l.awaitSaid(grown)
 	l.write(closing(t, l.target), "orders", 0, 1)
-	l.done("back", orders, "offsets differ from 5 on, which is 9 there", "other producers have written offsets 5 to 8")
+	l.refused("back", orders, "orders-0 offsets 5 to 8")
+	l.done("back", forceOrders, "offsets differ from 5 on, which is 9 there", "other producers have written offsets 5 to 8")
 }
 
 // stalled is a link whose requests to the source can be held up.
@@ -320,7 +324,7 @@ func TestBackCancelledWhileItSends(t *testing.T) {
 	}
 	release()
 	s.writeLarge(1)
-	s.done("back", orders, "returned 11 records")
+	s.done("back", forceOrders, "returned 11 records") // the released batch looks like another producer's
 	s.wantReturned(12)
 }
 

@@ -159,6 +159,7 @@ func TestCutover(t *testing.T) {
 		t.Fatalf("rules after the cancellation: %s", l.sourceRules())
 	}
 	end(kgo.TryCommit)
+	l.awaitEnd("payments", 0, 7) // the marker follows the response
 	p := l.done("cutover", both, "verified 2 more records after the last write", "opened for writing: orders, payments")
 	want := []api.CutoverPartition{{Topic: "orders", Offset: 13}, {Topic: "orders", Partition: 1}, {Topic: "payments", Offset: 7}}
 	if !slices.Equal(p.Cutovers, want) {

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/cluster/metadata"
@@ -143,4 +145,31 @@ func TestVerifySaysWhatIsNotCopied(t *testing.T) {
 	if r := verify(); !strings.Contains(r.Difference, "the copy has stopped") {
 		t.Errorf("stopped: %+v", r)
 	}
+}
+
+func TestBackWaitsForOffsetsInATransaction(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t)
+	createTopic(t, l.admin, "orders", 1)
+	l.cutOver(3, "")
+	client := l.target.client(t, kgo.TransactionalID("a"), kgo.TransactionTimeout(10*time.Minute))
+	defer client.Close()
+	_ = client.BeginTransaction() // the write reports a failure
+	mustProduce(t, client, &kgo.Record{Topic: "output"})
+	commit := kmsg.NewPtrTxnOffsetCommitRequest()
+	commit.TransactionalID, commit.Group = "a", "shop"
+	commit.ProducerID, commit.ProducerEpoch, _ = client.ProducerID(l.ctx) // known since the write
+	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{
+		Topic: "orders", TopicID: l.target.Image().Topic("orders").ID, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 2}},
+	}}
+	testkit.Eventually(t, "the commit", func() bool {
+		resp, err := commit.RequestWith(l.ctx, client)
+		return err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0
+	})
+	l.until("the groups shop have offsets in an open transaction", "back", orders)
+	if err := client.EndTransaction(l.ctx, kgo.TryCommit); err != nil {
+		t.Fatal(err)
+	}
+	l.done("back", orders)
+	l.wantOffsetsThere(map[string]int64{"shop": 2})
 }

@@ -60,7 +60,7 @@ func (c *Components) healthReport(ctx context.Context, visible func(topic string
 		c.checkReplica(b, p)
 	}
 	c.checkBucket(b)
-	c.checkLinks(b)
+	c.checkLinks(b, visible == nil)
 	c.checkCertificates(b)
 	if c.ApplyFile != nil {
 		digest, unapplied := c.ApplyFile()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/api"
 	"chronik/internal/remote/link"
@@ -36,6 +37,11 @@ func returnLink(ctx context.Context, c *changeRequest, body *api.LinkReturn) (ap
 	}
 	if body.Cancel && body.Force {
 		return api.ResultView{}, refuseField("cancel", "excludes force")
+	}
+	for _, topic := range body.Topics { // before clients are barred
+		if err := c.checkAccess(c.client, acl.Read, acl.Topic, topic); err != nil && !body.Cancel {
+			return api.ResultView{}, err
+		}
 	}
 	return c.advanceLink(ctx, link.Request{Topics: body.Topics, Cancel: body.Cancel, Force: body.Force, Run: body.Run}, c.Links.Back)
 }

@@ -52,7 +52,8 @@ func (c *Components) linkSamples(out samples) {
 	}
 }
 
-func (c *Components) checkLinks(b *health.Builder) {
+// checkLinks names the errors of a source only with causes.
+func (c *Components) checkLinks(b *health.Builder, causes bool) {
 	if c.Links == nil {
 		return
 	}
@@ -63,6 +64,8 @@ func (c *Components) checkLinks(b *health.Builder) {
 			f := health.Finding{Kind: &health.LinkWaits, Topic: topic, Partition: p.Partition, Why: p.Waits}
 			if p.Stopped != "" {
 				f.Kind, f.Since = &health.LinkStopped, img.LinkedPartition(img.Topic(topic).TopicPartition(p.Partition)).Since
+			} else if !causes {
+				f.Why = hiddenFailure
 			}
 			if p.Stopped != "" || p.waiting {
 				b.Add(f)

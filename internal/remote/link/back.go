@@ -48,7 +48,7 @@ func (c *steps) back(ctx context.Context) error {
 		return refusal("topic %s is %s, and has no records of its own; take back a cutover with `chronik link cutover --cancel %[1]s`", fed[0].Name, fed[0].State)
 	}
 	if c.Cancel {
-		return c.reopen(ctx, status.Image, all)
+		return c.reopen(ctx, status, all)
 	}
 	topics := inState(all, metadata.LinkOpen, metadata.LinkReturning)
 	if len(topics) == 0 {
@@ -75,10 +75,8 @@ func (c *steps) back(ctx context.Context) error {
 		return c.unfence(ctx, topics)
 	}
 	c.Step = StepDrain
-	for _, n := range partitionsOf(topics...) {
-		if p, ok := status.Partitions[n]; !ok || p.LastStable < p.End {
-			return fmt.Errorf("%s has an open transaction, or its leader has not committed all records yet", n)
-		}
+	if err := c.quiet(ctx, status, topics); err != nil {
+		return err
 	}
 	c.Step = StepCopy
 	if err := c.lift(ctx, topics); err != nil { // first, because a fence can deny the producer ID
@@ -95,6 +93,23 @@ func (c *steps) back(ctx context.Context) error {
 	return c.move(ctx, topics, metadata.LinkReturned, nil)
 }
 
+// quiet returns why the records or the offsets of groups can still change.
+func (c *steps) quiet(ctx context.Context, status *Status, topics []linkedTopic) error {
+	for _, n := range partitionsOf(topics...) {
+		if p, ok := status.Partitions[n]; !ok || p.LastStable < p.End {
+			return fmt.Errorf("%s has an open transaction, or its leader has not committed all records yet", n)
+		}
+	}
+	if c.s.jobs.has(c.jobKey("back", topics...)) { // it has read the offsets
+		return nil
+	}
+	nodes, err := c.s.survey(ctx, surveyRequest{Groups: true, Topics: namesOf(topics)})
+	if err == nil && nodes.Pending != nil {
+		err = fmt.Errorf("the groups %s have offsets in an open transaction", someOf(nodes.Pending))
+	}
+	return err
+}
+
 // cleaned says where deletions may be missing in what a return sends, or returns "".
 func (c *steps) cleaned(ctx context.Context, topics []linkedTopic) (string, error) {
 	nodes, err := c.s.survey(ctx, surveyRequest{Topics: namesOf(topics)})
@@ -107,7 +122,7 @@ func (c *steps) cleaned(ctx context.Context, topics []linkedTopic) (string, erro
 
 // reopen opens the topics first, because the source may be lost. It then fences the source again,
 // and notes its ends, so that the link finds the records of other producers.
-func (c *steps) reopen(ctx context.Context, img *metadata.Image, topics []linkedTopic) error {
+func (c *steps) reopen(ctx context.Context, status *Status, topics []linkedTopic) error {
 	if barred := inState(topics, metadata.LinkReturning, metadata.LinkReturned); len(barred) > 0 && c.DryRun {
 		c.did("would open for writing again: %s", some(namesOf(barred)))
 	} else if len(barred) > 0 {
@@ -115,6 +130,9 @@ func (c *steps) reopen(ctx context.Context, img *metadata.Image, topics []linked
 		if errors.Is(err, errAgain) {
 			c.did("opened for writing again: %s", some(namesOf(barred)))
 		}
+		return err
+	}
+	if err := c.awaitLeaders(status, topics); err != nil {
 		return err
 	}
 	topics = slices.DeleteFunc(topics, func(t linkedTopic) bool { return t.Notes[returnNote] == "" && t.Notes[liftedNote] == "" })
@@ -131,7 +149,7 @@ func (c *steps) reopen(ctx context.Context, img *metadata.Image, topics []linked
 	if err := c.noteSent(ctx, topics); err != nil {
 		return err
 	}
-	grown, err := c.source.growth(ctx, img, topics)
+	grown, err := c.source.growth(ctx, status.Image, topics)
 	c.Warnings = append(c.Warnings, grown...)
 	return err
 }
@@ -235,36 +253,33 @@ func (c *steps) lift(ctx context.Context, topics []linkedTopic) error {
 
 // noteReturn returns errAgain if it has added notes.
 func (c *steps) noteReturn(ctx context.Context, topics []linkedTopic) error {
+	topics = slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool { return t.Notes[returnNote] != "" })
+	if len(topics) == 0 {
+		return nil
+	}
+	resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c.source.Client)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	switch denied := errors.Is(err, kerr.ClusterAuthorizationFailed); {
+	case denied && c.Did != nil: // this call has lifted the fence
+		return errors.New("the source's brokers still have the fence")
+	case denied:
+		return refusal("%s", mayNotWrite)
+	case err != nil:
+		return fmt.Errorf("get a producer ID from the source: %w", err)
+	}
+	ends, err := c.source.Offsets(ctx, Latest, partitionsOf(topics...))
+	if err != nil {
+		return err
+	}
+	producer := kafka.Producer{ID: kafka.ProducerID(resp.ProducerID), Epoch: kafka.ProducerEpoch(resp.ProducerEpoch)}
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {
-		if t.Notes[returnNote] != "" {
-			continue
-		}
-		resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c.source.Client)
-		if err == nil {
-			err = kerr.ErrorForCode(resp.ErrorCode)
-		}
-		switch denied := errors.Is(err, kerr.ClusterAuthorizationFailed); {
-		case denied && c.Did != nil: // this call has lifted the fence
-			return errors.New("the source's brokers still have the fence")
-		case denied:
-			return refusal("%s", mayNotWrite)
-		case err != nil:
-			return fmt.Errorf("get a producer ID from the source: %w", err)
-		}
-		ends, err := c.source.Offsets(ctx, Latest, partitionsOf(t))
-		if err != nil {
-			return err
-		}
-		r := returning{Producer: kafka.Producer{ID: kafka.ProducerID(resp.ProducerID), Epoch: kafka.ProducerEpoch(resp.ProducerEpoch)}}
-		r.Ends = endsOf(t, ends)
-		note, _ := json.Marshal(r) // only numbers
+		note, _ := json.Marshal(returning{producer, endsOf(t, ends)}) // only numbers
 		change := noting(t, returnNote, string(note))
 		change.KeepNotes = true // another node may have begun to send
 		changes = append(changes, change)
 	}
-	if err := c.s.changeTopics(ctx, c.Link, changes); err != nil || changes == nil {
-		return err
-	}
-	return errAgain
+	return cmp.Or(c.s.changeTopics(ctx, c.Link, changes), errAgain)
 }

@@ -41,15 +41,15 @@ func (c *steps) checkReturn(ctx context.Context, img *metadata.Image, topics []l
 	return c.warnOfSizes(ctx, topics)
 }
 
-// grownBeforeReturn says where the source has grown since the cutover, or returns "". A later
-// attempt recognizes the records of the first, but a copy of this cluster has another producer.
+// grownBeforeReturn says where other producers have written at the source, or returns "". A copy
+// of this cluster is such a producer.
 func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topics []linkedTopic) (string, error) {
-	topics = slices.DeleteFunc(slices.Clone(topics), func(t linkedTopic) bool { return t.Notes[returnNote] != "" })
 	ends, err := c.source.Offsets(ctx, Latest, partitionsOf(topics...))
 	var where []string
 	for _, t := range topics {
-		for _, n := range partitionsOf(t) {
-			if from := img.LinkedPartition(t.TopicPartition(n.Index)).Cutover; ends[n] > from {
+		known, _ := knownEnds(img, t) // none while a cancellation is incomplete
+		for i, from := range known {
+			if n := (Name{t.Name, int32(i)}); ends[n] > from {
 				where = append(where, fmt.Sprintf("%s offsets %d to %d", n, from, ends[n]-1))
 			}
 		}
@@ -146,6 +146,8 @@ func (c *steps) warnOfFences(ctx context.Context, topics []linkedTopic) {
 func (c *steps) warnOfSchemas(ctx context.Context) {
 	theirs := schemas.NewForeign(ScopeOf(c.link).schemaContext())
 	if copier := c.s.newCopier(c.link, c.source); !ScopeOf(c.link).skips(partSchemas) {
+		ctx, cancel := context.WithTimeout(ctx, callMax/3)
+		defer cancel()
 		if m, _, err := copier.planSchemas(ctx, &estate{moved: true}); err == nil && m != nil {
 			theirs = copier.registry.Foreign
 		}

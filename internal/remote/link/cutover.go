@@ -64,6 +64,9 @@ func (c *cutover) next(ctx context.Context) error {
 	case c.Cancel:
 		return c.cancel(ctx, fed)
 	case len(fed) == 0:
+		if err := c.awaitLeaders(status, all); err != nil {
+			return err
+		}
 		c.finish(ctx, status.Image, all)
 		return nil
 	}

@@ -95,6 +95,9 @@ func (c *steps) await(key string, work func(ctx context.Context, own *steps, j *
 	j.cancel()
 	c.Did, c.Warnings = append(c.Did, j.result.Did...), append(c.Warnings, j.result.Warnings...)
 	c.Compared = append(c.Compared, j.result.Compared...)
+	if j.err != nil && !lasting(j.err) { // the next job hides it at once
+		c.warn("step %s has failed, and begins again: %s", c.Step, text(j.err))
+	}
 	return j.err
 }
 

@@ -246,6 +246,23 @@ func (c *steps) look(ctx context.Context) (*Status, []linkedTopic, error) {
 	return status, topics, err
 }
 
+// awaitLeaders returns an error until the leaders know that the topics are open: clients do not
+// repeat a write that they refuse. It gives up on a partition without a leader.
+func (c *steps) awaitLeaders(status *Status, topics []linkedTopic) error {
+	for _, t := range inState(topics, metadata.LinkOpen) {
+		for _, n := range partitionsOf(t) {
+			if _, ok := status.Partitions[n]; ok {
+				continue
+			}
+			if c.s.o.Clock.Now().Sub(t.Since).Abs() < requestMax {
+				return fmt.Errorf("the leader of %s has not responded", n)
+			}
+			c.warn("topic %s is open, but some of its leaders do not respond; see `chronik explain %[1]s`", t.Name)
+		}
+	}
+	return nil
+}
+
 // move changes the state of topics, all or none, and returns errAgain.
 func (c *steps) move(ctx context.Context, topics []linkedTopic, to metadata.LinkState, notes map[string]*string) error {
 	cmd := metadata.ChangeLink{Link: c.Link, Reason: fmt.Sprintf("%s in link %s", to, c.Link)}

@@ -28,9 +28,13 @@ func (t *stint) endsInOwnEpoch() bool {
 // stop returns the report that stops the partition. Its advice must not delete own records.
 func (t *stint) stop(cause metadata.StopCause, from, to kafka.Offset, format string, args ...any) *metadata.LinkReport {
 	if t.endsInOwnEpoch() {
+		other := ""
+		if t.topic.SourceID.IsZero() {
+			other = ". Use --recopy only if the source has created the topic anew"
+		}
 		return stopReport(metadata.StopDiffers, 0, t.end-1, "offset %d has leader epoch %d, and the source is at %d, so the last records were "+
 			"probably written in this cluster, after a cutover that a restore or promotion has missed; "+
-			"keep them with `chronik link cutover %s --force`, since --recopy would delete them", t.end-1, t.lastEpoch, t.sourceEpoch, t.name.Topic)
+			"keep them with `chronik link cutover %s --force`, since --recopy would delete them%s", t.end-1, t.lastEpoch, t.sourceEpoch, t.name.Topic, other)
 	}
 	return stopReport(cause, from, to, format, args...)
 }

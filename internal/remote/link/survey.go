@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/group"
 )
 
 // survey is what the nodes know and the metadata lack.
@@ -25,6 +27,8 @@ type survey struct {
 	Shards []int32 `json:"shards,omitempty"`
 	// Own are the offsets that clients have committed here in the topics of the request, by group.
 	Own []ownOffsets `json:"own,omitempty"`
+	// Pending are the groups whose offsets in these topics are in an open transaction.
+	Pending []string `json:"pending,omitempty"`
 	// Cleaned are the partitions of these topics in which compaction has removed a tombstone or a
 	// marker that was written after the cutover.
 	Cleaned []string `json:"cleaned,omitempty"`
@@ -77,6 +81,9 @@ func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyReq
 	}
 	v.Shards = slices.Sorted(maps.Keys(responded))
 	for _, g := range views {
+		if pendingIn(&g, r.Topics) {
+			v.Pending = append(v.Pending, g.Group)
+		}
 		own := ownOffsets{groupOffsets{ID: []byte(g.Group)}, len(g.Members) > 0}
 		for _, o := range g.Offsets {
 			if v.Groups[g.Group] = append(v.Groups[g.Group], o.Topic); !o.Linked && o.Offset >= 0 && has(r.Topics, o.Topic) {
@@ -88,6 +95,17 @@ func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyReq
 		}
 	}
 	return v, nil
+}
+
+func pendingIn(g *group.View, topics []string) bool {
+	for _, partitions := range g.Pending {
+		for _, name := range partitions {
+			if topic, _, _ := strings.Cut(name, "/"); has(topics, topic) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // cleaned returns this node's part of survey.Cleaned. Followers count, since they may lead next.
@@ -144,6 +162,7 @@ func (s *Service) survey(ctx context.Context, r surveyRequest) (*survey, error) 
 	for _, part := range parts {
 		all.Disks, all.OmitACL = append(all.Disks, part.Disks...), append(all.OmitACL, part.OmitACL...)
 		all.Shards, all.Own, all.Cleaned = append(all.Shards, part.Shards...), append(all.Own, part.Own...), append(all.Cleaned, part.Cleaned...)
+		all.Pending = append(all.Pending, part.Pending...)
 		maps.Copy(all.Groups, part.Groups)
 	}
 	slices.SortFunc(all.Own, func(a, b ownOffsets) int { return bytes.Compare(a.ID, b.ID) })

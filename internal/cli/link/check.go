@@ -53,7 +53,11 @@ The exit code is 1 if a finding is an error.`,
 
 func printCheck(w io.Writer, r *api.LinkCheck) error {
 	p := &output.Lines{W: w}
-	p.Printf("source   cluster %s, %s, requests of Kafka %s", r.Cluster, output.Counted(r.Brokers, "broker"), cmp.Or(r.Version, "unknown"))
+	source := fmt.Sprintf("cluster %s, %s", r.Cluster, output.Counted(r.Brokers, "broker"))
+	if r.Version != "" {
+		source += ", requests of Kafka " + r.Version
+	}
+	p.Printf("source   %s", source)
 	partitions := 0
 	for _, t := range r.Topics {
 		partitions += t.Partitions

@@ -20,7 +20,10 @@ var comparedKeys = []string{
 // checkBrokers compares the features and the settings of the two clusters.
 func (c *inspection) checkBrokers(ctx context.Context) (found findings) {
 	if v, err := c.source.versions(ctx); err == nil {
-		c.Version = v.VersionGuess()
+		// For other products, the guess is the newest release of which no request is missing.
+		if guess := v.VersionGuess(); strings.HasPrefix(guess, "v") || strings.HasPrefix(guess, "at least") {
+			c.Version = guess
+		}
 		found = checkVersions(v)
 	}
 	theirs, err := c.source.brokerConfig(ctx, c.catalog)

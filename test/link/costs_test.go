@@ -59,6 +59,7 @@ func measureCopy(t *testing.T, k *apache) {
 		work()
 		return float64(*megabytes) / time.Since(began).Seconds()
 	}
+	var rates, toRaw, toDecoded, toDisk []float64
 	for range *rounds {
 		raw := rate(func() { fetchAll(t, cl, records) })
 		decoded := rate(func() {
@@ -86,11 +87,19 @@ func measureCopy(t *testing.T, k *apache) {
 		})
 		t.Logf("MB/s: link %.0f, raw consumer %.0f (ratio %.2f), franz-go %.0f (%.2f), disk %.0f (%.2f); CPU time of the node %v; peak RSS after each quarter %v MB",
 			copied, raw, copied/raw, decoded, copied/decoded, disk, copied/disk, cpuTime(t, c.Member(1)), peaks)
+		rates, toRaw, toDecoded, toDisk = append(rates, copied), append(toRaw, copied/raw), append(toDecoded, copied/decoded), append(toDisk, copied/disk)
 		c.Kill()
 		if err := os.RemoveAll(c.Dir); err != nil {
 			t.Fatal(err)
 		}
 	}
+	t.Logf("link: %s MB/s; over the raw consumer %s, franz-go %s, the disk %s", median(rates), median(toRaw), median(toDecoded), median(toDisk))
+}
+
+// median also gives the range.
+func median(figures []float64) string {
+	slices.Sort(figures)
+	return fmt.Sprintf("%.3g (%.3g-%.3g)", figures[len(figures)/2], figures[0], figures[len(figures)-1])
 }
 
 // fetchAll fetches the history as the link does, but looks only at the headers of the batches.

@@ -47,7 +47,7 @@ func migrate(t *testing.T, k *apache) {
 
 	c := startTarget(t, 3, "acl=true", "allow.everyone.if.no.acl.found=true")
 	source, login := strings.Join(k.sasl, ","), k.scram()
-	wantIn(t, c.link("check", source, "--source-config", login, "--exclude", "old-*"), "transactions", changelog, "chronik user add")
+	wantIn(t, c.link("check", source, "--source-config", login, "--exclude", "old-*"), "requests of Kafka v", changelog, "chronik user add")
 	c.link("create", source, "--source-config", login, "--exclude", "old-*")
 	for round := range *rounds {
 		broker, member := k.brokers[round%len(k.brokers)], c.Members[round%3]
@@ -80,7 +80,6 @@ func migrate(t *testing.T, k *apache) {
 	writers.await(t, 20)
 	writers.stop()
 	awaitTransactions(t, k)
-	recopyPurged(t, c, k)
 	c.awaitCopy(k, append(durable, repartition)...)
 	for _, topic := range durable {
 		checkEqual(t, k.apps, c.Bootstrap(), topic, isCompacted(topic))
@@ -200,34 +199,6 @@ func awaitTransactions(t *testing.T, k *apache) {
 			}
 		})
 		return err
-	})
-}
-
-// recopyPurged does what the manual says about repartition topics: Kafka Streams deletes the
-// records that it has processed, also while the link cannot read them.
-func recopyPurged(t *testing.T, c *target, k *apache) {
-	t.Helper()
-	want := ends(t, k.admin, repartition)[repartition]
-	eventually(t, "the repartition topic is copied", func(context.Context) error {
-		s, err := c.status()
-		if err != nil {
-			return err
-		}
-		copied := 0
-		for _, topic := range s.Topics {
-			for _, p := range topic.Partitions {
-				if topic.Name == repartition && p.Stopped == "lost" {
-					c.link("resume", repartition, "--recopy")
-					return fmt.Errorf("partition %d: %s", p.Partition, p.Waits)
-				} else if topic.Name == repartition && int64(p.End) == want[p.Partition].Offset {
-					copied++
-				}
-			}
-		}
-		if copied < len(want) {
-			return fmt.Errorf("%d of %d partitions", copied, len(want))
-		}
-		return nil
 	})
 }
 

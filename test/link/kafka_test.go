@@ -65,7 +65,7 @@ func startKafka(t *testing.T, set string, brokers int, options ...string) *apach
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, controllers[i]))
 	}
 	logger, _ := filepath.Glob(filepath.Join(libraries(t, "streams"), "slf4j-simple-*.jar"))
-	java := append([]string{"-Xmx384m", "-XX:-BytecodeVerificationRemote",
+	java := append([]string{"-Xmx384m", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", // for a quicker start
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.log.kafka.authorizer.logger=info",
 		"-cp", strings.Join(append(logger, filepath.Join(libraries(t, set), "*")), ":")}, options...)
 	java = java[:len(java):len(java)]

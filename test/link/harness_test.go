@@ -122,6 +122,17 @@ func (c *target) link(args ...string) string {
 	return out
 }
 
+// insist repeats a command that gives up on a source that is too busy to respond in seconds.
+func (c *target) insist(args ...string) (out string) {
+	c.t.Helper()
+	eventually(c.t, "chronik link "+args[0]+" succeeds", func(context.Context) (err error) {
+		out, err = c.try(args...)
+		return err
+	})
+	step(c.t, "chronik link %s\n%s", strings.Join(args, " "), out)
+	return out
+}
+
 func (c *target) status() (s api.LinkStatusView, err error) {
 	out, err := c.try("status", "--json")
 	if json.Unmarshal([]byte(out), &s) == nil { // the command also fails if a partition has stopped

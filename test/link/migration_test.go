@@ -47,8 +47,8 @@ func migrate(t *testing.T, k *apache) {
 
 	c := startTarget(t, 3, "acl=true", "allow.everyone.if.no.acl.found=true")
 	source, login := strings.Join(k.sasl, ","), k.scram()
-	wantIn(t, c.link("check", source, "--source-config", login, "--exclude", "old-*"), "requests of Kafka v", changelog, "chronik user add")
-	c.link("create", source, "--source-config", login, "--exclude", "old-*")
+	wantIn(t, c.insist("check", source, "--source-config", login, "--exclude", "old-*"), "requests of Kafka v", changelog, "chronik user add")
+	c.insist("create", source, "--source-config", login, "--exclude", "old-*")
 	for round := range *rounds {
 		broker, member := k.brokers[round%len(k.brokers)], c.Members[round%3]
 		app.feed(k.apps)

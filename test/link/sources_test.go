@@ -243,6 +243,7 @@ func truncate(t *testing.T, k *apache) {
 		t.Fatal(resp, err)
 	}
 	produce(t, there, batch(topic, "kept", 10)...)
+	kept := ends(t, k.admin, topic)[topic][0].Offset // the producer may repeat a batch
 	c := startTarget(t, 1)
 	c.link("create", strings.Join(k.apps, ","), "--topics", topic)
 	k.brokers[1].Kill()
@@ -256,7 +257,7 @@ func truncate(t *testing.T, k *apache) {
 		if err != nil {
 			return err
 		}
-		if p := s.Topics[0].Partitions[0]; p.Stopped != "truncated" || !strings.Contains(p.Waits, "offsets 10 to 19") {
+		if p := s.Topics[0].Partitions[0]; p.Stopped != "truncated" || !strings.Contains(p.Waits, fmt.Sprintf("offsets %d to %d", kept, p.End-1)) {
 			return fmt.Errorf("%+v", p)
 		}
 		return nil

@@ -122,15 +122,21 @@ func (c *target) link(args ...string) string {
 	return out
 }
 
-// insist repeats a command that gives up on a source that is too busy to respond in seconds.
-func (c *target) insist(args ...string) (out string) {
+// insist repeats a command until its output has the texts: a check and a creation wait only seconds
+// for a busy source.
+func (c *target) insist(args []string, texts ...string) {
 	c.t.Helper()
-	eventually(c.t, "chronik link "+args[0]+" succeeds", func(context.Context) (err error) {
-		out, err = c.try(args...)
-		return err
+	eventually(c.t, "chronik link "+args[0]+" succeeds", func(context.Context) error {
+		out, err := c.try(args...)
+		if err != nil {
+			return err
+		}
+		step(c.t, "chronik link %s\n%s", strings.Join(args, " "), out)
+		if i := slices.IndexFunc(texts, func(text string) bool { return !strings.Contains(out, text) }); i >= 0 {
+			return fmt.Errorf("the output lacks %q", texts[i])
+		}
+		return nil
 	})
-	step(c.t, "chronik link %s\n%s", strings.Join(args, " "), out)
-	return out
 }
 
 func (c *target) status() (s api.LinkStatusView, err error) {

@@ -41,14 +41,14 @@ func migrate(t *testing.T, k *apache) {
 	app.start(k.apps)
 	app.feed(k.apps)
 	app.await(k.apps)
+	c := startTarget(t, 3, "acl=true", "allow.everyone.if.no.acl.found=true")
+	source := []string{strings.Join(k.sasl, ","), "--source-config", k.scram(), "--exclude", "old-*"}
+	c.insist(append([]string{"check"}, source...), "requests of Kafka v", changelog, "chronik user add")
 	writers.start(t, k.apps, "there")
 	_, stopGroup := consume(t, k.apps)
 	writers.await(t, 50)
 
-	c := startTarget(t, 3, "acl=true", "allow.everyone.if.no.acl.found=true")
-	source, login := strings.Join(k.sasl, ","), k.scram()
-	wantIn(t, c.insist("check", source, "--source-config", login, "--exclude", "old-*"), "requests of Kafka v", changelog, "chronik user add")
-	c.insist("create", source, "--source-config", login, "--exclude", "old-*")
+	c.insist(append([]string{"create"}, source...))
 	for round := range *rounds {
 		broker, member := k.brokers[round%len(k.brokers)], c.Members[round%3]
 		app.feed(k.apps)

@@ -206,6 +206,15 @@ func TestLinkTakesNoMissingOffsetForZero(t *testing.T) {
 	}
 }
 
+func TestLinkCheckTakesNoMissingSizeForZero(t *testing.T) {
+	t.Parallel()
+	f := newFaked(t, startLinkNode(t))
+	f.writeBytes(1000)
+	answer(f, kmsg.Fetch, func(req *kmsg.FetchRequest) kmsg.Response { return req.ResponseKind() })
+	answer(f, kmsg.DescribeLogDirs, func(req *kmsg.DescribeLogDirsRequest) kmsg.Response { return req.ResponseKind() })
+	wantFindings(t, f.checkAt(f.fake.ListenAddrs()[0], "").Findings, "warning: sizes|no sample|orders")
+}
+
 // Neither a limit of this cluster nor the size of a fetch applies to a batch of the source.
 func TestLinkCopiesLargeBatches(t *testing.T) {
 	t.Parallel()

@@ -263,5 +263,12 @@ func truncate(t *testing.T, k *apache) {
 		return nil
 	})
 	c.link("resume", topic+"/0", "--discard")
+	eventually(t, "the leader has discarded the records", func(context.Context) error {
+		s, err := c.status()
+		if err == nil && s.Topics[0].Partitions[0].Stopped != "" {
+			err = errors.New(s.Topics[0].Partitions[0].Waits)
+		}
+		return err
+	})
 	c.finish(k, topic)
 }

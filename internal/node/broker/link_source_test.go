@@ -212,7 +212,7 @@ func TestLinkCheckTakesNoMissingSizeForZero(t *testing.T) {
 	f.writeBytes(1000)
 	answer(f, kmsg.Fetch, func(req *kmsg.FetchRequest) kmsg.Response { return req.ResponseKind() })
 	answer(f, kmsg.DescribeLogDirs, func(req *kmsg.DescribeLogDirsRequest) kmsg.Response { return req.ResponseKind() })
-	wantFindings(t, f.checkAt(f.fake.ListenAddrs()[0], "").Findings, "warning: sizes|no sample|orders")
+	wantFindings(t, f.checkAt(f.fake.ListenAddrs()[0], "").Findings, "warning: sizes|no sample")
 }
 
 // Neither a limit of this cluster nor the size of a fetch applies to a batch of the source.

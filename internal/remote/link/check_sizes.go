@@ -77,7 +77,6 @@ func (c *inspection) checkSizes(ctx context.Context) (found findings) {
 	for _, s := range samples {
 		all.bytes, all.offsets = all.bytes+s.bytes, all.offsets+s.offsets
 	}
-	var unsized []string
 	noted, largest := tally{}, int64(0)
 	for _, f := range follow {
 		t := TopicReport{Name: f.Name, Partitions: len(f.Starts), Policy: f.Config["cleanup.policy"]}
@@ -102,9 +101,6 @@ func (c *inspection) checkSizes(ctx context.Context) (found findings) {
 		} else {
 			c.DiskBytes += t.Bytes * int64(c.Replicas)
 		}
-		if t.Estimated && s.offsets == 0 {
-			unsized = append(unsized, f.Name)
-		}
 		if samples[f.Name].converted > 0 {
 			noted.add("messages of the formats 0 and 1 are converted to format 2", f.Name)
 		}
@@ -114,9 +110,9 @@ func (c *inspection) checkSizes(ctx context.Context) (found findings) {
 	}
 	found.addAll(Notice, "topics", "%s: %s", noted)
 	found = append(found, c.checkTime(follow, rate)...)
-	if unsized != nil {
+	if all.offsets == 0 && slices.ContainsFunc(c.Topics, func(t TopicReport) bool { return t.Estimated }) {
 		c.Seconds = -1
-		found.add(Warning, "sizes", "the source has sent no sample, so that topics need more disk than shown; repeat the check: %s", someOf(unsized))
+		found.add(Warning, "sizes", "the source has sent no sample, so that the topics need more disk than shown; repeat the check")
 	}
 	nodes, err := c.survey(ctx, surveyRequest{})
 	if err != nil {

@@ -264,7 +264,8 @@ func (w *wordCount) await(addrs []string) {
 	defer cl.Close()
 	got := map[string]int64{}
 	eventually(w.t, "all words are counted", func(context.Context) error {
-		for r := range cl.PollFetches(nil).RecordsAll() { //lint:ignore SA1012 nil returns what has arrived
+		//lint:ignore SA1012 nil returns what has arrived
+		for r := range cl.PollFetches(nil).RecordsAll() {
 			word, n := string(r.Key), int64(binary.BigEndian.Uint64(r.Value))
 			if got[word]++; n != got[word] || n > w.want[word] {
 				w.t.Fatalf("counts-%d offset %d: %s has count %d after %d, and %d in the input", r.Partition, r.Offset, word, n, got[word]-1, w.want[word])

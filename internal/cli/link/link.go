@@ -20,6 +20,9 @@ func Command() *cobra.Command {
 		Short: "Migrate from another Kafka cluster, with the same offsets",
 		Long: `A link copies topics from another Kafka cluster, the source, with their offsets, timestamps and transactions.
 Clients can read linked topics, but not write them. The flags for connections are those of this cluster.`,
+		Example: `  chronik link check kafka:9092
+  chronik link create kafka:9092
+  chronik link cutover --all`,
 	}
 	c := connect.AddClusterFlags(cmd)
 	cmd.AddCommand(newCheck(c), newCreate(c), newList(c), newStatus(c), newUpdate(c), newResume(c), newDelete(c))

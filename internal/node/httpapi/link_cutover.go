@@ -17,6 +17,9 @@ func verifyLink(ctx context.Context, c *changeRequest, body *api.LinkVerificatio
 }
 
 func cutOverLink(ctx context.Context, c *changeRequest, body *api.LinkCutover) (v api.ResultView, err error) {
+	if err := c.needs(acl.Alter); err != nil {
+		return v, err
+	}
 	r := link.Request{Topics: body.Topics, Fence: link.Fence(body.Fence), NoVerify: body.NoVerify, Force: body.Force, Cancel: body.Cancel, Run: body.Run}
 	switch {
 	case len(r.Topics) == 0:
@@ -32,6 +35,9 @@ func cutOverLink(ctx context.Context, c *changeRequest, body *api.LinkCutover) (
 }
 
 func returnLink(ctx context.Context, c *changeRequest, body *api.LinkReturn) (api.ResultView, error) {
+	if err := c.needs(acl.Alter); err != nil {
+		return api.ResultView{}, err
+	}
 	if len(body.Topics) == 0 {
 		return api.ResultView{}, refuseField("topics", "want at least one topic")
 	}

@@ -127,8 +127,15 @@ func (p *Placement[M]) create(ctx context.Context) error {
 	return nil
 }
 
+// NameMax is the size of the longest name that a record can hold, in bytes. Flexible requests can
+// have longer strings.
+const NameMax = math.MaxInt16
+
 // DoFor is Do for the partition of a key.
 func DoFor[M Machine, R any](p *Placement[M], key string, op func(m M, tx *Tx, p *Promise[R])) *Promise[R] {
+	if len(key) > NameMax {
+		return Failed[R](kafka.ErrInvalidRequest.With("the name has %d bytes, the maximum is %d", len(key), NameMax))
+	}
 	at, err := p.Partition(key)
 	if err != nil {
 		return Failed[R](err)

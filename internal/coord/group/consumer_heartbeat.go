@@ -119,6 +119,8 @@ func assignmentResponse(h epochAssignment) *kmsg.ConsumerGroupHeartbeatResponseA
 // memberIDRequired is the first version in which clients create their own member IDs (KIP-1082).
 const memberIDRequired = 1
 
+var errLongMemberID = kafka.ErrInvalidRequest.With("MemberId can't be longer than %d bytes.", coordinator.NameMax)
+
 func validateHeartbeat(r *ConsumerHeartbeatRequest, c *ConsumerLimits) error {
 	empty := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	invalid := func(text string) error { return kafka.ErrInvalidRequest.With("%s", text) }
@@ -133,6 +135,8 @@ func validateHeartbeat(r *ConsumerHeartbeatRequest, c *ConsumerLimits) error {
 		return invalid("MemberEpoch is invalid.")
 	case r.MemberID == "" && (r.MemberEpoch != epochJoin || r.Version >= memberIDRequired):
 		return invalid("MemberId can't be empty.")
+	case len(r.MemberID) > coordinator.NameMax:
+		return errLongMemberID
 	case r.MemberEpoch == epochStaticLeave && r.InstanceID == nil:
 		return invalid("InstanceId can't be null.")
 	case r.MemberEpoch == epochJoin && r.RebalanceTimeoutMillis == -1:

@@ -37,8 +37,10 @@ const protocolsMax = 4
 
 // storable reports whether a group with this member can be stored, whichever protocol is chosen.
 func (r *JoinRequest) storable(recordMax int) bool {
-	return r.bytes() <= protocolsMax*recordMax &&
-		!slices.ContainsFunc(r.protocols, func(p protocol) bool { return len(p.metadata) > recordMax })
+	const suffix = 64 // a member ID is the instance ID or the client ID with a random suffix
+	longest := max(len(r.ProtocolType), len(orEmpty(r.InstanceID))+suffix, len(r.ClientID)+suffix)
+	return r.bytes() <= protocolsMax*recordMax && longest <= coordinator.NameMax &&
+		!slices.ContainsFunc(r.protocols, func(p protocol) bool { return len(p.metadata) > recordMax || len(p.name) > coordinator.NameMax })
 }
 
 func (r *JoinRequest) bytes() (n int) {

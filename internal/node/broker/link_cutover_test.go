@@ -26,11 +26,7 @@ import (
 
 // linkedTo is like newLinked, with keys of the source.
 func linkedTo(t *testing.T, source ...string) *linked {
-	l := &linked{t: t, ctx: testkit.Context(t, 2*time.Minute), source: startLinkNode(t, source...), target: startLinkNode(t)}
-	l.there = l.source.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))
-	t.Cleanup(l.there.Close)
-	l.admin = kadm.NewClient(l.there)
-	return l
+	return linkedPair(t, startLinkNode(t, source...), startLinkNode(t))
 }
 
 // linkConfig has the keys of startLinkNode, for a node that a test starts itself.

@@ -39,12 +39,22 @@ func startLinkNode(t *testing.T, set ...string) *testNode {
 	return n
 }
 
-func newLinked(t *testing.T, target *testNode) *linked {
-	l := &linked{t: t, ctx: testkit.Context(t, 2*time.Minute), source: startLinkNode(t), target: target}
-	l.there = l.source.client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond))
+// linkedPair returns a harness for two nodes. Its client uses the last listener of the source.
+func linkedPair(t *testing.T, source, target *testNode) *linked {
+	l := &linked{t: t, ctx: testkit.Context(t, 3*time.Minute), source: source, target: target}
+	addrs, _ := source.Serves()
+	var err error
+	if l.there, err = kgo.NewClient(kgo.SeedBrokers(addrs[len(addrs)-1]), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerBatchMaxBytes(4<<20), kgo.ProducerBatchCompression(kgo.NoCompression())); err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(l.there.Close)
 	l.admin = kadm.NewClient(l.there)
 	return l
+}
+
+func newLinked(t *testing.T, target *testNode) *linked {
+	return linkedPair(t, startLinkNode(t), target)
 }
 
 func (l *linked) create(fields string) {

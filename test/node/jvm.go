@@ -72,7 +72,7 @@ func (p *JVM) Stop() { p.end(syscall.SIGTERM) }
 
 func (p *JVM) end(s syscall.Signal) {
 	p.killed.Store(true)
-	_ = p.cmd.Process.Signal(s)
+	_ = p.cmd.Process.Signal(s) // the process may have ended
 	<-p.ended
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Severity says how much a finding matters.
@@ -47,13 +46,8 @@ func (f *findings) addAll(s Severity, about, format string, t tally) {
 	}
 }
 
-func someOf(names []string) string {
-	const shown = 10
-	if names = slices.Compact(slices.Sorted(slices.Values(names))); len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
-}
+// someOf lists the first names in sorted order, each once.
+func someOf(names []string) string { return some(slices.Compact(slices.Sorted(slices.Values(names)))) }
 
 func countOffsets(n int64) string {
 	if n == 1 {

@@ -96,7 +96,7 @@ func (s *Service) dialer(conf *tls.Config) func(ctx context.Context, network, ad
 		named.ServerName, _, _ = net.SplitHostPort(address) // Dial has accepted the address
 		secure := tls.Client(conn, named)
 		if err := secure.HandshakeContext(ctx); err != nil {
-			_ = conn.Close()
+			_ = conn.Close() // the handshake has the error
 			return nil, fmt.Errorf("TLS with %s: %w", address, err)
 		}
 		return secure, nil

@@ -24,7 +24,8 @@
 //	         a new password that ends connections; the broker key fetch.backlog.delay.max.ms
 //	level 9: the schema registry: the topic keys chronik.schemas and confluent.*, schemas.safe.delete, the peer methods ReadSchemas, WriteSchemas and LogBounds, schemas in the bucket;
 //	         search index files of version 2, with decoded records
-//	level 10: links to other Kafka clusters in the metadata, the peer methods LinkStatus and LinkLogin; eras of leader epochs
+//	level 10: links to other Kafka clusters in the metadata; the peer methods LinkStatus,
+//	          LinkLogin, LinkOffsets, LinkSurvey and LinkAbort; eras of leader epochs
 //
 // To add a level, raise [Newest] and the minor version of cli.Version, and add a line here and in
 // docs/operate/upgrade.md. Check the image's level where the new feature is decided (package

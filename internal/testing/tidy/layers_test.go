@@ -18,7 +18,7 @@ var wings = []struct {
 	{"base", "kafka clock pace memory service shell textfile histogram loglevel crc32c cursor compat acl wire record vfs certs config login"},
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
-	{"coord", "coordinator group txn schemas"},
+	{"coord", "coordinator share group txn schemas"},
 	{"remote", "bucket format recall backup tier publish standby link"},
 	{"views", "search table"},
 	{"node", "api history traffic timeline health records auditlog auth protection quota kafkaapi listener producer restproxy console lag httpapi schemaapi broker"},

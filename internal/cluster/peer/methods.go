@@ -53,6 +53,11 @@ const (
 	LinkOffsets Method = 62 // call: to a group coordinator, the offsets at a link's source; from level 10 on
 	LinkSurvey  Method = 63 // call: a node's disk, groups and access control, for a link; from level 10 on
 	LinkAbort   Method = 64 // call: abort the transactions of a sealed partition; from level 10 on
+
+	LoadShare   Method = 70 // call: a partition leader takes over a share group's state; from level 11 on
+	WriteShares Method = 71 // call: a partition leader stores states of a share group; from level 11 on
+	ShareStatus Method = 72 // call: to a partition leader, for the locks of a share group; from level 11 on
+	CopyShares  Method = 73 // call: to a group coordinator, states from a backup or another cluster; from level 11 on
 )
 
 // methods is the one table of names.
@@ -96,6 +101,10 @@ var methods = map[Method]string{
 	LinkOffsets:        "LinkOffsets",
 	LinkSurvey:         "LinkSurvey",
 	LinkAbort:          "LinkAbort",
+	LoadShare:          "LoadShare",
+	WriteShares:        "WriteShares",
+	ShareStatus:        "ShareStatus",
+	CopyShares:         "CopyShares",
 }
 
 func (m Method) String() string {

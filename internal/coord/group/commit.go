@@ -38,13 +38,15 @@ type CommitTopic struct {
 // Commit stores offsets. It returns an error code for each partition, in the order of the request,
 // or the error of the whole request.
 func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
-	if r.Copied && (m.consumers[r.Group] != nil || m.groups[r.Group] != nil) {
+	if err := m.checkHasOffsets(r.Group); err != nil {
+		return nil, err
+	}
+	if r.Copied && m.groupOf(r.Group) != nil {
 		return m.store(tx, r), nil
 	}
-	if c := m.consumers[r.Group]; c != nil {
-		if err := m.validateConsumerCommit(c, r); err != nil {
-			return nil, err
-		}
+	if ok, err := m.validateMemberCommit(r); err != nil {
+		return nil, err
+	} else if ok {
 		return m.store(tx, r), nil
 	}
 	g := m.groups[r.Group]

@@ -160,6 +160,8 @@ func (m *Machine) consumerFor(r *ConsumerHeartbeatRequest, limits *Limits, c *Co
 	}
 	old := m.groups[r.Group]
 	switch {
+	case m.others[r.Group] != nil:
+		return nil, nil, m.notConsumer(r.Group)
 	case old == nil && r.MemberEpoch != epochJoin:
 		return nil, nil, kafka.ErrGroupIDNotFound.With("Consumer group %s not found.", r.Group)
 	case old == nil:

@@ -42,12 +42,7 @@ func (m *Machine) consumerLeave(tx *coordinator.Tx, r *ConsumerHeartbeatRequest)
 }
 
 // notConsumer returns the error for an ID that has no consumer group.
-func (m *Machine) notConsumer(id string) *kafka.Error {
-	if m.groups[id] != nil {
-		return kafka.ErrGroupIDNotFound.With("Group %s is not a consumer group.", id)
-	}
-	return kafka.ErrGroupIDNotFound.With("Group %s not found.", id)
-}
+func (m *Machine) notConsumer(id string) *kafka.Error { return m.notOfType(id, consumerType) }
 
 // fence removes members. If only members of the classic protocol remain, the group becomes a
 // classic group.

@@ -38,6 +38,7 @@ func (m *Machine) replayConsumer(kind int16, rec coordinator.Replayed) error {
 		g = newConsumerGroup(group)
 		g.owners = nil // until indexOwners
 		m.consumers[group] = g
+		delete(m.others, group) // see replayedOther
 	}
 	f := valueOf(rec.Value)
 	apply := g.read(kind, name, f)

@@ -81,6 +81,9 @@ func (m *Machine) hasReader(group, topic string) bool {
 	if g := m.groups[group]; g != nil {
 		return len(g.members) > 0 && g.subscribesTo(topic)
 	}
+	if g := m.others[group]; g != nil {
+		return g.summary().members > 0 && g.subscribesTo(topic)
+	}
 	g := m.consumers[group]
 	return g != nil && len(g.members) > 0 && g.subscribesTo(topic)
 }

@@ -23,8 +23,8 @@ func (m *Machine) Describe(id string, version int16) kmsg.DescribeGroupsResponse
 	if g == nil {
 		row.State = Dead.String()
 		if version >= 6 {
-			msg := "Group " + id + " not found."
-			row.ErrorCode, row.ErrorMessage = kafka.ErrGroupIDNotFound.Code, &msg
+			err := m.notOfType(id, classicType)
+			row.ErrorCode, row.ErrorMessage = err.Code, kafka.Message(err)
 		}
 		return row
 	}
@@ -51,6 +51,8 @@ func (m *Machine) Describe(id string, version int16) kmsg.DescribeGroupsResponse
 const (
 	classicType  = "classic"
 	consumerType = "consumer"
+	// ShareType is the type and the protocol type of share groups (KIP-932).
+	ShareType = "share"
 )
 
 // List returns the groups with any of the states and types, ignoring case. An empty list matches
@@ -65,6 +67,9 @@ func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
 		row.Group = id
 		if g := m.groups[id]; g != nil {
 			row.ProtocolType, row.GroupState, row.GroupType = g.protocolType, g.state.String(), classicType
+		} else if g := m.others[id]; g != nil {
+			s := g.summary()
+			row.ProtocolType, row.GroupState, row.GroupType = s.groupType, s.state, s.groupType
 		} else {
 			row.ProtocolType, row.GroupState, row.GroupType = consumerProtocol, m.consumers[id].state(), consumerType
 		}

@@ -27,7 +27,7 @@ const stepRecords = 1000
 
 var expiryKey = coordinator.TimerKey{Kind: "expiry"}
 
-// anyGroup is a group of either protocol.
+// anyGroup is a group of any type.
 type anyGroup interface {
 	// expiryBase returns the time at which a committed offset became unused, in milliseconds; false
 	// if the offset cannot expire now.
@@ -114,7 +114,7 @@ func (l *Limits) expired(topic string, c *committed, unused time.Duration) bool 
 	return l.HasRecord == nil || !l.HasRecord(kafka.TopicPartition{Topic: c.topicID, Partition: c.partition}, c.offset)
 }
 
-// groupOf returns a group of either protocol; nil if it does not exist.
+// groupOf returns a group of any type; nil if it does not exist.
 func (m *Machine) groupOf(id string) anyGroup {
 	if g := m.groups[id]; g != nil {
 		return g
@@ -122,17 +122,17 @@ func (m *Machine) groupOf(id string) anyGroup {
 	if g := m.consumers[id]; g != nil {
 		return g
 	}
-	return nil
+	return m.others[id]
 }
 
 // removeGroup removes a group without members and offsets.
 func (m *Machine) removeGroup(tx *coordinator.Tx, id string) {
 	if g := m.consumers[id]; g != nil {
 		m.removeConsumer(tx, g)
+	} else if g := m.groups[id]; g != nil {
+		m.removeClassic(tx, g)
 	} else {
-		delete(m.groups, id)
-		m.history.forget(id)
-		tx.Append(groupTombstone(id))
+		m.removeOther(tx, id)
 	}
 	m.logger.Debug("removed group without members and offsets", "group", id)
 }
@@ -144,20 +144,27 @@ func (m *Machine) Delete(tx *coordinator.Tx, id string) error {
 	}
 	g := m.groups[id]
 	switch {
+	case m.others[id] != nil:
+		return m.deleteOther(tx, id)
 	case g == nil:
 		return kafka.ErrGroupIDNotFound.With("group %s not found", id)
 	case g.state != Empty:
 		return kafka.ErrNonEmptyGroup.With("group %s has %d members", id, len(g.members))
 	}
 	m.deleteOffsets(tx, id, func(string, *committed) bool { return true })
-	for member := range g.pendingJoin { // in any order
-		tx.Cancel(sessionKey(id, member))
-	}
-	delete(m.groups, id)
-	m.history.forget(id)
-	tx.Append(groupTombstone(id))
+	m.removeClassic(tx, g)
 	m.debug(g, "group deleted")
 	return nil
+}
+
+// removeClassic removes a classic group in state Empty. Its offsets stay.
+func (m *Machine) removeClassic(tx *coordinator.Tx, g *classic) {
+	for member := range g.pendingJoin { // in any order
+		tx.Cancel(sessionKey(g.id, member))
+	}
+	delete(m.groups, g.id)
+	m.history.forget(g.id)
+	tx.Append(groupTombstone(g.id))
 }
 
 // deleteConsumer removes an empty consumer group with its offsets.

@@ -78,6 +78,10 @@ func (m *Machine) Join(tx *coordinator.Tx, r *JoinRequest, p *JoinPromise) {
 		coordinator.Answer(tx, p, joinError(r.MemberID, kafka.ErrInvalidRequest))
 		return
 	}
+	if !m.yieldToClassic(tx, r) {
+		coordinator.Answer(tx, p, joinError("", kafka.ErrInconsistentGroupProtocol))
+		return
+	}
 	if c := m.consumers[r.Group]; c != nil && (len(c.members) > 0 || r.MemberID != "") {
 		m.answerJoinConsumer(tx, c, r, p)
 		return

@@ -54,9 +54,10 @@ type Machine struct {
 	loaded func() // called after the replay; may be nil
 	topics func() Topics
 	groups map[string]*classic
-	// consumers has the groups of the consumer protocol (KIP-848). An ID is either here or in
-	// groups.
+	// consumers has the groups of the consumer protocol (KIP-848). An ID is in only one of groups,
+	// consumers and others.
 	consumers     map[string]*consumerGroup
+	others        map[string]otherGroup
 	patterns      *regex.Cache
 	offsets       map[string]*groupOffsets
 	newPartitions newPartitions
@@ -72,7 +73,7 @@ func New(limits func() Limits, topics func() Topics, newID func() string, logger
 		groups: make(map[string]*classic), consumers: make(map[string]*consumerGroup), patterns: regex.NewCache(),
 		offsets: make(map[string]*groupOffsets), history: history{groups: make(map[string][]Rebalance)},
 		newPartitions: newPartitions{pending: make(map[string]int32), mark: kafka.NoOffset},
-		txns:          newTransactions(),
+		txns:          newTransactions(), others: make(map[string]otherGroup),
 	}
 }
 
@@ -80,6 +81,7 @@ func New(limits func() Limits, topics func() Topics, newID func() string, logger
 func (m *Machine) Loaded(tx *coordinator.Tx) {
 	m.sweep()
 	m.loadConsumers(tx)
+	m.loadOthers(tx)
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
 		g := m.groups[id]
 		for _, mb := range g.members {
@@ -162,6 +164,7 @@ func (m *Machine) sweep() {
 // groupIDs returns the IDs of all groups, sorted.
 func (m *Machine) groupIDs() []string {
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(m.groups)), maps.Keys(m.consumers))
+	ids = slices.AppendSeq(ids, maps.Keys(m.others))
 	slices.Sort(ids)
 	return ids
 }

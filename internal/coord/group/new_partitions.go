@@ -82,6 +82,9 @@ func (m *Machine) reads(group, topic string) bool {
 		return m.offsets[group].topic(topic) != nil || c.subscribesTo(topic) ||
 			slices.ContainsFunc(slices.Collect(maps.Keys(c.regexes)), func(pattern string) bool { return m.patterns.Matches(pattern, topic) })
 	}
+	if g, ok := m.others[group].(committer); ok {
+		return m.offsets[group].topic(topic) != nil || g.subscribesTo(topic)
+	}
 	g := m.groups[group]
 	if g == nil || !g.isConsumer() {
 		return false
@@ -131,7 +134,7 @@ func (m *Machine) partitionsAdded(tx *coordinator.Tx, names []string, now Topics
 // loadStarts commits the start offsets of partitions that were created since the mark in the log.
 func (m *Machine) loadStarts(tx *coordinator.Tx) {
 	m.newPartitions.known = m.topics()
-	if len(m.groups)+len(m.consumers) == 0 {
+	if len(m.groups)+len(m.consumers)+len(m.others) == 0 {
 		return
 	}
 	if m.newPartitions.mark != kafka.NoOffset {
@@ -163,6 +166,11 @@ func (m *Machine) topicsOf(group string) []string {
 			for _, name := range m.patterns.Resolve(pattern, m.topics()) {
 				topics[name] = struct{}{}
 			}
+		}
+	}
+	if g, ok := m.others[group].(committer); ok {
+		for _, name := range g.subscribed() {
+			topics[name] = struct{}{}
 		}
 	}
 	for topic := range m.offsets[group].all() {

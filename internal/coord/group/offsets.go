@@ -210,6 +210,9 @@ func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []Fetch
 	if g == nil {
 		return nil, kafka.ErrGroupIDNotFound.With("group %s not found", group)
 	}
+	if err := m.checkHasOffsets(group); err != nil {
+		return nil, err
+	}
 	if c := m.groups[group]; c != nil && c.state != Empty && !c.isConsumer() {
 		return nil, kafka.ErrNonEmptyGroup.With("group %s has members", group)
 	}
@@ -293,11 +296,17 @@ func (m *Machine) fetched(group, topic string, partition int32, c *committed) Fe
 	return f
 }
 
-// ValidateFetch checks the member ID and epoch of an OffsetFetch. Only consumer groups have member
-// epochs.
+// ValidateFetch checks the member ID and epoch of an OffsetFetch. Only consumer groups and streams
+// groups have member epochs for offsets.
 func (m *Machine) ValidateFetch(group string, memberID *string, memberEpoch int32) error {
+	if memberID == nil && memberEpoch < 0 {
+		return nil
+	}
+	if g, ok := m.others[group].(committer); ok {
+		return g.validateFetch(memberID, memberEpoch)
+	}
 	g := m.consumers[group]
-	if g == nil || memberID == nil && memberEpoch < 0 {
+	if g == nil {
 		return nil
 	}
 	mb := (*consumerMember)(nil)

@@ -191,5 +191,6 @@ func (m *Machine) replayGroup(rec coordinator.Replayed) error {
 	}
 	g.subscribed = g.subscriptions()
 	m.groups[key.Group] = g
+	delete(m.others, key.Group) // see replayedOther
 	return nil
 }

@@ -125,7 +125,7 @@ func (t imageTopics) Names() []string {
 
 func (t imageTopics) Offset() kafka.Offset { return kafka.Offset(t.img.Offset()) }
 
-// TopicsChanged makes the consumer groups that subscribe to any of the topics resolve their
+// TopicsChanged makes the groups that subscribe to any of the topics resolve their
 // subscriptions again with the next heartbeat. Nil stands for all topics.
 func (m *Machine) TopicsChanged(names []string) {
 	if len(names) > affectedMax {
@@ -135,6 +135,9 @@ func (m *Machine) TopicsChanged(names []string) {
 		if names == nil || g.affectedBy(names) {
 			g.stale = true
 		}
+	}
+	for _, g := range m.others { // in any order
+		g.topicsChanged(names)
 	}
 }
 

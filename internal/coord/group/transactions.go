@@ -112,11 +112,13 @@ func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, err
 // validateTxnCommit checks the member if the request names one. Otherwise the producer's epoch is
 // the only protection against zombies.
 func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
-	if c := m.consumers[r.Group]; c != nil {
+	if err := m.checkHasOffsets(r.Group); err != nil {
+		return err
+	}
+	if ok, err := m.validateMemberCommit(r); ok {
 		if r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil {
 			return nil
 		}
-		err := m.validateConsumerCommit(c, r)
 		if errors.Is(err, kafka.ErrStaleMemberEpoch) { // producers do not know this error and would stop for good instead of aborting
 			err = kafka.ErrIllegalGeneration.With("%v", err)
 		}

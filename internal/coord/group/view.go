@@ -12,18 +12,20 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/share"
 )
 
 // View is the state of a group for the HTTP API, `chronik explain` and the metrics.
 type View struct {
 	Group      string
-	Type       string // classic or consumer
+	Type       string // classic, consumer, share or streams
 	State      string
 	StateSince time.Time // zero if unknown
 	Epoch      int32     // generation or group epoch
 	Protocol   string    // the protocol of a classic group, or the assignor
 	Members    []MemberView
 	Offsets    []OffsetView // by topic and partition
+	Shares     []ShareView  // of a share group, by topic and partition
 	History    []Rebalance  // oldest first
 	WaitsFor   []string     // what the group waits for, as sentences
 	// Pending has the partitions, as TOPIC/PARTITION, whose offsets are in an open transaction.
@@ -55,6 +57,17 @@ type OffsetView struct {
 	Linked    bool   // copied from the source of a link, not committed by a client here
 }
 
+// ShareView is the durable state of a partition in the View of a share group. A partition has one
+// from the group's first fetch or reset on.
+type ShareView struct {
+	Topic     string
+	TopicID   kafka.TopicID
+	Partition int32
+	State     share.State // its runs must not be changed
+	Written   time.Time
+	Linked    bool // copied from the source of a link, and not changed by a client here
+}
+
 // View returns the state of a group; ok is false if the group does not exist.
 func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 	limits := m.limits()
@@ -62,6 +75,8 @@ func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 		v = g.view(now)
 	} else if g := m.consumers[id]; g != nil {
 		v = g.view(m.topics(), limits.Consumer(id).Assignors[0])
+	} else if g := m.others[id]; g != nil {
+		v = g.view(m.topics())
 	} else {
 		return View{}, false
 	}
@@ -101,6 +116,9 @@ func (m *Machine) Views() []View {
 		v := View{Group: id, Type: classicType, Pending: pending[id]}
 		if g := m.groups[id]; g != nil {
 			v.State, v.Epoch, v.Protocol, v.Members = g.state.String(), g.generation, orEmpty(g.protocol), make([]MemberView, len(g.members))
+		} else if g := m.others[id]; g != nil {
+			s := g.summary()
+			v.Type, v.State, v.Epoch, v.Protocol, v.Members = s.groupType, s.state, s.epoch, s.assignor, make([]MemberView, s.members)
 		} else {
 			g := m.consumers[id]
 			v.Type, v.State, v.Epoch, v.Protocol = consumerType, g.state(), g.epoch, g.assignor(limits.Consumer(id).Assignors[0])

@@ -19,6 +19,7 @@ func (v *View) KeepTopics(keep func(topic string) bool) {
 		return other
 	}
 	v.Offsets = slices.DeleteFunc(v.Offsets, func(o OffsetView) bool { return remove(o.Topic) })
+	v.Shares = slices.DeleteFunc(v.Shares, func(s ShareView) bool { return remove(s.Topic) })
 	for producer, partitions := range v.Pending {
 		v.Pending[producer] = slices.DeleteFunc(partitions, func(name string) bool {
 			topic, _, _ := strings.Cut(name, "/")

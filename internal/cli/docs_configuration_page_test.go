@@ -41,6 +41,9 @@ keys limit their values. Set them with any Kafka client:
 kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type groups --entity-name billing \
   --alter --add-config consumer.session.timeout.ms=50000
 ´´´`, `consumer.* group.* offset.* offsets.*`},
+	{"Queues", "See [Queues](../features/queues.md). Set group keys with ´chronik group config´.",
+		`share.* chronik.share.* group.share.* errors.deadletterqueue.*`},
+	{"Streams groups", "These keys concern Kafka Streams with ´group.protocol=streams´.", `streams.* group.streams.*`},
 	{"Transactions", "", `transaction.max.timeout.ms transactional.* transaction.*`},
 	{"TLS", "See [Security](../operate/security.md).", `tls.* ssl.client.auth ssl.enabled.protocols
 		ssl.principal.* cluster.tls cluster.tls.*`},

@@ -18,7 +18,7 @@ const (
 // field, the stronger key comes later.
 var brokerKeys = slices.Concat(nodeKeys, securityKeys, accessKeys, clusterKeys, rebalanceKeys, topicDefaultKeys,
 	serverKeys, consumerGroupKeys, transactionKeys, storageKeys, cleanerKeys, tierKeys, bucketKeys, backupKeys,
-	searchKeys, registryKeys, kafkaKeys, withoutEffect)
+	shareKeys, streamsKeys, searchKeys, registryKeys, kafkaKeys, withoutEffect)
 
 // nodeKeys configure the node's identity, addresses and logging.
 var nodeKeys = []Key{

@@ -122,8 +122,11 @@ type Config struct {
 	OffsetsCommitTimeout      time.Duration
 	OffsetsRetention          time.Duration
 	OffsetsRetentionCheck     time.Duration
-	GroupProtocols            []string // classic, and consumer (KIP-848)
+	GroupProtocols            []string // classic, consumer (KIP-848) and streams (KIP-1071)
 	ConsumerGroups            ConsumerGroups
+	ShareGroups               ShareGroups
+	DeadLetters               DeadLetters
+	StreamsGroups             StreamsGroups
 
 	// Storage.
 	SyncInterval time.Duration // of topics with SyncInterval

@@ -26,7 +26,7 @@ type ConsumerGroups struct {
 // defaults.
 var consumerGroupKeys = []Key{
 	protocols("group.coordinator.rebalance.protocols",
-		"The protocols that groups may use: classic, and consumer (KIP-848). Share groups and streams groups are not supported."),
+		"The protocols that groups may use: classic, consumer (KIP-848) and streams (KIP-1071). Share groups do not depend on it."),
 	duration("group.consumer.session.timeout.ms", Int, 45_000, 1, func(c *Config) *time.Duration { return &c.ConsumerGroups.SessionTimeout },
 		"The time without a heartbeat after which a member is removed from a consumer group (KIP-848), "+
 			"in milliseconds. A group's own consumer.session.timeout.ms overrides it."),
@@ -54,17 +54,18 @@ var consumerGroupKeys = []Key{
 const (
 	ClassicProtocol  = "classic"
 	ConsumerProtocol = "consumer"
+	StreamsProtocol  = "streams"
 )
 
 func protocols(name, doc string) Key {
-	return Key{Name: name, Type: List, Default: "classic,consumer", Valid: "classic, consumer, share, streams; classic is required", Doc: doc,
+	return Key{Name: name, Type: List, Default: "classic,consumer,streams", Valid: "classic, consumer, share, streams; classic is required", Doc: doc,
 		set: func(c *Config, value string) error {
 			var list []string
 			for _, e := range SplitList(value) {
 				switch e {
-				case ClassicProtocol, ConsumerProtocol:
+				case ClassicProtocol, ConsumerProtocol, StreamsProtocol:
 					list = append(list, e)
-				case "share", "streams": // in Kafka's default
+				case "share": // without effect in Kafka too
 				default:
 					return fmt.Errorf("%q is not one of %s, %s, share, streams", e, ClassicProtocol, ConsumerProtocol)
 				}
@@ -116,27 +117,11 @@ func migration(name, doc string) Key {
 }
 
 // groupKeys are the keys of a single group, sorted by name.
-var groupKeys = []Key{
+var groupKeys = slices.SortedFunc(slices.Values(slices.Concat(shareGroupKeys, streamsGroupKeys, []Key{
 	forGroupWithoutEffect("consumer.assignment.interval.ms", Int, "1000", "0.."),
-	forGroup("consumer.heartbeat.interval.ms", "group.consumer.heartbeat.interval.ms"),
-	forGroup("consumer.session.timeout.ms", "group.consumer.session.timeout.ms"),
-	forGroupWithoutEffect("share.assignment.interval.ms", Int, "1000", "0.."),
-	text("share.auto.offset.reset", "latest", discard[string], resetStrategy, "").because(noShareGroups),
-	forGroupWithoutEffect("share.delivery.count.limit", Int, "5", "2.."),
-	forGroupWithoutEffect("share.heartbeat.interval.ms", Int, "5000", "1.."),
-	inert("share.isolation.level", String, "read_uncommitted", "read_committed|read_uncommitted").because(noShareGroups),
-	forGroupWithoutEffect("share.partition.max.record.locks", Int, "2000", "100.."),
-	forGroupWithoutEffect("share.record.lock.duration.ms", Int, "30000", "1000.."),
-	inert("share.renew.acknowledge.enable", Boolean, "true", "").because(noShareGroups),
-	forGroupWithoutEffect("share.session.timeout.ms", Int, "45000", "1.."),
-	forGroupWithoutEffect("streams.assignment.interval.ms", Int, "1000", "0.."),
-	forGroupWithoutEffect("streams.heartbeat.interval.ms", Int, "5000", "1.."),
-	forGroupWithoutEffect("streams.initial.rebalance.delay.ms", Int, "3000", "0.."),
-	forGroupWithoutEffect("streams.num.standby.replicas", Int, "0", "0.."),
-	forGroupWithoutEffect("streams.session.timeout.ms", Int, "45000", "1.."),
-}
-
-const noShareGroups = "there are no share groups"
+	forGroup(consumerGroupKeys, "consumer.heartbeat.interval.ms"),
+	forGroup(consumerGroupKeys, "consumer.session.timeout.ms"),
+})), func(a, b Key) int { return strings.Compare(a.Name, b.Name) })
 
 // forGroupWithoutEffect is the key of a group whose default is a broker key without effect.
 func forGroupWithoutEffect(name string, t Type, def, valid string) Key {
@@ -146,20 +131,13 @@ func forGroupWithoutEffect(name string, t Type, def, valid string) Key {
 	return k
 }
 
-func resetStrategy(value string) error {
-	if value == "latest" || value == "earliest" || strings.HasPrefix(value, "by_duration:P") {
-		return nil
-	}
-	return fmt.Errorf("%q is not one of latest, earliest, by_duration:PnDTnHnMn.nS", value)
-}
-
 var groupIndex = index(groupKeys)
 
 // forGroup is the key of a group whose default is a broker key.
-func forGroup(name, brokerKey string) Key {
-	k := named(consumerGroupKeys, brokerKey)
+func forGroup(brokerKeys []Key, name string) Key {
+	k := named(brokerKeys, "group."+name)
 	doc, _, _ := strings.Cut(k.Doc, " A group's own ")
-	return Key{Name: name, Type: k.Type, Default: k.Default, Valid: k.Valid, Doc: doc, Dynamic: true, Before: []string{brokerKey}, set: k.set}
+	return Key{Name: name, Type: k.Type, Default: k.Default, Valid: k.Valid, Doc: doc, Dynamic: true, Before: []string{k.Name}, set: k.set}
 }
 
 // GroupKeys returns the keys of groups. Their Before names the broker key that sets the default.
@@ -177,15 +155,24 @@ func CheckGroupKey(name string) error {
 }
 
 // CheckGroup returns an error if a key or value of a group's configuration is invalid, or a value
-// is outside the broker's limits.
-func (c *Config) CheckGroup(values map[string]string) error {
+// is outside the broker's limits. Values that the group had before do not prevent a change.
+func (c *Config) CheckGroup(before, values map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if old, ok := before[name]; ok && old == values[name] {
+			continue
+		}
 		if err := CheckGroupKey(name); err != nil {
 			return err
 		}
 		if err := groupIndex[name].Check(values[name]); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+		if _, err := c.withinLimits(groupIndex[name], strings.TrimSpace(values[name])); err != nil {
+			return err
+		}
+	}
+	if err := c.checkHeartbeats(before, values); err != nil {
+		return err
 	}
 	g := c.resolveGroup(values)
 	return g.check("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms")

@@ -14,7 +14,7 @@ func TestGroupDefaultsAreKafkas(t *testing.T) {
 		g.MaxSize != 1<<31-1 || strings.Join(g.Assignors, " ") != "uniform range" || g.MigrationPolicy != "bidirectional" {
 		t.Errorf("%+v", g)
 	}
-	if p := Default().GroupProtocols; strings.Join(p, " ") != "classic consumer" {
+	if p := Default().GroupProtocols; strings.Join(p, " ") != "classic consumer streams" {
 		t.Errorf("protocols %v", p)
 	}
 }
@@ -53,13 +53,13 @@ func TestCheckGroup(t *testing.T) {
 		{map[string]string{heartbeat: "20001"}, "is more than"},
 		{map[string]string{session: "10000", heartbeat: "10000"}, "is not less than"},
 		{map[string]string{session: "ten"}, "not a number"},
-		{map[string]string{"share.session.timeout.ms": "10000", "streams.num.standby.replicas": "2", "share.auto.offset.reset": "by_duration:PT1H"}, ""},
+		{map[string]string{"share.session.timeout.ms": "50000", "streams.num.standby.replicas": "2", "share.auto.offset.reset": "by_duration:PT1H"}, ""},
 		{map[string]string{"share.auto.offset.reset": "by_duration:1h"}, "not one of latest, earliest"},
 		{map[string]string{"share.record.lock.duration.ms": "999"}, "out of range"},
 		{map[string]string{"consumer.sesion.timeout.ms": "10000"}, "did you mean consumer.session.timeout.ms"},
 		{map[string]string{"num.partitions": "1"}, "it is a broker key"},
 	} {
-		err := c.CheckGroup(tc.values)
+		err := c.CheckGroup(nil, tc.values)
 		if (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) {
 			t.Errorf("%v: %v, want %q", tc.values, err, tc.err)
 		}

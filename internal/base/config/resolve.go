@@ -72,6 +72,7 @@ func (k Key) unset() Key                   { k.Default = ""; return k }
 // Default returns the configuration without any settings.
 func Default() *Config {
 	c := &Config{set: map[string]Setting{}}
+	c.ShareGroups = ShareGroups{Renew: true, BackoffMax: defaultBackoffMax} // these have no broker keys
 	for i := range brokerKeys {
 		if k := &brokerKeys[i]; k.HasDefault() {
 			if err := k.set(c, k.Default); err != nil {
@@ -115,6 +116,7 @@ func New(settings map[string]Setting) (*Config, error) {
 		c.HTTPAuthorizeReads = c.Access.Control
 	}
 	c.fitMemory()
+	c.fitHeartbeats()
 	if c.HTTP == "none" {
 		c.HTTP = ""
 	}

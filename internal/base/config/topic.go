@@ -36,7 +36,8 @@ type Topic struct {
 	TableSchema         string // of the values; see the keys
 	TableMessage        string
 
-	Validation Validation
+	Validation  Validation
+	DeadLetters bool // share groups may write their dead letters to the topic
 
 	// KeepsAll disables retention and compaction: the configuration is not known yet, or part of it
 	// is from a newer release. The missing part may be a setting that protects records.

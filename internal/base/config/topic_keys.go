@@ -71,6 +71,8 @@ var topicKeys = []Key{
 		"How long a compacted topic keeps a tombstone (a record without a value) after older records "+
 			"of its key are gone, and markers of transactions without records, in milliseconds. "+
 			"A consumer that reads the topic from the start within this time sees every deletion."),
+	boolean(DeadLetterEnableKey, false, func(c *Config) *bool { return &c.Topic.DeadLetters },
+		"Whether share groups may write their dead letters to the topic.").hidden().level(11),
 	inert("file.delete.delay.ms", Long, "60000", "0..").because("the files of a segment are deleted as soon as no request reads them").level(1),
 	number("flush.messages", Long, math.MaxInt64, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.FlushMessages }, "").
 		because(flushedAnyway).level(1),

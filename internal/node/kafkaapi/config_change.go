@@ -342,7 +342,8 @@ func (c *configChange) checkTogether(img *metadata.Image, next map[string]string
 			return kafka.ErrInvalidRequest.With("client metrics subscription %s: %v", c.key.name, err)
 		}
 	default:
-		if err := c.h.Config.Load().CheckGroup(next); err != nil {
+		before := img.Config(metadata.Resource{Type: metadata.GroupResource, Name: c.key.name})
+		if err := c.h.Config.Load().CheckGroup(before, next); err != nil {
 			return kafka.ErrInvalidConfig.With("group %s: %v", c.key.name, err)
 		}
 	}

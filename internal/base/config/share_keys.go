@@ -1,0 +1,178 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+// ShareGroups is the configuration of share groups (KIP-932).
+type ShareGroups struct {
+	SessionTimeout    time.Duration
+	HeartbeatInterval time.Duration
+	MaxSize           int // members of one group
+	MaxSessions       int // of all groups on one node
+	LockDuration      time.Duration
+	DeliveryLimit     int
+	MaxLocks          int // per partition
+	Renew             bool
+	ReadCommitted     bool
+
+	// A partition without a state starts at its end, unless one of these is set.
+	ResetEarliest   bool
+	ResetByDuration bool
+	ResetDuration   time.Duration
+
+	DeadLetterTopic string // empty for none
+	CopyRecord      bool
+
+	Backoff         time.Duration // before the first redelivery; 0 for none
+	BackoffMax      time.Duration // at least Backoff
+	NotBeforeHeader string        // empty for none
+	OrderByKey      bool
+}
+
+// DeadLetters is the cluster's configuration of dead-letter topics (KIP-1191).
+type DeadLetters struct {
+	Prefix     string // of their names
+	AutoCreate bool
+}
+
+// The keys of dead letters.
+const (
+	DeadLetterTopicKey      = "errors.deadletterqueue.topic.name"         // of a group
+	DeadLetterCopyKey       = "errors.deadletterqueue.copy.record.enable" // of a group
+	DeadLetterEnableKey     = "errors.deadletterqueue.group.enable"       // of a topic
+	DeadLetterPrefixKey     = "errors.deadletterqueue.topic.name.prefix"
+	DeadLetterAutoCreateKey = "errors.deadletterqueue.auto.create.topics.enable"
+)
+
+// shareKeys are the broker keys of share groups.
+var shareKeys = []Key{
+	milliseconds("group.share.record.lock.duration.ms", 30_000, 1000, hour, func(c *Config) *time.Duration { return &c.ShareGroups.LockDuration },
+		"How long a member of a share group holds a record before it is delivered again, in milliseconds."),
+	groupLimit("group.share.min.record.lock.duration.ms", 15_000, 1000, 30_000),
+	groupLimit("group.share.max.record.lock.duration.ms", 60_000, 30_000, hour),
+	number("group.share.delivery.count.limit", Int, 5, 2, 10, func(c *Config) *int { return &c.ShareGroups.DeliveryLimit },
+		"How often a record is delivered before a share group gives up on it."),
+	groupLimit("group.share.min.delivery.count.limit", 2, 2, 5),
+	groupLimit("group.share.max.delivery.count.limit", 10, 5, 25),
+	number("group.share.partition.max.record.locks", Int, 2000, 100, 10_000, func(c *Config) *int { return &c.ShareGroups.MaxLocks },
+		"The maximum number of records of one partition that a share group has in flight."),
+	groupLimit("group.share.min.partition.max.record.locks", 100, 100, 2000),
+	groupLimit("group.share.max.partition.max.record.locks", 4000, 2000, 10_000),
+	duration("group.share.session.timeout.ms", Int, 45_000, 1, func(c *Config) *time.Duration { return &c.ShareGroups.SessionTimeout },
+		"The time without a heartbeat after which a member is removed from a share group, in milliseconds."),
+	groupLimit("group.share.min.session.timeout.ms", 45_000, 1, math.MaxInt32),
+	groupLimit("group.share.max.session.timeout.ms", 60_000, 1, math.MaxInt32),
+	duration("group.share.heartbeat.interval.ms", Int, 5_000, 1, func(c *Config) *time.Duration { return &c.ShareGroups.HeartbeatInterval },
+		"The interval at which members of a share group send heartbeats, in milliseconds."),
+	groupLimit("group.share.min.heartbeat.interval.ms", 5_000, 1, math.MaxInt32),
+	groupLimit("group.share.max.heartbeat.interval.ms", 15_000, 1, math.MaxInt32),
+	number("group.share.max.size", Int, 200, 1, 1000, func(c *Config) *int { return &c.ShareGroups.MaxSize },
+		"The maximum number of members of a share group."),
+	number("group.share.max.share.sessions", Int, 2000, 1, math.MaxInt32, func(c *Config) *int { return &c.ShareGroups.MaxSessions },
+		"The maximum number of share sessions on a node. A member has one on each node that it reads from."),
+	text(DeadLetterPrefixKey, "dlq.", func(c *Config) *string { return &c.DeadLetters.Prefix }, nil,
+		"The prefix that the names of dead-letter topics must have; empty for any name.").dynamic().hidden().level(11),
+	boolean(DeadLetterAutoCreateKey, false, func(c *Config) *bool { return &c.DeadLetters.AutoCreate },
+		"Whether a missing dead-letter topic is created for its first dead letter.").dynamic().hidden().level(11),
+}
+
+const defaultBackoffMax = 15 * time.Minute
+
+// shareGroupKeys are the keys of a single share group. Three have wider ranges than their broker
+// keys, as in Kafka.
+var shareGroupKeys = []Key{
+	forGroup(shareKeys, "share.heartbeat.interval.ms"),
+	forGroup(shareKeys, "share.session.timeout.ms"),
+	forGroup(shareKeys, "share.record.lock.duration.ms").
+		accepting(duration("", Int, 0, 1000, func(c *Config) *time.Duration { return &c.ShareGroups.LockDuration }, "")),
+	forGroup(shareKeys, "share.delivery.count.limit").
+		accepting(number("", Int, 0, 2, math.MaxInt32, func(c *Config) *int { return &c.ShareGroups.DeliveryLimit }, "")),
+	forGroup(shareKeys, "share.partition.max.record.locks").
+		accepting(number("", Int, 0, 100, math.MaxInt32, func(c *Config) *int { return &c.ShareGroups.MaxLocks }, "")),
+	forGroupWithoutEffect("share.assignment.interval.ms", Int, "1000", "0.."),
+	{Name: "share.auto.offset.reset", Type: String, Default: "latest", Valid: resetStrategies, set: setReset,
+		Doc: "Where a share group starts in a partition that it has not read yet. by_duration:PT1H is one hour ago."},
+	oneOf("share.isolation.level", []string{"read_uncommitted", "read_committed"}, []bool{false, true},
+		func(c *Config) *bool { return &c.ShareGroups.ReadCommitted },
+		"Whether a share group also gets the records of open and aborted transactions."),
+	boolean("share.renew.acknowledge.enable", true, func(c *Config) *bool { return &c.ShareGroups.Renew },
+		"Whether members of a share group may renew their locks."),
+
+	text(DeadLetterTopicKey, "", func(c *Config) *string { return &c.ShareGroups.DeadLetterTopic }, checkDeadLetterTopic,
+		"The topic that gets a dead letter for each record that a share group gives up on; empty for none.").level(11),
+	boolean(DeadLetterCopyKey, false, func(c *Config) *bool { return &c.ShareGroups.CopyRecord },
+		"Whether a dead letter has the key, value and headers of its record, and not only its position.").level(11),
+
+	milliseconds("chronik.share.backoff.ms", 0, 0, week, func(c *Config) *time.Duration { return &c.ShareGroups.Backoff },
+		"The delay before a record's first redelivery, in milliseconds; 0 for none. It doubles with each further one.").own().level(11),
+	milliseconds("chronik.share.backoff.max.ms", defaultBackoffMax.Milliseconds(), 0, week, func(c *Config) *time.Duration { return &c.ShareGroups.BackoffMax },
+		"The delay at which chronik.share.backoff.ms stops doubling, in milliseconds.").own().level(11),
+	text("chronik.share.not.before.header", "", func(c *Config) *string { return &c.ShareGroups.NotBeforeHeader }, nil,
+		"The name of a header with the time before which its record is not delivered, "+
+			"in decimal milliseconds since 1970 or as RFC 3339; empty for none.").own().level(11),
+	oneOf("chronik.share.order", []string{"none", "key"}, []bool{false, true}, func(c *Config) *bool { return &c.ShareGroups.OrderByKey },
+		"With key, a record is delivered only once the earlier records of its key in its partition are finished. "+
+			"Records without a key are not ordered.").own().level(11),
+}
+
+// ResolveShareGroup returns the configuration of a share group with these overrides. Values outside
+// the broker's limits are clamped.
+func (c *Config) ResolveShareGroup(values map[string]string) ShareGroups {
+	if len(values) == 0 {
+		return c.ShareGroups
+	}
+	g := c.withGroup(values).ShareGroups
+	g.HeartbeatInterval = heartbeatWithin(g.HeartbeatInterval, g.SessionTimeout)
+	g.BackoffMax = max(g.BackoffMax, g.Backoff)
+	return g
+}
+
+func milliseconds(name string, def, lowest, highest int64, field func(*Config) *time.Duration, doc string) Key {
+	return scaled(name, Int, def, lowest, highest, int64(time.Millisecond), field, doc)
+}
+
+// accepting returns k with the range and the field of another key.
+func (k Key) accepting(other Key) Key { k.Valid, k.set = other.Valid, other.set; return k }
+
+func checkDeadLetterTopic(name string) error {
+	switch {
+	case name == "":
+		return nil
+	case strings.HasPrefix(name, "__"):
+		return errors.New("the name of a dead-letter topic must not start with __")
+	case kafka.CheckTopicName(name) != nil:
+		return fmt.Errorf("%.300q is not a topic name: use up to 249 letters, digits, '.', '_' and '-'", name)
+	}
+	return nil
+}
+
+const resetStrategies = "latest, earliest, by_duration:PnDTnHnMn.nS"
+
+var byDuration = lazyRegexp(`^by_duration:(?i)\+?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:[.,]\d{0,9})?)S)?)?$`)
+
+func setReset(c *Config, value string) error {
+	g := &c.ShareGroups
+	if value == "latest" || value == "earliest" {
+		g.ResetEarliest = value == "earliest"
+		return nil
+	}
+	parts := byDuration().FindStringSubmatch(value)
+	if parts == nil || strings.ContainsAny(value[len(value)-1:], "PpTt") {
+		return fmt.Errorf("%q is not one of %s", value, resetStrategies)
+	}
+	total := 0.0
+	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
+		n, _ := strconv.ParseFloat(strings.Replace(parts[i+1], ",", ".", 1), 64) // 0 for a missing part
+		total += n * float64(unit)
+	}
+	g.ResetByDuration, g.ResetDuration = true, time.Duration(min(total, 1<<62))
+	return nil
+}

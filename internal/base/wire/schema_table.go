@@ -22,6 +22,12 @@ var (
 	nullBlob = field{kind: nullableBytesField, til: math.MaxInt16}
 )
 
+// Fields that StreamsGroupHeartbeat has several times.
+var (
+	streamsTopics = structs[kmsg.TopicInfo](str, i32, i16, structs[kmsg.TopicInfoConfig](str, str))
+	streamsTasks  = structs[kmsg.TaskIDs](str, values[int32](i32))
+)
+
 func structs[T any](fields ...field) field { return composite[T](structsField, fields) }
 func values[T any](f field) field          { return composite[T](valuesField, []field{f}) }
 func optional[T any](fields ...field) field {
@@ -242,4 +248,17 @@ var schemas = []schema{
 		nullStr, i32, i32, uuid, structs[kmsg.AddRaftVoterRequestListener](str, str, i16), boolean.from(1),
 	}},
 	{key: 81, name: "RemoveRaftVoter", max: 0, fields: []field{nullStr, i32, uuid}},
+	{key: 88, name: "StreamsGroupHeartbeat", max: 1, fields: []field{
+		str, str, i32, i32, nullStr, nullStr, i32,
+		optional[kmsg.StreamsGroupHeartbeatRequestTopology](i32, structs[kmsg.StreamsGroupHeartbeatRequestTopologySubtopology](
+			str, values[string](str), values[string](str), streamsTopics, values[string](str), streamsTopics,
+			structs[kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup](
+				values[int16](i16), values[int16](i16), values[int16](i16)),
+		)),
+		streamsTasks, streamsTasks, streamsTasks, nullStr,
+		optional[kmsg.StreamsGroupHeartbeatRequestUserEndpoint](str, i16),
+		structs[kmsg.StreamsGroupHeartbeatRequestClientTag](str, str),
+		structs[kmsg.TaskOffset](str, i32, i64), structs[kmsg.TaskOffset](str, i32, i64), boolean,
+	}},
+	{key: 89, name: "StreamsGroupDescribe", max: 1, fields: []field{values[string](str), boolean, boolean.from(1)}},
 }

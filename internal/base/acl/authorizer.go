@@ -1,14 +1,13 @@
 package acl
 
-import "github.com/twmb/franz-go/pkg/kmsg"
-
 // Authorizer is a node's configuration of access control. It is immutable.
 type Authorizer struct {
 	// SuperUsers are principals that may do everything, whatever the rules (super.users), in
 	// addition to the cluster's super users (Set.SuperUsers).
 	SuperUsers map[string]bool
 	// AllowUncovered allows everything on resources that no rule covers
-	// (allow.everyone.if.no.acl.found).
+	// (allow.everyone.if.no.acl.found). Unlike in Kafka, that excludes delegation tokens and their
+	// owners: everyone could log in as a super user.
 	AllowUncovered bool
 }
 
@@ -19,7 +18,8 @@ func (a *Authorizer) Allows(s *Set, q Request) bool {
 	}
 	groups := s.matching(&q)
 	result, _ := decide(&q, &groups)
-	return result == Allowed || a.AllowUncovered && result != Denied && !s.covers(&q)
+	return result == Allowed || a.AllowUncovered && result != Denied &&
+		q.Resource != DelegationToken && q.Resource != User && !s.covers(&q)
 }
 
 // AllowsAny reports whether the principal may run the operation on at least one resource of the
@@ -86,7 +86,6 @@ var supported = [8][]Operation{
 	Group:           {Read, Delete, Describe, DescribeConfigs, AlterConfigs},
 	Cluster:         {Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite},
 	TransactionalID: {Write, Describe},
-
-	kmsg.ACLResourceTypeDelegationToken: {Describe},
-	kmsg.ACLResourceTypeUser:            {kmsg.ACLOperationCreateTokens, kmsg.ACLOperationDescribeTokens},
+	DelegationToken: {Describe},
+	User:            {CreateTokens, DescribeTokens},
 }

@@ -25,6 +25,8 @@ const (
 	Group           = kmsg.ACLResourceTypeGroup
 	Cluster         = kmsg.ACLResourceTypeCluster
 	TransactionalID = kmsg.ACLResourceTypeTransactionalId
+	DelegationToken = kmsg.ACLResourceTypeDelegationToken
+	User            = kmsg.ACLResourceTypeUser // an owner of tokens; its name is a principal
 
 	Literal  = kmsg.ACLResourcePatternTypeLiteral
 	Prefixed = kmsg.ACLResourcePatternTypePrefixed
@@ -43,6 +45,8 @@ const (
 	DescribeConfigs = kmsg.ACLOperationDescribeConfigs
 	AlterConfigs    = kmsg.ACLOperationAlterConfigs
 	IdempotentWrite = kmsg.ACLOperationIdempotentWrite
+	CreateTokens    = kmsg.ACLOperationCreateTokens
+	DescribeTokens  = kmsg.ACLOperationDescribeTokens
 
 	// TwoPhaseCommit exists from Apache Kafka 4.1 on, for transactional IDs (KIP-939). Filters may
 	// name it, but rules may not, because no request needs it.
@@ -93,13 +97,13 @@ func (r Rule) String() string {
 func (r Rule) Check() error {
 	_, _, named := strings.Cut(r.Principal, ":")
 	switch {
-	case r.Resource < Topic || r.Resource > kmsg.ACLResourceTypeUser:
+	case r.Resource < Topic || r.Resource > User:
 		return fmt.Errorf("invalid resource type %d", r.Resource)
 	case r.Pattern != Literal && r.Pattern != Prefixed:
 		return fmt.Errorf("invalid pattern type %d: a rule is literal or prefixed", r.Pattern)
 	case r.Operation == TwoPhaseCommit:
 		return fmt.Errorf("the operation TWO_PHASE_COMMIT is not supported, like transactions with two-phase commit")
-	case r.Operation < All || r.Operation > kmsg.ACLOperationDescribeTokens:
+	case r.Operation < All || r.Operation > DescribeTokens:
 		return fmt.Errorf("invalid operation %d", r.Operation)
 	case r.Permission != Allow && r.Permission != Deny:
 		return fmt.Errorf("invalid permission type %d: a rule allows or denies", r.Permission)

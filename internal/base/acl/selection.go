@@ -29,6 +29,7 @@ type Selection struct {
 	Operations []string
 	// A * at the end of a name matches all names that begin with the rest, unless Literal is set.
 	Topics, Groups, TransactionalIDs []string
+	Tokens, TokenOwners              []string // IDs of delegation tokens, and users
 	Cluster                          bool
 	Literal                          bool
 	Host                             string // "" if it was not given
@@ -50,7 +51,7 @@ func (s Selection) Rules() ([]Rule, error) {
 		operation, err := kmsg.ParseACLOperation(o)
 		if err != nil || operation < All {
 			return nil, fmt.Errorf("unknown operation %q: want read, write, create, delete, alter, "+
-				"describe, describe-configs, alter-configs, idempotent-write, cluster-action or all", o)
+				"describe, describe-configs, alter-configs, idempotent-write, cluster-action, create-tokens, describe-tokens or all", o)
 		}
 		add := func(resource Resource, names ...string) {
 			for _, name := range names {
@@ -65,6 +66,13 @@ func (s Selection) Rules() ([]Rule, error) {
 		add(Topic, s.Topics...)
 		add(Group, s.Groups...)
 		add(TransactionalID, s.TransactionalIDs...)
+		add(DelegationToken, s.Tokens...)
+		for _, owner := range s.TokenOwners {
+			if owner != Any && owner != "" {
+				owner = Principal(owner)
+			}
+			add(User, owner)
+		}
 		if s.Cluster {
 			add(Cluster, ClusterName)
 		}
@@ -86,7 +94,7 @@ func (s Selection) Filters() ([]Filter, error) {
 	}
 	exact := len(s.Operations) > 0
 	if !exact {
-		if len(s.Topics)+len(s.Groups)+len(s.TransactionalIDs) == 0 && !s.Cluster {
+		if len(s.Topics)+len(s.Groups)+len(s.TransactionalIDs)+len(s.Tokens)+len(s.TokenOwners) == 0 && !s.Cluster {
 			return []Filter{every}, nil
 		}
 		s.Operations = []string{"all"}

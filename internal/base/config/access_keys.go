@@ -82,7 +82,8 @@ var accessKeys = []Key{
 			"Without it, the password is the value of CHRONIK_NEW_PASSWORD, or the first line of standard input. "+
 			"Only the voter with the lowest ID reads it, when it forms the cluster.").flag("first-user-password-file"),
 	boolean("allow.everyone.if.no.acl.found", false, func(c *Config) *bool { return &c.Access.AllowUncovered },
-		"Whether every client may use a resource, such as a topic, as long as no rule applies to it."),
+		"Whether every client may use a resource, such as a topic, as long as no rule applies to it. "+
+			"The delegation tokens of other users always need a rule."),
 	text("audit.log", "", func(c *Config) *string { return &c.Access.AuditLog }, nil,
 		"The file for the audit log: refused requests, failed logins and changes, as JSON lines. Empty for none.").own(),
 }

@@ -16,7 +16,7 @@ const (
 
 // brokerKeys are all broker keys, in the order in which values are applied: of two keys for one
 // field, the stronger key comes later.
-var brokerKeys = slices.Concat(nodeKeys, securityKeys, accessKeys, clusterKeys, rebalanceKeys, topicDefaultKeys,
+var brokerKeys = slices.Concat(nodeKeys, securityKeys, accessKeys, tokenKeys, clusterKeys, rebalanceKeys, topicDefaultKeys,
 	serverKeys, consumerGroupKeys, transactionKeys, storageKeys, cleanerKeys, tierKeys, bucketKeys, backupKeys,
 	shareKeys, streamsKeys, searchKeys, registryKeys, kafkaKeys, withoutEffect)
 

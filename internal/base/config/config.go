@@ -36,6 +36,8 @@ type Config struct {
 	Security // of all listeners; see SecurityOf
 	Access   Access
 
+	Delegation Delegation
+
 	// The cluster.
 	ClusterListen          string // host:port for other nodes; see ClusterAddr
 	ClusterAdvertise       string // host[:port] for other nodes; see ClusterAdvertised

@@ -187,6 +187,14 @@ var schemas = []schema{
 			structs[kmsg.CreatePartitionsRequestTopicAssignment](values[int32](i32))),
 		i32, boolean,
 	}},
+	{key: 38, name: "CreateDelegationToken", max: 3, flexible: 2, fields: []field{
+		nullStr.from(3), nullStr.from(3), structs[kmsg.CreateDelegationTokenRequestRenewer](str, str), i64,
+	}},
+	{key: 39, name: "RenewDelegationToken", max: 2, flexible: 2, fields: []field{blob, i64}},
+	{key: 40, name: "ExpireDelegationToken", max: 2, flexible: 2, fields: []field{blob, i64}},
+	{key: 41, name: "DescribeDelegationToken", max: 3, flexible: 2, fields: []field{
+		structs[kmsg.DescribeDelegationTokenRequestOwner](str, str),
+	}},
 	{key: 42, name: "DeleteGroups", max: 3, flexible: 2, fields: []field{values[string](str)}},
 	{key: 43, name: "ElectLeaders", max: 2, flexible: 2, fields: []field{
 		i8.from(1), structs[kmsg.ElectLeadersRequestTopic](str, values[int32](i32)), i32,

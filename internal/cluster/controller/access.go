@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 
 	"chronik/internal/cluster/controller/decide"
@@ -31,6 +32,16 @@ func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.Ch
 // accepted. A non-nil err means that no change was accepted.
 func (c *Controller) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas, validateOnly bool) (errs []error, err error) {
 	return c.runAccess(ctx, cmd, validateOnly)
+}
+
+// ChangeTokens changes delegation tokens.
+func (c *Controller) ChangeTokens(ctx context.Context, cmd metadata.ChangeTokens) error {
+	if c.Image().Level() < metadata.TokenLevel { // an older release has no such command
+		if err := cmp.Or(c.Barrier(ctx), c.Image().CheckTokenLevel()); err != nil {
+			return err
+		}
+	}
+	return c.do(ctx, cmd, false)
 }
 
 // runAccess checks the level before it forwards a command that a controller of an older release

@@ -33,12 +33,10 @@ func decodeCommand(data []byte) (Command, error) {
 	case *pb.Command_CreateTopics:
 		c.Command, err = createTopicsOf(k.CreateTopics)
 	case *pb.Command_DeleteTopic:
-		var id kafka.TopicID
-		id, err = topicIDOf(k.DeleteTopic.GetId())
-		c.Command = decide.DeleteTopic{ID: id, Reason: k.DeleteTopic.GetReason()}
+		id, invalid := topicIDOf(k.DeleteTopic.GetId())
+		c.Command, err = decide.DeleteTopic{ID: id, Reason: k.DeleteTopic.GetReason()}, invalid
 	case *pb.Command_CreatePartitions:
-		c.Command = metadata.CreatePartitions{Topic: k.CreatePartitions.GetTopic(), Count: k.CreatePartitions.GetCount(),
-			Assignment: assignmentOf(k.CreatePartitions.GetAssignment(), k.CreatePartitions.GetAssigned()), Reason: k.CreatePartitions.GetReason()}
+		c.Command = createPartitionsOf(k.CreatePartitions)
 	case *pb.Command_SetConfig:
 		c.Command, err = setConfigOf(k.SetConfig)
 	case *pb.Command_AllocateProducerIds:
@@ -78,7 +76,9 @@ func decodeCommand(data []byte) (Command, error) {
 	case *pb.Command_Promote:
 		c.Command = decide.Promote{Directory: k.Promote.GetDirectory()}
 	case *pb.Command_ChangeLink:
-		c.Command, err = changeLinkOf(k.ChangeLink)
+		c.Command, err = commandOfJSON[metadata.ChangeLink](k.ChangeLink)
+	case *pb.Command_ChangeTokens:
+		c.Command, err = commandOfJSON[metadata.ChangeTokens](k.ChangeTokens)
 	case *pb.Command_DescribeQuorum:
 		c.Command = describeQuorum{}
 	default:
@@ -88,6 +88,11 @@ func decodeCommand(data []byte) (Command, error) {
 		return Command{}, fmt.Errorf("decode a command: %w", err)
 	}
 	return c, nil
+}
+
+func createPartitionsOf(m *pb.CreatePartitions) metadata.CreatePartitions {
+	return metadata.CreatePartitions{Topic: m.GetTopic(), Count: m.GetCount(),
+		Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Reason: m.GetReason()}
 }
 
 func changeQuotasOf(cmd *pb.ChangeQuotas) metadata.ChangeQuotas {
@@ -317,8 +322,8 @@ func producerIDsOf(m *pb.AllocateProducerIDs) any {
 	return decide.AllocateProducerIDs{}
 }
 
-// changeLinkOf refuses fields of a later release, because the command would do less than asked.
-func changeLinkOf(text []byte) (c metadata.ChangeLink, err error) {
+// commandOfJSON refuses fields of a later release, because the command would do less than asked.
+func commandOfJSON[T any](text []byte) (c T, err error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	err = d.Decode(&c)

@@ -58,9 +58,7 @@ func encodeCommand(c Command) ([]byte, error) {
 	case metadata.ChangeVoter:
 		m.Kind = &pb.Command_ChangeVoter{ChangeVoter: &pb.ChangeVoter{Id: int32(k.ID), Directory: k.Directory[:], Add: k.Add, Reason: utf8Text(k.Reason)}}
 	case metadata.ChangeTier:
-		m.Kind = &pb.Command_ChangeTier{ChangeTier: &pb.ChangeTier{TopicId: k.Partition.Topic[:],
-			Index: k.Partition.Partition, LeaderEpoch: int32(k.LeaderEpoch),
-			Base: k.Base[:], Tier: metadata.TierMessage(&k.Tier), Reason: utf8Text(k.Reason)}}
+		m.Kind = &pb.Command_ChangeTier{ChangeTier: changeTierMessage(k)}
 	case metadata.ClaimBucket:
 		m.Kind = &pb.Command_ClaimBucket{ClaimBucket: &pb.ClaimBucket{Claim: metadata.ClaimMessage(k.Claim), Forced: k.Forced}}
 	case decide.ForgetTier:
@@ -75,12 +73,23 @@ func encodeCommand(c Command) ([]byte, error) {
 			return nil, err
 		}
 		m.Kind = &pb.Command_ChangeLink{ChangeLink: text}
+	case metadata.ChangeTokens:
+		text, err := json.Marshal(k)
+		if err != nil {
+			return nil, err
+		}
+		m.Kind = &pb.Command_ChangeTokens{ChangeTokens: text}
 	case describeQuorum:
 		m.Kind = &pb.Command_DescribeQuorum{DescribeQuorum: &pb.DescribeQuorum{}}
 	default:
 		return nil, fmt.Errorf("commands of type %T cannot be forwarded", k)
 	}
 	return proto.Marshal(m)
+}
+
+func changeTierMessage(k metadata.ChangeTier) *pb.ChangeTier {
+	return &pb.ChangeTier{TopicId: k.Partition.Topic[:], Index: k.Partition.Partition, LeaderEpoch: int32(k.LeaderEpoch),
+		Base: k.Base[:], Tier: metadata.TierMessage(&k.Tier), Reason: utf8Text(k.Reason)}
 }
 
 func quotasMessage(k metadata.ChangeQuotas) *pb.ChangeQuotas {

@@ -57,13 +57,17 @@ func (f *fold) aclsChanged(m *pb.AclsChanged) {
 	f.img.acls = f.img.acls.With(added, removed)
 }
 
-// RecordText returns a record as JSON without the keys of credentials and the cluster's secret.
+// RecordText returns a record as JSON without the keys of credentials, the digests of tokens and
+// the cluster's secret.
 func RecordText(r *pb.Record) string {
 	r = proto.CloneOf(r)
 	for _, c := range append(r.GetClusterFormed().GetUsers(), r.GetScramCredentialChanged().GetCredential()) {
 		if c != nil {
 			c.Salt, c.StoredKey, c.ServerKey = nil, nil, nil
 		}
+	}
+	if t := r.GetTokenChanged(); t != nil {
+		t.Digest = nil
 	}
 	if s := r.GetSecretCreated(); s != nil {
 		s.Secret = nil

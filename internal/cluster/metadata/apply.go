@@ -73,6 +73,10 @@ func (f *fold) record(r *pb.Record) {
 		f.aclsChanged(k.AclsChanged)
 	case *pb.Record_ScramCredentialChanged:
 		f.scramCredentialChanged(k.ScramCredentialChanged)
+	case *pb.Record_TokenChanged:
+		f.img.tokens.set(tokenOf(k.TokenChanged))
+	case *pb.Record_TokenRemoved:
+		f.img.tokens.remove(k.TokenRemoved.GetId())
 	case *pb.Record_QuotaChanged:
 		f.quotaChanged(k.QuotaChanged)
 	case *pb.Record_TierChanged:

@@ -156,5 +156,9 @@ func checkScram(m *pb.ScramCredential) error {
 }
 
 func (f *fold) scramCredentialChanged(m *pb.ScramCredentialChanged) {
-	f.img.setCredential(ScramOf(m.GetCredential()))
+	u, c := ScramOf(m.GetCredential())
+	f.img.setCredential(u, c)
+	if !f.img.HasPassword("User:" + u.Name) {
+		f.img.tokens.removeUser(u.Name)
+	}
 }

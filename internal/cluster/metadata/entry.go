@@ -76,7 +76,9 @@ func check(r *pb.Record) error {
 		return checkLinkedTopic(k.TopicLinked)
 	case *pb.Record_PartitionLinked:
 		return id("topic ID", k.PartitionLinked.GetTopicId())
-	case *pb.Record_LinkChanged, *pb.Record_LinkRemoved:
+	case *pb.Record_TokenChanged:
+		return checkToken(k.TokenChanged)
+	case *pb.Record_LinkChanged, *pb.Record_LinkRemoved, *pb.Record_TokenRemoved:
 		return nil
 	case *pb.Record_ConfigChanged, *pb.Record_BrokerFencing, *pb.Record_BrokerRemoved,
 		*pb.Record_ProducerIdsAllocated, *pb.Record_LeaderEpochsRaised:

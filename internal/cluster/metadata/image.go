@@ -44,6 +44,7 @@ type Image struct {
 	credentials tree[ScramUser, ScramCredential]
 	userForms   tree[UserForm, int] // the number of users of each form
 	quotas      *Quotas
+	tokens      tokens
 
 	dropped tree[kafka.TopicID, DroppedTier]
 	forks   tree[kafka.TopicID, []kafka.TopicID] // the topics with a Share of the key
@@ -74,6 +75,7 @@ func Empty() *Image {
 			return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Mechanism, b.Mechanism))
 		}),
 		quotas:    noQuotas,
+		tokens:    noTokens(),
 		dropped:   newTree[kafka.TopicID, DroppedTier](byID),
 		forks:     newTree[kafka.TopicID, []kafka.TopicID](byID),
 		userForms: newTree[UserForm, int](compareUserForms),

@@ -117,6 +117,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		Secret:           img.secret,
 		FormedWithUsers:  img.formedWithUsers,
 		LinkItems:        img.links.len(),
+		Tokens:           int64(img.tokens.byID.len()),
 	}
 	header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
 	for _, c := range img.claims {
@@ -163,4 +164,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		}
 	}
 	w.addLinks(img)
+	for _, t := range img.Tokens() {
+		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Token{Token: TokenMessage(t)}})
+	}
 }

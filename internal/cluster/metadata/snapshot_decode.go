@@ -121,6 +121,8 @@ func (r *SnapshotReader) Image() (*Image, error) {
 			ErrCorruptSnapshot, r.img.acls.Len(), r.img.credentials.len(), r.img.quotas.Len(), h.GetAcls(), h.GetScramCredentials(), h.GetQuotas())
 	case int64(r.img.dropped.len()) != h.GetDroppedTiers():
 		return nil, fmt.Errorf("%w: it has %d dropped tiers instead of %d", ErrCorruptSnapshot, r.img.dropped.len(), h.GetDroppedTiers())
+	case int64(r.img.tokens.byID.len()) != h.GetTokens():
+		return nil, fmt.Errorf("%w: it has %d delegation tokens instead of %d", ErrCorruptSnapshot, r.img.tokens.byID.len(), h.GetTokens())
 	case r.img.links.len() != h.GetLinkItems():
 		return nil, fmt.Errorf("%w: it has %d items of links instead of %d", ErrCorruptSnapshot, r.img.links.len(), h.GetLinkItems())
 	}
@@ -162,6 +164,12 @@ func (r *SnapshotReader) item(item *pb.SnapshotItem) error {
 			return err
 		}
 		r.img.setCredential(ScramOf(k.ScramCredential))
+		return nil
+	case *pb.SnapshotItem_Token:
+		if err := checkToken(k.Token); err != nil {
+			return err
+		}
+		r.img.tokens.set(tokenOf(k.Token))
 		return nil
 	case *pb.SnapshotItem_DroppedTier:
 		return r.droppedTier(k.DroppedTier)

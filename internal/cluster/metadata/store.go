@@ -73,6 +73,8 @@ type Store interface {
 	ClaimBucket(ctx context.Context, cmd ClaimBucket) error
 	// ChangeLink changes a link, its topics or their partitions: completely or not at all.
 	ChangeLink(ctx context.Context, cmd ChangeLink, validateOnly bool) error
+	// ChangeTokens changes delegation tokens: completely or not at all.
+	ChangeTokens(ctx context.Context, cmd ChangeTokens) error
 }
 
 // CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults,

@@ -23,8 +23,8 @@ const SuperUsersLevel = 5
 const endConnectionsLevel = 8
 
 const (
-	// accessMax is a cluster's limit for each of these: rules, credentials, and entities with
-	// quotas.
+	// accessMax is a cluster's limit for each of these: rules, credentials, delegation tokens, and
+	// entities with quotas.
 	accessMax = 100_000
 	// accessNameMax is the longest name of a user, client ID or address in bytes.
 	accessNameMax = 1024

@@ -139,6 +139,8 @@ func (s State) Decide(command any) (Decision, error) {
 		return s.promote(c)
 	case metadata.ChangeLink:
 		return s.changeLink(c)
+	case metadata.ChangeTokens:
+		return s.changeTokens(c)
 	case RaiseLevel:
 		return s.raiseLevel(c)
 	}

@@ -109,6 +109,7 @@ type Command struct {
 	//	*Command_Promote
 	//	*Command_ClaimBucket
 	//	*Command_ChangeLink
+	//	*Command_ChangeTokens
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -379,6 +380,15 @@ func (x *Command) GetChangeLink() []byte {
 	return nil
 }
 
+func (x *Command) GetChangeTokens() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ChangeTokens); ok {
+			return x.ChangeTokens
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -475,6 +485,10 @@ type Command_ChangeLink struct {
 	ChangeLink []byte `protobuf:"bytes,41,opt,name=change_link,json=changeLink,proto3,oneof"` // from level 10 on: the JSON of metadata.ChangeLink
 }
 
+type Command_ChangeTokens struct {
+	ChangeTokens []byte `protobuf:"bytes,42,opt,name=change_tokens,json=changeTokens,proto3,oneof"` // from level 11 on: the JSON of metadata.ChangeTokens
+}
+
 func (*Command_CreateTopics) isCommand_Kind() {}
 
 func (*Command_DeleteTopic) isCommand_Kind() {}
@@ -520,6 +534,8 @@ func (*Command_Promote) isCommand_Kind() {}
 func (*Command_ClaimBucket) isCommand_Kind() {}
 
 func (*Command_ChangeLink) isCommand_Kind() {}
+
+func (*Command_ChangeTokens) isCommand_Kind() {}
 
 // Answer is the answer to a Command.
 type Answer struct {
@@ -3182,7 +3198,7 @@ var File_internal_cluster_metadata_metadatapb_command_proto protoreflect.FileDes
 
 const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\n" +
-	"2internal/cluster/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a3internal/cluster/metadata/metadatapb/metadata.proto\"\xb9\x0e\n" +
+	"2internal/cluster/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a3internal/cluster/metadata/metadatapb/metadata.proto\"\xe0\x0e\n" +
 	"\aCommand\x12#\n" +
 	"\rvalidate_only\x18\x01 \x01(\bR\fvalidateOnly\x12\x1d\n" +
 	"\n" +
@@ -3218,7 +3234,8 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\apromote\x18! \x01(\v2\x1c.chronik.metadata.v1.PromoteH\x00R\apromote\x12E\n" +
 	"\fclaim_bucket\x18( \x01(\v2 .chronik.metadata.v1.ClaimBucketH\x00R\vclaimBucket\x12!\n" +
 	"\vchange_link\x18) \x01(\fH\x00R\n" +
-	"changeLinkB\x06\n" +
+	"changeLink\x12%\n" +
+	"\rchange_tokens\x18* \x01(\fH\x00R\fchangeTokensB\x06\n" +
 	"\x04kindJ\x04\b\x11\x10\x12J\x04\b\x12\x10\x13J\x04\b\x16\x10\x17\"\xa1\x04\n" +
 	"\x06Answer\x12\x1d\n" +
 	"\n" +
@@ -3602,6 +3619,7 @@ func file_internal_cluster_metadata_metadatapb_command_proto_init() {
 		(*Command_Promote)(nil),
 		(*Command_ClaimBucket)(nil),
 		(*Command_ChangeLink)(nil),
+		(*Command_ChangeTokens)(nil),
 	}
 	file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*Answer_CreateTopics)(nil),

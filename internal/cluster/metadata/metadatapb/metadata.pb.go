@@ -121,6 +121,8 @@ type Record struct {
 	//	*Record_LinkRemoved
 	//	*Record_TopicLinked
 	//	*Record_PartitionLinked
+	//	*Record_TokenChanged
+	//	*Record_TokenRemoved
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -377,6 +379,24 @@ func (x *Record) GetPartitionLinked() *LinkedPartition {
 	return nil
 }
 
+func (x *Record) GetTokenChanged() *Token {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_TokenChanged); ok {
+			return x.TokenChanged
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetTokenRemoved() *TokenRemoved {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_TokenRemoved); ok {
+			return x.TokenRemoved
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -473,6 +493,14 @@ type Record_PartitionLinked struct {
 	PartitionLinked *LinkedPartition `protobuf:"bytes,33,opt,name=partition_linked,json=partitionLinked,proto3,oneof"`
 }
 
+type Record_TokenChanged struct {
+	TokenChanged *Token `protobuf:"bytes,40,opt,name=token_changed,json=tokenChanged,proto3,oneof"` // this and the next from level 11 on
+}
+
+type Record_TokenRemoved struct {
+	TokenRemoved *TokenRemoved `protobuf:"bytes,41,opt,name=token_removed,json=tokenRemoved,proto3,oneof"`
+}
+
 func (*Record_ClusterFormed) isRecord_Kind() {}
 
 func (*Record_TopicCreated) isRecord_Kind() {}
@@ -518,6 +546,10 @@ func (*Record_LinkRemoved) isRecord_Kind() {}
 func (*Record_TopicLinked) isRecord_Kind() {}
 
 func (*Record_PartitionLinked) isRecord_Kind() {}
+
+func (*Record_TokenChanged) isRecord_Kind() {}
+
+func (*Record_TokenRemoved) isRecord_Kind() {}
 
 // ClusterFormed is the first record of a cluster. From then on each voter is a fenced broker with epoch 0, until its process registers.
 type ClusterFormed struct {
@@ -2566,7 +2598,8 @@ func (x *ScramCredential) GetIterations() int32 {
 	return 0
 }
 
-// ScramCredentialChanged sets a credential, or removes it if it has no iterations.
+// ScramCredentialChanged sets a credential, or removes it if it has no iterations. The removal of a user's last credential also
+// removes the delegation tokens that the user owns or has requested.
 type ScramCredentialChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Credential    *ScramCredential       `protobuf:"bytes,1,opt,name=credential,proto3" json:"credential,omitempty"`
@@ -3275,6 +3308,152 @@ func (x *LinkedPartition) GetSinceMs() int64 {
 	return 0
 }
 
+// Token is the complete state of a delegation token. It does not contain the HMAC.
+type Token struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"` // SHA-256 of the HMAC
+	Owner         string                 `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`   // without "User:", as are the next two
+	Requester     string                 `protobuf:"bytes,4,opt,name=requester,proto3" json:"requester,omitempty"`
+	Renewers      []string               `protobuf:"bytes,5,rep,name=renewers,proto3" json:"renewers,omitempty"`
+	IssueMs       int64                  `protobuf:"varint,6,opt,name=issue_ms,json=issueMs,proto3" json:"issue_ms,omitempty"`
+	ExpiryMs      int64                  `protobuf:"varint,7,opt,name=expiry_ms,json=expiryMs,proto3" json:"expiry_ms,omitempty"`
+	MaxMs         int64                  `protobuf:"varint,8,opt,name=max_ms,json=maxMs,proto3" json:"max_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Token) Reset() {
+	*x = Token{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Token) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Token) ProtoMessage() {}
+
+func (x *Token) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Token.ProtoReflect.Descriptor instead.
+func (*Token) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Token) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Token) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *Token) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Token) GetRequester() string {
+	if x != nil {
+		return x.Requester
+	}
+	return ""
+}
+
+func (x *Token) GetRenewers() []string {
+	if x != nil {
+		return x.Renewers
+	}
+	return nil
+}
+
+func (x *Token) GetIssueMs() int64 {
+	if x != nil {
+		return x.IssueMs
+	}
+	return 0
+}
+
+func (x *Token) GetExpiryMs() int64 {
+	if x != nil {
+		return x.ExpiryMs
+	}
+	return 0
+}
+
+func (x *Token) GetMaxMs() int64 {
+	if x != nil {
+		return x.MaxMs
+	}
+	return 0
+}
+
+// TokenRemoved removes a delegation token.
+type TokenRemoved struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenRemoved) Reset() {
+	*x = TokenRemoved{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenRemoved) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenRemoved) ProtoMessage() {}
+
+func (x *TokenRemoved) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenRemoved.ProtoReflect.Descriptor instead.
+func (*TokenRemoved) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *TokenRemoved) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // SnapshotHeader is the first item of a snapshot.
 type SnapshotHeader struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -3301,13 +3480,14 @@ type SnapshotHeader struct {
 	FormedWithUsers  bool           `protobuf:"varint,20,opt,name=formed_with_users,json=formedWithUsers,proto3" json:"formed_with_users,omitempty"` // from level 5 on: ClusterFormed had users
 	Claims           []*BucketClaim `protobuf:"bytes,25,rep,name=claims,proto3" json:"claims,omitempty"`                                             // from level 8 on; oldest first
 	LinkItems        int64          `protobuf:"varint,30,opt,name=link_items,json=linkItems,proto3" json:"link_items,omitempty"`                     // from level 10 on: the number of links, linked topics and linked partitions
+	Tokens           int64          `protobuf:"varint,40,opt,name=tokens,proto3" json:"tokens,omitempty"`                                            // from level 11 on: the number of delegation tokens
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3499,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3512,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SnapshotHeader) GetOffset() int64 {
@@ -3475,6 +3655,13 @@ func (x *SnapshotHeader) GetLinkItems() int64 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetTokens() int64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
 // SnapshotTopic is a topic of the image. Its partitions follow as separate items, by index.
 type SnapshotTopic struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -3493,7 +3680,7 @@ type SnapshotTopic struct {
 
 func (x *SnapshotTopic) Reset() {
 	*x = SnapshotTopic{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3505,7 +3692,7 @@ func (x *SnapshotTopic) String() string {
 func (*SnapshotTopic) ProtoMessage() {}
 
 func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3518,7 +3705,7 @@ func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTopic.ProtoReflect.Descriptor instead.
 func (*SnapshotTopic) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{42}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SnapshotTopic) GetName() string {
@@ -3594,7 +3781,7 @@ type SnapshotBroker struct {
 
 func (x *SnapshotBroker) Reset() {
 	*x = SnapshotBroker{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3606,7 +3793,7 @@ func (x *SnapshotBroker) String() string {
 func (*SnapshotBroker) ProtoMessage() {}
 
 func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3619,7 +3806,7 @@ func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBroker.ProtoReflect.Descriptor instead.
 func (*SnapshotBroker) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{43}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SnapshotBroker) GetRegistration() *BrokerRegistered {
@@ -3684,7 +3871,7 @@ type SnapshotConfig struct {
 
 func (x *SnapshotConfig) Reset() {
 	*x = SnapshotConfig{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3883,7 @@ func (x *SnapshotConfig) String() string {
 func (*SnapshotConfig) ProtoMessage() {}
 
 func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3896,7 @@ func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotConfig.ProtoReflect.Descriptor instead.
 func (*SnapshotConfig) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{44}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SnapshotConfig) GetResourceType() int32 {
@@ -3742,7 +3929,7 @@ func (x *SnapshotConfig) GetConfigOffset() int64 {
 
 // SnapshotItem is an item of a snapshot: first the header, then brokers by ID, configurations by type and name, rules of access control,
 // credentials by user and mechanism, quotas by entity, dropped tiers by topic ID, and topics by name, each followed by its partitions;
-// then links by name, linked topics by ID, and linked partitions by topic ID and index.
+// then links by name, linked topics by ID, and linked partitions by topic ID and index; then delegation tokens by ID.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Item:
@@ -3759,6 +3946,7 @@ type SnapshotItem struct {
 	//	*SnapshotItem_Link
 	//	*SnapshotItem_LinkedTopic
 	//	*SnapshotItem_LinkedPartition
+	//	*SnapshotItem_Token
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3766,7 +3954,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3778,7 +3966,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3791,7 +3979,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{45}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -3909,6 +4097,15 @@ func (x *SnapshotItem) GetLinkedPartition() *LinkedPartition {
 	return nil
 }
 
+func (x *SnapshotItem) GetToken() *Token {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Token); ok {
+			return x.Token
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -3961,6 +4158,10 @@ type SnapshotItem_LinkedPartition struct {
 	LinkedPartition *LinkedPartition `protobuf:"bytes,12,opt,name=linked_partition,json=linkedPartition,proto3,oneof"`
 }
 
+type SnapshotItem_Token struct {
+	Token *Token `protobuf:"bytes,13,opt,name=token,proto3,oneof"`
+}
+
 func (*SnapshotItem_Header) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Broker) isSnapshotItem_Item() {}
@@ -3985,6 +4186,8 @@ func (*SnapshotItem_LinkedTopic) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_LinkedPartition) isSnapshotItem_Item() {}
 
+func (*SnapshotItem_Token) isSnapshotItem_Item() {}
+
 // SnapshotChunk is the content of a chunk of a snapshot.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3995,7 +4198,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4210,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4223,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{46}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SnapshotChunk) GetItems() []*SnapshotItem {
@@ -4038,7 +4241,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x05Entry\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x125\n" +
-	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\xb7\x0e\n" +
+	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\xc4\x0f\n" +
 	"\x06Record\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12K\n" +
 	"\x0ecluster_formed\x18\x02 \x01(\v2\".chronik.metadata.v1.ClusterFormedH\x00R\rclusterFormed\x12H\n" +
@@ -4064,7 +4267,9 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\flink_changed\x18\x1e \x01(\v2\x19.chronik.metadata.v1.LinkH\x00R\vlinkChanged\x12E\n" +
 	"\flink_removed\x18\x1f \x01(\v2 .chronik.metadata.v1.LinkRemovedH\x00R\vlinkRemoved\x12E\n" +
 	"\ftopic_linked\x18  \x01(\v2 .chronik.metadata.v1.LinkedTopicH\x00R\vtopicLinked\x12Q\n" +
-	"\x10partition_linked\x18! \x01(\v2$.chronik.metadata.v1.LinkedPartitionH\x00R\x0fpartitionLinkedB\x06\n" +
+	"\x10partition_linked\x18! \x01(\v2$.chronik.metadata.v1.LinkedPartitionH\x00R\x0fpartitionLinked\x12A\n" +
+	"\rtoken_changed\x18( \x01(\v2\x1a.chronik.metadata.v1.TokenH\x00R\ftokenChanged\x12H\n" +
+	"\rtoken_removed\x18) \x01(\v2!.chronik.metadata.v1.TokenRemovedH\x00R\ftokenRemovedB\x06\n" +
 	"\x04kind\"\xd5\x01\n" +
 	"\rClusterFormed\x12\x1d\n" +
 	"\n" +
@@ -4294,7 +4499,18 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	" \x01(\x03R\n" +
 	"acceptedTo\x12\x18\n" +
 	"\acutover\x18\v \x01(\x03R\acutover\x12\x19\n" +
-	"\bsince_ms\x18\f \x01(\x03R\asinceMs\"\xd5\x05\n" +
+	"\bsince_ms\x18\f \x01(\x03R\asinceMs\"\xce\x01\n" +
+	"\x05Token\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
+	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x1c\n" +
+	"\trequester\x18\x04 \x01(\tR\trequester\x12\x1a\n" +
+	"\brenewers\x18\x05 \x03(\tR\brenewers\x12\x19\n" +
+	"\bissue_ms\x18\x06 \x01(\x03R\aissueMs\x12\x1b\n" +
+	"\texpiry_ms\x18\a \x01(\x03R\bexpiryMs\x12\x15\n" +
+	"\x06max_ms\x18\b \x01(\x03R\x05maxMs\"\x1e\n" +
+	"\fTokenRemoved\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xed\x05\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -4318,7 +4534,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x11formed_with_users\x18\x14 \x01(\bR\x0fformedWithUsers\x128\n" +
 	"\x06claims\x18\x19 \x03(\v2 .chronik.metadata.v1.BucketClaimR\x06claims\x12\x1d\n" +
 	"\n" +
-	"link_items\x18\x1e \x01(\x03R\tlinkItems\"\x9b\x02\n" +
+	"link_items\x18\x1e \x01(\x03R\tlinkItems\x12\x16\n" +
+	"\x06tokens\x18( \x01(\x03R\x06tokens\"\x9b\x02\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -4342,7 +4559,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\rresource_type\x18\x01 \x01(\x05R\fresourceType\x12#\n" +
 	"\rresource_name\x18\x02 \x01(\tR\fresourceName\x128\n" +
 	"\x06config\x18\x03 \x03(\v2 .chronik.metadata.v1.ConfigEntryR\x06config\x12#\n" +
-	"\rconfig_offset\x18\x04 \x01(\x03R\fconfigOffset\"\xa1\x06\n" +
+	"\rconfig_offset\x18\x04 \x01(\x03R\fconfigOffset\"\xd5\x06\n" +
 	"\fSnapshotItem\x12=\n" +
 	"\x06header\x18\x01 \x01(\v2#.chronik.metadata.v1.SnapshotHeaderH\x00R\x06header\x12=\n" +
 	"\x06broker\x18\x02 \x01(\v2#.chronik.metadata.v1.SnapshotBrokerH\x00R\x06broker\x12=\n" +
@@ -4356,7 +4573,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x04link\x18\n" +
 	" \x01(\v2\x19.chronik.metadata.v1.LinkH\x00R\x04link\x12E\n" +
 	"\flinked_topic\x18\v \x01(\v2 .chronik.metadata.v1.LinkedTopicH\x00R\vlinkedTopic\x12Q\n" +
-	"\x10linked_partition\x18\f \x01(\v2$.chronik.metadata.v1.LinkedPartitionH\x00R\x0flinkedPartitionB\x06\n" +
+	"\x10linked_partition\x18\f \x01(\v2$.chronik.metadata.v1.LinkedPartitionH\x00R\x0flinkedPartition\x122\n" +
+	"\x05token\x18\r \x01(\v2\x1a.chronik.metadata.v1.TokenH\x00R\x05tokenB\x06\n" +
 	"\x04item\"H\n" +
 	"\rSnapshotChunk\x127\n" +
 	"\x05items\x18\x01 \x03(\v2!.chronik.metadata.v1.SnapshotItemR\x05itemsB.Z,chronik/internal/cluster/metadata/metadatapbb\x06proto3"
@@ -4373,7 +4591,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP() []by
 	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescData
 }
 
-var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Entry)(nil),                  // 0: chronik.metadata.v1.Entry
 	(*Record)(nil),                 // 1: chronik.metadata.v1.Record
@@ -4416,12 +4634,14 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*LinkRemoved)(nil),            // 38: chronik.metadata.v1.LinkRemoved
 	(*LinkedTopic)(nil),            // 39: chronik.metadata.v1.LinkedTopic
 	(*LinkedPartition)(nil),        // 40: chronik.metadata.v1.LinkedPartition
-	(*SnapshotHeader)(nil),         // 41: chronik.metadata.v1.SnapshotHeader
-	(*SnapshotTopic)(nil),          // 42: chronik.metadata.v1.SnapshotTopic
-	(*SnapshotBroker)(nil),         // 43: chronik.metadata.v1.SnapshotBroker
-	(*SnapshotConfig)(nil),         // 44: chronik.metadata.v1.SnapshotConfig
-	(*SnapshotItem)(nil),           // 45: chronik.metadata.v1.SnapshotItem
-	(*SnapshotChunk)(nil),          // 46: chronik.metadata.v1.SnapshotChunk
+	(*Token)(nil),                  // 41: chronik.metadata.v1.Token
+	(*TokenRemoved)(nil),           // 42: chronik.metadata.v1.TokenRemoved
+	(*SnapshotHeader)(nil),         // 43: chronik.metadata.v1.SnapshotHeader
+	(*SnapshotTopic)(nil),          // 44: chronik.metadata.v1.SnapshotTopic
+	(*SnapshotBroker)(nil),         // 45: chronik.metadata.v1.SnapshotBroker
+	(*SnapshotConfig)(nil),         // 46: chronik.metadata.v1.SnapshotConfig
+	(*SnapshotItem)(nil),           // 47: chronik.metadata.v1.SnapshotItem
+	(*SnapshotChunk)(nil),          // 48: chronik.metadata.v1.SnapshotChunk
 }
 var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	1,  // 0: chronik.metadata.v1.Entry.records:type_name -> chronik.metadata.v1.Record
@@ -4448,60 +4668,63 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	38, // 21: chronik.metadata.v1.Record.link_removed:type_name -> chronik.metadata.v1.LinkRemoved
 	39, // 22: chronik.metadata.v1.Record.topic_linked:type_name -> chronik.metadata.v1.LinkedTopic
 	40, // 23: chronik.metadata.v1.Record.partition_linked:type_name -> chronik.metadata.v1.LinkedPartition
-	6,  // 24: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
-	31, // 25: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
-	4,  // 26: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
-	5,  // 27: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
-	6,  // 28: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
-	22, // 29: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
-	15, // 30: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
-	9,  // 31: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
-	10, // 32: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
-	17, // 33: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
-	16, // 34: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	10, // 35: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
-	15, // 36: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
-	21, // 37: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
-	21, // 38: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
-	21, // 39: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
-	16, // 40: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	21, // 41: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
-	22, // 42: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
-	25, // 43: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
-	5,  // 44: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
-	29, // 45: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
-	29, // 46: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
-	31, // 47: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
-	33, // 48: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
-	34, // 49: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
-	22, // 50: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
-	22, // 51: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
-	22, // 52: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
-	6,  // 53: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
-	6,  // 54: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
-	13, // 55: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
-	22, // 56: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,  // 57: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	24, // 58: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	22, // 59: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	41, // 60: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	43, // 61: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	44, // 62: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	42, // 63: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	15, // 64: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	29, // 65: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	31, // 66: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	35, // 67: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	14, // 68: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	37, // 69: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
-	39, // 70: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
-	40, // 71: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
-	45, // 72: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	41, // 24: chronik.metadata.v1.Record.token_changed:type_name -> chronik.metadata.v1.Token
+	42, // 25: chronik.metadata.v1.Record.token_removed:type_name -> chronik.metadata.v1.TokenRemoved
+	6,  // 26: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
+	31, // 27: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
+	4,  // 28: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
+	5,  // 29: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
+	6,  // 30: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
+	22, // 31: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
+	15, // 32: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
+	9,  // 33: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
+	10, // 34: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
+	17, // 35: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
+	16, // 36: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	10, // 37: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
+	15, // 38: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
+	21, // 39: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
+	21, // 40: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
+	21, // 41: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
+	16, // 42: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	21, // 43: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
+	22, // 44: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
+	25, // 45: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
+	5,  // 46: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
+	29, // 47: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
+	29, // 48: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
+	31, // 49: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
+	33, // 50: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
+	34, // 51: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
+	22, // 52: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
+	22, // 53: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
+	22, // 54: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
+	6,  // 55: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
+	6,  // 56: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
+	13, // 57: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
+	22, // 58: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,  // 59: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	24, // 60: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	22, // 61: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	43, // 62: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	45, // 63: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	46, // 64: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	44, // 65: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	15, // 66: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	29, // 67: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	31, // 68: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	35, // 69: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	14, // 70: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	37, // 71: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
+	39, // 72: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
+	40, // 73: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
+	41, // 74: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
+	47, // 75: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	76, // [76:76] is the sub-list for method output_type
+	76, // [76:76] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_metadata_proto_init() }
@@ -4533,9 +4756,11 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*Record_LinkRemoved)(nil),
 		(*Record_TopicLinked)(nil),
 		(*Record_PartitionLinked)(nil),
+		(*Record_TokenChanged)(nil),
+		(*Record_TokenRemoved)(nil),
 	}
 	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[19].OneofWrappers = []any{}
-	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45].OneofWrappers = []any{
+	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[47].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
 		(*SnapshotItem_Broker)(nil),
 		(*SnapshotItem_Config)(nil),
@@ -4548,6 +4773,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*SnapshotItem_Link)(nil),
 		(*SnapshotItem_LinkedTopic)(nil),
 		(*SnapshotItem_LinkedPartition)(nil),
+		(*SnapshotItem_Token)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4555,7 +4781,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc), len(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   47,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

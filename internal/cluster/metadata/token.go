@@ -1,0 +1,174 @@
+package metadata
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// TokenLevel is the lowest cluster level with delegation tokens.
+const TokenLevel compat.Level = 11
+
+// TokenDigest is the SHA-256 of a token's HMAC. It identifies the token, but allows no login.
+type TokenDigest [sha256.Size]byte
+
+// Token is a delegation token (KIP-48) without its HMAC. It is immutable. Users are named without
+// the prefix "User:", and times count from 1970.
+type Token struct {
+	ID           string
+	Digest       TokenDigest
+	Owner        string // the user as whom the token logs in
+	Requester    string // the user who created it (KIP-373)
+	Renewers     []string
+	IssueMillis  int64
+	ExpiryMillis int64 // the only field that changes
+	MaxMillis    int64 // the limit of ExpiryMillis
+}
+
+// Expired reports whether the token is no longer valid.
+func (t *Token) Expired(now time.Time) bool { return t.ExpiryMillis < now.UnixMilli() }
+
+// RenewableBy reports whether a user may change the token's expiry.
+func (t *Token) RenewableBy(user string) bool {
+	return user == t.Owner || slices.Contains(t.Renewers, user)
+}
+
+// Names reports whether a user is the token's owner, its requester or a renewer.
+func (t *Token) Names(user string) bool { return user == t.Requester || t.RenewableBy(user) }
+
+// ChangeTokens changes delegation tokens. Exactly one of the fields before Reason is set. Running
+// the command twice does no harm.
+type ChangeTokens struct {
+	Create *CreateToken `json:",omitempty"`
+	Renew  *RenewToken  `json:",omitempty"`
+	Copy   []Token      `json:",omitempty"` // adds or replaces tokens of another cluster
+	Remove []string     `json:",omitempty"` // IDs, which need not exist
+	// Sweep removes up to TokensPerChange tokens that have expired at this time.
+	Sweep  time.Time `json:",omitzero"`
+	Reason string
+}
+
+// TokensPerChange is the number of tokens that one command should copy or remove at most.
+const TokensPerChange = 1000
+
+// CreateToken adds a token.
+type CreateToken struct {
+	Token Token
+	// Salts is Image.Salts of the requester while its login was valid. If they have changed, the
+	// command fails, because the token could outlive the removal of that user.
+	Salts []byte
+}
+
+// RenewToken sets the expiry of a token that has not expired at Now.
+type RenewToken struct {
+	ID           string
+	ExpiryMillis int64
+	Now          time.Time
+}
+
+// tokens are the delegation tokens of an image.
+type tokens struct {
+	byID     tree[string, *Token]
+	byDigest tree[TokenDigest, *Token]
+	owned    tree[string, int] // the number of tokens of each owner
+}
+
+func noTokens() tokens {
+	return tokens{
+		byID:     newTree[string, *Token](strings.Compare),
+		byDigest: newTree[TokenDigest, *Token](func(a, b TokenDigest) int { return bytes.Compare(a[:], b[:]) }),
+		owned:    newTree[string, int](strings.Compare),
+	}
+}
+
+func (s *tokens) set(t *Token) {
+	s.remove(t.ID)
+	n, _ := s.owned.get(t.Owner)
+	s.byID, s.byDigest, s.owned = s.byID.with(t.ID, t), s.byDigest.with(t.Digest, t), s.owned.with(t.Owner, n+1)
+}
+
+func (s *tokens) remove(id string) {
+	t, ok := s.byID.get(id)
+	if !ok {
+		return
+	}
+	s.byID, s.byDigest = s.byID.without(id), s.byDigest.without(t.Digest)
+	if n, _ := s.owned.get(t.Owner); n > 1 {
+		s.owned = s.owned.with(t.Owner, n-1)
+	} else {
+		s.owned = s.owned.without(t.Owner)
+	}
+}
+
+// removeUser removes the tokens that a user owns or has requested.
+func (s *tokens) removeUser(user string) {
+	for id, t := range s.byID.all() {
+		if t.Owner == user || t.Requester == user {
+			s.remove(id)
+		}
+	}
+}
+
+// Token returns a delegation token, which may have expired; nil if there is none.
+func (img *Image) Token(id string) *Token {
+	t, _ := img.tokens.byID.get(id)
+	return t
+}
+
+// TokenByDigest is like Token.
+func (img *Image) TokenByDigest(d TokenDigest) *Token {
+	t, _ := img.tokens.byDigest.get(d)
+	return t
+}
+
+// Tokens yields all delegation tokens, sorted by ID.
+func (img *Image) Tokens() iter.Seq2[string, *Token] { return img.tokens.byID.all() }
+
+// TokenCount returns the number of all delegation tokens, and of those of one owner.
+func (img *Image) TokenCount(owner string) (all, owned int) {
+	owned, _ = img.tokens.owned.get(owner)
+	return img.tokens.byID.len(), owned
+}
+
+// Salts returns bytes that change with each password of a user; none if the user has no password.
+func (img *Image) Salts(user string) []byte {
+	a, _ := img.ScramCredential(user, ScramSHA256)
+	b, _ := img.ScramCredential(user, ScramSHA512)
+	return slices.Concat(a.Salt, b.Salt)
+}
+
+// CheckTokenLevel returns an error if the cluster's level is below TokenLevel.
+func (img *Image) CheckTokenLevel() error {
+	if img.level >= TokenLevel {
+		return nil
+	}
+	return kafka.ErrUnsupportedVersion.With("delegation tokens need cluster level %d, and this cluster is at level %d; "+
+		"run `chronik cluster upgrade` once all nodes run this release", TokenLevel, img.level)
+}
+
+// TokenMessage converts a token.
+func TokenMessage(t *Token) *pb.Token {
+	return &pb.Token{Id: t.ID, Digest: slices.Clone(t.Digest[:]), Owner: t.Owner, Requester: t.Requester,
+		Renewers: slices.Clone(t.Renewers), IssueMs: t.IssueMillis, ExpiryMs: t.ExpiryMillis, MaxMs: t.MaxMillis}
+}
+
+// tokenOf converts a message that checkToken has accepted.
+func tokenOf(m *pb.Token) *Token {
+	return &Token{ID: m.GetId(), Digest: TokenDigest(m.GetDigest()), Owner: m.GetOwner(), Requester: m.GetRequester(),
+		Renewers: slices.Clone(m.GetRenewers()), IssueMillis: m.GetIssueMs(), ExpiryMillis: m.GetExpiryMs(), MaxMillis: m.GetMaxMs()}
+}
+
+func checkToken(m *pb.Token) error {
+	if n := len(m.GetDigest()); n != sha256.Size {
+		return fmt.Errorf("the digest of delegation token %q has %d bytes, want %d", m.GetId(), n, sha256.Size)
+	}
+	return nil
+}

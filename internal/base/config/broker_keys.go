@@ -156,6 +156,8 @@ var serverKeys = []Key{
 	duration("connections.handshake.max.ms", Long, 10_000, 1, func(c *Config) *time.Duration { return &c.HandshakeMax },
 		"The time limit for the TLS handshake and for authentication, in milliseconds.").own(),
 	memoryKey,
+	number("telemetry.max.bytes", Int, mib, 1, math.MaxInt32, func(c *Config) *int32 { return &c.TelemetryMaxBytes },
+		"The maximum size of the metrics that a client sends at once, in bytes, before and after decompression."),
 	number("socket.request.max.bytes", Int, 100*mib, 1024, math.MaxInt32, func(c *Config) *int32 { return &c.RequestMaxBytes },
 		"The maximum size of a request, in bytes. A larger one closes the connection."),
 	number("socket.request.unauthenticated.max.bytes", Int, 64<<10, 1024, math.MaxInt32, func(c *Config) *int32 { return &c.UnauthenticatedMaxBytes },

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"regexp/syntax"
 	"slices"
@@ -10,14 +11,12 @@ import (
 )
 
 // clientMetricsKeys configure a subscription to the metrics of clients (KIP-714), sorted by name.
-// Brokers without a plug-in that receives metrics do not ask clients for them.
 var clientMetricsKeys = []Key{
-	inert("interval.ms", Int, "300000", "").because(noReceiver),
-	listOf("match", checkSelector).because(noReceiver),
-	listOf("metrics", nil).because(noReceiver),
+	number("interval.ms", Int, 300_000, math.MinInt32, math.MaxInt32, discard[int64], // see CheckMetricsInterval
+		"How often clients send their metrics, in milliseconds."),
+	listOf("match", checkSelector, "The clients that are asked, as NAME=PATTERN. All patterns must match; without any, all clients do."),
+	listOf("metrics", nil, "The prefixes of the names of the metrics that clients send; * for all."),
 }
-
-const noReceiver = "there is no receiver for the metrics of clients, which are not asked for any"
 
 var clientMetricsIndex = index(clientMetricsKeys)
 
@@ -41,8 +40,8 @@ func CheckMetricsInterval(values map[string]string) error {
 }
 
 // listOf is a list without empty elements. check may be nil.
-func listOf(name string, check func(string) error) Key {
-	return Key{Name: name, Type: List, set: func(_ *Config, value string) error {
+func listOf(name string, check func(string) error, doc string) Key {
+	return Key{Name: name, Doc: doc, Type: List, set: func(_ *Config, value string) error {
 		if strings.TrimSpace(value) == "" {
 			return nil
 		}

@@ -103,6 +103,7 @@ type Config struct {
 	ConnectionIdleMax         time.Duration
 	HandshakeMax              time.Duration // TLS handshake and first request
 	RequestMaxBytes           int32
+	TelemetryMaxBytes         int32         // one push of a client's metrics
 	UnauthenticatedMaxBytes   int32         // a request before authentication
 	RequestsInFlightMaxBytes  int64         // of all connections
 	DecodedInFlightMaxBytes   int64         // allocated by decoding those requests

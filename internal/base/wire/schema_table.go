@@ -246,6 +246,8 @@ var schemas = []schema{
 		structs[kmsg.ConsumerGroupHeartbeatRequestTopic](uuid, values[int32](i32)),
 	}},
 	{key: 69, name: "ConsumerGroupDescribe", max: 1, fields: []field{values[string](str), boolean}},
+	{key: 71, name: "GetTelemetrySubscriptions", max: 0, fields: []field{uuid}},
+	{key: 72, name: "PushTelemetry", max: 0, fields: []field{uuid, i32, boolean, i8, blob}},
 	{key: 74, name: "ListConfigResources", max: 1, fields: []field{values[int8](i8).from(1)}},
 	{key: 75, name: "DescribeTopicPartitions", max: 0, fields: []field{
 		structs[kmsg.DescribeTopicPartitionsRequestTopic](str),

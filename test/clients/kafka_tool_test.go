@@ -1,11 +1,7 @@
 package clients
 
 import (
-	"bufio"
-	"context"
-	"encoding/binary"
-	"fmt"
-	"io"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,76 +37,30 @@ func tool(t *testing.T, stdin, class string, args ...string) (string, error) {
 		out, err := cmd.Output()
 		return string(out) + problems.String(), err
 	}
-	h, err := idleHost(t, jars)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer context.AfterFunc(testkit.Context(t, 3*time.Minute), func() { _ = h.cmd.Process.Kill() })()
-	code, out, err := h.run(append([]string{class, stdin}, args...))
-	if err != nil {
-		_ = h.cmd.Process.Kill()
-		_ = h.cmd.Wait()
-		return out, fmt.Errorf("the process of Kafka's tools ended: %w", err)
-	}
-	toolHosts.Lock()
-	toolHosts.idle = append(toolHosts.idle, h)
-	toolHosts.Unlock()
-	if code != 0 {
-		err = fmt.Errorf("exit code %d", code)
+	h := idleHost(t, jars)
+	out, err := h.Run(testkit.Context(t, 3*time.Minute), stdin, class, args...)
+	if !errors.Is(err, node.ErrToolsEnded) {
+		toolHosts.Lock()
+		defer toolHosts.Unlock()
+		toolHosts.idle = append(toolHosts.idle, h)
 	}
 	return out, err
 }
 
-// toolHost is a process that runs tools, one at a time (java/Tools.java). It ends with this
-// process.
-type toolHost struct {
-	cmd *exec.Cmd
-	in  *bufio.Writer
-	out *bufio.Reader
-}
-
 var toolHosts struct {
 	sync.Mutex
-	idle []*toolHost
+	idle []*node.Tools
 }
 
-func idleHost(t *testing.T, jars string) (*toolHost, error) {
+func idleHost(t *testing.T, jars string) *node.Tools {
 	toolHosts.Lock()
 	defer toolHosts.Unlock()
 	if n := len(toolHosts.idle); n > 0 {
 		h := toolHosts.idle[n-1]
 		toolHosts.idle = toolHosts.idle[:n-1]
-		return h, nil
+		return h
 	}
-	h := &toolHost{cmd: exec.Command("java", append(node.Java(jars, node.CompileJava(t, jars, "java/Tools.java")), "-Xmx256m", "Tools")...)}
-	in, err := h.cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	out, err := h.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	h.in, h.out = bufio.NewWriter(in), bufio.NewReader(out)
-	return h, h.cmd.Start()
-}
-
-func (h *toolHost) run(texts []string) (code int32, printed string, err error) {
-	request := binary.BigEndian.AppendUint32(nil, uint32(len(texts)))
-	for _, text := range texts {
-		request = append(binary.BigEndian.AppendUint32(request, uint32(len(text))), text...)
-	}
-	_, _ = h.in.Write(request) // Flush returns the error
-	if err := h.in.Flush(); err != nil {
-		return 0, "", err
-	}
-	var head struct{ Code, Size int32 }
-	if err := binary.Read(h.out, binary.BigEndian, &head); err != nil {
-		return 0, "", err
-	}
-	text := make([]byte, head.Size)
-	_, err = io.ReadFull(h.out, text)
-	return head.Code, string(text), err
+	return node.StartTools(t, jars, "-Xmx256m")
 }
 
 func mustTool(t *testing.T, stdin, class string, args ...string) string {

@@ -3,15 +3,11 @@ package pair
 import (
 	"net"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"chronik/internal/cli/devcluster"
 	"chronik/test/node"
 )
 
@@ -64,30 +60,14 @@ func Chronik(t *testing.T, settings []string) string {
 // one, is taken, the broker ends, and another pair of ports is tried.
 func startApacheKafka(t *testing.T, settings []string) string {
 	t.Helper()
-	root := node.Root(t)
-	if jars, _ := filepath.Glob(filepath.Join(root, ".cache/clients/java/kafka_*.jar")); len(jars) == 0 {
-		t.Fatal("Apache Kafka is not installed: run scripts/clients.sh")
-	}
-	var log []byte
+	var log string
 	for range 3 {
-		addr, dir := node.FreeAddr(t), t.TempDir()
-		_, port, _ := net.SplitHostPort(addr)
-		cmd := exec.Command(filepath.Join(root, "scripts/apache-kafka.sh"), append([]string{dir, port}, settings...)...)
-		cmd.SysProcAttr = devcluster.Orphaned(&syscall.SysProcAttr{}, syscall.SIGKILL)
-		cmd.Stderr = os.Stderr
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		ended := make(chan struct{})
-		go func() { _ = cmd.Wait(); close(ended) }()
-		t.Cleanup(func() {
-			_ = cmd.Process.Kill()
-			<-ended
-		})
-		if serves(addr, ended) {
+		addr := node.FreeAddr(t)
+		broker := node.LaunchApacheKafka(t, addr, settings...)
+		if serves(addr, broker.Ended) {
 			return addr
 		}
-		log, _ = os.ReadFile(filepath.Join(dir, "kafka.log"))
+		log = broker.Log()
 	}
 	t.Fatalf("Apache Kafka did not start:\n%s", log)
 	return ""

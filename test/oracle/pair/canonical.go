@@ -8,7 +8,7 @@ import (
 )
 
 // apart are fields that differ between servers: addresses, texts, throttling.
-var apart = []string{"ThrottleMillis", "Version", "UnknownTags", "ErrorMessage", "Host", "Port"}
+var apart = []string{"ThrottleMillis", "Version", "UnknownTags", "ErrorMessage", "AcknowledgeErrorMessage", "Host", "Port"}
 
 // canonical removes the fields in apart, sorts unordered lists, and merges the rows of a topic.
 func (s *Side) canonical(v any) any {
@@ -59,7 +59,7 @@ func (s *Side) ordered(v []any) any {
 func sortKey(v any) string {
 	key := ""
 	if row, ok := v.(map[string]any); ok {
-		for _, field := range []string{"Group", "Topic", "TopicID", "ResourceName", "Name", "MemberID"} {
+		for _, field := range []string{"Group", "GroupID", "Topic", "TopicID", "ResourceName", "Name", "MemberID"} {
 			key += text(row[field])
 		}
 		if n, ok := row["Partition"].(float64); ok {

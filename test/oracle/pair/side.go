@@ -66,10 +66,30 @@ func (s *Side) Start(version int16, req kmsg.Request) func() kmsg.Response {
 	if s.Served != nil && !s.Served(req.Key(), version) {
 		return func() kmsg.Response { return nil }
 	}
+	c := s.Dial()
+	wait := s.StartOn(c, version, req)
+	return func() kmsg.Response {
+		if !s.KeepOpen {
+			defer func() { _ = c.Close() }()
+		}
+		return wait()
+	}
+}
+
+// Dial opens a connection, which is closed at the end of the test.
+func (s *Side) Dial() net.Conn {
+	s.T.Helper()
 	c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: s.From}}).Dial("tcp", s.Addr)
 	if err != nil {
 		s.T.Fatalf("%s: %v", s.Name, err)
 	}
+	s.T.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// StartOn is Start on a connection that stays open.
+func (s *Side) StartOn(c net.Conn, version int16, req kmsg.Request) func() kmsg.Response {
+	s.T.Helper()
 	req.SetVersion(version)
 	what := fmt.Sprintf("%s v%d", kmsg.NameForKey(req.Key()), version)
 	asked, _ := json.Marshal(req)
@@ -77,11 +97,6 @@ func (s *Side) Start(version int16, req kmsg.Request) func() kmsg.Response {
 		s.T.Fatalf("%s: %s: %v", s.Name, what, err)
 	}
 	return func() kmsg.Response {
-		if s.KeepOpen {
-			s.T.Cleanup(func() { _ = c.Close() })
-		} else {
-			defer func() { _ = c.Close() }()
-		}
 		what += " " + s.hide(string(asked))
 		began := time.Now()
 		resp, err := s.receive(c, version, req)

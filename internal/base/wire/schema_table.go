@@ -254,6 +254,19 @@ var schemas = []schema{
 		i32,
 		optional[kmsg.DescribeTopicPartitionsRequestCursor](str, i32),
 	}},
+	{key: 76, name: "ShareGroupHeartbeat", max: 1, fields: []field{str, str, i32, nullStr, values[string](str)}},
+	{key: 77, name: "ShareGroupDescribe", max: 1, fields: []field{values[string](str), boolean}},
+	{key: 78, name: "ShareFetch", max: 2, fields: []field{
+		nullStr, nullStr, i32, i32, i32, i32, i32.from(1), i32.from(1), i8.from(2), boolean.from(2),
+		structs[kmsg.ShareFetchRequestTopic](uuid, structs[kmsg.ShareFetchRequestTopicPartition](i32, i32.to(0),
+			structs[kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch](i64, i64, values[int8](i8)))),
+		structs[kmsg.ShareFetchRequestForgottenTopicsData](uuid, values[int32](i32)),
+	}},
+	{key: 79, name: "ShareAcknowledge", max: 2, fields: []field{
+		nullStr, nullStr, i32, boolean.from(2),
+		structs[kmsg.ShareAcknowledgeRequestTopic](uuid, structs[kmsg.ShareAcknowledgeRequestTopicPartition](i32,
+			structs[kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch](i64, i64, values[int8](i8)))),
+	}},
 	{key: 80, name: "AddRaftVoter", max: 1, fields: []field{
 		nullStr, i32, i32, uuid, structs[kmsg.AddRaftVoterRequestListener](str, str, i16), boolean.from(1),
 	}},
@@ -271,4 +284,12 @@ var schemas = []schema{
 		structs[kmsg.TaskOffset](str, i32, i64), structs[kmsg.TaskOffset](str, i32, i64), boolean,
 	}},
 	{key: 89, name: "StreamsGroupDescribe", max: 1, fields: []field{values[string](str), boolean, boolean.from(1)}},
+	{key: 90, name: "DescribeShareGroupOffsets", max: 1, fields: []field{
+		structs[kmsg.DescribeShareGroupOffsetsRequestGroup](str,
+			structs[kmsg.DescribeShareGroupOffsetsRequestGroupTopic](str, values[int32](i32))),
+	}},
+	{key: 91, name: "AlterShareGroupOffsets", max: 0, fields: []field{
+		str, structs[kmsg.AlterShareGroupOffsetsRequestTopic](str, structs[kmsg.AlterShareGroupOffsetsRequestTopicPartition](i32, i64)),
+	}},
+	{key: 92, name: "DeleteShareGroupOffsets", max: 0, fields: []field{str, structs[kmsg.DeleteShareGroupOffsetsRequestTopic](str)}},
 }

@@ -109,11 +109,15 @@ func targetEpochRecord(g *consumerGroup) coordinator.Record {
 
 // targetRecord has a member's part of the target assignment.
 func targetRecord(group, member string, a assign.Assignment) coordinator.Record {
-	v := kbin.AppendCompactArrayLen(value(), len(a))
+	return coordinator.Record{Key: kindKey(targetKind, group, member), Value: noTags(appendAssignment(value(), a))}
+}
+
+func appendAssignment(v []byte, a assign.Assignment) []byte {
+	v = kbin.AppendCompactArrayLen(v, len(a))
 	for i := range a {
 		v = noTags(appendInts(kbin.AppendUuid(v, a[i].Topic), a[i].Partitions))
 	}
-	return coordinator.Record{Key: kindKey(targetKind, group, member), Value: noTags(v)}
+	return v
 }
 
 // tagEpochs is a tagged field of the partitions in ConsumerGroupCurrentMemberAssignmentValue

@@ -34,6 +34,8 @@ type Limits struct {
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
 	// Consumer returns the limits of a consumer group (KIP-848).
 	Consumer func(group string) ConsumerLimits
+	// Share returns the limits of a share group (KIP-932).
+	Share func(group string) ShareLimits
 }
 
 // ConsumerLimits are the configuration of one consumer group, including the group's overrides.

@@ -169,6 +169,7 @@ func (m *Machine) groupsWith(want func(*groupOffsets) bool) []string {
 
 // TopicDeleted removes the offsets of a deleted topic.
 func (m *Machine) TopicDeleted(tx *coordinator.Tx, name string, id kafka.TopicID) {
+	m.dropShares(tx, coordinator.TimerKey{Kind: "deleted-shares", A: id.String()}, func(of kafka.TopicID) bool { return of == id })
 	m.dropEverywhere(tx, coordinator.TimerKey{Kind: "topic-deleted", A: name, B: id.String()},
 		func(o *groupOffsets) bool {
 			return slices.ContainsFunc(o.topic(name), func(c committed) bool { return c.isOf(id) })
@@ -180,6 +181,7 @@ func (c *committed) isOf(topic kafka.TopicID) bool { return c.topicID.IsZero() |
 
 // DropDeleted removes the offsets of topics that were deleted while the groups had no coordinator.
 func (m *Machine) DropDeleted(tx *coordinator.Tx, exists func(kafka.TopicID) bool) {
+	m.dropShares(tx, coordinator.TimerKey{Kind: "deleted-shares"}, func(id kafka.TopicID) bool { return !exists(id) })
 	removed := func(_ string, c *committed) bool { return !c.topicID.IsZero() && !exists(c.topicID) }
 	m.dropEverywhere(tx, coordinator.TimerKey{Kind: "deleted-topics"}, func(o *groupOffsets) bool {
 		for topic, c := range o.all() {

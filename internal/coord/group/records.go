@@ -105,6 +105,8 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 		return m.replayGroup(rec)
 	case epochKind, partitionMetadataKind, memberKind, targetEpochKind, targetKind, assignmentKind, regexKind:
 		return m.replayConsumer(kind, rec)
+	case shareMemberKind, shareEpochKind, shareTargetEpochKind, shareTargetKind, shareAssignmentKind, shareTopicKind, shareStateKind:
+		return m.replayShare(kind, rec)
 	default: // as in Kafka: another version may have written the record
 		m.logger.Warn("ignored record of unknown kind", "kind", kind, "offset", int64(rec.Offset))
 		return nil

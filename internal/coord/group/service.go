@@ -14,11 +14,12 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/coordinator"
 )
 
-// Options configure a Service. All fields except HasRecord are required.
+// Options configure a Service. All fields except HasRecord and Peers are required.
 type Options struct {
 	NodeID kafka.BrokerID
 	Store  metadata.Store
@@ -26,6 +27,7 @@ type Options struct {
 	Open func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error)
 	// HasRecord reports whether a partition may have the record at an offset. It must not block.
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
+	Peers     peer.Endpoint // nil on a node without a cluster listener
 	Config    *config.Live
 	Clock     clock.Clock
 	Logger    *slog.Logger
@@ -67,6 +69,9 @@ func NewService(o Options) *Service {
 			return OffsetsTopic(o.Config.Load(), o.Store.Image().BrokerCount(), "first use of a group coordinator")
 		},
 	}
+	if o.Peers != nil {
+		shareStore{s}.serve()
+	}
 	return s
 }
 
@@ -77,7 +82,7 @@ func (s *Service) limits() Limits {
 		InitialRebalanceDelay: c.GroupInitialRebalanceWait, MaxSize: c.GroupMaxSize,
 		OffsetsRetention: c.OffsetsRetention, OffsetsRetentionCheck: c.OffsetsRetentionCheck,
 		OffsetMetadataMax: c.OffsetMetadataMaxBytes, RecordMaxBytes: s.bounds().record, Consumer: s.consumerLimits,
-		DataRetention: s.dataRetention, HasRecord: s.opts.HasRecord,
+		DataRetention: s.dataRetention, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
 	}
 }
 

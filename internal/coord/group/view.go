@@ -60,12 +60,13 @@ type OffsetView struct {
 // ShareView is the durable state of a partition in the View of a share group. A partition has one
 // from the group's first fetch or reset on.
 type ShareView struct {
-	Topic     string
-	TopicID   kafka.TopicID
-	Partition int32
-	State     share.State // its runs must not be changed
-	Written   time.Time
-	Linked    bool // copied from the source of a link, and not changed by a client here
+	Topic       string
+	TopicID     kafka.TopicID
+	Partition   int32
+	State       share.State
+	LeaderEpoch kafka.LeaderEpoch // of the last load
+	Written     time.Time         // zero for an added partition before its first fetch
+	Linked      bool              // copied from the source of a link, and not changed by a client here
 }
 
 // View returns the state of a group; ok is false if the group does not exist.
@@ -131,6 +132,7 @@ func (m *Machine) Views() []View {
 }
 
 func (m *Machine) viewOffsets(v *View) {
+	v.Shares = slices.DeleteFunc(m.ShareOffsets(v.Group), func(s ShareView) bool { return s.State.End < 0 })
 	for topic, c := range m.offsets[v.Group].all() {
 		v.Offsets = append(v.Offsets, OffsetView{topic, c.partition, c.offset, time.UnixMilli(c.commitTime), c.metadata, c.linked})
 	}

@@ -242,9 +242,9 @@ func (b *Broker) startBounds(ctx context.Context) error {
 func (b *Broker) startGroups(ctx context.Context) error {
 	b.groups = group.NewService(group.Options{
 		NodeID: b.id, Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), HasRecord: b.bounds.HasRecord, Config: b.live,
-		Clock: b.deps.Clock, Logger: b.logger("group"),
+		Clock: b.deps.Clock, Logger: b.logger("group"), Peers: b.endpoint(),
 	})
-	b.handlers.Groups = b.groups
+	b.handlers.Groups, b.handlers.Bounds = b.groups, b.bounds.AtLeaders
 	b.run(ctx, b.groups.Run)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 )
 
@@ -30,7 +31,11 @@ func features(img *metadata.Image) []feature {
 	if txn.Available(img) {
 		transactions.finalized = transactions.highest
 	}
-	return []feature{{"group.version", 1, 1}, transactions, {LevelFeature, int16(compat.Newest), int16(img.Level())}}
+	shares := feature{"share.version", 2, 0} // KIP-932, with the dead letters of KIP-1191
+	if img.Level() >= share.Level {
+		shares.finalized = shares.highest
+	}
+	return []feature{{"group.version", 1, 1}, transactions, {LevelFeature, int16(compat.Newest), int16(img.Level())}, shares}
 }
 
 // apiVersions (key 18, KIP-35). The server itself responds to unsupported versions.

@@ -65,8 +65,13 @@ var asks = map[int16][]Ask{
 	69: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
 	74: {{acl.DescribeConfigs, acl.Cluster}},
 	75: {{acl.Describe, acl.Topic}},
+	76: {{acl.Read, acl.Group}, {acl.Describe, acl.Topic}},
+	77: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
 	80: {{acl.Alter, acl.Cluster}},
 	81: {{acl.Alter, acl.Cluster}},
+	90: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
+	91: {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},
+	92: {{acl.Delete, acl.Group}, {acl.Read, acl.Topic}},
 }
 
 // Asks returns the rights that the API asks for.

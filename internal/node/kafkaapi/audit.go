@@ -240,6 +240,10 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 		}
 	case *kmsg.OffsetDeleteRequest:
 		add("offsets of group %s", req.Group)
+	case *kmsg.AlterShareGroupOffsetsRequest:
+		add("offsets of group %s", req.GroupID)
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		add("offsets of group %s", req.GroupID)
 	case *kmsg.UnregisterBrokerRequest:
 		add("broker %d", req.BrokerID)
 	case *kmsg.UpdateFeaturesRequest:

@@ -22,7 +22,7 @@ func (h *Handlers) consumerGroupHeartbeat(_ context.Context, r *Request) Reply {
 	if err := h.checkConsumerProtocol(); err != nil {
 		return ready(h.heartbeatError(req, err))
 	}
-	if err := r.access.checkHeartbeat(req); err != nil {
+	if err := r.access.checkHeartbeat(req.Group, req.SubscribedTopicNames); err != nil {
 		return ready(h.heartbeatError(req, err))
 	}
 	heartbeat := &group.ConsumerHeartbeatRequest{
@@ -56,11 +56,11 @@ func (a *access) topicRights() group.Rights {
 
 // checkHeartbeat checks the rights to read as a member of the group and to see the topics that the
 // member subscribes to by name.
-func (a *access) checkHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) error {
-	if err := a.check(acl.Read, acl.Group, req.Group); err != nil {
+func (a *access) checkHeartbeat(group string, topics []string) error {
+	if err := a.check(acl.Read, acl.Group, group); err != nil {
 		return err
 	}
-	for _, topic := range req.SubscribedTopicNames {
+	for _, topic := range topics {
 		if err := a.check(acl.Describe, acl.Topic, topic); err != nil {
 			return err
 		}

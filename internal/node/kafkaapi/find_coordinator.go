@@ -27,7 +27,7 @@ const findCoordinatorMillis = 5_000
 //
 //	1   type
 //	4   several keys (KIP-699)
-//	6   share groups (KIP-932): not supported
+//	6   share coordinators (KIP-932), which only Kafka's brokers look for
 func (h *Handlers) findCoordinator(ctx context.Context, r *Request) kmsg.Response {
 	req := r.Body.(*kmsg.FindCoordinatorRequest)
 	ctx, cancel := h.within(ctx, findCoordinatorMillis)
@@ -115,7 +115,7 @@ func (h *Handlers) coordinators(keyType int8) coordinators {
 		}
 		return coordinators{leaderOf: h.Txns.LeaderOf, find: h.Txns.Coordinator}
 	case shareCoordinator:
-		return coordinators{err: kafka.ErrInvalidRequest.With("share groups are not supported")}
+		return coordinators{err: kafka.ErrInvalidRequest.With("there are no share coordinators: the coordinator of a share group keeps its state")}
 	}
 	return coordinators{err: kafka.ErrInvalidRequest.With("unknown coordinator type %d", keyType)}
 }

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/group"
@@ -40,6 +41,8 @@ type Handlers struct {
 	Written func() int64
 	// Unreachable reports whether a broker has disconnected or is silent. nil means never.
 	Unreachable func(id kafka.BrokerID) bool
+	// Bounds returns the bounds of the partitions whose leaders respond.
+	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	// APIs is Table(). It is a field because the table itself refers to the handlers.
 	APIs []Key
 	// Tier moves segments to the bucket; nil without a bucket.

@@ -74,8 +74,13 @@ var table = []Key{
 	api(69, 0, 1, (*Handlers).consumerGroupDescribe),
 	api(74, 0, 1, (*Handlers).listConfigResources),
 	api(75, 0, 0, inReply((*Handlers).describeTopicPartitions)),
+	api(76, 1, 1, (*Handlers).shareGroupHeartbeat),
+	api(77, 1, 1, inReply((*Handlers).shareGroupDescribe)),
 	api(80, 0, 1, inReply((*Handlers).addRaftVoter)),
 	api(81, 0, 0, inReply((*Handlers).removeRaftVoter)),
+	api(90, 0, 1, inReply((*Handlers).describeShareGroupOffsets)),
+	api(91, 0, 0, inReply((*Handlers).alterShareGroupOffsets)),
+	api(92, 0, 0, inReply((*Handlers).deleteShareGroupOffsets)),
 }
 
 func api(key, minVersion, maxVersion int16, h handler) Key {

@@ -1,0 +1,179 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
+	"chronik/internal/coord/share"
+)
+
+// CheckShares returns UNSUPPORTED_VERSION if the cluster's level has no share groups.
+func CheckShares(img *metadata.Image) error {
+	if img.Level() >= share.Level {
+		return nil
+	}
+	return kafka.ErrUnsupportedVersion.With("share groups need cluster level %d, and this cluster has level %d: run `chronik cluster upgrade`",
+		share.Level, img.Level())
+}
+
+// ShareLimits are the configuration of one share group, including the group's overrides.
+type ShareLimits struct {
+	SessionTimeout    time.Duration
+	HeartbeatInterval time.Duration
+	MaxSize           int // members
+}
+
+func (s *Service) shareLimits(group string) ShareLimits {
+	own := s.opts.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: group})
+	c := s.opts.Config.Load().ResolveShareGroup(own)
+	return ShareLimits{SessionTimeout: c.SessionTimeout, HeartbeatInterval: c.HeartbeatInterval, MaxSize: c.MaxSize}
+}
+
+// shareGroup is a share group (KIP-932). Its epochs are those of a consumerGroup, but members share
+// partitions, so each takes its target at its next heartbeat. The group never expires.
+type shareGroup struct {
+	id          string
+	epoch       int32 // 0 during a replay, until the group's own record
+	targetEpoch int32
+	hash        int64 // of the subscribed topics in this epoch
+	stale       bool  // the subscribed topics may have changed
+	members     map[string]*shareMember
+	topics      map[kafka.TopicID]*shareTopic
+}
+
+// shareMember is a member of a share group. Its slices are immutable.
+type shareMember struct {
+	id            string // "" during a replay, until the member's own record
+	rack          *string
+	clientID      string
+	clientHost    string
+	topics        []string // sorted, without duplicates
+	epoch         int32
+	previousEpoch int32
+	assigned      assign.Assignment
+	target        assign.Assignment
+}
+
+// firstShareEpoch is the epoch of a group that never had a member, as in Kafka.
+const firstShareEpoch = 1
+
+func newShareGroup(id string) *shareGroup {
+	return &shareGroup{
+		id: id, targetEpoch: firstShareEpoch, stale: true,
+		members: map[string]*shareMember{}, topics: map[kafka.TopicID]*shareTopic{},
+	}
+}
+
+// shareGroup returns a share group, or GROUP_ID_NOT_FOUND.
+func (m *Machine) shareGroup(id string) (*shareGroup, error) {
+	if g, ok := m.others[id].(*shareGroup); ok {
+		return g, nil
+	}
+	return nil, m.notOfType(id, ShareType)
+}
+
+// ensureShareGroup is shareGroup, but creates the group if the ID is free.
+func (m *Machine) ensureShareGroup(tx *coordinator.Tx, id string) (*shareGroup, error) {
+	if m.groupOf(id) == nil {
+		g := newShareGroup(id)
+		g.epoch, m.others[id] = firstShareEpoch, g
+		tx.Append(g.epochRecord())
+	}
+	return m.shareGroup(id)
+}
+
+func (g *shareGroup) memberIDs() []string { return slices.Sorted(maps.Keys(g.members)) }
+
+func (g *shareGroup) expiryBase(*committed) (since int64, ok bool) { return 0, false }
+
+func (g *shareGroup) removable() bool { return false }
+
+func (g *shareGroup) subscribesTo(topic string) bool {
+	for _, mb := range g.members { // in any order
+		if _, ok := slices.BinarySearch(mb.topics, topic); ok {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *shareGroup) topicsChanged(names []string) {
+	g.stale = g.stale || names == nil || slices.ContainsFunc(names, g.subscribesTo)
+}
+
+func (g *shareGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
+	if g.epoch == 0 {
+		return false
+	}
+	maps.DeleteFunc(g.members, func(_ string, mb *shareMember) bool { return mb.id == "" })
+	timeout := m.limits().Share(g.id).SessionTimeout
+	for _, id := range g.memberIDs() {
+		m.shareSession(tx, g, g.members[id], timeout)
+	}
+	return true
+}
+
+func (g *shareGroup) summary() summary {
+	s := summary{groupType: ShareType, state: stateEmpty, assignor: assign.ShareName, epoch: g.epoch, members: len(g.members)}
+	if s.members > 0 {
+		s.state = stateStable
+	}
+	return s
+}
+
+func (g *shareGroup) view(topics Topics) View {
+	s := g.summary()
+	v := View{Group: g.id, Type: s.groupType, State: s.state, Epoch: s.epoch, Protocol: s.assignor}
+	for _, id := range g.memberIDs() {
+		mb := g.members[id]
+		row := MemberView{ID: id, Client: mb.clientID, Host: mb.clientHost, Epoch: mb.epoch}
+		partitions := map[string][]int32{}
+		for _, t := range mb.assigned {
+			partitions[topicName(topics, t.Topic)] = slices.Clone(t.Partitions)
+		}
+		row.assign(partitions)
+		v.Members = append(v.Members, row)
+	}
+	return v
+}
+
+// ShareDescribe returns the description of a share group.
+func (m *Machine) ShareDescribe(id string) (kmsg.ShareGroupDescribeResponseGroup, error) {
+	row := kmsg.NewShareGroupDescribeResponseGroup()
+	g, err := m.shareGroup(id)
+	if err != nil {
+		return row, err
+	}
+	row.GroupID, row.GroupState, row.Assignor = id, g.summary().state, assign.ShareName
+	row.GroupEpoch, row.AssignmentEpoch = g.epoch, g.targetEpoch
+	for _, member := range g.memberIDs() {
+		mb := g.members[member]
+		r := kmsg.ShareGroupDescribeResponseGroupMember{
+			MemberID: mb.id, RackID: mb.rack, MemberEpoch: mb.epoch,
+			ClientID: mb.clientID, ClientHost: mb.clientHost, SubscribedTopicNames: mb.topics,
+		}
+		for _, t := range m.describeAssignment(mb.assigned).TopicPartitions {
+			r.Assignment.TopicPartitions = append(r.Assignment.TopicPartitions,
+				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition(t))
+		}
+		row.Members = append(row.Members, r)
+	}
+	return row, nil
+}
+
+// ShareDescribe queues a description of one share group.
+func (s *Service) ShareDescribe(group string) *coordinator.Promise[kmsg.ShareGroupDescribeResponseGroup] {
+	if group == "" {
+		return coordinator.Failed[kmsg.ShareGroupDescribeResponseGroup](kafka.ErrInvalidGroupID)
+	}
+	return answering(s, group, func(m *Machine, _ *coordinator.Tx) (kmsg.ShareGroupDescribeResponseGroup, error) {
+		return m.ShareDescribe(group)
+	})
+}

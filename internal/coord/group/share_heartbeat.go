@@ -1,0 +1,236 @@
+package group
+
+import (
+	"cmp"
+	"encoding/binary"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/assign"
+)
+
+// ShareHeartbeatRequest is a ShareGroupHeartbeat request with its client. The machine keeps its
+// strings.
+type ShareHeartbeatRequest struct {
+	*kmsg.ShareGroupHeartbeatRequest
+	ClientID   string
+	ClientHost string // in Kafka's format: "/127.0.0.1"
+}
+
+// shareMemberIDMax is the length of a UUID as text.
+const shareMemberIDMax = 36
+
+func (r *ShareHeartbeatRequest) validate() error {
+	switch {
+	case strings.TrimSpace(r.MemberID) == "" || javaLen(r.MemberID) > shareMemberIDMax:
+		return kafka.ErrInvalidRequest.With("the member ID must have 1 to %d characters", shareMemberIDMax)
+	case strings.TrimSpace(r.GroupID) == "":
+		return kafka.ErrInvalidRequest.With("the group name is empty")
+	case r.RackID != nil && strings.TrimSpace(*r.RackID) == "":
+		return kafka.ErrInvalidRequest.With("the rack is empty; send null for none")
+	case r.MemberEpoch == epochJoin && len(r.SubscribedTopicNames) == 0:
+		return kafka.ErrInvalidRequest.With("a member that joins must subscribe to a topic")
+	case r.MemberEpoch < epochLeave:
+		return kafka.ErrInvalidRequest.With("invalid member epoch %d", r.MemberEpoch)
+	}
+	return nil
+}
+
+// ShareHeartbeat queues a ShareGroupHeartbeat.
+func (s *Service) ShareHeartbeat(r *ShareHeartbeatRequest) *coordinator.Promise[*kmsg.ShareGroupHeartbeatResponse] {
+	if err := r.validate(); err != nil {
+		return coordinator.Failed[*kmsg.ShareGroupHeartbeatResponse](err)
+	}
+	return answering(s, r.GroupID, func(m *Machine, tx *coordinator.Tx) (*kmsg.ShareGroupHeartbeatResponse, error) {
+		return m.ShareHeartbeat(tx, r)
+	})
+}
+
+// ShareHeartbeat adds a member to a share group, extends its session and gives it its target
+// assignment, or removes it.
+func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
+	g, err := m.shareGroup(r.GroupID)
+	if r.MemberEpoch == epochJoin && m.groupOf(r.GroupID) == nil {
+		g = newShareGroup(r.GroupID)
+		g.epoch = firstShareEpoch
+	} else if err != nil {
+		return nil, err
+	}
+	limits := m.limits().Share(g.id)
+	mb, err := g.memberFor(r, limits.MaxSize)
+	if err != nil {
+		return nil, err
+	}
+	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
+	resp.MemberID, resp.MemberEpoch = &r.MemberID, r.MemberEpoch
+	if r.MemberEpoch == epochLeave {
+		m.removeShareMember(tx, g, mb, "member left")
+		return resp, nil
+	}
+	if err := m.updateShareMember(tx, g, mb, r); err != nil {
+		return nil, err
+	}
+	before, missed := mb.assigned, r.MemberEpoch != mb.epoch // the last response was lost
+	m.advanceShare(tx, g, mb)
+	m.shareSession(tx, g, mb, limits.SessionTimeout)
+	resp.MemberEpoch, resp.HeartbeatIntervalMillis = mb.epoch, int32(limits.HeartbeatInterval.Milliseconds())
+	if r.SubscribedTopicNames != nil || missed || !before.Equal(mb.assigned) {
+		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
+		for _, t := range mb.assigned {
+			resp.Assignment.TopicPartitions = append(resp.Assignment.TopicPartitions,
+				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: t.Topic, Partitions: t.Partitions})
+		}
+	}
+	return resp, nil
+}
+
+// memberFor returns the sender of a heartbeat. A new member is not in the group yet.
+func (g *shareGroup) memberFor(r *ShareHeartbeatRequest, maxSize int) (*shareMember, error) {
+	mb := g.members[r.MemberID]
+	switch {
+	case mb == nil && r.MemberEpoch != epochLeave && len(g.members) >= maxSize:
+		return nil, kafka.ErrGroupMaxSizeReached.With("share group %s has its maximum of %d members (group.share.max.size)", g.id, maxSize)
+	case mb == nil && r.MemberEpoch == epochJoin:
+		return &shareMember{id: r.MemberID}, nil
+	case mb == nil:
+		return nil, kafka.ErrUnknownMemberID.With("Member %s is not a member of group %s.", r.MemberID, g.id)
+	case r.MemberEpoch > epochJoin && r.MemberEpoch != mb.epoch && r.MemberEpoch != mb.previousEpoch:
+		return nil, kafka.ErrFencedMemberEpoch.With("member %s has epoch %d, not %d, and must join again", mb.id, mb.epoch, r.MemberEpoch)
+	}
+	return mb, nil
+}
+
+// updateShareMember stores the fields of a heartbeat, and adds a new member and a new group.
+func (m *Machine) updateShareMember(tx *coordinator.Tx, g *shareGroup, mb *shareMember, r *ShareHeartbeatRequest) error {
+	next := *mb
+	next.rack, next.clientID, next.clientHost = cmp.Or(r.RackID, mb.rack), r.ClientID, r.ClientHost
+	if r.SubscribedTopicNames != nil {
+		next.topics = sortedSet(r.SubscribedTopicNames)
+	}
+	resubscribed := !slices.Equal(mb.topics, next.topics)
+	if !resubscribed && orEmpty(mb.rack) == orEmpty(next.rack) && mb.clientID == next.clientID && mb.clientHost == next.clientHost {
+		return nil
+	}
+	rec := g.memberRecord(&next)
+	if limit := m.limits().RecordMaxBytes; rec.Size() > limit {
+		return kafka.ErrInvalidRequest.With("the subscription of member %s of group %s has %d bytes, the maximum is %d: "+
+			"subscribe to fewer topics", mb.id, g.id, rec.Size(), limit)
+	}
+	cause := "member changed its subscription"
+	if g.members[mb.id] == nil {
+		cause = "member joined"
+	}
+	*mb, g.members[mb.id], m.others[g.id] = next, mb, g
+	if resubscribed {
+		m.raiseShare(tx, g, mb.causes(cause))
+	}
+	tx.Append(rec)
+	return nil
+}
+
+func (mb *shareMember) causes(cause string) Rebalance {
+	return Rebalance{Cause: cause, Member: mb.id, Client: clientOf(mb.clientID, mb.clientHost)}
+}
+
+// raiseShare starts a group epoch. Its record precedes that of the cause: if a failover keeps only
+// the first records, the group must still get a new target.
+func (m *Machine) raiseShare(tx *coordinator.Tx, g *shareGroup, why Rebalance) {
+	g.epoch++
+	g.hash, g.stale = hashShared(g.input(m.topics()).Topics), false
+	tx.Append(g.epochRecord())
+	m.history.begin(tx, g.id, g.epoch, why)
+}
+
+// advanceShare computes a new target assignment if necessary, and gives the member its part.
+func (m *Machine) advanceShare(tx *coordinator.Tx, g *shareGroup, mb *shareMember) {
+	if g.stale && g.hash != hashShared(g.input(m.topics()).Topics) {
+		m.raiseShare(tx, g, Rebalance{Cause: "topics changed"})
+	}
+	g.stale = false
+	if g.epoch > g.targetEpoch {
+		m.retargetShare(tx, g)
+	}
+	if mb.epoch != g.targetEpoch {
+		mb.previousEpoch, mb.epoch, mb.assigned = mb.epoch, g.targetEpoch, mb.target
+		tx.Append(g.assignmentRecord(mb))
+	}
+}
+
+func (m *Machine) retargetShare(tx *coordinator.Tx, g *shareGroup) {
+	in, limit := g.input(m.topics()), m.limits().RecordMaxBytes
+	for _, t := range in.Topics {
+		g.ensureTopic(tx, t.ID, int32(t.Partitions))
+	}
+	for i, target := range assign.Share(in) {
+		mb := g.members[in.Members[i].ID]
+		if size := g.assignmentRecord(&shareMember{id: mb.id, assigned: target}).Size(); size > limit {
+			m.logger.Error("assignment is too large to store, keeping the previous one: increase max.message.bytes of __consumer_offsets",
+				"group", g.id, "member", mb.id, "recordBytes", size, "recordBytesMax", limit)
+		} else if !target.Equal(mb.target) {
+			mb.target = target
+			tx.Append(g.targetRecord(mb))
+		}
+	}
+	g.targetEpoch = g.epoch
+	tx.Append(g.targetEpochRecord())
+	m.history.end(tx, g.id, g.epoch)
+}
+
+// input returns the members with the existing topics that they subscribe to.
+func (g *shareGroup) input(topics Topics) (in assign.Input) {
+	names := map[kafka.TopicID]string{}
+	var last []string
+	var ids []kafka.TopicID
+	for _, member := range g.memberIDs() {
+		mb := g.members[member]
+		if !slices.Equal(mb.topics, last) {
+			last, ids = mb.topics, nil
+			for _, name := range mb.topics {
+				if id, ok := topics.ID(name); ok {
+					ids, names[id] = append(ids, id), name
+				}
+			}
+			slices.SortFunc(ids, assign.Compare)
+		}
+		in.Members = append(in.Members, assign.Member{ID: member, Topics: ids, Target: mb.target})
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(names), assign.Compare) {
+		in.Topics = append(in.Topics, assign.Topic{ID: id, Partitions: int(topics.Partitions(names[id]))})
+	}
+	return in
+}
+
+func hashShared(topics []assign.Topic) int64 {
+	h := fnv.New64a()
+	for _, t := range topics {
+		_, _ = h.Write(binary.BigEndian.AppendUint32(t.ID[:], uint32(t.Partitions)))
+	}
+	return int64(h.Sum64())
+}
+
+// shareSession restarts a member's session timeout.
+func (m *Machine) shareSession(tx *coordinator.Tx, g *shareGroup, mb *shareMember, timeout time.Duration) {
+	tx.After(sessionKey(g.id, mb.id), timeout, func(tx *coordinator.Tx) {
+		m.logger.Info("session expired", "group", g.id, "member", mb.id, "client", clientOf(mb.clientID, mb.clientHost), "after", timeout)
+		m.removeShareMember(tx, g, mb, "session expired")
+	})
+}
+
+func (m *Machine) removeShareMember(tx *coordinator.Tx, g *shareGroup, mb *shareMember, cause string) {
+	tx.Cancel(sessionKey(g.id, mb.id))
+	delete(g.members, mb.id)
+	m.raiseShare(tx, g, mb.causes(cause))
+	for _, kind := range [...]int16{shareAssignmentKind, shareTargetKind, shareMemberKind} {
+		tx.Append(tombstone(kind, g.id, mb.id))
+	}
+	if len(g.members) == 0 {
+		m.history.end(tx, g.id, g.epoch)
+	}
+}

@@ -1,0 +1,85 @@
+package kafkaapi
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group"
+)
+
+// checkShares returns an error if the cluster's level has no share groups.
+func (h *Handlers) checkShares() error { return group.CheckShares(h.Store.Image()) }
+
+// checkShareGroup is checkShares with a check of the client's right on a group.
+func (h *Handlers) checkShareGroup(r *Request, op acl.Operation, id string) error {
+	if err := h.checkShares(); err != nil {
+		return err
+	}
+	return r.access.check(op, acl.Group, id)
+}
+
+// shareGroupHeartbeat (key 76, KIP-932).
+func (h *Handlers) shareGroupHeartbeat(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.ShareGroupHeartbeatRequest)
+	failed := func(err error) kmsg.Response {
+		resp := kmsg.NewPtrShareGroupHeartbeatResponse()
+		resp.ErrorCode, resp.ErrorMessage = h.groupError("ShareGroupHeartbeat", req.GroupID, err), kafka.Message(err)
+		return resp
+	}
+	if err := h.checkShares(); err != nil {
+		return ready(failed(err))
+	}
+	if err := r.access.checkHeartbeat(req.GroupID, req.SubscribedTopicNames); err != nil {
+		return ready(failed(err))
+	}
+	heartbeat := &group.ShareHeartbeatRequest{ShareGroupHeartbeatRequest: req, ClientID: r.ClientID, ClientHost: clientHost(r.Conn)}
+	queue := func() *coordinator.Promise[*kmsg.ShareGroupHeartbeatResponse] {
+		return h.Groups.ShareHeartbeat(heartbeat)
+	}
+	p := queue()
+	r.Ready = func() bool { return p.Done() && p.Begun() }
+	return func(ctx context.Context) Response {
+		resp, err := atCoordinator(ctx, h, p, queue)
+		if err != nil {
+			return Response{Message: failed(err)}
+		}
+		return Response{Message: resp}
+	}
+}
+
+// shareGroupDescribe (key 77, KIP-932).
+func (h *Handlers) shareGroupDescribe(ctx context.Context, r *Request) kmsg.Response {
+	req := r.Body.(*kmsg.ShareGroupDescribeRequest)
+	resp := kmsg.NewPtrShareGroupDescribeResponse()
+	for _, id := range req.GroupIDs {
+		row, err := h.describeShareGroup(ctx, r, id)
+		if err != nil {
+			row = kmsg.NewShareGroupDescribeResponseGroup()
+			row.GroupID, row.ErrorCode, row.ErrorMessage = id, h.groupError("ShareGroupDescribe", id, err), kafka.Message(err)
+		} else if req.IncludeAuthorizedOperations {
+			row.AuthorizedOperations = r.access.authorized(acl.Group, id, groupOperations)
+		}
+		resp.Groups = append(resp.Groups, row)
+	}
+	return resp
+}
+
+func (h *Handlers) describeShareGroup(ctx context.Context, r *Request, id string) (row kmsg.ShareGroupDescribeResponseGroup, err error) {
+	if err := h.checkShareGroup(r, acl.Describe, id); err != nil {
+		return row, err
+	}
+	queue := func() *coordinator.Promise[kmsg.ShareGroupDescribeResponseGroup] { return h.Groups.ShareDescribe(id) }
+	row, err = atCoordinator(ctx, h, queue(), queue)
+	for i := range row.Members {
+		for _, topic := range row.Members[i].SubscribedTopicNames {
+			if !r.access.may(acl.Describe, acl.Topic, topic) {
+				return row, kafka.ErrTopicAuthorizationFailed.With("%s may not describe all topics that the group reads", r.access.principal)
+			}
+		}
+	}
+	return row, err
+}

@@ -323,6 +323,9 @@ func (c *Config) CheckTopicTogether(overrides map[string]string, internal bool) 
 	if t.MinCompactionLagMillis > t.MaxCompactionLagMillis {
 		return fmt.Errorf("min.compaction.lag.ms=%d is more than max.compaction.lag.ms=%d", t.MinCompactionLagMillis, t.MaxCompactionLagMillis)
 	}
+	if err := t.checkDeadLetters(); err != nil {
+		return err
+	}
 	if err := t.checkTiered(); err != nil {
 		return err
 	}

@@ -37,21 +37,6 @@ type ShareGroups struct {
 	OrderByKey      bool
 }
 
-// DeadLetters is the cluster's configuration of dead-letter topics (KIP-1191).
-type DeadLetters struct {
-	Prefix     string // of their names
-	AutoCreate bool
-}
-
-// The keys of dead letters.
-const (
-	DeadLetterTopicKey      = "errors.deadletterqueue.topic.name"         // of a group
-	DeadLetterCopyKey       = "errors.deadletterqueue.copy.record.enable" // of a group
-	DeadLetterEnableKey     = "errors.deadletterqueue.group.enable"       // of a topic
-	DeadLetterPrefixKey     = "errors.deadletterqueue.topic.name.prefix"
-	DeadLetterAutoCreateKey = "errors.deadletterqueue.auto.create.topics.enable"
-)
-
 // shareKeys are the broker keys of share groups.
 var shareKeys = []Key{
 	milliseconds("group.share.record.lock.duration.ms", 30_000, 1000, hour, func(c *Config) *time.Duration { return &c.ShareGroups.LockDuration },

@@ -58,6 +58,7 @@ const (
 	WriteShares Method = 71 // call: a partition leader stores states of a share group; from level 11 on
 	ShareStatus Method = 72 // call: to a partition leader, for the locks of a share group; from level 11 on
 	CopyShares  Method = 73 // call: to a group coordinator, states from a backup or another cluster; from level 11 on
+	DeadLetters Method = 74 // call: to a leader of a dead-letter topic, a Produce request; from level 11 on
 )
 
 // methods is the one table of names.
@@ -105,6 +106,7 @@ var methods = map[Method]string{
 	WriteShares:        "WriteShares",
 	ShareStatus:        "ShareStatus",
 	CopyShares:         "CopyShares",
+	DeadLetters:        "DeadLetters",
 }
 
 func (m Method) String() string {

@@ -202,6 +202,14 @@ func (r *Records) File() (file vfs.File, position, length int64) {
 	return r.slice.File, r.slice.Position, r.slice.Length
 }
 
+// Section returns a range of the bytes. It is valid until r is released, and needs no release.
+func (r *Records) Section(position, length int) Records {
+	if r.slice.Length == 0 {
+		return CopiedRecords(r.copied[position:][:length])
+	}
+	return FileRecords(r.slice.File, r.slice.Position+int64(position), int64(length), nil)
+}
+
 // AppendTo reads the records and appends them to dst.
 func (r *Records) AppendTo(dst []byte) ([]byte, error) {
 	dst = append(dst, r.copied...)

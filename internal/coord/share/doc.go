@@ -1,3 +1,23 @@
-// Package share serves share groups (KIP-932) on the leaders of partitions: it locks records for
-// members, takes their acknowledgements, and has the group's coordinator store the result.
+// Package share serves share groups (KIP-932, 1206, 1222) on the leaders of partitions: it locks
+// records for members, takes their acknowledgements, and has the group's coordinator store the
+// result. Package group has the members and their assignments.
+//
+// Owner of state: a window has the unfinished records of one share partition, without a clock,
+// goroutines or I/O. A partition guards its window with a mutex, for one leader epoch. Service.mu
+// guards the sessions and the set of partitions, and is taken before a partition's mutex. A group
+// takes memory on a node only while it has sessions or unfinished writes there.
+//
+// Invariants:
+//
+//   - Nothing is delivered before the coordinator has committed this leader as the only writer.
+//   - A window changes at once, and an answer waits until the change is committed. A failed write
+//     is repeated, never undone. After a refused write the window is dropped.
+//   - An offset has at most one lock. Locks are deadlines in the window, and are not stored.
+//   - An offset is finished only by its member, by the delivery limit, or on proof that the log has
+//     no record to deliver there. With a dead-letter topic, a record that the group gives up on is
+//     finished only after its dead letter is committed.
+//   - With order per key, a record is delivered only after all earlier records of its key are
+//     finished in the committed state.
+//
+// Start reading at state.go and window.go; a request begins in serve.go.
 package share

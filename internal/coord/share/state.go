@@ -22,13 +22,14 @@ type Key struct {
 // Cause is the reason why a group gave up on a record. The numbers are part of the format.
 type Cause uint8
 
-// The causes. All but Rejected are those of the last delivery that the limit allowed.
+// The causes. Released, LockExpired and SessionEnded end the last delivery that the limit allows.
 const (
 	NoCause      Cause = 0
 	Rejected     Cause = 1
 	Released     Cause = 2
 	LockExpired  Cause = 3
 	SessionEnded Cause = 4
+	InvalidTime  Cause = 5 // in the not-before header
 )
 
 // Run is a range of unfinished offsets with the same history.
@@ -130,7 +131,7 @@ func DecodeState(b []byte) (State, error) {
 			r.NotBefore = notBefore
 		}
 		c.Require(end <= r.First && r.First < r.End && r.End <= s.End)
-		c.Require(deliveries <= math.MaxInt16 && r.Cause <= SessionEnded && flags&^(causeBits|delayBit) == 0)
+		c.Require(deliveries <= math.MaxInt16 && r.Cause <= InvalidTime && flags&^(causeBits|delayBit) == 0)
 		end = r.End
 	}
 	if err := c.Done(); err != nil {

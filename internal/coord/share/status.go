@@ -1,6 +1,7 @@
 package share
 
 import (
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -47,4 +48,81 @@ type Unfinished struct {
 type Stats struct {
 	Sessions, Partitions                                     int
 	Acquired, Accepted, Released, Rejected, Renewed, Expired int64
+	// Removed counts the unfinished offsets that retention or DeleteRecords took.
+	Dead, Removed, InvalidTimes int64
+}
+
+type counters struct {
+	acquired, accepted, released, rejected, renewed, expired atomic.Int64
+	dead, removed, invalidTimes                              atomic.Int64
+}
+
+// Stats returns the node's numbers.
+func (s *Service) Stats() Stats {
+	c := &s.counters
+	stats := Stats{
+		Acquired: c.acquired.Load(), Accepted: c.accepted.Load(), Released: c.released.Load(),
+		Rejected: c.rejected.Load(), Renewed: c.renewed.Load(), Expired: c.expired.Load(),
+		Dead: c.dead.Load(), Removed: c.removed.Load(), InvalidTimes: c.invalidTimes.Load(),
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stats.Sessions = s.mu.sessions
+	for _, q := range s.mu.queues {
+		stats.Partitions += len(q.partitions)
+	}
+	return stats
+}
+
+// Status returns the status of a share partition, if it is in use on this node.
+func (s *Service) Status(key Key) (Status, bool) {
+	if p := s.find(key); p != nil {
+		return p.status()
+	}
+	return Status{}, false
+}
+
+// Statuses returns the status of each share partition in use on this node, unsorted.
+func (s *Service) Statuses() []Status {
+	var all []Status
+	for _, p := range s.partitions() {
+		if status, ok := p.status(); ok {
+			all = append(all, status)
+		}
+	}
+	return all
+}
+
+func (p *partition) status() (Status, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.window == nil || p.mu.dropped != nil || !p.leads() {
+		return Status{}, false
+	}
+	s := p.mu.window.status()
+	s.Key = p.key
+	if err := p.mu.storeErr; err != nil {
+		s.StoreError = err.Error()
+	}
+	if err := p.mu.letterErr; err != nil {
+		s.DeadLetterError = err.Error()
+	}
+	return s, true
+}
+
+func (w *window) status() Status {
+	v := w.survey()
+	status := Status{State: w.state(), Locked: v.locked, Delayed: v.delayed, Archiving: v.archiving, BehindKey: v.behindKey}
+	_, status.Full = w.room()
+	for i := range w.spans {
+		if s := &w.spans[i]; !w.delayed(s) {
+			u := &Unfinished{Offset: s.First, Deliveries: s.Deliveries, Cause: s.Cause}
+			if l := s.lock; l != nil {
+				u.Member, u.Acquired, u.Deadline = l.member.id, l.acquired, l.deadline
+			}
+			status.Oldest = u
+			break
+		}
+	}
+	return status
 }

@@ -1,0 +1,160 @@
+package share
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"chronik/internal/base/kafka"
+)
+
+func TestBackoffGrowsAndOutlastsTheLeader(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.Backoff, r.rules.BackoffMax = time.Second, 3*time.Second
+		r.produce(1)
+		a.fetch(1)
+		for _, want := range []string{"0-0#2 after 1s", "0-0#3 after 2s", "0-0#4 after 3s"} {
+			a.all(release)
+			r.elect()
+			r.equal(a.waits(1)(), want)
+		}
+	})
+}
+
+func TestDelayedRecordsDoNotFillTheWindow(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.Backoff = time.Minute
+		r.produce(100, 100)
+		a.fetch(100)
+		a.all(release)
+		r.equal(a.fetch(100), "100-199#1")
+		r.set(func() { r.rules.Backoff = 0 })
+		r.equal(a.fetch(100), "0-99#2")
+	})
+}
+
+func TestNotBefore(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.NotBeforeHeader = "at"
+		r.send(in(9*time.Second), in(5*time.Second), "@"+time.Now().Add(6*time.Second).Format(time.RFC3339), "", in(-time.Hour))
+		r.equal(a.fetch(10), "3-4#1")
+		a.all(accept)
+		r.equal(r.status().Delayed, 3)
+		r.elect()
+		for _, want := range []string{"1-1#1 after 5s", "2-2#1 after 1s", "0-0#1 after 3s"} {
+			r.equal(a.waits(10)(), want)
+		}
+	})
+}
+
+func TestInvalidTimes(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.NotBeforeHeader = "at"
+		invalid := []string{"@soon", "@5000", "@-1", "@12:00", in(0) + "000", in(MaxDelay + time.Hour)}
+		r.send(invalid...)
+		r.equal(a.fetch(10), "0-5#1")
+		r.equal(r.service.Stats().InvalidTimes, 6)
+		r.set(func() { r.rules.DeadLetterTopic = "dlq.jobs" })
+		r.send("@soon", "@0")
+		r.equal(a.fetch(10), "7-7#1")
+		r.equal(r.deadLetters(), "6#0:5")
+	})
+}
+
+func TestBacklogWithOneDelayIsOneRun(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.NotBeforeHeader = "at"
+		batch := make([]string, 1000)
+		for i := range 50 {
+			for j := range batch {
+				batch[j] = in(time.Minute + time.Duration(i)*time.Second + time.Duration(j%3)*time.Millisecond)
+			}
+			r.send(batch...)
+		}
+		r.produce(1)
+		r.equal(a.fetch(1), "50000-50000#1")
+		a.all(accept)
+		r.equal(len(r.state().Runs), 1)
+		r.reads = 0
+		time.Sleep(time.Minute + time.Second/2)
+		r.equal(a.fetch(5000), "0-999#1")
+		r.equal(r.reads, 1)
+		time.Sleep(10 * time.Second)
+		r.equal(a.fetch(5000), "") // the limit of locks holds
+	})
+}
+
+func TestLimitOfDelayedRuns(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.NotBeforeHeader = "at"
+		batch := make([]string, 2*MaxDelayedRuns)
+		for i := range batch {
+			batch[i] = in(24*time.Hour - time.Duration(2*i)*time.Second)
+		}
+		r.send(batch...)
+		r.produce(1)
+		r.equal(a.fetch(1), "")
+		r.equal(r.status().Full, DelayedLimit)
+		r.equal(len(r.state().Runs) < MaxDelayedRuns+300, true)
+		time.Sleep(24 * time.Hour)
+		for a.fetch(500) != "" {
+			a.all(accept)
+		}
+		r.equal(r.state(), State{End: 2*MaxDelayedRuns + 1})
+	})
+}
+
+func TestOrderPerKey(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a, b := r.client("a"), r.client("b")
+		r.rules.OrderByKey, r.rules.Backoff = true, time.Second
+		r.send("x", "y", "x", "", "", "y")
+		r.equal(a.fetch(10), "0-1#1 3-4#1")
+		r.equal(b.fetch(10), "")
+		r.equal(r.status().BehindKey, 2)
+		r.is(a.ack(3, 4, accept), nil)
+		r.is(a.ack(0, 1, release, accept), nil)
+		r.elect()
+		r.equal(b.fetch(10), "5-5#1")
+		r.equal(b.waits(10)(), "0-0#2 after 1s")
+		result := a.waits(10)
+		b.all(reject)
+		r.equal(result(), "2-2#1 after 0s")
+	})
+}
+
+func TestKeyWaitsForTheCommit(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a, b := r.client("a"), r.client("b")
+		r.rules.OrderByKey = true
+		r.send("x", "x")
+		a.fetch(2)
+		b.fetch(2)
+		r.set(func() { r.storeErr = kafka.ErrNotCoordinator })
+		r.is(a.ack(0, 0, accept), kafka.ErrRequestTimedOut)
+		r.equal(b.fetch(2), "")
+		r.set(func() { r.storeErr = nil })
+		time.Sleep(time.Second)
+		r.equal(b.fetch(2), "1-1#1")
+	})
+}
+
+func TestSlowKeyDoesNotHoldUpOthers(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a, b := r.client("a"), r.client("b")
+		r.rules.OrderByKey = true
+		r.send("slow")
+		a.fetch(1)
+		for i := 1; i < 300; i++ {
+			r.send("fast")
+			r.equal(b.fetch(1), fmt.Sprintf("%d-%d#1", i, i))
+			b.all(accept)
+		}
+	})
+}

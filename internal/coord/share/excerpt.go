@@ -1,0 +1,203 @@
+package share
+
+import (
+	"bytes"
+	"hash/maphash"
+	"slices"
+	"strconv"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/storage/log"
+)
+
+// excerpt describes a range of the log completely: an offset outside of the batches has nothing to
+// deliver.
+type excerpt struct {
+	offsets
+	batches   []batch
+	inspected []offsets // the ranges that records describes completely
+	records   []inspection
+
+	// Memory for the next use.
+	spans    []span
+	buffer   []byte // bytes of a file
+	position int    // of buffer
+	plain    []byte
+}
+
+type batch struct {
+	offsets
+	Section
+	used bool // a record is acquired
+}
+
+// Section is a range of the bytes of replica.Records.
+type Section struct{ Position, Length int }
+
+// inspection is what delays and order need of a record.
+type inspection struct {
+	offset    kafka.Offset
+	key       uint64
+	notBefore int64 // 0 without the header, or invalidTime
+}
+
+// scanner makes excerpts.
+type scanner struct {
+	rules  *config.ShareGroups
+	codecs *record.Codecs
+	seed   maphash.Seed
+	now    time.Time
+}
+
+// scan describes the result of a read for a plan. Of batches that the plan does not inspect, it
+// reads only the headers.
+func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
+	e.offsets = offsets{p.first, max(p.first, read.Next)}
+	e.batches, e.inspected, e.records, e.buffer = e.batches[:0], e.inspected[:0], e.records[:0], e.buffer[:0]
+	inspecting := false // the previous batch was inspected
+	for at := (Section{}); at.Position < read.Records.Len(); at.Position += at.Length {
+		head, err := e.bytes(&read.Records, Section{at.Position, record.HeaderSize}, at.Length < smallBatch)
+		if err != nil {
+			return err
+		}
+		if at.Length = head.Size(); at.Length < record.HeaderSize {
+			return kafka.ErrCorruptMessage.With("a batch after offset %d has %d bytes", p.first, at.Length)
+		}
+		if head.BaseOffset() >= p.end {
+			e.end = head.BaseOffset()
+			break
+		}
+		b := batch{offsets: offsets{max(p.first, head.BaseOffset()), head.NextOffset()}, Section: at}
+		if b.first >= b.end || head.Control() || head.Count() == 0 || aborted(head, read.Aborted) {
+			continue
+		}
+		e.batches = append(e.batches, b)
+		for len(p.inspect) > 0 && p.inspect[0].end <= b.first {
+			p.inspect = p.inspect[1:]
+		}
+		if len(p.inspect) == 0 || p.inspect[0].first >= b.end {
+			inspecting = false
+			continue
+		}
+		if !inspecting {
+			e.inspected, inspecting = append(e.inspected, b.offsets), true
+		}
+		e.inspected[len(e.inspected)-1].end = b.end
+		if err := s.inspect(e, &read.Records, b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// aborted reports whether a batch is in one of the transactions.
+func aborted(b record.Batch, transactions []log.AbortedTransaction) bool {
+	if !b.Transactional() {
+		return false
+	}
+	producer, offset := b.ProducerID(), b.BaseOffset()
+	return slices.ContainsFunc(transactions, func(a log.AbortedTransaction) bool {
+		return a.ProducerID == producer && a.FirstOffset <= offset && offset <= a.LastOffset
+	})
+}
+
+func (s *scanner) inspect(e *excerpt, records *replica.Records, b batch) error {
+	whole, err := e.bytes(records, b.Section, true)
+	if err != nil {
+		return err
+	}
+	var data []byte
+	if data, e.plain, err = s.codecs.Plain(e.plain, whole); err != nil {
+		return err
+	}
+	return whole.Views(data, func(v *record.View) bool {
+		r := inspection{offset: v.Offset}
+		if s.rules.OrderByKey && v.Key != nil {
+			r.key = maphash.Bytes(s.seed, v.Key) | 1 // keys that collide only wait for each other
+		}
+		if header := s.rules.NotBeforeHeader; header != "" {
+			for name, value := range v.Headers() {
+				if string(name) == header { // the last one counts, as in Kafka's clients
+					r.notBefore = parseTime(value, s.now)
+				}
+			}
+		}
+		e.records = append(e.records, r)
+		return true
+	})
+}
+
+// After a batch below smallBatch, reading readAhead bytes is cheaper than a call for each header.
+const (
+	smallBatch = 4 << 10
+	readAhead  = 16 << 10
+)
+
+// bytes returns a section of the records, which is valid until the next call.
+func (e *excerpt) bytes(records *replica.Records, s Section, ahead bool) (record.Batch, error) {
+	if s.Position+s.Length > records.Len() {
+		return nil, kafka.ErrCorruptMessage.With("a batch after offset %d is incomplete", e.first)
+	}
+	if all := records.Bytes(); all != nil {
+		return all[s.Position:][:s.Length], nil
+	}
+	if s.Position < e.position || s.Position+s.Length > e.position+len(e.buffer) {
+		n := s.Length
+		if ahead {
+			n = max(n, min(readAhead, records.Len()-s.Position))
+		}
+		part := records.Section(s.Position, n)
+		var err error
+		if e.buffer, err = part.AppendTo(e.buffer[:0]); err != nil {
+			return nil, err
+		}
+		e.position = s.Position
+	}
+	return e.buffer[s.Position-e.position:][:s.Length], nil
+}
+
+// used returns the sections of the batches with acquired records.
+func (e *excerpt) used() (sections []Section, size int) {
+	for _, b := range e.batches {
+		if !b.used {
+			continue
+		}
+		size += b.Length
+		if n := len(sections); n > 0 && sections[n-1].Position+sections[n-1].Length == b.Position {
+			sections[n-1].Length += b.Length
+		} else {
+			sections = append(sections, b.Section)
+		}
+	}
+	return sections, size
+}
+
+const (
+	// MaxDelay is how far ahead the time in a header may be. It catches microseconds.
+	MaxDelay = 366 * 24 * time.Hour
+	// minMillis, in 1973, catches seconds and durations.
+	minMillis   = 1e11
+	invalidTime = -1
+)
+
+// parseTime returns the time in a header in milliseconds since 1970, rounded up, or invalidTime.
+// An empty value and 0 mean no delay.
+func parseTime(value []byte, now time.Time) int64 {
+	var millis int64
+	var err error
+	if value = bytes.TrimSpace(value); bytes.IndexByte(value, ':') >= 0 {
+		var t time.Time
+		err = t.UnmarshalText(value)
+		millis = max(minMillis, t.Add(time.Millisecond-1).UnixMilli())
+	} else if len(value) > 0 {
+		millis, err = strconv.ParseInt(string(value), 10, 64)
+	}
+	if err != nil || millis != 0 && millis < minMillis || millis > now.Add(MaxDelay).UnixMilli() {
+		return invalidTime
+	}
+	return millis
+}

@@ -1,0 +1,218 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+)
+
+const (
+	// loadWait is how long a fetch waits for states and tiered records, also beyond its MaxWait.
+	loadWait = time.Second
+	// silence is the pause between fetches in which a member may have left its group unnoticed.
+	silence = 10 * time.Second
+)
+
+// fetch is the state of one ShareFetch.
+type fetch struct {
+	service  *Service
+	request  *Request
+	session  *session
+	entries  []*entry
+	rules    *config.ShareGroups
+	response *Response
+
+	wake    chan struct{}
+	watched []*partition
+	records int64 // acquired so far
+	bytes   int
+	refused int  // entries that do not exist, or that the client may not read
+	loading bool // a state or tiered records are on their way
+	moved   bool // the client must look for another leader
+}
+
+// run acquires records, and waits if there are none.
+func (f *fetch) run(ctx context.Context, began time.Time) {
+	s, clock := f.session, f.service.opts.Clock
+	if s.fetching.TakeOrEnd(ctx) != nil {
+		return
+	}
+	defer s.fetching.Free()
+	for _, e := range f.entries {
+		if e.partition != nil && (began.Sub(s.fetched) > silence || e.partition.check() != nil) {
+			e.partition = nil
+		}
+	}
+	for _, id := range f.request.Fetch.Forget {
+		if p := f.service.find(Key{s.group, id}); p != nil {
+			_ = p.check() // no later fetch may come to see that the leader has changed
+		}
+	}
+	if f.round(ctx, false); !f.done(ctx) {
+		f.await(ctx, began)
+	}
+	for _, e := range f.entries {
+		if !e.reported || f.response.index[e.id] != nil {
+			e.reported = f.response.of(e.id).FetchErr == nil
+		}
+	}
+	s.fetched = clock.Now()
+}
+
+func (f *fetch) done(ctx context.Context) bool {
+	return f.records > 0 || f.moved || f.refused == len(f.entries) || f.request.Fetch.MaxRecords <= 0 || f.session.hasEnded() || ctx.Err() != nil
+}
+
+func (f *fetch) await(ctx context.Context, began time.Time) {
+	clock, wait := f.service.opts.Clock, f.request.Fetch.MaxWait
+	f.wake = make(chan struct{}, 1)
+	for _, e := range f.entries {
+		f.watch(e.partition)
+	}
+	defer func() {
+		for _, p := range f.watched {
+			p.unwatch(f.wake)
+		}
+	}()
+	timer := clock.NewTimer(wait)
+	defer timer.Stop()
+	for {
+		waited := clock.Now().Sub(began)
+		f.round(ctx, waited >= wait)
+		left := wait - waited
+		if left <= 0 && f.loading {
+			left = loadWait - waited
+		}
+		if left <= 0 || f.done(ctx) {
+			return
+		}
+		timer.Reset(left)
+		select {
+		case <-f.wake:
+		case <-timer.C():
+		case <-f.session.ended:
+			return
+		case <-ctx.Done():
+			return
+		}
+		*f.rules = f.service.opts.Config(f.session.group)
+		f.response.LockDuration = f.rules.LockDuration
+	}
+}
+
+func (f *fetch) watch(p *partition) {
+	if p != nil && f.wake != nil {
+		p.watch(f.wake)
+		f.watched = append(f.watched, p)
+	}
+}
+
+// round visits each partition once. It begins after the last one that had records, so that a
+// backlog in one partition does not starve the others. Unless it is late, it waits for MinBytes.
+func (f *fetch) round(ctx context.Context, late bool) {
+	r := f.request.Fetch
+	if clock := f.service.opts.Clock; r.Worked != nil {
+		defer func(began time.Time) { *r.Worked += clock.Now().Sub(began) }(clock.Now())
+	}
+	f.loading = false
+	if r.MinBytes > 1 && !late {
+		found := 0
+		f.each(func(p *partition) error {
+			n, err := f.available(p, r.MinBytes-found)
+			found += n
+			return err
+		})
+		if found < r.MinBytes {
+			return
+		}
+	}
+	f.each(func(p *partition) error { return f.acquire(ctx, p) })
+}
+
+// each calls visit for the partitions that are ready, and reports the errors of all.
+func (f *fetch) each(visit func(*partition) error) {
+	first := f.session.turn
+	for i := range f.entries {
+		at := (first + i) % len(f.entries)
+		e, before := f.entries[at], f.records
+		if r := f.response.index[e.id]; r != nil && r.FetchErr != nil {
+			continue
+		}
+		ready, err := f.prepare(e)
+		if ready && f.records < int64(f.request.Fetch.MaxRecords) {
+			err = visit(e.partition)
+			f.service.store(e.partition)
+		}
+		switch {
+		case f.records > before: // clients ignore records beside an error; the next fetch meets it again
+			f.session.turn = at + 1
+		case err != nil:
+			f.fail(e, err)
+		case !ready:
+			f.loading = true
+		}
+	}
+}
+
+// prepare opens an entry's partition, and reports whether it can deliver.
+//
+// A window learns of a reset or deletion only when a write is refused, and a stray session can keep
+// the window in memory meanwhile. So a member that is new to a window waits for one write.
+func (f *fetch) prepare(e *entry) (ready bool, err error) {
+	if err := f.request.Check(e.id); err != nil {
+		if f.refused++; e.partition != nil {
+			f.moved = f.moved || e.partition.check() != nil // the topic may be deleted
+		}
+		return false, err
+	}
+	if e.partition != nil && e.confirmation > 0 && e.partition.check() != nil {
+		e.partition = nil
+	}
+	if e.partition == nil {
+		p, err := f.service.open(Key{f.session.group, e.id})
+		if err != nil {
+			return false, err
+		}
+		f.watch(p)
+		e.partition, e.confirmation = p, 0
+		p.update(func(w *window) {
+			w.version++
+			e.confirmation, p.mu.confirming = w.version, w.version
+		})
+	}
+	p := e.partition
+	if err := p.check(); err != nil {
+		return false, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.window == nil || p.mu.window.stored < e.confirmation {
+		return false, nil
+	}
+	e.confirmation = 0
+	return true, nil
+}
+
+// fail reports a partition's error. Only a change of the leader ends the wait: clients repeat a
+// fetch at once.
+func (f *fetch) fail(e *entry, err error) {
+	switch kafka.CodeOf(err) {
+	case kafka.ErrNotLeaderOrFollower.Code, kafka.ErrFencedLeaderEpoch.Code:
+		f.moved = true
+	case kafka.ErrUnknownTopicID.Code, kafka.ErrUnknownTopicOrPartition.Code, kafka.ErrTopicAuthorizationFailed.Code,
+		kafka.ErrOffsetNotAvailable.Code:
+	default:
+		if e.partition != nil {
+			e.partition.warn("cannot read records for a share group", "error", err)
+		}
+		if !errors.Is(err, kafka.ErrCorruptMessage) { // Java's consumer throws on codes that it does not expect
+			err = kafka.ErrKafkaStorageError
+		} else {
+			err = kafka.ErrCorruptMessage // the message names files
+		}
+	}
+	f.response.of(e.id).FetchErr = err
+}

@@ -1,0 +1,121 @@
+package share
+
+import (
+	"context"
+	"errors"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+)
+
+const (
+	// readBytes is the size of one read. The log verifies all of it, although few records may be
+	// needed.
+	readBytes = 1 << 20
+	// readsMax bounds one turn at a partition, which may have only delayed or aborted records.
+	readsMax = 16
+)
+
+// acquire locks records of a partition, and adds them to the response.
+func (f *fetch) acquire(ctx context.Context, p *partition) error {
+	if p.reading.TakeOrEnd(ctx) != nil {
+		return nil // nobody reads the response
+	}
+	defer p.reading.Free()
+	r := f.request.Fetch
+	c := claim{member: f.session.member, left: int64(r.MaxRecords) - f.records, exact: r.Exact, batchSize: int64(r.BatchSize)}
+	from := kafka.Offset(0)
+	for range readsMax {
+		next, ok, err := f.plan(p, from, c.left)
+		if !ok {
+			return err
+		}
+		if from, err = f.take(ctx, p, next, &c); err != nil || from == next.first || c.left <= 0 {
+			return err
+		}
+	}
+	f.loading = true
+	signal(f.wake)
+	return nil
+}
+
+// plan is window.plan for the records that the log has now.
+func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bool, err error) {
+	bounds, err := p.log.Snapshot(p.epoch)
+	if err != nil {
+		return plan{}, false, err
+	}
+	var removed int64
+	err = p.change(f.rules, func(w *window) {
+		removed = w.trim(bounds.LogStart)
+		next, ok = w.plan(from, n)
+	})
+	if removed > 0 {
+		p.warn("records were deleted before a share group finished them", "offsets", removed, "logStart", bounds.LogStart)
+	}
+	return next, ok && next.first < bounds.HighWatermark, err
+}
+
+func (f *fetch) read(p *partition, from kafka.Offset, maxBytes int) (replica.FetchResult, error) {
+	r := replica.FetchRequest{
+		From: from, MaxBytes: maxBytes, MinOneBatch: f.bytes == 0, Isolation: replica.ReadUncommitted,
+		LeaderEpoch: p.epoch, LastFetchedEpoch: kafka.NoLeaderEpoch, Wake: f.wake,
+	}
+	if f.rules.ReadCommitted {
+		r.Isolation = replica.ReadCommitted
+	}
+	result, err := p.log.Fetch(r)
+	if result.Pending || errors.Is(err, kafka.ErrOffsetOutOfRange) { // a new log start wakes the fetch, too
+		f.loading = true
+		return replica.FetchResult{Next: from}, nil
+	}
+	return result, err
+}
+
+// take reads for a plan, acquires records, and returns the offset at which to continue.
+func (f *fetch) take(ctx context.Context, p *partition, next plan, c *claim) (kafka.Offset, error) {
+	s := f.service
+	read, err := f.read(p, next.first, min(readBytes, f.request.Fetch.MaxBytes-f.bytes))
+	if err != nil {
+		return 0, err
+	}
+	e := s.excerpts.Get().(*excerpt)
+	defer s.excerpts.Put(e)
+	invalid, before := kafka.NoOffset, c.count
+	scanner := scanner{rules: f.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now()}
+	if err = scanner.scan(e, next, &read); err == nil {
+		err = p.change(f.rules, func(w *window) {
+			// A session that ends after this check releases its records under the same mutex.
+			if invalid = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil {
+				w.acquire(c, e)
+			}
+		})
+	}
+	if invalid != kafka.NoOffset {
+		p.warn("a not-before header is neither milliseconds since 1970 nor RFC 3339, or more than 366 days ahead",
+			"offset", invalid, "header", f.rules.NotBeforeHeader, "delivered", f.rules.DeadLetterTopic == "")
+	}
+	if c.count == before {
+		read.Records.Release()
+		return e.end, err
+	}
+	sections, size := e.used()
+	result := f.response.of(p.key.Partition)
+	result.Acquired, result.Reads = c.acquired, append(result.Reads, Read{read.Records, sections})
+	f.records, f.bytes = f.records+c.count-before, f.bytes+size
+	return e.end, nil
+}
+
+// available estimates the bytes that a partition could deliver, up to enough.
+func (f *fetch) available(p *partition, enough int) (int, error) {
+	next, ok, err := f.plan(p, 0, 1)
+	if !ok || enough <= 0 {
+		return 0, err
+	}
+	read, err := f.read(p, next.first, enough)
+	defer read.Records.Release()
+	if read.Full || read.More {
+		return enough, err
+	}
+	return read.Records.Len(), err
+}

@@ -1,0 +1,183 @@
+package share
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+)
+
+// partition is a share partition in one leader epoch.
+type partition struct {
+	service *Service
+	key     Key
+	log     Log
+	epoch   kafka.LeaderEpoch
+	// reading makes fetches take turns, because they would all read the same records.
+	// Acknowledgements do not wait for it.
+	reading clock.Slot
+
+	mu struct {
+		sync.Mutex
+		window  *window // nil until the state is loaded
+		id      uint64  // see Loaded.ID
+		dropped error
+		fetches []chan<- struct{} // that wait
+		full    bool              // the window had no room after the last change
+		// written is closed after the next write; nil unless someone waits for it.
+		written chan struct{}
+		// confirming is the highest version for which a fetch waits.
+		confirming uint64
+		timer      clock.Timer
+		timerAt    time.Time // zero unless the timer is set
+
+		storing, lettering  bool // a goroutine has this job
+		storeErr, letterErr error
+	}
+}
+
+func (p *partition) leads() bool {
+	_, epoch, led := p.log.Leader()
+	return led && epoch == p.epoch
+}
+
+// check drops the partition if its leader epoch has ended, and returns why it was dropped.
+func (p *partition) check() error {
+	if !p.leads() {
+		p.drop(kafka.ErrNotLeaderOrFollower.With("leader epoch %d of %s-%d has ended", p.epoch, p.log.Topic(), p.key.Partition.Partition))
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.dropped
+}
+
+// drop ends the partition. Requests that wait for it get err.
+func (p *partition) drop(err error) {
+	p.service.mu.Lock()
+	defer p.service.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dropLocked(err)
+}
+
+// dropLocked needs Service.mu, too.
+func (p *partition) dropLocked(err error) {
+	if p.mu.dropped != nil {
+		return
+	}
+	p.mu.dropped = err
+	if p.mu.timer != nil {
+		p.mu.timer.Stop()
+	}
+	p.wakeFetchesLocked()
+	p.wakeWritersLocked()
+	delete(p.service.mu.queues[p.key.Group].partitions, p.key.Partition)
+	p.service.forgetIfEmptyLocked(p.key.Group)
+}
+
+var errLoading = kafka.ErrInvalidRecordState.With("the member holds no locks on this leader, which will deliver the records again")
+
+// change calls f with the window at the current time, and starts what follows from the change. The
+// caller then calls Service.store, once for all partitions of a request. rules may be nil.
+func (p *partition) change(rules *config.ShareGroups, f func(*window)) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.mu.window
+	if p.mu.dropped != nil {
+		return p.mu.dropped
+	} else if w == nil {
+		return errLoading
+	}
+	before := *w.survey()
+	if rules != nil {
+		w.configure(rules)
+	}
+	w.advance(p.service.opts.Clock.Now())
+	f(w)
+
+	after := w.survey()
+	room, _ := w.room()
+	if *after != before && after.wanted < len(w.spans) || p.mu.full && room > 0 {
+		p.wakeFetchesLocked()
+	}
+	p.mu.full = room == 0
+	if after.archiving > 0 && !p.mu.lettering {
+		p.mu.lettering = p.service.running.Go(p.writeLetters)
+	}
+	p.setTimerLocked()
+	return nil
+}
+
+// update is change outside of a request.
+func (p *partition) update(f func(*window)) (ok bool) {
+	rules := p.service.opts.Config(p.key.Group)
+	if p.check() != nil || p.change(&rules, f) != nil {
+		return false
+	}
+	p.service.store(p)
+	return true
+}
+
+// setTimerLocked makes the window advance when a lock or a delay ends. A timer that fires in vain
+// does no harm, so it is never postponed.
+func (p *partition) setTimerLocked() {
+	wait, ok := p.mu.window.nextEvent()
+	at := p.mu.window.now.Add(wait)
+	if !ok || !p.mu.timerAt.IsZero() && !at.Before(p.mu.timerAt) {
+		return
+	}
+	if p.mu.timerAt = at; p.mu.timer != nil {
+		p.mu.timer.Reset(wait)
+		return
+	}
+	p.mu.timer = p.service.opts.Clock.AfterFunc(wait, func() {
+		p.update(func(*window) { p.mu.timerAt = time.Time{} })
+	})
+}
+
+// watch signals wake when a fetch may have a new result.
+func (p *partition) watch(wake chan<- struct{}) {
+	p.log.Watch(wake)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.fetches = append(p.mu.fetches, wake)
+}
+
+func (p *partition) unwatch(wake chan<- struct{}) {
+	p.log.Unwatch(wake)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.fetches = slices.DeleteFunc(p.mu.fetches, func(c chan<- struct{}) bool { return c == wake })
+}
+
+func (p *partition) wakeFetchesLocked() {
+	for _, wake := range p.mu.fetches {
+		signal(wake)
+	}
+}
+
+func (p *partition) wakeWritersLocked() {
+	if p.mu.written != nil {
+		close(p.mu.written)
+		p.mu.written = nil
+	}
+}
+
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+// warn logs a message at most once a minute for the group.
+func (p *partition) warn(message string, args ...any) {
+	s := p.service
+	if suppressed, ok := s.warnings.Allow(warning{p.key.Group, message}, s.opts.Clock.Now()); ok {
+		where := []any{"group", p.key.Group, "topic", p.log.Topic(), "partition", p.key.Partition.Partition}
+		s.opts.Logger.Warn(message, slices.Concat(where, args, []any{"suppressed", suppressed})...)
+	}
+}

@@ -1,0 +1,211 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
+	"chronik/internal/cluster/replica"
+)
+
+// quietFailures is the number of failures in a row that a change of the coordinator explains.
+const quietFailures = 10
+
+// pause waits before the next attempt, and reports whether ctx has not ended.
+func (s *Service) pause(ctx context.Context, failures int) bool {
+	return clock.Sleep(ctx, s.opts.Clock, pace.Backoff(10*time.Millisecond, 500*time.Millisecond, failures))
+}
+
+// refusal returns the error for clients if the store has refused a call, and nil otherwise. Java's
+// consumer throws on the errors of coordinators.
+func refusal(err error) error {
+	switch {
+	case errors.Is(err, kafka.ErrFencedStateEpoch), errors.Is(err, kafka.ErrFencedLeaderEpoch):
+		return kafka.ErrNotLeaderOrFollower.With("the group's offsets were reset or have another leader: %v", err)
+	case errors.Is(err, kafka.ErrGroupIDNotFound), errors.Is(err, kafka.ErrUnknownTopicID):
+		return kafka.ErrUnknownTopicOrPartition.With("%v", err)
+	}
+	return nil
+}
+
+// load gets the window from the coordinator.
+func (p *partition) load(ctx context.Context) {
+	s := p.service
+	for failures := 0; p.check() == nil; failures++ {
+		err := p.tryLoad(ctx)
+		if refused := refusal(err); refused != nil {
+			p.drop(refused)
+			return
+		}
+		if s.dropIfUnused(p); err == nil || !s.pause(ctx, failures) {
+			return
+		}
+		if failures >= quietFailures {
+			p.warn("cannot load the state of a share group; its members get no records", "error", err)
+		}
+	}
+}
+
+func (p *partition) tryLoad(ctx context.Context) error {
+	o := &p.service.opts
+	if err := o.Barrier(ctx); err != nil { // the group's keys may be milliseconds old
+		return err
+	}
+	bounds, err := p.log.Snapshot(p.epoch)
+	if err != nil {
+		return err
+	}
+	request := Load{Key: p.key, LeaderEpoch: p.epoch, Initial: kafka.NoOffset}
+	loaded, err := o.Store.Load(ctx, request)
+	if err == nil && loaded.ID == 0 {
+		if request.Initial, err = p.initialOffset(ctx); err == nil {
+			request.Initial = min(request.Initial, bounds.LogEnd)
+			loaded, err = o.Store.Load(ctx, request)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	w := newWindow(loaded.State.Below(bounds.LogEnd), o.Config(p.key.Group), o.Clock.Now(), &p.service.counters)
+	if loaded.State.End > bounds.LogEnd {
+		w.version++
+		p.warn("a share group was beyond the end of the log, and continues at the end", "offset", loaded.State.End, "logEnd", bounds.LogEnd)
+	}
+	p.mu.Lock()
+	p.mu.window, p.mu.id = w, loaded.ID
+	p.mu.Unlock()
+	p.update(func(*window) { p.wakeFetchesLocked() })
+	return nil
+}
+
+// initialOffset resolves share.auto.offset.reset.
+func (p *partition) initialOffset(ctx context.Context) (kafka.Offset, error) {
+	find := func(timestamp int64) (kafka.Offset, error) {
+		found, err := p.log.OffsetForTimestamp(ctx, timestamp, replica.ReadUncommitted, p.epoch)
+		return found.Offset, err
+	}
+	rules := p.service.opts.Config(p.key.Group)
+	if rules.ResetEarliest {
+		return find(replica.TimestampEarliest)
+	}
+	latest, err := find(replica.TimestampLatest) // first, so that no record slips in between
+	if err != nil || !rules.ResetByDuration {
+		return latest, err
+	}
+	offset, err := find(max(0, p.service.opts.Clock.Now().Add(-rules.ResetDuration).UnixMilli()))
+	if offset == kafka.NoOffset {
+		return latest, err
+	}
+	return offset, err
+}
+
+// writeSpans bounds the size of one call of Store.Write.
+const writeSpans = 50_000
+
+// store starts to write the changes of partitions of one group. A partition has one write in
+// flight; changes that arrive meanwhile share the next.
+func (s *Service) store(partitions ...*partition) {
+	for len(partitions) > 0 {
+		var changed []*partition
+		for size := 0; len(partitions) > 0 && size < writeSpans; partitions = partitions[1:] {
+			p := partitions[0]
+			p.mu.Lock()
+			if w := p.mu.window; w != nil && w.stored < w.version && !p.mu.storing {
+				p.mu.storing = true
+				changed, size = append(changed, p), size+10+len(w.spans)
+			}
+			p.mu.Unlock()
+		}
+		if all := changed; all != nil {
+			s.running.Go(func(ctx context.Context) { s.write(ctx, all) })
+		}
+	}
+}
+
+// write repeats until the partitions are stored or dropped.
+func (s *Service) write(ctx context.Context, partitions []*partition) {
+	for failures := 0; ; {
+		var writes []Write
+		left := partitions[:0]
+		for _, p := range partitions {
+			if w, ok := p.nextWrite(); ok {
+				writes, left = append(writes, w), append(left, p)
+			} else {
+				s.dropIfUnused(p)
+			}
+		}
+		if partitions = left; len(partitions) == 0 {
+			return
+		}
+		failed := false
+		for i, err := range s.opts.Store.Write(ctx, partitions[0].key.Group, writes) {
+			p := partitions[i]
+			if p.written(writes[i].Sequence, err); err == nil || p.check() != nil {
+				continue
+			}
+			if failed = true; failures >= quietFailures {
+				p.warn("cannot store the state of a share group; acknowledgements fail", "error", err)
+			}
+		}
+		if !failed {
+			failures = 0
+		} else if failures++; !s.pause(ctx, failures-1) {
+			return
+		}
+	}
+}
+
+// nextWrite returns the current state, or ends the job of storing.
+func (p *partition) nextWrite() (Write, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.mu.window
+	if p.mu.dropped != nil || w.stored == w.version {
+		p.mu.storing = false
+		return Write{}, false
+	}
+	return Write{Partition: p.key.Partition, ID: p.mu.id, Sequence: w.version, State: w.state()}, true
+}
+
+func (p *partition) written(version uint64, err error) {
+	if refused := refusal(err); refused != nil {
+		p.drop(refused)
+		return
+	}
+	_ = p.change(nil, func(w *window) { // a dropped partition has no use for the result
+		if p.mu.storeErr = err; err != nil {
+			return
+		}
+		if w.stored < p.mu.confirming {
+			p.wakeFetchesLocked()
+		}
+		w.committed(version)
+		p.wakeWritersLocked()
+	})
+}
+
+// awaitStored waits until a version of the window is committed.
+func (p *partition) awaitStored(ctx context.Context, version uint64) error {
+	for {
+		p.mu.Lock()
+		stored, dropped := p.mu.window.stored >= version, p.mu.dropped
+		if !stored && p.mu.written == nil {
+			p.mu.written = make(chan struct{})
+		}
+		written := p.mu.written
+		p.mu.Unlock()
+		if stored {
+			return nil
+		} else if dropped != nil {
+			return dropped
+		}
+		select {
+		case <-written:
+		case <-ctx.Done():
+			return kafka.ErrRequestTimedOut.With("the group's coordinator has not committed the acknowledgement yet; the records may be delivered again")
+		}
+	}
+}

@@ -1,0 +1,182 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/replica"
+)
+
+// Request is a ShareFetch or a ShareAcknowledge.
+type Request struct {
+	Group, Member string
+	Epoch         int32 // of the session
+	Renews        bool
+	Partitions    []PartitionRequest
+	Fetch         *Fetch // nil for ShareAcknowledge
+	// Check returns an error if a partition does not exist, or the client may not read it.
+	Check func(kafka.TopicPartition) error
+}
+
+// PartitionRequest acknowledges records. In a fetch, it also adds the partition to the session.
+type PartitionRequest struct {
+	ID               kafka.TopicPartition
+	Acknowledgements []Acknowledgement
+}
+
+// Fetch says which records to acquire.
+type Fetch struct {
+	MaxWait               time.Duration
+	MinBytes, MaxBytes    int
+	MaxRecords, BatchSize int
+	Exact                 bool // MaxRecords is not rounded up to the end of a batch (KIP-1206)
+	Forget                []kafka.TopicPartition
+	// Worked accumulates the time of reads, for quotas; it may be nil.
+	Worked *time.Duration
+}
+
+// Response is the result of a Request. The caller must Release it.
+type Response struct {
+	LockDuration time.Duration
+	Partitions   []*PartitionResponse
+
+	index map[kafka.TopicPartition]*PartitionResponse
+}
+
+// PartitionResponse is the result for one partition.
+type PartitionResponse struct {
+	ID                       kafka.TopicPartition
+	AcknowledgeErr, FetchErr error
+	Acquired                 []Acquired
+	Reads                    []Read
+}
+
+// Read is a part of the log. Its sections are the batches with acquired records.
+type Read struct {
+	Records  replica.Records
+	Sections []Section
+}
+
+// Release releases the records.
+func (r *Response) Release() {
+	for _, p := range r.Partitions {
+		for i := range p.Reads {
+			p.Reads[i].Records.Release()
+		}
+	}
+}
+
+// of returns the result for a partition, and adds it if necessary.
+func (r *Response) of(id kafka.TopicPartition) *PartitionResponse {
+	if r.index[id] == nil {
+		r.index[id] = &PartitionResponse{ID: id}
+		r.Partitions = append(r.Partitions, r.index[id])
+	}
+	return r.index[id]
+}
+
+func (r *Request) acknowledges() bool {
+	return slices.ContainsFunc(r.Partitions, func(p PartitionRequest) bool { return len(p.Acknowledgements) > 0 })
+}
+
+// Serve applies the acknowledgements, waits until they are committed, and then acquires records.
+// ctx is that of the connection: its end closes a session that the request opens.
+func (s *Service) Serve(ctx context.Context, r *Request) (*Response, error) {
+	began, rules := s.opts.Clock.Now(), s.opts.Config(r.Group)
+	session, entries, err := s.enter(ctx, r, rules.MaxSessions)
+	if errors.Is(err, kafka.ErrShareSessionLimitReached) { // clients ask again at once
+		clock.Sleep(ctx, s.opts.Clock, r.Fetch.MaxWait)
+	}
+	if err != nil {
+		return nil, err
+	}
+	response := &Response{LockDuration: rules.LockDuration, index: make(map[kafka.TopicPartition]*PartitionResponse)}
+	if r.Fetch == nil || r.acknowledges() {
+		s.acknowledge(ctx, r, session.member, &rules, response)
+	}
+	if r.Epoch == FinalEpoch {
+		s.closeSession(session)
+	} else if r.Fetch != nil && !r.Renews {
+		f := fetch{service: s, request: r, session: session, entries: entries, rules: &rules, response: response}
+		f.run(ctx, began)
+	}
+	return response, nil
+}
+
+// acknowledgeTimeout outlasts a change of the coordinator, and ends before clients give up on the
+// connection, which would release all their records.
+const acknowledgeTimeout = 5 * time.Second
+
+func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, rules *config.ShareGroups, response *Response) {
+	var changed []*partition
+	var versions []uint64
+	for _, request := range r.Partitions {
+		result := response.of(request.ID)
+		p, err := s.acknowledged(r, request)
+		if p != nil {
+			var version uint64
+			dropped := p.change(rules, func(w *window) {
+				// An ignored acknowledgement waits, too: the start may not be stored yet.
+				if err = w.acknowledge(m, request.Acknowledgements); err == nil && !onlyRenews(request.Acknowledgements) {
+					version = w.version
+				}
+			})
+			if dropped != nil {
+				err = dropped
+			} else {
+				changed, versions = append(changed, p), append(versions, version)
+			}
+		}
+		if err != nil {
+			result.AcknowledgeErr = err
+		}
+	}
+	s.store(changed...)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer s.opts.Clock.AfterFunc(acknowledgeTimeout, cancel).Stop()
+	for i, p := range changed {
+		if err := p.awaitStored(ctx, versions[i]); err != nil {
+			response.of(p.key.Partition).AcknowledgeErr = err
+		}
+	}
+}
+
+// acknowledged returns the partition to which acknowledgements apply; nil with an error, or if
+// there are none.
+func (s *Service) acknowledged(r *Request, request PartitionRequest) (*partition, error) {
+	if err := r.Check(request.ID); err != nil || len(request.Acknowledgements) == 0 {
+		return nil, err
+	}
+	if err := checkForm(request.Acknowledgements, r.Renews); err != nil {
+		return nil, err
+	}
+	p := s.find(Key{r.Group, request.ID})
+	if p != nil {
+		if err := p.check(); err != nil {
+			return nil, err
+		}
+	}
+	// A renewal writes nothing, so only the lease shows that no other node leads.
+	if _, _, err := s.leaderLog(request.ID); err != nil {
+		return nil, err
+	}
+	if p == nil {
+		return nil, kafka.ErrUnknownTopicOrPartition.With("the group has fetched no records of the partition from this leader")
+	}
+	return p, nil
+}
+
+func onlyRenews(acks []Acknowledgement) bool {
+	for _, t := range byType(acks, 0) {
+		if t != renew {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,159 @@
+package share
+
+import (
+	"context"
+	"hash/maphash"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/base/service"
+	"chronik/internal/cluster/replica"
+)
+
+// Log is the part of replica.Partition that share groups read.
+type Log interface {
+	Topic() string
+	Leader() (id kafka.BrokerID, epoch kafka.LeaderEpoch, led bool)
+	Snapshot(kafka.LeaderEpoch) (replica.Snapshot, error)
+	Fetch(replica.FetchRequest) (replica.FetchResult, error)
+	OffsetForTimestamp(context.Context, int64, replica.Isolation, kafka.LeaderEpoch) (kafka.TimestampOffset, error)
+	Watch(chan<- struct{})
+	Unwatch(chan<- struct{})
+}
+
+// Options configure a Service. All are required.
+type Options struct {
+	Log         func(kafka.TopicPartition) (Log, error)
+	Store       Store
+	DeadLetters DeadLetters
+	// Config returns the current keys of a group. After Barrier, it knows all earlier changes.
+	Config  func(group string) config.ShareGroups
+	Barrier func(context.Context) error
+	// SessionPartitions returns the limit of the partitions in all sessions.
+	SessionPartitions func() int
+	Codecs            *record.Codecs
+	Clock             clock.Clock
+	Logger            *slog.Logger
+}
+
+// Service serves the share partitions that a node leads.
+type Service struct {
+	opts     Options
+	running  service.Group
+	counters counters
+	seed     maphash.Seed
+	excerpts sync.Pool
+	warnings clock.LogLimit[warning]
+
+	mu struct {
+		sync.Mutex
+		queues   map[string]*queue // by group
+		sessions int
+		entries  int // of all sessions
+	}
+}
+
+// queue is what a node has of one group.
+type queue struct {
+	sessions   map[string]*session // by member
+	partitions map[kafka.TopicPartition]*partition
+}
+
+type warning struct{ group, message string }
+
+// NewService returns a service that loads and stores nothing before Run.
+func NewService(o Options) *Service {
+	s := &Service{opts: o, seed: maphash.MakeSeed()}
+	s.excerpts.New = func() any { return new(excerpt) }
+	s.mu.queues = make(map[string]*queue)
+	return s
+}
+
+// Run loads and stores states until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	s.running.Run(ctx)
+	for _, p := range s.partitions() {
+		p.drop(kafka.ErrNotLeaderOrFollower.With("the node is stopping"))
+	}
+}
+
+func (s *Service) partitions() (all []*partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, q := range s.mu.queues {
+		all = slices.AppendSeq(all, maps.Values(q.partitions))
+	}
+	return all
+}
+
+// find returns a share partition that is in use, or nil.
+func (s *Service) find(key Key) *partition {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if q := s.mu.queues[key.Group]; q != nil {
+		return q.partitions[key.Partition]
+	}
+	return nil
+}
+
+// leaderLog returns a log that this node leads, and its leader epoch.
+func (s *Service) leaderLog(id kafka.TopicPartition) (Log, kafka.LeaderEpoch, error) {
+	l, err := s.opts.Log(id)
+	if err != nil {
+		return nil, 0, err
+	}
+	bounds, err := l.Snapshot(kafka.NoLeaderEpoch)
+	return l, bounds.LeaderEpoch, err
+}
+
+// open returns the share partition of the current leader epoch, which may still be loading.
+func (s *Service) open(key Key) (*partition, error) {
+	if p := s.find(key); p != nil && p.check() == nil {
+		return p, nil
+	}
+	l, epoch, err := s.leaderLog(key.Partition)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	q := s.mu.queues[key.Group]
+	if q == nil {
+		return nil, errUnused
+	}
+	p := q.partitions[key.Partition]
+	if p == nil {
+		p = &partition{service: s, key: key, log: l, epoch: epoch}
+		q.partitions[key.Partition] = p
+		s.running.Go(p.load)
+	}
+	return p, nil
+}
+
+var errUnused = kafka.ErrNotLeaderOrFollower.With("the group has no session on this node")
+
+// dropIfUnused drops a partition without sessions and without work.
+func (s *Service) dropIfUnused(p *partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if q := s.mu.queues[p.key.Group]; q == nil || len(q.sessions) > 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if w := p.mu.window; w == nil || w.stored == w.version && w.survey().locked+w.survey().archiving == 0 {
+		p.dropLocked(errUnused)
+	}
+}
+
+func (s *Service) forgetIfEmptyLocked(group string) {
+	if q := s.mu.queues[group]; len(q.sessions)+len(q.partitions) == 0 {
+		delete(s.mu.queues, group)
+	}
+}

@@ -1,0 +1,172 @@
+package share
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+)
+
+// The epochs that open and close a session.
+const (
+	InitialEpoch = 0
+	FinalEpoch   = -1
+)
+
+// session is a member's set of partitions on this node.
+type session struct {
+	group  string
+	member *member
+	ended  chan struct{} // closed when the session is closed or replaced
+
+	// Service.mu guards these. entries is replaced, never changed.
+	epoch   int32
+	entries []*entry
+	index   map[kafka.TopicPartition]*entry
+	detach  func() bool // from the connection
+
+	// fetching guards the following, and the fields of the entries.
+	fetching clock.Slot
+	fetched  time.Time
+	turn     int // the entry that the next fetch reads first
+}
+
+// entry is a partition of a session.
+type entry struct {
+	id        kafka.TopicPartition
+	partition *partition // nil until it is opened
+	// confirmation is the version of the window that must be stored before a delivery.
+	confirmation uint64
+	// reported is set if the last response that named the partition had no error.
+	reported bool
+}
+
+func (s *session) hasEnded() bool {
+	select {
+	case <-s.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// enter returns the session of a request with its partitions, and uses up the request's epoch. A
+// new session ends with ctx.
+func (s *Service) enter(ctx context.Context, r *Request, maxSessions int) (*session, []*entry, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var current *session
+	if q := s.mu.queues[r.Group]; q != nil {
+		current = q.sessions[r.Member]
+	}
+	switch {
+	case r.Epoch == InitialEpoch && r.Fetch == nil:
+		return nil, nil, kafka.ErrInvalidShareSessionEpoch.With("only ShareFetch opens a session")
+	case r.Epoch == InitialEpoch && r.acknowledges():
+		return nil, nil, kafka.ErrInvalidRequest.With("the request that opens a session cannot acknowledge records")
+	case r.Epoch == InitialEpoch && current == nil && s.mu.sessions >= maxSessions:
+		return nil, nil, kafka.ErrShareSessionLimitReached.With("the node has %d share sessions: raise group.share.max.share.sessions", s.mu.sessions)
+	case r.Epoch == InitialEpoch:
+	case current == nil:
+		return nil, nil, kafka.ErrShareSessionNotFound
+	case r.Epoch == FinalEpoch:
+		return current, nil, nil
+	case r.Epoch != current.epoch:
+		return nil, nil, kafka.ErrInvalidShareSessionEpoch.With("the session expects epoch %d, not %d", current.epoch, r.Epoch)
+	}
+	if limit := s.opts.SessionPartitions(); r.Fetch != nil && current.growth(r) > max(0, limit-s.mu.entries) {
+		return nil, nil, kafka.ErrShareSessionLimitReached.With("the node's share sessions would have more than %d partitions: raise fetch.session.partitions.max", limit)
+	}
+	if r.Epoch == InitialEpoch {
+		current = s.openSessionLocked(ctx, r, current)
+	}
+	current.epoch = current.epoch%math.MaxInt32 + 1
+	if r.Fetch != nil {
+		s.mu.entries += current.update(r)
+	}
+	return current, current.entries, nil
+}
+
+// openSessionLocked adds a session, which takes over the locks of the one that it replaces.
+func (s *Service) openSessionLocked(ctx context.Context, r *Request, replaced *session) *session {
+	opened := &session{group: r.Group, member: &member{r.Member}, ended: make(chan struct{}), index: make(map[kafka.TopicPartition]*entry)}
+	if replaced != nil {
+		opened.member = replaced.member
+		s.removeLocked(replaced)
+	}
+	q := s.mu.queues[r.Group]
+	if q == nil {
+		q = &queue{make(map[string]*session), make(map[kafka.TopicPartition]*partition)}
+		s.mu.queues[r.Group] = q
+	}
+	q.sessions[r.Member] = opened
+	s.mu.sessions++
+	opened.detach = context.AfterFunc(ctx, func() { s.closeSession(opened) })
+	return opened
+}
+
+func (s *Service) removeLocked(removed *session) {
+	close(removed.ended)
+	removed.detach()
+	delete(s.mu.queues[removed.group].sessions, removed.member.id)
+	s.mu.sessions--
+	s.mu.entries -= len(removed.entries)
+}
+
+// closeSession releases the member's records, unless the session was replaced.
+func (s *Service) closeSession(closed *session) {
+	s.mu.Lock()
+	if closed.hasEnded() {
+		s.mu.Unlock()
+		return
+	}
+	s.removeLocked(closed)
+	// The member may have locks in partitions that its session has forgotten.
+	partitions := slices.Collect(maps.Values(s.mu.queues[closed.group].partitions))
+	s.forgetIfEmptyLocked(closed.group)
+	s.mu.Unlock()
+
+	rules := s.opts.Config(closed.group)
+	for _, p := range partitions {
+		_ = p.change(&rules, func(w *window) { w.releaseAll(closed.member) }) // no window, no locks
+		s.dropIfUnused(p)
+	}
+	s.store(partitions...)
+}
+
+// growth returns by how many partitions a fetch enlarges the session at most. s may be nil.
+func (s *session) growth(r *Request) (n int) {
+	if s == nil {
+		return len(r.Partitions)
+	} else if r.Epoch == InitialEpoch {
+		return len(r.Partitions) - len(s.entries)
+	}
+	for _, p := range r.Partitions {
+		if s.index[p.ID] == nil {
+			n++
+		}
+	}
+	return n
+}
+
+// update adds and forgets partitions, and returns the change of their number.
+func (s *session) update(r *Request) int {
+	before := len(s.entries)
+	for _, p := range r.Partitions {
+		if s.index[p.ID] == nil {
+			s.index[p.ID] = &entry{id: p.ID}
+			s.entries = append(s.entries, s.index[p.ID])
+		}
+	}
+	if len(r.Fetch.Forget) > 0 && r.Epoch != InitialEpoch {
+		for _, id := range r.Fetch.Forget {
+			delete(s.index, id)
+		}
+		s.entries = slices.DeleteFunc(slices.Clone(s.entries), func(e *entry) bool { return s.index[e.id] == nil })
+	}
+	return len(s.entries) - before
+}

@@ -1,0 +1,232 @@
+package share
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+)
+
+// window has the unfinished offsets of a share partition below end.
+type window struct {
+	rules    config.ShareGroups
+	now      time.Time
+	millis   int64 // now, since 1970
+	counters *counters
+
+	spans []span // ascending
+	end   kafka.Offset
+	dead  int64
+	// version counts the changes that must be stored; stored is the last committed one.
+	version, stored uint64
+	// finishedKeys hold back their successors until the version is stored: another leader would
+	// deliver the finished record again.
+	finishedKeys []finishedKey
+
+	surveyed bool // totals and the spans' behind are current
+	totals   totals
+	keys     map[uint64]struct{} // memory for survey
+}
+
+// span is a run with what only the leader knows of it.
+type span struct {
+	Run
+	lock *lock
+	key  uint64 // hash of the key of a single record; 0 if the span is not ordered
+	// latest is the highest time in the headers of a delayed span that may still grow.
+	latest int64
+	// cohort is the number of records in the first delivery.
+	cohort int32
+	// inspected is set once key and header are known.
+	inspected bool
+	// behind is set if an earlier unfinished record has, or may have, the same key.
+	behind bool
+}
+
+// free reports whether the span waits for a delivery.
+func (s *span) free() bool { return s.lock == nil && s.Cause == NoCause }
+
+// scheduled reports whether NotBefore is from a header. Later records of such a run may have later
+// times, so the run is inspected again when it is due.
+func (r Run) scheduled() bool { return r.NotBefore != 0 && r.Deliveries == 0 }
+
+// member holds locks. It outlives a session that is replaced, but not one that ends.
+type member struct{ id string }
+
+// lock is shared by the spans of one delivery, and never changes.
+type lock struct {
+	member             *member
+	acquired, deadline time.Time
+}
+
+type finishedKey struct{ key, version uint64 }
+
+func newWindow(s State, rules config.ShareGroups, now time.Time, c *counters) *window {
+	w := &window{rules: rules, end: s.End, dead: s.Dead, counters: c, spans: make([]span, len(s.Runs))}
+	for i, r := range s.Runs {
+		w.spans[i] = span{Run: r, cohort: int32(min(r.Len(), int64(rules.MaxLocks)))}
+	}
+	w.advance(now)
+	w.liftDelays()
+	return w
+}
+
+// state returns what is stored. A delivery counts only once it has ended.
+func (w *window) state() State {
+	state := State{End: w.end, Dead: w.dead}
+	for i := range w.spans {
+		r := w.spans[i].Run
+		if w.spans[i].lock != nil {
+			r.Deliveries--
+		}
+		if n := len(state.Runs); n > 0 && !r.scheduled() && state.Runs[n-1].continuedBy(r) {
+			state.Runs[n-1].End = r.End
+		} else {
+			state.Runs = append(state.Runs, r)
+		}
+	}
+	return state
+}
+
+func (r Run) continuedBy(next Run) bool {
+	return r.End == next.First && r.NotBefore == next.NotBefore && r.Deliveries == next.Deliveries && r.Cause == next.Cause
+}
+
+// committed notes that the coordinator has a version.
+func (w *window) committed(version uint64) {
+	w.stored = max(w.stored, version)
+	if len(w.finishedKeys) > 0 {
+		w.finishedKeys = slices.DeleteFunc(w.finishedKeys, func(k finishedKey) bool { return k.version <= w.stored })
+		w.surveyed = false
+	}
+}
+
+// configure applies the group's current keys.
+func (w *window) configure(rules *config.ShareGroups) {
+	if *rules == w.rules {
+		return
+	}
+	if rules.OrderByKey != w.rules.OrderByKey || rules.NotBeforeHeader != w.rules.NotBeforeHeader {
+		for i := range w.spans {
+			s := &w.spans[i]
+			s.inspected, s.key, s.latest = false, 0, 0
+		}
+	}
+	w.rules = *rules
+	w.liftDelays()
+}
+
+// liftDelays ends or shortens the delays that the group's keys no longer ask for.
+func (w *window) liftDelays() {
+	for i := range w.spans {
+		s := &w.spans[i]
+		before := s.NotBefore
+		if s.Deliveries > 0 {
+			s.NotBefore = min(s.NotBefore, w.retryTime(s.Deliveries))
+		} else if w.rules.NotBeforeHeader == "" {
+			s.NotBefore = 0
+		}
+		if s.NotBefore != before {
+			w.version++
+		}
+	}
+	w.surveyed = false
+}
+
+// advance sets the time, and ends the locks and delays that have run out.
+func (w *window) advance(now time.Time) {
+	w.now, w.millis = now, now.UnixMilli()
+	if wait, ok := w.nextEvent(); !ok || wait > 0 {
+		return
+	}
+	for i := range w.spans {
+		if s := &w.spans[i]; s.lock != nil && !now.Before(s.lock.deadline) {
+			w.counters.expired.Add(s.Len())
+			w.release(s, LockExpired)
+		}
+	}
+	w.sweep()
+}
+
+func (w *window) start() kafka.Offset {
+	if len(w.spans) > 0 {
+		return w.spans[0].First
+	}
+	return w.end
+}
+
+// search returns the index of the first span that ends after the offset.
+func (w *window) search(offset kafka.Offset) int {
+	return sort.Search(len(w.spans), func(i int) bool { return w.spans[i].End > offset })
+}
+
+// split is search, after it has divided the span that has the offset.
+func (w *window) split(offset kafka.Offset) int {
+	i := w.search(offset)
+	if i == len(w.spans) || w.spans[i].First >= offset {
+		return i
+	}
+	w.spans = slices.Insert(w.spans, i, w.spans[i])
+	w.spans[i].End, w.spans[i+1].First = offset, offset
+	return i + 1
+}
+
+// within returns the spans from first to end. They are valid until the next split or sweep.
+func (w *window) within(first, end kafka.Offset) []span {
+	if first >= end {
+		return nil
+	}
+	i := w.split(first)
+	j := w.split(end)
+	return w.spans[i:j]
+}
+
+// finish empties a span. The operation ends with a sweep.
+func (w *window) finish(s *span) {
+	w.version++
+	if s.key != 0 {
+		w.finishedKeys = append(w.finishedKeys, finishedKey{s.key, w.version})
+	}
+	*s = span{Run: Run{First: s.End, End: s.End}}
+}
+
+// sweep removes finished spans, and joins equal neighbours.
+func (w *window) sweep() {
+	kept := w.spans[:0]
+	for i := range w.spans {
+		kept = appendSpan(kept, &w.spans[i])
+	}
+	clear(w.spans[len(kept):])
+	w.spans, w.surveyed = kept, false
+}
+
+func appendSpan(spans []span, s *span) []span {
+	if s.Len() == 0 || len(spans) > 0 && spans[len(spans)-1].join(s) {
+		return spans
+	}
+	return append(spans, *s)
+}
+
+// scheduleSlack is by how much a time in a header may lie before an earlier record's time in the
+// same span, in milliseconds; the record is then as much late. It lets records with one delay form
+// one span although the clocks and buffers of their producers differ.
+const scheduleSlack = 1000
+
+// join extends s by the next span, if no difference is lost.
+func (s *span) join(next *span) bool {
+	if s.End != next.First || s.key != 0 || next.key != 0 || s.inspected != next.inspected {
+		return false
+	}
+	if s.scheduled() {
+		if s.latest == 0 || next.latest == 0 || !next.scheduled() || next.Len() > 1 || next.NotBefore < s.latest-scheduleSlack {
+			return false
+		}
+		s.latest = max(s.latest, next.latest)
+	} else if !s.continuedBy(next.Run) || s.lock != next.lock || s.cohort != next.cohort {
+		return false
+	}
+	s.End = next.End
+	return true
+}

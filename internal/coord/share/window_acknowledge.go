@@ -1,0 +1,202 @@
+package share
+
+import (
+	"iter"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
+)
+
+// The types of acknowledgements.
+const (
+	gap int8 = iota
+	accept
+	release
+	reject
+	renew
+)
+
+// Acknowledgement has one type for all offsets from First to Last, or one for each.
+type Acknowledgement struct {
+	First, Last kafka.Offset
+	Types       []int8
+}
+
+// checkForm checks a partition's acknowledgements against each other.
+func checkForm(acks []Acknowledgement, renews bool) error {
+	previous := kafka.NoOffset
+	for _, a := range acks {
+		if a.First > a.Last || a.First <= previous {
+			return kafka.ErrInvalidRequest.With("acknowledged offsets %d to %d are not in ascending order", a.First, a.Last)
+		}
+		if n := len(a.Types); n != 1 && kafka.Offset(n-1) != a.Last-a.First {
+			return kafka.ErrInvalidRequest.With("offsets %d to %d have %d types of acknowledgement: give one, or one for each", a.First, a.Last, n)
+		}
+		for _, t := range a.Types {
+			if t < gap || t > renew || t == renew && !renews {
+				return kafka.ErrInvalidRequest.With("acknowledgement type %d is not 0 to 3, or 4 with IsRenewAck", t)
+			}
+		}
+		previous = a.Last
+	}
+	return nil
+}
+
+// offsets is a range.
+type offsets struct{ first, end kafka.Offset }
+
+// byType returns the acknowledged ranges from start on, each with its type.
+func byType(acks []Acknowledgement, start kafka.Offset) iter.Seq2[offsets, int8] {
+	return func(yield func(offsets, int8) bool) {
+		for _, a := range acks {
+			first := a.First
+			for i, t := range a.Types {
+				end := a.First + kafka.Offset(i) + 1
+				if i == len(a.Types)-1 {
+					end = a.Last + 1
+				} else if a.Types[i+1] == t {
+					continue
+				}
+				if end > start && !yield(offsets{max(first, start), end}, t) {
+					return
+				}
+				first = end
+			}
+		}
+	}
+}
+
+// acknowledge applies all acknowledgements, which have passed checkForm, or none. As in Kafka, it
+// ignores offsets below the start.
+func (w *window) acknowledge(m *member, acks []Acknowledgement) error {
+	if last := acks[len(acks)-1].Last; last >= w.end { // such as a delivery of the previous leader
+		if len(w.spans) > 0 {
+			return kafka.ErrInvalidRequest.With("this leader has not delivered offset %d", last)
+		}
+		return notHeld(last)
+	}
+	start := w.start()
+	for r, t := range byType(acks, start) {
+		if t == renew && !w.rules.Renew {
+			return kafka.ErrInvalidRecordState.With("the group does not renew locks: set share.renew.acknowledge.enable=true")
+		}
+		if err := w.checkHeld(m, r, t); err != nil {
+			return err
+		}
+	}
+	var renewed *lock
+	for r, t := range byType(acks, start) {
+		spans := w.within(r.first, r.end)
+		for i := range spans {
+			switch s := &spans[i]; t {
+			case gap:
+				w.finish(s)
+			case accept:
+				w.counters.accepted.Add(s.Len())
+				w.finish(s)
+			case release:
+				w.counters.released.Add(s.Len())
+				w.release(s, Released)
+			case reject:
+				w.counters.rejected.Add(s.Len())
+				w.giveUp(s, Rejected)
+			case renew:
+				w.counters.renewed.Add(s.Len())
+				if renewed == nil || !renewed.acquired.Equal(s.lock.acquired) {
+					renewed = &lock{m, s.lock.acquired, w.now.Add(w.rules.LockDuration)}
+				}
+				s.lock = renewed
+			}
+		}
+	}
+	w.sweep()
+	return nil
+}
+
+// checkHeld returns an error unless the member holds all offsets. A gap may include offsets that
+// the leader has finished itself.
+func (w *window) checkHeld(m *member, r offsets, ackType int8) error {
+	next := r.first
+	for i := w.search(r.first); i < len(w.spans) && w.spans[i].First < r.end; i++ {
+		s := &w.spans[i]
+		if s.First > next && ackType != gap || s.lock == nil || s.lock.member != m {
+			return notHeld(next)
+		}
+		next = s.End
+	}
+	if next < r.end && ackType != gap {
+		return notHeld(next)
+	}
+	return nil
+}
+
+func notHeld(offset kafka.Offset) error {
+	return kafka.ErrInvalidRecordState.With("the member holds no lock on offset %d: the record is acknowledged, "+
+		"the leader has changed, or share.record.lock.duration.ms has passed", offset)
+}
+
+// releaseAll releases the records of a member whose session has ended.
+func (w *window) releaseAll(m *member) {
+	for i := range w.spans {
+		if s := &w.spans[i]; s.lock != nil && s.lock.member == m {
+			w.release(s, SessionEnded)
+		}
+	}
+	w.sweep()
+}
+
+// release ends a delivery without success.
+func (w *window) release(s *span, cause Cause) {
+	if int(s.Deliveries) >= w.rules.DeliveryLimit {
+		w.giveUp(s, cause)
+		return
+	}
+	s.lock, s.NotBefore = nil, w.retryTime(s.Deliveries)
+	w.version++
+}
+
+// retryTime returns NotBefore after a number of deliveries, rounded up.
+func (w *window) retryTime(deliveries int16) int64 {
+	first := w.rules.Backoff
+	if first == 0 {
+		return 0
+	}
+	return w.millis + 1 + pace.Backoff(first, max(first, w.rules.BackoffMax), int(deliveries)-1).Milliseconds()
+}
+
+// giveUp archives a span, or makes it wait for its dead letters.
+func (w *window) giveUp(s *span, cause Cause) {
+	if w.rules.DeadLetterTopic == "" {
+		w.archive(s)
+		return
+	}
+	s.lock, s.NotBefore, s.Cause = nil, 0, cause
+	w.version++
+}
+
+func (w *window) archive(s *span) {
+	w.dead += s.Len()
+	w.counters.dead.Add(s.Len())
+	w.finish(s)
+}
+
+// archiving returns the runs that wait for dead letters.
+func (w *window) archiving() (runs []Run) {
+	for _, r := range w.state().Runs {
+		if r.Cause != NoCause {
+			runs = append(runs, r)
+		}
+	}
+	return runs
+}
+
+// lettersWritten archives the offsets below end of runs that archiving has returned.
+func (w *window) lettersWritten(runs []Run, end kafka.Offset) {
+	for _, r := range runs {
+		spans := w.within(r.First, min(r.End, end))
+		for i := range spans {
+			w.archive(&spans[i])
+		}
+	}
+	w.sweep()
+}

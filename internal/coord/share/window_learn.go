@@ -1,0 +1,162 @@
+package share
+
+import (
+	"slices"
+	"sort"
+
+	"chronik/internal/base/kafka"
+)
+
+// plan says what to read from the log.
+type plan struct {
+	offsets
+	inspect []offsets // the records whose keys and headers are needed, ascending
+}
+
+// inspectAhead is the least number of new offsets in a plan that inspects them: few of them may be
+// deliverable.
+const inspectAhead = 500
+
+// plan returns what to read for up to n records from an offset on; ok is false for nothing.
+func (w *window) plan(from kafka.Offset, n int64) (p plan, ok bool) {
+	add := func(first kafka.Offset, length int64, inspect bool) {
+		if !ok {
+			p.first, ok = first, true
+		}
+		p.end = first + kafka.Offset(length)
+		if n -= length; inspect {
+			p.inspect = append(p.inspect, offsets{first, p.end})
+		}
+	}
+	for i := max(w.survey().wanted, w.search(from)); i < len(w.spans) && n > 0; i++ {
+		if s, inspect := &w.spans[i], w.inspectable(i); inspect || w.deliverable(s) {
+			first := max(s.First, from)
+			add(first, min(n, int64(s.End-first)), inspect)
+		}
+	}
+	if room, _ := w.room(); n > 0 && room > 0 && from <= w.end {
+		if w.inspects() {
+			n = max(n, inspectAhead)
+		}
+		add(w.end, min(n, room), w.inspects())
+	}
+	return p, ok
+}
+
+// trim follows the start of the log, and returns the number of unfinished offsets that are gone.
+func (w *window) trim(logStart kafka.Offset) (removed int64) {
+	if logStart <= w.start() {
+		return 0
+	}
+	removed = w.absent(w.start(), logStart)
+	if logStart > w.end {
+		removed += int64(logStart - w.end)
+		w.end = logStart
+		w.version++
+	}
+	w.counters.removed.Add(removed)
+	w.sweep()
+	return removed
+}
+
+// absent finishes offsets at which the log has nothing to deliver, and returns their number. Locks
+// and dead letters take their course.
+func (w *window) absent(first, end kafka.Offset) (n int64) {
+	spans := w.within(first, end)
+	for i := range spans {
+		if s := &spans[i]; s.free() {
+			n += s.Len()
+			w.finish(s)
+		} else {
+			s.inspected = true
+		}
+	}
+	return n
+}
+
+// learn takes what a read has found into the window. It returns the offset of a record with an
+// invalid time, or NoOffset.
+func (w *window) learn(e *excerpt) (invalid kafka.Offset) {
+	invalid = kafka.NoOffset
+	if e.end > w.end {
+		w.spans = append(w.spans, span{Run: Run{First: w.end, End: e.end}})
+		w.end = e.end
+	}
+	next := e.first
+	for _, b := range e.batches {
+		w.absent(next, b.first)
+		next = b.end
+	}
+	w.absent(next, e.end)
+	for _, r := range e.inspected {
+		for at := r.first; at < r.end; {
+			i := w.search(at)
+			if i == len(w.spans) || w.spans[i].First >= r.end {
+				break
+			}
+			if at = w.spans[i].End; w.spans[i].Len() > 0 && w.spans[i].First >= r.first && w.inspectable(i) {
+				invalid = max(invalid, w.inspect(i, min(at, r.end), e))
+			}
+		}
+	}
+	w.sweep()
+	return invalid
+}
+
+// inspect replaces a span, as far as end, by spans that know their keys and times. Its result is
+// that of learn.
+func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Offset) {
+	invalid = kafka.NoOffset
+	previous := max(0, i-1) // a delayed span may grow
+	rest, parts := w.spans[i], append(e.spans[:0], w.spans[previous:i]...)
+	records := e.records[sort.Search(len(e.records), func(j int) bool { return e.records[j].offset >= rest.First }):]
+	for most := len(parts) + max(1, w.spansLeft()); rest.First < end && len(parts) < most; {
+		s := rest
+		s.End, s.inspected, s.latest = end, true, 0
+		if len(records) > 0 && records[0].offset == s.First {
+			r := records[0]
+			if rest.scheduled() && !w.rules.OrderByKey && r.notBefore > w.millis {
+				rest.NotBefore = r.notBefore // the following times are no earlier, but for the slack
+				break
+			}
+			records, s.End, s.key = records[1:], s.First+1, r.key
+			if w.timed(&s) && !w.schedule(&s, r.notBefore) {
+				invalid = r.offset
+			}
+		} else { // compaction has removed records of the batch
+			if len(records) > 0 {
+				s.End = min(end, records[0].offset)
+			}
+			if s.free() {
+				w.finish(&s)
+			}
+		}
+		rest.First = s.End
+		parts = appendSpan(parts, &s)
+	}
+	if rest.Len() > 0 {
+		parts = append(parts, rest)
+	}
+	w.spans, e.spans = slices.Replace(w.spans, previous, i+1, parts...), parts
+	return invalid
+}
+
+// schedule applies the time in a record's header, and reports whether the time is valid.
+func (w *window) schedule(s *span, notBefore int64) bool {
+	s.NotBefore = 0
+	switch {
+	case notBefore == invalidTime:
+		w.counters.invalidTimes.Add(1)
+		if w.rules.DeadLetterTopic != "" { // otherwise an early delivery is better than none
+			w.giveUp(s, InvalidTime)
+		}
+		return false
+	case notBefore > w.millis:
+		s.NotBefore = notBefore
+		w.version++
+		if !w.rules.OrderByKey {
+			s.latest, s.inspected = notBefore, false
+		}
+	}
+	return true
+}

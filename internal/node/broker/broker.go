@@ -30,6 +30,7 @@ import (
 	"chronik/internal/cluster/replication"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/schemas"
+	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/httpapi"
 	"chronik/internal/node/kafkaapi"
@@ -119,6 +120,7 @@ type Broker struct {
 	replicas   *replica.Manager
 	bounds     *bounds.Finder
 	groups     *group.Service
+	shares     *share.Service
 	txns       *txn.Service
 	balancer   *rebalance.Balancer // nil on a node without a cluster listener
 	bucket     bucket.Bucket       // nil without a bucket, as are remote and tables

@@ -38,6 +38,7 @@ var services = []struct {
 	{openingPartitions, (*Broker).startTransactions},
 	{startingListeners, (*Broker).openBackups},
 	{startingListeners, (*Broker).startSchemas},
+	{startingListeners, (*Broker).startShares},
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
 	{startingListeners, (*Broker).startBackground}, // the backups and the next five stop together

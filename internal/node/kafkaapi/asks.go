@@ -67,6 +67,8 @@ var asks = map[int16][]Ask{
 	75: {{acl.Describe, acl.Topic}},
 	76: {{acl.Read, acl.Group}, {acl.Describe, acl.Topic}},
 	77: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
+	78: {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},
+	79: {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},
 	80: {{acl.Alter, acl.Cluster}},
 	81: {{acl.Alter, acl.Cluster}},
 	90: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/schemas/validate"
+	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/auditlog"
 	"chronik/internal/node/traffic"
@@ -25,6 +26,7 @@ type Handlers struct {
 	Store    metadata.Store
 	Replicas *replica.Manager
 	Groups   *group.Service
+	Shares   *share.Service
 	Txns     *txn.Service
 	Markers  *txn.Writer
 	IDs      *txn.ProducerIDs

@@ -76,6 +76,8 @@ var table = []Key{
 	api(75, 0, 0, inReply((*Handlers).describeTopicPartitions)),
 	api(76, 1, 1, (*Handlers).shareGroupHeartbeat),
 	api(77, 1, 1, inReply((*Handlers).shareGroupDescribe)),
+	api(78, 1, 2, (*Handlers).shareFetch),
+	api(79, 1, 2, inReply((*Handlers).shareAcknowledge)),
 	api(80, 0, 1, inReply((*Handlers).addRaftVoter)),
 	api(81, 0, 0, inReply((*Handlers).removeRaftVoter)),
 	api(90, 0, 1, inReply((*Handlers).describeShareGroupOffsets)),

@@ -82,9 +82,9 @@ func (s *Server) responsesOver() bool {
 func (c *connection) responseGrows(key int16) bool {
 	switch key {
 	case produceKey, apiVersionsKey, offsetCommitKey, findCoordinatorKey, joinGroupKey, heartbeatKey, leaveGroupKey, syncGroupKey, initProducerIDKey,
-		consumerGroupHeartbeatKey:
+		consumerGroupHeartbeatKey, shareGroupHeartbeatKey, shareAcknowledgeKey, streamsGroupHeartbeatKey:
 		return false
-	case fetchKey:
+	case fetchKey, shareFetchKey:
 		return !c.smallFetch
 	}
 	return true
@@ -100,7 +100,14 @@ const (
 	syncGroupKey              = 14
 	initProducerIDKey         = 22
 	consumerGroupHeartbeatKey = 68
+	shareGroupHeartbeatKey    = 76
+	shareFetchKey             = 78
+	shareAcknowledgeKey       = 79
+	streamsGroupHeartbeatKey  = 88
 )
+
+// fetches reports whether the API returns records.
+func fetches(key int16) bool { return key == fetchKey || key == shareFetchKey }
 
 // reservePayload counts the bytes of a payload that are in memory, and returns the function that
 // releases them.
@@ -109,7 +116,7 @@ func (c *connection) reservePayload(key int16, p *wire.Payload) (release func())
 	for i := range p.Parts {
 		held += int64(len(p.Parts[i].Bytes))
 	}
-	if key == fetchKey {
+	if fetches(key) {
 		c.smallFetch = held <= countedBytes
 	}
 	if held <= countedBytes {

@@ -52,10 +52,10 @@ func (c *connection) charge(it *inflight, size int) {
 		it.request.Mutate = c.limitCreations(it)
 	case it.key == produceKey:
 		it.request.OverQuota = c.chargeProduce(it, size)
-	case it.key == fetchKey && c.quotas.Limited(quota.Fetch):
+	case fetches(it.key) && c.quotas.Limited(quota.Fetch):
 		it.request.Fetchable = c.limitFetch(it)
 	}
-	if it.key == fetchKey && c.quotas.Limited(quota.Requests) {
+	if fetches(it.key) && c.quotas.Limited(quota.Requests) {
 		it.request.Worked = &c.work.total
 	}
 }
@@ -223,7 +223,7 @@ func (c *connection) throttle(it *inflight, response *kafkaapi.Response) {
 	case kmsg.SetThrottleResponse:
 		m.SetThrottle(millis)
 	case nil:
-		if it.key == fetchKey && response.Payload != nil { // a Fetch response begins with the throttle time
+		if fetches(it.key) && response.Payload != nil { // a Fetch response begins with the throttle time
 			binary.BigEndian.PutUint32(response.Payload.Parts[0].Bytes, uint32(millis))
 		}
 	}

@@ -1,0 +1,29 @@
+package broker
+
+import (
+	"context"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/share"
+)
+
+func (b *Broker) startShares(ctx context.Context) error {
+	b.shares = share.NewService(share.Options{
+		Log:    func(id kafka.TopicPartition) (share.Log, error) { return b.replicas.Partition(id) },
+		Store:  b.groups.Shares(),
+		Config: b.shareConfig, Barrier: b.controller.Barrier,
+		SessionPartitions: func() int { return b.live.Load().FetchSessionPartitionsMax },
+		Codecs:            b.codecs, Clock: b.deps.Clock, Logger: b.logger("share"),
+	})
+	b.handlers.Shares = b.shares
+	b.run(ctx, b.shares.Run)
+	return nil
+}
+
+// shareConfig returns the current keys of a share group.
+func (b *Broker) shareConfig(group string) config.ShareGroups {
+	own := b.controller.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: group})
+	return b.live.Load().ResolveShareGroup(own)
+}

@@ -73,7 +73,7 @@ func (m *Machine) List(states, types []string) []kmsg.ListGroupsResponseGroup {
 		} else {
 			row.ProtocolType, row.GroupState, row.GroupType = consumerProtocol, m.consumers[id].state(), consumerType
 		}
-		if among(types, row.GroupType) && among(states, row.GroupState) {
+		if among(types, row.GroupType) && (among(states, row.GroupState) || row.GroupState == stateNotReady && among(states, notReadyFilter)) {
 			out = append(out, row)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/regex"
@@ -34,6 +35,8 @@ type Limits struct {
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
 	// Consumer returns the limits of a consumer group (KIP-848).
 	Consumer func(group string) ConsumerLimits
+	// Streams returns the limits of a streams group (KIP-1071).
+	Streams func(group string) config.StreamsGroups
 	// Share returns the limits of a share group (KIP-932).
 	Share func(group string) ShareLimits
 }

@@ -103,6 +103,8 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 		return m.replayOffset(rec)
 	case groupKeyVersion:
 		return m.replayGroup(rec)
+	case streamsEpochKind, streamsMemberKind, streamsTargetEpochKind, streamsTargetKind, streamsProgressKind, streamsTopologyKind:
+		return m.replayStreams(kind, rec)
 	case epochKind, partitionMetadataKind, memberKind, targetEpochKind, targetKind, assignmentKind, regexKind:
 		return m.replayConsumer(kind, rec)
 	case shareMemberKind, shareEpochKind, shareTargetEpochKind, shareTargetKind, shareAssignmentKind, shareTopicKind, shareStateKind:

@@ -79,7 +79,7 @@ func (s *Service) limits() Limits {
 	c := s.opts.Config.Load()
 	return Limits{
 		MinSessionTimeout: c.GroupMinSessionTimeout, MaxSessionTimeout: c.GroupMaxSessionTimeout,
-		InitialRebalanceDelay: c.GroupInitialRebalanceWait, MaxSize: c.GroupMaxSize,
+		InitialRebalanceDelay: c.GroupInitialRebalanceWait, MaxSize: c.GroupMaxSize, Streams: s.streamsLimits,
 		OffsetsRetention: c.OffsetsRetention, OffsetsRetentionCheck: c.OffsetsRetentionCheck,
 		OffsetMetadataMax: c.OffsetMetadataMaxBytes, RecordMaxBytes: s.bounds().record, Consumer: s.consumerLimits,
 		DataRetention: s.dataRetention, HasRecord: s.opts.HasRecord, Share: s.shareLimits,

@@ -32,6 +32,7 @@ type View struct {
 	Pending map[kafka.ProducerID][]string
 
 	revoked []string // the topics of the partitions that members must revoke
+	unfit   []string // the topics that WaitsFor[0] of a streams group may name
 }
 
 // MemberView is a member of a View.

@@ -42,6 +42,9 @@ func (v *View) KeepTopics(keep func(topic string) bool) {
 			v.WaitsFor[i] = withoutPartitions(sentence)
 		}
 	}
+	if slices.ContainsFunc(v.unfit, remove) {
+		v.WaitsFor[0] = fittingTopics
+	}
 	if removed {
 		for i := range v.History {
 			v.History[i].Reason = ""

@@ -275,6 +275,10 @@ func (g *guarded) special(key int16) []kmsg.Request {
 		super.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: brokerResource,
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: metadata.SuperUsersKey}}}}
 		return []kmsg.Request{group, broker, super}
+	case 88:
+		return []kmsg.Request{streamsJoin("streams", "se.cret", kmsg.TopicInfo{Topic: "changelog"})}
+	case 89:
+		return []kmsg.Request{request(key, "streams", kafka.TopicID{})}
 	case 69:
 		return []kmsg.Request{request(key, "consumers", kafka.TopicID{})}
 	}

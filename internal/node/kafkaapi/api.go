@@ -41,7 +41,7 @@ type Request struct {
 
 	// Mutate may be set by the server. It charges the client for created or deleted partitions, and
 	// returns an error if the client's quota is exceeded (KIP-599). A negative number takes back
-	// the charge of a Metadata request.
+	// the charge of a Metadata or StreamsGroupHeartbeat request.
 	Mutate func(partitions int) error
 
 	// Fetchable may be set by the server. It returns how many of maxBytes a Fetch may return; 0 if
@@ -60,7 +60,7 @@ type Request struct {
 	Worked *time.Duration
 
 	access  access
-	created []string // topics that a Metadata request has created
+	created []string // topics that a Metadata or StreamsGroupHeartbeat request has created
 	produce *produce // reused by the next Produce request
 }
 

@@ -35,7 +35,7 @@ func features(img *metadata.Image) []feature {
 	if img.Level() >= share.Level {
 		shares.finalized = shares.highest
 	}
-	return []feature{{"group.version", 1, 1}, transactions, {LevelFeature, int16(compat.Newest), int16(img.Level())}, shares}
+	return []feature{{"group.version", 1, 1}, transactions, {LevelFeature, int16(compat.Newest), int16(img.Level())}, shares, streamsFeature(img)}
 }
 
 // apiVersions (key 18, KIP-35). The server itself responds to unsupported versions.

@@ -71,6 +71,8 @@ var asks = map[int16][]Ask{
 	79: {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},
 	80: {{acl.Alter, acl.Cluster}},
 	81: {{acl.Alter, acl.Cluster}},
+	88: {{acl.Read, acl.Group}, {acl.Describe, acl.Topic}, {acl.Create, acl.Topic}, {acl.Create, acl.Cluster}},
+	89: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
 	90: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
 	91: {{acl.Read, acl.Group}, {acl.Read, acl.Topic}},
 	92: {{acl.Delete, acl.Group}, {acl.Read, acl.Topic}},

@@ -124,7 +124,8 @@ func (h *Handlers) checkFeature(r *Request, u kmsg.UpdateFeaturesRequestFeatureU
 	const upgrade = 1 // 2 and 3 are downgrades
 	switch at := slices.IndexFunc(features(img), func(f feature) bool { return f.name == u.Feature }); {
 	case at < 0:
-		return kafka.ErrInvalidUpdateVersion.With("unknown feature %q; the features are group.version, share.version, transaction.version and %s", u.Feature, LevelFeature)
+		return kafka.ErrInvalidUpdateVersion.With("unknown feature %q; the features are group.version, share.version, streams.version, transaction.version and %s",
+			u.Feature, LevelFeature)
 	case u.MaxVersionLevel < 0 || r.Version >= 1 && (u.UpgradeType < upgrade || u.UpgradeType > 3):
 		return kafka.ErrInvalidUpdateVersion.With("feature %q: invalid version %d or upgrade type %d", u.Feature, u.MaxVersionLevel, u.UpgradeType)
 	case u.Feature == LevelFeature && r.Version >= 1 && u.UpgradeType != upgrade && compat.Level(u.MaxVersionLevel) > img.Level():

@@ -332,7 +332,7 @@ func TestAPIVersions(t *testing.T) {
 		if resp.ErrorCode != 0 || len(resp.ApiKeys) != len(Table()) {
 			t.Errorf("v%d: %+v", v, resp)
 		}
-		if v >= 3 && (c.conn.SoftwareName != "test-client" || resp.FinalizedFeaturesEpoch < 0 || len(resp.FinalizedFeatures) != 3 ||
+		if v >= 3 && (c.conn.SoftwareName != "test-client" || resp.FinalizedFeaturesEpoch < 0 || len(resp.FinalizedFeatures) != 5 ||
 			resp.FinalizedFeatures[0].Name != "group.version" || resp.FinalizedFeatures[0].MaxVersionLevel != 1 ||
 			resp.FinalizedFeatures[1].Name != "transaction.version" || resp.FinalizedFeatures[1].MaxVersionLevel != 2 ||
 			resp.FinalizedFeatures[2].Name != LevelFeature || resp.FinalizedFeatures[2].MaxVersionLevel != int16(c.Store.Image().Level())) {

@@ -80,6 +80,8 @@ var table = []Key{
 	api(79, 1, 2, inReply((*Handlers).shareAcknowledge)),
 	api(80, 0, 1, inReply((*Handlers).addRaftVoter)),
 	api(81, 0, 0, inReply((*Handlers).removeRaftVoter)),
+	api(88, 0, 0, (*Handlers).streamsGroupHeartbeat),
+	api(89, 0, 0, (*Handlers).streamsGroupDescribe),
 	api(90, 0, 1, inReply((*Handlers).describeShareGroupOffsets)),
 	api(91, 0, 0, inReply((*Handlers).alterShareGroupOffsets)),
 	api(92, 0, 0, inReply((*Handlers).deleteShareGroupOffsets)),

@@ -48,7 +48,7 @@ func (c *connection) charge(it *inflight, size int) {
 	case c.quotas == nil:
 	case strictMutations[it.key] > 0 && c.quotas.Limited(quota.Mutations):
 		it.request.Mutate = c.limitMutations(it, it.version >= strictMutations[it.key])
-	case it.key == metadataKey && c.quotas.Limited(quota.Mutations):
+	case (it.key == metadataKey || it.key == streamsHeartbeatKey) && c.quotas.Limited(quota.Mutations):
 		it.request.Mutate = c.limitCreations(it)
 	case it.key == produceKey:
 		it.request.OverQuota = c.chargeProduce(it, size)
@@ -108,9 +108,13 @@ func (c *connection) limitMutations(it *inflight, strict bool) func(partitions i
 	}
 }
 
-const metadataKey = 3
+// The requests that create topics as a side effect.
+const (
+	metadataKey         = 3
+	streamsHeartbeatKey = 88
+)
 
-// limitCreations returns the function that charges the client for topics that its Metadata request
+// limitCreations returns the function that charges the client for topics that such a request
 // creates. As in Apache Kafka, the client does not pause if its quota is exceeded: the topic is
 // missing, and the client asks again. The function runs on the write side.
 func (c *connection) limitCreations(it *inflight) func(partitions int) error {

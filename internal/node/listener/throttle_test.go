@@ -152,6 +152,23 @@ func TestThrottledMutations(t *testing.T) {
 	}
 }
 
+func TestThrottledInternalTopics(t *testing.T) {
+	create := func(_ context.Context, r *kafkaapi.Request) kafkaapi.Reply {
+		return func(context.Context) kafkaapi.Response {
+			return kafkaapi.Response{Message: &kmsg.StreamsGroupHeartbeatResponse{ErrorCode: kafka.CodeOf(r.Mutate(15))}}
+		}
+	}
+	onPipes(t, create, quotasOf(map[string]float64{metadata.ControllerMutationRateQuota: 1}, false), func(t *testing.T, _ *server, dial func() *client) {
+		conn := dial()
+		for i, want := range []int16{0, kafka.ErrThrottlingQuotaExceeded.Code} {
+			resp := conn.ask(int32(i), kmsg.NewPtrStreamsGroupHeartbeatRequest()).(*kmsg.StreamsGroupHeartbeatResponse)
+			if resp.ErrorCode != want || resp.ThrottleMillis != 0 { // a pause could cost the member its session
+				t.Errorf("heartbeat %d: code %d, %d ms to wait; want %d at once", i+1, resp.ErrorCode, resp.ThrottleMillis, want)
+			}
+		}
+	})
+}
+
 // Topics that a Metadata request creates count, too. The client does not wait: it may only want to
 // produce to topics that exist.
 func TestThrottledAutoCreation(t *testing.T) {

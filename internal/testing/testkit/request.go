@@ -36,6 +36,13 @@ func FullRequest(key int16, topic, other string, id [16]byte) kmsg.Request {
 	case *kmsg.DeleteACLsRequest:
 		f := &r.Filters[0]
 		f.ResourceType, f.Operation, f.PermissionType = kmsg.ACLResourceTypeTopic, kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow
+	case *kmsg.StreamsGroupHeartbeatRequest:
+		none := []kmsg.TaskIDs{}
+		r.MemberEpoch, r.InstanceID, r.RebalanceTimeoutMillis, r.TaskOffsets, r.TaskEndOffsets = 0, nil, 60_000, nil, nil
+		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = none, none, none
+		r.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{topic}}},
+		}
 	case *kmsg.ListTransactionsRequest:
 		r.StateFilters, r.TransactionalIDPattern = nil, nil
 	case *kmsg.ListGroupsRequest:

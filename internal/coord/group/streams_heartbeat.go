@@ -1,0 +1,237 @@
+package group
+
+import (
+	"cmp"
+	"hash/fnv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/streams"
+)
+
+// streamsMemberMax bounds a member's description of itself, in bytes. Java clients cannot read
+// longer strings.
+const streamsMemberMax = 32 << 10
+
+// StreamsAnswer is the result of a StreamsGroupHeartbeat.
+type StreamsAnswer struct {
+	*kmsg.StreamsGroupHeartbeatResponse
+	// Missing are the internal topics that the caller should create. It must not change them.
+	Missing []kmsg.TopicInfo
+}
+
+// StreamsHeartbeat queues a prepared StreamsGroupHeartbeat.
+func (s *Service) StreamsHeartbeat(r *StreamsHeartbeatRequest) *coordinator.Promise[StreamsAnswer] {
+	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (StreamsAnswer, error) { return m.StreamsHeartbeat(tx, r) })
+}
+
+// StreamsHeartbeat adds a member to a streams group, extends its session, moves it towards its
+// target assignment, or removes it.
+func (m *Machine) StreamsHeartbeat(tx *coordinator.Tx, r *StreamsHeartbeatRequest) (StreamsAnswer, error) {
+	g, ok := m.others[r.Group].(*streamsGroup)
+	if !ok {
+		old := m.groups[r.Group]
+		if r.MemberEpoch != epochJoin || m.groupOf(r.Group) != nil && (old == nil || old.state != Empty) {
+			return StreamsAnswer{}, m.notOfType(r.Group, streamsType)
+		}
+		g = newStreamsGroup(r.Group)
+	}
+	if r.MemberEpoch == epochLeave {
+		return m.streamsLeave(tx, g, r)
+	}
+	limits := m.limits()
+	c := limits.Streams(g.id)
+	u, err := g.update(r, m.topics(), &c, limits.RecordMaxBytes)
+	if err != nil {
+		return StreamsAnswer{}, err
+	}
+	// The request is valid. The state changes from here on, and nothing can fail.
+	if len(g.members) == 0 {
+		m.startStreams(tx, g, u.topology, c.InitialRebalanceDelay)
+	}
+	m.applyStreams(tx, g, u)
+	delayed := tx.Scheduled(delayKey(g.id))
+	if !delayed {
+		g.assign(tx)
+	}
+	before := g.progress[r.MemberID]
+	m.reconcileStreams(tx, g, u.member, r.owned)
+	m.expelAfter(tx, g, sessionKey(g.id, r.MemberID), c.SessionTimeout, "session expired")
+
+	p, resp := g.progress[r.MemberID], kmsg.NewPtrStreamsGroupHeartbeatResponse()
+	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = r.MemberID, p.Epoch, int32(c.HeartbeatInterval.Milliseconds())
+	resp.Status = g.statuses(u.member, delayed)
+	// A member that reports other tasks may have missed the answer with its assignment.
+	if r.MemberEpoch == epochJoin || !before.Assigned.Same(p.Assigned) || r.owned != nil && !r.owned.Same(p.Assigned) {
+		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = p.Assigned.Rows(streams.Active), p.Assigned.Rows(streams.Standby), []kmsg.TaskIDs{}
+	}
+	e := g.currentEndpoints(m.topics())
+	if resp.EndpointInformationEpoch = e.epoch; r.EndpointInformationEpoch != e.epoch {
+		resp.PartitionsByUserEndpoint = e.rows
+	}
+	return StreamsAnswer{resp, g.layout.Missing}, nil
+}
+
+// streamsUpdate is the state that a valid heartbeat leads to, without assignments.
+type streamsUpdate struct {
+	member   *streamsMember
+	topology *streams.Topology
+	layout   *streams.Layout
+	inputs   streamsInputs
+	shutdown bool
+}
+
+// update validates a heartbeat, without changing the group.
+func (g *streamsGroup) update(r *StreamsHeartbeatRequest, topics Topics, c *config.StreamsGroups, recordMax int) (*streamsUpdate, error) {
+	old := g.members[r.MemberID]
+	if r.MemberEpoch == epochJoin && old == nil && len(g.members) >= c.MaxSize {
+		return nil, kafka.ErrGroupMaxSizeReached.With("streams group %s has its maximum of %d members (group.streams.max.size)", g.id, c.MaxSize)
+	}
+	topology, err := g.topologyAfter(r, recordMax)
+	if err != nil {
+		return nil, err
+	}
+	u := &streamsUpdate{member: r.member(old), topology: topology, layout: g.layout, shutdown: r.ShutdownApplication,
+		inputs: streamsInputs{hash: g.hash, validated: -1, standbys: c.StandbyReplicas}}
+	if g.stale || g.layout == nil || g.layout.Problem != nil || topology != g.topology {
+		u.inputs.hash, u.layout = topologyHash(topology, topics), topology.Layout(topics.Partitions)
+		if size := len(g.id) + tasksBytesMax(u.layout); size > recordMax {
+			u.layout = &streams.Layout{Problem: streams.Statusf(streams.IncorrectlyPartitionedTopics,
+				"The tasks need a record of up to %d bytes, the maximum is %d: increase max.message.bytes of __consumer_offsets.", size, recordMax)}
+		}
+	}
+	if u.layout.Problem == nil {
+		u.inputs.validated = topology.Epoch
+	}
+	if u.member != old {
+		if size, limit := u.member.record(g.id).Size(), min(streamsMemberMax, recordMax); size > limit {
+			return nil, kafka.ErrInvalidRequest.With("the IDs, endpoint and client tags of the member have %d bytes, the maximum is %d", size, limit)
+		}
+	}
+	if r.MemberEpoch == epochJoin {
+		return u, nil
+	}
+	return u, g.validateHeartbeat(r, u.layout)
+}
+
+func topologyHash(t *streams.Topology, topics Topics) int64 {
+	h := fnv.New64a()
+	for _, name := range t.Topics() {
+		id, _ := topics.ID(name)
+		_, _ = h.Write(kbin.AppendInt32(id[:], topics.Partitions(name)))
+	}
+	return int64(h.Sum64())
+}
+
+func delayKey(group string) coordinator.TimerKey {
+	return coordinator.TimerKey{Kind: "streams delay", A: group}
+}
+
+// startStreams prepares a new or empty group for its first member. The delay lets the other threads
+// of the application join before any of them restores state.
+func (m *Machine) startStreams(tx *coordinator.Tx, g *streamsGroup, t *streams.Topology, delay time.Duration) {
+	m.subscribing(tx, t.Inputs())
+	if old := m.groups[g.id]; old != nil {
+		m.removeClassic(tx, old)
+	}
+	m.others[g.id], g.shutdown = g, ""
+	if delay > 0 {
+		tx.After(delayKey(g.id), delay, g.assign)
+	}
+}
+
+// applyStreams applies an update. The epoch's record comes first: if a failover keeps only some of
+// the records, the group must still get a new target.
+func (m *Machine) applyStreams(tx *coordinator.Tx, g *streamsGroup, u *streamsUpdate) {
+	mb, before := u.member, g.streamsEpoch
+	old := g.members[mb.Member]
+	var why Rebalance
+	switch {
+	case old == nil:
+		why = mb.causes("member joined")
+	case old != mb:
+		why = mb.causes("member changed its settings")
+	case u.inputs.standbys != g.standbys:
+		why.Cause = "streams.num.standby.replicas changed"
+	case u.inputs != g.streamsInputs:
+		why.Cause = "topics changed"
+	}
+	if why.Cause != "" {
+		g.epoch, g.streamsInputs, g.endpoints = g.epoch+1, u.inputs, nil
+		m.history.begin(tx, g.id, g.epoch, why)
+	}
+	if u.shutdown {
+		g.shutdown = cmp.Or(g.shutdown, mb.Member)
+	}
+	if g.streamsEpoch != before {
+		tx.Append(g.epochRecord())
+	}
+	if u.topology != g.topology {
+		tx.Append(topologyRecord(g.id, u.topology))
+	}
+	g.topology, g.layout, g.stale = u.topology, u.layout, false
+	if old != mb {
+		g.put(mb, g.progress[mb.Member])
+		tx.Append(mb.record(g.id))
+	}
+}
+
+func (mb *streamsMember) causes(cause string) Rebalance {
+	return Rebalance{Cause: cause, Member: mb.Member, Client: clientOf(mb.clientID, mb.clientHost)}
+}
+
+// assign computes the target assignment of the group's epoch, unless it exists.
+func (g *streamsGroup) assign(tx *coordinator.Tx) {
+	if g.targetEpoch >= g.epoch {
+		return
+	}
+	ids := g.memberIDs()
+	members := make([]streams.Member, len(ids))
+	for i, id := range ids {
+		members[i] = streams.Member{Process: g.members[id].Process, Previous: g.targets[id]}
+	}
+	for i, target := range streams.Assign(g.topology, g.layout, members, g.standbys) {
+		if id := ids[i]; !target.Same(g.targets[id]) {
+			g.targets[id] = target
+			tx.Append(g.targetRecord(id))
+		}
+	}
+	g.targetEpoch = g.epoch
+	tx.Append(g.targetEpochRecord())
+}
+
+func (m *Machine) reconcileStreams(tx *coordinator.Tx, g *streamsGroup, mb *streamsMember, owned streams.Tasks) {
+	free := func(t streams.Task) bool { return g.holders.Free(mb.Holder, t) }
+	next, changed := g.progress[mb.Member].Next(g.targetEpoch, g.targets[mb.Member], owned, free)
+	if !changed {
+		return
+	}
+	g.put(mb, next)
+	tx.Append(g.progressRecord(mb.Member))
+	m.watchTasks(tx, g, mb.Member)
+	if g.state() == stateStable {
+		m.history.end(tx, g.id, g.epoch)
+	}
+}
+
+func (g *streamsGroup) statuses(mb *streamsMember, delayed bool) []streams.Status {
+	all := []streams.Status{} // null would mean unchanged
+	if mb.topologyEpoch < g.topology.Epoch {
+		all = append(all, *streams.Statusf(streams.StaleTopology, "The member has topology epoch %d, the group %d.", mb.topologyEpoch, g.topology.Epoch))
+	}
+	if delayed {
+		all = append(all, *streams.Statusf(streams.AssignmentDelayed, "The group waits for more members (streams.initial.rebalance.delay.ms)."))
+	}
+	if g.layout.Problem != nil {
+		all = append(all, *g.layout.Problem)
+	}
+	if g.shutdown != "" {
+		all = append(all, *streams.Statusf(streams.ShutdownApplication, "Member %.1000s has failed and asks the whole application to shut down.", g.shutdown))
+	}
+	return all
+}

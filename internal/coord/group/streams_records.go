@@ -1,0 +1,164 @@
+package group
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group/streams"
+)
+
+// The kinds of the records of streams groups; see docs/internals/format/streams-groups.md.
+const (
+	streamsEpochKind       = 17
+	streamsMemberKind      = 19
+	streamsTargetEpochKind = 20
+	streamsTargetKind      = 21
+	streamsProgressKind    = 22
+	streamsTopologyKind    = 23
+)
+
+// The tagged fields of streamsEpochKind.
+const (
+	tagValidated       = 0
+	tagAssignorConfigs = 1
+	tagShutdown        = 10_000 // not in Kafka
+)
+
+const standbysConfig = "num.standby.replicas"
+
+func (g *streamsGroup) epochRecord() coordinator.Record {
+	v := kbin.AppendInt64(kbin.AppendInt32(value(), g.epoch), g.hash)
+	v = tag(kbin.AppendUvarint(v, 3), tagValidated, kbin.AppendInt32(nil, g.validated))
+	v = tag(v, tagAssignorConfigs, appendPairs(nil, map[string]string{standbysConfig: strconv.Itoa(g.standbys)}))
+	v = tag(v, tagShutdown, kbin.AppendCompactString(nil, g.shutdown))
+	return coordinator.Record{Key: kindKey(streamsEpochKind, g.id), Value: v}
+}
+
+func appendPairs(v []byte, pairs map[string]string) []byte {
+	v = kbin.AppendCompactArrayLen(v, len(pairs))
+	for _, key := range slices.Sorted(maps.Keys(pairs)) {
+		v = noTags(kbin.AppendCompactString(kbin.AppendCompactString(v, key), pairs[key]))
+	}
+	return v
+}
+
+func (mb *streamsMember) record(group string) coordinator.Record {
+	return coordinator.Record{Key: kindKey(streamsMemberKind, group, mb.Member), Value: mb.value()}
+}
+
+func (mb *streamsMember) value() []byte {
+	v := kbin.AppendCompactNullableString(value(), nil) // group.instance.id
+	v = kbin.AppendCompactNullableString(v, mb.rack)
+	v = kbin.AppendCompactString(v, mb.clientID)
+	v = kbin.AppendCompactString(v, mb.clientHost)
+	v = kbin.AppendInt32(v, mb.rebalanceTimeout)
+	v = kbin.AppendInt32(v, mb.topologyEpoch)
+	v = kbin.AppendCompactString(v, mb.Process)
+	if e := mb.endpoint; e == nil {
+		v = kbin.AppendInt8(v, -1)
+	} else {
+		v = noTags(kbin.AppendUint16(kbin.AppendCompactString(kbin.AppendInt8(v, 1), e.host), e.port))
+	}
+	return noTags(appendPairs(v, mb.tags))
+}
+
+func (g *streamsGroup) targetEpochRecord() coordinator.Record {
+	return coordinator.Record{Key: kindKey(streamsTargetEpochKind, g.id), Value: noTags(kbin.AppendInt32(value(), g.targetEpoch))}
+}
+
+func (g *streamsGroup) targetRecord(member string) coordinator.Record {
+	return coordinator.Record{Key: kindKey(streamsTargetKind, g.id, member), Value: noTags(appendTasks(value(), g.targets[member], false))}
+}
+
+func (g *streamsGroup) progressRecord(member string) coordinator.Record {
+	p := g.progress[member]
+	v := kbin.AppendInt32(kbin.AppendInt32(value(), p.Epoch), p.PreviousEpoch)
+	v = kbin.AppendInt8(v, int8(p.State))
+	v = appendTasks(appendTasks(v, p.Assigned, true), p.Revoking, true)
+	return coordinator.Record{Key: kindKey(streamsProgressKind, g.id, member), Value: noTags(v)}
+}
+
+// appendTasks appends the arrays of active, standby and warm-up tasks. The last is always empty.
+func appendTasks(v []byte, tasks streams.Tasks, withEpochs bool) []byte {
+	for _, role := range []streams.Role{streams.Active, streams.Standby} {
+		rows := tasks.Rows(role)
+		v = kbin.AppendCompactArrayLen(v, len(rows))
+		for _, row := range rows {
+			v = appendInts(kbin.AppendCompactString(v, row.SubtopologyID), row.Partitions)
+			if !withEpochs || role != streams.Active {
+				v = noTags(v)
+				continue
+			}
+			epochs := make([]int32, len(row.Partitions))
+			for i, p := range row.Partitions {
+				epochs[i] = tasks[streams.Task{Subtopology: row.SubtopologyID, Partition: p}]
+			}
+			v = tag(kbin.AppendUvarint(v, 1), tagEpochs, appendInts(nil, epochs))
+		}
+	}
+	return kbin.AppendCompactArrayLen(v, 0)
+}
+
+// tasksBytesMax returns an upper bound of the size of the progressRecord of a member that has all
+// tasks, without the group's name. A subtopology can be in four of its arrays.
+func tasksBytesMax(l *streams.Layout) int {
+	const (
+		fields      = 64
+		subtopology = 24    // the lengths and the tags
+		task        = 4 + 4 // with its epoch
+	)
+	n := fields + coordinator.NameMax
+	for id, tasks := range l.Tasks { // in any order
+		n += 4*(subtopology+len(id)) + int(tasks)*task
+	}
+	return n
+}
+
+func topologyRecord(group string, t *streams.Topology) coordinator.Record {
+	v := appendSubtopologies(kbin.AppendInt32(value(), t.Epoch), t.Subtopologies)
+	return coordinator.Record{Key: kindKey(streamsTopologyKind, group), Value: noTags(v)}
+}
+
+func appendSubtopologies(v []byte, all []streams.Subtopology) []byte {
+	v = kbin.AppendCompactArrayLen(v, len(all))
+	for i := range all {
+		s := &all[i]
+		v = kbin.AppendCompactString(v, s.SubtopologyID)
+		v = appendStrings(appendStrings(v, s.SourceTopics), s.SourceTopicRegex)
+		v = appendInternalTopics(v, s.StateChangelogTopics)
+		v = appendStrings(v, s.RepartitionSinkTopics)
+		v = appendInternalTopics(v, s.RepartitionSourceTopics)
+		v = kbin.AppendCompactArrayLen(v, len(s.CopartitionGroups))
+		for _, g := range s.CopartitionGroups {
+			v = noTags(appendIndexes(appendIndexes(appendIndexes(v, g.SourceTopics), g.SourceTopicRegex), g.RepartitionSourceTopics))
+		}
+		v = noTags(v)
+	}
+	return v
+}
+
+func appendIndexes(v []byte, indexes []int16) []byte {
+	v = kbin.AppendCompactArrayLen(v, len(indexes))
+	for _, i := range indexes {
+		v = kbin.AppendInt16(v, i)
+	}
+	return v
+}
+
+func appendInternalTopics(v []byte, topics []kmsg.TopicInfo) []byte {
+	v = kbin.AppendCompactArrayLen(v, len(topics))
+	for _, t := range topics {
+		v = kbin.AppendInt16(kbin.AppendInt32(kbin.AppendCompactString(v, t.Topic), t.NumPartitions), t.ReplicationFactor)
+		configs := map[string]string{}
+		for _, c := range t.Configs {
+			configs[c.Key] = c.Value
+		}
+		v = noTags(appendPairs(v, configs))
+	}
+	return v
+}

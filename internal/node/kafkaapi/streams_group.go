@@ -1,0 +1,180 @@
+package kafkaapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/group/streams"
+)
+
+// streamsLevel is the first level at which all nodes replay the records of streams groups.
+const streamsLevel compat.Level = 11
+
+func streamsFeature(img *metadata.Image) feature {
+	f := feature{"streams.version", 1, 0}
+	if img.Level() >= streamsLevel {
+		f.finalized = f.highest
+	}
+	return f
+}
+
+// checkStreams returns an error if streams groups are unavailable.
+func (h *Handlers) checkStreams() error {
+	if h.Store.Image().Level() < streamsLevel {
+		return kafka.ErrUnsupportedVersion.With("streams groups need cluster level %d: run `chronik cluster upgrade`", streamsLevel)
+	}
+	if !slices.Contains(h.Config.Load().GroupProtocols, config.StreamsProtocol) {
+		return kafka.ErrUnsupportedVersion.With("streams groups are disabled: add streams to group.coordinator.rebalance.protocols")
+	}
+	return nil
+}
+
+// streamsGroupHeartbeat (key 88, KIP-1071).
+func (h *Handlers) streamsGroupHeartbeat(_ context.Context, r *Request) Reply {
+	req := &group.StreamsHeartbeatRequest{
+		StreamsGroupHeartbeatRequest: r.Body.(*kmsg.StreamsGroupHeartbeatRequest), ClientID: r.ClientID, ClientHost: clientHost(r.Conn),
+	}
+	refusal := func(err error) kmsg.Response {
+		resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
+		resp.ErrorCode, resp.ErrorMessage, resp.Status = h.groupError("StreamsGroupHeartbeat", req.Group, err), kafka.Message(err), []streams.Status{}
+		return resp
+	}
+	if err := cmp.Or(h.checkStreams(), r.access.check(acl.Read, acl.Group, req.Group)); err != nil {
+		return ready(refusal(err))
+	}
+	if err := req.Prepare(); err != nil {
+		return ready(refusal(err))
+	}
+	for _, topic := range req.Topics() {
+		if err := r.access.check(acl.Describe, acl.Topic, topic); err != nil {
+			return ready(refusal(err))
+		}
+	}
+	queue := func() *coordinator.Promise[group.StreamsAnswer] { return h.Groups.StreamsHeartbeat(req) }
+	p := queue()
+	return func(ctx context.Context) Response {
+		answer, err := atCoordinator(ctx, h, p, queue)
+		if err != nil {
+			return Response{Message: refusal(err)}
+		}
+		for i := range answer.Status {
+			if s := &answer.Status[i]; s.StatusCode == streams.MissingInternalTopics {
+				if failures := h.createInternalTopics(ctx, r, &answer); len(failures) > 0 {
+					s.StatusDetail += "; Creation failed: " + streams.Summary(failures) + "."
+				}
+			}
+		}
+		return Response{Message: answer.StreamsGroupHeartbeatResponse}
+	}
+}
+
+// createInternalTopics creates the missing topics of a streams group with the rights and the quota
+// of a member, and returns the failures. The next heartbeat tries again.
+func (h *Handlers) createInternalTopics(ctx context.Context, r *Request, answer *group.StreamsAnswer) (failures []string) {
+	fail := func(topic string, err error) {
+		if !errors.Is(err, kafka.ErrTopicAlreadyExists) { // another member was faster
+			failures = append(failures, fmt.Sprintf("%s (%.1000v)", topic, err))
+		}
+	}
+	if !r.access.mayCluster(acl.Create) {
+		for _, t := range answer.Missing {
+			if err := r.access.check(acl.Create, acl.Topic, t.Topic); err != nil {
+				fail(t.Topic, err)
+			}
+		}
+		if len(failures) > 0 {
+			return failures
+		}
+	}
+	var commands []metadata.CreateTopic
+	var partitions int64
+	for _, t := range answer.Missing {
+		if cmd, err := h.internalTopicCommand(r, t, partitions); err != nil {
+			fail(t.Topic, err)
+		} else {
+			commands, partitions = append(commands, cmd), partitions+int64(cmd.Partitions)
+		}
+	}
+	if len(commands) == 0 {
+		return failures
+	}
+	ctx, cancel := h.within(ctx, answer.HeartbeatIntervalMillis)
+	defer cancel()
+	for i, result := range h.createAll(ctx, commands, false) {
+		name := commands[i].Name
+		err := h.clientError("create topic "+name, result.Err)
+		if err == nil {
+			r.created = append(r.created, name)
+			continue
+		}
+		if fail(name, err); !errors.Is(err, kafka.ErrRequestTimedOut) {
+			_ = r.mutate(-int(commands[i].Partitions))
+		}
+	}
+	return failures
+}
+
+// internalTopicCommand validates a topic as CreateTopics does, and charges the client for it.
+// earlier is the number of partitions in the request's other commands.
+func (h *Handlers) internalTopicCommand(r *Request, t kmsg.TopicInfo, earlier int64) (metadata.CreateTopic, error) {
+	row := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
+	for _, c := range t.Configs {
+		row.Configs = append(row.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
+	}
+	img, cfg := h.Store.Image(), h.Config.Load()
+	cmd, err := h.createTopicCommand(img, cfg, r, &row)
+	if err = cmp.Or(err, checkPartitionLimit(img, cfg, earlier+int64(t.NumPartitions))); err != nil {
+		return cmd, err
+	}
+	cmd.Reason = reason(r, "StreamsGroupHeartbeat")
+	return cmd, r.mutate(int(t.NumPartitions))
+}
+
+// streamsGroupDescribe (key 89, KIP-1071).
+func (h *Handlers) streamsGroupDescribe(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.StreamsGroupDescribeRequest)
+	promises := make([]*coordinator.Promise[group.StreamsDescription], len(req.Groups))
+	refused := make([]error, len(req.Groups))
+	for i, id := range req.Groups {
+		switch refused[i] = cmp.Or(h.checkStreams(), r.access.check(acl.Describe, acl.Group, id)); {
+		case refused[i] != nil:
+		case id == "":
+			refused[i] = kafka.ErrInvalidGroupID.With("the group name is empty")
+		default:
+			promises[i] = h.Groups.StreamsDescribe(id)
+		}
+	}
+	return func(ctx context.Context) Response {
+		resp := kmsg.NewPtrStreamsGroupDescribeResponse()
+		for i, id := range req.Groups {
+			d, err := group.StreamsDescription{}, refused[i]
+			if err == nil {
+				d, err = atCoordinator(ctx, h, promises[i], func() *coordinator.Promise[group.StreamsDescription] { return h.Groups.StreamsDescribe(id) })
+			}
+			if slices.ContainsFunc(d.Topics, func(topic string) bool { return !r.access.may(acl.Describe, acl.Topic, topic) }) {
+				err = kafka.ErrTopicAuthorizationFailed.With("%s may not describe all topics that the group uses", r.access.principal)
+			}
+			row := d.StreamsGroupDescribeResponseGroup
+			if err != nil {
+				row = kmsg.NewStreamsGroupDescribeResponseGroup()
+				row.Group, row.ErrorCode, row.ErrorMessage = id, h.groupError("StreamsGroupDescribe", id, err), kafka.Message(err)
+			} else if req.IncludeAuthorizedOperations {
+				row.AuthorizedOperations = r.access.authorized(acl.Group, id, groupOperations)
+			}
+			resp.Groups = append(resp.Groups, row)
+		}
+		return Response{Message: resp}
+	}
+}

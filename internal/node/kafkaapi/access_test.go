@@ -279,6 +279,9 @@ func (g *guarded) special(key int16) []kmsg.Request {
 		return []kmsg.Request{streamsJoin("streams", "se.cret", kmsg.TopicInfo{Topic: "changelog"})}
 	case 89:
 		return []kmsg.Request{request(key, "streams", kafka.TopicID{})}
+	case 78, 79:
+		topic := g.Store.Image().Topic("se.cret").ID
+		return []kmsg.Request{openShareSession(topic), closeShareSession(topic)}
 	case 69:
 		return []kmsg.Request{request(key, "consumers", kafka.TopicID{})}
 	}

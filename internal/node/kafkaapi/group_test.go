@@ -34,6 +34,7 @@ func (c *cluster) coordinate() {
 		NodeID: 1, Store: c.Store, Open: (&coordtest.Logs{}).Open, Config: c.Config, Clock: c.Clock, Logger: c.Logger,
 	})
 	testkit.Run(c.t, c.Groups.Run)
+	c.serveShares()
 	c.Txns = txn.NewService(txn.Options{
 		NodeID: 1, Store: c.Store, Open: (&coordtest.Logs{}).Open, Config: c.Config, Clock: c.Clock, Logger: c.Logger, IDs: c.IDs,
 		Writer: &txn.Writer{Store: c.Store, Replicas: c.Replicas, Clock: c.Clock, Offsets: c.Groups.EndTransaction},

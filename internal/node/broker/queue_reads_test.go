@@ -1,0 +1,141 @@
+package broker
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/vfs"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
+)
+
+// jobsMember returns a member of a share group that reads the topic jobs from its start. keys are
+// pairs of the group's keys and values.
+func jobsMember(t *testing.T, n *testNode, group string, keys []string, opts ...kgo.Opt) *kgo.Client {
+	t.Helper()
+	admin := n.client(t)
+	defer admin.Close()
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}
+	for keys = append(keys, "share.auto.offset.reset", "earliest"); len(keys) > 0; keys = keys[2:] {
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: keys[0], Value: &keys[1]})
+	}
+	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+	if resp, err := req.RequestWith(t.Context(), admin); err != nil || resp.Resources[0].ErrorCode != 0 {
+		t.Fatal(resp, err)
+	}
+	return n.client(t, append(opts, kgo.ShareGroup(group), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(50*time.Millisecond))...)
+}
+
+// acceptJobs accepts the records "record from" up to "record to", and closes the member.
+func acceptJobs(t *testing.T, member *kgo.Client, from, to int) {
+	t.Helper()
+	defer member.Close()
+	ctx := testkit.Context(t, time.Minute)
+	for next := from; next < to; {
+		fetches := member.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			t.Fatalf("before record %d: %v", next, err)
+		}
+		for _, r := range fetches.Records() {
+			if !bytes.HasPrefix(r.Value, fmt.Append(nil, "record ", next)) {
+				t.Fatalf("offset %d: %.20q, want record %d", r.Offset, r.Value, next)
+			}
+			r.Ack(kgo.AckAccept)
+			next++
+		}
+	}
+	if err := member.FlushAcks(ctx); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestQueueReadsTieredRecords(t *testing.T) {
+	t.Parallel()
+	disk := vfstest.NewMem(0)
+	if err := disk.MkdirAll("/bucket"); err != nil {
+		t.Fatal(err)
+	}
+	n := startNode(t, load(t, "/data", "bucket=file:///bucket", "log.retention.check.interval.ms=100"), disk)
+	defer n.stop(t)
+	c := n.client(t, kgo.RecordDeliveryTimeout(0), kgo.ProducerBatchMaxBytes(50_000))
+	defer c.Close()
+	tieredTopic(t, c, "jobs", 1)
+	fill(t, c, "jobs", 0, 1000)
+	p := n.partition(t, "jobs")
+	testkit.Eventually(t, "closed segments are only in the bucket", func() bool { return p.LocalStart() > 700 })
+	acceptJobs(t, jobsMember(t, n, "plain", nil, kgo.ShareMaxRecords(20)), 0, 1000)
+	if _, err := kadm.NewClient(c).DeleteRecords(t.Context(), kadm.Offsets{"jobs": {0: {Topic: "jobs", At: 301}}}); err != nil {
+		t.Fatal(err)
+	}
+	acceptJobs(t, jobsMember(t, n, "ordered", []string{"chronik.share.order", "key"}), 301, 1000)
+}
+
+func TestQueueReadsCommittedRecordsInOrder(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, load(t, t.TempDir()), vfs.OS{})
+	defer n.stop(t)
+	ctx := testkit.Context(t, time.Minute)
+	c := n.client(t, kgo.TransactionalID("writer"), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	defer c.Close()
+	createTopic(t, kadm.NewClient(c), "jobs", 1)
+	for i := range 6 { // each range is aborted, and then committed
+		if err := c.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		var records []*kgo.Record
+		for j := range 5 {
+			records = append(records, &kgo.Record{Topic: "jobs", Key: []byte("k"), Value: fmt.Appendf(nil, "record %-500d", i/2*5+j)})
+		}
+		if err := c.ProduceSync(ctx, records...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.EndTransaction(ctx, i%2 == 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	acceptJobs(t, jobsMember(t, n, "workers", []string{"share.isolation.level", "read_committed", "chronik.share.order", "key"}), 0, 15)
+}
+
+func TestQueueKeepsAcknowledgementsThroughPowerLoss(t *testing.T) {
+	t.Parallel()
+	disk, cfg := vfstest.NewMem(0), load(t, "/data")
+	n := startNode(t, cfg, disk)
+	produce(t, n, "jobs", 0, 10)
+	acceptJobs(t, jobsMember(t, n, "workers", nil), 0, 10)
+	after := disk.Clone().PowerLoss(rand.New(rand.NewPCG(1, 2)))
+	n.stop(t)
+	n = startNode(t, cfg, after)
+	defer n.stop(t)
+	produce(t, n, "jobs", 10, 20)
+	acceptJobs(t, jobsMember(t, n, "workers", nil), 10, 20)
+}
+
+func TestQueueCountsAgainstTheQuota(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, load(t, t.TempDir()), vfs.OS{})
+	defer n.stop(t)
+	c := n.client(t, kgo.RecordDeliveryTimeout(0), kgo.ProducerBatchMaxBytes(50_000))
+	defer c.Close()
+	altered, err := kadm.NewClient(c).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "client-id"}}, Ops: []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 100_000}},
+	}})
+	if err != nil || altered[0].Err != nil {
+		t.Fatal(err, altered)
+	}
+	fill(t, c, "jobs", 0, 2000)
+	var waits throttles
+	member := jobsMember(t, n, "workers", nil, kgo.WithHooks(&waits))
+	defer member.Close()
+	for ctx := testkit.Context(t, time.Minute); waits.Load() == 0; {
+		if err := member.PollFetches(ctx).Err(); err != nil {
+			t.Fatal("the member was never told to wait:", err)
+		}
+	}
+}

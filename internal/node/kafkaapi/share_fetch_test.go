@@ -1,0 +1,47 @@
+package kafkaapi
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/share"
+	"chronik/internal/testing/testkit"
+)
+
+func (c *cluster) serveShares() {
+	c.Shares = share.NewService(share.Options{
+		Log: func(id kafka.TopicPartition) (share.Log, error) { return c.Replicas.Partition(id) }, Store: c.Groups.Shares(),
+		Config: func(string) config.ShareGroups { return c.Config.Load().ShareGroups }, Barrier: c.Store.Barrier,
+		SessionPartitions: func() int { return 100 }, Clock: c.Clock, Logger: c.Logger,
+	})
+	testkit.Run(c.t, c.Shares.Run)
+}
+
+func openShareSession(topic kafka.TopicID) *kmsg.ShareFetchRequest {
+	return &kmsg.ShareFetchRequest{GroupID: new("team"), MemberID: new("m"), MaxRecords: 1,
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: topic, Partitions: make([]kmsg.ShareFetchRequestTopicPartition, 1)}}}
+}
+
+func closeShareSession(topic kafka.TopicID) *kmsg.ShareAcknowledgeRequest {
+	return &kmsg.ShareAcknowledgeRequest{GroupID: new("team"), MemberID: new("m"), ShareSessionEpoch: share.FinalEpoch,
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: topic, Partitions: make([]kmsg.ShareAcknowledgeRequestTopicPartition, 1)}}}
+}
+
+// Each request needs the right to the topics of its session, whoever has opened it.
+func TestShareSessionLendsNoRights(t *testing.T) {
+	g := newGuarded(t, allowed("bob", acl.Group, "team"))
+	g.send(2, openShareSession(g.topic.ID))
+	g.as("bob")
+	next := openShareSession(g.topic.ID)
+	next.ShareSessionEpoch, next.Topics = 1, nil
+	for _, req := range []kmsg.Request{next, closeShareSession(g.topic.ID)} {
+		if got := g.send(2, req); codes(got) != "TOPIC_AUTHORIZATION_FAILED" || strings.Contains(got, "secret") {
+			t.Errorf("key %d: %s", req.Key(), got)
+		}
+	}
+}

@@ -31,7 +31,7 @@ func Command() *cobra.Command {
   chronik group reset-offsets billing --topic orders --to start`,
 	}
 	c := connect.AddFlags(cmd)
-	cmd.AddCommand(newList(c), newDescribe(c), newLag(c), newReset(c), newDelete(c))
+	cmd.AddCommand(newList(c), newDescribe(c), newLag(c), newReset(c), newDelete(c), newConfig(c))
 	connect.CompleteArguments(cmd, c.CompleteGroups(), "describe", "lag", "reset-offsets", "delete")
 	return cmd
 }

@@ -2,6 +2,7 @@ package consume
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"os/signal"
@@ -24,6 +25,8 @@ type consumeFlags struct {
 	count     int64
 	follow    bool
 	group     string
+	share     bool
+	acks      acknowledgements
 	format    string
 	isolation string
 	raw       bool
@@ -40,6 +43,10 @@ func Command() *cobra.Command {
 With a start other than the end, it exits at the current end of the topic, unless
 --follow is set. With --group, it starts at the group's committed offsets, commits
 the offsets of printed records, and waits for new records.
+
+With --share, the group is a share group, whose members read the topics as a queue.
+Consume accepts each record that it has printed, and releases the others. The
+group's keys decide where it starts: see 'chronik group config'.
 
 If it exits at the end of the topic, it has printed all records or it fails: it
 waits during leader elections and restarts, and lists the missing offsets if no
@@ -66,6 +73,7 @@ key_json and value_json. %k and %s are always the bytes, as is all with --raw.`,
   chronik consume orders --from @2026-11-22T08:00:00Z    # records since a time
   chronik consume orders --from @2h                      # records of the last two hours
   chronik consume orders --from 42 --partition 0 -n 1
+  chronik consume jobs --share --group workers -n 1      # take one record from a queue
   chronik consume orders --group billing --format '%t/%p@%o %k: %s\n'`,
 		Args: cobra.MinimumNArgs(1),
 	}
@@ -81,6 +89,7 @@ key_json and value_json. %k and %s are always the bytes, as is all with --raw.`,
 	f.Int64VarP(&p.count, "count", "n", 0, "exit after this number of records")
 	f.BoolVarP(&p.follow, "follow", "f", false, "wait for new records at the end")
 	f.StringVarP(&p.group, "group", "g", "", "consume as a member of this group and commit offsets")
+	f.BoolVar(&p.share, "share", false, "with --group, consume as a member of a share group")
 	f.StringVar(&p.format, "format", "value", "output format: value, key-value, json or a pattern")
 	f.StringVar(&p.isolation, "isolation", "committed", "committed, or uncommitted to include records of open and aborted transactions")
 	f.BoolVar(&p.raw, "raw", false, "print the bytes of keys and values that have a schema, not JSON")
@@ -116,6 +125,9 @@ func (p *consumeFlags) options(topics []string, parts map[string]map[int32]kgo.O
 	if len(p.partition) > 0 {
 		return nil, exit.Usagef("--partition and --group exclude each other: the group assigns partitions")
 	}
+	if p.share {
+		return p.shareOptions(topics), nil
+	}
 	if p.last() > 0 {
 		opts = append(opts, kgo.AdjustFetchOffsetsFn(startsAt(from, parts)))
 	}
@@ -139,7 +151,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	if _, err := p.options(topics, nil); err != nil {
 		return err
 	}
-	if err := p.checkRegistry(); err != nil {
+	if err := cmp.Or(p.checkShare(cmd), p.checkRegistry()); err != nil {
 		return err
 	}
 	input.DoubtTime(cmd, "--from", p.from, "@")
@@ -188,7 +200,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 		err = nil // the reader is gone, as with `| head`
 	}
 	stopSignals() // a second signal ends the process
-	if p.group != "" {
+	if p.group != "" && !p.share {
 		commit, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(c.Timeout, 5*time.Second))
 		err = errors.Join(err, client.CommitMarkedOffsets(commit))
 		cancel()

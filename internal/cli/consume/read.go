@@ -139,7 +139,7 @@ func (r *reading) run(ctx context.Context) error {
 		if err := r.failure(fetches); err != nil {
 			return err
 		}
-		if done, err := r.take(fetches); done || err != nil {
+		if done, err := r.take(ctx, fetches); done || err != nil {
 			return err
 		}
 		if r.flags.group != "" {
@@ -180,7 +180,10 @@ func (r *reading) interrupted() error {
 
 // take prints fetched records, sorted by partition, and then marks them for the group's commit. It
 // reports whether --count is reached.
-func (r *reading) take(fetches kgo.Fetches) (done bool, err error) {
+func (r *reading) take(ctx context.Context, fetches kgo.Fetches) (done bool, err error) {
+	if r.flags.share {
+		return r.takeShared(ctx, fetches)
+	}
 	var brought []kgo.FetchTopicPartition
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		if len(f.Records) > 0 {

@@ -1,0 +1,106 @@
+package consume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/shell"
+	"chronik/internal/cli/exit"
+)
+
+// shareRecords limits the records that one fetch locks.
+const shareRecords = 500
+
+// checkShare refuses the flags that a share group decides for all of its members.
+func (p *consumeFlags) checkShare(cmd *cobra.Command) error {
+	switch group := shell.Word(p.group); {
+	case !p.share:
+	case p.group == "":
+		return exit.Usagef("--share needs the name of the group: chronik consume TOPIC --share --group GROUP")
+	case p.from != "":
+		return exit.Usagef("--from and --share exclude each other: a new group starts at the end, or at the start after "+
+			"`chronik group config %s -c share.auto.offset.reset=earliest`; `chronik group reset-offsets` moves an existing one", group)
+	case cmd.Flags().Changed("isolation"):
+		return exit.Usagef("--isolation and --share exclude each other: set share.isolation.level with `chronik group config %s`", group)
+	}
+	return nil
+}
+
+// shareOptions returns the options of a member that fetches only when it can print: a record that
+// is locked and released has used up one of its deliveries.
+func (p *consumeFlags) shareOptions(topics []string) []kgo.Opt {
+	return []kgo.Opt{
+		kgo.ConsumeTopics(topics...), kgo.ShareGroup(p.group), kgo.MetadataMaxAge(2 * time.Second), kgo.FetchMaxWait(pollMax),
+		kgo.ShareMaxRecords(p.shareRecords()), kgo.ShareMaxRecordsStrict(), kgo.ShareAckCallback(p.acks.take),
+	}
+}
+
+func (p *consumeFlags) shareRecords() int32 {
+	if p.count > 0 {
+		return int32(min(p.count, shareRecords))
+	}
+	return shareRecords
+}
+
+// acknowledgements keeps the last failure that the client has reported.
+type acknowledgements struct {
+	mu struct {
+		sync.Mutex
+		failed error
+	}
+}
+
+func (a *acknowledgements) take(_ *kgo.Client, results kgo.ShareAckResults) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, r := range results {
+		if r.Err != nil {
+			a.mu.failed = fmt.Errorf("%s/%d: %w", r.Topic, r.Partition, r.Err)
+		}
+	}
+}
+
+// flush waits for the results of all acknowledgements, and returns a failure since the last call.
+func (a *acknowledgements) flush(ctx context.Context, client *kgo.Client, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	err := client.FlushAcks(ctx)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err, a.mu.failed = errors.Join(err, a.mu.failed), nil; err != nil {
+		return fmt.Errorf("printed records were not accepted, and may be delivered again: %w", err)
+	}
+	return nil
+}
+
+// takeShared prints fetched records, accepts those that have reached the output, and releases the
+// others. It reports whether --count is reached.
+func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done bool, err error) {
+	for record := range fetches.RecordsAll() {
+		if err = r.print(r.out, record); err == nil {
+			err = r.out.Flush() // each by itself: a slow reader must not let the locks of printed records expire
+		}
+		if err != nil {
+			break
+		}
+		record.Ack(kgo.AckAccept)
+		r.printed++
+		if done = r.printed == r.flags.count; done {
+			break
+		}
+	}
+	r.client.MarkAcks(kgo.AckRelease)
+	if failed := r.flags.acks.flush(ctx, r.client, r.timeout); failed != nil {
+		if done || ctx.Err() != nil {
+			return done, failed
+		}
+		r.note("%v", failed) // as after a change of the leader
+	}
+	return done, err
+}

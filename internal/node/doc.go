@@ -5,6 +5,7 @@
 //   - httpapi, api: /v1, metrics and health checks; the bodies of /v1, and a client
 //   - console: the web console, a client of /v1
 //   - producer, restproxy: writes the records of HTTP clients; the routes of Confluent's REST Proxy
+//   - deadletter: writes the dead letters of share groups
 //   - records: reads pages, exports and streams of records for /v1
 //   - schemaapi: the REST API of the schema registry
 //   - auth, quota, auditlog: logins, limits of clients, and the log of refusals and changes

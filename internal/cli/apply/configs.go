@@ -90,6 +90,21 @@ func (p *plan) planGroups(ctx context.Context) error {
 			items = append(items, it)
 		}
 	}
-	addStep(p, items, p.alterConfigs)
+	addStep(p, items, p.alterGroups)
 	return nil
+}
+
+// alterGroups leaves a dead-letter topic out of a check if the earlier steps, which have not run
+// yet, may make it valid.
+func (p *plan) alterGroups(ctx context.Context, parts []alteration, check bool) ([]error, error) {
+	later := func(op kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
+		if !check || op.Name != config.DeadLetterTopicKey || op.Value == nil {
+			return false
+		}
+		return p.clusterChange != nil || p.want.Topics[*op.Value].Config[config.DeadLetterEnableKey] != ""
+	}
+	for i := range parts {
+		parts[i].Configs = slices.DeleteFunc(slices.Clone(parts[i].Configs), later)
+	}
+	return p.alterConfigs(ctx, parts, check)
 }

@@ -32,6 +32,7 @@ import (
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
+	"chronik/internal/node/deadletter"
 	"chronik/internal/node/httpapi"
 	"chronik/internal/node/kafkaapi"
 	"chronik/internal/node/listener"
@@ -134,6 +135,7 @@ type Broker struct {
 	mirror     *standby.Service   // nil without a bucket
 	linked     *link.Service
 	search     *search.Service
+	letters    *deadletter.Writer
 	tables     *table.Service
 
 	schemas      *schemas.Service

@@ -34,6 +34,7 @@ var services = []struct {
 	{openingMetadata, (*Broker).openMetadata},    // the controller, membership
 	{openingPartitions, (*Broker).startReplicas}, // the bucket, replicas, replication
 	{openingPartitions, (*Broker).startBounds},
+	{openingPartitions, (*Broker).openDeadLetters},
 	{openingPartitions, (*Broker).startGroups},
 	{openingPartitions, (*Broker).startTransactions},
 	{startingListeners, (*Broker).openBackups},

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -268,13 +269,14 @@ func (g *guarded) special(key int16) []kmsg.Request {
 		group, broker, super := usual().(*kmsg.AlterConfigsRequest), usual().(*kmsg.AlterConfigsRequest), kmsg.NewPtrAlterConfigsRequest()
 		group.Resources[0].ResourceType, broker.Resources[0].ResourceType = kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeBroker
 		super.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: brokerResource, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: metadata.SuperUsersKey}}}}
+		group.Resources[0].Configs = []kmsg.AlterConfigsRequestResourceConfig{{Name: config.DeadLetterTopicKey, Value: kmsg.StringPtr("dlq.a")}}
 		return []kmsg.Request{group, broker, super}
 	case 44:
 		group, broker, super := usual().(*kmsg.IncrementalAlterConfigsRequest), usual().(*kmsg.IncrementalAlterConfigsRequest), kmsg.NewPtrIncrementalAlterConfigsRequest()
 		group.Resources[0].ResourceType, broker.Resources[0].ResourceType = kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeBroker
 		super.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: brokerResource,
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: metadata.SuperUsersKey}}}}
-		return []kmsg.Request{group, broker, super}
+		return []kmsg.Request{group, broker, super, keyChange(kmsg.ConfigResourceTypeGroupConfig, "secret", config.DeadLetterTopicKey, "dlq.a")}
 	case 88:
 		return []kmsg.Request{streamsJoin("streams", "se.cret", kmsg.TopicInfo{Topic: "changelog"})}
 	case 89:

@@ -74,7 +74,7 @@ func (h *Handlers) changeConfigs(ctx context.Context, r *Request, changes []conf
 	errs := make([]error, len(changes))
 	for i := range changes {
 		c := &changes[i]
-		c.h, c.validateOnly, c.reason = h, validateOnly, reason(r, api)
+		c.h, c.access, c.validateOnly, c.reason = h, &r.access, validateOnly, reason(r, api)
 		if c.changesSuperUsers() || c.changesAddresses() {
 			c.principal, errs[i] = r.access.principal, r.access.checkCluster(acl.Alter) // as for rules and passwords
 		}

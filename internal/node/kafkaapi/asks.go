@@ -35,8 +35,8 @@ var asks = map[int16][]Ask{
 	30: {{acl.Alter, acl.Cluster}},
 	31: {{acl.Alter, acl.Cluster}},
 	32: {{acl.DescribeConfigs, acl.Topic}, {acl.DescribeConfigs, acl.Group}, {acl.DescribeConfigs, acl.Cluster}},
-	// the last right is for super.users and advertised.listeners
-	33: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group},
+	// Describe is for a dead-letter topic, Alter for super.users and advertised.listeners
+	33: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.Describe, acl.Topic},
 		{acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}},
 	34: {{acl.Alter, acl.Cluster}},
 	35: {{acl.Describe, acl.Cluster}},
@@ -45,7 +45,7 @@ var asks = map[int16][]Ask{
 	42: {{acl.Delete, acl.Group}},
 	43: {{acl.Alter, acl.Cluster}},
 	// the last right is for super.users and advertised.listeners
-	44: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group},
+	44: {{acl.AlterConfigs, acl.Topic}, {acl.AlterConfigs, acl.Group}, {acl.Describe, acl.Topic},
 		{acl.AlterConfigs, acl.Cluster}, {acl.Alter, acl.Cluster}},
 	45: {{acl.Alter, acl.Cluster}},
 	46: {{acl.Describe, acl.Cluster}},

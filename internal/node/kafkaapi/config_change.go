@@ -35,6 +35,7 @@ type configChange struct {
 	validateOnly bool
 	reason       string
 	principal    string // who changes the super users
+	access       *access
 
 	refused []refusal // the keys that the last attempt refused
 }
@@ -75,7 +76,7 @@ func (c *configChange) run(ctx context.Context, duplicate bool) error {
 	img := c.h.Store.Image()
 	validated := func(o configOperation) bool { return o.value != nil && c.h.lacksRegistry(img, o.name, *o.value) }
 	if img.Level() < compat.Newest || c.key.kind == kmsg.ConfigResourceTypeTopic && img.Topic(c.key.name) == nil ||
-		slices.ContainsFunc(c.operations, validated) {
+		slices.ContainsFunc(c.operations, validated) || c.changes(config.DeadLetterTopicKey) {
 		_ = barrier.wait(ctx, c.h)
 	}
 	var err error
@@ -115,6 +116,9 @@ func (c *configChange) commit(ctx context.Context) error {
 			return c.refusal("nothing was changed")
 		}
 		return err
+	}
+	if c.key.kind == kmsg.ConfigResourceTypeGroupConfig {
+		c.noteSetBy(current, next, values)
 	}
 	cmd := metadata.SetConfig{Resource: resource, Values: values, Base: img.Offset(), Reason: c.reason}
 	if c.changesSuperUsers() {
@@ -346,6 +350,7 @@ func (c *configChange) checkTogether(img *metadata.Image, next map[string]string
 		if err := c.h.Config.Load().CheckGroup(before, next); err != nil {
 			return kafka.ErrInvalidConfig.With("group %s: %v", c.key.name, err)
 		}
+		return c.checkDeadLetterTopic(img, before, next)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-// Package producer writes the records of HTTP clients to the leaders of their partitions.
+// Package producer writes the records of HTTP clients, and dead letters, to their leaders.
 //
 // A [Producer] is an idempotent Kafka producer inside the node. It sends Produce requests with
 // acks=all in the client's name, so that the leaders apply the client's rights and the topic's

@@ -1,0 +1,11 @@
+// Package deadletter writes a dead letter for each record that a share group gives up on
+// (KIP-1191).
+//
+// The leader of the source reads the records from its log or its tier, and produces the letters
+// with acks=all. A [Writer] keeps no state: package share stores which records wait for their
+// letters, and repeats what has failed. A letter is therefore never lost, but may be written twice.
+// A record that cannot be copied still gets a letter, which says why.
+//
+// Start reading at writer.go. letter.go has the headers, read.go the reading of the source, and
+// cluster.go the way to the leaders of the dead-letter topic.
+package deadletter

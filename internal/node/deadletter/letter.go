@@ -1,0 +1,104 @@
+package deadletter
+
+import (
+	"slices"
+	"strconv"
+
+	"chronik/internal/base/record"
+	"chronik/internal/coord/share"
+)
+
+// Letter is what the headers of a dead letter say; see docs/internals/format/dead-letter.md.
+type Letter struct {
+	Topic      string `json:"topic"`
+	Partition  int32  `json:"partition"`
+	Offset     int64  `json:"offset"`
+	Group      string `json:"group"`
+	Deliveries int16  `json:"deliveries"`
+	Cause      string `json:"cause"`
+	// TopicID and Copy are empty in the letters of Apache Kafka.
+	TopicID string `json:"topic_id"`
+	Copy    Copy   `json:"copy"`
+}
+
+// Copy says whether a letter has the key, value and headers of its record, or why not.
+type Copy string
+
+// The values of Copy.
+const (
+	Full      Copy = "full"
+	Disabled  Copy = "disabled"
+	Deleted   Copy = "deleted"
+	Compacted Copy = "compacted"
+	TooLarge  Copy = "too-large"
+	Denied    Copy = "denied" // see Options.MayCopy
+)
+
+const (
+	topicHeader      = "__dlq.errors.topic"
+	partitionHeader  = "__dlq.errors.partition"
+	offsetHeader     = "__dlq.errors.offset"
+	groupHeader      = "__dlq.errors.group"
+	deliveriesHeader = "__dlq.errors.delivery.count"
+	causeHeader      = "__dlq.errors.message"
+	topicIDHeader    = "__dlq.chronik.topic.id"
+	copyHeader       = "__dlq.chronik.copy"
+)
+
+var causes = [...]string{
+	share.Rejected:     "rejected by a member",
+	share.Released:     "delivery limit reached: released by a member",
+	share.LockExpired:  "delivery limit reached: the lock expired",
+	share.SessionEnded: "delivery limit reached: the member's session ended",
+}
+
+// AppendHeaders appends the letter's headers to those of its record.
+func (l *Letter) AppendHeaders(headers []record.Header) []record.Header {
+	text := make([]byte, 0, 128+len(l.Topic)+len(l.Group))
+	header := func(name string, value []byte) record.Header {
+		text = value[len(value):]
+		return record.Header{Key: name, Value: slices.Clip(value)}
+	}
+	str := func(name, s string) record.Header { return header(name, append(text, s...)) }
+	number := func(name string, n int64) record.Header { return header(name, strconv.AppendInt(text, n, 10)) }
+	return append(headers, str(topicHeader, l.Topic), number(partitionHeader, int64(l.Partition)),
+		number(offsetHeader, l.Offset), str(groupHeader, l.Group), number(deliveriesHeader, int64(l.Deliveries)),
+		str(causeHeader, l.Cause), str(topicIDHeader, l.TopicID), str(copyHeader, string(l.Copy)))
+}
+
+// Parse returns the letter in a record's headers, and the number of headers before it, which are
+// those of the copied record. ok is false if the record is not a dead letter.
+func Parse(headers []record.Header) (l Letter, copied int, ok bool) {
+	l.Partition, l.Offset = -1, -1
+	for i, h := range slices.Backward(headers) {
+		switch value := string(h.Value); h.Key {
+		case topicHeader:
+			l.Topic = value
+			return l, i, l.Group != "" && l.Partition >= 0 && l.Offset >= 0
+		case partitionHeader:
+			l.Partition = int32(parseNumber(value, 32))
+		case offsetHeader:
+			l.Offset = parseNumber(value, 64)
+		case groupHeader:
+			l.Group = value
+		case deliveriesHeader:
+			l.Deliveries = int16(parseNumber(value, 16))
+		case causeHeader:
+			l.Cause = value
+		case topicIDHeader:
+			l.TopicID = value
+		case copyHeader:
+			l.Copy = Copy(value)
+		}
+	}
+	return l, 0, false
+}
+
+// parseNumber returns -1 for an invalid number.
+func parseNumber(text string, bits int) int64 {
+	n, err := strconv.ParseInt(text, 10, bits)
+	if err != nil {
+		return -1
+	}
+	return n
+}

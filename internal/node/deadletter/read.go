@@ -1,0 +1,162 @@
+package deadletter
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/share"
+	"chronik/internal/node/producer"
+)
+
+const (
+	readBytes = 64 << 10 // small, because most runs have one record
+	// downloadMax is how long a read waits for the bucket. The download continues after it.
+	downloadMax = 5 * time.Second
+	// headerBytes is the memory of a record.Header, and letterBytes that of a letter without names.
+	headerBytes, letterBytes = 40, 768
+)
+
+// bundle collects the letters that are produced together. It passes over the offsets of its runs in
+// order, and stops when it is full.
+type bundle struct {
+	runs      []share.Run // what it has not passed yet
+	common    Letter
+	target    string
+	partition int32
+	letters   []producer.Record // with the offsets of the source
+	bytes     int
+}
+
+func (b *bundle) open() bool { return len(b.runs) > 0 && b.bytes < bundleBytes }
+
+// wants reports whether the bundle takes an offset below end.
+func (b *bundle) wants(end kafka.Offset) bool { return b.open() && b.runs[0].First < end }
+
+func (b *bundle) pass() {
+	if b.runs[0].First++; b.runs[0].First >= b.runs[0].End {
+		b.runs = b.runs[1:]
+	}
+}
+
+// add adds the letter of the next offset.
+func (b *bundle) add(r record.Record, c Copy) {
+	l, run := b.common, b.runs[0]
+	l.Offset, l.Deliveries, l.Cause, l.Copy = int64(run.First), run.Deliveries, causes[run.Cause], c
+	r.Offset, r.Headers = run.First, l.AppendHeaders(r.Headers)
+	b.letters = append(b.letters, producer.Record{Record: r, Partition: b.partition})
+	b.bytes += letterBytes + len(l.Topic) + len(l.Group)
+	b.pass()
+}
+
+// addBelow adds letters without copies for the offsets below end.
+func (b *bundle) addBelow(end kafka.Offset, why Copy) {
+	for b.wants(end) {
+		b.add(record.Record{}, why)
+	}
+}
+
+// addCopy adds the letter of the next offset. It keeps nothing of the batch, which may be large.
+func (b *bundle) addCopy(v *record.View) {
+	size := len(v.Key) + len(v.Value)
+	for name, value := range v.Headers() {
+		size += headerBytes + len(name) + len(value)
+	}
+	if size > copyBytesMax {
+		b.add(record.Record{}, TooLarge)
+		return
+	}
+	r := record.Record{Key: bytes.Clone(v.Key), Value: bytes.Clone(v.Value)}
+	for name, value := range v.Headers() {
+		r.Headers = append(r.Headers, record.Header{Key: string(name), Value: bytes.Clone(value)})
+	}
+	b.add(r, Full)
+	b.bytes += size
+}
+
+// fill reads the source until the bundle is closed. It also reads if nothing is copied, to tell
+// markers from records.
+func (w *Writer) fill(ctx context.Context, source kafka.TopicPartition, b *bundle) error {
+	p, err := w.o.Replicas.Partition(source)
+	if err != nil {
+		return err
+	}
+	for b.addBelow(p.LogStart(), Deleted); b.open(); b.addBelow(p.LogStart(), Deleted) {
+		from := b.runs[0].First
+		batches, next, err := w.read(ctx, p, from)
+		switch {
+		case err != nil && from < p.LogStart():
+			continue
+		case err != nil:
+			return err
+		case next <= from:
+			return kafka.ErrOffsetNotAvailable.With("offset %d is not committed on this leader yet", from)
+		}
+		for len(batches) > 0 && b.open() {
+			var batch record.Batch
+			if batch, batches, err = record.Next(batches); err == nil {
+				err = w.addBatch(b, batch)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		b.addBelow(next, Compacted)
+	}
+	return nil
+}
+
+// read returns whole batches from the log or the tier, and the offset after them.
+func (w *Writer) read(ctx context.Context, p *replica.Partition, from kafka.Offset) ([]byte, kafka.Offset, error) {
+	wake := make(chan struct{}, 1)
+	for deadline := w.o.Clock.Now().Add(downloadMax); w.o.Clock.Now().Before(deadline); {
+		res, err := p.Fetch(replica.FetchRequest{From: from, MaxBytes: readBytes, MinOneBatch: true, Isolation: replica.ReadUncommitted,
+			LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch, Wake: wake})
+		if err != nil {
+			return nil, from, err
+		}
+		if !res.Pending {
+			batches, err := res.Records.AppendTo(nil)
+			res.Records.Release()
+			return batches, res.Next, err
+		}
+		if !pace.SleepOrWake(ctx, w.o.Clock, time.Second, wake) {
+			return nil, from, ctx.Err()
+		}
+	}
+	return nil, from, errors.New("the records have not arrived from the bucket yet")
+}
+
+func (w *Writer) addBatch(b *bundle, batch record.Batch) error {
+	b.addBelow(batch.BaseOffset(), Compacted)
+	end := batch.NextOffset()
+	switch {
+	case !b.wants(end):
+	case batch.Control():
+		b.pass()
+	case b.common.Copy != Full:
+		b.addBelow(end, b.common.Copy)
+	default:
+		w.unpack.Lock()
+		defer w.unpack.Unlock()
+		data, _, err := w.o.Codecs.Plain(nil, batch)
+		if errors.Is(err, kafka.ErrMessageTooLarge) {
+			b.addBelow(end, TooLarge)
+			return nil
+		} else if err != nil {
+			return err
+		}
+		return batch.Views(data, func(v *record.View) bool {
+			if b.addBelow(v.Offset, Compacted); b.wants(v.Offset + 1) {
+				b.addCopy(v)
+			}
+			return b.wants(end)
+		})
+	}
+	return nil
+}

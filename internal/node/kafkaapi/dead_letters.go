@@ -1,0 +1,71 @@
+package kafkaapi
+
+import (
+	"strings"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// setByEntry is stored with a group's configuration; see docs/internals/format/dead-letter.md.
+const setByEntry = "chronik.dead.letters.set.by"
+
+func deadLetterTopic(group map[string]string) string {
+	return strings.TrimSpace(group[config.DeadLetterTopicKey])
+}
+
+// checkDeadLetterTopic refuses a new dead-letter topic that would not take the group's letters.
+func (c *configChange) checkDeadLetterTopic(img *metadata.Image, current, next map[string]string) error {
+	name := deadLetterTopic(next)
+	if name == "" || name == deadLetterTopic(current) {
+		return nil
+	}
+	if err := c.access.check(acl.Describe, acl.Topic, name); err != nil { // the result shows whether it exists
+		return err
+	}
+	var overrides map[string]string
+	t := img.Topic(name)
+	if t != nil {
+		overrides = t.Config
+	}
+	if err := c.h.Config.Load().CheckDeadLetterTopic(name, t != nil, overrides); err != nil {
+		return kafka.ErrInvalidConfig.With("group %s: %v", c.key.name, err)
+	}
+	return nil
+}
+
+// setBy returns the value of setByEntry after a change; empty for none.
+func (c *configChange) setBy(current, next map[string]string) string {
+	switch {
+	case deadLetterTopic(next) == "":
+		return ""
+	case deadLetterTopic(next) == deadLetterTopic(current) && next[config.DeadLetterCopyKey] == current[config.DeadLetterCopyKey]:
+		return current[setByEntry]
+	case c.access.by == nil:
+		return ""
+	}
+	return c.access.host + " " + c.access.principal
+}
+
+// noteSetBy replaces whatever the client's request does to setByEntry.
+func (c *configChange) noteSetBy(current, next map[string]string, changes map[string]*string) {
+	switch by := c.setBy(current, next); by {
+	case current[setByEntry]:
+		delete(changes, setByEntry)
+	case "":
+		changes[setByEntry] = nil
+	default:
+		changes[setByEntry] = &by
+	}
+}
+
+// MayCopy reports whether the dead letters of a group with this configuration may have copies of a
+// topic's records. They may not if the client who asked for them would thereby read a topic without
+// the right. That cannot be checked when it asks, because members choose the topics later.
+func (h *Handlers) MayCopy(group map[string]string, source string) bool {
+	host, principal, ok := strings.Cut(group[setByEntry], " ")
+	a := access{by: h.Authorizer, rules: h.Store.Image().ACLs(), principal: principal, host: host}
+	return !ok || a.may(acl.Read, acl.Topic, source) || !a.may(acl.Read, acl.Topic, deadLetterTopic(group))
+}

@@ -5,6 +5,7 @@
 //
 //   - start, dev: run a node, or a cluster on one machine
 //   - topic, produce, consume, search, schema, table, group, txn: topics, records and their clients
+//   - queue: the dead letters of share groups
 //   - apply: apply and export, and the key apply.file
 //   - user, acl, quota, cert: security
 //   - cluster, health, explain, audit, log: operation and diagnosis

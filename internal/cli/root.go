@@ -24,6 +24,7 @@ import (
 	"chronik/internal/cli/log"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/produce"
+	"chronik/internal/cli/queue"
 	"chronik/internal/cli/quota"
 	"chronik/internal/cli/region"
 	"chronik/internal/cli/restore"
@@ -120,6 +121,7 @@ func commands() []*cobra.Command {
 		apply.Command(),
 		apply.ExportCommand(),
 		group.Command(),
+		queue.Command(),
 		txn.Command(),
 		user.Command(),
 		acl.Command(),

@@ -1,0 +1,182 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/record"
+	"chronik/internal/cli/fetch"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/deadletter"
+)
+
+// letters reads the dead letters of one group.
+type letters struct {
+	client       *kgo.Client
+	timeout      time.Duration
+	note         func(format string, args ...any)
+	group, topic string
+	ranges       []fetch.Stretch // of the topic's partitions, at the command's start
+}
+
+// position has the next offset to retry in partitions of the dead-letter topic.
+type position map[int32]int64
+
+type letter struct {
+	deadletter.Letter
+	record *kgo.Record // without the letter's own headers
+}
+
+func (l *letter) place() string { return fmt.Sprintf("%d@%d", l.record.Partition, l.record.Offset) }
+
+func (l *letter) source() string {
+	return fmt.Sprintf("%s/%d@%d", output.Printable(l.Topic), l.Partition, l.Offset)
+}
+
+// retryID is the group of the position, and the transactional ID. It begins with the group's name,
+// so that rights for that prefix cover it.
+func (q *letters) retryID() string { return q.group + ".chronik-retry" }
+
+func (q *letters) findRanges(ctx context.Context) error {
+	starts, ends, err := fetch.Ranges(ctx, kadm.NewClient(q.client), q.topic)
+	if err != nil {
+		return fmt.Errorf("dead-letter topic %s: %w", q.topic, err)
+	}
+	for p := range int32(max(1, len(ends[q.topic]))) {
+		start, end, err := fetch.RangeAt(starts, ends, q.topic, p)
+		if err != nil {
+			return err
+		}
+		q.ranges = append(q.ranges, fetch.Stretch{Next: start, End: end})
+	}
+	return nil
+}
+
+// position returns the committed position.
+func (q *letters) position(ctx context.Context) (position, error) {
+	var offsets kadm.OffsetResponses
+	err := repeat(ctx, q.timeout, func(ctx context.Context) (err error) {
+		offsets, err = kadm.NewClient(q.client).FetchOffsets(ctx, q.retryID())
+		return cmp.Or(err, offsets.Error())
+	})
+	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, fmt.Errorf("read the position of retries from group %s: %w", q.retryID(), err)
+	}
+	at := position{}
+	for p, r := range q.ranges {
+		o, _ := offsets.Lookup(q.topic, int32(p))
+		if next := max(0, o.At); next < r.Next {
+			q.note("%s/%d: offsets %d to %d were deleted before a retry read them", q.topic, p, next, r.Next-1)
+		}
+		at[int32(p)] = max(0, o.At)
+	}
+	return at, nil
+}
+
+// seen is a set of source records, with a bit for each.
+type seen map[block]uint64
+
+type block struct {
+	topic     string // the ID, or else the name
+	partition int32
+	index     int64
+}
+
+// add reports whether the letter is the first of its record.
+func (s seen) add(l *letter) bool {
+	b, bit := block{cmp.Or(l.TopicID, l.Topic), l.Partition, l.Offset / 64}, uint64(1)<<(l.Offset%64)
+	first := s[b]&bit == 0
+	s[b] |= bit
+	return first
+}
+
+// each visits the group's letters from a position on, but only the first letter of each record. To
+// know those, it also reads all partitions up to the position.
+func (q *letters) each(ctx context.Context, from position, visit func(*letter) error) error {
+	var before, after []fetch.Stretch
+	waiting := false
+	for p, r := range q.ranges {
+		at := min(max(from[int32(p)], r.Next), r.End)
+		before, after = append(before, fetch.Stretch{Next: r.Next, End: at}), append(after, fetch.Stretch{Next: at, End: r.End})
+		waiting = waiting || at < r.End
+	}
+	if !waiting {
+		return nil
+	}
+	known, repeated := seen{}, 0
+	if _, err := q.scan(ctx, before, func(l *letter) error { known.add(l); return nil }); err != nil {
+		return err
+	}
+	foreign, err := q.scan(ctx, after, func(l *letter) error {
+		if known.add(l) {
+			return visit(l)
+		}
+		repeated++
+		return nil
+	})
+	if repeated > 0 {
+		q.note("left out %s with the same record as an earlier one", output.Counted(repeated, "letter"))
+	}
+	if foreign > 0 {
+		q.note("left out %s of %s without the headers of a dead letter", output.Counted(foreign, "record"), q.topic)
+	}
+	return err
+}
+
+// scan visits the group's letters in a range of each partition, and counts the records that are not
+// dead letters.
+func (q *letters) scan(ctx context.Context, ranges []fetch.Stretch, visit func(*letter) error) (foreign int, _ error) {
+	var headers []record.Header
+	for p, rest := range ranges {
+		c := &fetch.Cursor{TopicPartition: fetch.TopicPartition{Topic: q.topic, Partition: int32(p)}, Stretch: rest, Size: 1 << 20}
+		for c.Next < c.End {
+			records, err := q.read(ctx, c)
+			if err != nil {
+				return foreign, err
+			}
+			for _, r := range records {
+				if r.Offset >= c.End {
+					break
+				}
+				headers = headers[:0]
+				for _, h := range r.Headers {
+					headers = append(headers, record.Header(h))
+				}
+				if l, copied, ok := deadletter.Parse(headers); !ok {
+					foreign++
+				} else if l.Group == q.group {
+					r.Headers = r.Headers[:copied]
+					if err := visit(&letter{l, r}); err != nil {
+						return foreign, err
+					}
+				}
+			}
+		}
+	}
+	return foreign, nil
+}
+
+// read moves a cursor by one fetch, and returns the records that it has passed.
+func (q *letters) read(ctx context.Context, c *fetch.Cursor) (records []*kgo.Record, _ error) {
+	c.Done = false
+	c.Take = func(got *kmsg.FetchResponseTopicPartition, passed int64) error {
+		found, next, err := c.Records(got)
+		if next = max(next, passed); err == nil && next > c.Next {
+			records, c.Next, c.Done = found, next, true
+		}
+		return err
+	}
+	if fetch.RunCursors(ctx, q.client, []*fetch.Cursor{c}, q.timeout); !c.Done {
+		return nil, fmt.Errorf("read %s/%d@%d: %w", c.Topic, c.Partition, c.Next,
+			cmp.Or(ctx.Err(), c.Err, errors.New("no record within --timeout; an open transaction may hold it back")))
+	}
+	return records, nil
+}

@@ -1,0 +1,120 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/shell"
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/group"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/deadletter"
+)
+
+type flags struct {
+	*connect.Flags
+	topic string
+}
+
+// Command returns `chronik queue`.
+func Command() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "queue",
+		Short: "List and retry the dead letters of share groups",
+		Example: `  chronik queue dead workers
+  chronik queue retry workers`,
+	}
+	f := &flags{Flags: connect.AddFlags(cmd)}
+	cmd.PersistentFlags().StringVar(&f.topic, "dead-letter-topic", "", "read this `TOPIC`, not the group's current dead-letter topic")
+	cmd.AddCommand(newDead(f), newRetry(f))
+	connect.CompleteArguments(cmd, f.CompleteGroups(), "dead", "retry")
+	return cmd
+}
+
+// withLetters calls use with the dead letters that a group has now. The context has no deadline:
+// --timeout limits a time without progress.
+func (f *flags) withLetters(cmd *cobra.Command, name string, use func(context.Context, *letters) error) error {
+	return f.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+		q := &letters{client: client, timeout: f.Timeout, group: name, topic: f.topic,
+			note: func(format string, args ...any) { output.Note(cmd, format, args...) }}
+		if q.topic == "" {
+			entries, err := group.Config(ctx, client, name)
+			if err != nil {
+				return err
+			}
+			q.topic = strings.TrimSpace(entries[config.DeadLetterTopicKey].Value)
+		}
+		if q.topic == "" {
+			return fmt.Errorf("group %s has no dead-letter topic: set one with `chronik group config %s -c %s=TOPIC`",
+				name, shell.Word(name), config.DeadLetterTopicKey)
+		}
+		if err := q.findRanges(ctx); err != nil {
+			return err
+		}
+		return use(cmd.Context(), q)
+	})
+}
+
+type deadRow struct {
+	At   string    `json:"letter"`
+	Time time.Time `json:"time"`
+	deadletter.Letter
+}
+
+var errEnough = errors.New("enough letters")
+
+func newDead(f *flags) *cobra.Command {
+	var all bool
+	var count int
+	cmd := &cobra.Command{
+		Use:   "dead GROUP",
+		Short: "List a group's dead letters with their causes",
+		Long: `Dead lists the dead letters that 'chronik queue retry' has not passed yet. LETTER
+is the partition and offset in the dead-letter topic. COPY is full if the letter
+has the record's key, value and headers, or says why it does not.`,
+		Example: `  chronik queue dead workers
+  chronik queue dead workers --all -n 0 --json`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if count < 0 {
+				return exit.Usagef("--count %d: want at least 0", count)
+			}
+			return f.withLetters(cmd, names[0], func(ctx context.Context, q *letters) (err error) {
+				var from position
+				if !all {
+					if from, err = q.position(ctx); err != nil {
+						return err
+					}
+				}
+				list, rows := []deadRow{}, [][]string{}
+				err = q.each(ctx, from, func(l *letter) error {
+					if count > 0 && len(list) == count {
+						return errEnough
+					}
+					list = append(list, deadRow{l.place(), l.record.Timestamp.UTC(), l.Letter})
+					rows = append(rows, output.Row(l.place(), output.Time(l.record.Timestamp), l.source(), l.Deliveries,
+						output.Printable(string(l.Copy)), output.Printable(l.Cause)))
+					return nil
+				})
+				if errors.Is(err, errEnough) {
+					defer q.note("there are more dead letters; --count 0 lists all")
+				} else if err != nil {
+					return err
+				}
+				return f.PrintList(cmd, list, []string{"LETTER", "TIME", "RECORD", "DELIVERIES", "COPY", "CAUSE"}, rows)
+			})
+		},
+	}
+	f.AddJSON(cmd)
+	cmd.Flags().BoolVar(&all, "all", false, "include the letters that were retried or skipped")
+	cmd.Flags().IntVarP(&count, "count", "n", 1000, "list at most this number of letters; 0 for all")
+	return cmd
+}

@@ -1,0 +1,204 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/signal"
+	"slices"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
+)
+
+const (
+	// A transaction is full with one of these.
+	transactionRecords, transactionBytes = 1000, 8 << 20
+	// recordBytesMax leaves the limit of a single record to its topic.
+	recordBytesMax = 96 << 20
+)
+
+// retry is one run of the command.
+type retry struct {
+	*flags
+	cmd                 *cobra.Command
+	dryRun, skipMissing bool
+	skip                []string
+
+	// singly gives each record its own transaction, after a topic has refused a batch.
+	singly        bool
+	sent, skipped int // committed
+}
+
+func newRetry(f *flags) *cobra.Command {
+	r := &retry{flags: f}
+	r.cmd = &cobra.Command{
+		Use:   "retry GROUP",
+		Short: "Send the records of a group's dead letters back to their partitions",
+		Long: `Retry appends the record of each dead letter to the partition that it came from,
+with its key, value and headers and a new timestamp. Every reader of that topic
+gets the record again, not only this group. If a letter has no copy, the record
+is read from its topic. Letters that arrive meanwhile are left for the next run.
+
+Each record is committed once, also if retry is repeated, is killed, or runs twice
+at the same time. That, or a refused record, can leave an aborted transaction, whose
+records a group gets as well unless it has share.isolation.level=read_committed.
+
+Retry stops at a letter that it cannot send, and names it. The position is kept in
+the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
+		Example: `  chronik queue retry workers --dry-run
+  chronik queue retry workers
+  chronik queue retry workers --skip 0@17`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			for _, s := range r.skip {
+				var p, offset uint64
+				if _, err := fmt.Sscanf(s, "%d@%d", &p, &offset); err != nil || s != fmt.Sprintf("%d@%d", p, offset) {
+					return exit.Usagef("--skip %s: want PARTITION@OFFSET, as in the column LETTER of `chronik queue dead`", s)
+				}
+			}
+			return f.withLetters(cmd, names[0], r.run)
+		},
+	}
+	set := r.cmd.Flags()
+	set.BoolVar(&r.dryRun, "dry-run", false, "find and list the records, and send nothing")
+	set.BoolVar(&r.skipMissing, "skip-missing", false, "name and pass over letters whose record or topic is gone")
+	set.StringSliceVar(&r.skip, "skip", nil, "pass over these letters for good, `PARTITION@OFFSET,...`")
+	return r.cmd
+}
+
+func (r *retry) run(ctx context.Context, q *letters) error {
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process
+	s, err := findSources(ctx, q)
+	if err != nil {
+		return err
+	}
+	if err = r.attempt(ctx, s); refused(err) {
+		r.singly = true
+		err = r.attempt(ctx, s)
+	}
+	switch {
+	case errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch):
+		err = fmt.Errorf("another retry of the group has taken over, or the transaction has timed out: %w", err)
+	case errors.Is(err, context.Canceled):
+		err = errors.New("interrupted; the next retry sends the rest")
+	}
+	text := fmt.Sprintf("sent %s back, skipped %d", output.Counted(r.sent, "record"), r.skipped)
+	if r.dryRun {
+		text = fmt.Sprintf("would send %s back, and skip %d", output.Counted(r.sent, "record"), r.skipped)
+	}
+	if r.sent > 0 {
+		text += "; other readers of the topics get such records again, too"
+	}
+	return errors.Join(err, output.Println(r.cmd, text))
+}
+
+// refused reports whether an error is about the content of a batch.
+func refused(err error) bool {
+	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) || errors.Is(err, kerr.InvalidRecord)
+}
+
+// attempt sends the letters from the committed position on.
+func (r *retry) attempt(ctx context.Context, s *sources) error {
+	t := &transfer{retry: r, sources: s, at: position{}}
+	if !r.dryRun {
+		opts := []kgo.Opt{kgo.TransactionalID(s.retryID()), kgo.RecordPartitioner(kgo.ManualPartitioner())}
+		if r.singly {
+			opts = append(opts, kgo.ProducerBatchMaxBytes(recordBytesMax), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+		}
+		producer, err := r.Open(opts...)
+		if err != nil {
+			return err
+		}
+		defer producer.Close()
+		t.sender = &sender{s.letters, producer}
+		if err := t.sender.fence(ctx); err != nil {
+			return err
+		}
+		ctx = kadm.RequireStable(ctx)
+	}
+	from, err := s.position(ctx)
+	if err != nil {
+		return err
+	}
+	err = s.each(ctx, from, func(l *letter) error { return t.add(ctx, l) })
+	if errors.Is(err, errMissing) {
+		return errors.Join(t.commit(ctx), err)
+	} else if err != nil {
+		return err
+	}
+	for p, all := range s.ranges {
+		if from[int32(p)] < all.End {
+			t.at[int32(p)] = all.End
+		}
+	}
+	return t.commit(ctx)
+}
+
+// transfer has what an attempt has not committed yet.
+type transfer struct {
+	*retry
+	sources *sources
+	sender  *sender // nil in a dry run
+
+	at             position
+	records        []*kgo.Record
+	bytes, omitted int
+}
+
+func (t *transfer) add(ctx context.Context, l *letter) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	name := fmt.Sprintf("letter %s of %s", l.place(), l.source())
+	if slices.Contains(t.skip, l.place()) {
+		t.omit(l, name)
+		return nil
+	}
+	record, size, err := t.sources.recordOf(ctx, l)
+	switch {
+	case errors.Is(err, errMissing) && t.skipMissing:
+		t.omit(l, fmt.Sprintf("%s, which %v", name, err))
+		return nil
+	case errors.Is(err, errMissing):
+		return fmt.Errorf("%s %w\n--skip %s passes over this letter, --skip-missing over all such letters", name, err, l.place())
+	case err != nil:
+		return fmt.Errorf("%s: %w", name, err)
+	case t.dryRun:
+		t.sent++
+		return output.Println(t.cmd, "would send", name)
+	}
+	t.at[l.record.Partition], t.records, t.bytes = l.record.Offset+1, append(t.records, record), t.bytes+size
+	if !t.singly && len(t.records) < transactionRecords && t.bytes < transactionBytes {
+		return nil
+	}
+	if err = t.commit(ctx); t.singly && refused(err) {
+		return fmt.Errorf("the topic refuses %s: %w\nChange the topic's configuration, or pass over the letter with --skip %s", name, err, l.place())
+	}
+	return err
+}
+
+func (t *transfer) omit(l *letter, text string) {
+	t.sources.note("skipping %s", text)
+	t.at[l.record.Partition] = l.record.Offset + 1
+	t.omitted++
+}
+
+func (t *transfer) commit(ctx context.Context) error {
+	if t.sender != nil && len(t.at) > 0 {
+		if err := t.sender.commit(ctx, t.records, t.at); err != nil {
+			return err
+		}
+	}
+	t.sent, t.skipped = t.sent+len(t.records), t.skipped+t.omitted
+	t.at, t.records, t.bytes, t.omitted = position{}, nil, 0, 0
+	return nil
+}

@@ -1,0 +1,119 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+)
+
+// sender commits records together with a position. It must not be used after an error: its client
+// would take the transactional ID back from another retry, whose progress it does not know.
+type sender struct {
+	*letters
+	producer *kgo.Client
+}
+
+// fence ends the transaction of any other retry, and keeps that retry from beginning a new one.
+func (s *sender) fence(ctx context.Context) error {
+	err := repeat(ctx, s.timeout, func(ctx context.Context) error {
+		_, _, err := s.producer.ProducerID(ctx)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("transactional ID %s: %w", s.retryID(), err)
+	}
+	return nil
+}
+
+// commit runs a transaction, also past an interrupt. One without records must be the last, because
+// the client does not learn of it.
+func (s *sender) commit(ctx context.Context, records []*kgo.Record, at position) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, s.producer.Close)() // records in flight ignore their context
+	if err := s.producer.BeginTransaction(); err != nil {
+		return err
+	}
+	id, epoch, err := s.producer.ProducerID(ctx)
+	if err != nil {
+		return err
+	}
+	// The position comes first, so that a missing right leaves no aborted records.
+	if err = s.addPosition(ctx, id, epoch, at); err == nil {
+		err = s.producer.ProduceSync(ctx, records...).FirstErr()
+	}
+	switch {
+	case err != nil:
+		_ = s.end(ctx, id, epoch, false) // otherwise the next retry or the timeout aborts it
+		return cmp.Or(ctx.Err(), err)
+	case len(records) == 0:
+		return s.end(ctx, id, epoch, true)
+	}
+	return s.producer.EndTransaction(ctx, kgo.TryCommit)
+}
+
+func (s *sender) addPosition(ctx context.Context, id int64, epoch int16, at position) error {
+	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: s.retryID(), Group: s.retryID(), ProducerID: id, ProducerEpoch: epoch}
+	req := kmsg.NewPtrTxnOffsetCommitRequest()
+	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = s.retryID(), s.retryID(), id, epoch
+	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: s.topic}}
+	for p, offset := range at {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+			kmsg.TxnOffsetCommitRequestTopicPartition{Partition: p, Offset: offset, LeaderEpoch: -1})
+	}
+	err := repeat(ctx, s.timeout, func(ctx context.Context) error {
+		added, err := add.RequestWith(ctx, s.producer)
+		if err != nil {
+			return err
+		}
+		if added.ErrorCode != 0 {
+			return kerr.ErrorForCode(added.ErrorCode)
+		}
+		resp, err := req.RequestWith(ctx, s.producer)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("commit the position of retries for group %s: %w", s.retryID(), err)
+	}
+	return nil
+}
+
+// end ends a transaction that the client may take for empty.
+func (s *sender) end(ctx context.Context, id int64, epoch int16, commit bool) error {
+	req := &kmsg.EndTxnRequest{TransactionalID: s.retryID(), ProducerID: id, ProducerEpoch: epoch, Commit: commit}
+	return repeat(ctx, s.timeout, func(ctx context.Context) error {
+		resp, err := req.RequestWith(ctx, s.producer)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+}
+
+// repeat calls try until it has a lasting result, for at most timeout.
+func repeat(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		err := try(ctx)
+		if !kerr.IsRetriable(err) && !errors.Is(err, kerr.ConcurrentTransactions) || !clock.Sleep(ctx, clock.System{}, 20*time.Millisecond) {
+			return err
+		}
+	}
+}

@@ -55,7 +55,7 @@ func (n letterNode) write(topic string, first, end kafka.Offset) (kafka.Offset, 
 	return n.letters.Write(n.t.Context(), key, []share.Run{{First: first, End: end, Deliveries: 1, Cause: share.Rejected}})
 }
 
-func (n letterNode) letters(count int) (all []string) {
+func (n letterNode) written(count int) (all []string) {
 	c := n.client(n.t, kgo.ConsumeTopics("dlq.jobs"))
 	defer c.Close()
 	for ctx := testkit.Context(n.t, time.Minute); len(all) < count && ctx.Err() == nil; {
@@ -109,7 +109,7 @@ func TestDeadLettersWithoutCopies(t *testing.T) {
 	n.set(kmsg.ConfigResourceTypeTopic, "dlq.jobs", config.DeadLetterEnableKey, "false")
 	write("jobs", 5, 6, 5, "chronik topic alter dlq.jobs")
 	want := []string{"0 deleted ", "1 too-large ", "2 full c", "4 full d", "5 disabled "}
-	if got := slices.Sorted(slices.Values(n.letters(5))); !slices.Equal(got, want) {
+	if got := slices.Sorted(slices.Values(n.written(5))); !slices.Equal(got, want) {
 		t.Errorf("letters %q, want %q", got, want)
 	}
 }
@@ -127,7 +127,7 @@ func TestDeadLettersOfTieredRecords(t *testing.T) {
 	for i := 100; i < 600; i++ {
 		want = append(want, fmt.Sprintf("%d full record %[1]d", i))
 	}
-	if got := n.letters(500); !slices.Equal(got, want) {
+	if got := n.written(500); !slices.Equal(got, want) {
 		t.Errorf("letters %q", got)
 	}
 }

@@ -11,8 +11,8 @@ import (
 
 func (b *Broker) startShares(ctx context.Context) error {
 	b.shares = share.NewService(share.Options{
-		Log:    func(id kafka.TopicPartition) (share.Log, error) { return b.replicas.Partition(id) },
-		Store:  b.groups.Shares(),
+		Log:   func(id kafka.TopicPartition) (share.Log, error) { return b.replicas.Partition(id) },
+		Store: b.groups.Shares(), DeadLetters: b.letters,
 		Config: b.shareConfig, Barrier: b.controller.Barrier,
 		SessionPartitions: func() int { return b.live.Load().FetchSessionPartitionsMax },
 		Codecs:            b.codecs, Clock: b.deps.Clock, Logger: b.logger("share"),

@@ -50,6 +50,7 @@ var causes = [...]string{
 	share.Released:     "delivery limit reached: released by a member",
 	share.LockExpired:  "delivery limit reached: the lock expired",
 	share.SessionEnded: "delivery limit reached: the member's session ended",
+	share.InvalidTime:  "the header of chronik.share.not.before.header is not a time, or is more than 366 days ahead",
 }
 
 // AppendHeaders appends the letter's headers to those of its record.

@@ -39,8 +39,14 @@ func demanded(t *testing.T) {
 // start runs three nodes and creates the topics.
 func start(t *testing.T, topics ...string) *node.Cluster {
 	t.Helper()
+	return startWith(t, nil, topics...)
+}
+
+// startWith is start with KEY=VALUE settings for the nodes.
+func startWith(t *testing.T, settings []string, topics ...string) *node.Cluster {
+	t.Helper()
 	demanded(t)
-	c := node.NewCluster(t, 3)
+	c := node.NewCluster(t, 3, settings...)
 	c.Start()
 	res, err := admin(t, c).CreateTopics(within(t, time.Minute), partitions, 3, nil, topics...)
 	if err == nil {

@@ -38,6 +38,12 @@ func TestKafkaStreams(t *testing.T) {
 	out.await(t, 3*lines)
 	first.Kill()
 	second.Kill()
+	checkWords(t, c, lines)
+}
+
+// checkWords demands the counts of that many lines in the output and in the store's changelog.
+func checkWords(t *testing.T, c *node.Cluster, lines int) {
+	t.Helper()
 	want := map[string]int64{}
 	for i := range lines {
 		for word := range strings.FieldsSeq(words(i)) {

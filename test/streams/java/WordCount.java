@@ -18,9 +18,11 @@ public class WordCount {
         p.put("processing.guarantee", "exactly_once_v2");
         p.put("statestore.cache.max.bytes", 0); // write every count, not only the last before a commit
         p.put("repartition.purge.interval.ms", 1000);
-        p.put("session.timeout.ms", 6000);
-        p.put("heartbeat.interval.ms", 1000);
         for (int i = 2; i < args.length; i += 2) p.put(args[i], args[i + 1]);
+        if (!"streams".equals(p.get("group.protocol"))) { // a streams group has these on the broker
+            p.putIfAbsent("session.timeout.ms", 6000);
+            p.putIfAbsent("heartbeat.interval.ms", 1000);
+        }
         StreamsBuilder b = new StreamsBuilder();
         b.stream("lines", Consumed.with(Serdes.String(), Serdes.String()))
             .flatMapValues(line -> List.of(line.split(" ")))

@@ -37,6 +37,7 @@ var notCompared = []string{
 	"**Produce** rejects batches with gaps in their offset deltas (INVALID_RECORD) and those larger than 256 MiB after decompression, and reports at most 128 invalid records per batch; Apache Kafka renumbers the records and has no such limits.",
 	"**Produce** appends all batches for a partition that a request names twice, and answers for each; Apache Kafka appends only the last one.",
 	"**group.initial.rebalance.delay.ms** is 100 by default ([why](../internals/decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
+	"**Streams groups** keep a request to shut down through a failover, return one row of partitions for all threads with the same endpoint, and let a member of a full group join again; Apache Kafka forgets the request, returns a row for each thread, and refuses the member. A topic that two subtopologies read returns STREAMS_INVALID_TOPOLOGY.",
 	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",
 	"**Regular expressions** of consumer groups (KIP-848) match an internal topic only if they name it (`^__consumer_offsets$`); with Apache Kafka's coordinator `.*` also consumes `__consumer_offsets`.",
 	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](../internals/format/consumer-offsets.md#new-partitions)).",
@@ -83,7 +84,7 @@ entry of the first four lists that does not occur.
 	for _, section := range []struct {
 		title string
 		known []pair.Difference
-	}{{"Records", data.Known}, {"Topics, configuration, cluster", admin.Known}, {"Groups", slices.Concat(groups.Known, groups.KnownNext)}, {"Transactions", transactions.Known}, {"Access control, users, quotas", slices.Concat(access.Known, access.Refusals)}} {
+	}{{"Records", data.Known}, {"Topics, configuration, cluster", admin.Known}, {"Groups", slices.Concat(groups.Known, groups.KnownNext, groups.KnownStreams)}, {"Transactions", transactions.Known}, {"Access control, users, quotas", slices.Concat(access.Known, access.Refusals)}} {
 		b.WriteString("\n## " + section.title + "\n\n")
 		if len(section.known) == 0 {
 			b.WriteString("No known differences.\n")

@@ -32,4 +32,6 @@
 // protocol: consumer_heartbeat.go, consumer_target.go (epochs and target assignment),
 // consumer_reconcile.go (steps of a member towards its target), consumer_leave.go,
 // consumer_classic.go (classic members in a consumer group) and migrate.go.
+//
+// Streams groups (KIP-1071) begin at streams_heartbeat.go; package streams has their decisions.
 package group

@@ -25,6 +25,9 @@ var KnownStreams = []pair.Difference{
 	{Asked: `^StreamsGroupHeartbeat .*"MemberID":"deaf","MemberEpoch":2`, Field: `Tasks: .*`,
 		Why: "**StreamsGroupHeartbeat** repeats the assignment to a member that reports other tasks; " +
 			"Apache Kafka sends it once, even if that response is lost."},
+	{Asked: `^StreamsGroupDescribe .*"status3"`, Field: `Groups\.Topology\.Subtopologies\.\w+\.NumPartitions: 0, not 2`,
+		Why: "**StreamsGroupDescribe** has the partition counts of internal topics whenever the group is ready; " +
+			"Apache Kafka returns 0 after a group's first heartbeat."},
 }
 
 type streamsRequest = kmsg.StreamsGroupHeartbeatRequest

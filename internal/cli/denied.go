@@ -52,6 +52,8 @@ var commandNeeds = map[string]needs{
 	"acl super remove":    {cluster: "alter,alter-configs"},
 	"quota":               {cluster: "alter-configs"},
 	"quota list":          {cluster: "describe-configs"},
+	"telemetry":           {cluster: "alter-configs"},
+	"telemetry list":      {cluster: "describe-configs"},
 	"cluster":             {cluster: "describe,alter"},
 	"cluster status":      {},
 	"cluster watch":       {},

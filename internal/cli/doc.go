@@ -8,7 +8,7 @@
 //   - queue: the dead letters of share groups
 //   - apply: apply and export, and the key apply.file
 //   - user, acl, quota, cert: security
-//   - cluster, health, explain, audit, log: operation and diagnosis
+//   - cluster, health, explain, audit, log, telemetry: operation and diagnosis
 //   - tier, restore, region: the bucket
 //   - link: migration from another Kafka cluster
 //   - bench, verify: measurements, and tests of a running cluster

@@ -20,7 +20,7 @@ var commandSubjects = []struct{ title, intro, commands string }{
 	{"Cluster state as a file", "See [Cluster state as a file](../operate/apply.md).", "apply export"},
 	{"Groups and transactions", "", "group txn"},
 	{"The cluster", "See [Nodes](../operate/nodes.md) and [Upgrades](../operate/upgrade.md).", "cluster"},
-	{"Diagnosis", "See [Troubleshooting](../operate/troubleshooting.md).", "health explain audit log"},
+	{"Diagnosis", "See [Troubleshooting](../operate/troubleshooting.md).", "health explain audit log telemetry"},
 	{"Security", "See [Security](../operate/security.md).", "user acl cert quota"},
 	{"The bucket", `See [Tiered storage](../features/tiering.md), [Backup and recovery](../operate/recovery.md),
 [Second region](../features/region.md) and [Tables](../features/tables.md).`, "tier restore region table"},

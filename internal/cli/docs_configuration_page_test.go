@@ -60,7 +60,7 @@ kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type groups --entity-na
 	{"Schema registry", "See [Schema registry](../features/schemas.md).",
 		`schemas schemas.* chronik.schemas confluent.value.* confluent.key.* confluent.schema.*`},
 	{"Search", "See [Search](../features/search.md).", `chronik.search search.*`},
-	{"Limits of connections and requests", "", `max.connection* connections.* socket.* requests.*
+	{"Limits of connections and requests", "", `max.connection* connections.* socket.* requests.* telemetry.*
 		responses.* replies.* fetch.* max.incremental.* max.request.*`},
 	{"Storage", "", `index.interval.bytes wal.* metadata.wal.* checkpoint.* segment.sync.*
 		follower.cache.* files.open.max log.scrub.* broker.audit`},

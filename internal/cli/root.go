@@ -32,6 +32,7 @@ import (
 	"chronik/internal/cli/search"
 	"chronik/internal/cli/start"
 	"chronik/internal/cli/table"
+	"chronik/internal/cli/telemetry"
 	"chronik/internal/cli/tier"
 	"chronik/internal/cli/topic"
 	"chronik/internal/cli/txn"
@@ -129,6 +130,7 @@ func commands() []*cobra.Command {
 		cert.Command(),
 		quota.Command(),
 		health.Command(),
+		telemetry.Command(),
 		explain.Command(),
 		table.Command(),
 		audit.Command(),

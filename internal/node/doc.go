@@ -12,6 +12,7 @@
 //   - lag: the lag of groups, in lists and over time
 //   - history: timed samples of the last hour
 //   - health, timeline, traffic: problems, recent events, and what clients write and read
+//   - telemetry: the metrics that clients send
 //   - protection: refuses a start that would leave a secured node open
 //   - broker: assembles a node from all wings
 package node

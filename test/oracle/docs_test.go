@@ -52,6 +52,7 @@ var notCompared = []string{
 	"**PLAIN** and **SCRAM** have the same users: those of the cluster and those in `sasl.jaas.config`; in Apache Kafka, each mechanism has its own.",
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
 	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, of which `*` accepts all; Apache Kafka checks them only if they are set.",
+	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a [subscription](../operate/monitoring.md#metrics-of-clients). A client that is asked for nothing is not throttled. An instance outlasts its connection, belongs to one principal, and is matched anew at each request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. franz-go receives an empty prefix in place of `*`.",
 	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: delegation tokens, share groups, and requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
 }
 

@@ -121,7 +121,7 @@ func (c *Flags) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 		}
 	}
 	all := append(QuickFailover(), kgo.RequestTimeoutOverhead(min(c.Timeout, 10*time.Second)),
-		kgo.SeedBrokers(c.seeds()...), kgo.ClientID("chronik-cli"), kgo.RetryTimeout(c.Timeout))
+		kgo.SeedBrokers(c.seeds()...), kgo.ClientID("chronik-cli"), kgo.RetryTimeout(c.Timeout), kgo.DisableClientMetrics())
 	all = append(all, secured...)
 	// after a response, a connection that closes at once means a stopped broker, not a wrong --tls
 	if c.answered {

@@ -50,6 +50,7 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 		NodeID: b.id, Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
 		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, Volume: func() (int64, int64, error) { return b.store.Volume() },
 	}
+	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
 	opts := listener.Options{
 		Listeners: b.listeners(), Handlers: b.handlers, Clock: b.deps.Clock, Logger: b.logger("server"), Listen: b.deps.Listen,
 		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit,

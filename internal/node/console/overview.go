@@ -15,6 +15,8 @@ func overviewRoutes() []route {
 		{path: "", section: "", page: overviewPage},
 		{path: "timeline", section: "timeline", page: timelinePage},
 		{path: "clients", section: "clients", page: clientsPage},
+		{path: "client-metrics", section: "client-metrics", page: clientMetricsPage},
+		{path: "client-instance", section: "client-metrics", page: clientInstancePage},
 	}
 }
 

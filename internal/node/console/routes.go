@@ -36,6 +36,7 @@ var sections = []section{
 	{"", "", "Overview", "o", "M1.5 8.5h3l2-5.5 3 10 2-4.5h3"},
 	{"", "timeline", "Timeline", "e", "M8 1.8a6.2 6.2 0 1 0 .01 0M8 4.5V8l2.5 1.5"},
 	{"", "clients", "Clients", "c", "M1.5 6h4v4h-4zM10.5 2h4v4h-4zM10.5 10h4v4h-4zM5.5 8H8m2.5-4H8v8h2.5"},
+	{"", "client-metrics", "Client metrics", "v", "M2 2v12h12M5.5 11V8M9 11V4M12.5 11V6.5"},
 
 	{"Data", "topics", "Topics", "t", "M2 4h12M2 8h12M2 12h7"},
 	{"", "trace", "Trace", "k", "M7 2a5 5 0 1 0 .01 0M10.7 10.7 14 14"},

@@ -40,6 +40,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Tables", "The node that commits a [table](../features/tables.md) reports it.", "table_"},
 	{"Schema registry", "Only a node that uses the [registry](../features/schemas.md) has these metrics.", "schemas_"},
 	{"Search", "See [Search](../features/search.md#the-index).", "search"},
+	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](../operate/monitoring.md#metrics-of-clients). The clients' own are `kafka_client_*`.", "telemetry_"},
 }
 
 // metricNotes follow the help text of a metric.

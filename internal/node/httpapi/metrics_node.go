@@ -32,6 +32,7 @@ func (s *Server) nodeSamples(out samples) {
 	c.securitySamples(out)
 	c.clusterSamples(out)
 	c.tableSamples(out)
+	c.telemetrySamples(out)
 	s.events.samples(out)
 	ctx, cancel := s.scrapeContext()
 	defer cancel()

@@ -146,6 +146,11 @@ var operations = map[string]operation{
 		{"q", "string", "Only topics whose names contain this text, in any case."},
 		{"after", "string", "Only topics after this name: the field next of the previous page."},
 		{"limit", "integer", "The maximum number of topics, 1 to 1000; 100 by default."}}},
+	"GET /v1/client-metrics": {summary: "The clients that send their own metrics", response: api.ClientMetricsView{}, errors: []int{400}, query: []parameter{
+		{"instance", "string", "Only the client with this instance ID, with its metrics."},
+		{"q", "string", "Only clients whose client ID or principal contains this text, in any case."},
+		{"after", "string", "The field next of the previous page."},
+		{"limit", "integer", "The maximum number of clients, 1 to 1000; 100 by default."}}},
 	"POST /v1/audit": {summary: "Verify all replicas now, and compare them", body: api.AuditScope{}},
 	"GET /v1/backups": {summary: "The clusters that can be restored from the bucket", response: api.BackupsView{}, errors: []int{404, 502},
 		query: []parameter{{"directory", "string", "Return what a restore from this directory would do instead."}}},

@@ -63,6 +63,7 @@ var routes = []route{
 	{"GET", "/v1/rates", read(getRates)},
 	{"GET", "/v1/timeline", read(getTimeline)},
 	{"GET", "/v1/clients", readAs(getClients)},
+	{"GET", "/v1/client-metrics", readAs(getClientMetrics)},
 	{"GET", "/v1/topics", read(getTopics)},
 	{"POST", "/v1/topics", change(createTopic)},
 	{"GET", "/v1/topics/{topic}", readAs(getTopic)},

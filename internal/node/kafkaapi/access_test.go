@@ -115,6 +115,9 @@ func request(key int16, name string, id kafka.TopicID) kmsg.Request {
 
 // requestOf is request with a name for topics and one for everything else.
 func requestOf(key int16, topic, other string, id kafka.TopicID) kmsg.Request {
+	if key == 71 || key == 72 { // their ID names a client, and a zero ID gets a random one
+		id = kafka.TopicID{1}
+	}
 	return testkit.FullRequest(key, topic, other, id)
 }
 

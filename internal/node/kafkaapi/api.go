@@ -97,6 +97,7 @@ type Conn struct {
 	Listener        string     // name from the configuration, such as "127.0.0.1:9092"
 	Local           Address    // the address that the client dialled, if it can be determined
 	Remote          netip.Addr // the client
+	RemotePort      uint16
 	TLS             bool
 	SoftwareName    string // from ApiVersions (KIP-511)
 	SoftwareVersion string

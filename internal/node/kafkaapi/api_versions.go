@@ -59,7 +59,9 @@ func (h *Handlers) apiVersions(_ context.Context, r *Request) Reply {
 		r.Conn.SoftwareName, r.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
 	}
 	for i := range h.APIs {
-		resp.ApiKeys = append(resp.ApiKeys, versionRange(&h.APIs[i]))
+		if !h.hidesTelemetry(img, kmsg.Key(h.APIs[i].Key)) {
+			resp.ApiKeys = append(resp.ApiKeys, versionRange(&h.APIs[i]))
+		}
 	}
 	if r.Version >= 4 { // earlier clients reject features whose lowest level is 0
 		for _, o := range features(img) {

@@ -63,6 +63,8 @@ var asks = map[int16][]Ask{
 	66: {{acl.Describe, acl.TransactionalID}},
 	68: {{acl.Read, acl.Group}, {acl.Describe, acl.Topic}},
 	69: {{acl.Describe, acl.Group}, {acl.Describe, acl.Topic}},
+	71: {}, // a client's own metrics
+	72: {},
 	74: {{acl.DescribeConfigs, acl.Cluster}},
 	75: {{acl.Describe, acl.Topic}},
 	76: {{acl.Read, acl.Group}, {acl.Describe, acl.Topic}},

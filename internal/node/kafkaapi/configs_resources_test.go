@@ -61,8 +61,7 @@ func TestLoggerConfigs(t *testing.T) {
 	}
 }
 
-// What kafka-client-metrics sends: subscriptions are stored, described and listed, though there is
-// no receiver for metrics.
+// What kafka-client-metrics sends: subscriptions are stored, described and listed.
 func TestClientMetricsConfigs(t *testing.T) {
 	const metrics = kmsg.ConfigResourceTypeClientMetrics
 	c := newCluster(t)

@@ -65,6 +65,7 @@ func startData(t testing.TB, fs vfs.FS, dir string, process byte, set ...string)
 			Logger: logger, APIs: Table(), Volume: s.Volume, IDs: &txn.ProducerIDs{Allocate: ctrl.AllocateProducerIDs}},
 		conn: &Conn{Listener: "127.0.0.1:9092", Local: Address{Host: "10.1.2.3", Port: 19092}},
 	}}
+	c.Telemetry = c.NewTelemetry(new(record.Codecs))
 	t.Cleanup(c.stop)
 	return c
 }

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/auditlog"
+	"chronik/internal/node/telemetry"
 	"chronik/internal/node/traffic"
 	"chronik/internal/remote/tier"
 )
@@ -62,6 +63,7 @@ type Handlers struct {
 	Authorizer *acl.Authorizer
 	Audit      *auditlog.Log  // nil for none
 	Traffic    *traffic.Meter // nil for none
+	Telemetry  *telemetry.Receiver
 
 	fetchSessions fetchSessions
 	fetchEntries  fetchEntries

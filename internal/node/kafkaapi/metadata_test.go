@@ -329,7 +329,7 @@ func TestAPIVersions(t *testing.T) {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "test-client", "1.0"
 		resp := call[*kmsg.ApiVersionsResponse](c, v, req)
-		if resp.ErrorCode != 0 || len(resp.ApiKeys) != len(Table()) {
+		if resp.ErrorCode != 0 || len(resp.ApiKeys) != len(Table())-2 { // see hidesTelemetry
 			t.Errorf("v%d: %+v", v, resp)
 		}
 		if v >= 3 && (c.conn.SoftwareName != "test-client" || resp.FinalizedFeaturesEpoch < 0 || len(resp.FinalizedFeatures) != 5 ||

@@ -72,6 +72,8 @@ var table = []Key{
 	api(66, 0, 2, (*Handlers).listTransactions),
 	api(68, 0, 1, (*Handlers).consumerGroupHeartbeat),
 	api(69, 0, 1, (*Handlers).consumerGroupDescribe),
+	api(71, 0, 0, (*Handlers).getTelemetrySubscriptions),
+	api(72, 0, 0, (*Handlers).pushTelemetry),
 	api(74, 0, 1, (*Handlers).listConfigResources),
 	api(75, 0, 0, inReply((*Handlers).describeTopicPartitions)),
 	api(76, 1, 1, (*Handlers).shareGroupHeartbeat),

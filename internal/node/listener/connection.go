@@ -101,11 +101,12 @@ func (s *Server) newConnection(l *listener, conn net.Conn) *connection {
 		server: s, listener: l, conn: conn, socket: conn, opened: s.opts.Clock.Now(),
 		queue: make(chan *inflight, s.opts.Limits.QueuedReplies), blocking: make(chan struct{}, 1),
 		api: kafkaapi.Conn{
-			Listener:  l.Name,
-			TLS:       l.TLS != nil,
-			Local:     localAddress(conn.LocalAddr()),
-			Remote:    remoteAddress(conn.RemoteAddr()),
-			Principal: auth.Anonymous,
+			Listener:   l.Name,
+			TLS:        l.TLS != nil,
+			Local:      localAddress(conn.LocalAddr()),
+			Remote:     remoteAddress(conn.RemoteAddr()),
+			RemotePort: remotePort(conn.RemoteAddr()),
+			Principal:  auth.Anonymous,
 		},
 	}
 	if l.Auth != nil {
@@ -240,4 +241,11 @@ func localAddress(a net.Addr) kafkaapi.Address {
 func remoteAddress(a net.Addr) netip.Addr {
 	p, _ := netip.ParseAddrPort(a.String())
 	return p.Addr().Unmap()
+}
+
+func remotePort(a net.Addr) uint16 {
+	if tcp, ok := a.(*net.TCPAddr); ok {
+		return uint16(tcp.Port)
+	}
+	return 0
 }

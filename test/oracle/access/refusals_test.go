@@ -101,7 +101,7 @@ func refused(s *pair.Side, other string) {
 	s.From = net.IPv4(127, 0, 0, 2)
 	defer func() { s.From = nil }()
 	for _, k := range kafkaapi.Table() {
-		if k.Key == 18 { // ApiVersions needs no rights
+		if k.Key == 18 || k.Key == 71 || k.Key == 72 { // ApiVersions and telemetry need no rights
 			continue
 		}
 		last := k.MaxVersion

@@ -102,7 +102,7 @@ type probe struct {
 func probes(s *pair.Side) []probe {
 	var all, deletions []probe
 	for _, k := range kafkaapi.Table() {
-		if slices.Contains([]int16{17, 18, 36}, k.Key) { // before authentication
+		if slices.Contains([]int16{17, 18, 36, 71, 72}, k.Key) { // before authentication, and telemetry
 			continue
 		}
 		last := k.MaxVersion

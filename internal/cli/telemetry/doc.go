@@ -1,0 +1,2 @@
+// Package telemetry is `chronik telemetry`, which manages subscriptions to the metrics of clients.
+package telemetry

@@ -1,0 +1,188 @@
+package telemetry
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+)
+
+const resourceType = kmsg.ConfigResourceTypeClientMetrics
+
+// Command returns `chronik telemetry`.
+func Command() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "telemetry",
+		Short: "Ask clients for their own metrics",
+		Long: `A subscription asks clients to send the metrics that they measure themselves.
+The nodes show them in /metrics, in /v1/client-metrics and in the console.`,
+		Example: `  chronik telemetry subscribe all
+  chronik telemetry list
+  chronik telemetry unsubscribe all`,
+	}
+	c := connect.AddFlags(cmd)
+	cmd.AddCommand(newList(c), newSubscribe(c), newUnsubscribe(c))
+	return cmd
+}
+
+func newSubscribe(c *connect.Flags) *cobra.Command {
+	var metrics, match []string
+	var interval time.Duration
+	cmd := &cobra.Command{
+		Use:   "subscribe NAME",
+		Short: "Create or replace a subscription",
+		Long: `Create or replace a subscription. --match selects clients by client_id,
+client_instance_id, client_software_name, client_software_version,
+client_source_address or client_source_port. Each pattern is a regular
+expression for the whole value, without commas, and all must match.
+
+Clients that started while the cluster had no subscription need a restart.`,
+		Example: `  chronik telemetry subscribe all
+  chronik telemetry subscribe shop --match 'client_id=shop-.*' --interval 10s`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if interval < 100*time.Millisecond || interval > 5*time.Minute {
+				return exit.Usagef("--interval %v: want 100ms to 5m", interval)
+			}
+			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+				return alter(ctx, client, args[0], map[string]string{
+					"metrics": strings.Join(metrics, ","), "match": strings.Join(match, ","),
+					"interval.ms": strconv.FormatInt(interval.Milliseconds(), 10),
+				})
+			})
+		},
+	}
+	cmd.Flags().StringSliceVar(&metrics, "metrics", []string{"*"}, "ask for the metrics with these `PREFIXES`; * for all, '' for none")
+	cmd.Flags().StringArrayVar(&match, "match", nil, "ask only clients with this `PROPERTY=PATTERN`; repeatable")
+	cmd.Flags().DurationVar(&interval, "interval", 30*time.Second, "the `DURATION` between two pushes of a client")
+	return cmd
+}
+
+func newUnsubscribe(c *connect.Flags) *cobra.Command {
+	return &cobra.Command{
+		Use:     "unsubscribe NAME",
+		Short:   "Delete a subscription",
+		Example: "  chronik telemetry unsubscribe shop",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+				all, err := names(ctx, client)
+				if err != nil {
+					return err
+				}
+				if !slices.Contains(all, args[0]) {
+					return fmt.Errorf("there is no subscription %q; see chronik telemetry list", args[0])
+				}
+				return alter(ctx, client, args[0], map[string]string{"metrics": "", "match": "", "interval.ms": ""})
+			})
+		},
+	}
+}
+
+// alter sets the keys of a subscription, and removes those without a value.
+func alter(ctx context.Context, client *kgo.Client, name string, values map[string]string) error {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: resourceType, ResourceName: name}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete}
+		if value := values[key]; value != "" {
+			change.Op, change.Value = kmsg.IncrementalAlterConfigOpSet, &value
+		}
+		resource.Configs = append(resource.Configs, change)
+	}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = append(req.Resources, resource)
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	return connect.BrokerError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+}
+
+func names(ctx context.Context, client *kgo.Client) (all []string, err error) {
+	req := kmsg.NewPtrListConfigResourcesRequest()
+	req.ResourceTypes = []int8{int8(resourceType)}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range resp.ConfigResources {
+		all = append(all, r.Name)
+	}
+	slices.Sort(all)
+	return all, connect.BrokerError(resp.ErrorCode, nil)
+}
+
+type subscription struct {
+	Name           string   `json:"name"`
+	Metrics        []string `json:"metrics"`
+	Match          []string `json:"match"`
+	IntervalMillis int      `json:"interval_ms"`
+}
+
+func describe(ctx context.Context, client *kgo.Client) ([]subscription, error) {
+	all := []subscription{}
+	listed, err := names(ctx, client)
+	if err != nil || len(listed) == 0 {
+		return all, err
+	}
+	resp, err := connect.ConfigsRequest(resourceType, listed).RequestWith(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range resp.Resources {
+		if err := connect.BrokerError(r.ErrorCode, r.ErrorMessage); err != nil {
+			return nil, err
+		}
+		s := subscription{Name: r.ResourceName, Metrics: []string{}, Match: []string{}}
+		for _, c := range r.Configs {
+			switch {
+			case c.Value == nil || *c.Value == "":
+			case c.Name == "metrics":
+				s.Metrics = strings.Split(*c.Value, ",")
+			case c.Name == "match":
+				s.Match = strings.Split(*c.Value, ",")
+			case c.Name == "interval.ms":
+				if s.IntervalMillis, err = strconv.Atoi(*c.Value); err != nil {
+					return nil, fmt.Errorf("interval.ms of %q: %w", s.Name, err)
+				}
+			}
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+func newList(c *connect.Flags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List the subscriptions",
+		Example: "  chronik telemetry list\n  chronik telemetry list --json",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+				all, err := describe(ctx, client)
+				if err != nil {
+					return err
+				}
+				var table [][]string
+				for _, s := range all {
+					interval := time.Duration(s.IntervalMillis) * time.Millisecond
+					table = append(table, []string{s.Name, interval.String(), strings.Join(s.Metrics, ","), strings.Join(s.Match, ",")})
+				}
+				return c.PrintList(cmd, all, []string{"NAME", "INTERVAL", "METRICS", "MATCH"}, table)
+			})
+		},
+	}
+	c.AddJSON(cmd)
+	return cmd
+}

@@ -1,0 +1,67 @@
+package kafkaapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/telemetry"
+)
+
+// NewTelemetry returns a receiver for the field Telemetry. Store may be set later.
+func (h *Handlers) NewTelemetry(codecs *record.Codecs) *telemetry.Receiver {
+	return telemetry.New(telemetry.Options{
+		Configs:  func() telemetry.Configs { return telemetry.ConfigsOf(h.Store.Image()) },
+		MaxBytes: h.Static.TelemetryMaxBytes, Memory: h.Static.Memory, Codecs: codecs, Clock: h.Clock, Logger: h.Logger,
+	})
+}
+
+// hidesTelemetry reports whether ApiVersions leaves out a key of KIP-714, as Kafka does without a
+// plug-in: a Java client that sees the keys asks, and logs a line, every five minutes. The requests
+// are served regardless, because clients remember the keys. Without HTTP, nothing shows metrics.
+func (h *Handlers) hidesTelemetry(img *metadata.Image, key kmsg.Key) bool {
+	return (key == kmsg.GetTelemetrySubscriptions || key == kmsg.PushTelemetry) && (h.HTTPPort == 0 || telemetry.ConfigsOf(img) == nil)
+}
+
+// getTelemetrySubscriptions (key 71, KIP-714) tells a client which of its metrics to send.
+func (h *Handlers) getTelemetrySubscriptions(_ context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.GetTelemetrySubscriptionsRequest)
+	resp := kmsg.NewPtrGetTelemetrySubscriptionsResponse()
+	terms, err := h.Telemetry.Subscribe(telemetryClient(r), req.ClientInstanceID)
+	if resp.ErrorCode = kafka.CodeOf(err); err != nil {
+		return ready(resp)
+	}
+	resp.ClientInstanceID, resp.SubscriptionID, resp.RequestedMetrics = terms.Instance, terms.ID, terms.Prefixes
+	if r.Conn.SoftwareName == "kgo" && slices.Contains(terms.Prefixes, "*") {
+		resp.RequestedMetrics = []string{""} // franz-go takes * for a prefix, and would send nothing
+	}
+	resp.AcceptedCompressionTypes = []int8{int8(record.Zstd), int8(record.LZ4), int8(record.Gzip), int8(record.Snappy)}
+	resp.PushIntervalMillis, resp.TelemetryMaxBytes = int32(terms.Interval.Milliseconds()), h.Static.TelemetryMaxBytes
+	resp.DeltaTemporality = true
+	return ready(resp)
+}
+
+// pushTelemetry (key 72, KIP-714) receives a client's metrics.
+func (h *Handlers) pushTelemetry(ctx context.Context, r *Request) Reply {
+	req := r.Body.(*kmsg.PushTelemetryRequest)
+	resp := kmsg.NewPtrPushTelemetryResponse()
+	resp.ErrorCode = kafka.CodeOf(h.Telemetry.Push(ctx, telemetryClient(r), telemetry.Push{
+		Instance: req.ClientInstanceID, Subscription: req.SubscriptionID, Terminating: req.Terminating,
+		Codec: record.Codec(req.CompressionType), Metrics: req.Metrics,
+	}))
+	return ready(resp)
+}
+
+func telemetryClient(r *Request) telemetry.Client {
+	c := r.Conn
+	return telemetry.Client{
+		Principal: c.Principal, ID: r.ClientID, Host: acl.HostOf(c.Remote), Port: c.RemotePort,
+		SoftwareName: cmp.Or(c.SoftwareName, "unknown"), SoftwareVersion: cmp.Or(c.SoftwareVersion, "unknown"),
+	}
+}

@@ -1,0 +1,150 @@
+package telemetry
+
+import (
+	"strings"
+	"time"
+)
+
+// evictionTries is the number of instances among which a full node looks for one to replace.
+const evictionTries = 64
+
+type instanceKey struct {
+	principal string
+	id        InstanceID
+}
+
+type instance struct {
+	subscription int32
+	last         time.Time // of the last request that was not too early
+	asked        bool      // that request was Subscribe, so a push may be early: clients add jitter
+	mustAsk      bool      // an error has told the client to subscribe again
+	closed       bool
+	expires      time.Time
+	report       Report // zero before the first push
+	weight       int    // of the report
+}
+
+// Report has the latest metrics of an instance. Its slices must not be changed.
+type Report struct {
+	Client
+	Instance InstanceID
+	Pushed   time.Time
+	Interval time.Duration
+	Closed   bool
+	Resource Labels   // what the client says about itself, such as group_id
+	Series   []Series // sorted by name and labels
+	Dropped  int64    // values of the last push
+}
+
+// Labels returns the names and values of the labels that identify the instance, followed by more.
+func (r *Report) Labels(more Labels) []string {
+	return append([]string{"client_id", r.ID, "client_instance_id", r.Instance.String(), "principal", r.Principal}, more.Pairs()...)
+}
+
+// InfoLabels returns the names and values of the labels of [InfoName].
+func (r *Report) InfoLabels() []string {
+	return append(r.Labels(r.Resource),
+		"client_software_name", r.SoftwareName, "client_software_version", r.SoftwareVersion, "client_source_address", r.Host)
+}
+
+// Reports returns the instances that have pushed and not expired, in no particular order.
+func (r *Receiver) Reports() (all []Report) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.sweepLocked(r.opts.Clock.Now())
+	for _, in := range r.mu.instances {
+		if report := in.report; !report.Pushed.IsZero() {
+			report.Closed = in.closed
+			all = append(all, report)
+		}
+	}
+	return all
+}
+
+// instanceLocked finds or adds an instance. It returns nil if the terms ask for nothing, or if
+// there is no room.
+func (r *Receiver) instanceLocked(c Client, t Terms, now time.Time) *instance {
+	r.sweepLocked(now)
+	key := instanceKey{c.Principal, t.Instance}
+	if len(t.Prefixes) == 0 {
+		r.removeLocked(key)
+		return nil
+	}
+	in := r.mu.instances[key]
+	if in == nil {
+		if len(r.mu.instances) >= r.instancesMax && !r.evictLocked() {
+			return nil
+		}
+		in = &instance{}
+		r.mu.instances[key] = in
+	}
+	if in.subscription != t.ID {
+		in.subscription, in.last = t.ID, time.Time{}
+	}
+	if !in.closed {
+		in.expires = now.Add(max(lingerMin, 3*t.Interval))
+	}
+	return in
+}
+
+// evictLocked removes an instance that has closed or never pushed, so that short-lived clients
+// neither displace the others nor keep them out.
+func (r *Receiver) evictLocked() bool {
+	tries := 0
+	for key, in := range r.mu.instances {
+		if in.closed || in.report.Pushed.IsZero() {
+			r.removeLocked(key)
+			return true
+		}
+		if tries++; tries == evictionTries {
+			break
+		}
+	}
+	return false
+}
+
+func (r *Receiver) removeLocked(key instanceKey) {
+	if in := r.mu.instances[key]; in != nil {
+		r.mu.stats.Series -= in.weight
+		delete(r.mu.instances, key)
+	}
+}
+
+// sweepLocked removes what has expired, at most once a second.
+func (r *Receiver) sweepLocked(now time.Time) {
+	if now.Sub(r.mu.swept) < time.Second {
+		return
+	}
+	r.mu.swept = now
+	for key, in := range r.mu.instances {
+		switch {
+		case now.After(in.expires):
+			r.removeLocked(key)
+		case now.Sub(in.report.Pushed) > max(lingerMin, 3*in.report.Interval): // its pushes are refused
+			r.mu.stats.Series -= in.weight
+			in.report, in.weight = Report{}, 0
+		}
+	}
+}
+
+func (r *Receiver) storeLocked(in *instance, c Client, d *decoder) {
+	c.ID, c.SoftwareName, c.SoftwareVersion = clip(c.ID), clip(c.SoftwareName), clip(c.SoftwareVersion)
+	stats := &r.mu.stats
+	stats.Series -= in.weight
+	room := budget{left: min(instanceSeriesMax, r.seriesMax-stats.Series), sharedBytes: len(c.ID) + len(c.Principal)}
+	report := Report{Client: c, Instance: d.terms.Instance, Pushed: r.opts.Clock.Now(), Interval: d.terms.Interval}
+	if room.take(Series{Name: InfoName, Labels: d.resource}) {
+		report.Resource = d.resource
+	}
+	report.Series = d.merge(in.report.Series, &room)
+	for why, n := range d.dropped {
+		stats.Dropped[why] += n
+		report.Dropped += n
+	}
+	in.report, in.weight = report, room.used
+	stats.Series += in.weight
+	stats.Pushes++
+}
+
+// clip returns a short, valid copy of a text that identifies nothing.
+func clip(s string) string { return strings.Clone(validText(s[:min(len(s), nameMaxBytes)])) }

@@ -1,0 +1,176 @@
+package telemetry
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
+	"chronik/internal/base/record"
+)
+
+const (
+	instancesMax      = 16_384  // of a node, as in Kafka
+	seriesMax         = 100_000 // of a node
+	instanceSeriesMax = 10_000
+	// memoryPerSeries is the part of a node's memory limit that admits one series. Most of the cost
+	// of a series arises during a scrape.
+	memoryPerSeries = 32 << 10
+	decodersMax     = 2 // pushes that are decoded at a time
+	// lingerMin is the shortest time for which values are kept, so that a scrape sees them.
+	lingerMin = time.Minute
+)
+
+// InstanceID identifies one run of a client. It is a UUID of Kafka, like the ID of a topic.
+type InstanceID = kafka.TopicID
+
+// Options configure a Receiver.
+type Options struct {
+	Configs  func() Configs // the current subscriptions
+	MaxBytes int32          // of a push, before and after decompression
+	Memory   memory.Limit
+	Codecs   *record.Codecs
+	Clock    clock.Clock
+	Logger   *slog.Logger
+}
+
+// Receiver keeps the metrics that clients send to one node. It is safe for concurrent use.
+type Receiver struct {
+	opts                    Options
+	instancesMax, seriesMax int
+	compiled                atomic.Pointer[subscriptions]
+	decoders                chan struct{}
+
+	mu struct {
+		sync.Mutex
+		instances map[instanceKey]*instance
+		swept     time.Time
+		stats     Stats
+	}
+}
+
+// New returns a Receiver, which needs no closing.
+func New(opts Options) *Receiver {
+	r := &Receiver{opts: opts, seriesMax: seriesMax, decoders: make(chan struct{}, decodersMax)}
+	if opts.Memory > 0 {
+		r.seriesMax = int(min(seriesMax, opts.Memory/memoryPerSeries))
+	}
+	r.instancesMax = min(instancesMax, r.seriesMax)
+	r.mu.instances = map[instanceKey]*instance{}
+	return r
+}
+
+func (r *Receiver) terms(c Client, id InstanceID) Terms {
+	configs, s := r.opts.Configs(), r.compiled.Load()
+	if s == nil || !maps.EqualFunc(s.configs, configs, maps.Equal) {
+		s = compile(configs, r.opts.Logger)
+		r.compiled.Store(s)
+	}
+	return s.terms(c, id)
+}
+
+// Subscribe returns what a client is to send. A zero id gets a new one. The error is
+// THROTTLING_QUOTA_EXCEEDED if the client asks again within its interval without a reason.
+func (r *Receiver) Subscribe(c Client, id InstanceID) (Terms, error) {
+	if id.IsZero() {
+		id = kafka.NewTopicID()
+	}
+	t, now := r.terms(c, id), r.opts.Clock.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if in := r.instanceLocked(c, t, now); in != nil {
+		if !in.mustAsk && now.Sub(in.last) < t.Interval {
+			return Terms{}, r.refuseLocked(TooEarly, kafka.ErrThrottlingQuotaExceeded)
+		}
+		in.last, in.asked, in.mustAsk = now, true, false
+	}
+	return t, nil
+}
+
+// Push is one report of a client.
+type Push struct {
+	Instance     InstanceID
+	Subscription int32 // Terms.ID
+	Terminating  bool  // the client is closing
+	Codec        record.Codec
+	Metrics      []byte // OpenTelemetry's MetricsData; not retained
+}
+
+// Push stores a client's metrics. Its errors have the codes of KIP-714. Single values that are
+// invalid or exceed a limit are dropped and counted, because an error would lose the others, too.
+func (r *Receiver) Push(ctx context.Context, c Client, p Push) error {
+	t := r.terms(c, p.Instance)
+	in, err := r.admit(c, t, p)
+	if in == nil {
+		return err
+	}
+	select {
+	case r.decoders <- struct{}{}:
+		defer func() { <-r.decoders }()
+	case <-ctx.Done():
+		return kafka.ErrThrottlingQuotaExceeded // most other codes stop a client's metrics for good
+	}
+	d, data := decoder{terms: t}, p.Metrics
+	if p.Codec != record.None && len(data) > 0 {
+		data, err = r.opts.Codecs.Decompress(nil, p.Codec, data, int64(r.opts.MaxBytes))
+	}
+	if err == nil {
+		err = d.decode(data)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case errors.Is(err, kafka.ErrMessageTooLarge):
+		return r.refuseLocked(TooLarge, kafka.ErrTelemetryTooLarge)
+	case err != nil:
+		return r.refuseLocked(Malformed, kafka.ErrInvalidRecord)
+	case r.mu.instances[instanceKey{c.Principal, p.Instance}] != in: // removed meanwhile
+		return r.refuseLocked(TooManyClients, kafka.ErrThrottlingQuotaExceeded)
+	}
+	r.storeLocked(in, c, &d)
+	return nil
+}
+
+// admit checks a push, in Kafka's order. It returns no instance if there is nothing to store.
+func (r *Receiver) admit(c Client, t Terms, p Push) (*instance, error) {
+	now := r.opts.Clock.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if p.Instance.IsZero() || p.Instance == (InstanceID{15: 1}) { // reserved in Kafka
+		return nil, r.refuseLocked(Malformed, kafka.ErrInvalidRequest)
+	}
+	in := r.instanceLocked(c, t, now)
+	switch {
+	case in == nil && len(t.Prefixes) > 0:
+		return nil, r.refuseLocked(TooManyClients, kafka.ErrThrottlingQuotaExceeded)
+	case in == nil:
+	case in.closed:
+		return nil, r.refuseLocked(Malformed, kafka.ErrInvalidRequest)
+	case p.Terminating:
+		in.closed, in.expires = true, now.Add(lingerMin)
+	case !in.asked && now.Sub(in.last) < t.Interval:
+		return nil, r.refuseLocked(TooEarly, kafka.ErrThrottlingQuotaExceeded)
+	default:
+		in.last, in.asked, in.mustAsk = now, false, p.Subscription != t.ID || !p.Codec.Known()
+	}
+	switch {
+	case p.Subscription != t.ID:
+		return nil, r.refuseLocked(Outdated, kafka.ErrUnknownSubscriptionID)
+	case !p.Codec.Known():
+		return nil, r.refuseLocked(Malformed, kafka.ErrUnsupportedCompressionType)
+	case len(p.Metrics) > int(r.opts.MaxBytes):
+		return nil, r.refuseLocked(TooLarge, kafka.ErrTelemetryTooLarge)
+	}
+	return in, nil
+}
+
+func (r *Receiver) refuseLocked(why Refusal, err error) error {
+	r.mu.stats.Refused[why]++
+	return err
+}

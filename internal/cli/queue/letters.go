@@ -24,6 +24,7 @@ type letters struct {
 	timeout      time.Duration
 	note         func(format string, args ...any)
 	group, topic string
+	topicID      kadm.TopicID
 	ranges       []fetch.Stretch // of the topic's partitions, at the command's start
 }
 
@@ -46,11 +47,17 @@ func (l *letter) source() string {
 func (q *letters) retryID() string { return q.group + ".chronik-retry" }
 
 func (q *letters) findRanges(ctx context.Context) error {
-	starts, ends, err := fetch.Ranges(ctx, kadm.NewClient(q.client), q.topic)
+	admin := kadm.NewClient(q.client)
+	topics, err := admin.ListTopics(ctx, q.topic)
+	if err = cmp.Or(err, topics.Error()); err != nil {
+		return fmt.Errorf("dead-letter topic %s: %w", q.topic, err)
+	}
+	q.topicID = topics[q.topic].ID
+	starts, ends, err := fetch.Ranges(ctx, admin, q.topic)
 	if err != nil {
 		return fmt.Errorf("dead-letter topic %s: %w", q.topic, err)
 	}
-	for p := range int32(max(1, len(ends[q.topic]))) {
+	for p := range int32(len(topics[q.topic].Partitions)) {
 		start, end, err := fetch.RangeAt(starts, ends, q.topic, p)
 		if err != nil {
 			return err

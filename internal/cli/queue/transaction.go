@@ -53,7 +53,7 @@ func (s *sender) commit(ctx context.Context, records []*kgo.Record, at position)
 	switch {
 	case err != nil:
 		_ = s.end(ctx, id, epoch, false) // otherwise the next retry or the timeout aborts it
-		return cmp.Or(ctx.Err(), err)
+		return errors.Join(err, ctx.Err())
 	case len(records) == 0:
 		return s.end(ctx, id, epoch, true)
 	}
@@ -64,7 +64,7 @@ func (s *sender) addPosition(ctx context.Context, id int64, epoch int16, at posi
 	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: s.retryID(), Group: s.retryID(), ProducerID: id, ProducerEpoch: epoch}
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = s.retryID(), s.retryID(), id, epoch
-	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: s.topic}}
+	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: s.topic, TopicID: s.topicID}}
 	for p, offset := range at {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
 			kmsg.TxnOffsetCommitRequestTopicPartition{Partition: p, Offset: offset, LeaderEpoch: -1})

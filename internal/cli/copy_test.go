@@ -107,7 +107,7 @@ func TestExamplesOfProduceAndConsume(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
-	if out, err := shell("chronik topic create orders -p 3 && " +
+	if out, err := shell("chronik topic create orders -p 3 && chronik group config workers -c share.auto.offset.reset=earliest && " +
 		"echo {} | chronik schema register events-value - --type json"); err != nil {
 		t.Fatal(out, err)
 	}
@@ -118,6 +118,7 @@ func TestExamplesOfProduceAndConsume(t *testing.T) {
 		"chronik consume orders --from @2026-11-22": "1\n2\n",
 		"chronik consume orders --from 42":          "chronik: there is no offset 42: orders/0 ends at 0\n",
 		"chronik consume orders --from @2h":         "1\n2\n",
+		"chronik consume orders --share":            "1\n2\n",
 		"chronik consume orders --group billing":    "orders/1@0 a: 1\norders/2@0 b: 2\n",
 	}
 	for _, example := range strings.Split(produce.Command().Example+"\n"+consume.Command().Example, "\n") {
@@ -125,7 +126,7 @@ func TestExamplesOfProduceAndConsume(t *testing.T) {
 		if command == "" || command[0] == '#' {
 			continue
 		}
-		if strings.Contains(command, "--group") {
+		if strings.Contains(command, "--group billing") {
 			command += " --from start -n 2" // it would wait for more
 		}
 		expected := ""

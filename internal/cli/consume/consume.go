@@ -73,7 +73,7 @@ key_json and value_json. %k and %s are always the bytes, as is all with --raw.`,
   chronik consume orders --from @2026-11-22T08:00:00Z    # records since a time
   chronik consume orders --from @2h                      # records of the last two hours
   chronik consume orders --from 42 --partition 0 -n 1
-  chronik consume jobs --share --group workers -n 1      # take one record from a queue
+  chronik consume orders --share --group workers -n 2    # take two records from a queue
   chronik consume orders --group billing --format '%t/%p@%o %k: %s\n'`,
 		Args: cobra.MinimumNArgs(1),
 	}
@@ -214,6 +214,9 @@ func (p *consumeFlags) starts(
 	cmd *cobra.Command, c *connect.Flags, topics []string, from kgo.Offset,
 ) (parts map[string]map[int32]kgo.Offset, rest unread, err error) {
 	err = c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+		if err := p.checkGroupType(ctx, client); err != nil {
+			return err
+		}
 		admin := kadm.NewClient(client)
 		if parts, err = assign(ctx, admin, topics, p.partition, from); err != nil || !p.bounded() && p.last() == 0 {
 			return err

@@ -4,18 +4,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/exit"
 )
 
-// shareRecords limits the records that one fetch locks.
-const shareRecords = 500
+const (
+	// shareRecords limits the records that one fetch locks.
+	shareRecords = 500
+	// shareWait is short, because the client asks one node at a time.
+	shareWait = 50 * time.Millisecond
+)
 
 // checkShare refuses the flags that a share group decides for all of its members.
 func (p *consumeFlags) checkShare(cmd *cobra.Command) error {
@@ -32,11 +39,32 @@ func (p *consumeFlags) checkShare(cmd *cobra.Command) error {
 	return nil
 }
 
+// checkGroupType refuses a group of another type, which the client would try to join for ever.
+func (p *consumeFlags) checkGroupType(ctx context.Context, client *kgo.Client) error {
+	if !p.share {
+		return nil
+	}
+	coordinator := kadm.NewClient(client).FindGroupCoordinators(ctx, p.group)[p.group]
+	if coordinator.Err != nil {
+		return fmt.Errorf("group %s: %w", p.group, coordinator.Err)
+	}
+	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, client.Broker(int(coordinator.NodeID)))
+	if err != nil {
+		return nil // the member waits for the next coordinator
+	}
+	for _, g := range resp.Groups {
+		if g.Group == p.group && !strings.EqualFold(g.GroupType, "share") {
+			return fmt.Errorf("%s is not a share group: choose another name, or omit --share", p.group)
+		}
+	}
+	return nil
+}
+
 // shareOptions returns the options of a member that fetches only when it can print: a record that
 // is locked and released has used up one of its deliveries.
 func (p *consumeFlags) shareOptions(topics []string) []kgo.Opt {
 	return []kgo.Opt{
-		kgo.ConsumeTopics(topics...), kgo.ShareGroup(p.group), kgo.MetadataMaxAge(2 * time.Second), kgo.FetchMaxWait(pollMax),
+		kgo.ConsumeTopics(topics...), kgo.ShareGroup(p.group), kgo.MetadataMaxAge(2 * time.Second), kgo.FetchMaxWait(shareWait),
 		kgo.ShareMaxRecords(p.shareRecords()), kgo.ShareMaxRecordsStrict(), kgo.ShareAckCallback(p.acks.take),
 	}
 }

@@ -1,0 +1,218 @@
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/node/deadletter"
+	"chronik/internal/testing/testkit"
+)
+
+const workersState = `
+topics:
+  jobs: {partitions: 1}
+  dlq.jobs: {partitions: 1, config: {errors.deadletterqueue.group.enable: true}}
+groups:
+  workers: {config: {errors.deadletterqueue.topic.name: dlq.jobs, share.auto.offset.reset: earliest}}
+`
+
+// workersNode returns a node whose group workers has accepted the record at jobs/0@0.
+func workersNode(t *testing.T) string {
+	addr, _, _ := node(t)
+	runSteps(t, addr, []step{
+		{stdin: workersState, args: "apply -"},
+		{stdin: "first\n", args: "produce jobs"},
+		{args: "consume jobs --share -g workers -n 1", want: "=first\n"},
+	})
+	return addr
+}
+
+func workersClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(addr))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Close)
+	return client
+}
+
+func rejectJobs(t *testing.T, addr string, n int, lastLetter string) {
+	client := workersClient(t, addr, kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(50*time.Millisecond))
+	defer client.Close()
+	for ctx := testkit.Context(t, time.Minute); n > 0 && ctx.Err() == nil; client.MarkAcks(kgo.AckReject) {
+		n -= client.PollFetches(ctx).NumRecords()
+	}
+	testkit.Eventually(t, "the dead letters are written", func() bool {
+		_, out, _ := run("queue", "dead", "workers")
+		return strings.Contains(out, lastLetter)
+	})
+}
+
+// letterOf returns a dead letter, which has no copy if value is empty.
+func letterOf(group, topic string, offset int64, value string) *kgo.Record {
+	l := deadletter.Letter{Group: group, Topic: topic, Offset: offset}
+	if value != "" {
+		l.Copy = deadletter.Full
+	}
+	r := &kgo.Record{Topic: "dlq.jobs", Value: []byte(value)}
+	for _, h := range l.AppendHeaders(nil) {
+		r.Headers = append(r.Headers, kgo.RecordHeader(h))
+	}
+	return r
+}
+
+func postLetters(t *testing.T, addr string, letters ...*kgo.Record) {
+	if err := workersClient(t, addr).ProduceSync(t.Context(), letters...).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestQueueConfig(t *testing.T) {
+	addr, _, _ := node(t)
+	const set, enable = "group config g -c errors.deadletterqueue.topic.name=", " -c errors.deadletterqueue.group.enable=true"
+	runSteps(t, addr, []step{
+		{args: "queue retry g", code: 1, want: "has no dead-letter topic"},
+		{args: set + "a", code: 1, want: `must start with "dlq."`},
+		{args: set + "dlq.a", code: 1, want: "chronik topic create dlq.a"},
+		{args: "topic create dlq.a -c cleanup.policy=compact" + enable, code: 1, want: "needs cleanup.policy=delete"},
+		{args: "topic create dlq.a"},
+		{args: set + "dlq.a", code: 1, want: "chronik topic alter dlq.a"},
+		{args: "topic alter dlq.a" + enable},
+		{args: set + "dlq.a -c chronik.share.order=up", code: 1, want: "not one of none, key"},
+		{args: set + "dlq.a --dry-run", want: "nothing was changed"},
+		{args: "queue dead g", code: 1, want: "has no dead-letter topic"},
+		{args: set + "dlq.a", want: "=altered g\n"},
+		{args: "group config g --json", want: "\"dlq.a\",\n    \"source\": \"group\""},
+		{args: "export", want: "errors.deadletterqueue.topic.name: dlq.a"},
+		{args: "queue dead g --json", want: "=[]\n"},
+		{args: "queue retry g", want: "=sent 0 records back, skipped 0\n"},
+		{args: "queue retry g --skip 17", code: 2, want: "PARTITION@OFFSET"},
+		{args: "queue dead g --dead-letter-topic nope", code: 1, want: "UNKNOWN_TOPIC"},
+		{args: "group config g --delete-config chronik.share.ordr", code: 2, want: "did you mean"},
+		{args: "group config g --delete-config errors.deadletterqueue.topic.name"},
+		{args: "queue dead g", code: 1, want: "has no dead-letter topic"},
+	})
+}
+
+func TestQueueRetry(t *testing.T) {
+	addr := workersNode(t)
+	runSteps(t, addr, []step{{stdin: "a\n", args: "produce jobs -k k -H h=1"}})
+	rejectJobs(t, addr, 1, "jobs/0@1")
+	runSteps(t, addr, []step{
+		{args: "group config workers -c errors.deadletterqueue.copy.record.enable=true"},
+		{stdin: "b\n", args: "produce jobs -k l -H h=2 -z zstd"},
+	})
+	rejectJobs(t, addr, 1, "jobs/0@2")
+	runSteps(t, addr, []step{
+		{args: "queue dead workers", want: "jobs/0@1  1           disabled  rejected by a member"},
+		{args: "queue dead workers -n 1", want: "there are more"},
+		{args: "queue retry workers --dry-run", want: "letter 0@1 of jobs/0@2\nwould send 2 records"},
+		{args: "queue retry workers", want: "sent 2 records back, skipped 0; other readers"},
+		{args: "queue retry workers", want: "sent 0 records"},
+		{args: "queue dead workers --json", want: "=[]\n"},
+		{args: "queue dead workers --all", want: "jobs/0@2"},
+		{args: "consume jobs --share -g workers -n 2 --format %k,%s,%h;", want: "=k,a,h=1;l,b,h=2;"},
+	})
+}
+
+func TestQueueRetrySkipsNothingSilently(t *testing.T) {
+	addr := workersNode(t)
+	postLetters(t, addr, letterOf("workers", "jobs", 10, "a"), letterOf("others", "jobs", 11, "x"), letterOf("workers", "jobs", 999, ""),
+		letterOf("workers", "payments", 0, "x"), letterOf("workers", "jobs", 10, "a"), letterOf("workers", "jobs", 12, "b"),
+		letterOf("workers", "jobs", 13, strings.Repeat("x", 5000)), &kgo.Record{Topic: "dlq.jobs"})
+	runSteps(t, addr, []step{
+		{args: "topic create payments"},
+		{args: "topic alter jobs -c max.message.bytes=1000 -c compression.type=uncompressed"},
+		{args: "queue retry workers", code: 1, want: "letter 0@2 of jobs/0@999 cannot be sent: it has no copy"},
+		{args: "queue retry workers --skip 0@2", code: 1, want: "the group does not read that topic"},
+		{args: "queue dead workers", want: "left out 1 letter with the same record"},
+		{args: "queue retry workers --skip-missing", code: 1, want: "the topic refuses letter 0@6"},
+		{args: "queue retry workers --skip 0@6", want: "left out 1 record of dlq.jobs"},
+		{args: "queue dead workers --json", want: "=[]\n"},
+		{args: "consume jobs payments --from start", want: "=first\na\nb\n"},
+	})
+}
+
+// onOutput runs a function before each write.
+type onOutput struct {
+	bytes.Buffer
+	do func()
+}
+
+func (w *onOutput) Write(b []byte) (int, error) {
+	w.do()
+	return w.Buffer.Write(b)
+}
+
+func TestQueueRetrySendsOnce(t *testing.T) {
+	addr := workersNode(t)
+	var letters []*kgo.Record
+	want := "=first\n"
+	for i := range int64(3500) {
+		if letters = append(letters, letterOf("workers", "jobs", i, fmt.Sprint(i))); i != 1500 {
+			want += fmt.Sprintln(i)
+		}
+	}
+	postLetters(t, addr, letters...)
+	killed := workersClient(t, addr, kgo.TransactionalID("workers.chronik-retry"))
+	if err := killed.BeginTransaction(); err != nil {
+		t.Fatal(err)
+	}
+	if err := killed.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Value: []byte("0")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	// A second run starts and ends within the first, and a letter arrives within the second.
+	args := strings.Fields("queue retry workers --skip 0@1500")
+	second := &onOutput{do: sync.OnceFunc(func() { postLetters(t, addr, letterOf("workers", "jobs", 9999, "late")) })}
+	first := &onOutput{do: sync.OnceFunc(func() { Main(args, strings.NewReader(""), second, second) })}
+	code := Main(args, strings.NewReader(""), first, first)
+	if code != 1 || !strings.Contains(first.String(), "another retry") || !strings.Contains(second.String(), "sent 2499 records") {
+		t.Errorf("exit code %d:\n%s\nthe second run:\n%s", code, first, second)
+	}
+	testkit.Eventually(t, "the last transaction is visible", func() bool {
+		_, out, _ := run("consume", "jobs", "--from", "start")
+		return strings.Contains(out, "\n3499\n")
+	})
+	runSteps(t, addr, []step{{args: "consume jobs --from start", want: want}, {args: "queue retry workers", want: "sent 1 record back"}})
+}
+
+// oneLinePipe is a pipe whose reader ends after one write.
+type oneLinePipe struct{ got string }
+
+func (p *oneLinePipe) Write(b []byte) (int, error) {
+	if p.got != "" {
+		return 0, syscall.EPIPE
+	}
+	p.got = string(b)
+	return len(b), nil
+}
+
+func TestQueueConsume(t *testing.T) {
+	addr := workersNode(t)
+	const consume = "consume jobs --share -g workers"
+	runSteps(t, addr, []step{
+		{args: "consume jobs --share", code: 2, want: "--group GROUP"},
+		{args: consume + " --from start", code: 2, want: "share.auto.offset.reset=earliest"},
+		{args: consume + " --isolation committed", code: 2, want: "share.isolation.level"},
+		{args: consume + " -p 0", code: 2, want: "exclude each other"},
+		{args: "group config workers -c share.delivery.count.limit=2"}, // only the closed pipe may use one up
+		{stdin: "a\nb\nc\nd\ne\n", args: "produce jobs"},
+		{args: consume + " -n 1", want: "=a\n"},
+		{args: consume + " -n 1", want: "=b\n"},
+		{args: "consume jobs -g classic --from start -n 1"},
+		{args: "consume jobs --share -g classic", code: 1, want: "is not a share group"},
+	})
+	var pipe oneLinePipe
+	var errs bytes.Buffer
+	if code := Main(strings.Fields(consume), strings.NewReader(""), &pipe, &errs); code != 0 || pipe.got != "c\n" {
+		t.Fatalf("exit code %d after %q: %s", code, pipe.got, &errs)
+	}
+	runSteps(t, addr, []step{{stdin: "f\ng\n", args: "produce jobs"}, {args: consume + " -n 2", want: "=d\ne\n"}})
+}

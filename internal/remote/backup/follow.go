@@ -199,7 +199,7 @@ func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) [
 	}
 	var changed []Group
 	for _, g := range f.from.groups(f.store.Image(), lower) {
-		if state := fmt.Sprint(g.Offsets); f.committed[g.ID] != state {
+		if state := fmt.Sprint(g.Offsets, g.Shares); f.committed[g.ID] != state {
 			f.committed[g.ID] = state
 			changed = append(changed, g)
 		}
@@ -209,6 +209,9 @@ func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) [
 
 // Damaged returns which reports of nodes are damaged. The offsets of their groups are not known.
 func (f *Follower) Damaged() []string { return f.damaged }
+
+// SharesLeft says why this cluster does not get the backup's share groups; nil if it does.
+func (f *Follower) SharesLeft() []string { return f.from.sharesLeft(f.store.Image()) }
 
 // Repeat makes Groups return all groups again.
 func (f *Follower) Repeat() { clear(f.committed) }

@@ -40,12 +40,7 @@ func (n *Node) Report(ctx context.Context) (Local, bool) {
 	var groups []Group
 	views, loaded := n.Groups.LoadedViews(ctx)
 	for _, v := range views {
-		g := Group{ID: Text(v.Group)}
-		for _, o := range v.Offsets {
-			g.Offsets = append(g.Offsets, Offset{Topic: o.Topic, Partition: o.Partition,
-				Offset: o.Offset, Metadata: Text(o.Metadata), Committed: o.Committed.UnixMilli()})
-		}
-		if len(g.Offsets) > 0 {
+		if g := groupOf(&v); g.Offsets != nil || g.Shares != nil {
 			groups = append(groups, g)
 		}
 	}
@@ -55,4 +50,17 @@ func (n *Node) Report(ctx context.Context) (Local, bool) {
 	}
 	local := Local{Logs: logs, Groups: groups, Loaded: loaded, Elsewhere: elsewhere}
 	return local, leased && n.Replicas.LeaseValid()
+}
+
+func groupOf(v *group.View) Group {
+	g := Group{ID: Text(v.Group)}
+	for _, o := range v.Offsets {
+		g.Offsets = append(g.Offsets, Offset{Topic: o.Topic, Partition: o.Partition,
+			Offset: o.Offset, Metadata: Text(o.Metadata), Committed: o.Committed.UnixMilli()})
+	}
+	for _, s := range v.Shares {
+		g.Shares = append(g.Shares, Offset{Topic: s.Topic, Partition: s.Partition,
+			Offset: s.State.End, State: s.State.AppendTo(nil), Committed: max(s.Written.UnixMilli(), 0)})
+	}
+	return g
 }

@@ -33,9 +33,11 @@ func (n *Node) Serve() {
 	commitRPC.Handle(n.Peers, func(ctx context.Context, _ peer.Identity, req *kmsg.OffsetCommitRequest) (peer.None, error) {
 		return peer.None{}, n.restoreHere(ctx, req)
 	})
-	followRPC.Handle(n.Peers, func(ctx context.Context, _ peer.Identity, g *Group) (peer.None, error) {
+	follow := func(ctx context.Context, _ peer.Identity, g *Group) (peer.None, error) {
 		return peer.None{}, n.followHere(ctx, *g)
-	})
+	}
+	followRPC.Handle(n.Peers, follow)
+	sharesRPC.Handle(n.Peers, follow)
 }
 
 // coordinator returns the broker that coordinates a group.
@@ -131,7 +133,11 @@ func (n *Node) Follow(ctx context.Context, g Group) error {
 	if coordinator == n.ID {
 		return n.followHere(ctx, g)
 	}
-	_, err = followRPC.Call(ctx, n.Peers, coordinator, &g)
+	rpc := followRPC
+	if g.Shares != nil {
+		rpc = sharesRPC
+	}
+	_, err = rpc.Call(ctx, n.Peers, coordinator, &g)
 	return err
 }
 
@@ -148,6 +154,12 @@ func (n *Node) followHere(ctx context.Context, g Group) error {
 	}
 	if n.Store.Image().Follows() == "" {
 		return kafka.ErrInvalidRequest.With("this cluster follows no other one any more: group %s keeps its offsets", g.ID)
+	}
+	if ok, err := n.makeRoom(ctx, g); !ok {
+		return err
+	}
+	if g.Shares != nil {
+		return n.followShares(ctx, g)
 	}
 	have, active, err := n.committed(ctx, string(g.ID))
 	if err != nil {

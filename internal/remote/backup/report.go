@@ -43,10 +43,11 @@ type Log struct {
 	End         kafka.Offset      `json:"end"` // the high watermark
 }
 
-// Group has the committed offsets of a group.
+// Group has the committed offsets of a group, or the states of a share group.
 type Group struct {
 	ID      Text     `json:"id"`
 	Offsets []Offset `json:"offsets"`
+	Shares  []Offset `json:"shares,omitempty"` // apart, so that older releases ignore them
 }
 
 // Offset is a committed offset.
@@ -56,6 +57,8 @@ type Offset struct {
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  Text         `json:"metadata,omitempty"`
 	Committed int64        `json:"committed"` // milliseconds since 1970
+	// State is an encoded share.State, which counts below Offset; nil for a committed offset.
+	State []byte `json:"state,omitempty"`
 }
 
 // Text is a string from a client, which may not be valid UTF-8. Invalid text is encoded in JSON as
@@ -201,6 +204,7 @@ type merged struct {
 	logs    map[place]Log             // by topic ID
 	names   map[string]string         // of topics, by ID
 	offsets map[Text]map[place]Offset // by group, then topic name
+	shares  bool                      // some offsets are states of share groups
 }
 
 // merge combines reports. Where two nodes know a partition, the later leader counts, and for a
@@ -221,7 +225,8 @@ func merge(all []*Report) *merged {
 				offsets = map[place]Offset{}
 				m.offsets[g.ID] = offsets
 			}
-			for _, o := range g.Offsets {
+			m.shares = m.shares || g.Shares != nil
+			for _, o := range slices.Concat(g.Offsets, g.Shares) {
 				at := place{o.Topic, o.Partition}
 				if known, ok := offsets[at]; !ok || o.Committed >= known.Committed {
 					offsets[at] = o

@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/share"
 	"chronik/internal/remote/bucket"
 )
 
@@ -261,7 +262,7 @@ func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *Of
 		slices.SortFunc(g.Offsets, func(a, b Offset) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 		})
-		if len(g.Offsets) > 0 {
+		if g.splitShares(); len(g.Offsets) > 0 || g.Shares != nil && img.Level() >= share.Level {
 			all = append(all, g)
 		}
 	}

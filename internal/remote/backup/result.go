@@ -88,6 +88,7 @@ func (s *source) result(directory string, to target) *Result {
 	s.accountObjects(r, ends, to)
 	s.accountNewer(r)
 	s.accountGroups(r, ends)
+	r.Failed = append(r.Failed, s.sharesLeft(to.img)...)
 	s.accountNodes(r)
 	r.Notes = append(r.Notes, s.replicaNotes(to)...)
 	if to.logs == nil && len(s.packs) > 0 && s.saved.Transactions != "" {

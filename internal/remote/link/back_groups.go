@@ -18,6 +18,7 @@ import (
 type groupOffset struct {
 	group, metadata string
 	here, there     kafka.Offset
+	share           bool // the start of a share group
 }
 
 // ownGroups returns the offsets that clients have committed here in the topics, ascending in each
@@ -40,7 +41,7 @@ func (c *steps) ownGroups(ctx context.Context, topics []linkedTopic) (map[Name][
 		}
 		for _, o := range g.Offsets {
 			n := Name{o.Topic, o.Index}
-			all[n] = append(all[n], &groupOffset{group: id, metadata: string(o.Metadata), here: o.Offset})
+			all[n] = append(all[n], &groupOffset{group: id, metadata: string(o.Metadata), here: o.Offset, share: g.Share})
 		}
 	}
 	if unselected != nil {
@@ -58,19 +59,26 @@ func (c *steps) ownGroups(ctx context.Context, topics []linkedTopic) (map[Name][
 // commitThere commits translated offsets at the source. It moves no group backwards: the group
 // may have run there since.
 func (c *steps) commitThere(ctx context.Context, all map[Name][]*groupOffset) error {
-	byGroup := map[string]map[Name]*groupOffset{}
+	byGroup, shares := map[string]map[Name]*groupOffset{}, map[string]bool{}
 	for n, offsets := range all {
 		for _, o := range offsets {
 			if byGroup[o.group] == nil {
 				byGroup[o.group] = map[Name]*groupOffset{}
 			}
-			byGroup[o.group][n] = o
+			byGroup[o.group][n], shares[o.group] = o, o.share
 		}
 	}
-	admin := kadm.NewClient(c.source.Client)
+	var topics []string
+	for n := range all {
+		topics = append(topics, n.Topic)
+	}
+	slices.Sort(topics)
 	for _, id := range slices.Sorted(maps.Keys(byGroup)) {
-		have, err := admin.FetchOffsets(ctx, id)
-		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		have, err := c.source.offsetsOf(ctx, id, shares[id], topics)
+		if errors.Is(err, errNoAPI) {
+			c.warn("the source has no share groups, so the offsets of group %q are not returned", id)
+			continue
+		} else if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 			return fmt.Errorf("read the offsets of group %q at the source: %w", id, err)
 		}
 		var offsets kadm.Offsets
@@ -86,8 +94,7 @@ func (c *steps) commitThere(ctx context.Context, all map[Name][]*groupOffset) er
 		if moved == nil {
 			continue
 		}
-		results, err := admin.CommitOffsets(ctx, id, offsets)
-		if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.UnknownMemberID) {
+		if err = c.source.commit(ctx, id, shares[id], offsets); errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.NonEmptyGroup) {
 			return refusal("group %q has members at the source; stop them", id)
 		} else if errors.Is(err, kerr.GroupAuthorizationFailed) {
 			return refusal("the link's login lacks READ on group %q at the source; allow that", id)
@@ -98,4 +105,25 @@ func (c *steps) commitThere(ctx context.Context, all map[Name][]*groupOffset) er
 		c.did("committed the offsets of group %q at the source: %s", id, some(moved))
 	}
 	return nil
+}
+
+// offsetsOf returns the offsets of a group in at least the topics, which are sorted.
+func (s *Source) offsetsOf(ctx context.Context, id string, share bool, topics []string) (all kadm.Offsets, err error) {
+	if !share {
+		fetched, err := kadm.NewClient(s.Client).FetchOffsets(ctx, id)
+		return fetched.Offsets(), err
+	}
+	starts, err := s.shareStarts(ctx, id, topics)
+	for _, o := range starts {
+		all.AddOffset(o.Topic, o.Index, int64(o.Offset), -1)
+	}
+	return all, err
+}
+
+func (s *Source) commit(ctx context.Context, id string, share bool, offsets kadm.Offsets) error {
+	if share {
+		return s.setShareStarts(ctx, id, offsets)
+	}
+	results, err := kadm.NewClient(s.Client).CommitOffsets(ctx, id, offsets)
+	return cmp.Or(err, results.Error())
 }

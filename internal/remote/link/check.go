@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/login"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/share"
 )
 
 // inspectMax is how long a check waits for the parts that run together. A request over HTTP has
@@ -162,23 +163,24 @@ func (c *inspection) checkGroups(ctx context.Context, e *estate, reading map[str
 		return unreadable(partGroups, err)
 	}
 	c.source.readOffsets(ctx, groups, e.topics.linked, false)
-	failed, kinds := tally{}, tally{}
-	for _, g := range groups {
+	failed, left, noted := tally{}, tally{}, tally{}
+	for _, g := range withoutShares(e.img, groups, left) {
 		for _, o := range g.offsets {
 			reading[g.id] = slices.Compact(append(reading[g.id], o.Topic))
 		}
 		switch {
 		case g.err != nil:
 			failed.add(whyUnread(g.err), g.id)
-		case g.kind == "share":
-			kinds.add("the state of share groups is not copied", g.id)
-		case g.kind == "streams":
-			kinds.add("Kafka Streams applications need group.protocol=classic here; their offsets are copied", g.id)
+		case g.isShare() && g.offsets != nil:
+			noted.add("share groups continue at their first unfinished record, and get later finished ones again", g.id)
+		case g.kind == "streams" && e.img.Level() < share.Level:
+			left.add("offsets are copied, but group.protocol=streams needs `chronik cluster upgrade`", g.id)
 		}
 	}
 	c.Groups = len(reading)
 	found.addAll(Warning, partGroups, "offsets are not copied: %s (%s)", failed)
-	found.addAll(Warning, partGroups, "%s: %s", kinds)
+	found.addAll(Warning, partGroups, "%s (%s)", left)
+	found.addAll(Notice, partGroups, "%s: %s", noted)
 	return found
 }
 

@@ -229,21 +229,7 @@ func (c *copier) changeConfig(ctx context.Context, id kafka.TopicID, there *Sour
 	if t == nil || !t.State.Fed() || there == nil || there.Err != nil || recreated(t, there) || replaced(img, topic.TopicPartition(0)) {
 		return nil
 	}
-	var before map[string]string
-	_ = json.Unmarshal([]byte(t.Notes[configNote]), &before) // without a note, all keys count as changed
-	values, next := map[string]*string{}, map[string]string{}
-	maps.Copy(next, topic.Config)
-	for key, value := range want {
-		if old, ok := before[key]; !ok || old != value {
-			values[key], next[key] = &value, value
-		}
-	}
-	for key, old := range before {
-		if _, ok := want[key]; !ok && next[key] == old && key != metadata.RemoteStorageKey {
-			values[key] = nil
-			delete(next, key)
-		}
-	}
+	values, next := changedKeys(topic.Config, t.Notes[configNote], want)
 	if err := c.o.CheckTopic(topic.Name, next); err != nil {
 		return err
 	}
@@ -264,4 +250,24 @@ func (c *copier) changeConfig(ctx context.Context, id kafka.TopicID, there *Sour
 func replaced(img *metadata.Image, id kafka.TopicPartition) bool {
 	cause := img.LinkedPartition(id).Stop.Cause
 	return cause == metadata.StopRecreated || cause == metadata.StopDiffers || cause == metadata.StopTruncated
+}
+
+// changedKeys returns the changes that the source has made since a note, and their result here.
+func changedKeys(have map[string]string, note string, want map[string]string) (values map[string]*string, next map[string]string) {
+	var before map[string]string
+	_ = json.Unmarshal([]byte(note), &before) // without a note, all keys count as changed
+	values, next = map[string]*string{}, map[string]string{}
+	maps.Copy(next, have)
+	for key, value := range want {
+		if old, ok := before[key]; !ok || old != value {
+			values[key], next[key] = &value, value
+		}
+	}
+	for key, old := range before {
+		if _, ok := want[key]; !ok && next[key] == old && key != metadata.RemoteStorageKey {
+			values[key] = nil
+			delete(next, key)
+		}
+	}
+	return values, next
 }

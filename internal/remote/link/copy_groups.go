@@ -59,12 +59,18 @@ func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (warnings 
 	if err != nil {
 		return nil, err
 	}
+	left := tally{}
+	groups = withoutShares(e.img, groups, left)
+	c.copyShareKeys(ctx, groups, left)
 	results, err := c.commitOffsets(ctx, e.img, groups)
 	if err != nil {
 		return nil, err
 	}
 	if warnings, err = c.groupWarnings(ctx, groups, results); err != nil {
 		return nil, err
+	}
+	for _, what := range slices.Sorted(maps.Keys(left)) {
+		warnings = append(warnings, fmt.Sprintf("%s (%s)", what, someOf(left[what])))
 	}
 	failed := tally{}
 	for _, g := range groups {
@@ -132,11 +138,17 @@ func (c *copier) readGroupsLast(ctx context.Context, topics []string) ([]*source
 	var unlisted []*sourceGroup
 	for _, id := range slices.Sorted(maps.Keys(nodes.Groups)) {
 		if scope.selectsGroup(id) && slices.ContainsFunc(nodes.Groups[id], func(topic string) bool { return has(topics, topic) }) {
-			unlisted = append(unlisted, &sourceGroup{id: id})
+			g := &sourceGroup{id: id}
+			if slices.Contains(nodes.Shares, id) {
+				g.kind = group.ShareType
+			}
+			unlisted = append(unlisted, g)
 		}
 	}
 	c.source.readOffsets(ctx, slices.Concat(groups, unlisted), topics, true)
-	groups = append(groups, slices.DeleteFunc(unlisted, func(g *sourceGroup) bool { return errors.Is(g.err, kerr.GroupAuthorizationFailed) })...)
+	groups = append(groups, slices.DeleteFunc(unlisted, func(g *sourceGroup) bool {
+		return errors.Is(g.err, kerr.GroupAuthorizationFailed) || errors.Is(g.err, errNoAPI)
+	})...)
 	groups = slices.DeleteFunc(groups, func(g *sourceGroup) bool { return g.err == nil && g.offsets == nil })
 	if err := c.source.readStates(ctx, groups); err != nil {
 		return nil, err
@@ -162,6 +174,10 @@ func (c *copier) copyGroups(ctx context.Context, e *estate) (found findings, err
 		found = unreadable(partGroups, err)
 	}
 	c.source.readOffsets(ctx, groups, topics, false)
+	left := tally{}
+	groups = withoutShares(e.img, groups, left)
+	c.copyShareKeys(ctx, groups, left)
+	found.addAll(Warning, partGroups, "%s (%s)", left)
 	if now := c.o.Clock.Now(); now.Sub(c.groupsSince) >= renewPolls*c.o.Poll {
 		c.groups, c.groupsSince = nil, now
 	}
@@ -182,8 +198,6 @@ func (c *copier) copyGroups(ctx context.Context, e *estate) (found findings, err
 			failed.add(whyUnread(g.err), g.id)
 		case r.InUse != nil:
 			noted.add("offsets are not copied while members read the topics here", g.id)
-		case g.kind == "share":
-			noted.add("the state of share groups is not copied", g.id)
 		}
 		if g.err != nil || r.InUse != nil || r.partial {
 			delete(hashes, g.id)
@@ -221,6 +235,7 @@ type copiedTopic struct {
 type groupOffsets struct {
 	ID      []byte      `json:"id"` // need not be UTF-8
 	Offsets []committed `json:"offsets"`
+	Share   bool        `json:"share,omitempty"` // the offsets are starts of a share group; from level 11 on
 }
 
 type groupResult struct {
@@ -304,7 +319,7 @@ func (g *sourceGroup) clamp(img *metadata.Image, status *Status) (r groupResult)
 func (c *copier) callCoordinator(ctx context.Context, img *metadata.Image, node kafka.BrokerID, groups []*sourceGroup, results map[string]groupResult) {
 	call := &offsetsCall{Image: img.Offset(), Topics: map[string]copiedTopic{}}
 	for _, g := range groups {
-		call.Groups = append(call.Groups, groupOffsets{[]byte(g.id), g.offsets})
+		call.Groups = append(call.Groups, groupOffsets{[]byte(g.id), g.offsets, g.isShare()})
 		for _, o := range g.offsets {
 			id := img.Topic(o.Topic).ID
 			call.Topics[o.Topic] = copiedTopic{id, img.LinkedTopic(id).State}
@@ -347,6 +362,10 @@ func (s *Service) serveOffsets(ctx context.Context, _ peer.Identity, call *offse
 	}
 	promises := make([]*coordinator.Promise[group.NotCopied], len(call.Groups))
 	for i, g := range call.Groups {
+		if g.Share {
+			promises[i] = s.o.Groups.CopyShares(s.shareCopy(call, g, current))
+			continue
+		}
 		r := &group.Copy{Group: string(g.ID), Current: current}
 		for _, o := range g.Offsets {
 			if n := len(r.Topics); n == 0 || r.Topics[n-1].Name != o.Topic {

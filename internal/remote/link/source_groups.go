@@ -33,6 +33,10 @@ type committed struct {
 	Metadata []byte       `json:"metadata,omitempty"`
 }
 
+func compareOffsets(a, b committed) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
+}
+
 func compareGroups(a, b *sourceGroup) int { return cmp.Compare(a.id, b.id) }
 
 func (g *sourceGroup) hasMembers() bool {
@@ -72,7 +76,9 @@ func (s *Source) readOffsets(ctx context.Context, groups []*sourceGroup, topics 
 		req, asked := kmsg.NewPtrOffsetFetchRequest(), map[string]*sourceGroup{}
 		req.RequireStable = stable
 		for _, g := range part {
-			if g.offsets, g.err = nil, nil; g.kind != "share" { // such a group has no offsets to fetch
+			if g.offsets, g.err = nil, nil; g.isShare() {
+				g.offsets, g.err = s.shareStarts(ctx, g.id, topics)
+			} else {
 				all := kmsg.NewOffsetFetchRequestGroup()
 				all.Group, asked[g.id] = g.id, g
 				req.Groups = append(req.Groups, all)
@@ -129,7 +135,7 @@ func (g *sourceGroup) take(resp *kmsg.OffsetFetchResponseGroup, topics []string)
 			}
 		}
 	}
-	slices.SortFunc(g.offsets, func(a, b committed) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index)) })
+	slices.SortFunc(g.offsets, compareOffsets)
 }
 
 // readStates sets the states that the list of groups has lacked.

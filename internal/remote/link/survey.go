@@ -23,6 +23,8 @@ type survey struct {
 	OmitACL []kafka.BrokerID `json:"omit_acl"`
 	// Groups has the topics in which each group has offsets.
 	Groups map[string][]string `json:"groups"`
+	// Shares are those of the groups that are share groups.
+	Shares []string `json:"shares,omitempty"`
 	// Shards are the partitions of __consumer_offsets whose groups are included.
 	Shards []int32 `json:"shards,omitempty"`
 	// Own are the offsets that clients have committed here in the topics of the request, by group.
@@ -84,7 +86,14 @@ func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyReq
 		if pendingIn(&g, r.Topics) {
 			v.Pending = append(v.Pending, g.Group)
 		}
-		own := ownOffsets{groupOffsets{ID: []byte(g.Group)}, len(g.Members) > 0}
+		own := ownOffsets{groupOffsets{ID: []byte(g.Group), Share: g.Type == group.ShareType}, len(g.Members) > 0}
+		if own.Share {
+			v.Shares = append(v.Shares, g.Group)
+		}
+		for _, p := range g.Shares {
+			g.Offsets = append(g.Offsets,
+				group.OffsetView{Topic: p.Topic, Partition: p.Partition, Offset: p.State.Start(), Linked: p.Linked || p.Written.IsZero()})
+		}
 		for _, o := range g.Offsets {
 			if v.Groups[g.Group] = append(v.Groups[g.Group], o.Topic); !o.Linked && o.Offset >= 0 && has(r.Topics, o.Topic) {
 				own.Offsets = append(own.Offsets, committed{o.Topic, o.Partition, o.Offset, []byte(o.Metadata)})
@@ -162,7 +171,7 @@ func (s *Service) survey(ctx context.Context, r surveyRequest) (*survey, error) 
 	for _, part := range parts {
 		all.Disks, all.OmitACL = append(all.Disks, part.Disks...), append(all.OmitACL, part.OmitACL...)
 		all.Shards, all.Own, all.Cleaned = append(all.Shards, part.Shards...), append(all.Own, part.Own...), append(all.Cleaned, part.Cleaned...)
-		all.Pending = append(all.Pending, part.Pending...)
+		all.Pending, all.Shares = append(all.Pending, part.Pending...), append(all.Shares, part.Shares...)
 		maps.Copy(all.Groups, part.Groups)
 	}
 	slices.SortFunc(all.Own, func(a, b ownOffsets) int { return bytes.Compare(a.ID, b.ID) })

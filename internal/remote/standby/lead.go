@@ -63,7 +63,7 @@ func (l *leader) look(ctx context.Context, img *metadata.Image) error {
 	}
 	nodes, problems := s.nodes(ctx, img)
 	status := l.status(img, nodes)
-	status.Problems = slices.Concat(status.Problems, failed, problems, l.from.Damaged())
+	status.Problems = slices.Concat(status.Problems, failed, problems, l.from.Damaged(), l.from.SharesLeft())
 	if l.refused != "" {
 		status.Problems = append(status.Problems, l.refused)
 	}

@@ -4,6 +4,10 @@
 // state machine on package coordinator, with Kafka's record formats in __consumer_offsets
 // (docs/internals/format/consumer-offsets.md).
 //
+// It also coordinates share groups (KIP-932), and keeps their durable state for the leaders of
+// their partitions ([Service.Shares]; docs/internals/format/share-state.md). Their files begin with
+// share; other_types.go connects them to the rest.
+//
 // Owner of state: each partition of __consumer_offsets has a [Machine] with the groups whose IDs
 // hash to it, owned by its shard. Handlers use [Service], which finds a group's partition, creates
 // the topic on first use, and follows the metadata to run the shards of the partitions that this

@@ -48,6 +48,9 @@ func newMachine(limits *Limits, topics func() Topics, ids *int) *Machine {
 			}
 		}
 	}
+	limits.Share = func(string) ShareLimits {
+		return ShareLimits{SessionTimeout: 45 * time.Second, HeartbeatInterval: 5 * time.Second, MaxSize: 3}
+	}
 	if limits.DataRetention == nil {
 		limits.DataRetention = func(string) time.Duration { return 0 }
 	}

@@ -56,6 +56,7 @@ func newGuarded(t *testing.T, rules ...acl.Rule) *guarded {
 	}
 	g.member("secret", 3)
 	g.heartbeat848(0, consumerHeartbeat("consumers", "", 0, "secret"), nil)
+	g.wantCode("join a share group", g.joinShareGroup("workers", "m", "secret"), nil)
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = kmsg.StringPtr("secret"), 60_000
 	producer := call[*kmsg.InitProducerIDResponse](g.cluster, 2, init)
@@ -287,6 +288,8 @@ func (g *guarded) special(key int16) []kmsg.Request {
 	case 78, 79:
 		topic := g.Store.Image().Topic("se.cret").ID
 		return []kmsg.Request{openShareSession(topic), closeShareSession(topic)}
+	case 77:
+		return []kmsg.Request{request(key, "workers", kafka.TopicID{})}
 	case 69:
 		return []kmsg.Request{request(key, "consumers", kafka.TopicID{})}
 	}

@@ -269,6 +269,8 @@ func TestUpdateFeatures(t *testing.T) {
 			{to(LevelFeature, compat.Newest+1), "INVALID_UPDATE_VERSION"},
 			{to(LevelFeature, 0), "INVALID_UPDATE_VERSION"},
 			{to("metadata.version", 20), "INVALID_UPDATE_VERSION"},
+			{to("share.version", 2), "NONE"},
+			{to("share.version", 1), "INVALID_UPDATE_VERSION"},
 			{to("group.version", 1), "NONE"},
 			{to("group.version", 0), "INVALID_UPDATE_VERSION"},
 			{to("transaction.version", 1), "INVALID_UPDATE_VERSION"},

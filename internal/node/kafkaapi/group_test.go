@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
 	"chronik/internal/testing/coordtest"
@@ -33,6 +35,7 @@ func (c *cluster) coordinate() {
 	c.Groups = group.NewService(group.Options{
 		NodeID: 1, Store: c.Store, Open: (&coordtest.Logs{}).Open, Config: c.Config, Clock: c.Clock, Logger: c.Logger,
 	})
+	c.Bounds = func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds { return nil }
 	testkit.Run(c.t, c.Groups.Run)
 	c.serveShares()
 	c.Txns = txn.NewService(txn.Options{

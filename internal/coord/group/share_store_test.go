@@ -1,0 +1,92 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/share"
+	"chronik/internal/testing/testkit"
+	"chronik/test/golden"
+)
+
+// The bytes are those of docs/internals/format/share-state.md.
+func TestFormatsOfShares(t *testing.T) {
+	r := newShareRig(t)
+	r.beat("a", 0, "t")
+	r.is(r.write(1, r.load(1, 3, 10).ID, 2, unfinished), nil)
+	want := r.dump()
+	var log []coordinator.Record
+	for _, rec := range compactedLog(r.Log) {
+		name := fmt.Sprint("share group, kind ", fieldsOf(rec.Key).Int16())
+		log = append(log, coordinator.Record{Key: golden.Check(t, name+", key", rec.Key), Value: golden.Check(t, name+", value", rec.Value)})
+		for n := range rec.Value {
+			if r.m.Replay(coordinator.Replayed{Record: coordinator.Record{Key: rec.Key, Value: rec.Value[:n]}}) == nil {
+				t.Errorf("%s: the first %d bytes are accepted", name, n)
+			}
+		}
+	}
+	r.failover(log)
+	r.equal(r.dump(), want)
+
+	key := share.Key{Group: "g", Partition: r.partition(1)}
+	golden.Encoding(t, "LoadShare request", loadShareRPC.Request, share.Load{Key: key, LeaderEpoch: 3, Initial: 10})
+	golden.Encoding(t, "LoadShare response", loadShareRPC.Response, share.Loaded{ID: 7, State: unfinished})
+	golden.Encoding(t, "WriteShares response", writeSharesRPC.Response, []int16{0, 124})
+	body := encodeWrites("g", []share.Write{{Partition: key.Partition, ID: 7, Sequence: 2, State: unfinished}})
+	writes, err := decodeWrites(golden.Check(t, "WriteShares request", body))
+	r.is(err, nil)
+	r.equal(writes, fmt.Sprint(shareWrites{"g", []shareWrite{{key.Partition, 7, 2, unfinished.AppendTo(nil)}}}))
+}
+
+func TestShareStore(t *testing.T) {
+	r, ctx := newServiceRig(t), testkit.Context(t, time.Minute)
+	is, store := shareRig{&script{t: t}}.is, r.Shares()
+	l := share.Load{Key: share.Key{Group: "g", Partition: kafka.TopicPartition{Topic: kafka.NewTopicID()}}}
+	for range 2 { // without and with __consumer_offsets
+		_, err := store.Load(ctx, l)
+		is(err, kafka.ErrGroupIDNotFound)
+		_, err = r.Coordinator(ctx, "g")
+		is(err, nil)
+		_, err = loaded(t, func() *coordinator.Promise[[]ShareView] { return r.ShareOffsets("g") })
+		is(err, nil)
+	}
+	await(t, r.AlterShareOffsets("g", nil))
+	_, err := store.Load(ctx, l)
+	is(err, kafka.ErrUnknownTopicID)
+	is(r.store.CreateTopics(ctx, []metadata.CreateTopic{{Name: "t", ID: l.Partition.Topic, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err, nil)
+	first, err := store.Load(ctx, l)
+	is(err, nil)
+
+	w := share.Write{Partition: l.Partition, ID: first.ID, Sequence: 1, State: share.State{End: 1, Runs: unfinished.Runs}}
+	is(store.Write(ctx, "g", []share.Write{w})[0], kafka.ErrInvalidRequest)
+
+	// Neither a write nor its repetition succeeds before the commit.
+	w.State = unfinished
+	for _, log := range r.logs.All() {
+		log.CommitManually(true)
+	}
+	for range 2 {
+		short, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
+		if store.Write(short, "g", []share.Write{w})[0] == nil {
+			t.Error("an uncommitted write has succeeded")
+		}
+		cancel()
+	}
+	for _, log := range r.logs.All() {
+		log.CommitManually(false)
+		log.Commit()
+	}
+	if errs := store.Write(ctx, "g", []share.Write{{Partition: l.Partition}, w}); !errors.Is(errs[0], kafka.ErrFencedStateEpoch) || errs[1] != nil {
+		t.Errorf("results of a fenced and a valid write: %v", errs)
+	}
+	if got, err := store.Load(ctx, l); err != nil || !reflect.DeepEqual(got.State, unfinished) {
+		t.Errorf("loaded %+v, %v", got, err)
+	}
+}

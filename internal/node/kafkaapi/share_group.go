@@ -2,10 +2,13 @@ package kafkaapi
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
@@ -21,6 +24,9 @@ func (h *Handlers) checkShareGroup(r *Request, op acl.Operation, id string) erro
 	}
 	return r.access.check(op, acl.Group, id)
 }
+
+// wrongTypePause delays the refusal to join a group of another type: franz-go retries at once.
+const wrongTypePause = 100 * time.Millisecond
 
 // shareGroupHeartbeat (key 76, KIP-932).
 func (h *Handlers) shareGroupHeartbeat(_ context.Context, r *Request) Reply {
@@ -41,9 +47,12 @@ func (h *Handlers) shareGroupHeartbeat(_ context.Context, r *Request) Reply {
 		return h.Groups.ShareHeartbeat(heartbeat)
 	}
 	p := queue()
-	r.Ready = func() bool { return p.Done() && p.Begun() }
+	r.Ready = func() bool { return req.MemberEpoch != 0 && p.Done() && p.Begun() }
 	return func(ctx context.Context) Response {
 		resp, err := atCoordinator(ctx, h, p, queue)
+		if req.MemberEpoch == 0 && errors.Is(err, kafka.ErrGroupIDNotFound) {
+			clock.Sleep(ctx, h.Clock, wrongTypePause)
+		}
 		if err != nil {
 			return Response{Message: failed(err)}
 		}

@@ -5,13 +5,18 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
+	"chronik/internal/testing/coordtest"
+	"chronik/internal/testing/testkit"
 )
 
 func (c *cluster) joinShareGroup(id, member string, topics ...string) int16 {
@@ -43,6 +48,11 @@ func TestShareGroupHeartbeatAndDescribe(t *testing.T) {
 	c.wantCode("no member", c.joinShareGroup("g", "", "t"), kafka.ErrInvalidRequest)
 	c.wantCode("long member", c.joinShareGroup("g", strings.Repeat("m", 37), "t"), kafka.ErrInvalidRequest)
 	c.wantCode("no topic", c.joinShareGroup("g", "m"), kafka.ErrInvalidRequest)
+	c.member("classic", 3)
+	began := time.Now()
+	if c.wantCode("other type", c.joinShareGroup("classic", "m", "t"), kafka.ErrGroupIDNotFound); time.Since(began) < wrongTypePause {
+		t.Error("the refusal came without a pause")
+	}
 	c.wantCode("join", c.joinShareGroup("g", strings.Repeat("m", 36), "t"), nil)
 	req := &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"g", "other", ""}, IncludeAuthorizedOperations: true}
 	groups := call[*kmsg.ShareGroupDescribeResponse](c, 1, req).Groups
@@ -84,4 +94,18 @@ func TestShareGroupHidesTopics(t *testing.T) {
 	if got := g.send(1, request(77, "workers", kafka.TopicID{})); strings.Contains(got, "secret") || codes(got) != "TOPIC_AUTHORIZATION_FAILED" {
 		t.Errorf("described %s", got)
 	}
+}
+
+func TestShareGroupResetWaitsForTheLoad(t *testing.T) {
+	c, logs := newCluster(t), &coordtest.Logs{}
+	slow := func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error) {
+		time.Sleep(100 * time.Millisecond)
+		return logs.Open(ctx, id, epoch)
+	}
+	c.Groups = group.NewService(group.Options{NodeID: 1, Store: c.Store, Open: slow, Config: c.Config, Clock: c.Clock, Logger: c.Logger})
+	testkit.Run(t, c.Groups.Run)
+	if err := c.Store.CreateTopics(t.Context(), []metadata.CreateTopic{group.OffsetsTopic(c.Config.Load(), 1, "")}, false)[0].Err; err != nil {
+		t.Fatal(err)
+	}
+	c.wantCode("reset", call[*kmsg.AlterShareGroupOffsetsResponse](c, 0, &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g"}).ErrorCode, nil)
 }

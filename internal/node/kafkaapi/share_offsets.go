@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -134,7 +135,7 @@ func (h *Handlers) alterShareGroupOffsets(ctx context.Context, r *Request) kmsg.
 	queue := func() *coordinator.Promise[[]group.AlteredShareTopic] {
 		return h.Groups.AlterShareOffsets(req.GroupID, allowed)
 	}
-	rows, err := atCoordinator(ctx, h, queue(), queue)
+	rows, err := onceLoaded(ctx, h, req.GroupID, queue)
 	if err != nil {
 		return failed(err)
 	}
@@ -164,10 +165,27 @@ func (h *Handlers) deleteShareGroupOffsets(ctx context.Context, r *Request) kmsg
 	queue := func() *coordinator.Promise[[]group.DeletedShareTopic] {
 		return h.Groups.DeleteShareOffsets(req.GroupID, allowed)
 	}
-	rows, err := atCoordinator(ctx, h, queue(), queue)
+	rows, err := onceLoaded(ctx, h, req.GroupID, queue)
 	if err != nil {
 		return failed(err)
 	}
 	resp.Topics = append(resp.Topics, rows...)
 	return resp
+}
+
+// loadWaits is how often onceLoaded waits, each time for up to two seconds.
+const loadWaits = 5
+
+// onceLoaded is atCoordinator, but waits for a coordinator that loads its groups: franz-go does not
+// repeat the requests that change offsets of share groups.
+func onceLoaded[R any](ctx context.Context, h *Handlers, id string, queue func() *coordinator.Promise[R]) (R, error) {
+	for waits := 0; ; waits++ {
+		v, err := atCoordinator(ctx, h, queue(), queue)
+		if !errors.Is(err, kafka.ErrCoordinatorLoadInProgress) || waits == loadWaits {
+			return v, err
+		}
+		if _, err := h.Groups.Coordinator(ctx, id); err != nil {
+			return v, err
+		}
+	}
 }

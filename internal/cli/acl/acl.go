@@ -29,9 +29,9 @@ func Command() *cobra.Command {
 		Long: `Decide what users may do. Rules take effect if the nodes run with acl=true.
 
 Operations are read, write, create, delete, alter, describe, describe-configs,
-alter-configs, idempotent-write, cluster-action and all. A consumer needs read
-on its topics and its group, a producer write on its topics and, for
-transactions, on its transactional ID.`,
+alter-configs, idempotent-write, cluster-action, create-tokens, describe-tokens
+and all. A consumer needs read on its topics and its group, a producer write on
+its topics and, for transactions, on its transactional ID.`,
 		Example: `  chronik acl allow alice read orders --group billing
   chronik acl allow bob write,create 'orders-*'
   chronik acl why alice write orders`,
@@ -43,16 +43,19 @@ transactions, on its transactional ID.`,
 
 // resourceFlags are the resources of a command beside the topics in its arguments.
 type resourceFlags struct {
-	groups, txns []string
-	cluster      bool
-	literal      bool
-	host         string
+	groups, txns   []string
+	tokens, owners []string
+	cluster        bool
+	literal        bool
+	host           string
 }
 
 func (r *resourceFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&r.groups, "group", nil, "consumer `GROUPS`")
 	f.StringSliceVar(&r.txns, "transactional-id", nil, "transactional `IDS`")
+	f.StringSliceVar(&r.tokens, "delegation-token", nil, "delegation tokens with these `IDS`")
+	f.StringArrayVar(&r.owners, "tokens-of", nil, "the delegation tokens of this `USER`; can be repeated")
 	f.BoolVar(&r.cluster, "cluster", false, "the cluster")
 	f.StringVar(&r.host, "host", acl.Any, "only clients with this IP `ADDRESS`")
 }
@@ -63,7 +66,8 @@ func (r *resourceFlags) addLiteral(cmd *cobra.Command) {
 
 // selection returns the rules that the arguments name: the user, then any operations and topics.
 func (r *resourceFlags) selection(cmd *cobra.Command, args []string) acl.Selection {
-	s := acl.Selection{User: args[0], Groups: r.groups, TransactionalIDs: r.txns, Cluster: r.cluster, Literal: r.literal}
+	s := acl.Selection{User: args[0], Groups: r.groups, TransactionalIDs: r.txns, Cluster: r.cluster, Literal: r.literal,
+		Tokens: r.tokens, TokenOwners: r.owners}
 	if len(args) > 1 {
 		s.Operations, s.Topics = strings.Split(args[1], ","), args[2:]
 	}
@@ -76,7 +80,7 @@ func (r *resourceFlags) selection(cmd *cobra.Command, args []string) acl.Selecti
 // usage returns the error of a selection as a usage error.
 func usage(err error) error {
 	if errors.Is(err, acl.ErrNoResource) {
-		return exit.Usagef("%v: name topics, --group, --transactional-id or --cluster", err)
+		return exit.Usagef("%v: name topics, --group, --transactional-id, --tokens-of, --delegation-token or --cluster", err)
 	}
 	return exit.Usage(err)
 }

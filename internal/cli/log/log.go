@@ -163,10 +163,13 @@ func dumpMetadata(out *bufio.Writer, fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// dumpAccess prints users without their keys, rules of access control and quotas.
+// dumpAccess prints users and tokens without their keys, rules of access control and quotas.
 func dumpAccess(out *bufio.Writer, img *metadata.Image) {
 	for u, c := range img.ScramCredentials() {
 		_, _ = fmt.Fprintf(out, "user %s: %s with %d iterations\n", u.Name, u.Mechanism, c.Iterations)
+	}
+	for id, t := range img.Tokens() {
+		_, _ = fmt.Fprintf(out, "delegation token %s of user %s\n", id, t.Owner)
 	}
 	for _, u := range img.ACLs().SuperUsers() {
 		_, _ = fmt.Fprintf(out, "super user %s\n", u)

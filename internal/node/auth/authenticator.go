@@ -29,6 +29,10 @@ type Options struct {
 	// Secret determines the salts of unknown users. The secret is the same on all nodes and unknown
 	// to clients. nil means the cluster's secret.
 	Secret func() []byte
+	// DelegationSecret enables logins with delegation tokens. They need Barrier, which waits until
+	// Image is current.
+	DelegationSecret config.Secret
+	Barrier          func(context.Context) error
 	// Fetch returns the JWKS with the keys that verify tokens; nil reads the configured URL.
 	Fetch  func(ctx context.Context) ([]byte, error)
 	Clock  clock.Clock

@@ -1,5 +1,5 @@
-// Package auth authenticates Kafka clients: SASL with PLAIN, SCRAM and OAUTHBEARER, and the names
-// in client certificates.
+// Package auth authenticates Kafka clients: SASL with PLAIN, SCRAM and OAUTHBEARER, delegation
+// tokens, and the names in client certificates.
 //
 // An Authenticator belongs to a listener. Its sessions, one per connection, decide which requests a
 // client may send before authenticating and when the client must authenticate again (KIP-368).

@@ -11,6 +11,8 @@ import (
 type Grant struct {
 	exists func() bool
 	what   string // the credential, for the log
+	// delegated means that the credential is a delegation token.
+	delegated bool
 }
 
 // Revoked returns an error if the credential no longer exists. It does not block, and is cheap
@@ -18,6 +20,9 @@ type Grant struct {
 func (g *Grant) Revoked() error {
 	if g == nil || g.exists() {
 		return nil
+	}
+	if g.delegated {
+		return fmt.Errorf("%s has expired or was removed", g.what)
 	}
 	return fmt.Errorf("%s was removed", g.what)
 }

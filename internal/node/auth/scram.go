@@ -89,15 +89,23 @@ func (m *scramMechanism) derive(password string, salt []byte, iterations int) me
 type scramExchange struct {
 	mechanism *scramMechanism
 	user      string
+	delegated bool // user is the ID of a delegation token
 	stored    account
 	header    string // from the client's first message: channel binding and authorization ID
 	first     string // the rest of the client's first message
 	challenge string // the server's answer: nonce, salt, iterations
 }
 
-func (e *scramExchange) next(_ context.Context, message []byte) ([]byte, *identity, error) {
+func (e *scramExchange) next(ctx context.Context, message []byte) ([]byte, *identity, error) {
 	if e.challenge == "" {
 		return e.begin(string(message))
+	}
+	who := &identity{user: e.user, grant: e.stored.grant}
+	if e.delegated {
+		var err error
+		if who, err = e.delegate(ctx); err != nil {
+			return nil, nil, refuse(e.user, err.Error())
+		}
 	}
 	signature, err := e.verify(string(message), &e.stored.ScramCredential)
 	switch {
@@ -106,13 +114,18 @@ func (e *scramExchange) next(_ context.Context, message []byte) ([]byte, *identi
 	case err != nil:
 		return nil, nil, refuse(e.user, err.Error())
 	}
-	return []byte("v=" + base64.StdEncoding.EncodeToString(signature)), &identity{user: e.user, grant: e.stored.grant}, nil
+	return []byte("v=" + base64.StdEncoding.EncodeToString(signature)), who, nil
 }
 
 func (e *scramExchange) begin(message string) ([]byte, *identity, error) {
 	server, _ := e.mechanism.generator.NewServer(func(user string) (scram.StoredCredentials, error) { // the error is always nil
-		img := e.mechanism.a.opts.Image()
-		e.stored = e.mechanism.find(img, user, e.mechanism.a.formOf(img, user))
+		if e.delegated = wantsDelegation(message); e.delegated {
+			e.stored.Salt = e.mechanism.draw("delegation", user, metadata.ScramForm{})
+			e.stored.Iterations = delegatedIterations
+		} else {
+			img := e.mechanism.a.opts.Image()
+			e.stored = e.mechanism.find(img, user, e.mechanism.a.formOf(img, user))
+		}
 		factors := scram.KeyFactors{Salt: string(e.stored.Salt), Iters: int(e.stored.Iterations)}
 		return scram.StoredCredentials{KeyFactors: factors, StoredKey: e.stored.StoredKey, ServerKey: e.stored.ServerKey}, nil
 	})

@@ -33,7 +33,8 @@ const (
 // counting the first authentication (KIP-368).
 const reauthenticationPause = time.Second
 
-// Session is the authentication of one connection. Only Revoked may be called concurrently.
+// Session is the authentication of one connection. Only Revoked and CheckDelegation may be called
+// concurrently.
 type Session struct {
 	a         *Authenticator
 	phase     phase

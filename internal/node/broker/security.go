@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"context"
+
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
+	"chronik/internal/node/delegation"
 	"chronik/internal/node/listener"
 )
 
@@ -28,5 +31,14 @@ func (b *Broker) listeners() []listener.ListenerOptions {
 // authenticator returns an Authenticator for these settings and the cluster's users.
 func (b *Broker) authenticator(s config.Security) *auth.Authenticator {
 	image := func() *metadata.Image { return b.controller.Image() } // the controller opens later
-	return auth.New(auth.Options{Security: s, Image: image, Clock: b.deps.Clock, Logger: b.logger("server")})
+	return auth.New(auth.Options{Security: s, Image: image, Clock: b.deps.Clock, Logger: b.logger("server"),
+		DelegationSecret: b.cfg.Delegation.Secret, Barrier: func(ctx context.Context) error { return b.controller.Barrier(ctx) }})
+}
+
+func (b *Broker) startTokenSweep(ctx context.Context) error {
+	if b.cfg.Delegation.Secret != "" {
+		issuer := delegation.Issuer{Store: b.controller, Config: b.cfg.Delegation, Clock: b.deps.Clock}
+		b.run(ctx, func(ctx context.Context) { issuer.Sweep(ctx, b.id, b.log) })
+	}
+	return nil
 }

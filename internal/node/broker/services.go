@@ -42,6 +42,7 @@ var services = []struct {
 	{startingListeners, (*Broker).startShares},
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
+	{startingListeners, (*Broker).startTokenSweep},
 	{startingListeners, (*Broker).startBackground}, // the backups and the next five stop together
 	{startingListeners, (*Broker).startBalancer},
 	{startingListeners, (*Broker).startUploads},

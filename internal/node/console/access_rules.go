@@ -17,8 +17,7 @@ type ruleRow struct{ api.RuleView }
 // User returns the principal without the type that nearly all principals have.
 func (r ruleRow) User() string { return strings.TrimPrefix(r.Principal, "User:") }
 
-// Remove returns the URL of the rule's removal; "" for the few rules that only Kafka's tools can
-// name.
+// Remove returns the URL of the rule's removal; "" for the few rules that the form cannot name.
 func (r ruleRow) Remove() string {
 	name := r.Name
 	if r.Pattern == "prefixed" {

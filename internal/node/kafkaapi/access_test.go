@@ -20,6 +20,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/txn"
+	"chronik/internal/node/auth"
 	"chronik/internal/testing/testkit"
 )
 
@@ -204,6 +205,10 @@ func (g *guarded) refusal(t *testing.T, key, version int16) string {
 // do everything but operations on the cluster.
 func TestAsks(t *testing.T) {
 	g := newGuarded(t, allowed("alice", acl.Topic, acl.Any), allowed("alice", acl.Group, acl.Any), allowed("alice", acl.TransactionalID, acl.Any))
+	g.conn.Login, g.Static.Delegation.Secret = new(auth.Session), "secret"
+	if err := g.Store.ChangeTokens(t.Context(), metadata.ChangeTokens{Copy: []metadata.Token{{ID: "id", Owner: "root"}}}); err != nil {
+		t.Fatal(err)
+	}
 	clear(g.asked)
 	keys := slices.Clone(Table())
 	slices.SortStableFunc(keys, func(a, b Key) int { // first those that describe what the others delete
@@ -275,6 +280,8 @@ func (g *guarded) special(key int16) []kmsg.Request {
 		super.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: brokerResource, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: metadata.SuperUsersKey}}}}
 		group.Resources[0].Configs = []kmsg.AlterConfigsRequestResourceConfig{{Name: config.DeadLetterTopicKey, Value: kmsg.StringPtr("dlq.a")}}
 		return []kmsg.Request{group, broker, super}
+	case 41:
+		return []kmsg.Request{kmsg.NewPtrDescribeDelegationTokenRequest()}
 	case 44:
 		group, broker, super := usual().(*kmsg.IncrementalAlterConfigsRequest), usual().(*kmsg.IncrementalAlterConfigsRequest), kmsg.NewPtrIncrementalAlterConfigsRequest()
 		group.Resources[0].ResourceType, broker.Resources[0].ResourceType = kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigResourceTypeBroker

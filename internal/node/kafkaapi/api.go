@@ -61,6 +61,7 @@ type Request struct {
 
 	access  access
 	created []string // topics that a Metadata or StreamsGroupHeartbeat request has created
+	changed string   // for the audit log: a change that Body does not tell
 	produce *produce // reused by the next Produce request
 }
 
@@ -102,6 +103,7 @@ type Conn struct {
 	SoftwareName    string // from ApiVersions (KIP-511)
 	SoftwareVersion string
 	Principal       string // "User:ANONYMOUS" without authentication
+	Login           Login  // nil for calls within the node, as for HTTP
 	Own             bool   // the node itself is the client, and has all rights
 	host            string // Remote in the form that access rules use
 

@@ -42,6 +42,10 @@ var asks = map[int16][]Ask{
 	35: {{acl.Describe, acl.Cluster}},
 	36: {}, // authentication
 	37: {{acl.Alter, acl.Topic}},
+	38: {{acl.CreateTokens, acl.User}},
+	39: {}, // the token names who may change it
+	40: {},
+	41: {{acl.Describe, acl.DelegationToken}, {acl.DescribeTokens, acl.User}},
 	42: {{acl.Delete, acl.Group}},
 	43: {{acl.Alter, acl.Cluster}},
 	// the last right is for super.users and advertised.listeners

@@ -38,6 +38,9 @@ func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 		for _, name := range r.created {
 			changes = append(changes, "topic "+name)
 		}
+		if r.changed != "" {
+			changes = append(changes, r.changed)
+		}
 		if len(changes) == 0 && !denied.any {
 			return resp
 		}
@@ -59,7 +62,8 @@ func (h *Handlers) audited(ctx context.Context, k *Key, r *Request) Reply {
 		}
 		slices.Sort(event.Errors)
 		refused := resp.Message == nil || slices.ContainsFunc([]int16{kafka.ErrTopicAuthorizationFailed.Code, kafka.ErrGroupAuthorizationFailed.Code,
-			kafka.ErrClusterAuthorizationFailed.Code, kafka.ErrTransactionalIDAuthorizationFailed.Code}, func(code int16) bool { return codes[code] })
+			kafka.ErrClusterAuthorizationFailed.Code, kafka.ErrTransactionalIDAuthorizationFailed.Code,
+			kafka.ErrDelegationTokenAuthorizationFailed.Code}, func(code int16) bool { return codes[code] })
 		if denied.any && refused {
 			event.Kind, event.Right, event.Resource = auditlog.Refusal, denied.Operation.String(), ResourceText(denied.Resource, denied.Name)
 		} else if len(changes) == 0 {

@@ -68,6 +68,7 @@ type Handlers struct {
 	fetchSessions fetchSessions
 	fetchEntries  fetchEntries
 	fetchFailures clock.LogLimit[kafka.TopicPartition]
+	tokenFailures clock.LogLimit[int16]
 	backlogs      backlogs
 	barriers      barriers
 	asked         func(Ask) // for tests

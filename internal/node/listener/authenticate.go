@@ -92,6 +92,17 @@ func (c *connection) admitted() {
 	}
 }
 
+// CheckDelegation implements kafkaapi.Login.
+func (c *connection) CheckDelegation() error {
+	switch {
+	case c.session != nil:
+		return c.session.CheckDelegation()
+	case c.api.Principal == auth.Anonymous: // no client certificate
+		return kafka.ErrDelegationTokenRequestNotAllowed
+	}
+	return nil
+}
+
 const alterCredentialsKey = 51
 
 // endIfRevoked closes the connection if the client's credential no longer exists. The read side and

@@ -109,6 +109,7 @@ func (s *Server) newConnection(l *listener, conn net.Conn) *connection {
 			Principal:  auth.Anonymous,
 		},
 	}
+	c.api.Login = c
 	if l.Auth != nil {
 		c.session, c.api.Principal = l.Auth.NewSession(), ""
 	}

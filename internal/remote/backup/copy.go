@@ -97,10 +97,10 @@ func (c *copier) setConfig(ctx context.Context, resource metadata.Resource, name
 	return c.result.fail("configuration of "+name, c.store.SetConfig(ctx, metadata.SetConfig{Resource: resource, Values: values, Reason: c.reason()}, false))
 }
 
-// access copies rules, users and quotas. Super users of a followed cluster become super users of
-// this cluster only at its promotion.
+// access copies rules, users, tokens and quotas. Super users of a followed cluster become super
+// users of this cluster only at its promotion.
 func (c *copier) access(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{c.rules, c.users, c.superUsers, c.quotas} {
+	for _, step := range []func(context.Context) error{c.rules, c.users, c.tokens, c.superUsers, c.quotas} {
 		if err := step(ctx); err != nil {
 			return err
 		}

@@ -73,3 +73,10 @@ func (g Gate) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas, valid
 	}
 	return g.Store.ChangeQuotas(ctx, cmd, validateOnly)
 }
+
+func (g Gate) ChangeTokens(ctx context.Context, cmd metadata.ChangeTokens) error {
+	if err := g.Refuse("delegation tokens"); err != nil {
+		return err
+	}
+	return g.Store.ChangeTokens(ctx, cmd)
+}

@@ -48,12 +48,13 @@ var notCompared = []string{
 	"**Connections** end when their user is removed or the issuer withdraws the key of their token; in Apache Kafka, they stay until they authenticate again.",
 	"**Quotas** of IP addresses accept no host names, and connections above the rate are closed at once; Apache Kafka resolves names, and closes these connections when the address may connect again.",
 	"**CreateAcls** refuses the operation TWO_PHASE_COMMIT (INVALID_REQUEST), because transactions with two-phase commit are not supported.",
-	"**SASL**: Kerberos (GSSAPI) and delegation tokens are not supported. `sasl.enabled.mechanisms` is SCRAM-SHA-256,SCRAM-SHA-512 by default; in Apache Kafka GSSAPI. Clients that do not authenticate within `connections.handshake.max.ms` are disconnected.",
+	"**Delegation tokens**: a token's connections end with it, and a token ends when its owner or creator is removed. `allow.everyone.if.no.acl.found` does not apply to other users' tokens. An owner must have the type User. A new secret invalidates tokens; Apache Kafka gives them new HMACs. Their number and size are [limited](../operate/security.md#delegation-tokens).",
+	"**SASL**: Kerberos (GSSAPI) is not supported. `sasl.enabled.mechanisms` is SCRAM-SHA-256,SCRAM-SHA-512 by default; in Apache Kafka GSSAPI. Clients that do not authenticate within `connections.handshake.max.ms` are disconnected.",
 	"**PLAIN** and **SCRAM** have the same users: those of the cluster and those in `sasl.jaas.config`; in Apache Kafka, each mechanism has its own.",
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
 	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, of which `*` accepts all; Apache Kafka checks them only if they are set.",
 	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a [subscription](../operate/monitoring.md#metrics-of-clients). A client that is asked for nothing is not throttled. An instance outlasts its connection, belongs to one principal, and is matched anew at each request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. franz-go receives an empty prefix in place of `*`.",
-	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: delegation tokens, share groups, and requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
+	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: share groups, and requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
 }
 
 // TestDocs checks that docs/reference/compatibility.md is current. The page is generated from the

@@ -61,6 +61,10 @@ func wireCommands() []Command {
 			Tier: metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}},
 		{Command: decide.ForgetTier{ID: kafka.TopicID{8}}},
 		{Command: metadata.ClaimBucket{Claim: metadata.Claim{ID: [16]byte{9}, Number: 3}, Forced: true}},
+		{Command: metadata.ChangeTokens{
+			Create: &metadata.CreateToken{Token: metadata.Token{ID: "a", Owner: "o", Renewers: []string{"r"}}, Salts: []byte{1}},
+			Renew:  &metadata.RenewToken{ID: "b", ExpiryMillis: 2, Now: time.Unix(3, 0).UTC()},
+			Copy:   []metadata.Token{{ID: "c"}}, Remove: []string{"d"}, Sweep: time.Unix(4, 0).UTC(), Reason: "why"}},
 		{Command: decide.CreateTopics{Topics: []metadata.CreateTopic{{Name: "fork", ID: kafka.TopicID{5}, Partitions: 2, ReplicationFactor: 1, ForkOf: kafka.TopicID{6},
 			Tiers: []metadata.Tier{{Start: 1, End: 2, Manifest: [16]byte{3}}, {}}, Shares: []metadata.Share{{Topic: kafka.TopicID{6}, Ends: []kafka.Offset{2, 0}}}}}}},
 	}

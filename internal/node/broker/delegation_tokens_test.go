@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -118,8 +119,8 @@ func TestDelegationTokensAfterRestarts(t *testing.T) {
 	c.is(err, nil)
 	_, err = c.admin(0, "alice").ExpireDelegationToken(c.ctx, removed.HMAC, -time.Millisecond)
 	c.is(err, nil)
-	//CRASH
-	c.stop(0)
+	c.disks[0] = c.disks[0].PowerLoss(rand.New(rand.NewPCG(1, 1)))
+	_ = c.nodes[0].Close(c.ctx) // its disk is gone
 	c.start(0)
 	c.is(c.connect(0, kept)(), nil)
 	c.is(c.connect(0, removed)(), kerr.SaslAuthenticationFailed)

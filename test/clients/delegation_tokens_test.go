@@ -3,6 +3,7 @@ package clients
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -53,8 +54,12 @@ func TestKafkaDelegationTokensTool(t *testing.T) {
 	mac, worker := row[2], as(row[1], row[2], true)
 	mustTool(t, "hello\n", tools+"ConsoleProducer", worker("--topic jobs --sync")...)
 	contains(t, mustTool(t, "", tools+"consumer.ConsoleConsumer", worker("--topic jobs --partition 0 --offset earliest --max-messages 1")...), "hello")
+	listed, err := exec.Command(node.Binary(t), "topic", "list", "-b", addr, "--command-config", filepath.Join(dir, row[1]+".properties")).CombinedOutput()
+	if err != nil || !strings.Contains(string(listed), "jobs") {
+		t.Errorf("chronik topic list with the token: %v\n%s", err, listed)
+	}
 	tokens(worker("--describe"), "UnsupportedByAuthenticationException")
-	tokens(spark("--describe"), mac)
+	tokens(spark("--describe --owner-principal User:alice"), mac)
 	tokens(spark("--renew --renew-time-period -1 --hmac "+mac), "Completed renew")
 	tokens(spark("--expire --expiry-time-period -1 --hmac "+mac), "Completed expire")
 	tokens(worker("--describe"), "SaslAuthenticationException")

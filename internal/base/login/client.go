@@ -104,7 +104,7 @@ func (s *Settings) SASL(m Machine) (sasl.Mechanism, error) {
 	case mechanism == "" && s.User == "":
 		return nil, errors.New("security.protocol asks for SASL, which needs sasl.mechanism and sasl.jaas.config")
 	}
-	mechanism := WithPassword(s.Mechanism, s.User, s.Password)
+	mechanism := WithPassword(s.Mechanism, s.User, s.Password, s.Delegated)
 	switch {
 	case mechanism == nil:
 		return nil, fmt.Errorf("sasl.mechanism=%s: want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or %s", s.Mechanism, MSKIAM)
@@ -115,14 +115,14 @@ func (s *Settings) SASL(m Machine) (sasl.Mechanism, error) {
 }
 
 // WithPassword returns a mechanism for passwords, by default SCRAM-SHA-256; nil for another name.
-func WithPassword(mechanism, user, password string) sasl.Mechanism {
+func WithPassword(mechanism, user, password string, delegated bool) sasl.Mechanism {
 	switch strings.ToUpper(mechanism) {
 	case config.Plain:
 		return plain.Auth{User: user, Pass: password}.AsMechanism()
 	case config.ScramSHA256, "":
-		return scram.Auth{User: user, Pass: password}.AsSha256Mechanism()
+		return scram.Auth{User: user, Pass: password, IsToken: delegated}.AsSha256Mechanism()
 	case config.ScramSHA512:
-		return scram.Auth{User: user, Pass: password}.AsSha512Mechanism()
+		return scram.Auth{User: user, Pass: password, IsToken: delegated}.AsSha512Mechanism()
 	}
 	return nil
 }

@@ -34,6 +34,7 @@ type Settings struct {
 	WithSASL       bool // security.protocol asks for a login
 	Mechanism      string
 	User, Password string
+	Delegated      bool // they are the ID and the HMAC of a delegation token
 	TokenFile      string
 	Issuer         *Issuer // nil without one
 	// Extensions go with a token (KIP-342). Confluent Cloud finds the cluster and the pool by them.
@@ -152,6 +153,7 @@ func (s *Settings) parseModule(value string, p Properties) error {
 		return err
 	}
 	s.User, s.Password = options["username"], options["password"]
+	s.Delegated = strings.EqualFold(options["tokenauth"], "true")
 	s.AWS = AWSKeys{options["awsAccessKeyId"], options["awsSecretAccessKey"], options["awsSessionToken"]}
 	s.AWSRole = options["awsInstanceRole"] == "true"
 	for _, name := range []string{"awsRoleArn", "awsProfileName"} { // the login would be another identity's

@@ -75,7 +75,7 @@ func (s *security) apply(settings map[string]string) error {
 	s.Mechanism, s.ca, s.cert = cmp.Or(s.Mechanism, file.Mechanism), cmp.Or(s.ca, file.CAFile), cmp.Or(s.cert, file.CertFile)
 	s.pem.ca, s.pem.cert, s.pem.key = file.CA, file.Cert, file.Key
 	if s.User == "" && os.Getenv(EnvUser) == "" {
-		s.User, s.Password = file.User, file.Password
+		s.User, s.Password, s.delegated = file.User, file.Password, file.Delegated
 	}
 	if s.tokenFile = cmp.Or(s.tokenFile, file.TokenFile); s.tokenFile == "" && file.Issuer != nil {
 		s.token = file.Issuer.Token

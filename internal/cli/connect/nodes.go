@@ -62,6 +62,7 @@ func (s *security) loggedIn(nodes []Node) []Node {
 				auth, err := s.readToken(ctx)
 				return auth.Token, err
 			}
+		case s.delegated: // not valid over HTTP
 		default:
 			n.User, n.Password = s.User, s.Password
 		}

@@ -40,6 +40,7 @@ type security struct {
 	Mechanism     string
 	User          string
 	Password      string
+	delegated     bool // User and Password are a delegation token
 	passwordFile  string
 	tokenFile     string
 	token         func(context.Context) (string, error) // from the issuer; nil without one
@@ -162,7 +163,7 @@ func (s *security) Login() (sasl.Mechanism, error) {
 	if err := s.readPassword(); err != nil {
 		return nil, err
 	}
-	if m := login.WithPassword(mechanism, s.User, s.Password); m != nil {
+	if m := login.WithPassword(mechanism, s.User, s.Password, s.delegated); m != nil {
 		return m, nil
 	}
 	return nil, fmt.Errorf("--sasl-mechanism %s: want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", s.Mechanism)
@@ -249,7 +250,7 @@ func UserMechanisms(ctx context.Context, admin *kadm.Client, name string) ([]kad
 // token, whose principal the nodes derive.
 func (s *security) Principal() string {
 	switch {
-	case s.tokenFile != "" || s.token != nil:
+	case s.tokenFile != "" || s.token != nil || s.delegated:
 		return ""
 	case s.User != "":
 		return "User:" + s.User

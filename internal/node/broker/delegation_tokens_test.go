@@ -22,6 +22,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/auth"
 	"chronik/internal/node/kafkaapi"
 	"chronik/internal/testing/testkit"
 )
@@ -36,10 +37,19 @@ type tokenCluster struct {
 
 func newTokenCluster(t *testing.T, nodes int, set ...string) tokenCluster {
 	t.Parallel()
-	return tokenCluster{newCluster(t, nodes, append(set, "kafka=127.0.0.1:0,OUTSIDE=sasl://127.0.0.1:0",
-		"delegation.token.secret.key="+tokenSecret, "delegation.token.expiry.check.interval.ms=20", "connection.failed.authentication.delay.ms=0",
-		`sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="pw" user_bob="pw" user_eve="pw";`)...),
+	c := tokenCluster{newCluster(t, nodes, append(set, "kafka=127.0.0.1:0,OUTSIDE=sasl://127.0.0.1:0",
+		"delegation.token.secret.key="+tokenSecret, "delegation.token.expiry.check.interval.ms=20", "connection.failed.authentication.delay.ms=0")...),
 		testkit.Context(t, 3*time.Minute)}
+	for _, user := range []string{"alice", "bob", "eve"} {
+		changes, err := auth.NewCredentials(user, "pw")
+		c.is(err, nil)
+		errs, err := c.nodes[0].controller.ChangeScramCredentials(c.ctx, metadata.ChangeScramCredentials{Changes: changes})
+		c.is(errors.Join(append(errs, err)...), nil)
+	}
+	for _, n := range c.nodes {
+		c.is(n.controller.Barrier(c.ctx), nil)
+	}
+	return c
 }
 
 func (c tokenCluster) is(got, want error) {
@@ -187,7 +197,7 @@ func TestDelegationTokenRights(t *testing.T) {
 			c.is(err, kerr.DelegationTokenRequestNotAllowed)
 		}
 	}
-	resp, err := n.server.Call(c.ctx, &kafkaapi.Conn{Principal: "User:alice"}, "as for HTTP", kmsg.NewPtrCreateDelegationTokenRequest())
+	resp, err := n.server.Call(c.ctx, &kafkaapi.Conn{Principal: "User:alice"}, "as for HTTP", &kmsg.CreateDelegationTokenRequest{Version: 3})
 	c.is(err, nil)
 	c.is(kerr.ErrorForCode(resp.(*kmsg.CreateDelegationTokenResponse).ErrorCode), kerr.DelegationTokenRequestNotAllowed)
 

@@ -59,14 +59,14 @@ func inHours(v any) {
 	}
 }
 
-func ask(s *pair.Side, who sasl.Mechanism, version int16, req kmsg.Request) kmsg.Response {
+func askAs(s *pair.Side, who sasl.Mechanism, version int16, req kmsg.Request) kmsg.Response {
 	resp := pair.CallAs[kmsg.Response](s, who, version, req)
 	inHours(s.Last().Body)
 	return resp
 }
 
 func createToken(s *pair.Side, who sasl.Mechanism, version int16, req newToken) *token {
-	t := ask(s, who, version, &req).(*token)
+	t := askAs(s, who, version, &req).(*token)
 	if t.ErrorCode == 0 {
 		s.ID(t.TokenID)
 		s.ID(base64.StdEncoding.EncodeToString(t.HMAC))
@@ -79,8 +79,8 @@ func createToken(s *pair.Side, who sasl.Mechanism, version int16, req newToken) 
 }
 
 func changeToken(s *pair.Side, who sasl.Mechanism, version int16, t *token, millis int64) {
-	ask(s, who, min(version, 2), &kmsg.RenewDelegationTokenRequest{HMAC: t.HMAC, RenewTimeMillis: millis})
-	ask(s, who, min(version, 2), &kmsg.ExpireDelegationTokenRequest{HMAC: t.HMAC, ExpiryPeriodMillis: millis})
+	askAs(s, who, min(version, 2), &kmsg.RenewDelegationTokenRequest{HMAC: t.HMAC, RenewTimeMillis: millis})
+	askAs(s, who, min(version, 2), &kmsg.ExpireDelegationTokenRequest{HMAC: t.HMAC, ExpiryPeriodMillis: millis})
 }
 
 func lifeOfToken(s *pair.Side, v int16) {
@@ -93,7 +93,7 @@ func lifeOfToken(s *pair.Side, v int16) {
 	everyone := []sasl.Mechanism{alice, bob, eve, user("root"), holder(t)}
 	for _, who := range everyone {
 		for _, of := range []owners{nil, {}, {{PrincipalType: "User", PrincipalName: "bob"}}, {{PrincipalType: "Group", PrincipalName: "alice"}}} {
-			ask(s, who, v, &kmsg.DescribeDelegationTokenRequest{Owners: of})
+			askAs(s, who, v, &kmsg.DescribeDelegationTokenRequest{Owners: of})
 		}
 	}
 	for _, who := range everyone {
@@ -105,15 +105,15 @@ func lifeOfToken(s *pair.Side, v int16) {
 		time.Sleep(s.Eventually + 5*time.Millisecond)
 		changeToken(s, bob, v, t, hour)
 		changeToken(s, eve, v, t, hour)
-		ask(s, alice, v, &kmsg.DescribeDelegationTokenRequest{})
+		askAs(s, alice, v, &kmsg.DescribeDelegationTokenRequest{})
 	}
-	ask(s, holder(t), v, &kmsg.DescribeDelegationTokenRequest{})
+	askAs(s, holder(t), v, &kmsg.DescribeDelegationTokenRequest{})
 }
 
 func tokensOfOthers(s *pair.Side) {
 	allow := func(name string, o acl.Operation, resource acl.Resource, of string) {
 		rule := acl.Rule{Resource: resource, Pattern: acl.Literal, Name: of, Principal: acl.Principal(name), Host: acl.Any, Operation: o, Permission: acl.Allow}
-		ask(s, user("root"), 3, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{rule.Creation()}})
+		askAs(s, user("root"), 3, &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{rule.Creation()}})
 		time.Sleep(s.Eventually)
 	}
 	forCarol := newToken{OwnerPrincipalType: new("User"), OwnerPrincipalName: new("carol")}
@@ -126,6 +126,6 @@ func tokensOfOthers(s *pair.Side) {
 	allow("alice", acl.DescribeTokens, acl.User, "User:carol")
 	allow("eve", acl.Describe, acl.DelegationToken, t.TokenID)
 	for _, name := range []string{"alice", "bob", "eve"} {
-		ask(s, user(name), 3, &kmsg.DescribeDelegationTokenRequest{})
+		askAs(s, user(name), 3, &kmsg.DescribeDelegationTokenRequest{})
 	}
 }

@@ -22,22 +22,24 @@ func AgainstApacheKafkaWithSASL(t *testing.T, settings []string, talk func(*Side
 	if os.Getenv("CHRONIK_ORACLE") == "" {
 		t.Skip("SKIPPED: the comparison with Apache Kafka runs with CHRONIK_ORACLE=1 (make oracle)")
 	}
-	const module = "sasl.jaas.config=org.apache.kafka.common.security."
+	const module = "org.apache.kafka.common.security."
 	const users = module + `plain.PlainLoginModule required username="root" password="pw" ` +
 		`user_root="pw" user_alice="pw" user_bob="pw" user_eve="pw";`
 	settings = slices.Concat(settings, []string{"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256"})
 	apache := startApacheKafka(t, slices.Concat(settings, []string{
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name=PLAINTEXT", "sasl.mechanism.inter.broker.protocol=PLAIN",
-		"listener.name.plaintext.plain." + users,
-		"listener.name.plaintext.scram-sha-256." + module + "scram.ScramLoginModule required;",
+		"listener.name.plaintext.plain.sasl.jaas.config=" + users,
+		"listener.name.plaintext.scram-sha-256.sasl.jaas.config=" + module + "scram.ScramLoginModule required;",
 	}))
 	addr := node.FreeAddr(t)
-	args := []string{"--kafka", "sasl://" + addr, "--set", users}
+	args := []string{"--kafka", "sasl://" + addr}
 	for _, s := range settings {
 		args = append(args, "--set", s)
 	}
-	node.New(t, t.TempDir(), args...).Start()
+	n := node.New(t, t.TempDir(), args...)
+	n.Env = []string{"CHRONIK_SASL_JAAS_CONFIG=" + users}
+	n.Start()
 	Both(t, &Side{Name: "Apache Kafka", Addr: apache, Eventually: time.Second}, &Side{Name: "chronik", Addr: addr}, talk, known)
 }
 

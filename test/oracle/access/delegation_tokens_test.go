@@ -73,14 +73,36 @@ func createToken(s *pair.Side, who sasl.Mechanism, version int16, req newToken) 
 		mac := hmac.New(sha512.New, []byte("secret"))
 		mac.Write([]byte(t.TokenID))
 		s.Said = append(s.Said, pair.Answer{What: "form", Body: fmt.Sprint(len(t.TokenID), hmac.Equal(mac.Sum(nil), t.HMAC))})
-		time.Sleep(s.Eventually)
+		settle(s, t, t.ExpiryTimestamp)
 	}
 	return t
 }
 
 func changeToken(s *pair.Side, who sasl.Mechanism, version int16, t *token, millis int64) {
 	askAs(s, who, min(version, 2), &kmsg.RenewDelegationTokenRequest{HMAC: t.HMAC, RenewTimeMillis: millis})
-	askAs(s, who, min(version, 2), &kmsg.ExpireDelegationTokenRequest{HMAC: t.HMAC, ExpiryPeriodMillis: millis})
+	expire := &kmsg.ExpireDelegationTokenRequest{HMAC: t.HMAC, ExpiryPeriodMillis: millis}
+	switch resp := askAs(s, who, min(version, 2), expire).(*kmsg.ExpireDelegationTokenResponse); {
+	case resp.ErrorCode != 0:
+	case millis < 0:
+		settle(s, t, 0)
+	default:
+		settle(s, t, resp.ExpiryTimestamp)
+	}
+}
+
+// settle waits until a token has an expiry; 0 for its removal. Apache Kafka's controller decides by
+// a cache that it updates after its response.
+func settle(s *pair.Side, t *token, expiry int64) {
+	until(s, func() bool {
+		all := pair.CallAs[*kmsg.DescribeDelegationTokenResponse](s, user("root"), 3, &kmsg.DescribeDelegationTokenRequest{})
+		for _, d := range all.TokenDetails {
+			if d.TokenID == t.TokenID {
+				return d.ExpiryTimestamp == expiry
+			}
+		}
+		return expiry == 0
+	})
+	time.Sleep(s.Eventually + 2*time.Millisecond)
 }
 
 func lifeOfToken(s *pair.Side, v int16) {
@@ -102,7 +124,6 @@ func lifeOfToken(s *pair.Side, v int16) {
 	}
 	for _, millis := range []int64{0, -1} { // expires, then is removed
 		changeToken(s, alice, v, t, millis)
-		time.Sleep(s.Eventually + 5*time.Millisecond)
 		changeToken(s, bob, v, t, hour)
 		changeToken(s, eve, v, t, hour)
 		askAs(s, alice, v, &kmsg.DescribeDelegationTokenRequest{})

@@ -18,7 +18,7 @@ var commandSubjects = []struct{ title, intro, commands string }{
 		"topic produce consume search trace"},
 	{"Schemas", "See [Schema registry](../features/schemas.md).", "schema"},
 	{"Cluster state as a file", "See [Cluster state as a file](../operate/apply.md).", "apply export"},
-	{"Groups and transactions", "", "group txn"},
+	{"Groups and transactions", "", "group queue txn"},
 	{"The cluster", "See [Nodes](../operate/nodes.md) and [Upgrades](../operate/upgrade.md).", "cluster"},
 	{"Diagnosis", "See [Troubleshooting](../operate/troubleshooting.md).", "health explain audit log telemetry"},
 	{"Security", "See [Security](../operate/security.md).", "user acl cert quota"},

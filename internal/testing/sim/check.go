@@ -357,19 +357,31 @@ func firstDifference(a, b string) string {
 }
 
 // readAll returns the values that consumers get, by partition.
-func (c *cluster) readAll(topic string, partitions int, isolation kgo.IsolationLevel) [][]string {
+func (c *cluster) readAll(topic string, partitions int, isolation kgo.IsolationLevel) (logs [][]string) {
+	for _, records := range c.readRecords(topic, partitions, isolation) {
+		var values []string
+		for _, record := range records {
+			values = append(values, string(record.Value))
+		}
+		logs = append(logs, values)
+	}
+	return logs
+}
+
+// readRecords returns the records that consumers get, by partition; nil if it has failed the run.
+func (c *cluster) readRecords(topic string, partitions int, isolation kgo.IsolationLevel) [][]*kgo.Record {
 	client := c.client(fromStart(topic, partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchIsolationLevel(isolation), kgo.KeepControlRecords(), kgo.FetchMaxWait(500*time.Millisecond))
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	ends, err := kadm.NewClient(client).ListEndOffsets(ctx, topic)
-	logs, next := make([][]string, partitions), make([]int64, partitions)
+	logs, next := make([][]*kgo.Record, partitions), make([]int64, partitions)
 	for err == nil && slices.ContainsFunc(ends.Offsets().Sorted(), func(o kadm.Offset) bool { return next[o.Partition] < o.At }) {
 		client.PollFetches(ctx).EachRecord(func(record *kgo.Record) {
 			next[record.Partition] = record.Offset + 1
 			if !record.Attrs.IsControl() {
-				logs[record.Partition] = append(logs[record.Partition], string(record.Value))
+				logs[record.Partition] = append(logs[record.Partition], record)
 			}
 		})
 		err = ctx.Err()

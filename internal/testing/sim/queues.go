@@ -1,0 +1,246 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	letterTopic      = "dlq.t"
+	letterPartitions = 2
+	notBeforeHeader  = "not-before"
+	lockDuration     = time.Second
+	backoffMax       = 700 * time.Millisecond
+	// drainLimit bounds the time to finish all records. A node whose clock has jumped leaves delays
+	// that are longer by the jump.
+	drainLimit = 3 * time.Minute
+)
+
+// queues is a run in which share groups read the main topic.
+type queues struct {
+	*workload
+	admin    *kgo.Client
+	topicID  [16]byte
+	groups   []*queue
+	members  sync.WaitGroup
+	draining atomic.Bool // members accept all records at once
+	ended    atomic.Bool // members leave
+}
+
+// RunQueues runs share groups under the faults of the seed's plan, and then under faults at the
+// worst moments (invariants 35 to 39). It must be called in a bubble of testing/synctest.
+func RunQueues(seed uint64) Report {
+	p := drawPlan(seed)
+	p.joiners, p.upgrades, p.tables, p.partitions = 0, false, false, min(p.partitions, 3)
+	p.set = append(p.set, "group.share.min.record.lock.duration.ms=1000",
+		"group.share.min.session.timeout.ms=1000", "group.share.session.timeout.ms=3000",
+		"group.share.min.heartbeat.interval.ms=100", "group.share.heartbeat.interval.ms=500")
+	c, began := newCluster(p), time.Now()
+	q := &queues{workload: newWorkload(c), admin: c.client()}
+	rng := rand.New(rand.NewPCG(seed, 0x717565))
+	if c.startNodes(); c.converge("at the start") && q.create(rng) {
+		q.run(rng)
+	}
+	q.admin.Close()
+	c.end()
+	return Report{Seed: seed, Failures: c.failures(), Acked: int(q.acked.Load()), Took: time.Since(began), Trace: c.trace.bytes()}
+}
+
+// create creates the topics and configures the groups. Each option is on in one group at least, and
+// off in another.
+func (q *queues) create(rng *rand.Rand) (ok bool) {
+	if q.topicID, ok = q.cluster.createTopic(topic, q.plan.partitions, q.plan.remote(q.plan.tiered)); !ok {
+		return false
+	}
+	if _, ok = q.cluster.createTopic(letterTopic, letterPartitions, map[string]*string{"errors.deadletterqueue.group.enable": new("true")}); !ok {
+		return false
+	}
+	some := func() []bool {
+		on := []bool{true, false, rng.IntN(2) == 0}
+		rng.Shuffle(len(on), func(i, j int) { on[i], on[j] = on[j], on[i] })
+		return on
+	}
+	ordered, backoff, timed, committed := some(), some(), some(), some()
+	for i := range 3 {
+		g := &queue{
+			queues: q, name: fmt.Sprint("queue-", i), ordered: ordered[i], timed: timed[i], committed: committed[i],
+			letters: i > 0, copies: i > 1, limit: int16(2 + rng.IntN(3)), window: []int{100, 2000}[rng.IntN(2)],
+			deliveries: map[position][]*delivery{}, unanswered: map[int32]int{}, events: map[queueEvent]int{},
+		}
+		if backoff[i] {
+			g.backoff = time.Duration(100+rng.IntN(200)) * time.Millisecond
+		}
+		if !g.letters { // a record that reaches the limit leaves no trace
+			g.limit = 10
+		}
+		if q.groups = append(q.groups, g); !q.configure(kmsg.ConfigResourceTypeGroupConfig, g.name, g.config()) {
+			return false
+		}
+	}
+	return q.converge("after the configuration")
+}
+
+func (g *queue) config() map[string]any {
+	config := map[string]any{
+		"share.auto.offset.reset": "earliest", "share.record.lock.duration.ms": lockDuration.Milliseconds(),
+		"share.delivery.count.limit": g.limit, "share.partition.max.record.locks": g.window,
+		"chronik.share.backoff.ms": g.backoff.Milliseconds(), "chronik.share.backoff.max.ms": backoffMax.Milliseconds(),
+	}
+	if g.ordered {
+		config["chronik.share.order"] = "key"
+	}
+	if g.timed {
+		config["chronik.share.not.before.header"] = notBeforeHeader
+	}
+	if g.committed {
+		config["share.isolation.level"] = "read_committed"
+	}
+	if g.letters {
+		config["errors.deadletterqueue.topic.name"], config["errors.deadletterqueue.copy.record.enable"] = letterTopic, g.copies
+	}
+	return config
+}
+
+// configure sets keys of a topic or group. After an error it fails the run and returns false.
+func (q *queues) configure(kind kmsg.ConfigResourceType, name string, config map[string]any) bool {
+	q.trace.note("configuration of %s: %v", name, config)
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
+	for _, key := range slices.Sorted(maps.Keys(config)) {
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: new(fmt.Sprint(config[key]))})
+	}
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = append(req.Resources, resource)
+	return q.await(convergeLimit, "configure "+name, func() error {
+		resp, err := req.RequestWith(context.Background(), q.admin)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+	})
+}
+
+// await repeats try until it succeeds. At the limit it fails the run and returns false.
+func (q *queues) await(limit time.Duration, what string, try func() error) bool {
+	var err error
+	if !within(limit, 200*time.Millisecond, func() bool { err = try(); return err == nil }) {
+		q.fail("%s: after %v: %v", what, limit, err)
+	}
+	return err == nil
+}
+
+func (q *queues) run(rng *rand.Rand) {
+	q.spawn(1, q.enqueue)
+	q.spawn(2, q.enqueueInTransactions)
+	q.spawn(3, q.moveReplicas)
+	for i := range 3 * len(q.groups) {
+		q.members.Go(func() { q.groups[i/3].runMembers(i + 1) })
+	}
+	m := &nemesis{cluster: q.cluster}
+	q.disturb(m)
+	close(q.calm)
+	ok := q.converge("after the faults") && q.awaitScrub() && q.strike(m, rng) &&
+		q.await(drainLimit, "the run is incomplete", q.exercised)
+	if !ok {
+		q.lose()
+	}
+	q.stop(time.Minute)
+	q.draining.Store(true)
+	var ends kadm.ListedOffsets
+	ok = ok && q.await(drainLimit, "invariant 35: the queues do not drain", func() (err error) {
+		ends, err = q.drained()
+		return err
+	})
+	q.ended.Store(true)
+	q.members.Wait()
+	for _, g := range q.groups {
+		g.checkDeliveries()
+	}
+	if ok {
+		q.checkRecords(ends)
+	}
+}
+
+// awaitScrub waits for the repair of a flipped bit.
+func (q *queues) awaitScrub() bool {
+	if q.plan.corrupts {
+		time.Sleep(15 * time.Second)
+	}
+	return q.converge("after the scrub")
+}
+
+// strike injects the faults that every run needs.
+func (q *queues) strike(m *nemesis, rng *rand.Rand) bool {
+	// A leader that has lost the other nodes still hears its members.
+	if !q.awaitProgress() {
+		return false
+	}
+	leader := max(1, int(q.newest().Topic(topic).Partitions.At(0).Leader))
+	q.trace.note("the leader n%d is isolated", leader)
+	m.inject(fault{kind: faultIsolate, node: leader, lasts: 4 * time.Second}, rng)
+
+	// Records wait for their dead letters when the power fails.
+	letters := func(on bool) bool {
+		return q.configure(kmsg.ConfigResourceTypeTopic, letterTopic, map[string]any{"errors.deadletterqueue.group.enable": on})
+	}
+	if !q.converge("after the isolation") || !q.awaitProgress() || !letters(false) {
+		return false
+	}
+	time.Sleep(2 * time.Second)
+	m.powerAll(fault{}, rng)()
+	return q.converge("after the loss of power") && letters(true) && q.awaitProgress()
+}
+
+// awaitProgress waits until each group has accepted another record.
+func (q *queues) awaitProgress() bool {
+	for _, g := range q.groups {
+		before := g.count(eventAccepted)
+		if !within(drainLimit, 50*time.Millisecond, func() bool { return g.count(eventAccepted) > before }) {
+			q.fail("invariant 35: %s has accepted nothing for %v without faults", g.name, drainLimit)
+			return false
+		}
+	}
+	return true
+}
+
+// drained returns the end offsets if all groups have finished the records below them.
+func (q *queues) drained() (kadm.ListedOffsets, error) {
+	ends, err := kadm.NewClient(q.admin).ListEndOffsets(context.Background(), topic)
+	if err == nil {
+		err = ends.Error()
+	}
+	for _, g := range q.groups {
+		if err == nil {
+			err = g.startsAt(ends)
+		}
+	}
+	return ends, err
+}
+
+func (g *queue) startsAt(ends kadm.ListedOffsets) error {
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: g.name}}
+	resp, err := req.RequestWith(context.Background(), g.admin)
+	if err != nil {
+		return err
+	}
+	if len(resp.Groups) != 1 || len(resp.Groups[0].Topics) != 1 || len(resp.Groups[0].Topics[0].Partitions) != g.plan.partitions {
+		return fmt.Errorf("the offsets of %s are %+v", g.name, resp.Groups)
+	}
+	for _, p := range resp.Groups[0].Topics[0].Partitions {
+		if end := ends[topic][p.Partition].Offset; p.ErrorCode != 0 || p.StartOffset != end || p.Lag != 0 {
+			return fmt.Errorf("%s is at %v of %d with lag %d and error %d", g.name, position{p.Partition, p.StartOffset}, end, p.Lag, p.ErrorCode)
+		}
+	}
+	return nil
+}

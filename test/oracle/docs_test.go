@@ -13,6 +13,7 @@ import (
 	"chronik/test/oracle/data"
 	"chronik/test/oracle/groups"
 	"chronik/test/oracle/pair"
+	"chronik/test/oracle/shares"
 	"chronik/test/oracle/transactions"
 )
 
@@ -81,12 +82,12 @@ func page() string {
 
 ` + "`make oracle`" + ` compares every [API key and version](kafka-api.md) with Apache Kafka 4.3.1, field by
 field, for valid and invalid input. It fails on a difference that is not listed here, and on an
-entry of the first four lists that does not occur.
+entry that does not occur, except in the last list.
 `)
 	for _, section := range []struct {
 		title string
 		known []pair.Difference
-	}{{"Records", data.Known}, {"Topics, configuration, cluster", admin.Known}, {"Groups", slices.Concat(groups.Known, groups.KnownNext, groups.KnownStreams)}, {"Transactions", transactions.Known}, {"Access control, users, quotas", slices.Concat(access.Known, access.Refusals)}} {
+	}{{"Records", data.Known}, {"Topics, configuration, cluster", admin.Known}, {"Groups", slices.Concat(groups.Known, groups.KnownNext, groups.KnownStreams)}, {"Share groups", shares.Known}, {"Transactions", transactions.Known}, {"Access control, users, quotas", slices.Concat(access.Known, access.Refusals)}} {
 		b.WriteString("\n## " + section.title + "\n\n")
 		if len(section.known) == 0 {
 			b.WriteString("No known differences.\n")

@@ -13,6 +13,7 @@ import (
 	"chronik/test/oracle/data"
 	"chronik/test/oracle/groups"
 	"chronik/test/oracle/pair"
+	"chronik/test/oracle/shares"
 )
 
 func TestAgainstKfake(t *testing.T) {
@@ -25,6 +26,7 @@ func TestAgainstKfake(t *testing.T) {
 		{"admin", nil, admin.Basics, adminKnown},
 		{"data", nil, data.Basics, dataKnown},
 		{"groups", groups.Settings, groups.Basics, groupsKnown},
+		{"shares", nil, shares.Basics, sharesKnown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -43,3 +43,11 @@ var groupsKnown = []pair.Difference{
 	{Asked: `^OffsetFetch v10 `, Field: `Groups.Topics.Partitions.ErrorCode: 0, not 100`, Why: "kfake does not report unknown topic IDs"},
 	{Asked: `^JoinGroup .*"MemberID":"x"`, Field: `MemberID: "", not "x"`, Why: "kfake does not return the member's ID"},
 }
+
+var sharesKnown = []pair.Difference{
+	{Asked: `^DeleteGroups `, Field: `Groups.ErrorCode: 69, not 0`, Why: "kfake deletes an empty group with its last offsets"},
+	{Asked: `^Share(Fetch|Acknowledge) `, Field: `Topics.Partitions.CurrentLeader.Leader(ID|Epoch): -1, not 0`, Why: "kfake returns -1 in unused fields"},
+	{Asked: `^ShareGroupDescribe `, Field: `Groups.AuthorizedOperations: 328, not 3400`, Why: "kfake returns fewer operations"},
+	{Asked: `^ShareGroupDescribe `, Field: `Groups.Members.ClientHost: "127.0.0.1:\d+", not "/127.0.0.1"`, Why: "kfake includes the port"},
+	{Asked: `^ShareGroupHeartbeat .* epoch -1`, Field: `HeartbeatIntervalMillis: 5000, not 0`, Why: "kfake returns the interval to a member that leaves"},
+}

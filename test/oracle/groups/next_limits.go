@@ -64,7 +64,8 @@ func (s *side) nextConfigs() {
 		r := kmsg.NewDescribeConfigsRequestResource()
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, group
 		for _, k := range config.GroupKeys() {
-			if k.Name != "consumer.assignment.interval.ms" { // see OfApacheKafka
+			// Apache Kafka 4.3.1 lacks the keys of level 11. For the interval, see OfApacheKafka.
+			if k.Level < 11 && k.Name != "consumer.assignment.interval.ms" {
 				r.ConfigNames = append(r.ConfigNames, k.Name)
 			}
 		}

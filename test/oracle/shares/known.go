@@ -1,0 +1,40 @@
+package shares
+
+import "chronik/test/oracle/pair"
+
+// Known lists the intended differences from Apache Kafka; docs/reference/compatibility.md is
+// generated from it.
+var Known = []pair.Difference{
+	{Asked: `^ShareGroupHeartbeat v1 "fresh" "a" epoch 0`, Field: `Assignment.TopicPartitions: null, not .*`,
+		Why: "**ShareGroupHeartbeat** assigns a topic that is new to the group in the first response; Apache Kafka does so with a later heartbeat."},
+	{Asked: `^ShareGroupHeartbeat v1 "members" "a" epoch older`, Field: `Assignment: null, not .*`,
+		Why: "**ShareGroupHeartbeat** with the previous epoch returns the assignment again, because the member has missed a response; Apache Kafka omits it."},
+
+	{Asked: `^ShareFetch v2 "read_uncommitted`, Field: `Topics.Partitions.(AcquiredRecords: .*, not \["0-0 #1","2-2 #1","4-4 #1"\]|Records: .*, not "\[0-0 2-2 4-4\]")`, Why: markers},
+	{Asked: `^ShareFetch v2 "read_committed`, Field: `Topics.Partitions.(AcquiredRecords: .*, not \["0-0 #1"\]|Records: .*, not "\[0-0\]")`, Why: markers},
+	{Asked: `^ShareFetch v. "(|none|classic)"`, Field: `Topics.Partitions.ErrorCode: -1, not 3`, Why: exactErrors},
+	{Asked: `^ShareFetch .* (absent|step 6, short)-0`, Field: `AcquisitionLockTimeoutMillis: 0, not 30000|ErrorCode: -1, not 0|Topics: null, not .*"ErrorCode":100,.*`, Why: exactErrors},
+	{Asked: `^ShareFetch v2 "strict2" "b" step 4`, Field: `ErrorCode: -1, not 42`, Why: exactErrors},
+	{Asked: `^Share(Fetch|Acknowledge) .*"unsubscribed"`, Field: `Topics.Partitions.ErrorCode: (-1, not 0|3, not 121)`,
+		Why: "**ShareFetch** also serves a topic to which no member of the group has subscribed; Apache Kafka returns UNKNOWN_SERVER_ERROR."},
+
+	{Asked: `^DescribeShareGroupOffsets `, Field: `Groups.Topics.Partitions.StartOffset: (0, not [18]|5, not 6|2, not 10|(2|6|7|10), not 15)`,
+		Why: "**DescribeShareGroupOffsets** returns the start offset after the last acknowledgement; Apache Kafka returns the one before it, with the same lag."},
+	{Asked: `^DescribeShareGroupOffsets .*"latest`, Field: `Groups.Topics.Partitions.(StartOffset: -1, not 5|Lag: -1, not 0)`, Why: firstStart},
+	{Asked: `^DescribeShareGroupOffsets .*"by_duration`, Field: `Groups.Topics.Partitions.(StartOffset: -1, not 0|Lag: -1, not 10)`, Why: firstStart},
+	{Asked: `^DescribeShareGroupOffsets .*"offsets","Topics":null`, Field: `Groups.Topics.Partitions: .*, not .*"StartOffset":7\},.*"Partition":1,"StartOffset":-1\}\]`,
+		Why: "**DescribeShareGroupOffsets** lists all partitions of a group's topics; Apache Kafka omits those that were neither assigned nor reset."},
+	{Asked: `^DescribeShareGroupOffsets .*"offsets"`, Field: `Groups.Topics.Partitions.Lag: -84, not 0`,
+		Why: "**DescribeShareGroupOffsets** returns the lag 0 for a start offset beyond the partition's end; in Apache Kafka it is negative."},
+	{Asked: `^DescribeShareGroupOffsets .*"GroupID":""`, Field: `Groups.(ErrorCode: -1, not 0|Topics: null, not .*"StartOffset":-1.*)`,
+		Why: "**DescribeShareGroupOffsets** treats the empty ID as that of an unknown group; Apache Kafka returns UNKNOWN_SERVER_ERROR if the request names a topic."},
+}
+
+const (
+	markers = "**ShareFetch** returns no transaction markers and, with `read_committed`, no aborted batches; " +
+		"Apache Kafka sends both, and members acknowledge the markers as gaps."
+	exactErrors = "**ShareFetch** returns UNKNOWN_TOPIC_ID for an unknown topic, UNKNOWN_TOPIC_OR_PARTITION for an unknown share group, " +
+		"and INVALID_REQUEST for an unknown acquire mode; Apache Kafka returns UNKNOWN_SERVER_ERROR."
+	firstStart = "**share.auto.offset.reset**: the start offset is stored with the first fetch, so that a new leader cannot skip records; " +
+		"Apache Kafka stores it with the first acknowledgement."
+)

@@ -1,8 +1,17 @@
 package cluster
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/node/api"
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 
@@ -33,5 +42,54 @@ func TestLastReleaseAndBack(t *testing.T) {
 			w.more(t)
 		}
 		w.check(t, c)
+	}
+}
+
+// Share groups write records that the last release cannot read, so they wait for their level.
+func TestShareGroupsAfterUpgrade(t *testing.T) {
+	t.Parallel()
+	last, today := node.Release(t, node.Last), node.Binary(t)
+	c := node.NewCluster(t, 3)
+	explain(t, c)
+	for _, m := range c.Members {
+		m.Bin = last
+	}
+	c.Start()
+	create(t, c, 3, "jobs")
+	produce(t, client(t, c.Bootstrap()), "jobs", 3, 10)
+	startAtEarliest(t, c, "workers") // the last release stores the key, without an effect
+	for _, m := range c.Members {
+		if err := m.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		m.Bin = today
+		m.Start()
+		inSync(t, c, "jobs")
+		refusesShareGroups(t, m)
+	}
+	if out, err := clusterCommand(t, c, "upgrade"); err != nil {
+		t.Fatalf("upgrade: %v\n%s", err, out)
+	}
+	c.Eventually("all nodes are at the new level", func(context.Context) error {
+		for _, m := range c.Members {
+			if at := ask[api.ClusterView](t, m, "cluster").Level; at != compat.Newest {
+				return fmt.Errorf("node %d: level %d", m.ID, at)
+			}
+		}
+		return nil
+	})
+	shareAmong(t, c, "workers", "jobs", 1).finish(30)
+}
+
+func refusesShareGroups(t *testing.T, m *node.Member) {
+	t.Helper()
+	broker := client(t, []string{m.Kafka}).SeedBrokers()[0]
+	for _, key := range []kmsg.Key{kmsg.ShareGroupHeartbeat, kmsg.ShareGroupDescribe, kmsg.ShareFetch, kmsg.ShareAcknowledge,
+		kmsg.DescribeShareGroupOffsets, kmsg.AlterShareGroupOffsets, kmsg.DeleteShareGroupOffsets} {
+		resp, err := broker.Request(testkit.Context(t, node.Patience), testkit.FullRequest(key.Int16(), "jobs", "workers", [16]byte{}))
+		text, _ := json.Marshal(resp)
+		if err != nil || !bytes.Contains(text, []byte(`"ErrorCode":35`)) || !bytes.Contains(text, []byte("chronik cluster upgrade")) {
+			t.Errorf("node %d: %s: %s, %v; want UNSUPPORTED_VERSION with the next step", m.ID, key.Name(), text, err)
+		}
 	}
 }

@@ -12,9 +12,6 @@ import (
 	"chronik/test/node"
 )
 
-// shareTests need share groups, which chronik does not have.
-const shareTests = "^TestShareGroup"
-
 var verdict = regexp.MustCompile(`(?m)^--- (PASS|FAIL|SKIP): (\S+)`)
 
 func TestFranzGo(t *testing.T) {
@@ -37,7 +34,7 @@ func TestFranzGo(t *testing.T) {
 	if run == "" {
 		run = "."
 	}
-	cmd := exec.Command(suite, "-test.v", "-test.timeout=55m", "-test.run="+run, "-test.skip="+shareTests)
+	cmd := exec.Command(suite, "-test.v", "-test.timeout=55m", "-test.run="+run)
 	cmd.Dir = strings.TrimSpace(string(source)) // some tests read it
 	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.Bootstrap(), ","), "KGO_TEST_RF=3", "KGO_LOG_LEVEL=none")
 	out, err := cmd.CombinedOutput()
@@ -48,11 +45,14 @@ func TestFranzGo(t *testing.T) {
 		if string(m[1]) != "PASS" {
 			t.Logf("%s %s", m[1], m[2])
 		}
+		if string(m[1]) == "SKIP" && bytes.Contains(m[2], []byte("Share")) {
+			t.Errorf("%s was skipped: franz-go found no support for share groups", m[2])
+		}
 	}
 	t.Logf("franz-go: %d passed, %d failed, %d skipped", count["PASS"], count["FAIL"], count["SKIP"])
 	if err != nil || count["PASS"] == 0 {
 		if at := bytes.Index(out, []byte("--- FAIL")); at >= 0 {
-			out = out[at:]
+			out = out[max(0, at-2000):] // the reason stands before the verdict
 		}
 		t.Errorf("the tests of franz-go: %v\n%s", err, out[:min(len(out), 20_000)])
 	}

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// cpuOf returns the CPU time of processes, and the part of it that the JIT compilers of Java
+// CPUOf returns the CPU time of processes, and the part of it that the JIT compilers of Java
 // virtual machines have used.
-func cpuOf(pids []int) (total, compilers time.Duration) {
+func CPUOf(pids []int) (total, compilers time.Duration) {
 	for _, pid := range pids {
 		total += processCPU(pid)
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
@@ -24,9 +24,9 @@ func cpuOf(pids []int) (total, compilers time.Duration) {
 	return total, compilers
 }
 
-// cpuSince returns the CPU time since a call of cpuOf: without the compilers, and of the compilers.
-func cpuSince(pids []int, totalBefore, compilersBefore time.Duration) (work, compiling time.Duration) {
-	total, compilers := cpuOf(pids)
+// CPUSince returns the CPU time since a call of CPUOf: without the compilers, and of the compilers.
+func CPUSince(pids []int, totalBefore, compilersBefore time.Duration) (work, compiling time.Duration) {
+	total, compilers := CPUOf(pids)
 	compiling = max(0, compilers-compilersBefore) // an idle compiler's thread may end
 	return total - totalBefore - compiling, compiling
 }

@@ -53,13 +53,13 @@ type phases struct {
 // run runs the phases and returns the duration of the measurement.
 func (p *phases) run(ctx context.Context, warmup, duration time.Duration, enough func() bool) time.Duration {
 	wait(ctx, warmup, nil)
-	totalBefore, compilersBefore := cpuOf(p.pids)
+	totalBefore, compilersBefore := CPUOf(p.pids)
 	p.began = time.Now()
 	p.measuring.Store(true)
 	wait(ctx, duration, enough)
 	p.measuring.Store(false)
 	elapsed := time.Since(p.began)
-	p.cpu, p.compiling = cpuSince(p.pids, totalBefore, compilersBefore)
+	p.cpu, p.compiling = CPUSince(p.pids, totalBefore, compilersBefore)
 	p.stop.Store(true)
 	return elapsed
 }

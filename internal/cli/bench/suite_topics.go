@@ -106,7 +106,7 @@ func (s *suite) settle(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		total, compilers := cpuOf(pids)
+		total, compilers := CPUOf(pids)
 		if free < freeBefore+1<<20 && total-compilers-cpuBefore < settleStep/2 {
 			break
 		}

@@ -61,14 +61,14 @@ func produceRetained(ctx context.Context, o *Options, t *target) (*Report, error
 // many partitions a request has up to 100 MB, and an interval would count only a few responses.
 func produceWhole(ctx context.Context, o *Options, t *target) (*Report, error) {
 	o.Warmup, o.Duration = 0, o.Warmup+o.Duration
-	totalBefore, compilersBefore := cpuOf(o.pids)
+	totalBefore, compilersBefore := CPUOf(o.pids)
 	began := time.Now()
 	r, acked, err := produceClient(ctx, o, t)
 	if err != nil {
 		return nil, err
 	}
 	r.Elapsed = time.Since(began)
-	r.BrokerCPU, r.compiling = cpuSince(o.pids, totalBefore, compilersBefore)
+	r.BrokerCPU, r.compiling = CPUSince(o.pids, totalBefore, compilersBefore)
 	r.Records = acked[0].records
 	r.Bytes, r.RecordsPerSecond = r.Records*int64(o.RecordBytes), float64(r.Records)/r.Elapsed.Seconds()
 	if !o.Verify {

@@ -92,7 +92,7 @@ func compilerShare(r *Report) float64 {
 // warmPeer warms the other product for the workload of a row.
 func (s *suite) warmPeer(ctx context.Context, r row) error {
 	warm, figure := s.warmer.warm, r.figure
-	if _, compilers := cpuOf(s.peer.pids); compilers > 0 {
+	if _, compilers := CPUOf(s.peer.pids); compilers > 0 {
 		warm, figure = s.warmer.compile, compilerShare
 	}
 	return warm(ctx, r.kind, func(ctx context.Context) (float64, error) {

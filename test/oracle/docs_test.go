@@ -25,7 +25,7 @@ var notCompared = []string{
 	"**Topics** beyond `partitions.max` partitions return INVALID_PARTITIONS; Apache Kafka has no such limit.",
 	"**CreatePartitions** of `__consumer_offsets` or `__transaction_state` returns POLICY_VIOLATION, because groups and transactions would lose their state; Apache Kafka accepts it.",
 	"**Tiered storage** needs no plug-ins: the broker key `bucket` enables it ([more](../features/tiering.md)). Segments are uploaded as soon as they are closed: `remote.copy.lag.ms` and `remote.copy.lag.bytes` have no effect.",
-	"**Features**: `group.version` 1 and, from cluster level 1, `transaction.version` 2 are finalized (no `metadata.version`). They follow the [cluster level](../operate/upgrade.md), the feature `chronik.level`.",
+	"**Features**: `group.version` 1 is finalized, from cluster level 1 also `transaction.version` 2, and from level 11 `share.version` 2 and `streams.version` 1 (no `metadata.version`). They follow the [cluster level](../operate/upgrade.md), the feature `chronik.level`.",
 	"**UnregisterBroker** refuses a broker that is running (INVALID_REQUEST), because it would register again.",
 	"**cordoned.log.dirs** is set only while the cluster runs ([more](../operate/nodes.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
 	"**AlterPartitionReassignments** has the tagged field 10000 in a partition, which `chronik topic alter --replicas` sets: the partition epoch that the move is based on (INT32). If the partition has another one, the result is INVALID_UPDATE_VERSION. Apache Kafka ignores the field. Replicas of a move without it are [placed](../operate/nodes.md#placed-replicas). The empty tagged field 10001 releases the partition instead of moving it, and DescribeConfigs lists the placed partitions of a topic if a request names the key `chronik.placed.partitions`.",
@@ -42,6 +42,7 @@ var notCompared = []string{
 	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",
 	"**Regular expressions** of consumer groups (KIP-848) match an internal topic only if they name it (`^__consumer_offsets$`); with Apache Kafka's coordinator `.*` also consumes `__consumer_offsets`.",
 	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](../internals/format/consumer-offsets.md#new-partitions)).",
+	"**Share groups** keep their state in `__consumer_offsets`: there is no share coordinator and no topic `__share_group_state`. An acknowledgement that is not committed within 5 seconds returns REQUEST_TIMED_OUT, and may still take effect.",
 	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to, not after the group's last use. A retention time in the commit itself (OffsetCommit 2 to 4) applies as in Kafka.",
 	"**InitProducerId** works from the start; Apache Kafka returns COORDINATOR_LOAD_IN_PROGRESS to the first requests after its start.",
 	"**Access control** applies rules for `*` also to groups and transactional IDs whose names begin with a star; Apache Kafka ignores them there. Host names in rules are rejected, because only addresses match.",
@@ -55,7 +56,7 @@ var notCompared = []string{
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
 	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, of which `*` accepts all; Apache Kafka checks them only if they are set.",
 	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a [subscription](../operate/monitoring.md#metrics-of-clients). A client that is asked for nothing is not throttled. An instance outlasts its connection, belongs to one principal, and is matched anew at each request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. franz-go receives an empty prefix in place of `*`.",
-	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: share groups, and requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
+	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: they are requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
 }
 
 // TestDocs checks that docs/reference/compatibility.md is current. The page is generated from the

@@ -26,8 +26,9 @@ type GroupSummary struct {
 	// null if unknown.
 	LagSeconds *float64 `json:"lag_seconds"`
 	// LagPartial is set if the end of a partition is unknown, so that the lag may be larger.
-	LagPartial bool     `json:"lag_partial,omitempty"`
-	Topics     []string `json:"topics"` // with committed offsets, sorted; without any, the lag is unknown
+	LagPartial bool         `json:"lag_partial,omitempty"`
+	Topics     []string     `json:"topics"`          // with committed offsets, sorted; without any, the lag is unknown
+	Queue      *QueueCounts `json:"queue,omitempty"` // only of a share group
 }
 
 // TopicLag sums up the groups that have committed offsets of a topic.
@@ -71,6 +72,8 @@ type OffsetsChange struct {
 	// Basis is the field basis of a dry run. The change is refused if the committed offsets of its
 	// partitions have changed since.
 	Basis string `json:"basis,omitempty"`
+	// Share makes a group that does not exist a share group. A group of another type is refused.
+	Share bool `json:"share,omitempty"`
 }
 
 // ResetView is what a change of committed offsets does.

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// GroupStates are the states of groups of both protocols, in lower case.
+// GroupStates are the states of groups of all types, in lower case.
 var GroupStates = []string{
 	"empty", "stable", "preparingrebalance", "completingrebalance", "assigning", "reconciling", "notready", "dead",
 }
@@ -24,9 +24,9 @@ type GroupRow struct {
 	// GroupBase64 is the group ID in base64, for an ID that is not UTF-8 and so does not fit
 	// exactly in the field "group".
 	GroupBase64 string `json:"group_base64,omitempty"`
-	Type        string `json:"type"` // classic or consumer
+	Type        string `json:"type"` // classic, consumer, share or streams
 	State       string `json:"state"`
-	Epoch       int32  `json:"epoch"` // the generation of a classic group, the group epoch of a consumer group
+	Epoch       int32  `json:"epoch"` // the generation of a classic group, otherwise the group epoch
 	Members     int    `json:"members"`
 	Lag         int64  `json:"lag"` // in records, summed over the partitions whose end is known
 }
@@ -45,6 +45,7 @@ type GroupView struct {
 	Offsets    []GroupOffset `json:"offsets"`
 	// History has the rebalances since the node became the coordinator, oldest first.
 	History []RebalanceView `json:"history"`
+	Queue   *QueueCounts    `json:"queue,omitempty"` // only of a share group
 }
 
 // GroupMember is one member.
@@ -61,7 +62,7 @@ type GroupMember struct {
 	Waits      string             `json:"awaited,omitempty"`
 }
 
-// GroupOffset is one committed offset.
+// GroupOffset is one committed offset. That of a share group is its first unfinished offset.
 type GroupOffset struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -73,8 +74,9 @@ type GroupOffset struct {
 	// unknown.
 	Lag int64 `json:"lag"`
 	// LagSeconds is the age of the first record left to read, 0 without lag; absent if it is
-	// unknown, and in GET /v1/groups/GROUP.
-	LagSeconds *float64 `json:"lag_seconds,omitempty"`
+	// unknown. Delayed records have no age. GET /v1/groups/GROUP has it only for a share group.
+	LagSeconds *float64        `json:"lag_seconds,omitempty"`
+	Queue      *QueuePartition `json:"queue,omitempty"` // only of a share group
 }
 
 // Lag is the number of offsets between a group's position and the end of a partition. The position

@@ -35,6 +35,9 @@ func TestMetricNames(t *testing.T) {
 	if err := adm.CommitAllOffsets(testkit.Context(t, time.Minute), "workers", at); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := adm.AlterShareGroupOffsets(testkit.Context(t, time.Minute), "queue", at); err != nil {
+		t.Fatal(err)
+	}
 	consumer := c.client(kgo.ConsumerGroup("readers"), kgo.ConsumeTopics("jobs"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	consumeSet(t, consumer, 10)
 	found := map[string]bool{}

@@ -264,6 +264,7 @@ func (b *Broker) startTransactions(ctx context.Context) error {
 
 func (b *Broker) serve(ctx context.Context) error {
 	b.bounds.ServeTransactions()
+	shareLeaders := b.serveShareStatus()
 	if b.admin != nil {
 		b.admin.Attach(httpapi.Components{
 			NodeID: b.id, Metadata: b.controller, API: b.handlers, Server: b.server, Store: b.store, Replicas: b.replicas,
@@ -272,6 +273,7 @@ func (b *Broker) serve(ctx context.Context) error {
 			Peers: b.peers, Certificates: b.certificates(), Backups: b.backups, Mirror: b.mirror, Publisher: b.publisher, Tables: b.tables,
 			BucketProblems: b.BucketProblems, Schemas: b.schemas, SchemaServer: b.schemaServer,
 			Links: b.linked, Timeline: b.timeline, Rates: b.startRates(ctx), ApplyFile: b.applying.status,
+			ShareLeaders: shareLeaders,
 		})
 	} else {
 		(&httpapi.Components{NodeID: b.id, API: b.handlers, Server: b.server, Peers: b.peers}).ServePeers()

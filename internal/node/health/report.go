@@ -77,6 +77,8 @@ var (
 		"Correct the file, or remove the cause; the node tries again.", ""}
 	Transactions = Kind{"transactions", api.HealthWarning, "Open transactions hold up read_committed consumers of {partitions}", true,
 		"If the producer is gone, abort its transaction or wait for its timeout.", "chronik txn list"}
+	DeadLetters = Kind{"dead_letters", api.HealthWarning, "Node {node} cannot write dead letters of {partitions}", true,
+		"Remove the cause; the node keeps the records and tries again.", "chronik group lag"}
 	Unchecked = Kind{"unchecked", api.HealthWarning, "Node {node} could not check its transactions", false,
 		"Look again in a moment: the coordinator may be loading them.", "chronik txn list"}
 )

@@ -15,52 +15,104 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
 	"chronik/internal/node/api"
 )
 
 // committedOffsets are the offsets of a group that a client may see.
-type committedOffsets map[kafka.TopicPartition]kafka.Offset
+type committedOffsets map[kafka.TopicPartition]committedOffset
 
-// idleGroup returns the committed offsets of a group without members; exists is false for an
-// unknown group.
-func (c *changeRequest) idleGroup(ctx context.Context, name string) (offsets committedOffsets, exists bool, err error) {
+type committedOffset struct {
+	offset kafka.Offset
+	queue  *api.QueuePartition // only of a share group
+}
+
+// groupKind says where a group keeps its progress.
+type groupKind int
+
+const (
+	noGroup      groupKind = iota
+	offsetsGroup           // classic, consumer or streams
+	shareGroup
+)
+
+// idleKind returns the kind of a group, and refuses one with members.
+func (c *changeRequest) idleKind(ctx context.Context, name string) (groupKind, error) {
 	if c.Metadata.Image().Topic(kafka.OffsetsTopic) == nil {
-		return nil, false, nil
+		return noGroup, nil
 	}
 	describe := kmsg.NewPtrDescribeGroupsRequest()
 	describe.Groups = []string{name}
 	resp, err := c.callCoordinator(ctx, name, describe)
 	if err != nil {
-		return nil, false, err
+		return noGroup, err
 	}
 	switch g := resp.(*kmsg.DescribeGroupsResponse).Groups[0]; {
 	case g.ErrorCode == kafka.ErrGroupIDNotFound.Code:
-		return nil, false, nil
+		return c.listedKind(ctx, name)
 	case g.ErrorCode != 0:
-		return nil, false, groupError(name, g.ErrorCode)
+		return noGroup, groupError(name, g.ErrorCode)
 	case len(g.Members) > 0:
-		return nil, true, groupError(name, kafka.ErrNonEmptyGroup.Code)
+		return noGroup, groupError(name, kafka.ErrNonEmptyGroup.Code)
 	}
+	return offsetsGroup, nil
+}
+
+// listedKind is idleKind for the types of groups that DescribeGroups does not find.
+func (c *changeRequest) listedKind(ctx context.Context, name string) (groupKind, error) {
+	if c.Metadata.Image().Level() < share.Level {
+		return noGroup, nil
+	}
+	resp, err := c.callCoordinator(ctx, name, &kmsg.ListGroupsRequest{TypesFilter: []string{group.ShareType, "streams"}})
+	if err != nil {
+		return noGroup, err
+	}
+	list := resp.(*kmsg.ListGroupsResponse)
+	switch i := slices.IndexFunc(list.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == name }); {
+	case i < 0:
+		return noGroup, groupError(name, list.ErrorCode)
+	case list.Groups[i].GroupState != group.Empty.String():
+		return noGroup, groupError(name, kafka.ErrNonEmptyGroup.Code)
+	case list.Groups[i].GroupType == group.ShareType:
+		return shareGroup, nil
+	}
+	return offsetsGroup, nil
+}
+
+// idleGroup returns the committed offsets of a group without members.
+func (c *changeRequest) idleGroup(ctx context.Context, name string) (offsets committedOffsets, kind groupKind, err error) {
+	switch kind, err = c.idleKind(ctx, name); kind {
+	case offsetsGroup:
+		offsets, err = c.fetchOffsets(ctx, name)
+	case shareGroup:
+		offsets, err = c.queueOffsets(ctx, name)
+	}
+	return offsets, kind, err
+}
+
+func (c *changeRequest) fetchOffsets(ctx context.Context, name string) (committedOffsets, error) {
 	fetch, asked := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
 	asked.Group = name
 	fetch.Groups = append(fetch.Groups, asked)
-	if resp, err = c.callCoordinator(ctx, name, fetch); err != nil {
-		return nil, true, err
+	resp, err := c.callCoordinator(ctx, name, fetch)
+	if err != nil {
+		return nil, err
 	}
 	fetched := resp.(*kmsg.OffsetFetchResponse).Groups[0]
-	offsets = committedOffsets{}
+	offsets := committedOffsets{}
 	for _, t := range fetched.Topics {
 		for _, p := range t.Partitions {
 			if p.Offset >= 0 {
-				offsets[kafka.TopicPartition{Topic: t.TopicID, Partition: p.Partition}] = kafka.Offset(p.Offset)
+				offsets[kafka.TopicPartition{Topic: t.TopicID, Partition: p.Partition}] = committedOffset{offset: kafka.Offset(p.Offset)}
 			}
 		}
 	}
-	return offsets, true, groupError(name, fetched.ErrorCode)
+	return offsets, groupError(name, fetched.ErrorCode)
 }
 
-func (c *changeRequest) callCoordinator(ctx context.Context, group string, req kmsg.Request) (kmsg.Response, error) {
-	node, err := c.coordinatorOf(groupNames(), group)
+func (c *changeRequest) callCoordinator(ctx context.Context, name string, req kmsg.Request) (kmsg.Response, error) {
+	node, err := c.coordinatorOf(groupNames(), name)
 	if err != nil {
 		return nil, err
 	}
@@ -96,8 +148,8 @@ func deleteGroup(ctx context.Context, c *changeRequest, _ *noBody) (api.ResultVi
 	if err := c.checkAccess(c.client, acl.Delete, acl.Group, name); err != nil {
 		return api.ResultView{}, err
 	}
-	offsets, exists, err := c.idleGroup(ctx, name)
-	if err == nil && !exists {
+	offsets, kind, err := c.idleGroup(ctx, name)
+	if err == nil && kind == noGroup {
 		err = groupNames().notFound(name)
 	}
 	if err != nil {
@@ -137,7 +189,7 @@ func resetOffsets(ctx context.Context, c *changeRequest, body *api.OffsetsChange
 			"the offsets of group %s have changed since the dry run: repeat the dry run", name))
 	}
 	if !c.dryRun {
-		err = c.commitWhenLoaded(ctx, name, plan.rows)
+		err = c.commitWhenLoaded(ctx, name, plan)
 		c.audit(c.client, fmt.Sprintf("reset %d offsets of group %s", len(plan.rows), clip(name)), err)
 	}
 	return api.ResultView{Reset: view}, err
@@ -147,10 +199,10 @@ func resetOffsets(ctx context.Context, c *changeRequest, body *api.OffsetsChange
 const loadWait = 5 * time.Second
 
 // commitWhenLoaded repeats commit while the group has no coordinator.
-func (c *changeRequest) commitWhenLoaded(ctx context.Context, name string, rows []resetRow) error {
+func (c *changeRequest) commitWhenLoaded(ctx context.Context, name string, plan *resetPlan) error {
 	var unconfirmed error // of an attempt that may still succeed
 	for began := time.Now(); ; {
-		err := c.commit(ctx, name, rows)
+		err := c.commit(ctx, name, plan)
 		if err == nil {
 			return nil
 		}
@@ -166,13 +218,39 @@ func (c *changeRequest) commitWhenLoaded(ctx context.Context, name string, rows 
 }
 
 // commit commits the new offsets in one request. It creates a group that does not exist.
-func (c *changeRequest) commit(ctx context.Context, name string, rows []resetRow) error {
+func (c *changeRequest) commit(ctx context.Context, name string, plan *resetPlan) error {
 	node, err := c.Groups.Coordinator(ctx, name)
 	if errors.Is(err, kafka.ErrCoordinatorNotAvailable) {
 		return groupNames().unavailable(name)
 	} else if err != nil {
 		return err
 	}
+	send := c.commitOffsets
+	if plan.share {
+		send = c.alterStarts
+	}
+	codes, err := send(ctx, node, name, plan.rows)
+	if err != nil {
+		return err
+	}
+	committed := 0
+	for _, code := range codes {
+		if code == 0 {
+			committed++
+		} else {
+			err = changeError(name, code)
+		}
+	}
+	if err != nil && committed > 0 {
+		refused := refusalOf(err)
+		refused.problem.Error += fmt.Sprintf("; only %d of %d offsets were changed", committed, len(plan.rows))
+		return refused
+	}
+	return err
+}
+
+// commitOffsets returns the error code of each partition.
+func (c *changeRequest) commitOffsets(ctx context.Context, node kafka.BrokerID, name string, rows []resetRow) ([]int16, error) {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = name, -1
 	for i, row := range rows {
@@ -185,22 +263,13 @@ func (c *changeRequest) commit(ctx context.Context, name string, rows []resetRow
 	}
 	resp, err := c.callOn(ctx, node, c.client, req)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	committed := 0
+	var codes []int16
 	for _, t := range resp.(*kmsg.OffsetCommitResponse).Topics {
 		for _, p := range t.Partitions {
-			if p.ErrorCode == 0 {
-				committed++
-			} else {
-				err = changeError(name, p.ErrorCode)
-			}
+			codes = append(codes, p.ErrorCode)
 		}
 	}
-	if err != nil && committed > 0 {
-		refused := refusalOf(err)
-		refused.problem.Error += fmt.Sprintf("; only %d of %d offsets were changed", committed, len(rows))
-		return refused
-	}
-	return err
+	return codes, nil
 }

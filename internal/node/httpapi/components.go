@@ -47,6 +47,7 @@ type Components struct {
 	Replicas     *replica.Manager
 	Groups       Groups
 	Bounds       *bounds.Finder
+	ShareLeaders *lag.Leaders
 	Transactions *txn.Service
 	Balancer     *rebalance.Balancer  // always nil on a node without a cluster listener
 	Streams      *replication.Streams // always nil on a node without a cluster listener
@@ -98,6 +99,9 @@ type Groups interface {
 // before the node serves.
 func (s *Server) Attach(c Components) {
 	c.server = s
+	if c.Groups != nil {
+		c.Groups = withStarts{c.Groups}
+	}
 	c.lags = s.newLagHistory(&c)
 	if s.components.Swap(&c) == nil {
 		close(s.attached)

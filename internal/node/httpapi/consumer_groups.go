@@ -53,7 +53,7 @@ func (c *Components) groupsHere(ctx context.Context, r *http.Request, q *lag.Que
 			views[i].KeepTopics(topics)
 		}
 	}
-	page := lag.List(ctx, c.Metadata.Image(), c.Bounds, views, q, c.Now())
+	page := lag.List(ctx, c.Metadata.Image(), c.lagFinder(), views, q, c.Now())
 	page.Missing = c.loading(groupNames(), len(responded))
 	whole := c.mayDescribeCluster(r) && len(q.Topics) == 0 // otherwise the lags lack topics
 	for i := range page.Groups {
@@ -80,15 +80,20 @@ func (c *Components) ownGroup(ctx context.Context, name string) (group.View, err
 func getConsumerGroup(c *Components, r *http.Request) (api.GroupView, error) {
 	name := r.PathValue("group")
 	return atCoordinator(c, r, groupNames(), name, func(ctx context.Context) (api.GroupView, error) {
-		v, err := c.ownGroup(ctx, name)
-		if err != nil {
-			return api.GroupView{}, err
-		}
-		v.KeepTopics(c.describable(r, acl.Topic))
-		logs := c.logsOf(ctx, v)
-		logs.Time(ctx, v)
-		return c.groupView(ctx, &v, logs, c.describable(r, acl.TransactionalID)), nil
+		return c.visibleGroup(ctx, r, name)
 	})
+}
+
+// visibleGroup returns what a client may see of a group that this node coordinates.
+func (c *Components) visibleGroup(ctx context.Context, r *http.Request, name string) (api.GroupView, error) {
+	v, err := c.ownGroup(ctx, name)
+	if err != nil {
+		return api.GroupView{}, err
+	}
+	v.KeepTopics(c.describable(r, acl.Topic))
+	logs := c.logsOf(ctx, v)
+	logs.Time(ctx, v)
+	return c.groupView(ctx, &v, logs, func(resource acl.Resource, name string) bool { return c.describable(r, resource)(name) }), nil
 }
 
 func getLagHistory(c *Components, r *http.Request) (api.LagHistory, error) {

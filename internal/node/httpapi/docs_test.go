@@ -27,6 +27,8 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 		"replica follower_ appends_ produce_"},
 	{"Connections and requests", "", "connections_ request fetch_ received_ sent_ sendfile_ memory_"},
 	{"Consumer groups", "The coordinator of a group reports it.", "group"},
+	{"Queues", "The coordinator of a [share group](../features/queues.md) reports `chronik_queue_*`, and the metrics of\n" +
+		"consumer groups with the first unfinished offset as the committed one. Leaders report `chronik_share_*`.", "queue_ share_"},
 	{"Transactions", "", "transaction"},
 	{"Security", "", "authentications_ http_ tls_ certificate_ cluster_connections audit_"},
 	{"Storage", "", "store_ wal_"},
@@ -51,7 +53,7 @@ var metricNotes = map[string]string{
 	"chronik_replica_differences_total":     "The log has the offsets, and names the replica that is repaired.",
 	"chronik_produce_expired_records_total": "They will be deleted soon. The log has topic and client, and `chronik explain TOPIC/PARTITION` the last ones.",
 	"chronik_group_lag":                     "A coordinator without a replica of the partition asks the leader. See [Lag](../operate/troubleshooting.md#lag).",
-	"chronik_group_lag_omitted":             "The limit is 20,000.",
+	"chronik_group_lag_omitted":             "The limit is 20,000; a partition of a share group counts as four.",
 	"chronik_authentications_failed_total":  "The HTTP port is the listener `http`.",
 	"chronik_stream_copy_pace":              "See [the rate of moves](../operate/nodes.md#the-rate-of-moves).",
 	"chronik_bucket_problems":               "They are a wrong bucket or a rollback. Disks fill up while it is above 0.",

@@ -44,6 +44,9 @@ func partitionsOf(img *metadata.Image, v *group.View, offsets []api.GroupOffset)
 	}
 	for _, o := range offsets {
 		if t := img.Topic(o.Topic); t != nil && o.Offset >= 0 {
+			if o.Queue != nil {
+				o.Offset = o.Queue.Next
+			}
 			add(t, o.Partition, max(o.Offset, o.Start))
 		}
 	}

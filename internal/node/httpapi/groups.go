@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/group"
 	"chronik/internal/node/api"
@@ -59,17 +60,24 @@ func (s *Server) getGroup(_ *Components, r *http.Request) (any, int, error) {
 	case !ok:
 		return nil, http.StatusNotFound, unknown
 	}
-	return c.groupView(ctx, &v, c.logsOf(ctx, v), func(string) bool { return true }), 0, nil
+	logs := c.logsOf(ctx, v)
+	if v.Type == group.ShareType {
+		logs.Time(ctx, v)
+	}
+	return c.groupView(ctx, &v, logs, func(acl.Resource, string) bool { return true }), 0, nil
 }
 
-// groupView explains a group. It names only the transactional IDs that are visible.
-func (c *Components) groupView(ctx context.Context, v *group.View, logs *lag.Logs, visible func(id string) bool) api.GroupView {
+// visibility reports whether a client may describe a resource.
+type visibility func(resource acl.Resource, name string) bool
+
+// groupView explains a group. Its sentences name only what is visible.
+func (c *Components) groupView(ctx context.Context, v *group.View, logs *lag.Logs, visible visibility) api.GroupView {
 	now := time.Now()
 	offsets, summary := logs.Offsets(v, now), logs.Summary(v, now)
-	waits := slices.Concat(v.WaitsFor, c.transactionWaits(ctx, v, offsets, visible))
+	waits := slices.Concat(v.WaitsFor, c.waitsOf(ctx, v, logs, offsets, visible))
 	g := api.GroupView{
 		Node: c.NodeID, GroupRow: summary.GroupRow, LagSeconds: summary.LagSeconds, Protocol: v.Protocol,
-		WaitsFor: orEmpty(waits), Offsets: offsets,
+		WaitsFor: orEmpty(waits), Offsets: offsets, Queue: summary.Queue,
 		MemberRows: []api.GroupMember{}, History: []api.RebalanceView{}, StateSince: timeOrNull(v.StateSince),
 	}
 	for _, m := range v.Members {
@@ -85,7 +93,7 @@ func (c *Components) groupView(ctx context.Context, v *group.View, logs *lag.Log
 
 // logsOf returns what the lag of groups in records is computed from.
 func (c *Components) logsOf(ctx context.Context, views ...group.View) *lag.Logs {
-	logs := lag.Find(ctx, c.Metadata.Image(), c.Bounds, views...)
+	logs := lag.Find(ctx, c.Metadata.Image(), c.lagFinder(), time.Now(), views...)
 	logs.Count(ctx, views...)
 	return logs
 }

@@ -61,6 +61,7 @@ func (c *Components) healthReport(ctx context.Context, visible func(topic string
 	}
 	c.checkBucket(b)
 	c.checkLinks(b, visible == nil)
+	c.checkQueues(b, visible == nil)
 	c.checkCertificates(b)
 	if c.ApplyFile != nil {
 		digest, unapplied := c.ApplyFile()

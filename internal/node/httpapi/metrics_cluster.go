@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
+	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
 )
 
@@ -151,17 +152,23 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 	series, members, omitted := 0, int64(0), int64(0)
 	views := c.Groups.Views(ctx)
 	logs := c.logsOf(ctx, views...)
+	logs.Time(ctx, slices.DeleteFunc(slices.Clone(views), func(v group.View) bool { return len(v.Shares) == 0 })...)
 	for _, v := range views {
 		states[kind{v.Type, v.State}]++
 		members += int64(len(v.Members))
 		if len(v.Members) > 0 {
 			out.gauge("chronik_group_members", "Members of a group, for groups with members.", int64(len(v.Members)), "group", v.Group, "type", v.Type)
 		}
-		if series+len(v.Offsets) > lagSeriesMax {
+		weight := len(v.Offsets)
+		if len(v.Shares) > 0 {
+			weight *= queueWeight
+			deadLetterSamples(out, &v, logs, series+weight > lagSeriesMax)
+		}
+		if series+weight > lagSeriesMax {
 			omitted += int64(len(v.Offsets))
 			continue
 		}
-		series += len(v.Offsets)
+		series += weight
 		for _, o := range logs.Offsets(&v, time.Now()) {
 			labels := []string{"group", v.Group, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
 			out.gauge("chronik_group_committed_offset", "Committed offset of a group, by partition.", int64(o.Offset), labels...)
@@ -171,6 +178,9 @@ func (c *Components) groupSamples(ctx context.Context, out samples) {
 						"to the high watermark, without markers and aborted records, by partition; "+
 						"absent while its leader does not respond.",
 					o.Lag, labels...)
+			}
+			if o.Queue != nil {
+				queueSamples(out, v.Group, &o)
 			}
 		}
 	}

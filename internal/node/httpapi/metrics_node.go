@@ -26,6 +26,7 @@ func (s *Server) nodeSamples(out samples) {
 		streamSamples(out, c.Streams.Stats())
 	}
 	searchSamples(out, c.Search.Stats())
+	shareSamples(out, c.API.Shares.Stats())
 	c.schemaSamples(out)
 	s.logins.samples(out, "http")
 	s.refusals.samples(out)

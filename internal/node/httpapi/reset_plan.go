@@ -18,19 +18,22 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/share"
 	"chronik/internal/node/api"
 )
 
 // resetPlan is a change of committed offsets.
 type resetPlan struct {
 	*changeRequest
-	img  *metadata.Image
-	rows []resetRow // by topic and partition
+	img   *metadata.Image
+	rows  []resetRow // by topic and partition
+	share bool       // of a share group
 }
 
 type resetRow struct {
 	api.PartitionReset
-	id kafka.TopicPartition
+	id    kafka.TopicPartition
+	queue *api.QueuePartition // nil unless a share group has a state in the partition
 }
 
 // planReset returns the old and the new offset of each partition that a request names.
@@ -44,12 +47,17 @@ func (c *changeRequest) planReset(ctx context.Context, group string, body *api.O
 		return nil, refuseField("to", "%v", err)
 	case exact && body.Topics != nil:
 		return nil, refuseField("topics", "applies only to the field to")
+	case body.Share && c.Metadata.Image().Level() < share.Level:
+		return nil, refuseField("share", "share groups need cluster level %d: run `chronik cluster upgrade`", share.Level)
 	}
-	committed, _, err := c.idleGroup(ctx, group)
+	committed, kind, err := c.idleGroup(ctx, group)
 	if err != nil {
 		return nil, err
 	}
-	p := &resetPlan{changeRequest: c, img: c.Metadata.Image()}
+	if body.Share && kind == offsetsGroup {
+		return nil, refuseField("share", "group %s is not a share group: delete it first, or choose another name", group)
+	}
+	p := &resetPlan{changeRequest: c, img: c.Metadata.Image(), share: body.Share || kind == shareGroup}
 	if err := p.choose(body, committed); err != nil {
 		return nil, err
 	}
@@ -127,7 +135,7 @@ func (p *resetPlan) add(name string, partition int32, to kafka.Offset) error {
 			"topic %s has no partition %d, only 0 to %d", name, partition, t.Partitions.Len()-1)
 	}
 	for i := first; i <= last; i++ {
-		p.rows = append(p.rows, resetRow{api.PartitionReset{Topic: name, Partition: i, To: to}, t.TopicPartition(i)})
+		p.rows = append(p.rows, resetRow{PartitionReset: api.PartitionReset{Topic: name, Partition: i, To: to}, id: t.TopicPartition(i)})
 	}
 	return nil
 }
@@ -146,9 +154,9 @@ func (p *resetPlan) findBounds(ctx context.Context, committed committedOffsets) 
 		if !ok {
 			return row.unknown("its leader does not respond")
 		}
-		row.Start, row.End = b.Start, b.End
-		if row.From, ok = committed[row.id]; !ok {
-			row.From = kafka.NoOffset
+		row.Start, row.End, row.From = b.Start, b.End, kafka.NoOffset
+		if old, ok := committed[row.id]; ok {
+			row.From, row.queue = old.offset, old.queue
 		}
 	}
 	return nil
@@ -209,7 +217,11 @@ func (p *resetPlan) resolve(ctx context.Context, position api.Position) error {
 
 // moved returns the offsets between the group's old position and its new one.
 func (r *resetRow) moved() (s bounds.Span, forward bool) {
-	from := min(max(r.From, r.Start), r.End)
+	from := r.From
+	if r.queue != nil {
+		from = r.queue.Next
+	}
+	from = min(max(from, r.Start), r.End)
 	return bounds.Span{ID: r.id, From: min(from, r.To), To: max(from, r.To)}, r.To > from
 }
 
@@ -223,6 +235,9 @@ func (p *resetPlan) view(ctx context.Context) *api.ResetView {
 		s, _ := r.moved()
 		moved, left = append(moved, s), append(left, r.left())
 		_, _ = fmt.Fprintln(basis, r.id.Topic, r.Partition, r.From)
+		if r.queue != nil {
+			_, _ = fmt.Fprintln(basis, r.queue.Next, r.queue.Unfinished)
+		}
 	}
 	notRecords, times := p.Bounds.Skipped(ctx, moved), p.Bounds.FirstTimes(ctx, left)
 	v := &api.ResetView{Basis: hex.EncodeToString(basis.Sum(nil)[:12])}
@@ -231,6 +246,9 @@ func (p *resetPlan) view(ctx context.Context) *api.ResetView {
 			r.Skipped = int64(s.To-s.From) - notRecords[s]
 		} else {
 			r.ReadAgain = int64(s.To-s.From) - notRecords[s]
+		}
+		if r.queue != nil {
+			r.addWindow()
 		}
 		if millis, ok := times[r.left()]; ok {
 			r.Time = recordTime(millis)

@@ -44,7 +44,7 @@ func (q *Query) filter(views []group.View) []group.View {
 	matching := views[:0]
 	for _, v := range views {
 		if len(topics) > 0 {
-			v.Offsets = slices.DeleteFunc(v.Offsets, func(o group.OffsetView) bool { return !topics[o.Topic] })
+			v.KeepTopics(func(topic string) bool { return topics[topic] })
 		}
 		if (len(topics) == 0 || len(v.Offsets) > 0) && strings.Contains(strings.ToLower(v.Group), name) &&
 			(len(q.States) == 0 || slices.Contains(q.States, strings.ToLower(v.State))) {
@@ -56,9 +56,9 @@ func (q *Query) filter(views []group.View) []group.View {
 
 // entry is a group in a list, or in the list of one topic.
 type entry struct {
-	view  *group.View
-	spans []bounds.Span
-	key   api.PageKey
+	view *group.View
+	backlog
+	key api.PageKey
 }
 
 // list is the state of one call of List.
@@ -74,13 +74,13 @@ func List(
 	ctx context.Context, img *metadata.Image, finder Finder, views []group.View, q *Query, now time.Time,
 ) api.GroupPage {
 	views = q.filter(views)
-	l := list{Logs: Find(ctx, img, finder, views...), query: q, topics: map[string][]entry{}}
+	l := list{Logs: Find(ctx, img, finder, now, views...), query: q, topics: map[string][]entry{}}
 	for i := range views {
 		v := &views[i]
-		l.entries = append(l.entries, entry{view: v, spans: l.backlogOf(v.Offsets).spans})
+		l.entries = append(l.entries, entry{view: v, backlog: l.backlogOf(v, v.Offsets)})
 		if len(q.Topics) > 0 {
 			for topic, offsets := range byTopic(v.Offsets) {
-				l.topics[topic] = append(l.topics[topic], entry{view: v, spans: l.backlogOf(offsets).spans})
+				l.topics[topic] = append(l.topics[topic], entry{view: v, backlog: l.backlogOf(v, offsets)})
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func (l *list) settle(ctx context.Context) (from, to int) {
 func (l *list) sort() (from, to int) {
 	for i := range l.entries {
 		e := &l.entries[i]
-		e.key = l.query.Key(e.view.Group, l.records(e.spans...))
+		e.key = l.query.Key(e.view.Group, l.total(e.backlog))
 		if l.query.After != nil && e.key.Compare(*l.query.After) <= 0 {
 			from++
 		}
@@ -149,7 +149,7 @@ func (l *list) sort() (from, to int) {
 // largest returns the group with the largest lag in a topic, as far as the lag is counted.
 func (l *list) largest(topic string) (first entry) {
 	for i, e := range l.topics[topic] {
-		e.key = api.PageKey{Rank: l.records(e.spans...), Name: e.view.Group}
+		e.key = api.PageKey{Rank: l.total(e.backlog), Name: e.view.Group}
 		if i == 0 || e.key.Compare(first.key) < 0 {
 			first = e
 		}

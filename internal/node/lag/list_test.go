@@ -24,7 +24,8 @@ const (
 // fakeFinder has logs whose record at offset n has the timestamp n seconds.
 type fakeFinder struct {
 	img            *metadata.Image
-	counted, timed int // spans
+	counted, timed int                // spans
+	windows        map[string]*Window // by group
 }
 
 func (f *fakeFinder) Find(_ context.Context, ids []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds {

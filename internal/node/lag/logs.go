@@ -5,20 +5,23 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
 	"chronik/internal/node/api"
 )
 
-// Finder is a *[bounds.Finder].
+// Finder is a *[bounds.Finder] with *[Leaders].
 type Finder interface {
 	Find(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	Skipped(context.Context, []bounds.Span) map[bounds.Span]int64
 	FirstTimes(context.Context, []bounds.Span) map[bounds.Span]int64
+	Shares(context.Context, []share.Key) map[share.Key]*Led
 }
 
 // Logs holds the facts about partitions from which one request computes lag.
@@ -28,22 +31,27 @@ type Logs struct {
 	bounds  map[kafka.TopicPartition]bounds.Bounds
 	skipped map[bounds.Span]int64 // has each span that Count has tried
 	times   map[bounds.Span]int64
+	queues  map[queueName]*queue
 }
 
 // Find finds the bounds of the partitions for which groups have committed offsets.
-func Find(ctx context.Context, img *metadata.Image, finder Finder, views ...group.View) *Logs {
+func Find(ctx context.Context, img *metadata.Image, finder Finder, now time.Time, views ...group.View) *Logs {
 	ids := map[kafka.TopicPartition]bool{}
 	for i := range views {
 		for _, o := range views[i].Offsets {
-			if topic := img.Topic(o.Topic); topic != nil {
+			if topic := img.Topic(o.Topic); topic != nil && views[i].Type != group.ShareType {
 				ids[topic.TopicPartition(o.Partition)] = true
 			}
 		}
 	}
-	return &Logs{
-		img: img, finder: finder, bounds: finder.Find(ctx, slices.Collect(maps.Keys(ids))),
-		skipped: map[bounds.Span]int64{},
+	l := &Logs{img: img, finder: finder, skipped: map[bounds.Span]int64{}}
+	var queues sync.WaitGroup // a silent leader delays the request only once
+	if slices.ContainsFunc(views, func(v group.View) bool { return len(v.Shares) > 0 }) {
+		queues.Go(func() { l.queues = findQueues(ctx, finder, views, now) })
 	}
+	l.bounds = finder.Find(ctx, slices.Collect(maps.Keys(ids)))
+	queues.Wait()
+	return l
 }
 
 // unread returns the span after a committed offset, which is empty without lag. known is false if
@@ -65,10 +73,18 @@ func (l *Logs) unread(o *group.OffsetView) (s bounds.Span, known bool) {
 type backlog struct {
 	spans   []bounds.Span // none is empty
 	partial bool          // the end of a partition is unknown
+
+	// Only of a share group, whose spans follow its windows:
+	unfinished int64         // records in the windows
+	oldest     []bounds.Span // from the first of them that is not delayed
 }
 
-func (l *Logs) backlogOf(offsets []group.OffsetView) (b backlog) {
+func (l *Logs) backlogOf(v *group.View, offsets []group.OffsetView) (b backlog) {
 	for i := range offsets {
+		if q := l.queueOf(v, &offsets[i]); q != nil {
+			b.addQueue(q)
+			continue
+		}
 		s, known := l.unread(&offsets[i])
 		if b.partial = b.partial || !known; s.From < s.To {
 			b.spans = append(b.spans, s)
@@ -79,7 +95,7 @@ func (l *Logs) backlogOf(offsets []group.OffsetView) (b backlog) {
 
 func (l *Logs) spansOf(views []group.View) (spans []bounds.Span) {
 	for i := range views {
-		spans = append(spans, l.backlogOf(views[i].Offsets).spans...)
+		spans = append(spans, l.backlogOf(&views[i], views[i].Offsets).spans...)
 	}
 	return spans
 }
@@ -103,8 +119,19 @@ func (l *Logs) count(ctx context.Context, spans []bounds.Span) bool {
 
 // Time finds the lag of groups in seconds. Call Count first.
 func (l *Logs) Time(ctx context.Context, views ...group.View) {
-	lagging := slices.DeleteFunc(l.spansOf(views), func(s bounds.Span) bool { return l.records(s) == 0 })
+	var spans []bounds.Span
+	for i := range views {
+		b := l.backlogOf(&views[i], views[i].Offsets)
+		spans = append(append(spans, b.oldest...), b.spans...)
+	}
+	lagging := slices.DeleteFunc(spans, func(s bounds.Span) bool { return l.records(s) == 0 })
 	l.times = l.finder.FirstTimes(ctx, lagging)
+}
+
+func (l *Logs) total(b backlog) int64 { return b.unfinished + l.records(b.spans...) }
+
+func (l *Logs) age(now time.Time, b backlog) *float64 {
+	return l.seconds(now, slices.Concat(b.oldest, b.spans)...)
 }
 
 // records returns the lag in spans.
@@ -139,7 +166,9 @@ func (l *Logs) Offsets(v *group.View, now time.Time) []api.GroupOffset {
 			Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Time: o.Committed,
 			Start: kafka.NoOffset, End: kafka.NoOffset, Lag: -1,
 		}
-		if topic := l.img.Topic(o.Topic); topic != nil {
+		if v.Type == group.ShareType {
+			l.fillQueue(&row, v, o, now)
+		} else if topic := l.img.Topic(o.Topic); topic != nil {
 			if b, ok := l.bounds[topic.TopicPartition(o.Partition)]; ok {
 				s, _ := l.unread(&o)
 				row.Start, row.End, row.Lag = b.Start, b.End, api.Lag(o.Offset, b.Start, b.End)-l.skipped[s]
@@ -155,16 +184,19 @@ func (l *Logs) Offsets(v *group.View, now time.Time) []api.GroupOffset {
 
 // Summary returns a group with its total lag. The caller sets the coordinator.
 func (l *Logs) Summary(v *group.View, now time.Time) api.GroupSummary {
-	b := l.backlogOf(v.Offsets)
+	b := l.backlogOf(v, v.Offsets)
 	s := api.GroupSummary{LagPartial: b.partial, Topics: []string{}, GroupRow: api.GroupRow{
-		Group: v.Group, Type: v.Type, State: v.State, Epoch: v.Epoch, Members: len(v.Members), Lag: l.records(b.spans...),
+		Group: v.Group, Type: v.Type, State: v.State, Epoch: v.Epoch, Members: len(v.Members), Lag: l.total(b),
 	}}
 	_, s.GroupBase64 = api.Text([]byte(v.Group))
 	for topic := range byTopic(v.Offsets) {
 		s.Topics = append(s.Topics, topic)
 	}
 	if !b.partial && len(v.Offsets) > 0 {
-		s.LagSeconds = l.seconds(now, b.spans...)
+		s.LagSeconds = l.age(now, b)
+	}
+	if v.Type == group.ShareType {
+		s.Queue = new(l.queueCounts(v, v.Offsets...))
 	}
 	return s
 }

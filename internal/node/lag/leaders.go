@@ -1,0 +1,142 @@
+package lag
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/cursor"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/share"
+)
+
+const (
+	// callTime limits how long a silent leader delays a request.
+	callTime = time.Second
+	// callBytes limits a request, because connections between nodes also carry heartbeats.
+	callBytes = 64 << 10
+	keyBytes  = 22 // of a key without its group
+)
+
+// Led is a leader's response about a share partition.
+type Led struct {
+	Start  kafka.Offset `json:"start"`            // of the log
+	End    kafka.Offset `json:"end"`              // the high watermark
+	Window *Window      `json:"window,omitempty"` // nil unless the share partition is in use
+}
+
+// statusRPC has nil for the partitions that the node does not lead; see
+// docs/internals/format/peer.md.
+var statusRPC = peer.RPC[[]share.Key, *[]*Led]{
+	Method: peer.ShareStatus, Malformed: kafka.ErrInvalidRequest,
+	Request: peer.Binary(encodeKeys, decodeKeys), Response: peer.JSON[[]*Led](),
+}
+
+func encodeKeys(keys []share.Key) (b []byte) {
+	for _, k := range keys {
+		b = binary.LittleEndian.AppendUint32(append(b, k.Partition.Topic[:]...), uint32(k.Partition.Partition))
+		b = append(binary.AppendUvarint(b, uint64(len(k.Group))), k.Group...)
+	}
+	return b
+}
+
+func decodeKeys(b []byte) (keys []share.Key, err error) {
+	c := cursor.LittleEndian(b)
+	for c.Len() > 0 {
+		id := c.TopicPartition()
+		keys = append(keys, share.Key{Partition: id, Group: string(c.Bytes(c.Count(c.Uvarint(), 1)))})
+	}
+	return keys, c.Err()
+}
+
+// LeadersOptions configure Leaders.
+type LeadersOptions struct {
+	Node  kafka.BrokerID
+	Image func() *metadata.Image
+	// Local and Led are as in [bounds.Options].
+	Local, Led func(kafka.TopicPartition) (bounds.Bounds, bool)
+	Status     func(share.Key) (share.Status, bool)
+	Peers      peer.Endpoint // nil on a node without peers
+	Clock      clock.Clock
+}
+
+// Leaders asks the leaders of share partitions for what the coordinator does not store, such as
+// locks. It is safe for concurrent use.
+type Leaders struct{ o LeadersOptions }
+
+// NewLeaders returns Leaders that also respond to other nodes.
+func NewLeaders(o LeadersOptions) *Leaders {
+	l := &Leaders{o}
+	if o.Peers != nil {
+		statusRPC.Handle(o.Peers, func(_ context.Context, _ peer.Identity, keys []share.Key) (*[]*Led, error) {
+			return new(l.here(keys)), nil
+		})
+	}
+	return l
+}
+
+func (l *Leaders) here(keys []share.Key) []*Led {
+	all := make([]*Led, len(keys))
+	for i, key := range keys {
+		status, used := l.o.Status(key) // before the bounds, so that the window is within them
+		b, known := l.o.Local(key.Partition)
+		if _, leads := l.o.Led(key.Partition); !leads || !known {
+			continue
+		}
+		if all[i] = (&Led{Start: b.Start, End: b.End}); used {
+			all[i].Window = new(liveWindow(&status, b.Start, l.o.Clock.Now()))
+		}
+	}
+	return all
+}
+
+// Shares returns nil for the share partitions whose leaders do not respond.
+func (l *Leaders) Shares(ctx context.Context, keys []share.Key) map[share.Key]*Led {
+	img, byLeader := l.o.Image(), map[kafka.BrokerID][]share.Key{}
+	for _, key := range keys {
+		if p := img.Partition(key.Partition); p != nil && p.Leader != kafka.NoLeader {
+			byLeader[p.Leader] = append(byLeader[p.Leader], key)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	all := map[share.Key]*Led{}
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for leader, keys := range byLeader {
+		calls.Go(func() {
+			found := l.ask(ctx, leader, keys)
+			mu.Lock()
+			defer mu.Unlock()
+			for i, led := range found {
+				all[keys[i]] = led
+			}
+		})
+	}
+	calls.Wait()
+	return all
+}
+
+// ask returns the responses for the first keys, as far as the leader responds.
+func (l *Leaders) ask(ctx context.Context, leader kafka.BrokerID, keys []share.Key) (all []*Led) {
+	if leader == l.o.Node {
+		return l.here(keys)
+	}
+	for l.o.Peers != nil && len(keys) > 0 {
+		n := 0
+		for size := 0; n < len(keys) && size < callBytes; n++ {
+			size += keyBytes + len(keys[n].Group)
+		}
+		found, err := statusRPC.Call(ctx, l.o.Peers, leader, keys[:n])
+		if err != nil || len(*found) != n {
+			break
+		}
+		all, keys = append(all, *found...), keys[n:]
+	}
+	return all
+}

@@ -1,0 +1,154 @@
+package lag
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
+)
+
+// A healthy queue always has locks, and records behind others with their key. These are reported
+// only from the following limits on, or in a full window.
+const (
+	lockOld   = 5 * time.Second
+	hotKeyMin = 10 // records behind their key, for each locked record
+)
+
+// waitsMax limits the sentences about a share group.
+const waitsMax = 10
+
+// urgency orders sentences: the console shows only the first one on a group's page.
+type urgency int
+
+const (
+	failing urgency = iota
+	stopped
+	slow
+)
+
+type wait struct {
+	urgency
+	text string
+}
+
+// explanation is the state of one call of QueueWaits.
+type explanation struct {
+	view   *group.View
+	now    time.Time
+	causes bool
+	waits  []wait
+}
+
+func (e *explanation) say(u urgency, format string, args ...any) {
+	e.waits = append(e.waits, wait{u, fmt.Sprintf(format, args...)})
+}
+
+// QueueWaits returns what holds a share group up, each with the next step, as sentences that
+// complete "waits for". Without causes, they do not say why dead letters fail, which can name
+// their topic. Call Count first.
+func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences []string) {
+	e := explanation{view: v, now: now, causes: causes}
+	for topic, offsets := range byTopic(v.Offsets) {
+		unserved := int64(0)
+		for _, o := range offsets {
+			q := l.queueOf(v, &o)
+			if e.partition(fmt.Sprintf("%s/%d", topic, o.Partition), q); q.led != nil {
+				unserved += l.waiting(q)
+			}
+		}
+		switch reads := func(m group.MemberView) bool { return m.Assigned[topic] > 0 }; {
+		case unserved == 0:
+		case len(v.Members) == 0:
+			e.say(stopped, "a member: the group has none, and %s waiting in %s; start a share consumer",
+				recordsAre(unserved), topic)
+		case !slices.ContainsFunc(v.Members, reads):
+			e.say(stopped, "a member that reads %s, where %s waiting; subscribe to the topic, or delete the group's offsets of it",
+				topic, recordsAre(unserved))
+		}
+	}
+	slices.SortStableFunc(e.waits, func(a, b wait) int { return cmp.Compare(a.urgency, b.urgency) })
+	for _, w := range e.waits[:min(len(e.waits), waitsMax)] {
+		sentences = append(sentences, w.text)
+	}
+	if more := len(e.waits) - waitsMax; more > 0 {
+		sentences = append(sentences, fmt.Sprintf("%d more like these", more))
+	}
+	return sentences
+}
+
+func (e *explanation) partition(name string, q *queue) {
+	if q.led == nil {
+		argument := name
+		if strings.HasPrefix(name, "-") {
+			argument = "-- " + name
+		}
+		e.say(failing, "the leader of %s, without which its waiting and locked records are unknown; "+
+			"`chronik explain %s` shows what the partition waits for", name, argument)
+		return
+	}
+	e.writes(name, q)
+	if q.Full == share.DelayedLimit {
+		e.say(stopped, "the end of a delay in %s, the next at %s UTC: %s delayed, which is the limit of %d ranges, "+
+			"so later records are not delivered; shorten the delays, add partitions, or give long delays their own topic",
+			name, q.nextDue().Format(time.DateTime), recordsAre(q.Delayed), share.MaxDelayedRuns)
+	}
+	e.window(name, q)
+}
+
+func (e *explanation) writes(name string, q *queue) {
+	if q.StoreError != "" {
+		e.say(failing, "the coordinator to store the acknowledgements of %s: %s; "+
+			"the leader tries again, and `chronik cluster status` shows the nodes that are missing", name, q.StoreError)
+	}
+	switch cause := q.DeadLetterError; {
+	case cause != "":
+		if !e.causes {
+			cause = "seeing the cause needs the right DESCRIBE on their topic"
+		}
+		e.say(failing, "dead letters of %s, which cannot be written: %s; %s kept, and the leader tries again: "+
+			"remove the cause, or change errors.deadletterqueue.topic.name with `chronik group config`",
+			name, cause, recordsAre(q.Archiving))
+	case q.Archiving > 0 && q.led.Window == nil:
+		e.say(stopped, "dead letters of %s: %s kept until a member fetches from the partition; start a share consumer",
+			name, recordsAre(q.Archiving))
+	}
+}
+
+// window explains locks and the order of keys.
+func (e *explanation) window(name string, q *queue) {
+	u, effect := slow, ""
+	if q.Full == share.LocksLimit {
+		u, effect = stopped, "; the window is full, so later records are not delivered"
+	}
+	hot := q.BehindKey >= hotKeyMin*max(q.Locked, 1) || u == stopped && q.BehindKey > q.Locked
+	switch r := q.oldestRecord(e.view); {
+	case r == nil:
+	case r.Lock != nil && (u == stopped || hot || r.Deliveries > 1 || e.now.Sub(r.Lock.Since) >= lockOld):
+		next := "if the member hangs, stop it, which releases its records"
+		if u == stopped && !hot {
+			next += "; otherwise add partitions, or raise share.partition.max.record.locks with `chronik group config`"
+		}
+		e.say(u, "record %d of %s, which member %s has held for %v in delivery %d, with %v left on the lock%s; %s",
+			r.Offset, name, r.Lock.Who(), rounded(e.now.Sub(r.Lock.Since)), r.Deliveries, rounded(r.Lock.Until.Sub(e.now)),
+			effect, next)
+	case u == stopped && !hot && q.Archiving == 0:
+		e.say(u, "a member to fetch record %d of %s%s; check that the members poll", r.Offset, name, effect)
+	}
+	if hot {
+		e.say(u, "a hot key in %s: %s behind a locked or delayed record with the same key (chronik.share.order=key)%s; "+
+			"more members do not help: use more keys, or finish each record sooner", name, recordsAre(q.BehindKey), effect)
+	}
+}
+
+func rounded(d time.Duration) time.Duration { return max(d, 0).Round(time.Second) }
+
+func recordsAre(n int64) string {
+	if n == 1 {
+		return "1 record is"
+	}
+	return fmt.Sprintf("%d records are", n)
+}

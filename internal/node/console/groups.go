@@ -70,6 +70,7 @@ func loadGroups(r *request) *groupList {
 	states := []option{
 		{"stable", "Stable"}, {"empty", "Empty"}, {"preparingrebalance", "PreparingRebalance"},
 		{"completingrebalance", "CompletingRebalance"}, {"assigning", "Assigning"}, {"reconciling", "Reconciling"},
+		{"notready", "NotReady"},
 	}
 	list := &groupList{Filter: newListFilter(r, "Name of a group", states, []option{{"lag", "Largest lag first"}, {"name", "By name"}})}
 	var found api.GroupPage

@@ -115,7 +115,7 @@ func newResetDetails(v *api.ResetView) resetDetails {
 	d := resetDetails{ResetView: v}
 	var unchanged []api.PartitionReset
 	for _, p := range v.Partitions {
-		if p.From == p.To {
+		if p.From == p.To && p.ReadAgain == 0 { // a share group may have finished later records
 			unchanged = append(unchanged, p)
 		} else {
 			d.Rows = append(d.Rows, p)
@@ -148,7 +148,8 @@ func deleteGroup(r *request) (*form, error) {
 				Method: http.MethodDelete, Path: v1("consumer-groups", name), Details: "group-delete",
 				Command: commandOn("group delete", name), Next: anchor{Label: "Show all groups", URL: "groups"},
 				Will: "The group and its committed offsets will be deleted. " +
-					"Consumers that join it later begin where their auto.offset.reset says.",
+					"Consumers that join it later begin where their auto.offset.reset says, " +
+					"or in a share group its share.auto.offset.reset.",
 				Did: "The group was deleted.",
 			}, nil
 		},

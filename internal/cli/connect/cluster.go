@@ -36,10 +36,13 @@ type ClusterFlags struct {
 }
 
 // AddClusterFlags adds the flags of [AddFlags], and --http.
-func AddClusterFlags(cmd *cobra.Command) *ClusterFlags {
-	c := &ClusterFlags{Flags: AddFlags(cmd)}
-	cmd.PersistentFlags().StringSliceVar(&c.http, "http", nil, "HTTP addresses of nodes, [https://]HOST:PORT (default: as configured on the brokers)")
-	return c
+func AddClusterFlags(cmd *cobra.Command) *ClusterFlags { return AddFlags(cmd).AddHTTP(cmd) }
+
+// AddHTTP adds --http to a command that has the other flags already.
+func (c *Flags) AddHTTP(cmd *cobra.Command) *ClusterFlags {
+	cluster := &ClusterFlags{Flags: c}
+	cmd.PersistentFlags().StringSliceVar(&cluster.http, "http", nil, "HTTP addresses of nodes, [https://]HOST:PORT (default: as configured on the brokers)")
+	return cluster
 }
 
 // Find returns the HTTP addresses given by --http, or those in the brokers' configuration.

@@ -32,7 +32,8 @@ partition waits for. The metadata record the last changes of each partition; the
 leader does not respond, another node responds with what the metadata record.
 
 For a consumer group, it shows the cause and duration of the last rebalances, and which members the group waits for. The group's
-coordinator records rebalances from the time when it became the coordinator.
+coordinator records rebalances from the time when it became the coordinator. For a share group, it also shows the records
+of each partition by their state, and the record and the member that hold the queue up.
 
 For a transactional ID, it shows what the open transaction waits for, and where read_committed consumers wait for the transaction.`,
 		Example: `  chronik explain orders/0

@@ -68,15 +68,17 @@ func isTopic(ctx context.Context, found []connect.Node, name string) bool {
 
 func printGroupExplanation(w io.Writer, g *api.GroupView, now time.Time) error {
 	p := &output.Lines{W: w}
-	epoch := "generation"
-	if g.Type == "consumer" {
-		epoch = "epoch"
+	epoch := "epoch"
+	if g.Type == "classic" {
+		epoch = "generation"
 	}
 	lag := "nothing committed"
 	if len(g.Offsets) > 0 {
 		lag = fmt.Sprintf("lag %d", g.Lag)
 	}
-	if g.LagPartial() {
+	if g.LagPartial() && g.Queue != nil && g.Lag == 0 {
+		lag = "lag unknown"
+	} else if g.LagPartial() {
 		lag += " or more (the end of a partition is unknown)"
 	}
 	p.Printf("group %s: %s (%s protocol), %s %d, %d members, coordinator node %d, %s", g.Group, g.State, g.Type, epoch, g.Epoch, len(g.MemberRows), g.Node, lag)
@@ -94,6 +96,9 @@ func printGroupExplanation(w io.Writer, g *api.GroupView, now time.Time) error {
 	}
 	if len(g.WaitsFor) == 0 {
 		p.Printf("  waits for nothing")
+	}
+	if g.Queue != nil && len(g.Offsets) > 0 {
+		printQueue(p, g.Offsets)
 	}
 	if len(g.MemberRows) > 0 {
 		p.Printf("\nmembers")
@@ -123,4 +128,20 @@ func printGroupExplanation(w io.Writer, g *api.GroupView, now time.Time) error {
 	}
 	p.Table([]string{"TIME", "EPOCH", "DURATION", "MEMBER", "CAUSE", "REASON"}, rows)
 	return p.Err
+}
+
+func printQueue(p *output.Lines, offsets []api.GroupOffset) {
+	var rows [][]string
+	for _, o := range offsets {
+		oldest := []string{"-", "-", "-"}
+		if r := o.Queue.Oldest; r != nil {
+			if oldest = output.Row(r.Offset, r.Deliveries, "-"); r.Lock != nil {
+				oldest[2] = r.Lock.Who()
+			}
+		}
+		name := fmt.Sprintf("%s/%d", o.Topic, o.Partition)
+		rows = append(rows, slices.Concat([]string{name}, output.Queue(&o.Queue.QueueCounts), []string{output.Age(o.LagSeconds)}, oldest))
+	}
+	p.Printf("\nrecords")
+	p.Table(slices.Concat([]string{"PARTITION"}, output.QueueHead(), []string{"BEHIND", "OLDEST", "DELIVERIES", "HELD BY"}), rows)
 }

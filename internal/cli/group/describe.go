@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -18,6 +17,7 @@ import (
 )
 
 func newDescribe(c *connect.Flags) *cobra.Command {
+	var queues queueSource
 	cmd := &cobra.Command{
 		Use:     "describe GROUP...",
 		Short:   "Show members, committed offsets and lag of groups",
@@ -25,7 +25,7 @@ func newDescribe(c *connect.Flags) *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, groups []string) error {
 			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				all, err := inspectGroups(ctx, client, groups)
+				all, err := inspectGroups(ctx, client, queues, groups)
 				if all == nil {
 					return err
 				}
@@ -39,6 +39,7 @@ func newDescribe(c *connect.Flags) *cobra.Command {
 			})
 		},
 	}
+	queues = queueSource{cmd, c.AddHTTP(cmd)}
 	c.AddJSON(cmd)
 	return cmd
 }
@@ -62,6 +63,10 @@ func printGroup(cmd *cobra.Command, g *groupDescription) error {
 	if len(members) > 0 {
 		p.Table([]string{"MEMBER", "INSTANCE", "CLIENT", "HOST", "EPOCH", "PARTITIONS"}, members)
 	}
+	if g.Type == shareType {
+		p.Table(queueTable(g))
+		return p.Err
+	}
 	var rows [][]string
 	for _, p := range g.Partitions {
 		rows = append(rows, output.Row(p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), output.Offset(p.Lag), p.Member))
@@ -72,6 +77,7 @@ func printGroup(cmd *cobra.Command, g *groupDescription) error {
 
 func newLag(c *connect.Flags) *cobra.Command {
 	var byPartition bool
+	var queues queueSource
 	cmd := &cobra.Command{
 		Use:   "lag [GROUP...]",
 		Short: "Show the lag of groups in records and seconds",
@@ -82,28 +88,35 @@ committed offsets are shown.
 
 Markers of transactions and aborted records are not lag. To tell them from records,
 lag reads the beginning of what is left, which needs the right READ on the topic.
-What follows 4 MiB after a record counts as lag, whatever it is.`,
+What follows 4 MiB after a record counts as lag, whatever it is.
+
+The lag of a share group is its unfinished records: WAITING for a member, LOCKED by one,
+DELAYED, or ARCHIVING until their dead letters are written. DEAD records were rejected
+or reached the delivery limit. MEMBER holds the oldest record. These columns come from
+the HTTP API of the nodes.`,
 		Example: `  chronik group lag
   chronik group lag billing --partitions
   chronik group lag billing --json`,
 		RunE: func(cmd *cobra.Command, groups []string) error {
 			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				all, err := groupLags(ctx, client, groups)
+				all, err := groupLags(ctx, client, queues, groups)
 				if all == nil {
 					return err
 				}
-				return errors.Join(c.PrintList(cmd, all, lagHead(byPartition), lagRows(all, byPartition)), err)
+				head, rows := lagTable(all, byPartition)
+				return errors.Join(c.PrintList(cmd, all, head, rows), err)
 			})
 		},
 	}
 	cmd.Flags().BoolVarP(&byPartition, "partitions", "p", false, "show each partition")
+	queues = queueSource{cmd, c.AddHTTP(cmd)}
 	c.AddJSON(cmd)
 	return cmd
 }
 
 // groupLags returns the groups, or all if none is named. It also returns an error if something is
 // missing.
-func groupLags(ctx context.Context, client *kgo.Client, groups []string) ([]groupDescription, error) {
+func groupLags(ctx context.Context, client *kgo.Client, queues queueSource, groups []string) ([]groupDescription, error) {
 	named := len(groups) > 0
 	var missing error
 	if !named {
@@ -112,12 +125,12 @@ func groupLags(ctx context.Context, client *kgo.Client, groups []string) ([]grou
 			return nil, missing
 		}
 		for _, r := range rows {
-			if r.Type == "classic" || r.Type == "consumer" || r.Type == "" {
+			if slices.Contains(groupTypes, r.Type) || r.Type == "" {
 				groups = append(groups, r.Group)
 			}
 		}
 	}
-	all, err := inspectGroups(ctx, client, groups)
+	all, err := inspectGroups(ctx, client, queues, groups)
 	if all == nil {
 		return nil, err
 	}
@@ -128,40 +141,27 @@ func groupLags(ctx context.Context, client *kgo.Client, groups []string) ([]grou
 	return all, errors.Join(missing, err)
 }
 
-func lagHead(byPartition bool) []string {
-	if byPartition {
-		return []string{"GROUP", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND", "MEMBER"}
+// lagTable has the columns of share groups only if there is such a group.
+func lagTable(all []groupDescription, byPartition bool) (head []string, rows [][]string) {
+	queues := slices.ContainsFunc(all, func(g groupDescription) bool { return g.Type == shareType })
+	join := func(cells, ofQueue []string, member ...string) []string {
+		if !queues {
+			ofQueue = nil
+		}
+		return slices.Concat(cells, ofQueue, member)
 	}
-	return []string{"GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "BEHIND"}
-}
-
-func lagRows(all []groupDescription, byPartition bool) [][]string {
-	var rows [][]string
+	if !byPartition {
+		for _, g := range all {
+			cells := output.Row(g.Group, g.State, len(g.Members), len(g.Partitions), g.lag(), output.Age(g.LagSeconds))
+			rows = append(rows, join(cells, g.queueCells(g.committed(), g.Queue)))
+		}
+		return join([]string{"GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "BEHIND"}, output.QueueHead()), rows
+	}
 	for _, g := range all {
-		if !byPartition {
-			rows = append(rows, output.Row(g.Group, g.State, len(g.Members), len(g.Partitions), g.lag(), behindText(g.LagSeconds)))
-			continue
-		}
 		for _, p := range g.Partitions {
-			rows = append(rows, output.Row(
-				g.Group, p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), output.Offset(p.Lag), behindText(p.LagSeconds), p.Member,
-			))
+			cells := output.Row(g.Group, p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), g.lagIn(&p), output.Age(p.LagSeconds))
+			rows = append(rows, join(cells, g.queueCells(p.Committed >= 0, p.counts()), p.Member))
 		}
 	}
-	return rows
-}
-
-// behindText formats an age, such as 0, 0.3s, 42s or 17m30s.
-func behindText(seconds *float64) string {
-	switch {
-	case seconds == nil:
-		return "?"
-	case *seconds == 0:
-		return "0"
-	case *seconds < 10:
-		return strconv.FormatFloat(*seconds, 'f', 1, 64) + "s"
-	case *seconds > math.MaxInt32:
-		return "?" // an invalid timestamp
-	}
-	return (time.Duration(*seconds) * time.Second).String()
+	return join([]string{"GROUP", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND"}, output.QueueHead(), "MEMBER"), rows
 }

@@ -1,3 +1,3 @@
-// Package group implements `chronik group`, which lists, describes, resets and deletes consumer
-// groups. Start reading at group.go.
+// Package group implements `chronik group`, which lists, describes, resets and deletes consumer,
+// share and streams groups. Start reading at group.go.
 package group

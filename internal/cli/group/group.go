@@ -24,7 +24,7 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "group",
-		Short: "List, describe, reset and delete consumer groups, and show their lag",
+		Short: "List, describe, reset and delete consumer, share and streams groups, and show their lag",
 		Example: `  chronik group list
   chronik group describe billing
   chronik group lag
@@ -38,7 +38,7 @@ func Command() *cobra.Command {
 
 type groupRow struct {
 	Group        string `json:"group"`
-	Type         string `json:"type"` // classic or consumer (KIP-848)
+	Type         string `json:"type"` // one of groupTypes
 	State        string `json:"state"`
 	ProtocolType string `json:"protocol_type"`
 	Coordinator  int32  `json:"coordinator"`

@@ -20,20 +20,21 @@ import (
 	"chronik/internal/node/api"
 )
 
-// groupDescription is a group, of either protocol, in the output of `group describe --json`.
+// groupDescription is a group, of any type, in the output of `group describe --json`.
 type groupDescription struct {
 	Group       string         `json:"group"`
 	Type        string         `json:"type"`
 	State       string         `json:"state"`
 	Protocol    string         `json:"protocol"`        // the assignor
-	Epoch       *int32         `json:"epoch,omitempty"` // of a consumer group; nil for a classic group
+	Epoch       *int32         `json:"epoch,omitempty"` // nil for a classic group
 	Coordinator int32          `json:"coordinator"`
 	Members     []memberRow    `json:"members"`
 	Partitions  []committedRow `json:"partitions"`
 	TotalLag    int64          `json:"total_lag"` // of partitions with a committed offset
 	// LagSeconds is the age of the oldest record that the group has not committed: 0 if there is
 	// none, absent if it is unknown or was not requested.
-	LagSeconds *float64 `json:"lag_seconds,omitempty"`
+	LagSeconds *float64         `json:"lag_seconds,omitempty"`
+	Queue      *api.QueueCounts `json:"queue,omitempty"` // of a share group; absent if unknown
 }
 
 type memberRow struct {
@@ -54,6 +55,9 @@ type committedRow struct {
 	Lag        int64    `json:"lag"` // records after the committed offset; -1 if there is none, or End is unknown
 	LagSeconds *float64 `json:"lag_seconds,omitempty"`
 	Member     string   `json:"member,omitempty"`
+	// Queue is set for a share group, unless it is unknown. Committed is then the first unfinished
+	// offset, and Member holds the oldest record.
+	Queue *api.QueuePartition `json:"queue,omitempty"`
 
 	first *time.Time // of the first record after the committed offset; nil if it is unknown
 }
@@ -84,9 +88,9 @@ func (g *groupDescription) lag() string {
 // partitionOwners are member IDs by assigned partition.
 type partitionOwners map[fetch.TopicPartition]string
 
-// inspectGroups describes groups of both protocols, with offsets and lag in records. It also
+// inspectGroups describes groups of all types, with offsets and lag in records. It also
 // returns an error if something is missing.
-func inspectGroups(ctx context.Context, client *kgo.Client, names []string) ([]groupDescription, error) {
+func inspectGroups(ctx context.Context, client *kgo.Client, queues queueSource, names []string) ([]groupDescription, error) {
 	rows, missing := listGroups(ctx, client, nil, nil)
 	byName := map[string]groupRow{}
 	for _, r := range rows {
@@ -95,7 +99,7 @@ func inspectGroups(ctx context.Context, client *kgo.Client, names []string) ([]g
 	adm := kadm.NewClient(client)
 	all := []groupDescription{}
 	owners := map[string]partitionOwners{}
-	var classic, modern []string
+	var classic, modern, shares, streams []string
 	for _, name := range names {
 		switch row, ok := byName[name]; {
 		case !ok && missing != nil:
@@ -105,16 +109,22 @@ func inspectGroups(ctx context.Context, client *kgo.Client, names []string) ([]g
 				fmt.Errorf("unknown group %s (GROUP_ID_NOT_FOUND); `chronik group list` shows all groups", name))
 		case row.Type == "consumer":
 			modern = append(modern, name)
+		case row.Type == shareType:
+			shares = append(shares, name)
+		case row.Type == "streams":
+			streams = append(streams, name)
 		default:
 			classic = append(classic, name)
 		}
 	}
-	missing = errors.Join(describeClassic(ctx, adm, classic, &all, owners), describeModern(ctx, adm, modern, &all, owners))
+	missing = errors.Join(describeClassic(ctx, adm, classic, &all, owners), describeModern(ctx, adm, modern, &all, owners),
+		describeShares(ctx, adm, shares, &all, owners), describeStreams(ctx, client, streams, byName, &all, owners))
 	if len(all) == 0 && missing != nil {
 		return nil, missing
 	}
 	slices.SortFunc(all, func(a, b groupDescription) int { return slices.Index(names, a.Group) - slices.Index(names, b.Group) })
 	err := addOffsets(ctx, adm, all, owners)
+	err = errors.Join(err, queues.add(ctx, all))
 	readBacklogs(ctx, client, all)
 	return all, errors.Join(missing, err)
 }
@@ -190,12 +200,8 @@ func (o partitionOwners) add(topic string, partitions []int32, member string) {
 // values are left out, and the error names them.
 func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, owners map[string]partitionOwners) error {
 	topics := map[string]struct{}{}
-	names := make([]string, len(all))
-	for i := range all {
-		names[i] = all[i].Group
-	}
 	var failed []error
-	fetched := adm.FetchManyOffsets(ctx, names...)
+	fetched, shares := fetchOffsets(ctx, adm, all)
 	for i := range all {
 		g := &all[i]
 		g.Partitions = []committedRow{}
@@ -233,6 +239,9 @@ func addOffsets(ctx context.Context, adm *kadm.Client, all []groupDescription, o
 	var unknown fetch.UnknownOffsets
 	for i := range all {
 		all[i].addLag(starts, ends, err, &unknown)
+		if all[i].Type == shareType {
+			all[i].takeShareLag(shares[all[i].Group])
+		}
 	}
 	return errors.Join(append(failed, err, unknown.Err())...)
 }

@@ -83,7 +83,7 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 	backlogs := map[place]*backlog{}
 	for _, g := range all {
 		for i := range g.Partitions {
-			if at := placeOf(&g.Partitions[i]); g.Partitions[i].Lag > 0 {
+			if at := placeOf(&g.Partitions[i]); g.Partitions[i].Lag > 0 && g.Queue == nil {
 				backlogs[at] = newBacklog(at.TopicPartition, at.Stretch)
 			}
 		}
@@ -97,10 +97,11 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 	fetch.RunCursors(ctx, client, cursors, lagReadMax)
 	for i := range all {
 		for j := range all[i].Partitions {
-			if p := &all[i].Partitions[j]; p.Lag > 0 {
+			if p := &all[i].Partitions[j]; p.Lag > 0 && all[i].Queue == nil {
 				b := backlogs[placeOf(p)]
-				p.Lag, p.first = p.Lag-b.tally.Skipped, b.first
-				all[i].TotalLag -= b.tally.Skipped
+				lag := min(p.Lag, p.End-p.next()-b.tally.Skipped) // a share group may have finished some
+				all[i].TotalLag -= p.Lag - lag
+				p.Lag, p.first = lag, b.first
 			}
 		}
 	}
@@ -110,6 +111,9 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 func addAges(all []groupDescription, now time.Time) {
 	for i := range all {
 		g := &all[i]
+		if g.Queue != nil { // it has the ages from its coordinator
+			continue
+		}
 		oldest, known := 0.0, true
 		for j := range g.Partitions {
 			p := &g.Partitions[j]

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -23,14 +25,19 @@ import (
 func newReset(c *connect.Flags) *cobra.Command {
 	var topics []string
 	var to string
-	var dryRun bool
+	var dryRun, share bool
 	cmd := &cobra.Command{
 		Use:   "reset-offsets GROUP",
 		Short: "Change the committed offsets of a group without members",
+		Long: `Reset-offsets changes the committed offsets of a group without members.
+
+A share group then delivers every record from the new offset on, also those that it
+had finished, and forgets their delivery counts and backoffs.`,
 		Example: `  chronik group reset-offsets billing --topic orders --to start --dry-run
   chronik group reset-offsets billing --topic orders/0 --topic orders/3 --to 1500
   chronik group reset-offsets billing --to @2026-11-22T08:00:00Z
-  chronik group reset-offsets billing --to @2h`,
+  chronik group reset-offsets billing --to @2h
+  chronik group reset-offsets workers --share --topic jobs --to start`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, groups []string) error {
 			if to == "" {
@@ -40,8 +47,12 @@ func newReset(c *connect.Flags) *cobra.Command {
 				return err
 			}
 			input.DoubtTime(cmd, "--to", to, "@")
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				return resetOffsets(ctx, cmd, admin, groups[0], topics, to, dryRun)
+			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+				g, err := findProgress(ctx, client, groups[0], share)
+				if err != nil {
+					return err
+				}
+				return resetOffsets(ctx, cmd, kadm.NewClient(client), g, topics, to, dryRun)
 			})
 		},
 	}
@@ -49,20 +60,57 @@ func newReset(c *connect.Flags) *cobra.Command {
 	f.StringArrayVarP(&topics, "topic", "t", nil, "`TOPIC` or TOPIC/PARTITION; repeatable (default all committed partitions)")
 	f.StringVar(&to, "to", "", "new position: start, end, an offset, -N for the last N offsets, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.BoolVar(&dryRun, "dry-run", false, "show the changes without making them")
+	f.BoolVar(&share, "share", false, "if the group does not exist, create it as a share group")
 	return cmd
 }
 
-func resetOffsets(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, group string, topics []string, to string, dryRun bool) error {
-	before, err := admin.FetchOffsets(ctx, group)
+// progress is a group before a reset.
+type progress struct {
+	group   string
+	share   bool
+	offsets kadm.OffsetResponses
+}
+
+// findProgress returns a group that need not exist. share is the type of a new one.
+func findProgress(ctx context.Context, client *kgo.Client, group string, share bool) (*progress, error) {
+	admin := kadm.NewClient(client)
+	offsets, err := admin.FetchOffsets(ctx, group)
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) { // the commit creates a group
-		return fmt.Errorf("offsets of group %s: %w", group, err)
+		return nil, fmt.Errorf("offsets of group %s: %w", group, err)
 	}
-	chosen, err := choose(ctx, cmd, admin, before, topics)
+	if len(offsets) > 0 && !share {
+		return &progress{group, false, offsets}, nil
+	}
+	// If the list lacks the group, its coordinator still refuses a reset of the wrong type.
+	rows, _ := listGroups(ctx, client, nil, nil)
+	switch i := slices.IndexFunc(rows, func(r groupRow) bool { return r.Group == group }); {
+	case i >= 0 && rows[i].Type == shareType:
+		starts, err := fetchStarts(ctx, admin, group)
+		if err = cmp.Or(err, starts.Error()); err != nil {
+			return nil, fmt.Errorf("offsets of group %s: %w", group, err)
+		}
+		return &progress{group, true, asCommitted(starts)}, nil
+	case i >= 0 && share:
+		return nil, fmt.Errorf("group %s is not a share group: delete it first, or choose another name", group)
+	}
+	return &progress{group: group, share: share}, nil
+}
+
+func (g *progress) commit(ctx context.Context, admin *kadm.Client, targets kadm.Offsets) error {
+	committed, err := admin.CommitOffsets(ctx, g.group, targets)
+	if err == nil && committed.Error() != nil {
+		return fmt.Errorf("reset group %s: %w (the group must have no members)", g.group, committed.Error())
+	}
+	return err
+}
+
+func resetOffsets(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, g *progress, topics []string, to string, dryRun bool) error {
+	chosen, err := choose(ctx, cmd, admin, g.offsets, topics)
 	if err != nil {
 		return err
 	}
 	if len(chosen) == 0 {
-		return fmt.Errorf("group %s has no committed offsets: set --topic", group)
+		return fmt.Errorf("group %s has no committed offsets: set --topic", g.group)
 	}
 	targets, err := fetch.Resolve(ctx, admin, chosen, to)
 	if err != nil {
@@ -71,18 +119,18 @@ func resetOffsets(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, g
 	var rows [][]string
 	for _, o := range targets.Sorted() {
 		was := "-"
-		if b, ok := before.Lookup(o.Topic, o.Partition); ok && b.At >= 0 {
+		if b, ok := g.offsets.Lookup(o.Topic, o.Partition); ok && b.At >= 0 {
 			was = strconv.FormatInt(b.At, 10)
 		}
 		rows = append(rows, output.Row(o.Topic, o.Partition, was, o.At))
 	}
 	if !dryRun {
-		committed, err := admin.CommitOffsets(ctx, group, targets)
-		if err != nil {
-			return err
+		commit := g.commit
+		if g.share {
+			commit = g.alterStarts
 		}
-		if err := committed.Error(); err != nil {
-			return fmt.Errorf("reset group %s: %w (the group must have no members)", group, err)
+		if err := commit(ctx, admin, targets); err != nil {
+			return err
 		}
 	}
 	if err := output.Table(cmd.OutOrStdout(), []string{"TOPIC", "PARTITION", "FROM", "TO"}, rows); err != nil || !dryRun {

@@ -134,6 +134,13 @@ groups:
           severity: warning
         annotations:
           summary: "The group {{ $labels.group }} is {{ $value | humanize }} records behind."
+      - alert: ChronikDeadLettersFailing
+        expr: max by (job, namespace, group) (chronik_queue_dead_letters_failing) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The dead letters of the share group {{ $labels.group }} cannot be written."
       - alert: ChronikTransactionOpen
         expr: chronik_transaction_oldest_seconds > 300
         labels:

@@ -40,6 +40,8 @@ func TestAlerts(t *testing.T) {
 	waiting.Launch()
 	breakSingle(t, single)
 	p.fires("single", "GroupLagging", "TransactionOpen", "RecordsExpiredOnArrival")
+	breakDeadLetters(t, single)
+	p.fires("single", "DeadLettersFailing")
 	p.fires("wrong", "CertificateExpiring", "MemoryNearLimit", "DiskFull")
 	p.fires("waiting", "NodeNotServing")
 	p.fires("chronik", "NodeDown") // never reached
@@ -107,6 +109,18 @@ func breakSingle(t *testing.T, c *cluster) {
 	open := c.client(kgo.TransactionalID("open"), kgo.TransactionTimeout(15*time.Minute))
 	must(t, open.BeginTransaction())
 	must(t, open.ProduceSync(testkit.Context(t, node.Patience), &kgo.Record{Topic: "t"}).FirstErr())
+}
+
+// breakDeadLetters rejects a record after the topic for dead letters has been deleted.
+func breakDeadLetters(t *testing.T, c *cluster) {
+	c.run("topic", "create", "dlq.t", "--partitions", "1", "--config", "errors.deadletterqueue.group.enable=true")
+	c.run("group", "config", "queue", "-c", "errors.deadletterqueue.topic.name=dlq.t")
+	c.run("topic", "delete", "dlq.t")
+	c.run("group", "reset-offsets", "queue", "--share", "--topic", "t", "--to", "start")
+	member, ctx := c.client(kgo.ShareGroup("queue"), kgo.ConsumeTopics("t")), testkit.Context(t, node.Patience)
+	c.await("a record is delivered", func() bool { return member.PollRecords(ctx, 1).NumRecords() > 0 })
+	member.MarkAcks(kgo.AckReject)
+	must(t, member.FlushAcks(ctx))
 }
 
 // damage changes a byte of a segment, which is then compacted.

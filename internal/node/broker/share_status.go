@@ -5,7 +5,7 @@ import (
 	"chronik/internal/node/lag"
 )
 
-// serveShareStatus tells coordinators about the locks on this node, also if it has no HTTP listener.
+// serveShareStatus tells coordinators about the locks on this node, even without an HTTP listener.
 func (b *Broker) serveShareStatus() *lag.Leaders {
 	logs := bounds.Options{}.OnReplicas(b.replicas)
 	return lag.NewLeaders(lag.LeadersOptions{

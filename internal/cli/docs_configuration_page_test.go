@@ -48,7 +48,7 @@ kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type groups --entity-na
 	{"TLS", "See [Security](../operate/security.md).", `tls.* ssl.client.auth ssl.enabled.protocols
 		ssl.principal.* cluster.tls cluster.tls.*`},
 	{"Authentication", "See [Authentication](../operate/security.md#authentication).",
-		`first.user first.user.* sasl.* connections.max.reauth.ms connection.failed.*`},
+		`first.user first.user.* sasl.* delegation.token.* connections.max.reauth.ms connection.failed.*`},
 	{"Access control", "See [Access control](../operate/security.md#access-control).",
 		`acl authorizer.* super.users allow.everyone.* audit.log`},
 	{"Moving replicas", "See [Move replicas](../operate/nodes.md#move-replicas).", `rebalance.* *.replication.throttled.*

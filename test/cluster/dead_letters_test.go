@@ -54,17 +54,12 @@ func TestDeadLettersSurviveTheirLeader(t *testing.T) {
 	leader.Kill()
 	leader.Start()
 	chronik(enable + "true")
-	member = client(t, c.Bootstrap(), joining...) // its fetch makes the new leader load the state
-	c.Eventually("each record has its letter", func(context.Context) error {
+	c.Eventually("each record has its letter, although the group has no member", func(context.Context) error {
 		if n := strings.Count(chronik("queue dead workers"), "full  rejected by a member"); n != partitions*each {
 			return fmt.Errorf("%d letters", n)
 		}
 		return nil
 	})
-	if n := member.BufferedFetchRecords(); n > 0 {
-		t.Errorf("%d rejected records were delivered again", n)
-	}
-	member.Close()
 	chronik("queue retry workers")
 	out := chronik(fmt.Sprint("consume jobs --share -g workers --format %p%s -n ", partitions*each))
 	for p := range partitions {

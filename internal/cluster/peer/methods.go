@@ -59,6 +59,7 @@ const (
 	ShareStatus Method = 72 // call: to a partition leader, for the locks of a share group; from level 11 on
 	CopyShares  Method = 73 // call: to a group coordinator, states from a backup or another cluster; from level 11 on
 	DeadLetters Method = 74 // call: to a leader of a dead-letter topic, a Produce request; from level 11 on
+	ResumeShare Method = 75 // call: to a partition leader, to write waiting dead letters; from level 11 on
 )
 
 // methods is the one table of names.
@@ -107,6 +108,7 @@ var methods = map[Method]string{
 	ShareStatus:        "ShareStatus",
 	CopyShares:         "CopyShares",
 	DeadLetters:        "DeadLetters",
+	ResumeShare:        "ResumeShare",
 }
 
 func (m Method) String() string {

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/regex"
+	"chronik/internal/coord/share"
 )
 
 // Limits are the configuration of groups. They may change at any time.
@@ -58,6 +59,7 @@ type Machine struct {
 	logger *slog.Logger
 	loaded func() // called after the replay; may be nil
 	topics func() Topics
+	remind func([]share.Key) // see watchLetters; may be nil
 	groups map[string]*classic
 	// consumers has the groups of the consumer protocol (KIP-848). An ID is in only one of groups,
 	// consumers and others.

@@ -17,6 +17,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/coordinator"
+	"chronik/internal/coord/share"
 )
 
 // Options configure a Service. All fields except HasRecord and Peers are required.
@@ -44,6 +45,7 @@ type Service struct {
 	cachedBounds   atomic.Pointer[bounds]
 	pendingChanges pendingChanges
 	rebalances     rebalanceCounters
+	resume         atomic.Pointer[func(share.Key)]
 }
 
 // NewService returns a service that does nothing before Run.
@@ -55,6 +57,7 @@ func NewService(o Options) *Service {
 		New: func(partition int32) *Machine {
 			m := New(s.limits, s.topics, rand.Text, o.Logger.With("partition", partition))
 			m.loaded = func() { s.loaded(partition) }
+			m.remind = s.remind
 			m.history.stats = &s.rebalances
 			return m
 		},

@@ -113,6 +113,7 @@ func (g *shareGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 		return false
 	}
 	maps.DeleteFunc(g.members, func(_ string, mb *shareMember) bool { return mb.id == "" })
+	m.watchLetters(tx, g.id)
 	timeout := m.limits().Share(g.id).SessionTimeout
 	for _, id := range g.memberIDs() {
 		m.shareSession(tx, g, g.members[id], timeout)

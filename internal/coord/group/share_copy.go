@@ -68,6 +68,7 @@ func (m *Machine) CopyShares(tx *coordinator.Tx, r *ShareCopy) (left NotCopied, 
 			m.fenceWriters(s)
 			s.written, s.origin = c.Written, origin
 			s.store(tx, encoded)
+			m.watchLetters(tx, g.id)
 		}
 	}
 	return left, nil

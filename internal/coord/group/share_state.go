@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"maps"
@@ -154,10 +155,13 @@ func (m *Machine) writeShares(tx *coordinator.Tx, r shareWrites) ([]int16, error
 		case len(s.key)+stateOverhead+len(w.encoded) > limit:
 			codes[i] = kafka.ErrMessageTooLarge.Code
 		default:
-			s.sequence, s.written, s.origin = w.sequence, tx.Millis(), byClient
+			if s.sequence = w.sequence; !bytes.Equal(s.encoded, w.encoded) { // else the leader checks its fence
+				s.written, s.origin = tx.Millis(), byClient
+			}
 			s.store(tx, w.encoded)
 		}
 	}
+	m.watchLetters(tx, g.id)
 	return codes, nil
 }
 

@@ -45,6 +45,9 @@ func callCoordinator[Req, Resp any](
 	case to == kafka.NoLeader || s.opts.Peers == nil:
 		return none, kafka.ErrCoordinatorNotAvailable.With("group %s has no coordinator", group)
 	default:
+		ctx, cancel := context.WithCancel(ctx) // a silent node may have a successor
+		defer cancel()
+		defer s.opts.Clock.AfterFunc(s.opts.Config.Load().OffsetsCommitTimeout, cancel).Stop()
 		return rpc.Call(ctx, s.opts.Peers, to, req)
 	}
 }

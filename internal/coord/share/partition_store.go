@@ -61,6 +61,9 @@ func (p *partition) tryLoad(ctx context.Context) error {
 	request := Load{Key: p.key, LeaderEpoch: p.epoch, Initial: kafka.NoOffset}
 	loaded, err := o.Store.Load(ctx, request)
 	if err == nil && loaded.ID == 0 {
+		if p.service.dropIfUnused(p); p.check() != nil { // only a member's fetch creates a state
+			return nil
+		}
 		if request.Initial, err = p.initialOffset(ctx); err == nil {
 			request.Initial = min(request.Initial, bounds.LogEnd)
 			loaded, err = o.Store.Load(ctx, request)

@@ -123,10 +123,7 @@ func (s *Service) open(key Key) (*partition, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := s.mu.queues[key.Group]
-	if q == nil {
-		return nil, errUnused
-	}
+	q := s.queueLocked(key.Group)
 	p := q.partitions[key.Partition]
 	if p == nil {
 		p = &partition{service: s, key: key, log: l, epoch: epoch}
@@ -134,6 +131,19 @@ func (s *Service) open(key Key) (*partition, error) {
 		s.running.Go(p.load)
 	}
 	return p, nil
+}
+
+// Resume loads a share partition that this node leads, and keeps it until its dead letters are
+// written. It does not block.
+func (s *Service) Resume(key Key) {
+	_, _ = s.open(key) // another node leads, and gets the next reminder
+}
+
+func (s *Service) queueLocked(group string) *queue {
+	if s.mu.queues[group] == nil {
+		s.mu.queues[group] = &queue{make(map[string]*session), make(map[kafka.TopicPartition]*partition)}
+	}
+	return s.mu.queues[group]
 }
 
 var errUnused = kafka.ErrNotLeaderOrFollower.With("the group has no session on this node")

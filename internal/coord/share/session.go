@@ -98,12 +98,7 @@ func (s *Service) openSessionLocked(ctx context.Context, r *Request, replaced *s
 		opened.member = replaced.member
 		s.removeLocked(replaced)
 	}
-	q := s.mu.queues[r.Group]
-	if q == nil {
-		q = &queue{make(map[string]*session), make(map[kafka.TopicPartition]*partition)}
-		s.mu.queues[r.Group] = q
-	}
-	q.sessions[r.Member] = opened
+	s.queueLocked(r.Group).sessions[r.Member] = opened
 	s.mu.sessions++
 	opened.detach = context.AfterFunc(ctx, func() { s.closeSession(opened) })
 	return opened

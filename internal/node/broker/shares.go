@@ -18,6 +18,12 @@ func (b *Broker) startShares(ctx context.Context) error {
 		Codecs:            b.codecs, Clock: b.deps.Clock, Logger: b.logger("share"),
 	})
 	b.handlers.Shares = b.shares
+	b.groups.OnReminder(func(key share.Key) {
+		// The dead letters of a partition that follows another cluster are that cluster's job.
+		if p, err := b.replicas.Partition(key.Partition); err == nil && p.Source() == nil {
+			b.shares.Resume(key)
+		}
+	})
 	b.run(ctx, b.shares.Run)
 	return nil
 }

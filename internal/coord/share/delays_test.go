@@ -2,6 +2,7 @@ package share
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -156,5 +157,33 @@ func TestSlowKeyDoesNotHoldUpOthers(t *testing.T) {
 			r.equal(b.fetch(1), fmt.Sprintf("%d-%d#1", i, i))
 			b.all(accept)
 		}
+	})
+}
+
+func TestDueRunInStatus(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.rules.NotBeforeHeader = "at"
+		var batch []string
+		for i := range 1000 {
+			batch = append(batch, in(time.Duration(i+1)*time.Minute))
+		}
+		r.send(batch...)
+		r.client("a").fetch(1)
+		time.Sleep(61 * time.Second)
+		s := r.status()
+		r.equal([]any{s.Delayed, s.Full}, "[999 ]")
+	})
+}
+
+func TestBackoffsOfADueBacklogAreBounded(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.rules.Backoff, r.rules.MaxLocks = time.Hour, 2000
+		r.produce(slices.Repeat([]int{2000}, 15)...)
+		r.stored = State{End: r.end, Runs: []Run{{End: r.end}}}.AppendTo(nil)
+		for a := r.client("a"); a.fetch(2000) != ""; {
+			got := a.last.Acquired[0]
+			r.is(a.ack(got.First, got.Last, slices.Repeat([]int8{accept, release}, 1000)...), nil)
+		}
+		r.equal(r.status().Delayed, MaxDelayedRuns)
 	})
 }

@@ -67,13 +67,13 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 		if at.Length = head.Size(); at.Length < record.HeaderSize {
 			return kafka.ErrCorruptMessage.With("a batch after offset %d has %d bytes", p.first, at.Length)
 		}
-		if head.BaseOffset() >= p.end {
-			e.end = head.BaseOffset()
-			break
-		}
 		b := batch{offsets: offsets{max(p.first, head.BaseOffset()), head.NextOffset()}, Section: at}
 		if b.first >= b.end || head.Control() || head.Count() == 0 || aborted(head, read.Aborted) {
 			continue
+		}
+		if head.BaseOffset() >= p.end {
+			e.end = head.BaseOffset()
+			break
 		}
 		e.batches = append(e.batches, b)
 		for len(p.inspect) > 0 && p.inspect[0].end <= b.first {

@@ -5,15 +5,14 @@ import (
 	"errors"
 	"time"
 
-	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 )
 
 const (
 	// loadWait is how long a fetch waits for states and tiered records, also beyond its MaxWait.
 	loadWait = time.Second
-	// silence is the pause between fetches in which a member may have left its group unnoticed.
-	silence = 10 * time.Second
+	// confirmInterval is how long a window in use goes without a write.
+	confirmInterval = 30 * time.Second
 )
 
 // fetch is the state of one ShareFetch.
@@ -22,7 +21,6 @@ type fetch struct {
 	request  *Request
 	session  *session
 	entries  []*entry
-	rules    *config.ShareGroups
 	response *Response
 
 	wake    chan struct{}
@@ -36,13 +34,13 @@ type fetch struct {
 
 // run acquires records, and waits if there are none.
 func (f *fetch) run(ctx context.Context, began time.Time) {
-	s, clock := f.session, f.service.opts.Clock
+	s := f.session
 	if s.fetching.TakeOrEnd(ctx) != nil {
 		return
 	}
 	defer s.fetching.Free()
 	for _, e := range f.entries {
-		if e.partition != nil && (began.Sub(s.fetched) > silence || e.partition.check() != nil) {
+		if e.partition != nil && e.partition.check() != nil {
 			e.partition = nil
 		}
 	}
@@ -59,7 +57,6 @@ func (f *fetch) run(ctx context.Context, began time.Time) {
 			e.reported = f.response.of(e.id).FetchErr == nil
 		}
 	}
-	s.fetched = clock.Now()
 }
 
 func (f *fetch) done(ctx context.Context) bool {
@@ -98,8 +95,6 @@ func (f *fetch) await(ctx context.Context, began time.Time) {
 		case <-ctx.Done():
 			return
 		}
-		*f.rules = f.service.opts.Config(f.session.group)
-		f.response.LockDuration = f.rules.LockDuration
 	}
 }
 
@@ -114,9 +109,6 @@ func (f *fetch) watch(p *partition) {
 // backlog in one partition does not starve the others. Unless it is late, it waits for MinBytes.
 func (f *fetch) round(ctx context.Context, late bool) {
 	r := f.request.Fetch
-	if clock := f.service.opts.Clock; r.Worked != nil {
-		defer func(began time.Time) { *r.Worked += clock.Now().Sub(began) }(clock.Now())
-	}
 	f.loading = false
 	if r.MinBytes > 1 && !late {
 		found := 0
@@ -134,7 +126,7 @@ func (f *fetch) round(ctx context.Context, late bool) {
 
 // each calls visit for the partitions that are ready, and reports the errors of all.
 func (f *fetch) each(visit func(*partition) error) {
-	first := f.session.turn
+	first, opened := f.session.turn, make([]*partition, 0, 16)
 	for i := range f.entries {
 		at := (first + i) % len(f.entries)
 		e, before := f.entries[at], f.records
@@ -144,7 +136,9 @@ func (f *fetch) each(visit func(*partition) error) {
 		ready, err := f.prepare(e)
 		if ready && f.records < int64(f.request.Fetch.MaxRecords) {
 			err = visit(e.partition)
-			f.service.store(e.partition)
+		}
+		if e.partition != nil {
+			opened = append(opened, e.partition)
 		}
 		switch {
 		case f.records > before: // clients ignore records beside an error; the next fetch meets it again
@@ -155,12 +149,14 @@ func (f *fetch) each(visit func(*partition) error) {
 			f.loading = true
 		}
 	}
+	f.service.store(opened...)
 }
 
 // prepare opens an entry's partition, and reports whether it can deliver.
 //
-// A window learns of a reset or deletion only when a write is refused, and a stray session can keep
-// the window in memory meanwhile. So a member that is new to a window waits for one write.
+// A window learns of a reset, a deletion or a copied state only when a write is refused, and a
+// stray session can keep the window in memory meanwhile. So a member that is new to a window waits
+// for one write, and an idle window writes now and then.
 func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	if err := f.request.Check(e.id); err != nil {
 		if f.refused++; e.partition != nil {
@@ -178,7 +174,7 @@ func (f *fetch) prepare(e *entry) (ready bool, err error) {
 		}
 		f.watch(p)
 		e.partition, e.confirmation = p, 0
-		p.update(func(w *window) {
+		_ = p.change(func(w *window) { // a load in flight needs no confirmation
 			w.version++
 			e.confirmation, p.mu.confirming = w.version, w.version
 		})
@@ -191,6 +187,9 @@ func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	defer p.mu.Unlock()
 	if p.mu.window == nil || p.mu.window.stored < e.confirmation {
 		return false, nil
+	}
+	if w := p.mu.window; w.stored == w.version && w.now.Sub(p.mu.confirmed) > confirmInterval {
+		w.version++
 	}
 	e.confirmation = 0
 	return true, nil

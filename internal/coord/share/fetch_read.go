@@ -3,6 +3,7 @@ package share
 import (
 	"context"
 	"errors"
+	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
@@ -23,6 +24,9 @@ func (f *fetch) acquire(ctx context.Context, p *partition) error {
 	}
 	defer p.reading.Free()
 	r := f.request.Fetch
+	if clock := f.service.opts.Clock; r.Worked != nil {
+		defer func(began time.Time) { *r.Worked += clock.Now().Sub(began) }(clock.Now())
+	}
 	c := claim{member: f.session.member, left: int64(r.MaxRecords) - f.records, exact: r.Exact, batchSize: int64(r.BatchSize)}
 	from := kafka.Offset(0)
 	for range readsMax {
@@ -46,7 +50,7 @@ func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bo
 		return plan{}, false, err
 	}
 	var removed int64
-	err = p.change(f.rules, func(w *window) {
+	err = p.change(func(w *window) {
 		removed = w.trim(bounds.LogStart)
 		next, ok = w.plan(from, n)
 	})
@@ -56,18 +60,18 @@ func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bo
 	return next, ok && next.first < bounds.HighWatermark, err
 }
 
-func (f *fetch) read(p *partition, from kafka.Offset, maxBytes int) (replica.FetchResult, error) {
+func (f *fetch) read(p *partition, next *plan, maxBytes int) (replica.FetchResult, error) {
 	r := replica.FetchRequest{
-		From: from, MaxBytes: maxBytes, MinOneBatch: f.bytes == 0, Isolation: replica.ReadUncommitted,
+		From: next.first, MaxBytes: maxBytes, MinOneBatch: f.bytes == 0, Isolation: replica.ReadUncommitted,
 		LeaderEpoch: p.epoch, LastFetchedEpoch: kafka.NoLeaderEpoch, Wake: f.wake,
 	}
-	if f.rules.ReadCommitted {
+	if next.rules.ReadCommitted {
 		r.Isolation = replica.ReadCommitted
 	}
 	result, err := p.log.Fetch(r)
 	if result.Pending || errors.Is(err, kafka.ErrOffsetOutOfRange) { // a new log start wakes the fetch, too
 		f.loading = true
-		return replica.FetchResult{Next: from}, nil
+		return replica.FetchResult{Next: next.first}, nil
 	}
 	return result, err
 }
@@ -75,16 +79,21 @@ func (f *fetch) read(p *partition, from kafka.Offset, maxBytes int) (replica.Fet
 // take reads for a plan, acquires records, and returns the offset at which to continue.
 func (f *fetch) take(ctx context.Context, p *partition, next plan, c *claim) (kafka.Offset, error) {
 	s := f.service
-	read, err := f.read(p, next.first, min(readBytes, f.request.Fetch.MaxBytes-f.bytes))
+	read, err := f.read(p, &next, min(readBytes, f.request.Fetch.MaxBytes-f.bytes))
 	if err != nil {
 		return 0, err
 	}
 	e := s.excerpts.Get().(*excerpt)
 	defer s.excerpts.Put(e)
 	invalid, before := kafka.NoOffset, c.count
-	scanner := scanner{rules: f.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now()}
+	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now()}
 	if err = scanner.scan(e, next, &read); err == nil {
-		err = p.change(f.rules, func(w *window) {
+		err = p.change(func(w *window) {
+			if w.rules != next.rules { // the excerpt may lack what the new keys need
+				e.end = e.first
+				signal(f.wake)
+				return
+			}
 			// A session that ends after this check releases its records under the same mutex.
 			if invalid = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil {
 				w.acquire(c, e)
@@ -93,12 +102,13 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, c *claim) (ka
 	}
 	if invalid != kafka.NoOffset {
 		p.warn("a not-before header is neither milliseconds since 1970 nor RFC 3339, or more than 366 days ahead",
-			"offset", invalid, "header", f.rules.NotBeforeHeader, "delivered", f.rules.DeadLetterTopic == "")
+			"offset", invalid, "header", next.rules.NotBeforeHeader, "delivered", next.rules.DeadLetterTopic == "")
 	}
 	if c.count == before {
 		read.Records.Release()
 		return e.end, err
 	}
+	f.response.LockDuration = next.rules.LockDuration
 	sections, size := e.used()
 	result := f.response.of(p.key.Partition)
 	result.Acquired, result.Reads = c.acquired, append(result.Reads, Read{read.Records, sections})
@@ -112,7 +122,7 @@ func (f *fetch) available(p *partition, enough int) (int, error) {
 	if !ok || enough <= 0 {
 		return 0, err
 	}
-	read, err := f.read(p, next.first, enough)
+	read, err := f.read(p, &next, enough)
 	defer read.Records.Release()
 	if read.Full || read.More {
 		return enough, err

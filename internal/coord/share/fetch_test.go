@@ -208,3 +208,41 @@ func TestErrorsOfCoordinatorsAreNotPassedOn(t *testing.T) {
 		r.equal(a.fetch(5), "0-4#1")
 	})
 }
+
+func (r *rig) transactional() {
+	b := record.NewBuilder()
+	b.Transactional, b.ProducerID = true, 7
+	b.Add(0, nil, nil)
+	r.append(b.Build())
+}
+
+func TestAbortedReads(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.rules.ReadCommitted = true
+		for range 2000 {
+			r.transactional()
+		}
+		r.aborted = []log.AbortedTransaction{{ProducerID: 7, LastOffset: 1999}}
+		r.produce(1)
+		r.equal(r.client("a").fetch(1), "2000-2000#1")
+		if r.reads > 30 {
+			t.Errorf("%d reads of a log that fits in one", r.reads)
+		}
+	})
+}
+
+func TestCopyUnderARunningMember(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.ResetEarliest, a.limits.MaxWait = false, 500*time.Millisecond
+		r.produce(5)
+		a.fetch(5)
+		r.set(func() { r.id, r.stored = r.id+1, State{End: 2}.AppendTo(nil) }) // CopyShares
+		for range 7200 {
+			if a.fetch(5) == "2-4#1" {
+				return
+			}
+		}
+		t.Error("nothing for an hour")
+	})
+}

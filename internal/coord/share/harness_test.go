@@ -36,6 +36,7 @@ type rig struct {
 	start, end kafka.Offset
 	epoch      kafka.LeaderEpoch
 	watchers   map[chan<- struct{}]bool
+	changes    int64
 	reads      int
 
 	id                  uint64
@@ -53,7 +54,8 @@ func withRig(t *testing.T, test func(*rig)) {
 			Log: func(kafka.TopicPartition) (Log, error) { return r, nil }, Store: r, DeadLetters: rigLetters{r},
 			Config:  func(string) config.ShareGroups { defer r.lock()(); return r.rules },
 			Barrier: func(context.Context) error { return nil }, SessionPartitions: func() int { return 20 },
-			Codecs: &record.Codecs{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
+			ConfigVersion: func() int64 { defer r.lock()(); return r.changes },
+			Codecs:        &record.Codecs{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		})
 		defer service.Start(t.Context(), r.service.Run)()
 		test(r)
@@ -69,6 +71,7 @@ func (r *rig) lock() (unlock func()) {
 func (r *rig) set(f func()) {
 	defer r.lock()()
 	f()
+	r.changes++
 	for w := range r.watchers {
 		signal(w)
 	}
@@ -240,6 +243,7 @@ func (r *rig) is(got, want error) {
 type client struct {
 	*rig
 	ctx        context.Context
+	connection context.Context
 	disconnect func()
 	name       string
 	session    int32
@@ -249,13 +253,13 @@ type client struct {
 
 func (r *rig) client(name string) *client {
 	ctx, cancel := context.WithCancel(r.t.Context())
-	return &client{rig: r, ctx: ctx, name: name, limits: Fetch{MaxBytes: 1 << 20, BatchSize: 1000},
+	return &client{rig: r, ctx: ctx, connection: ctx, name: name, limits: Fetch{MaxBytes: 1 << 20, BatchSize: 1000},
 		disconnect: func() { cancel(); synctest.Wait() }}
 }
 
 func (c *client) call(f *Fetch, acks ...Acknowledgement) error {
 	response, err := c.service.Serve(c.ctx, &Request{
-		Group: testKey.Group, Member: c.name, Epoch: c.session, Fetch: f, Renews: f == nil,
+		Group: testKey.Group, Member: c.name, Epoch: c.session, Fetch: f, Renews: f == nil, Connection: c.connection,
 		Partitions: []PartitionRequest{{testKey.Partition, acks}}, Check: func(kafka.TopicPartition) error { return nil },
 	})
 	if c.last = (PartitionResponse{}); err != nil {
@@ -332,3 +336,17 @@ func (c *client) all(ackType int8) {
 	}
 	c.is(c.call(nil, acks...), nil)
 }
+
+type hookStore struct {
+	Store
+	write func([]Write) error
+}
+
+func (h hookStore) Write(ctx context.Context, g string, w []Write) []error {
+	if err := h.write(w); err != nil {
+		return []error{err}
+	}
+	return h.Store.Write(ctx, g, w)
+}
+
+func (r *rig) onWrite(f func([]Write) error) { r.service.opts.Store = hookStore{r, f} }

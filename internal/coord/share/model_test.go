@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -154,5 +156,57 @@ func (m *model) acknowledge(c *client, types ...int8) {
 	}
 	if acks != nil {
 		m.is(c.call(nil, acks...), nil)
+	}
+}
+
+// After an empty fetch no record is overdue, and a waiting fetch misses no wake-up.
+func TestLiveness(t *testing.T) {
+	for seed := range uint64(48) {
+		withRig(t, func(r *rig) {
+			r.rules.OrderByKey, r.rules.DeliveryLimit, r.rules.MaxLocks = seed&1 != 0, 1000, 20+int(seed&8)*500
+			r.rules.Backoff = time.Duration(seed&2) * time.Second
+			if seed&4 != 0 {
+				r.rules.NotBeforeHeader = "at"
+			}
+			m := &model{rig: r, random: rand.New(rand.NewPCG(seed, 1))}
+			for i := range m.members {
+				m.members[i] = r.client(fmt.Sprint(i))
+			}
+			for range 40 {
+				for range 5 {
+					m.step()
+				}
+				m.members[0].limits.MaxWait = time.Microsecond // a compacted record frees its key after a commit
+				for m.fetch(m.members[0]) {
+				}
+				keys, now := map[string]bool{}, time.Now()
+				for o, e := range m.records {
+					if e.finished {
+						continue
+					}
+					behind := r.rules.OrderByKey && e.key != "" && keys[e.key]
+					keys[e.key] = true
+					if seed&8 != 0 && seed&2 == 0 && !behind && !e.compacted && (e.holder == nil || now.After(e.deadline)) && now.Sub(e.notBefore) > time.Second {
+						t.Errorf("seed %d: offset %d is overdue; spans %+v; limits %+v", seed, o, r.service.find(testKey).mu.window.spans, m.members[0].limits)
+						t.Log("next fetch:", m.members[0].fetch(100))
+						return
+					}
+				}
+				w := r.client("w")
+				w.limits.MaxWait = time.Hour
+				var done atomic.Bool
+				go func() { w.fetch(1); done.Store(true) }()
+				synctest.Wait()
+				if m.random.IntN(2) == 0 {
+					m.acknowledge(m.members[0], -1, accept, release)
+				} else {
+					time.Sleep(time.Duration(m.random.IntN(9000)) * time.Millisecond)
+				}
+				if synctest.Wait(); !done.Load() && m.fetch(m.members[1]) {
+					t.Errorf("seed %d: missed wake-up", seed)
+				}
+				w.disconnect()
+			}
+		})
 	}
 }

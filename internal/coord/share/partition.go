@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
-	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 )
 
@@ -31,6 +30,8 @@ type partition struct {
 		written chan struct{}
 		// confirming is the highest version for which a fetch waits.
 		confirming uint64
+		confirmed  time.Time // of the last load or write
+		configured int64     // see Options.ConfigVersion
 		timer      clock.Timer
 		timerAt    time.Time // zero unless the timer is set
 
@@ -81,8 +82,8 @@ func (p *partition) dropLocked(err error) {
 var errLoading = kafka.ErrInvalidRecordState.With("the member holds no locks on this leader, which will deliver the records again")
 
 // change calls f with the window at the current time, and starts what follows from the change. The
-// caller then calls Service.store, once for all partitions of a request. rules may be nil.
-func (p *partition) change(rules *config.ShareGroups, f func(*window)) error {
+// caller then calls Service.store, once for all partitions of a request.
+func (p *partition) change(f func(*window)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w := p.mu.window
@@ -92,8 +93,9 @@ func (p *partition) change(rules *config.ShareGroups, f func(*window)) error {
 		return errLoading
 	}
 	before := *w.survey()
-	if rules != nil {
-		w.configure(rules)
+	if o := &p.service.opts; o.ConfigVersion() != p.mu.configured {
+		p.mu.configured = o.ConfigVersion()
+		w.configure(o.Config(p.key.Group))
 	}
 	w.advance(p.service.opts.Clock.Now())
 	f(w)
@@ -113,8 +115,7 @@ func (p *partition) change(rules *config.ShareGroups, f func(*window)) error {
 
 // update is change outside of a request.
 func (p *partition) update(f func(*window)) (ok bool) {
-	rules := p.service.opts.Config(p.key.Group)
-	if p.check() != nil || p.change(&rules, f) != nil {
+	if p.check() != nil || p.change(f) != nil {
 		return false
 	}
 	p.service.store(p)

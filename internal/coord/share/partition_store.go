@@ -40,7 +40,7 @@ func (p *partition) load(ctx context.Context) {
 			p.drop(refused)
 			return
 		}
-		if s.dropIfUnused(p); err == nil || !s.pause(ctx, failures) {
+		if s.dropUnused(p, true); err == nil || !s.pause(ctx, failures) {
 			return
 		}
 		if failures >= quietFailures {
@@ -61,7 +61,7 @@ func (p *partition) tryLoad(ctx context.Context) error {
 	request := Load{Key: p.key, LeaderEpoch: p.epoch, Initial: kafka.NoOffset}
 	loaded, err := o.Store.Load(ctx, request)
 	if err == nil && loaded.ID == 0 {
-		if p.service.dropIfUnused(p); p.check() != nil { // only a member's fetch creates a state
+		if p.service.dropUnused(p, true); p.check() != nil { // only a member's fetch creates a state
 			return nil
 		}
 		if request.Initial, err = p.initialOffset(ctx); err == nil {
@@ -78,7 +78,7 @@ func (p *partition) tryLoad(ctx context.Context) error {
 		p.warn("a share group was beyond the end of the log, and continues at the end", "offset", loaded.State.End, "logEnd", bounds.LogEnd)
 	}
 	p.mu.Lock()
-	p.mu.window, p.mu.id = w, loaded.ID
+	p.mu.window, p.mu.id, p.mu.confirmed, p.mu.configured = w, loaded.ID, w.now, -1
 	p.mu.Unlock()
 	p.update(func(*window) { p.wakeFetchesLocked() })
 	return nil
@@ -178,7 +178,7 @@ func (p *partition) written(version uint64, err error) {
 		p.drop(refused)
 		return
 	}
-	_ = p.change(nil, func(w *window) { // a dropped partition has no use for the result
+	_ = p.change(func(w *window) { // a dropped partition has no use for the result
 		if p.mu.storeErr = err; err != nil {
 			return
 		}
@@ -186,6 +186,7 @@ func (p *partition) written(version uint64, err error) {
 			p.wakeFetchesLocked()
 		}
 		w.committed(version)
+		p.mu.confirmed = w.now
 		p.wakeWritersLocked()
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
-	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
 )
@@ -19,6 +18,8 @@ type Request struct {
 	Renews        bool
 	Partitions    []PartitionRequest
 	Fetch         *Fetch // nil for ShareAcknowledge
+	// Connection ends after the connection's last request, and closes the sessions that it opened.
+	Connection context.Context
 	// Check returns an error if a partition does not exist, or the client may not read it.
 	Check func(kafka.TopicPartition) error
 }
@@ -85,10 +86,9 @@ func (r *Request) acknowledges() bool {
 }
 
 // Serve applies the acknowledgements, waits until they are committed, and then acquires records.
-// ctx is that of the connection: its end closes a session that the request opens.
 func (s *Service) Serve(ctx context.Context, r *Request) (*Response, error) {
 	began, rules := s.opts.Clock.Now(), s.opts.Config(r.Group)
-	session, entries, err := s.enter(ctx, r, rules.MaxSessions)
+	session, entries, err := s.enter(r, rules.MaxSessions)
 	if errors.Is(err, kafka.ErrShareSessionLimitReached) { // clients ask again at once
 		clock.Sleep(ctx, s.opts.Clock, r.Fetch.MaxWait)
 	}
@@ -97,12 +97,12 @@ func (s *Service) Serve(ctx context.Context, r *Request) (*Response, error) {
 	}
 	response := &Response{LockDuration: rules.LockDuration, index: make(map[kafka.TopicPartition]*PartitionResponse)}
 	if r.Fetch == nil || r.acknowledges() {
-		s.acknowledge(ctx, r, session.member, &rules, response)
+		s.acknowledge(ctx, r, session.member, response)
 	}
 	if r.Epoch == FinalEpoch {
 		s.closeSession(session)
 	} else if r.Fetch != nil && !r.Renews {
-		f := fetch{service: s, request: r, session: session, entries: entries, rules: &rules, response: response}
+		f := fetch{service: s, request: r, session: session, entries: entries, response: response}
 		f.run(ctx, began)
 	}
 	return response, nil
@@ -112,7 +112,7 @@ func (s *Service) Serve(ctx context.Context, r *Request) (*Response, error) {
 // connection, which would release all their records.
 const acknowledgeTimeout = 5 * time.Second
 
-func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, rules *config.ShareGroups, response *Response) {
+func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, response *Response) {
 	var changed []*partition
 	var versions []uint64
 	for _, request := range r.Partitions {
@@ -120,7 +120,7 @@ func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, rules 
 		p, err := s.acknowledged(r, request)
 		if p != nil {
 			var version uint64
-			dropped := p.change(rules, func(w *window) {
+			dropped := p.change(func(w *window) {
 				// An ignored acknowledgement waits, too: the start may not be stored yet.
 				if err = w.acknowledge(m, request.Acknowledgements); err == nil && !onlyRenews(request.Acknowledgements) {
 					version = w.version

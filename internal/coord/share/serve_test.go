@@ -1,6 +1,7 @@
 package share
 
 import (
+	"context"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -177,5 +178,41 @@ func TestDeadLettersOutlastFailuresAndLeaders(t *testing.T) {
 		r.equal(b.fetch(4), "")
 		r.equal(r.deadLetters(), "0#2:1 1#2:2 2#2:4 3#2:3")
 		r.equal(r.state(), State{End: 4, Dead: 4})
+	})
+}
+
+func TestAbandonedLoad(t *testing.T) {
+	withRig(t, func(r *rig) {
+		var calls atomic.Int32
+		r.service.opts.Barrier = func(context.Context) error {
+			if calls.Add(1) == 1 {
+				time.Sleep(2 * time.Second)
+			}
+			return nil
+		}
+		a, b, c := r.client("a"), r.client("b"), r.client("c")
+		r.produce(5)
+		a.fetch(5)
+		a.disconnect()
+		r.equal(b.fetch(5), "0-4#1")
+		time.Sleep(2 * time.Second)
+		if got := c.fetch(5); got != "" {
+			t.Errorf("c gets %s, which b holds; b's ack: %v", got, b.ack(0, 4, accept))
+		}
+	})
+}
+
+func TestAcknowledgementOfAClientThatHasHungUp(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		var hangUp func()
+		a.ctx, hangUp = context.WithCancel(a.ctx)
+		r.produce(1)
+		a.fetch(1)
+		hangUp()
+		r.equal(r.status().Locked, 1)
+		_ = a.ack(0, 0, accept) // nobody reads the response
+		a.disconnect()
+		r.equal(r.state(), State{End: 1})
 	})
 }

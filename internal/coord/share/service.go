@@ -35,6 +35,8 @@ type Options struct {
 	// Config returns the current keys of a group. After Barrier, it knows all earlier changes.
 	Config  func(group string) config.ShareGroups
 	Barrier func(context.Context) error
+	// ConfigVersion changes whenever a result of Config may have changed.
+	ConfigVersion func() int64
 	// SessionPartitions returns the limit of the partitions in all sessions.
 	SessionPartitions func() int
 	Codecs            *record.Codecs
@@ -149,7 +151,11 @@ func (s *Service) queueLocked(group string) *queue {
 var errUnused = kafka.ErrNotLeaderOrFollower.With("the group has no session on this node")
 
 // dropIfUnused drops a partition without sessions and without work.
-func (s *Service) dropIfUnused(p *partition) {
+func (s *Service) dropIfUnused(p *partition) { s.dropUnused(p, false) }
+
+// dropUnused lets only the loader drop a partition that is loading: a load in flight would fence
+// the partition's successor.
+func (s *Service) dropUnused(p *partition, loader bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if q := s.mu.queues[p.key.Group]; q == nil || len(q.sessions) > 0 {
@@ -157,7 +163,7 @@ func (s *Service) dropIfUnused(p *partition) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w := p.mu.window; w == nil || w.stored == w.version && w.survey().locked+w.survey().archiving == 0 {
+	if w := p.mu.window; w == nil && loader || w != nil && w.stored == w.version && w.survey().locked+w.survey().archiving == 0 {
 		p.dropLocked(errUnused)
 	}
 }

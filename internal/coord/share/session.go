@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -31,7 +30,6 @@ type session struct {
 
 	// fetching guards the following, and the fields of the entries.
 	fetching clock.Slot
-	fetched  time.Time
 	turn     int // the entry that the next fetch reads first
 }
 
@@ -54,9 +52,8 @@ func (s *session) hasEnded() bool {
 	}
 }
 
-// enter returns the session of a request with its partitions, and uses up the request's epoch. A
-// new session ends with ctx.
-func (s *Service) enter(ctx context.Context, r *Request, maxSessions int) (*session, []*entry, error) {
+// enter returns the session of a request with its partitions, and uses up the request's epoch.
+func (s *Service) enter(r *Request, maxSessions int) (*session, []*entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var current *session
@@ -82,7 +79,7 @@ func (s *Service) enter(ctx context.Context, r *Request, maxSessions int) (*sess
 		return nil, nil, kafka.ErrShareSessionLimitReached.With("the node's share sessions would have more than %d partitions: raise fetch.session.partitions.max", limit)
 	}
 	if r.Epoch == InitialEpoch {
-		current = s.openSessionLocked(ctx, r, current)
+		current = s.openSessionLocked(r, current)
 	}
 	current.epoch = current.epoch%math.MaxInt32 + 1
 	if r.Fetch != nil {
@@ -92,7 +89,7 @@ func (s *Service) enter(ctx context.Context, r *Request, maxSessions int) (*sess
 }
 
 // openSessionLocked adds a session, which takes over the locks of the one that it replaces.
-func (s *Service) openSessionLocked(ctx context.Context, r *Request, replaced *session) *session {
+func (s *Service) openSessionLocked(r *Request, replaced *session) *session {
 	opened := &session{group: r.Group, member: &member{r.Member}, ended: make(chan struct{}), index: make(map[kafka.TopicPartition]*entry)}
 	if replaced != nil {
 		opened.member = replaced.member
@@ -100,7 +97,7 @@ func (s *Service) openSessionLocked(ctx context.Context, r *Request, replaced *s
 	}
 	s.queueLocked(r.Group).sessions[r.Member] = opened
 	s.mu.sessions++
-	opened.detach = context.AfterFunc(ctx, func() { s.closeSession(opened) })
+	opened.detach = context.AfterFunc(r.Connection, func() { s.closeSession(opened) })
 	return opened
 }
 
@@ -125,9 +122,10 @@ func (s *Service) closeSession(closed *session) {
 	s.forgetIfEmptyLocked(closed.group)
 	s.mu.Unlock()
 
-	rules := s.opts.Config(closed.group)
 	for _, p := range partitions {
-		_ = p.change(&rules, func(w *window) { w.releaseAll(closed.member) }) // no window, no locks
+		if p.check() == nil {
+			_ = p.change(func(w *window) { w.releaseAll(closed.member) }) // no window, no locks
+		}
 		s.dropIfUnused(p)
 	}
 	s.store(partitions...)

@@ -86,7 +86,7 @@ func (s *Service) Status(key Key) (Status, bool) {
 func (s *Service) Statuses() []Status {
 	var all []Status
 	for _, p := range s.partitions() {
-		if status, ok := p.status(); ok {
+		if status, ok := p.status(); p.check() == nil && ok {
 			all = append(all, status)
 		}
 	}
@@ -114,6 +114,12 @@ func (w *window) status() Status {
 	v := w.survey()
 	status := Status{State: w.state(), Locked: v.locked, Delayed: v.delayed, Archiving: v.archiving, BehindKey: v.behindKey}
 	_, status.Full = w.room()
+	for i := range w.spans {
+		// Until a fetch inspects it, only the first record of such a run is known to be due.
+		if s := &w.spans[i]; s.scheduled() && !w.delayed(s) && s.latest > w.millis {
+			status.Delayed, status.Full = status.Delayed+s.Len()-1, ""
+		}
+	}
 	for i := range w.spans {
 		if s := &w.spans[i]; !w.delayed(s) {
 			u := &Unfinished{Offset: s.First, Deliveries: s.Deliveries, Cause: s.Cause}

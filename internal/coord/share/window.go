@@ -28,6 +28,7 @@ type window struct {
 	surveyed bool // totals and the spans' behind are current
 	totals   totals
 	keys     map[uint64]struct{} // memory for survey
+	spare    []span              // memory for splitAll
 }
 
 // span is a run with what only the leader knows of it.
@@ -104,17 +105,21 @@ func (w *window) committed(version uint64) {
 }
 
 // configure applies the group's current keys.
-func (w *window) configure(rules *config.ShareGroups) {
-	if *rules == w.rules {
+func (w *window) configure(rules config.ShareGroups) {
+	if rules == w.rules {
 		return
 	}
-	if rules.OrderByKey != w.rules.OrderByKey || rules.NotBeforeHeader != w.rules.NotBeforeHeader {
-		for i := range w.spans {
-			s := &w.spans[i]
+	for i := range w.spans {
+		s := &w.spans[i]
+		if rules.OrderByKey != w.rules.OrderByKey {
 			s.inspected, s.key, s.latest = false, 0, 0
 		}
+		if rules.NotBeforeHeader != w.rules.NotBeforeHeader && s.Deliveries == 0 {
+			s.inspected, s.NotBefore, s.latest = false, 0, 0
+		}
 	}
-	w.rules = *rules
+	w.rules = rules
+	w.version++
 	w.liftDelays()
 }
 

@@ -84,6 +84,7 @@ func (w *window) acknowledge(m *member, acks []Acknowledgement) error {
 			return err
 		}
 	}
+	w.splitAll(byType(acks, start))
 	var renewed *lock
 	for r, t := range byType(acks, start) {
 		spans := w.within(r.first, r.end)
@@ -111,6 +112,24 @@ func (w *window) acknowledge(m *member, acks []Acknowledgement) error {
 	}
 	w.sweep()
 	return nil
+}
+
+// splitAll divides the spans at the bounds of all ranges in one pass; each single split would move
+// all later spans.
+func (w *window) splitAll(ranges iter.Seq2[offsets, int8]) {
+	rest, divided := w.spans, w.spare[:0]
+	for r := range ranges {
+		for _, at := range [...]kafka.Offset{r.first, r.end} {
+			for len(rest) > 0 && rest[0].End <= at {
+				divided, rest = append(divided, rest[0]), rest[1:]
+			}
+			if len(rest) > 0 && rest[0].First < at {
+				divided = append(divided, rest[0])
+				divided[len(divided)-1].End, rest[0].First = at, at
+			}
+		}
+	}
+	w.spans, w.spare = append(divided, rest...), w.spans
 }
 
 // checkHeld returns an error unless the member holds all offsets. A gap may include offsets that

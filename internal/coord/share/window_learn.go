@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 )
 
@@ -11,6 +12,7 @@ import (
 type plan struct {
 	offsets
 	inspect []offsets // the records whose keys and headers are needed, ascending
+	rules   config.ShareGroups
 }
 
 // inspectAhead is the least number of new offsets in a plan that inspects them: few of them may be
@@ -40,6 +42,7 @@ func (w *window) plan(from kafka.Offset, n int64) (p plan, ok bool) {
 		}
 		add(w.end, min(n, room), w.inspects())
 	}
+	p.rules = w.rules
 	return p, ok
 }
 

@@ -12,6 +12,7 @@ type totals struct {
 	locked, archiving, delayed, waiting int64 // offsets
 	behindKey                           int64 // of waiting
 	delayedRuns                         int
+	backoffRuns                         int       // of delayedRuns
 	deadline                            time.Time // of the first lock to end; zero without locks
 	due                                 int64     // the end of the first delay; 0 without delays
 	// wanted is the index of the first span to deliver or inspect, or the number of spans.
@@ -36,7 +37,9 @@ func (w *window) survey() *totals {
 			t.archiving += s.Len()
 		case w.delayed(s):
 			t.delayed += s.Len()
-			t.delayedRuns++
+			if t.delayedRuns++; !s.scheduled() {
+				t.backoffRuns++
+			}
 			if t.due == 0 || s.NotBefore < t.due {
 				t.due = s.NotBefore
 			}
@@ -83,6 +86,9 @@ func (w *window) deliverable(s *span) bool {
 
 // locksLeft limits first deliveries, of which the window has any number after a long delay.
 func (w *window) locksLeft() int64 {
+	if w.totals.backoffRuns >= MaxDelayedRuns {
+		return 0
+	}
 	return int64(w.rules.MaxLocks) - w.totals.locked - w.totals.archiving
 }
 

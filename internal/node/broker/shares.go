@@ -14,6 +14,7 @@ func (b *Broker) startShares(ctx context.Context) error {
 		Log:   func(id kafka.TopicPartition) (share.Log, error) { return b.replicas.Partition(id) },
 		Store: b.groups.Shares(), DeadLetters: b.letters,
 		Config: b.shareConfig, Barrier: b.controller.Barrier,
+		ConfigVersion:     func() int64 { return int64(b.controller.Image().Offset()) },
 		SessionPartitions: func() int { return b.live.Load().FetchSessionPartitionsMax },
 		Codecs:            b.codecs, Clock: b.deps.Clock, Logger: b.logger("share"),
 	})

@@ -112,6 +112,25 @@ type Conn struct {
 	deferredProduces atomic.Int32
 	// drain is the state of giveWay. Only replies use it.
 	drain drain
+	// alive is the result of lifetime. Only replies and End use it.
+	alive context.Context
+	end   context.CancelFunc
+}
+
+// lifetime returns a context that ends with End. The context of replies ends earlier, while
+// acknowledgements may still be queued.
+func (c *Conn) lifetime() context.Context {
+	if c.alive == nil {
+		c.alive, c.end = context.WithCancel(context.Background())
+	}
+	return c.alive
+}
+
+// End closes the connection's share sessions. The server calls it after the last reply.
+func (c *Conn) End() {
+	if c.end != nil {
+		c.end()
+	}
 }
 
 // Address is a host and a port.

@@ -107,7 +107,7 @@ func (h *Handlers) shareRequest(r *Request, group, member *string) (*share.Reque
 	if member == nil || *member == "" || utf8.RuneCountInString(*member) > 36 {
 		return nil, kafka.ErrInvalidRequest.With("the member ID must have 1 to 36 characters")
 	}
-	return &share.Request{Group: *group, Member: *member}, nil
+	return &share.Request{Group: *group, Member: *member, Connection: r.Conn.lifetime()}, nil
 }
 
 type acknowledgementBatch interface {

@@ -17,6 +17,7 @@ func (c *cluster) serveShares() {
 	c.Shares = share.NewService(share.Options{
 		Log: func(id kafka.TopicPartition) (share.Log, error) { return c.Replicas.Partition(id) }, Store: c.Groups.Shares(),
 		Config: func(string) config.ShareGroups { return c.Config.Load().ShareGroups }, Barrier: c.Store.Barrier,
+		ConfigVersion:     func() int64 { return 0 },
 		SessionPartitions: func() int { return 100 }, Clock: c.Clock, Logger: c.Logger,
 	})
 	testkit.Run(c.t, c.Shares.Run)

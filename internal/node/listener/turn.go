@@ -73,6 +73,7 @@ func (c *connection) writeLoop() {
 			break
 		}
 	}
+	c.api.End()
 	if !c.broken.Load() {
 		c.closeGracefully()
 	}

@@ -1,27 +1,32 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
 	"chronik/internal/cluster/metadata"
 )
 
-// tokens copies delegation tokens. A user that keeps its password also keeps its tokens, and gets
-// none: they would give the other cluster's user of that name the rights of this one.
+// tokens copies delegation tokens. A user that keeps its own password gets none: they would give
+// the other cluster's user of that name the rights of this one. A following cluster has no other
+// tokens, because it could not expire them.
 func (c *copier) tokens(ctx context.Context) error {
 	img := c.store.Image()
-	follows := func(t *metadata.Token) bool { return c.follows && !c.keeps(t.Owner) }
+	keeps := c.keeps
+	if !c.follows {
+		keeps = func(user string) bool { return !bytes.Equal(img.Salts(user), c.from.img.Salts(user)) }
+	}
 	var removed []string
 	for id, t := range img.Tokens() {
-		if follows(t) && c.from.img.Token(id) == nil {
+		if c.follows && (keeps(t.Owner) || c.from.img.Token(id) == nil) {
 			removed = append(removed, id)
 		}
 	}
 	var copied []metadata.Token
 	for id, t := range c.from.img.Tokens() {
 		old := img.Token(id)
-		if !c.follows && old == nil || follows(t) && (old == nil || old.ExpiryMillis != t.ExpiryMillis) {
+		if (old == nil || c.follows && old.ExpiryMillis != t.ExpiryMillis) && !keeps(t.Owner) {
 			copied = append(copied, *t)
 		}
 	}

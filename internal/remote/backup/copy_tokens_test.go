@@ -32,10 +32,13 @@ func TestTokensAreCopied(t *testing.T) {
 	}
 	mustDo(t, set(a, "a", "alice", 1), set(a, "b", "alice", 1), set(a, "r", "root", 1), set(b, "s", "root", 1), a.step(1))
 	b.wantLike(a, f)
-	want(b, "a1 b1 s1")
+	want(b, "a1 b1") // b could not expire a token of its own
 	mustDo(t, set(a, "a", "alice", 2), a.Execute(metadata.ChangeTokens{Remove: []string{"b"}}), a.step(1))
 	b.wantLike(a, f)
-	want(b, "a2 s1")
+	want(b, "a2")
+	promoted := &copier{store: b, from: f.from, result: &Result{}, follows: true, keeps: func(string) bool { return true }}
+	mustDo(t, promoted.tokens(t.Context())) // alice has become a super user of b
+	want(b, "")
 
 	restored := newClusterAt(t, mem(), "c", metadata.TokenLevel-1, 1)
 	to := &copier{store: restored, from: f.from, result: &Result{}}
@@ -45,4 +48,11 @@ func TestTokensAreCopied(t *testing.T) {
 	restored.raiseLevel(metadata.TokenLevel)
 	mustDo(t, set(restored, "c", "carol", 1), to.access(t.Context()))
 	want(restored, "a2 c1 r1")
+
+	secured := newClusterAt(t, mem(), "d", metadata.TokenLevel, 1)
+	first := metadata.ScramChange{User: metadata.ScramUser{Name: "root", Mechanism: metadata.ScramSHA256},
+		Credential: metadata.ScramCredential{Salt: []byte("new"), StoredKey: make([]byte, 32), ServerKey: make([]byte, 32), Iterations: 4096}}
+	to.store = secured
+	mustDo(t, secured.Execute(metadata.ChangeScramCredentials{Changes: []metadata.ScramChange{first}}), to.access(t.Context()))
+	want(secured, "a2")
 }

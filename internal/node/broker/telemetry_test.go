@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"slices"
@@ -30,7 +31,10 @@ func subscribeToMetrics(t *testing.T, admin *kgo.Client, metrics string, nodes .
 		t.Fatalf("%+v, %v", resp, err)
 	}
 	for _, n := range nodes {
-		testkit.Eventually(t, "the node has the subscription", func() bool { return telemetry.ConfigsOf(n.Image()) != nil })
+		testkit.Eventually(t, "the node has the subscription", func() bool {
+			s := telemetry.ConfigsOf(n.Image())["s"]
+			return s != nil && s["metrics"] == metrics
+		})
 	}
 }
 
@@ -56,7 +60,10 @@ func TestTelemetryOfCluster(t *testing.T) {
 		t.Fatalf("without a subscription: %+v, %v", versions, err)
 	}
 	subscribeToMetrics(t, admin, "", c.nodes...)
+	lagging, caughtUp := context.WithCancel(t.Context())
+	defer caughtUp()
 	shop := c.client(kgo.ClientID("shop\xff"), kgo.AllowAutoTopicCreation(), kgo.UserMetricsFn(func() iter.Seq[kgo.Metric] {
+		<-lagging.Done() // a node with the old subscription would refuse the only change of the sum
 		return slices.Values([]kgo.Metric{
 			{Name: "orders.total", Type: kgo.MetricTypeSum, ValueInt: 42, Attrs: map[string]any{"principal": "\"\n\xff", "shard": 3}},
 			{Name: "orders.total", Type: kgo.MetricTypeGauge, ValueInt: 1}, {Name: "orders_total", Type: kgo.MetricTypeGauge, ValueInt: 2},
@@ -67,7 +74,8 @@ func TestTelemetryOfCluster(t *testing.T) {
 	if err := shop.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	subscribeToMetrics(t, admin, "*") // while the client runs
+	subscribeToMetrics(t, admin, "*", c.nodes...) // while the client runs
+	caughtUp()
 	var v api.ClientMetricsView
 	testkit.Eventually(t, "the client has pushed", func() bool {
 		v = viewOf[api.ClientMetricsView](t, n, "/v1/client-metrics")

@@ -103,7 +103,7 @@ type delivery struct {
 	node   int
 	count  int16
 	fetch  *roundTrip
-	// deadline is the earliest end of the lock, on the node's clock; zero once the session has ended.
+	// deadline is the earliest end of the lock, on the node's clock; zero after the session.
 	deadline time.Time
 	// heldUntil is the last time at which the member is known to have had the lock.
 	heldUntil time.Time

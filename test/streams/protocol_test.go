@@ -3,6 +3,8 @@ package streams
 import (
 	"context"
 	"fmt"
+	"io"
+	"net/http"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -78,7 +80,10 @@ func TestStreamsGroupTools(t *testing.T) {
 	tool(`wordcount-words-repartition +3`, "--describe", "--group", "wordcount", "--offsets")
 	chronik(`(?s)streams.*StreamThread-1`, "group", "describe", "wordcount")
 	chronik(`wordcount`, "group", "lag", "wordcount")
-	chronik(`(?s)streams.*member joined`, "explain", "wordcount")
+	chronik(`(?s)streams.*member joined`, "explain", "wordcount", "--http", c.Member(1).HTTP)
+	for _, path := range []string{"/v1/consumer-groups/wordcount", "/console/groups/wordcount"} {
+		checkPage(t, "http://"+c.Member(1).HTTP+path, "streams", "Stable", "StreamThread-1", "wordcount-words-repartition")
+	}
 
 	app.Stop()
 	chronik(`wordcount +streams +Empty`, "group", "list")
@@ -86,6 +91,21 @@ func TestStreamsGroupTools(t *testing.T) {
 	tool(`Successful`, "--delete-offsets", "--group", "wordcount", "--input-topic", "lines")
 	tool(`(?s)was successful.*internal topics.*was successful`, "--delete", "--group", "wordcount", "--delete-all-internal-topics")
 	tool(`^\s*$`, "--list")
+}
+
+func checkPage(t *testing.T, url string, texts ...string) {
+	t.Helper()
+	resp, err := http.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	page, err := io.ReadAll(resp.Body)
+	for _, want := range texts {
+		if err != nil || !strings.Contains(string(page), want) {
+			t.Errorf("%s: %v, want %q in\n%s", url, err, want, page)
+		}
+	}
 }
 
 var quickStreams = []string{

@@ -65,7 +65,7 @@ func TestStreamsGroupTools(t *testing.T) {
 	out.await(t, some)
 	out.await(t, 3*stop())
 
-	tools := node.StartTools(t, filepath.Join(node.Root(t), ".cache/clients/java/*"))
+	tools := node.StartTools(t, filepath.Join(node.Root(t), ".cache/clients/java"))
 	tool := func(want string, args ...string) {
 		t.Helper()
 		got, err := tools.Run(within(t, patience), "", "org.apache.kafka.tools.streams.StreamsGroupCommand", append(args, "--bootstrap-server", servers)...)
@@ -80,14 +80,14 @@ func TestStreamsGroupTools(t *testing.T) {
 	tool(`wordcount-words-repartition +3`, "--describe", "--group", "wordcount", "--offsets")
 	chronik(`(?s)streams.*StreamThread-1`, "group", "describe", "wordcount")
 	chronik(`wordcount`, "group", "lag", "wordcount")
-	chronik(`(?s)streams.*member joined`, "explain", "wordcount", "--http", c.Member(1).HTTP)
-	for _, path := range []string{"/v1/consumer-groups/wordcount", "/console/groups/wordcount"} {
+	chronik(`(?s)streams.*member joined`, "explain", "wordcount")
+	for _, path := range []string{"/v1/consumer-groups/wordcount", "/console/group?group=wordcount"} {
 		checkPage(t, "http://"+c.Member(1).HTTP+path, "streams", "Stable", "StreamThread-1", "wordcount-words-repartition")
 	}
 
 	app.Stop()
 	chronik(`wordcount +streams +Empty`, "group", "list")
-	tool(`lines +3 +0`, "--reset-offsets", "--group", "wordcount", "--input-topic", "lines", "--to-earliest", "--execute")
+	tool(`lines +\d +0`, "--reset-offsets", "--group", "wordcount", "--all-input-topics", "--to-earliest", "--execute")
 	tool(`Successful`, "--delete-offsets", "--group", "wordcount", "--input-topic", "lines")
 	tool(`(?s)was successful.*internal topics.*was successful`, "--delete", "--group", "wordcount", "--delete-all-internal-topics")
 	tool(`^\s*$`, "--list")

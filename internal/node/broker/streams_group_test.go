@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
@@ -13,14 +14,16 @@ import (
 // runStreams joins the streams group "app", commits an offset of "orders" and leaves.
 func runStreams(t *testing.T, n *testNode, offset int64) {
 	t.Helper()
-	client := closing(t, n)
+	client := closing(t, n).SeedBrokers()[0] // franz-go does not route StreamsGroupHeartbeat
 	join := testkit.FullRequest(88, "orders", "app", kafka.TopicID{}).(*kmsg.StreamsGroupHeartbeatRequest)
 	var joined *kmsg.StreamsGroupHeartbeatResponse
 	testkit.Eventually(t, "the join", func() bool {
 		_, _ = n.groups.Coordinator(t.Context(), "app") // the join fails if this does
 		resp, err := join.RequestWith(t.Context(), client)
-		joined = resp
-		return err == nil && resp.ErrorCode == 0
+		if joined = resp; err != nil || resp.ErrorCode != 0 && !kerr.IsRetriable(kerr.ErrorForCode(resp.ErrorCode)) {
+			t.Fatal(resp, err)
+		}
+		return resp.ErrorCode == 0
 	})
 	commit := testkit.FullRequest(8, "orders", "app", n.Image().Topic("orders").ID).(*kmsg.OffsetCommitRequest)
 	commit.Generation, commit.InstanceID, commit.Topics[0].Partitions[0].Offset = joined.MemberEpoch, nil, offset

@@ -22,10 +22,10 @@ var Known = []pair.Difference{
 	{Asked: `^DescribeConfigs .*"ResourceName":"compacted-not".*"retention.ms".*"IncludeSynonyms":true`, Field: `Resources.Configs.ConfigSynonyms: .*`,
 		Why: "**DescribeConfigs** includes broker keys of lower precedence in a topic " +
 			"key's synonyms (log.retention.hours for retention.ms); Apache Kafka omits them."},
-	{Asked: `^DescribeConfigs .*"ConfigNames":\["advertised.listeners"`, Field: `Resources.Configs.ReadOnly: false, not true`,
+	{Asked: `^DescribeConfigs .*"ConfigNames":\["advertised.listeners"`, Field: `Resources.Configs.ReadOnly: (false, not true|true, not false)`,
 		Why: "**DescribeConfigs** returns a broker's `listeners`, `log.dirs` and `broker.id`, " +
 			"derived from chronik's own keys, as read-only; Apache Kafka lets clients change the listeners. " +
-			"Changing `advertised.listeners` needs the rights ALTER and ALTER_CONFIGS on the cluster."},
+			"Changing `advertised.listeners`, which is read-only in Apache Kafka, needs the rights ALTER and ALTER_CONFIGS on the cluster."},
 }
 
 // Different sends the requests with intended differences.

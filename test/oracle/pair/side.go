@@ -211,7 +211,28 @@ func (s *Side) Create(topics ...kmsg.CreateTopicsRequestTopic) {
 			s.T.Fatalf("%s: create topic: %+v", s.Name, t)
 		}
 		s.Topics[t.Topic] = t.TopicID
+		for p := range t.NumPartitions {
+			s.awaitLeader(t.Topic, p)
+		}
 	}
+}
+
+// awaitLeader waits for a server that responds to a creation before it leads the partition.
+func (s *Side) awaitLeader(topic string, partition int32) {
+	if s.Eventually == 0 {
+		return
+	}
+	req := &kmsg.ListOffsetsRequest{ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: topic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, Timestamp: -1}}}}}
+	for range 600 {
+		resp := Call[*kmsg.ListOffsetsResponse](s, 1, req)
+		s.Said = s.Said[:len(s.Said)-1]
+		if resp != nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	s.T.Fatalf("%s does not lead %s-%d", s.Name, topic, partition)
 }
 
 // Know replaces a topic's random ID by its name.

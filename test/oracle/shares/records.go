@@ -75,6 +75,7 @@ func (s *side) sizes() {
 	a.fetch(func(r *kmsg.ShareFetchRequest) { r.MaxBytes = 1 })
 	a.fetch(briefly, func(r *kmsg.ShareFetchRequest) { r.MinBytes, r.BatchSize = 1<<19, 5 })
 	waiting := a.startFetch()
+	time.Sleep(s.Eventually) // Apache Kafka may return nothing to a fetch that arrives with the records
 	s.produce(topic, 0, 2)
 	waiting()
 	a.end()

@@ -35,6 +35,7 @@ type streamsGroup struct {
 
 	holders   streams.Holders
 	layout    *streams.Layout // nil after a replay, until the first heartbeat
+	recordMax int             // the size of a record with which layout was computed
 	stale     bool            // the topics may have changed since layout was computed
 	endpoints *endpoints      // nil if outdated
 }

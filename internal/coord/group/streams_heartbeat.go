@@ -79,11 +79,12 @@ func (m *Machine) StreamsHeartbeat(tx *coordinator.Tx, r *StreamsHeartbeatReques
 
 // streamsUpdate is the state that a valid heartbeat leads to, without assignments.
 type streamsUpdate struct {
-	member   *streamsMember
-	topology *streams.Topology
-	layout   *streams.Layout
-	inputs   streamsInputs
-	shutdown bool
+	member    *streamsMember
+	topology  *streams.Topology
+	layout    *streams.Layout
+	inputs    streamsInputs
+	shutdown  bool
+	recordMax int
 }
 
 // update validates a heartbeat, without changing the group.
@@ -97,9 +98,13 @@ func (g *streamsGroup) update(r *StreamsHeartbeatRequest, topics Topics, c *conf
 		return nil, err
 	}
 	u := &streamsUpdate{member: r.member(old), topology: topology, layout: g.layout, shutdown: r.ShutdownApplication,
-		inputs: streamsInputs{hash: g.hash, validated: -1, standbys: c.StandbyReplicas}}
-	if g.stale || g.layout == nil || g.layout.Problem != nil || topology != g.topology {
-		u.inputs.hash, u.layout = topologyHash(topology, topics), topology.Layout(topics.Partitions)
+		inputs: streamsInputs{hash: g.hash, validated: -1, standbys: c.StandbyReplicas}, recordMax: recordMax}
+	outdated := g.layout == nil || recordMax != g.recordMax || topology != g.topology
+	if outdated || g.stale || g.layout.Problem != nil {
+		u.inputs.hash = topologyHash(topology, topics)
+	}
+	if outdated || u.inputs.hash != g.hash {
+		u.layout = topology.Layout(topics.Partitions)
 		if size := len(g.id) + tasksBytesMax(u.layout); size > recordMax {
 			u.layout = &streams.Layout{Problem: streams.Statusf(streams.IncorrectlyPartitionedTopics,
 				"The tasks need a record of up to %d bytes, the maximum is %d: increase max.message.bytes of __consumer_offsets.", size, recordMax)}
@@ -174,7 +179,7 @@ func (m *Machine) applyStreams(tx *coordinator.Tx, g *streamsGroup, u *streamsUp
 	if u.topology != g.topology {
 		tx.Append(topologyRecord(g.id, u.topology))
 	}
-	g.topology, g.layout, g.stale = u.topology, u.layout, false
+	g.topology, g.layout, g.recordMax, g.stale = u.topology, u.layout, u.recordMax, false
 	if old != mb {
 		g.put(mb, g.progress[mb.Member])
 		tx.Append(mb.record(g.id))

@@ -38,6 +38,9 @@ func (r *StreamsHeartbeatRequest) Prepare() (err error) {
 	}
 	tasks := 0
 	for _, row := range slices.Concat(r.ActiveTasks, r.StandbyTasks) {
+		if n := len(row.SubtopologyID); n > streams.IDMaxBytes {
+			return kafka.ErrInvalidRequest.With("The member reports a subtopology whose ID has %d bytes, the maximum is %d.", n, streams.IDMaxBytes)
+		}
 		tasks += len(row.Partitions)
 	}
 	if tasks > reportedTasksMax {

@@ -324,3 +324,32 @@ func TestFormatsOfStreamsGroups(t *testing.T) {
 		t.Errorf("after a replay: %x, want %x", records(), written)
 	}
 }
+
+func TestStreamsLongSubtopologyID(t *testing.T) {
+	a, long := newApplication(t), strings.Repeat("x", 256)
+	a.partition(2, "in") // without a layout, any reported task is valid
+	th := a.beat(&streamThread{id: "a1"}, kafka.ErrStreamsInvalidTopology, func(r *kmsg.StreamsGroupHeartbeatRequest) {
+		r.Topology.Subtopologies[0].SubtopologyID = long
+	})
+	a.beat(th, nil)
+	th.runs = streams.Tasks{{Subtopology: long}: 0}
+	a.beat(th, kafka.ErrInvalidRequest)
+}
+
+func TestStreamsLayoutIsKept(t *testing.T) {
+	a := newApplication(t)
+	a.partition(2, "in")
+	th := a.beat(&streamThread{id: "a1"}, nil)
+	g := a.m.others["g"].(*streamsGroup)
+	first := g.layout
+	a.partition(2, "in", "other")
+	a.beat(th, nil)
+	a.want("same layout for the same topics", g.layout == first, "true")
+
+	a.partition(2, "in", "r", "log")
+	for _, recordMax := range []int{1 << 10, 1 << 20} {
+		a.limits.RecordMaxBytes = recordMax
+		a.beat(th, nil)
+		a.want("ready", g.ready(), fmt.Sprint(recordMax == 1<<20))
+	}
+}

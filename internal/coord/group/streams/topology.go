@@ -17,6 +17,9 @@ const (
 	TopicsMax        = 20_000 // counting each use of a topic
 )
 
+// IDMaxBytes bounds the ID of a subtopology, which each use of a [Task] as a key hashes.
+const IDMaxBytes = 255
+
 // The parts of a topology, as members send them.
 type (
 	Subtopology      = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
@@ -77,6 +80,8 @@ func (t *Topology) add(s *Subtopology) error {
 	switch {
 	case len(s.SourceTopicRegex) > 0:
 		return kafka.ErrInvalidRequest.With("Regular expressions for source topics are not supported: use group.protocol=classic.")
+	case len(id) > IDMaxBytes:
+		return invalid("The ID of a subtopology has %d bytes, the maximum is %d.", len(id), IDMaxBytes)
 	case t.inputs[id] != nil:
 		return invalid("Subtopology %s is defined twice.", id)
 	case len(inputs) == 0:

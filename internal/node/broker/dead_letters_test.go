@@ -10,10 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/share"
 	"chronik/internal/node/deadletter"
 	"chronik/internal/testing/testkit"
@@ -55,16 +57,21 @@ func (n letterNode) write(topic string, first, end kafka.Offset) (kafka.Offset, 
 	return n.letters.Write(n.t.Context(), key, []share.Run{{First: first, End: end, Deliveries: 1, Cause: share.Rejected}})
 }
 
+func letterOf(r *kgo.Record) deadletter.Letter {
+	var headers []record.Header
+	for _, h := range r.Headers {
+		headers = append(headers, record.Header(h))
+	}
+	l, _, _ := deadletter.Parse(headers)
+	return l
+}
+
 func (n letterNode) written(count int) (all []string) {
 	c := n.client(n.t, kgo.ConsumeTopics("dlq.jobs"))
 	defer c.Close()
 	for ctx := testkit.Context(n.t, time.Minute); len(all) < count && ctx.Err() == nil; {
 		for r := range c.PollFetches(ctx).RecordsAll() {
-			var headers []record.Header
-			for _, h := range r.Headers {
-				headers = append(headers, record.Header(h))
-			}
-			l, _, _ := deadletter.Parse(headers)
+			l := letterOf(r)
 			all = append(all, fmt.Sprintf("%d %s %.10s", l.Offset, l.Copy, r.Value))
 		}
 	}
@@ -128,6 +135,86 @@ func TestDeadLettersOfTieredRecords(t *testing.T) {
 		want = append(want, fmt.Sprintf("%d full record %[1]d", i))
 	}
 	if got := n.written(500); !slices.Equal(got, want) {
+		t.Errorf("letters %q", got)
+	}
+}
+
+func TestDeadLetterOfInvalidTime(t *testing.T) {
+	t.Parallel()
+	n := newLetterNode(t)
+	createTopic(t, kadm.NewClient(n.c), "jobs", 1)
+	mustProduce(t, n.c, &kgo.Record{Topic: "jobs", Value: []byte("late"), Headers: []kgo.RecordHeader{{Key: "at", Value: []byte("soon")}}})
+	mustProduce(t, n.c, &kgo.Record{Topic: "jobs", Value: []byte("record 1")})
+	acceptJobs(t, jobsMember(t, n.testNode, "workers", []string{"chronik.share.not.before.header", "at"}), 1, 2)
+	testkit.Eventually(t, "the dead-letter topic", func() bool { return n.Image().Topic("dlq.jobs") != nil })
+	r := pollQueue(t, closing(t, n.testNode, kgo.ConsumeTopics("dlq.jobs")), 1)[0]
+	if l := letterOf(r); l.Offset != 0 || l.Deliveries != 0 || !strings.Contains(l.Cause, "is not a time") ||
+		string(r.Value) != "late" || string(r.Headers[0].Value) != "soon" {
+		t.Errorf("letter %+v with %q, %q", l, r.Value, r.Headers)
+	}
+}
+
+// The user "nobody" may configure the group and read its letters, but at first not its topic.
+func TestDeadLettersWithholdCopies(t *testing.T) {
+	t.Parallel()
+	n := startSecured(t)
+	as := func(user string, opts ...kgo.Opt) *kgo.Client {
+		return closing(t, n.testNode, append(opts, kgo.SeedBrokers(n.server.Addrs()[0].String()),
+			kgo.SASL(scram.Auth{User: user, Pass: "of " + user}.AsSha256Mechanism()), kgo.FetchMaxWait(50*time.Millisecond))...)
+	}
+	allow := func(rule *kadm.ACLBuilder) {
+		rule.Allow("User:nobody").AllowHosts().Operations(kadm.OpRead, kadm.OpAlterConfigs).ResourcePatternType(kadm.ACLPatternLiteral)
+		if _, err := kadm.NewClient(n.admin).CreateACLs(t.Context(), rule); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.wantShown(t, caller{token: aliceToken},
+		`POST /v1/topics {"name": "dlq.g", "partitions": 1, "config": {"errors.deadletterqueue.group.enable": "true"}}`, 201, "", "")
+	allow(kadm.NewACLs().Groups("g").Topics("dlq.g"))
+	small := as("nobody", kgo.ConsumeTopics("dlq.g"))
+	setQueueKeys(t, small, "g", config.DeadLetterTopicKey+"=dlq.g", config.DeadLetterCopyKey+"=true")
+	setQueueKeys(t, n.admin, "g", "share.auto.offset.reset=earliest")
+	member := as("admin", kgo.ShareGroup("g"), kgo.ConsumeTopics("payroll"))
+	reject := func(want deadletter.Copy, value string) {
+		t.Helper()
+		member.MarkAcks(kgo.AckReject, pollQueue(t, member, 1)...)
+		if r := pollQueue(t, small, 1)[0]; letterOf(r).Copy != want || string(r.Value) != value {
+			t.Errorf("letter %+v with %q, want %s with %q", letterOf(r), r.Value, want, value)
+		}
+	}
+	reject(deadletter.Denied, "")
+	allow(kadm.NewACLs().Topics("payroll"))
+	mustProduce(t, n.admin, &kgo.Record{Topic: "payroll", Value: []byte("{}")})
+	reject(deadletter.Full, "{}")
+}
+
+func TestDeadLetterTopicWithValidation(t *testing.T) {
+	t.Parallel()
+	const refusal = "would refuse dead letters"
+	n := newLetterNode(t, "schemas=127.0.0.1:0")
+	v := &validating{t, n.testNode, n.c, kadm.NewClient(n.c)}
+	if got := v.tryCreate("dlq.jobs", 0, config.DeadLetterEnableKey+"=true", validateValues+"=true"); !strings.Contains(got, refusal) {
+		t.Fatalf("a topic with both keys: %q", got)
+	}
+	v.create("dlq.jobs", config.DeadLetterEnableKey+"=true")
+	altered, err := v.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: validateValues, Value: new("true")}}, "dlq.jobs")
+	if err != nil || !strings.Contains(altered[0].ErrMessage, refusal) {
+		t.Fatalf("validation for a dead-letter topic: %+v, %v", altered, err)
+	}
+
+	// If the topic has both keys anyway, letters wait.
+	if err := n.controller.SetConfig(t.Context(), metadata.SetConfig{Resource: metadata.Resource{Type: metadata.TopicResource, Name: "dlq.jobs"},
+		Values: map[string]*string{validateValues: new("true")}}, false); err != nil {
+		t.Fatal(err)
+	}
+	v.create("jobs")
+	mustProduce(t, n.c, &kgo.Record{Topic: "jobs", Value: []byte("a")})
+	if end, err := n.write("jobs", 0, 1); end != 0 || !strings.Contains(fmt.Sprint(err), refusal) {
+		t.Fatalf("written below %d: %v", end, err)
+	}
+	n.set(kmsg.ConfigResourceTypeTopic, "dlq.jobs", validateValues, "false")
+	testkit.Eventually(t, "the letter", func() bool { end, _ := n.write("jobs", 0, 1); return end == 1 })
+	if got := n.written(1); !slices.Equal(got, []string{"0 full a"}) {
 		t.Errorf("letters %q", got)
 	}
 }

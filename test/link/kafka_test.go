@@ -137,6 +137,8 @@ func (k *apache) settings(brokers int) []string {
 		fmt.Sprint("offsets.topic.replication.factor=", brokers), "offsets.topic.num.partitions=2", "group.initial.rebalance.delay.ms=0",
 		fmt.Sprint("transaction.state.log.replication.factor=", brokers), fmt.Sprint("transaction.state.log.min.isr=", brokers/2+1),
 		"transaction.state.log.num.partitions=2", "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
+		fmt.Sprint("share.coordinator.state.topic.replication.factor=", brokers), "share.coordinator.state.topic.min.isr=1",
+		"share.coordinator.state.topic.num.partitions=1",
 		"log.cleaner.backoff.ms=500", "log.cleaner.dedupe.buffer.size=4000000", "log.index.size.max.bytes=1000000",
 		"num.network.threads=1", "num.io.threads=2", "background.threads=2", "auto.create.topics.enable=false",
 	}

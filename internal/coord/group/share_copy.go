@@ -25,6 +25,7 @@ type CopiedShare struct {
 	Partition kafka.TopicPartition
 	State     share.State
 	Written   int64 // milliseconds since 1970
+	Initial   bool  // only for a partition that has no start yet
 }
 
 // CopyShares stores states from another cluster, and creates their group if necessary. They replace
@@ -48,6 +49,8 @@ func (m *Machine) CopyShares(tx *coordinator.Tx, r *ShareCopy) (left NotCopied, 
 		name, s := topicName(topics, c.Partition.Topic), g.state(c.Partition)
 		own := s != nil && s.origin != origin && s.origin != byLoad
 		switch {
+		case c.Initial && (s != nil || g.added(c.Partition)):
+			continue
 		case (own || r.Linked) && g.subscribesTo(name):
 			left.InUse = slices.Compact(append(left.InUse, name))
 			continue

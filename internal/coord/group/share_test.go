@@ -289,7 +289,7 @@ func TestShareCopies(t *testing.T) {
 		var err error
 		r.Do(func(tx *coordinator.Tx) {
 			left, err = r.m.CopyShares(tx, &ShareCopy{Group: "g", Linked: linked, Current: func(kafka.TopicID) bool { return current },
-				States: []CopiedShare{{r.partition(0), share.State{End: start}, written}}})
+				States: []CopiedShare{{Partition: r.partition(0), State: share.State{End: start}, Written: written}}})
 		})
 		r.is(err, nil)
 		r.failover(r.Log)

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/share"
+	"chronik/internal/node/api"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
@@ -228,5 +229,67 @@ func TestLinkSharesNeedTheirLevel(t *testing.T) {
 	}
 	if views := old.groups.Views(l.ctx); len(views) > 0 {
 		t.Errorf("groups %+v", views)
+	}
+}
+
+// The groups read the topic at the source, but have no start there.
+func TestLinkSharesWithoutStarts(t *testing.T) {
+	t.Parallel()
+	l := linkedTo(t, openSource...)
+	createTopic(t, l.admin, "orders", 1)
+	l.write(l.there, "orders", 0, 15)
+	for _, id := range []string{"workers", "idle", "moved"} {
+		req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: id, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+			{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: -1}}}}}
+		if resp, err := req.RequestWith(l.ctx, l.there); err != nil || resp.ErrorCode != 0 {
+			t.Fatal(resp, err)
+		}
+	}
+	setWorkersKey(t, l.source, "share.auto.offset.reset", "earliest")
+	l.create("")
+	l.await("orders", 0, "the copy", func(p api.LinkedPartitionView) bool { return p.End == 15 })
+	storeShare(t, l.target, "moved", 0, share.State{End: 4})
+	l.done("cutover", orders)
+	if got := l.target.Image().Config(workersResource); got["share.auto.offset.reset"] != "earliest" {
+		t.Errorf("keys %v", got)
+	}
+	for id, want := range map[string][]kafka.Offset{"workers": nil, "idle": {15}, "moved": {4}} {
+		if got := shareStarts(t, l.target, id); !slices.Equal(got, want) {
+			t.Errorf("group %s starts at %v, want %v", id, got, want)
+		}
+	}
+}
+
+func shareStarts(t *testing.T, n *testNode, group string) (starts []kafka.Offset) {
+	t.Helper()
+	v, _, err := n.groups.View(t.Context(), group)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range v.Shares {
+		starts = append(starts, s.State.Start())
+	}
+	return starts
+}
+
+// The topic is empty in the second cluster. Without a start, the group would skip what producers
+// write there before its first fetch.
+func TestPromoteSharesOfLocalTopic(t *testing.T) {
+	t.Parallel()
+	r := newRegions(t)
+	r.create("orders", nil)
+	r.create("other", tiered())
+	r.produce(closing(t, r.a, kgo.RecordPartitioner(kgo.ManualPartitioner())), "orders", 0, 0, 15)
+	storeShare(t, r.a, "workers", 0, beforeLoss)
+	var offsets kadm.Offsets
+	offsets.AddOffset("other", 0, 0, -1)
+	if err := r.admA.CommitAllOffsets(r.ctx, "z", offsets); err != nil {
+		t.Fatal(err)
+	}
+	r.follow()
+	testkit.Eventually(t, "the later group", func() bool { got, _ := r.admB.FetchOffsets(r.ctx, "z"); return len(got) > 0 })
+	r.promote()
+	if got := shareStarts(t, r.b, "workers"); !slices.Equal(got, []kafka.Offset{0}) {
+		t.Errorf("the group starts at %v", got)
 	}
 }

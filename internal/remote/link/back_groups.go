@@ -113,7 +113,7 @@ func (s *Source) offsetsOf(ctx context.Context, id string, share bool, topics []
 		fetched, err := kadm.NewClient(s.Client).FetchOffsets(ctx, id)
 		return fetched.Offsets(), err
 	}
-	starts, err := s.shareStarts(ctx, id, topics)
+	starts, _, err := s.shareStarts(ctx, id, topics)
 	for _, o := range starts {
 		all.AddOffset(o.Topic, o.Index, int64(o.Offset), -1)
 	}

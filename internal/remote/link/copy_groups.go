@@ -61,7 +61,7 @@ func (c *copier) copyGroupsLast(ctx context.Context, topics []string) (warnings 
 	}
 	left := tally{}
 	groups = withoutShares(e.img, groups, left)
-	c.copyShareKeys(ctx, groups, left)
+	c.startAtEnds(e.img, c.copyShareKeys(ctx, groups, left))
 	results, err := c.commitOffsets(ctx, e.img, groups)
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (c *copier) readGroupsLast(ctx context.Context, topics []string) ([]*source
 	groups = append(groups, slices.DeleteFunc(unlisted, func(g *sourceGroup) bool {
 		return errors.Is(g.err, kerr.GroupAuthorizationFailed) || errors.Is(g.err, errNoAPI)
 	})...)
-	groups = slices.DeleteFunc(groups, func(g *sourceGroup) bool { return g.err == nil && g.offsets == nil })
+	groups = slices.DeleteFunc(groups, func(g *sourceGroup) bool { return g.err == nil && !g.reads() })
 	if err := c.source.readStates(ctx, groups); err != nil {
 		return nil, err
 	}

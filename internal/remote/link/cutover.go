@@ -347,7 +347,7 @@ func (c *cutover) warnOfMembers(ctx context.Context, topics []linkedTopic) {
 	}
 	groups, err := c.source.groups(ctx, ScopeOf(c.link))
 	c.source.readOffsets(ctx, groups, namesOf(topics), false)
-	busy, stateErr := c.source.withMembers(ctx, slices.DeleteFunc(groups, func(g *sourceGroup) bool { return g.offsets == nil }))
+	busy, stateErr := c.source.withMembers(ctx, slices.DeleteFunc(groups, func(g *sourceGroup) bool { return !g.reads() }))
 	if busy != nil {
 		c.warn("these groups still have members at the source; stop them before the cutover: %s", someOf(busy))
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,8 +24,9 @@ import (
 
 func (g *sourceGroup) isShare() bool { return g.kind == group.ShareType }
 
-// shareStarts returns the starts of a share group in the topics. Both lists are sorted.
-func (s *Source) shareStarts(ctx context.Context, id string, topics []string) (starts []committed, err error) {
+// shareStarts returns the starts of a share group in the topics, and its partitions without one.
+// topics and starts are sorted.
+func (s *Source) shareStarts(ctx context.Context, id string, topics []string) (starts, unstarted []committed, err error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: id}}
 	resp, err := req.RequestWith(ctx, s.Client)
@@ -34,9 +36,9 @@ func (s *Source) shareStarts(ctx context.Context, id string, topics []string) (s
 		err = kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 	}
 	if errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, nil
+		return nil, nil, nil
 	} else if err != nil {
-		return nil, s.whyFailed(ctx, kmsg.DescribeShareGroupOffsets, "DESCRIBE", err)
+		return nil, nil, s.whyFailed(ctx, kmsg.DescribeShareGroupOffsets, "DESCRIBE", err)
 	}
 	for _, t := range resp.Groups[0].Topics {
 		for _, p := range t.Partitions {
@@ -46,11 +48,13 @@ func (s *Source) shareStarts(ctx context.Context, id string, topics []string) (s
 				err = kerr.ErrorForCode(p.ErrorCode)
 			case p.StartOffset >= 0:
 				starts = append(starts, committed{Topic: t.Topic, Index: p.Partition, Offset: kafka.Offset(p.StartOffset)})
+			default:
+				unstarted = append(unstarted, committed{Topic: t.Topic, Index: p.Partition})
 			}
 		}
 	}
 	slices.SortFunc(starts, compareOffsets)
-	return starts, err
+	return starts, unstarted, err
 }
 
 // setShareStarts resets a share group at the source.
@@ -81,7 +85,7 @@ func (s *Source) setShareStarts(ctx context.Context, id string, starts kadm.Offs
 func withoutShares(img *metadata.Image, groups []*sourceGroup, left tally) []*sourceGroup {
 	err := group.CheckShares(img)
 	return slices.DeleteFunc(groups, func(g *sourceGroup) bool {
-		if err != nil && g.isShare() && g.offsets != nil {
+		if err != nil && g.isShare() && g.reads() {
 			left.add("offsets are not copied: "+*kafka.Message(err), g.id)
 		}
 		return err != nil && g.isShare()
@@ -94,7 +98,7 @@ func (s *Service) shareCopy(call *offsetsCall, g groupOffsets, current func(kafk
 	for _, o := range g.Offsets {
 		r.States = append(r.States, group.CopiedShare{
 			Partition: kafka.TopicPartition{Topic: call.Topics[o.Topic].ID, Partition: o.Index},
-			State:     share.State{End: max(o.Offset, 0)}, Written: s.o.Clock.Now().UnixMilli(),
+			State:     share.State{End: max(o.Offset, 0)}, Written: s.o.Clock.Now().UnixMilli(), Initial: o.Initial,
 		})
 	}
 	return r
@@ -122,13 +126,13 @@ func (s *Source) groupKeys(ctx context.Context, id string) (map[string]string, e
 	return values, kerr.ErrorForCode(resp.Resources[0].ErrorCode)
 }
 
-// copyShareKeys copies the keys of the share groups that have offsets, and adds what it leaves out
-// to left.
-func (c *copier) copyShareKeys(ctx context.Context, groups []*sourceGroup, left tally) {
+// copyShareKeys copies the keys of the share groups that read linked topics, and adds what it
+// leaves out to left. It returns those groups, except the ones whose keys could not be copied.
+func (c *copier) copyShareKeys(ctx context.Context, groups []*sourceGroup, left tally) (copied []*sourceGroup) {
 	ctx, cancel := context.WithTimeout(ctx, 4*requestMax)
 	defer cancel()
 	for _, g := range groups {
-		if !g.isShare() || len(g.offsets) == 0 || ScopeOf(c.link).skips(partConfig) {
+		if !g.isShare() || !g.reads() || ScopeOf(c.link).skips(partConfig) {
 			continue
 		}
 		want, err := c.source.groupKeys(ctx, g.id)
@@ -138,7 +142,29 @@ func (c *copier) copyShareKeys(ctx context.Context, groups []*sourceGroup, left 
 		}
 		if err != nil {
 			left.add(fmt.Sprintf("keys of share groups are not copied: %v", err), g.id)
+		} else {
+			copied = append(copied, g)
 		}
+	}
+	return copied
+}
+
+// startAtEnds gives the groups that start at the latest offset the ends of sealed partitions in
+// which they have no start. Kafka stores none for an idle partition, and the first fetch here would
+// skip what producers have written since the cutover.
+func (c *copier) startAtEnds(img *metadata.Image, groups []*sourceGroup) {
+	for _, g := range groups {
+		own := c.o.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: g.id}) // newer than img
+		if keys := c.o.Config.Load().ResolveShareGroup(own); keys.ResetEarliest || keys.ResetByDuration {
+			continue
+		}
+		for _, o := range g.unstarted {
+			if img.LinkedTopic(img.Topic(o.Topic).ID).State == metadata.LinkSealed {
+				o.Offset, o.Initial = math.MaxInt64, true // clamp lowers it
+				g.offsets = append(g.offsets, o)
+			}
+		}
+		slices.SortFunc(g.offsets, compareOffsets)
 	}
 }
 
@@ -163,7 +189,8 @@ func (c *copier) changeGroupKeys(ctx context.Context, g *sourceGroup, want map[s
 	img, name, note := c.o.Store.Image(), "group "+g.id, noteOf(want)
 	change := metadata.ChangeLink{Link: c.link.Name, Reason: "as in the source of link " + c.link.Name}
 	var last string
-	for _, o := range slices.CompactFunc(slices.Clone(g.offsets), func(a, b committed) bool { return a.Topic == b.Topic }) {
+	read := slices.SortedFunc(slices.Values(slices.Concat(g.offsets, g.unstarted)), compareOffsets)
+	for _, o := range slices.CompactFunc(read, func(a, b committed) bool { return a.Topic == b.Topic }) {
 		topic := img.Topic(o.Topic)
 		if topic == nil {
 			continue

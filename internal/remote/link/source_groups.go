@@ -22,7 +22,9 @@ type sourceGroup struct {
 	state   string // "" before Kafka 2.6
 	kind    string // the type, or before Kafka 3.8 the protocol type
 	offsets []committed
-	err     error
+	// unstarted are the partitions that a share group reads, but in which it has no start.
+	unstarted []committed
+	err       error
 }
 
 // committed is a committed offset, also between nodes.
@@ -31,6 +33,7 @@ type committed struct {
 	Index    int32        `json:"index"`
 	Offset   kafka.Offset `json:"offset"`
 	Metadata []byte       `json:"metadata,omitempty"`
+	Initial  bool         `json:"initial,omitempty"` // see group.CopiedShare
 }
 
 func compareOffsets(a, b committed) int {
@@ -38,6 +41,9 @@ func compareOffsets(a, b committed) int {
 }
 
 func compareGroups(a, b *sourceGroup) int { return cmp.Compare(a.id, b.id) }
+
+// reads reports whether readOffsets has found the group in any of the topics.
+func (g *sourceGroup) reads() bool { return g.offsets != nil || g.unstarted != nil }
 
 func (g *sourceGroup) hasMembers() bool {
 	return g.state != "" && g.state != "Empty" && g.state != "Dead"
@@ -77,7 +83,7 @@ func (s *Source) readOffsets(ctx context.Context, groups []*sourceGroup, topics 
 		req.RequireStable = stable
 		for _, g := range part {
 			if g.offsets, g.err = nil, nil; g.isShare() {
-				g.offsets, g.err = s.shareStarts(ctx, g.id, topics)
+				g.offsets, g.unstarted, g.err = s.shareStarts(ctx, g.id, topics)
 			} else {
 				all := kmsg.NewOffsetFetchRequestGroup()
 				all.Group, asked[g.id] = g.id, g
@@ -131,7 +137,8 @@ func (g *sourceGroup) take(resp *kmsg.OffsetFetchResponseGroup, topics []string)
 			if p.ErrorCode != 0 {
 				g.err = kerr.ErrorForCode(p.ErrorCode)
 			} else if p.Offset >= 0 {
-				g.offsets = append(g.offsets, committed{t.Topic, p.Partition, kafka.Offset(p.Offset), []byte(*cmp.Or(p.Metadata, new("")))})
+				g.offsets = append(g.offsets, committed{
+					Topic: t.Topic, Index: p.Partition, Offset: kafka.Offset(p.Offset), Metadata: []byte(*cmp.Or(p.Metadata, new("")))})
 			}
 		}
 	}

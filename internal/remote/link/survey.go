@@ -96,7 +96,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ peer.Identity, r *surveyReq
 		}
 		for _, o := range g.Offsets {
 			if v.Groups[g.Group] = append(v.Groups[g.Group], o.Topic); !o.Linked && o.Offset >= 0 && has(r.Topics, o.Topic) {
-				own.Offsets = append(own.Offsets, committed{o.Topic, o.Partition, o.Offset, []byte(o.Metadata)})
+				own.Offsets = append(own.Offsets, committed{Topic: o.Topic, Index: o.Partition, Offset: o.Offset, Metadata: []byte(o.Metadata)})
 			}
 		}
 		if v.Groups[g.Group] = slices.Compact(v.Groups[g.Group]); own.Offsets != nil {

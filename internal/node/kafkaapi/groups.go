@@ -42,6 +42,21 @@ func (h *Handlers) listGroups(_ context.Context, r *Request) Reply {
 	}
 }
 
+// mentions counts how often a request names each group. Kafka describes a group once for each
+// mention, so without a limit a small request could take any amount of memory.
+type mentions map[string]int
+
+const mentionsMax = 100
+
+func (m mentions) add(group string) error {
+	if m[group]++; m[group] > mentionsMax {
+		return errMentions
+	}
+	return nil
+}
+
+var errMentions = kafka.ErrInvalidRequest.With("the request names the group more than %d times", mentionsMax)
+
 // describeGroups (key 15).
 //
 //	3   authorized operations (KIP-430)

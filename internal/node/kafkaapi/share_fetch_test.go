@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,6 +44,20 @@ func TestShareSessionLendsNoRights(t *testing.T) {
 	for _, req := range []kmsg.Request{next, closeShareSession(g.topic.ID)} {
 		if got := g.send(2, req); codes(got) != "TOPIC_AUTHORIZATION_FAILED" || strings.Contains(got, "secret") {
 			t.Errorf("key %d: %s", req.Key(), got)
+		}
+	}
+}
+
+func TestDescriptionsOfOneGroupAreLimited(t *testing.T) {
+	g := newGuarded(t)
+	names := slices.Repeat([]string{"team"}, mentionsMax+2)
+	offsets := slices.Repeat([]kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "team"}}, len(names))
+	for _, req := range []kmsg.Request{
+		&kmsg.ShareGroupDescribeRequest{GroupIDs: names}, &kmsg.StreamsGroupDescribeRequest{Groups: names},
+		&kmsg.DescribeShareGroupOffsetsRequest{Groups: offsets},
+	} {
+		if n := strings.Count(g.send(NewestVersion(req.Key()), req), errMentions.Msg); n != 2 {
+			t.Errorf("key %d refuses %d mentions, want 2", req.Key(), n)
 		}
 	}
 }

@@ -64,8 +64,13 @@ func (h *Handlers) shareGroupHeartbeat(_ context.Context, r *Request) Reply {
 func (h *Handlers) shareGroupDescribe(ctx context.Context, r *Request) kmsg.Response {
 	req := r.Body.(*kmsg.ShareGroupDescribeRequest)
 	resp := kmsg.NewPtrShareGroupDescribeResponse()
+	named := mentions{}
 	for _, id := range req.GroupIDs {
-		row, err := h.describeShareGroup(ctx, r, id)
+		var row kmsg.ShareGroupDescribeResponseGroup
+		err := named.add(id)
+		if err == nil {
+			row, err = h.describeShareGroup(ctx, r, id)
+		}
 		if err != nil {
 			row = kmsg.NewShareGroupDescribeResponseGroup()
 			row.GroupID, row.ErrorCode, row.ErrorMessage = id, h.groupError("ShareGroupDescribe", id, err), kafka.Message(err)

@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -28,10 +29,10 @@ type (
 func (h *Handlers) describeShareGroupOffsets(ctx context.Context, r *Request) kmsg.Response {
 	req := r.Body.(*kmsg.DescribeShareGroupOffsetsRequest)
 	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
-	lags := shareLags{}
+	lags, named := shareLags{}, mentions{}
 	for _, g := range req.Groups {
 		var views []group.ShareView
-		err := h.checkShareGroup(r, acl.Describe, g.GroupID)
+		err := cmp.Or(h.checkShareGroup(r, acl.Describe, g.GroupID), named.add(g.GroupID))
 		if err == nil {
 			queue := func() *coordinator.Promise[[]group.ShareView] { return h.Groups.ShareOffsets(g.GroupID) }
 			views, err = atCoordinator(ctx, h, queue(), queue)

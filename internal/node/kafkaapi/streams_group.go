@@ -146,9 +146,9 @@ func (h *Handlers) internalTopicCommand(r *Request, t kmsg.TopicInfo, earlier in
 func (h *Handlers) streamsGroupDescribe(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.StreamsGroupDescribeRequest)
 	promises := make([]*coordinator.Promise[group.StreamsDescription], len(req.Groups))
-	refused := make([]error, len(req.Groups))
+	refused, named := make([]error, len(req.Groups)), mentions{}
 	for i, id := range req.Groups {
-		switch refused[i] = cmp.Or(h.checkStreams(), r.access.check(acl.Describe, acl.Group, id)); {
+		switch refused[i] = cmp.Or(h.checkStreams(), r.access.check(acl.Describe, acl.Group, id), named.add(id)); {
 		case refused[i] != nil:
 		case id == "":
 			refused[i] = kafka.ErrInvalidGroupID.With("the group name is empty")

@@ -179,7 +179,7 @@ link-costs: build ## soak: rate and memory of a link's first copy from Apache Ka
 	$(REQUIRE) java streams
 	CHRONIK_LINKS=1 $(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 30m ./test/link -run TestCosts
 
-queue-rate: build ## soak: rate and CPU time of share groups on three nodes, beside Apache Kafka (6 minutes, 3 GB); PROFILES=DIR saves CPU profiles
+queue-rate: build ## soak: rate and CPU time of share groups on three nodes, beside Apache Kafka (10 minutes, 3 GB); PROFILES=DIR saves CPU profiles
 	$(REQUIRE) java
 	CHRONIK_QUEUE_RATE=1 $(RUN_TESTS) -exec $(CURDIR)/scripts/quiet-net.sh -timeout 30m ./test/queue -profiles '$(if $(PROFILES),$(abspath $(PROFILES)))' $(FLAGS)
 

@@ -18,7 +18,7 @@ var (
 	size      = flag.Int("size", 100, "the bytes of a record")
 	rounds    = flag.Int("rounds", 5, "the number of measured rounds of each workload and product")
 	roundTime = flag.Duration("round", 3*time.Second, "the intended duration of a round")
-	warmUp    = flag.Duration("warm", 100*time.Second, "how long Apache Kafka runs the workloads before the first measured round")
+	warmUp    = flag.Duration("warm", 6*time.Minute, "how long Apache Kafka runs the workloads before the first measured round")
 	alone     = flag.Bool("alone", false, "measure only chronik")
 	profiles  = flag.String("profiles", "", "a directory for CPU profiles of chronik's nodes, from an additional round of each workload")
 )
@@ -49,7 +49,7 @@ func TestRate(t *testing.T) {
 		products[0].warm(*warmUp)
 	}
 	chronik, nodes := startChronik(t, tools)
-	chronik.warm(*warmUp / 6)
+	chronik.warm(*warmUp / 20)
 	products = append(products, chronik)
 	syscall.Sync() // Apache Kafka's backlog must not be written during a round
 

@@ -30,7 +30,8 @@ type shareState struct {
 	id          uint64
 	sequence    uint64
 	leaderEpoch kafka.LeaderEpoch
-	written     int64 // when the state last changed, in milliseconds since 1970
+	attempt     uint64 // of the last load; not stored, because a delayed call goes to this node
+	written     int64  // when the state last changed, in milliseconds since 1970
 	origin      stateOrigin
 	encoded     []byte // a valid share.State; immutable
 }
@@ -120,8 +121,10 @@ func (m *Machine) LoadShare(tx *coordinator.Tx, l share.Load) (share.Loaded, err
 	case l.LeaderEpoch < s.leaderEpoch:
 		return share.Loaded{}, kafka.ErrFencedLeaderEpoch.With("group %s reads partition %s in leader epoch %d, not %d",
 			g.id, l.Partition, s.leaderEpoch, l.LeaderEpoch)
+	case l.LeaderEpoch == s.leaderEpoch && l.Attempt < s.attempt:
+		return share.Loaded{}, kafka.ErrFencedStateEpoch.With("the leader has repeated this load")
 	}
-	s.leaderEpoch = l.LeaderEpoch
+	s.leaderEpoch, s.attempt = l.LeaderEpoch, l.Attempt
 	m.fenceWriters(s)
 	s.store(tx, s.encoded)
 	return share.Loaded{ID: s.id, State: s.decoded()}, nil

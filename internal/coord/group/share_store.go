@@ -102,12 +102,14 @@ func (s shareStore) writeHere(ctx context.Context, _ peer.Identity, body []byte)
 
 func encodeLoad(l share.Load) []byte {
 	b := appendPartition(kbin.AppendCompactString(nil, l.Group), l.Partition)
-	return kbin.AppendInt64(kbin.AppendInt32(b, int32(l.LeaderEpoch)), int64(l.Initial))
+	b = kbin.AppendInt64(kbin.AppendInt32(b, int32(l.LeaderEpoch)), int64(l.Initial))
+	return kbin.AppendInt64(b, int64(l.Attempt))
 }
 
 func decodeLoad(b []byte) (l share.Load, err error) {
 	f := fieldsOf(b)
 	l.Group, l.Partition, l.LeaderEpoch, l.Initial = f.CompactString(), f.partition(), kafka.LeaderEpoch(f.Int32()), kafka.Offset(f.Int64())
+	l.Attempt = uint64(f.Int64())
 	return l, f.done()
 }
 

@@ -223,6 +223,21 @@ func TestShareLoadIsDurable(t *testing.T) {
 	r.is(r.write(0, old.ID, 1, unfinished), kafka.ErrFencedStateEpoch)
 }
 
+func TestShareLoadThatWasDelayed(t *testing.T) {
+	r := newShareRig(t)
+	r.is(r.reset(0, 10), nil)
+	var loaded share.Loaded
+	var err error
+	r.Do(func(tx *coordinator.Tx) {
+		loaded, err = r.m.LoadShare(tx, share.Load{Key: share.Key{Group: "g", Partition: r.partition(0)}, Attempt: 1})
+	})
+	r.is(err, nil)
+	_, err = r.tryLoad(0, 0, 0)
+	r.is(err, kafka.ErrFencedStateEpoch)
+	r.is(r.write(0, loaded.ID, 1, unfinished), nil)
+	r.load(0, 1, 0) // another process counts anew
+}
+
 func TestShareWrites(t *testing.T) {
 	r := newShareRig(t)
 	r.is(r.reset(0, 10), nil)

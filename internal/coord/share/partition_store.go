@@ -58,7 +58,7 @@ func (p *partition) tryLoad(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	request := Load{Key: p.key, LeaderEpoch: p.epoch, Initial: kafka.NoOffset}
+	request := Load{Key: p.key, LeaderEpoch: p.epoch, Attempt: p.service.loads.Add(1), Initial: kafka.NoOffset}
 	loaded, err := o.Store.Load(ctx, request)
 	if err == nil && loaded.ID == 0 {
 		if p.service.dropUnused(p, true); p.check() != nil { // only a member's fetch creates a state
@@ -66,6 +66,7 @@ func (p *partition) tryLoad(ctx context.Context) error {
 		}
 		if request.Initial, err = p.initialOffset(ctx); err == nil {
 			request.Initial = min(request.Initial, bounds.LogEnd)
+			request.Attempt = p.service.loads.Add(1)
 			loaded, err = o.Store.Load(ctx, request)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -49,6 +50,7 @@ type Service struct {
 	opts     Options
 	running  service.Group
 	counters counters
+	loads    atomic.Uint64
 	seed     maphash.Seed
 	excerpts sync.Pool
 	warnings clock.LogLimit[warning]

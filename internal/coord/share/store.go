@@ -23,6 +23,9 @@ type Load struct {
 	Key
 	// LeaderEpoch is stored with the state. A lower one is refused from then on.
 	LeaderEpoch kafka.LeaderEpoch
+	// Attempt rises with each load of a process, and so within a leader epoch. A load that was
+	// delayed on its way is refused, because it would fence its own repetition.
+	Attempt uint64
 	// Initial is the start of a partition that has no state yet. With NoOffset, none is created.
 	Initial kafka.Offset
 }

@@ -15,6 +15,9 @@ func TestTelemetryCommands(t *testing.T) {
 		{args: "telemetry subscribe shop --interval 1h", code: 2, want: "want 100ms to 5m"},
 		{args: "telemetry unsubscribe shop", want: "="},
 		{args: "telemetry unsubscribe shop", code: 1, want: "there is no subscription"},
+		{args: "telemetry subscribe x --match clientid=a", code: 1, want: "nothing was changed"},
+		{args: "telemetry subscribe x --metrics org.*", code: 2, want: "without *"},
 		{args: "telemetry list --json", want: "=[]\n"},
+		{args: "telemetry subscribe x --metrics org_apache", want: "may match nothing"},
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
 )
 
 const resourceType = kmsg.ConfigResourceTypeClientMetrics
@@ -54,6 +55,9 @@ Clients that started while the cluster had no subscription need a restart.`,
 			if interval < 100*time.Millisecond || interval > 5*time.Minute {
 				return exit.Usagef("--interval %v: want 100ms to 5m", interval)
 			}
+			if err := checkPrefixes(cmd, metrics); err != nil {
+				return err
+			}
 			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
 				return alter(ctx, client, args[0], map[string]string{
 					"metrics": strings.Join(metrics, ","), "match": strings.Join(match, ","),
@@ -66,6 +70,21 @@ Clients that started while the cluster had no subscription need a restart.`,
 	cmd.Flags().StringArrayVar(&match, "match", nil, "ask only clients with this `PROPERTY=PATTERN`; repeatable")
 	cmd.Flags().DurationVar(&interval, "interval", 30*time.Second, "the `DURATION` between two pushes of a client")
 	return cmd
+}
+
+// checkPrefixes finds values that would match no metric. Applications may use underscores in their
+// own metrics, so those are only doubted.
+func checkPrefixes(cmd *cobra.Command, prefixes []string) error {
+	const example = "org.apache.kafka.producer."
+	for _, p := range prefixes {
+		switch {
+		case p != "*" && strings.Contains(p, "*"):
+			return exit.Usagef("--metrics %q: want a prefix without *, such as %s, or * alone", p, example)
+		case strings.Contains(p, "_") && !strings.Contains(p, "."):
+			output.Note(cmd, "--metrics %q may match nothing: unlike in /metrics, the names of clients have dots, as in %s", p, example)
+		}
+	}
+	return nil
 }
 
 func newUnsubscribe(c *connect.Flags) *cobra.Command {

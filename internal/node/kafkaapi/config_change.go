@@ -25,8 +25,7 @@ type resourceKey struct {
 }
 
 // configChange changes the configuration of one resource. Valid keys are set even if other keys are
-// refused; the error names the refused keys. If a refused key decides which records a topic keeps,
-// nothing is changed: half of the request could delete records that the whole request would keep.
+// refused, unless allOrNothing says otherwise; the error names the refused keys.
 type configChange struct {
 	h            *Handlers
 	key          resourceKey
@@ -108,7 +107,7 @@ func (c *configChange) commit(ctx context.Context) error {
 	current := img.Config(resource)
 	next := c.apply(img, current)
 	values := difference(current, next)
-	if len(c.refused) > 0 && (len(values) == 0 || slices.ContainsFunc(c.refused, func(r refusal) bool { return config.DecidesWhatIsKept(r.key) })) {
+	if len(c.refused) > 0 && (len(values) == 0 || c.allOrNothing()) {
 		return c.refusal("nothing was changed")
 	}
 	if err := c.checkTogether(img, next); err != nil {
@@ -125,6 +124,13 @@ func (c *configChange) commit(ctx context.Context) error {
 		cmd.SuperUserRemains = len(c.h.Static.Access.SuperUsers) > 0 || slices.Contains(acl.Principals(next[metadata.SuperUsersKey]), c.principal)
 	}
 	return c.h.Store.SetConfig(ctx, cmd, c.validateOnly)
+}
+
+// allOrNothing reports whether half of the request could do harm: delete records that the whole
+// would keep, subscribe all clients, or let a queue give up on records sooner than intended.
+func (c *configChange) allOrNothing() bool {
+	return c.key.kind == kmsg.ConfigResourceTypeClientMetrics || c.key.kind == kmsg.ConfigResourceTypeGroupConfig ||
+		slices.ContainsFunc(c.refused, func(r refusal) bool { return config.DecidesWhatIsKept(r.key) })
 }
 
 // changesSuperUsers reports whether the request names the cluster's super users. A request that

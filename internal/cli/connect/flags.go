@@ -86,18 +86,22 @@ func (c *Flags) PrintList(cmd *cobra.Command, list any, header []string, rows []
 }
 
 // seeds returns the brokers to connect to first. If none was given, it returns the nodes of
-// `chronik dev` from the first one that accepts connections.
+// `chronik dev` that accept connections: some requests of the client fail at a seed that is down.
 func (c *Flags) seeds() []string {
 	if c.flags.Changed("bootstrap") || os.Getenv(EnvBootstrap) != "" || !slices.Equal(c.Bootstrap, []string{DefaultBootstrap}) {
 		return c.Bootstrap
 	}
-	for i, addr := range nearBootstrap {
+	var live []string
+	for _, addr := range nearBootstrap {
 		if conn, err := net.DialTimeout("tcp", addr, time.Second); err == nil {
 			_ = conn.Close()
-			return nearBootstrap[i:]
+			live = append(live, addr)
 		}
 	}
-	return c.Bootstrap
+	if live == nil {
+		return c.Bootstrap
+	}
+	return live
 }
 
 // Open returns a client that retries for up to --timeout.

@@ -99,7 +99,7 @@ func TestSeeds(t *testing.T) {
 	_ = dead.Close()
 	usual := nearBootstrap
 	defer func() { nearBootstrap = usual }()
-	nearBootstrap = []string{dead.Addr().String(), live.Addr().String()}
+	nearBootstrap = []string{dead.Addr().String(), live.Addr().String(), dead.Addr().String()}
 
 	seeds := func(args ...string) (found []string) {
 		cmd := &cobra.Command{Use: "x"}
@@ -112,7 +112,7 @@ func TestSeeds(t *testing.T) {
 		return found
 	}
 	t.Setenv(EnvBootstrap, "")
-	if got := seeds(); !slices.Equal(got, nearBootstrap[1:]) {
+	if got := seeds(); !slices.Equal(got, nearBootstrap[1:2]) {
 		t.Errorf("asks %v", got)
 	}
 	if got := seeds("-b", DefaultBootstrap); !slices.Equal(got, []string{DefaultBootstrap}) {

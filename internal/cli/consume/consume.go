@@ -183,7 +183,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	d := newDecoder(p, say)
 	defer d.disconnect()
 	r := &reading{
-		flags: p, topics: topics, timeout: c.Timeout, client: client,
+		flags: p, topics: topics, timeout: c.Timeout, client: client, ids: map[string]kadm.TopicID{},
 		out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), print: d.before(ctx, print), rest: rest, note: say,
 	}
 	if p.group == "" && !p.bounded() && len(p.partition) == 0 {

@@ -121,6 +121,9 @@ type reading struct {
 	known   map[string]map[int32]kgo.Offset // partitions so far, if new partitions are to be read too
 	printed int64
 	waits   bool // whether "waiting for the brokers" was printed
+
+	ids        map[string]kadm.TopicID // with --share
+	idsChecked time.Time
 }
 
 // pollMax is how long to wait for records before checking for the reason.
@@ -130,6 +133,9 @@ const pollMax = 500 * time.Millisecond
 func (r *reading) run(ctx context.Context) error {
 	progress := time.Now()
 	for r.rest == nil || len(r.rest) > 0 {
+		if err := r.checkTopicIDs(ctx); err != nil {
+			return err
+		}
 		poll, cancel := context.WithTimeout(ctx, pollMax)
 		fetches := r.client.PollFetches(poll)
 		cancel()
@@ -276,6 +282,9 @@ func (r *reading) failure(fetches kgo.Fetches) error {
 		case errors.As(e.Err, &session) && (!errors.As(e.Err, &refused) || refused.Retriable ||
 			errors.Is(refused, kerr.UnknownMemberID) || errors.Is(refused, kerr.IllegalGeneration)):
 			r.wait(e.Err) // the client joins again
+		case errors.Is(e.Err, kerr.InconsistentGroupProtocol) && !r.flags.share:
+			return fmt.Errorf("group %s has another type or other assignors: %w\n"+
+				"If it is a share group, add --share; otherwise choose another name", r.flags.group, kerr.InconsistentGroupProtocol)
 		case e.Topic == "":
 			return e.Err
 		default:

@@ -22,6 +22,8 @@ const (
 	shareRecords = 500
 	// shareWait is short, because the client asks one node at a time.
 	shareWait = 50 * time.Millisecond
+	// topicsInterval is the time between two checks of the topics' IDs.
+	topicsInterval = 2 * time.Second
 )
 
 // checkShare refuses the flags that a share group decides for all of its members.
@@ -54,7 +56,8 @@ func (p *consumeFlags) checkGroupType(ctx context.Context, client *kgo.Client) e
 	}
 	for _, g := range resp.Groups {
 		if g.Group == p.group && !strings.EqualFold(g.GroupType, "share") {
-			return fmt.Errorf("%s is not a share group: choose another name, or omit --share", p.group)
+			return fmt.Errorf("%s is not a share group: choose another name, omit --share, "+
+				"or delete it and its offsets with `chronik group delete %s`", p.group, shell.Word(p.group))
 		}
 	}
 	return nil
@@ -131,4 +134,26 @@ func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done boo
 		r.note("%v", failed) // as after a change of the leader
 	}
 	return done, err
+}
+
+// checkTopicIDs fails if a topic was deleted and created again. The client keeps the old ID, and in
+// a share group then fetches nothing and reports nothing.
+func (r *reading) checkTopicIDs(ctx context.Context) error {
+	if !r.flags.share || time.Since(r.idsChecked) < topicsInterval {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, topicsInterval)
+	defer cancel()
+	topics, _ := kadm.NewClient(r.client).ListTopicsWithInternal(ctx, r.topics...) // ask reports failures
+	r.idsChecked = time.Now()
+	for _, t := range topics.Sorted() {
+		if t.Err != nil {
+			continue
+		}
+		if id, ok := r.ids[t.Topic]; ok && id != t.ID {
+			return fmt.Errorf("consume %s: the topic was deleted and created again; repeat the command to read the new one", t.Topic)
+		}
+		r.ids[t.Topic] = t.ID
+	}
+	return nil
 }

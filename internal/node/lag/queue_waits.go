@@ -3,6 +3,7 @@ package lag
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -70,6 +71,7 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 				topic, recordsAre(unserved))
 		}
 	}
+	e.unfetched()
 	slices.SortStableFunc(e.waits, func(a, b wait) int { return cmp.Compare(a.urgency, b.urgency) })
 	for _, w := range e.waits[:min(len(e.waits), waitsMax)] {
 		sentences = append(sentences, w.text)
@@ -78,6 +80,35 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 		sentences = append(sentences, fmt.Sprintf("%d more like these", more))
 	}
 	return sentences
+}
+
+// unfetched names the assigned partitions that have no state from a fetch or a reset.
+func (e *explanation) unfetched() {
+	type place struct {
+		topic     string
+		partition int32
+	}
+	known := map[place]bool{}
+	for _, s := range e.view.Shares {
+		known[place{s.Topic, s.Partition}] = !s.Written.IsZero()
+	}
+	var names []string
+	for _, m := range e.view.Members {
+		for _, topic := range slices.Sorted(maps.Keys(m.Partitions)) {
+			for _, p := range m.Partitions[topic] {
+				if at := (place{topic, p}); !known[at] {
+					known[at], names = true, append(names, fmt.Sprintf("%s/%d", topic, p))
+				}
+			}
+		}
+	}
+	if len(names) > waitsMax {
+		names = append(names[:waitsMax], fmt.Sprintf("and %d more", len(names)-waitsMax))
+	}
+	if len(names) > 0 {
+		e.say(stopped, "the first fetch from assigned partitions: %s; check that the members poll, "+
+			"and restart them if the topic was deleted and created again", strings.Join(names, ", "))
+	}
 }
 
 func (e *explanation) partition(name string, q *queue) {
@@ -92,7 +123,7 @@ func (e *explanation) partition(name string, q *queue) {
 	}
 	e.writes(name, q)
 	if q.Full == share.DelayedLimit {
-		e.say(stopped, "the end of a delay in %s, the next at %s UTC: %s delayed, which is the limit of %d ranges, "+
+		e.say(stopped, "the end of a delay in %s, the next at %s UTC: %s delayed, which is the limit of %d runs, "+
 			"so later records are not delivered; shorten the delays, add partitions, or give long delays their own topic",
 			name, q.nextDue().Format(time.DateTime), recordsAre(q.Delayed), share.MaxDelayedRuns)
 	}
@@ -113,7 +144,7 @@ func (e *explanation) writes(name string, q *queue) {
 			"remove the cause, or change errors.deadletterqueue.topic.name with `chronik group config`",
 			name, cause, recordsAre(q.Archiving))
 	case q.Archiving > 0 && q.led.Window == nil:
-		e.say(stopped, "dead letters of %s: %s kept until a member fetches from the partition; start a share consumer",
+		e.say(slow, "dead letters of %s: %s kept until the leader resumes them, within seconds and without a member",
 			name, recordsAre(q.Archiving))
 	}
 }

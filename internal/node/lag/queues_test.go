@@ -159,7 +159,7 @@ func TestWaitsOfUnservedQueue(t *testing.T) {
 	f := newFinder()
 	v := f.queue("q", mixedState(), "plain", "down")
 	for _, last := range []string{"the group has none, and 67 records are waiting in plain", "a member that reads plain"} {
-		want := []string{"`chronik explain down/0`", "1 record is kept until a member fetches", last}
+		want := []string{"`chronik explain down/0`", last, "1 record is kept until the leader resumes"}
 		if got := f.measure(t, v, nil).QueueWaits(&v, present, true); !slices.EqualFunc(got, want, strings.Contains) {
 			t.Errorf("%q, want %q", got, want)
 		}
@@ -171,5 +171,16 @@ func TestWaitsOfUnservedQueue(t *testing.T) {
 	v = f.queue("q", share.State{}, slices.Repeat([]string{"down"}, 50)...)
 	if got := f.measure(t, v, nil).QueueWaits(&v, present, true); len(got) != waitsMax+1 {
 		t.Errorf("%d sentences", len(got))
+	}
+}
+
+func TestWaitsForFirstFetch(t *testing.T) {
+	f := newFinder()
+	v := f.queue("q", share.State{End: end}, "plain")
+	v.Shares[0].Written = present
+	v.Members = slices.Repeat([]group.MemberView{{Partitions: map[string][]int32{"plain": {0, 1}, "txn": {0}}}}, 2)
+	want := []string{"assigned partitions: plain/1, txn/0;"}
+	if got := f.measure(t, v, nil).QueueWaits(&v, present, true); !slices.EqualFunc(got, want, strings.Contains) {
+		t.Errorf("%q, want %q", got, want)
 	}
 }

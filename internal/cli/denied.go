@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/shell"
+	"chronik/internal/cli/connect"
 )
 
 // needs are the rights that a command needs on each type of resource, as `chronik acl` takes them.
@@ -39,6 +40,7 @@ var commandNeeds = map[string]needs{
 	"group":               {args: acl.Group},
 	"group delete":        {group: "delete", args: acl.Group},
 	"group reset-offsets": {group: "read", topic: "read", args: acl.Group},
+	"queue":               {topic: "read", args: acl.Group},
 	"txn describe":        {args: acl.TransactionalID},
 	"txn find-hanging":    {topic: "read", args: acl.Topic},
 	"txn abort":           {topic: "read", txn: "write", cluster: "alter", args: acl.TransactionalID},
@@ -99,6 +101,10 @@ func explainDenial(cmd *cobra.Command, err error) error {
 		return err
 	}
 	rights = cmp.Or(rights, "describe")
+	names := n.names(cmd, resource, noun)
+	if step := new(connect.NeedError); errors.As(err, &step) && step.Resource == resource {
+		rights, names = step.Right, []string{step.Name}
+	}
 	said := lackedRight.FindStringSubmatch(err.Error())
 	if said != nil {
 		rights = strings.ReplaceAll(strings.ToLower(said[1]), "_", "-")
@@ -106,7 +112,7 @@ func explainDenial(cmd *cobra.Command, err error) error {
 	on, asked := "the cluster", "--cluster"
 	if resource != acl.Cluster {
 		on, asked = "each "+noun+" that it uses", flag+"NAME"
-		if names := n.names(cmd, resource, noun); len(names) > 0 {
+		if len(names) > 0 {
 			on, asked = noun+" "+strings.Join(names, ", "), ""
 			for _, name := range names {
 				asked += " " + flag + shell.Word(name)

@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"syscall"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/node/deadletter"
 	"chronik/internal/testing/testkit"
@@ -132,11 +134,13 @@ func TestQueueRetrySkipsNothingSilently(t *testing.T) {
 		{args: "topic alter jobs -c max.message.bytes=1000 -c compression.type=uncompressed"},
 		{args: "queue retry workers", code: 1, want: "letter 0@2 of jobs/0@999 cannot be sent: it has no copy"},
 		{args: "queue retry workers --skip 0@2", code: 1, want: "the group does not read that topic"},
+		{args: "queue retry workers --skip-missing", code: 1, want: "letter 0@3 of payments/0@0 is held back"},
+		{args: "topic delete payments"},
 		{args: "queue dead workers", want: "left out 1 letter with the same record"},
 		{args: "queue retry workers --skip-missing", code: 1, want: "the topic refuses letter 0@6"},
 		{args: "queue retry workers --skip 0@6", want: "left out 1 record of dlq.jobs"},
 		{args: "queue dead workers --json", want: "=[]\n"},
-		{args: "consume jobs payments --from start", want: "=first\na\nb\n"},
+		{args: "consume jobs --from start", want: "=first\na\nb\n"},
 	})
 }
 
@@ -207,7 +211,8 @@ func TestQueueConsume(t *testing.T) {
 		{args: consume + " -n 1", want: "=a\n"},
 		{args: consume + " -n 1", want: "=b\n"},
 		{args: "consume jobs -g classic --from start -n 1"},
-		{args: "consume jobs --share -g classic", code: 1, want: "is not a share group"},
+		{args: "consume jobs --share -g classic", code: 1, want: "`chronik group delete classic`"},
+		{args: "consume jobs -g workers", code: 1, want: "add --share"},
 	})
 	var pipe oneLinePipe
 	var errs bytes.Buffer
@@ -215,4 +220,92 @@ func TestQueueConsume(t *testing.T) {
 		t.Fatalf("exit code %d after %q: %s", code, pipe.got, &errs)
 	}
 	runSteps(t, addr, []step{{stdin: "f\ng\n", args: "produce jobs"}, {args: consume + " -n 2", want: "=d\ne\n"}})
+}
+
+func TestQueueKeysChangeTogether(t *testing.T) {
+	addr, _, _ := node(t)
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.delivery.count.limit", Value: new("2")}, {Name: "chronik.share.backoff.ms", Value: new("soon")}}}}}
+	if resp, err := req.RequestWith(t.Context(), workersClient(t, addr)); err != nil || resp.Resources[0].ErrorCode == 0 {
+		t.Fatalf("%+v, %v", resp, err)
+	}
+	if code, out, _ := run("export", "-b", addr); code != 0 || strings.Contains(out, "count.limit") {
+		t.Errorf("exit code %d:\n%s", code, out)
+	}
+}
+
+// The posted letters are those of records that a restore has lost.
+func TestQueueRetryWithReusedOffsets(t *testing.T) {
+	addr := workersNode(t)
+	with := func(r *kgo.Record, suffix, value string) *kgo.Record {
+		for i, h := range r.Headers {
+			if strings.HasSuffix(h.Key, suffix) {
+				r.Headers[i].Value = []byte(value)
+			}
+		}
+		return r
+	}
+	runSteps(t, addr, []step{{stdin: "new\n", args: "produce jobs"}})
+	rejectJobs(t, addr, 1, "jobs/0@1")
+	written := workersClient(t, addr, kgo.ConsumeTopics("dlq.jobs")).PollFetches(testkit.Context(t, time.Minute)).Records()[0]
+	if h := written.Headers[len(written.Headers)-1]; len(h.Value) == 0 {
+		t.Errorf("%s is empty", h.Key)
+	}
+	copied := func(value string) *kgo.Record { return letterOf("workers", "jobs", 7, value) }
+	postLetters(t, addr, with(&kgo.Record{Topic: "dlq.jobs", Headers: written.Headers}, "timestamp", "1"),
+		with(letterOf("workers", "jobs", 0, ""), "copy", "compacted"),
+		copied("a"), copied("b"), copied("b"), copied(""), with(copied("a"), "count", "3"))
+	runSteps(t, addr, []step{
+		{args: "queue retry workers", code: 1, want: "letter 0@1 of jobs/0@1 cannot be sent: it has no copy, and another record"},
+		{args: "queue retry workers --skip-missing", want: "sent 3 records back, skipped 2"},
+		{args: "consume jobs --from start --isolation uncommitted", want: "=first\nnew\nnew\na\nb\na\n"},
+	})
+}
+
+func TestQueueRetryDropsInvalidTime(t *testing.T) {
+	addr := workersNode(t)
+	runSteps(t, addr, []step{
+		{args: "group config workers -c chronik.share.not.before.header=at"},
+		{stdin: "a\n", args: "produce jobs -H at=soon -H h=1"},
+		{stdin: "b\n", args: "produce jobs -H at=0"},
+	})
+	rejectJobs(t, addr, 1, "jobs/0@2")
+	runSteps(t, addr, []step{
+		{args: "queue retry workers", want: `without the header "at"`},
+		{args: "consume jobs --from 3 --isolation uncommitted --format %s,%h;", want: "=a,h=1;b,at=0;"},
+	})
+}
+
+func TestQueueRetryWithSeedsDown(t *testing.T) {
+	addr := workersNode(t)
+	down, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = down.Close()
+	seeds := fmt.Sprintf(" -b %s,%s,%[2]s", addr, down.Addr())
+	for i := range int64(8) { // the client picks seeds at random
+		postLetters(t, addr, letterOf("workers", "jobs", i, "a"))
+		runSteps(t, addr, []step{
+			{args: "queue dead workers" + seeds},
+			{args: "queue retry workers" + seeds, want: "sent 1 record"},
+			{args: "group config workers -c share.delivery.count.limit=4" + seeds},
+			{args: "telemetry subscribe x" + seeds},
+			{args: "telemetry unsubscribe x" + seeds},
+		})
+	}
+	runSteps(t, addr, []step{{args: "consume jobs --share -g workers -n 1" + seeds, want: "=a\n"}})
+}
+
+func TestQueueConsumeOfRecreatedTopic(t *testing.T) {
+	addr := workersNode(t)
+	runSteps(t, addr, []step{{stdin: "a\n", args: "produce jobs"}})
+	out := &onOutput{do: sync.OnceFunc(func() {
+		runSteps(t, addr, []step{{args: "topic delete jobs"}, {args: "topic create jobs"}})
+	})}
+	code := Main(strings.Fields("consume jobs --share -g workers"), strings.NewReader(""), out, out)
+	if code != 1 || !strings.Contains(out.String(), "deleted and created again") {
+		t.Errorf("exit code %d: %s", code, out)
+	}
 }

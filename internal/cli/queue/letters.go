@@ -12,7 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/record"
+	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/deadletter"
@@ -50,7 +52,7 @@ func (q *letters) findRanges(ctx context.Context) error {
 	admin := kadm.NewClient(q.client)
 	topics, err := admin.ListTopics(ctx, q.topic)
 	if err = cmp.Or(err, topics.Error()); err != nil {
-		return fmt.Errorf("dead-letter topic %s: %w", q.topic, err)
+		return fmt.Errorf("dead-letter topic %s: %w", q.topic, connect.Needs(err, "read", acl.Topic, q.topic))
 	}
 	q.topicID = topics[q.topic].ID
 	starts, ends, err := fetch.Ranges(ctx, admin, q.topic)
@@ -75,6 +77,7 @@ func (q *letters) position(ctx context.Context) (position, error) {
 		return cmp.Or(err, offsets.Error())
 	})
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		err = connect.Needs(err, "describe", acl.Group, q.retryID())
 		return nil, fmt.Errorf("read the position of retries from group %s: %w", q.retryID(), err)
 	}
 	at := position{}
@@ -86,23 +89,6 @@ func (q *letters) position(ctx context.Context) (position, error) {
 		at[int32(p)] = max(0, o.At)
 	}
 	return at, nil
-}
-
-// seen is a set of source records, with a bit for each.
-type seen map[block]uint64
-
-type block struct {
-	topic     string // the ID, or else the name
-	partition int32
-	index     int64
-}
-
-// add reports whether the letter is the first of its record.
-func (s seen) add(l *letter) bool {
-	b, bit := block{cmp.Or(l.TopicID, l.Topic), l.Partition, l.Offset / 64}, uint64(1)<<(l.Offset%64)
-	first := s[b]&bit == 0
-	s[b] |= bit
-	return first
 }
 
 // each visits the group's letters from a position on, but only the first letter of each record. To
@@ -182,6 +168,7 @@ func (q *letters) read(ctx context.Context, c *fetch.Cursor) (records []*kgo.Rec
 		return err
 	}
 	if fetch.RunCursors(ctx, q.client, []*fetch.Cursor{c}, q.timeout); !c.Done {
+		c.Err = connect.Needs(c.Err, "read", acl.Topic, c.Topic)
 		return nil, fmt.Errorf("read %s/%d@%d: %w", c.Topic, c.Partition, c.Next,
 			cmp.Or(ctx.Err(), c.Err, errors.New("no record within --timeout; an open transaction may hold it back")))
 	}

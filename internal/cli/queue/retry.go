@@ -130,7 +130,7 @@ func (r *retry) attempt(ctx context.Context, s *sources) error {
 		return err
 	}
 	err = s.each(ctx, from, func(l *letter) error { return t.add(ctx, l) })
-	if errors.Is(err, errMissing) {
+	if errors.Is(err, errMissing) || errors.Is(err, errUnread) {
 		return errors.Join(t.commit(ctx), err)
 	} else if err != nil {
 		return err
@@ -170,6 +170,8 @@ func (t *transfer) add(ctx context.Context, l *letter) error {
 		return nil
 	case errors.Is(err, errMissing):
 		return fmt.Errorf("%s %w\n--skip %s passes over this letter, --skip-missing over all such letters", name, err, l.place())
+	case errors.Is(err, errUnread):
+		return fmt.Errorf("%s %w\nLet a member fetch from the topic, and retry; if the letter is not wanted, use --skip %s", name, err, l.place())
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
 	case t.dryRun:

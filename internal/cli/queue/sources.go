@@ -7,20 +7,28 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
+	"chronik/internal/cli/group"
 	"chronik/internal/node/deadletter"
 )
 
-// errMissing marks a letter whose record or topic is gone.
-var errMissing = errors.New("cannot be sent")
+var (
+	// errMissing marks a letter whose record or topic is known to be gone.
+	errMissing = errors.New("cannot be sent")
+	// errUnread marks a letter for a topic that the group may read later.
+	errUnread = errors.New("is held back")
+)
 
 // sources finds the records of letters.
 type sources struct {
@@ -29,10 +37,13 @@ type sources struct {
 	// letter, which must not reach other topics with the rights of this command's user.
 	topics kadm.TopicDetails
 	last   []*kgo.Record // of the last fetch
+
+	deleted   map[string]bool // topics that do not exist
+	notBefore *string         // the name of the group's header, once a letter has needed it
 }
 
 func findSources(ctx context.Context, q *letters) (*sources, error) {
-	s := &sources{letters: q}
+	s := &sources{letters: q, deleted: map[string]bool{}}
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: q.group}}
 	err := repeat(ctx, q.timeout, func(ctx context.Context) error {
@@ -65,14 +76,19 @@ func (s *sources) recordOf(ctx context.Context, l *letter) (r *kgo.Record, size 
 	from := l.record
 	switch t, ok := s.topics[l.Topic]; {
 	case !ok:
-		err = fmt.Errorf("%w: the group does not read that topic, or you may not describe it", errMissing)
+		err = s.whyUnread(ctx, l.Topic)
 	case int(l.Partition) >= len(t.Partitions):
 		err = fmt.Errorf("%w: the topic has no such partition", errMissing)
 	case l.Copy == deadletter.Full:
 	case l.TopicID != "" && l.TopicID != kafka.TopicID(t.ID).String():
 		err = fmt.Errorf("%w: it has no copy, and the topic was deleted and created again", errMissing)
+	case l.Copy == deadletter.Deleted, l.Copy == deadletter.Compacted:
+		err = fmt.Errorf("%w: the record was gone when the letter was written", errMissing)
 	default:
 		from, err = s.original(ctx, l)
+		if err == nil && l.Timestamp != "" && l.Timestamp != strconv.FormatInt(from.Timestamp.UnixMilli(), 10) {
+			err = fmt.Errorf("%w: it has no copy, and another record has its offset, as after a restore", errMissing)
+		}
 	}
 	if err != nil {
 		return nil, 0, err
@@ -83,7 +99,44 @@ func (s *sources) recordOf(ctx context.Context, l *letter) (r *kgo.Record, size 
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: bytes.Clone(h.Value)})
 		size += len(h.Key) + len(h.Value)
 	}
-	return r, size, nil
+	if l.InvalidTime() {
+		err = s.dropNotBefore(ctx, r)
+	}
+	return r, size, err
+}
+
+// whyUnread returns the error for a topic that is not among the group's.
+func (s *sources) whyUnread(ctx context.Context, topic string) error {
+	if !s.deleted[topic] && kafka.CheckTopicName(topic) == nil {
+		ctx, cancel := context.WithTimeout(ctx, s.timeout)
+		defer cancel()
+		topics, err := kadm.NewClient(s.client).ListTopics(ctx, topic)
+		if err = cmp.Or(err, topics.Error()); err == nil {
+			return fmt.Errorf("%w: the group does not read that topic, or has not since one of them was created again", errUnread)
+		}
+		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return connect.Needs(err, "write", acl.Topic, topic)
+		}
+		s.deleted[topic] = true
+	}
+	return fmt.Errorf("%w: the topic does not exist", errMissing)
+}
+
+// dropNotBefore removes the header of which a record would die again.
+func (s *sources) dropNotBefore(ctx context.Context, r *kgo.Record) error {
+	if s.notBefore == nil {
+		ctx, cancel := context.WithTimeout(ctx, s.timeout)
+		defer cancel()
+		entries, err := group.Config(ctx, s.client, s.group)
+		if err != nil {
+			return err
+		}
+		if s.notBefore = new(strings.TrimSpace(entries["chronik.share.not.before.header"].Value)); *s.notBefore != "" {
+			s.note("records with an invalid time go back without the header %q, and so without a delay", *s.notBefore)
+		}
+	}
+	r.Headers = slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key != "" && h.Key == *s.notBefore })
+	return nil
 }
 
 // original reads a letter's record from its topic.
@@ -100,7 +153,7 @@ func (s *sources) original(ctx context.Context, l *letter) (_ *kgo.Record, err e
 	if r := s.fetched(l); r != nil {
 		return r, nil
 	}
-	return nil, fmt.Errorf("%w: it has no copy, and retention or compaction has removed the record", errMissing)
+	return nil, fmt.Errorf("%w: it has no copy, and the topic no longer has the record", errMissing)
 }
 
 func (s *sources) fetched(l *letter) *kgo.Record {

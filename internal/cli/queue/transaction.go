@@ -5,13 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
+	"chronik/internal/cli/connect"
 )
 
 // sender commits records together with a position. It must not be used after an error: its client
@@ -28,7 +31,7 @@ func (s *sender) fence(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("transactional ID %s: %w", s.retryID(), err)
+		return fmt.Errorf("transactional ID %s: %w", s.retryID(), connect.Needs(err, "write", acl.TransactionalID, s.retryID()))
 	}
 	return nil
 }
@@ -48,7 +51,9 @@ func (s *sender) commit(ctx context.Context, records []*kgo.Record, at position)
 	}
 	// The position comes first, so that a missing right leaves no aborted records.
 	if err = s.addPosition(ctx, id, epoch, at); err == nil {
-		err = s.producer.ProduceSync(ctx, records...).FirstErr()
+		for _, r := range s.producer.ProduceSync(ctx, records...) {
+			err = cmp.Or(err, connect.Needs(r.Err, "write", acl.Topic, r.Record.Topic))
+		}
 	}
 	switch {
 	case err != nil:
@@ -89,6 +94,7 @@ func (s *sender) addPosition(ctx context.Context, id int64, epoch int16, at posi
 		return err
 	})
 	if err != nil {
+		err = connect.Needs(err, "read", acl.Group, s.retryID())
 		return fmt.Errorf("commit the position of retries for group %s: %w", s.retryID(), err)
 	}
 	return nil
@@ -112,7 +118,9 @@ func repeat(ctx context.Context, timeout time.Duration, try func(context.Context
 	defer cancel()
 	for {
 		err := try(ctx)
-		if !kerr.IsRetriable(err) && !errors.Is(err, kerr.ConcurrentTransactions) || !clock.Sleep(ctx, clock.System{}, 20*time.Millisecond) {
+		var op *net.OpError // the client gives up on a broker that is down, also if it knows others
+		passing := kerr.IsRetriable(err) || errors.Is(err, kerr.ConcurrentTransactions) || errors.As(err, &op) && op.Op == "dial"
+		if !passing || !clock.Sleep(ctx, clock.System{}, 20*time.Millisecond) {
 			return err
 		}
 	}

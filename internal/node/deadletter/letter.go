@@ -16,10 +16,16 @@ type Letter struct {
 	Group      string `json:"group"`
 	Deliveries int16  `json:"deliveries"`
 	Cause      string `json:"cause"`
-	// TopicID and Copy are empty in the letters of Apache Kafka.
+	// The other fields are empty in the letters of Apache Kafka.
 	TopicID string `json:"topic_id"`
 	Copy    Copy   `json:"copy"`
+	// Timestamp is that of the record, in decimal; empty if it could not be read. It tells records
+	// apart that had the same offset. A hash would let readers test guesses of withheld content.
+	Timestamp string `json:"record_timestamp"`
 }
+
+// InvalidTime reports whether the record died of its not-before header.
+func (l *Letter) InvalidTime() bool { return l.Cause == causes[share.InvalidTime] }
 
 // Copy says whether a letter has the key, value and headers of its record, or why not.
 type Copy string
@@ -43,6 +49,7 @@ const (
 	causeHeader      = "__dlq.errors.message"
 	topicIDHeader    = "__dlq.chronik.topic.id"
 	copyHeader       = "__dlq.chronik.copy"
+	timestampHeader  = "__dlq.chronik.timestamp"
 )
 
 var causes = [...]string{
@@ -55,7 +62,7 @@ var causes = [...]string{
 
 // AppendHeaders appends the letter's headers to those of its record.
 func (l *Letter) AppendHeaders(headers []record.Header) []record.Header {
-	text := make([]byte, 0, 128+len(l.Topic)+len(l.Group))
+	text := make([]byte, 0, 144+len(l.Topic)+len(l.Group))
 	header := func(name string, value []byte) record.Header {
 		text = value[len(value):]
 		return record.Header{Key: name, Value: slices.Clip(value)}
@@ -64,7 +71,8 @@ func (l *Letter) AppendHeaders(headers []record.Header) []record.Header {
 	number := func(name string, n int64) record.Header { return header(name, strconv.AppendInt(text, n, 10)) }
 	return append(headers, str(topicHeader, l.Topic), number(partitionHeader, int64(l.Partition)),
 		number(offsetHeader, l.Offset), str(groupHeader, l.Group), number(deliveriesHeader, int64(l.Deliveries)),
-		str(causeHeader, l.Cause), str(topicIDHeader, l.TopicID), str(copyHeader, string(l.Copy)))
+		str(causeHeader, l.Cause), str(topicIDHeader, l.TopicID), str(copyHeader, string(l.Copy)),
+		str(timestampHeader, l.Timestamp))
 }
 
 // Parse returns the letter in a record's headers, and the number of headers before it, which are
@@ -88,6 +96,8 @@ func Parse(headers []record.Header) (l Letter, copied int, ok bool) {
 			l.Cause = value
 		case topicIDHeader:
 			l.TopicID = value
+		case timestampHeader:
+			l.Timestamp = value
 		case copyHeader:
 			l.Copy = Copy(value)
 		}

@@ -11,17 +11,18 @@ import (
 
 func TestFormats(t *testing.T) {
 	earlier := Letter{Topic: "other", Group: "others", Copy: Deleted}
-	l := Letter{Topic: "jobs", Partition: 2, Offset: 17, Group: "workers", Deliveries: 5, Cause: "why", TopicID: "id", Copy: Full}
+	l := Letter{Topic: "jobs", Partition: 2, Offset: 17, Group: "workers", Deliveries: 5, Cause: "why", TopicID: "id", Copy: Full, Timestamp: "42"}
 	headers := l.AppendHeaders(earlier.AppendHeaders(nil))
 	const want = "[{__dlq.errors.topic jobs} {__dlq.errors.partition 2} {__dlq.errors.offset 17} {__dlq.errors.group workers} " +
-		"{__dlq.errors.delivery.count 5} {__dlq.errors.message why} {__dlq.chronik.topic.id id} {__dlq.chronik.copy full}]"
-	if got := fmt.Sprintf("%s", headers[8:]); got != want {
+		"{__dlq.errors.delivery.count 5} {__dlq.errors.message why} {__dlq.chronik.topic.id id} {__dlq.chronik.copy full} " +
+		"{__dlq.chronik.timestamp 42}]"
+	if got := fmt.Sprintf("%s", headers[9:]); got != want {
 		t.Errorf("headers %s", got)
 	}
-	if got, copied, ok := Parse(headers); got != l || copied != 8 || !ok {
+	if got, copied, ok := Parse(headers); got != l || copied != 9 || !ok {
 		t.Errorf("parsed %+v after %d headers, %v", got, copied, ok)
 	}
-	headers[10].Value = []byte("x")
+	headers[11].Value = []byte("x")
 	if _, _, ok := Parse(headers); ok {
 		t.Error("a letter without an offset is valid")
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -45,8 +46,9 @@ func (b *bundle) pass() {
 }
 
 // add adds the letter of the next offset.
-func (b *bundle) add(r record.Record, c Copy) {
+func (b *bundle) add(r record.Record, c Copy, timestamp string) {
 	l, run := b.common, b.runs[0]
+	l.Timestamp = timestamp
 	l.Offset, l.Deliveries, l.Cause, l.Copy = int64(run.First), run.Deliveries, causes[run.Cause], c
 	r.Offset, r.Headers = run.First, l.AppendHeaders(r.Headers)
 	b.letters = append(b.letters, producer.Record{Record: r, Partition: b.partition})
@@ -57,30 +59,35 @@ func (b *bundle) add(r record.Record, c Copy) {
 // addBelow adds letters without copies for the offsets below end.
 func (b *bundle) addBelow(end kafka.Offset, why Copy) {
 	for b.wants(end) {
-		b.add(record.Record{}, why)
+		b.add(record.Record{}, why, "")
 	}
 }
 
-// addCopy adds the letter of the next offset. It keeps nothing of the batch, which may be large.
-func (b *bundle) addCopy(v *record.View) {
+// addView adds the letter of the next offset. It keeps nothing of the batch, which may be large.
+func (b *bundle) addView(v *record.View) {
+	timestamp := strconv.FormatInt(v.Timestamp, 10)
+	if b.common.Copy != Full {
+		b.add(record.Record{}, b.common.Copy, timestamp)
+		return
+	}
 	size := len(v.Key) + len(v.Value)
 	for name, value := range v.Headers() {
 		size += headerBytes + len(name) + len(value)
 	}
 	if size > copyBytesMax {
-		b.add(record.Record{}, TooLarge)
+		b.add(record.Record{}, TooLarge, timestamp)
 		return
 	}
 	r := record.Record{Key: bytes.Clone(v.Key), Value: bytes.Clone(v.Value)}
 	for name, value := range v.Headers() {
 		r.Headers = append(r.Headers, record.Header{Key: string(name), Value: bytes.Clone(value)})
 	}
-	b.add(r, Full)
+	b.add(r, Full, timestamp)
 	b.bytes += size
 }
 
 // fill reads the source until the bundle is closed. It also reads if nothing is copied, to tell
-// markers from records.
+// markers from records and to find their timestamps.
 func (w *Writer) fill(ctx context.Context, source kafka.TopicPartition, b *bundle) error {
 	p, err := w.o.Replicas.Partition(source)
 	if err != nil {
@@ -139,21 +146,23 @@ func (w *Writer) addBatch(b *bundle, batch record.Batch) error {
 	case !b.wants(end):
 	case batch.Control():
 		b.pass()
-	case b.common.Copy != Full:
-		b.addBelow(end, b.common.Copy)
 	default:
 		w.unpack.Lock()
 		defer w.unpack.Unlock()
 		data, _, err := w.o.Codecs.Plain(nil, batch)
-		if errors.Is(err, kafka.ErrMessageTooLarge) {
+		switch {
+		case err != nil && b.common.Copy != Full:
+			b.addBelow(end, b.common.Copy)
+			return nil
+		case errors.Is(err, kafka.ErrMessageTooLarge):
 			b.addBelow(end, TooLarge)
 			return nil
-		} else if err != nil {
+		case err != nil:
 			return err
 		}
 		return batch.Views(data, func(v *record.View) bool {
 			if b.addBelow(v.Offset, Compacted); b.wants(v.Offset + 1) {
-				b.addCopy(v)
+				b.addView(v)
 			}
 			return b.wants(end)
 		})

@@ -61,7 +61,7 @@ func TestDeadLettersSurviveTheirLeader(t *testing.T) {
 		return nil
 	})
 	chronik("queue retry workers")
-	out := chronik(fmt.Sprint("consume jobs --share -g workers --format %p%s -n ", partitions*each))
+	out := chronik("consume jobs --share -g workers --format %p%s -n " + fmt.Sprint(partitions*each))
 	for p := range partitions {
 		if n := strings.Count(out, fmt.Sprint(p, "job")); n != each {
 			t.Errorf("partition %d got %d records back, want %d", p, n, each)

@@ -17,7 +17,7 @@ import (
 // TestChangesOf checks that exactly the APIs that change the cluster for others are in the audit
 // log as changes. Clients of topics and groups are not: their changes are the data.
 func TestChangesOf(t *testing.T) {
-	changing := []int16{19, 20, 21, 27, 30, 31, 33, 37, 42, 43, 44, 45, 47, 49, 51, 57, 64, 80, 81}
+	changing := []int16{19, 20, 21, 27, 30, 31, 33, 37, 42, 43, 44, 45, 47, 49, 51, 57, 64, 80, 81, 91, 92}
 	for _, k := range Table() {
 		req := kmsg.RequestForKey(k.Key)
 		fill(reflect.ValueOf(req).Elem())

@@ -103,6 +103,7 @@ func TestLimitOfDelayedRuns(t *testing.T) {
 		r.equal(a.fetch(1), "")
 		r.equal(r.status().Full, DelayedLimit)
 		r.equal(len(r.state().Runs) < MaxDelayedRuns+300, true)
+		r.elect()
 		time.Sleep(24 * time.Hour)
 		for a.fetch(500) != "" {
 			a.all(accept)

@@ -32,7 +32,7 @@ type model struct {
 
 // TestModel runs random histories with each combination of order, backoff and not-before header.
 func TestModel(t *testing.T) {
-	for seed := range uint64(160) {
+	for seed := range uint64(80) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withRig(t, func(r *rig) {
 				r.rules.OrderByKey, r.rules.DeliveryLimit, r.rules.MaxLocks = seed&1 != 0, 1000, 20

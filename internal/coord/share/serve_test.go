@@ -186,7 +186,7 @@ func TestAbandonedLoad(t *testing.T) {
 		var calls atomic.Int32
 		r.service.opts.Barrier = func(context.Context) error {
 			if calls.Add(1) == 1 {
-				time.Sleep(2 * time.Second)
+				time.Sleep(loadWait * 3 / 2)
 			}
 			return nil
 		}

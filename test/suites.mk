@@ -122,6 +122,7 @@ installs: build ## integration: installations from a clone and from each package
 
 containers: build ## integration: the image of this machine's architecture, and compose files, in Linux namespaces (needs root)
 	$(INSTALL) iproute
+	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
 	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(QUIETLY)
 
 powercut: build ## integration: power cuts on ext4 in a loop-mounted image (needs root)
@@ -185,6 +186,7 @@ queue-rate: build ## soak: rate and CPU time of share groups on three nodes, bes
 
 images: build ## soak: like containers, with an archive for amd64 and arm64
 	$(INSTALL) iproute
+	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
 	MAKEFLAGS= $(RUN_TESTS) -timeout 60m ./test/containers -architectures 'amd64 arm64' $(QUIETLY)
 
 chart: ## soak: the Helm chart: lint, rendering, and validation by a Kubernetes API server (needs micromamba)

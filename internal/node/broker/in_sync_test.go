@@ -56,6 +56,7 @@ func laggingCluster(t *testing.T, set ...string) (c *testCluster, release func()
 		t.FailNow()
 	}
 	c.awaitReady()
+	testkit.Eventually(t, "node 2 knows that node 3 runs", func() bool { return slices.Contains(c.nodes[1].running(), 3) })
 	return c, func() { throttle("1000000000") }
 }
 

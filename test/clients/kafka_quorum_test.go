@@ -51,8 +51,18 @@ func TestKafkaClusterTools(t *testing.T) {
 	})
 	contains(t, status, `"endpoints": ["CLUSTER://127.0.0.1:`, "CurrentObservers:       []")
 
+	// As with Kafka, a change of the voters is refused while a node lags or another change runs.
+	change := func(args []string) (out string) {
+		c.Eventually("the controller takes the change", func(context.Context) error {
+			if out, _ = tool(t, "", quorumCommand, args...); strings.Contains(out, "nothing was changed") {
+				return fmt.Errorf("%s", out)
+			}
+			return nil
+		})
+		return out
+	}
 	remove := append(at, "remove-controller", "--controller-id", "3", "--controller-directory-id", directory)
-	contains(t, mustTool(t, "", quorumCommand, remove...), "Removed  KRaft controller 3")
+	contains(t, change(remove), "Removed  KRaft controller 3")
 	c.Eventually("the removed voter observes", func(context.Context) error {
 		if out := replication(); strings.Count(out, "Observer") != 1 {
 			return fmt.Errorf("%s", out)
@@ -77,7 +87,7 @@ func TestKafkaClusterTools(t *testing.T) {
 		}
 	}
 	add := append(at, "--command-config", filepath.Join(dir, "controller.properties"), "add-controller")
-	contains(t, mustTool(t, "", quorumCommand, add...), "Added controller 3")
+	contains(t, change(add), "Added controller 3")
 	if out, err := tool(t, "", quorumCommand, add...); err == nil || !strings.Contains(out, "DuplicateVoterException") {
 		t.Errorf("the voter was added twice: %v\n%s", err, out)
 	}

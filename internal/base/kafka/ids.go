@@ -50,9 +50,12 @@ const (
 // TopicID is a topic's UUID. A deleted topic that is created again gets a new ID.
 type TopicID [16]byte
 
-// NewTopicID returns a random (version 4) topic ID. Like Kafka's, its text form never starts with
-// '-'.
-func NewTopicID() TopicID {
+// NewTopicID returns a random topic ID.
+func NewTopicID() TopicID { return NewUUID() }
+
+// NewUUID returns a random (version 4) UUID. Like Kafka's, its text form never starts with '-',
+// which command-line tools take for a flag.
+func NewUUID() [16]byte {
 	for {
 		var id TopicID
 		_, _ = rand.Read(id[:]) // crypto/rand.Read never fails since Go 1.24

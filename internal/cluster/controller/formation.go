@@ -12,6 +12,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/storage/wal"
@@ -28,8 +29,7 @@ func RaftID(directory [16]byte) uint64 {
 
 // NewClusterID returns a random cluster ID in Kafka's form: 16 bytes in URL-safe base64.
 func NewClusterID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails
+	b := kafka.NewUUID()
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 

@@ -1,13 +1,13 @@
 package store
 
 import (
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 )
 
@@ -63,8 +63,7 @@ func openIdentity(fsys vfs.FS, dir string, nodeID int32) (Identity, error) {
 		if err != nil {
 			return Identity{}, err
 		}
-		id := Identity{NodeID: nodeID}
-		_, _ = rand.Read(id.Directory[:]) // never fails
+		id := Identity{Directory: kafka.NewUUID(), NodeID: nodeID}
 		return id, vfs.ReplaceFile(fsys, path.Join(dir, IdentityName), id.encode())
 	}
 	if err != nil {

@@ -37,6 +37,7 @@ var notCompared = []string{
 	"**Produce** drops bytes after the end of a gzip, lz4 or snappy stream; Apache Kafka ignores them, too, but stores them.",
 	"**Produce** rejects batches with gaps in their offset deltas (INVALID_RECORD) and those larger than 256 MiB after decompression, and reports at most 128 invalid records per batch; Apache Kafka renumbers the records and has no such limits.",
 	"**Produce** appends all batches for a partition that a request names twice, and answers for each; Apache Kafka appends only the last one.",
+	"**Requests that describe groups or fetch their offsets** may name one group, or one offset with metadata, 100 times (then INVALID_REQUEST); Apache Kafka has no limit.",
 	"**group.initial.rebalance.delay.ms** is 100 by default ([why](../internals/decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
 	"**Streams groups** keep a request to shut down through a failover, return one row of partitions for all threads with the same endpoint, and let a member of a full group join again; Apache Kafka forgets the request, returns a row for each thread, and refuses the member. A topic that two subtopologies read returns STREAMS_INVALID_TOPOLOGY.",
 	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",

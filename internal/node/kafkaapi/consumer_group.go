@@ -89,9 +89,9 @@ func (h *Handlers) consumerGroupDescribe(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.ConsumerGroupDescribeRequest)
 	rows := make([]*coordinator.Promise[kmsg.ConsumerGroupDescribeResponseGroup], len(req.Groups))
 	disabled := h.checkConsumerProtocol()
-	refused := make([]error, len(req.Groups))
+	refused, named := make([]error, len(req.Groups)), mentions{}
 	for i, id := range req.Groups {
-		if refused[i] = r.access.check(acl.Describe, acl.Group, id); disabled == nil && id != "" && refused[i] == nil {
+		if refused[i] = cmp.Or(r.access.check(acl.Describe, acl.Group, id), named.add(id)); disabled == nil && id != "" && refused[i] == nil {
 			rows[i] = h.Groups.ConsumerDescribe(id)
 		}
 	}

@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -64,9 +65,9 @@ var errMentions = kafka.ErrInvalidRequest.With("the request names the group more
 func (h *Handlers) describeGroups(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.DescribeGroupsRequest)
 	rows := make([]*coordinator.Promise[kmsg.DescribeGroupsResponseGroup], len(req.Groups))
-	refused := make([]error, len(req.Groups))
+	refused, named := make([]error, len(req.Groups)), mentions{}
 	for i, id := range req.Groups {
-		if refused[i] = r.access.check(acl.Describe, acl.Group, id); refused[i] == nil {
+		if refused[i] = cmp.Or(r.access.check(acl.Describe, acl.Group, id), named.add(id)); refused[i] == nil {
 			rows[i] = h.Groups.Describe(id, r.Version)
 		}
 	}

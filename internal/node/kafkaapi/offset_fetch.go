@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -32,10 +33,11 @@ func (h *Handlers) offsetFetch(_ context.Context, r *Request) Reply {
 	for i := range groups {
 		fetches[i] = newGroupFetch(img, &groups[i], req, &r.access)
 	}
+	named := mentions{}
 	started := !slices.ContainsFunc(fetches, func(f *groupFetch) bool { return f.missing })
 	if started {
 		for _, f := range fetches {
-			f.start(h)
+			f.start(h, named)
 		}
 	}
 	return func(ctx context.Context) Response {
@@ -45,12 +47,12 @@ func (h *Handlers) offsetFetch(_ context.Context, r *Request) Reply {
 			for i := range fetches {
 				fetches[i] = newGroupFetch(img, &groups[i], req, &r.access)
 				fetches[i].staleErr = staleErr
-				fetches[i].start(h)
+				fetches[i].start(h, named)
 			}
 		}
-		resp := kmsg.NewPtrOffsetFetchResponse()
+		resp, sent := kmsg.NewPtrOffsetFetchResponse(), sentMetadata{}
 		for _, f := range fetches {
-			resp.Groups = append(resp.Groups, f.response(ctx, h))
+			resp.Groups = append(resp.Groups, f.response(ctx, h, sent))
 		}
 		if req.Version < 8 {
 			return Response{Message: singleResponse(resp)}
@@ -141,13 +143,36 @@ func newGroupFetch(img *metadata.Image, req *kmsg.OffsetFetchRequestGroup, all *
 }
 
 // start sends the request to the coordinator unless it is refused.
-func (f *groupFetch) start(h *Handlers) {
-	if f.refused == nil {
+func (f *groupFetch) start(h *Handlers, named mentions) {
+	if f.refused = cmp.Or(f.refused, named.add(f.req.Group)); f.refused == nil {
 		f.done = h.Groups.Fetch(f.req.Group, f.req.MemberID, f.req.MemberEpoch, f.topics)
 	}
 }
 
-func (f *groupFetch) response(ctx context.Context, h *Handlers) kmsg.OffsetFetchResponseGroup {
+// sentMetadata is like mentions, for offsets with metadata: 4 bytes of a request ask for 4 KiB.
+type sentMetadata map[groupPartition]int
+
+type groupPartition struct {
+	group, topic string
+	partition    int32
+}
+
+func (s sentMetadata) add(id string, topics []group.FetchedTopic) error {
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if p.Metadata == "" {
+				continue
+			}
+			at := groupPartition{id, t.Name, p.Partition}
+			if s[at]++; s[at] > mentionsMax {
+				return kafka.ErrInvalidRequest.With("the request names a partition more than %d times", mentionsMax)
+			}
+		}
+	}
+	return nil
+}
+
+func (f *groupFetch) response(ctx context.Context, h *Handlers, sent sentMetadata) kmsg.OffsetFetchResponseGroup {
 	g := kmsg.NewOffsetFetchResponseGroup()
 	g.Group = f.req.Group
 	var topics []group.FetchedTopic
@@ -156,6 +181,9 @@ func (f *groupFetch) response(ctx context.Context, h *Handlers) kmsg.OffsetFetch
 		topics, err = atCoordinator(ctx, h, f.done, func() *coordinator.Promise[[]group.FetchedTopic] {
 			return h.Groups.Fetch(f.req.Group, f.req.MemberID, f.req.MemberEpoch, f.topics)
 		})
+	}
+	if err == nil && f.topics != nil {
+		err = sent.add(f.req.Group, topics)
 	}
 	if err == nil && f.staleErr != nil && f.missing {
 		err = kafka.ErrNotCoordinator.With("%v", f.staleErr) // clients retry

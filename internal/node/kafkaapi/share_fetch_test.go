@@ -52,12 +52,29 @@ func TestDescriptionsOfOneGroupAreLimited(t *testing.T) {
 	g := newGuarded(t)
 	names := slices.Repeat([]string{"team"}, mentionsMax+2)
 	offsets := slices.Repeat([]kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "team"}}, len(names))
+	fetches := slices.Repeat([]kmsg.OffsetFetchRequestGroup{{Group: "team", MemberEpoch: -1}}, len(names))
 	for _, req := range []kmsg.Request{
 		&kmsg.ShareGroupDescribeRequest{GroupIDs: names}, &kmsg.StreamsGroupDescribeRequest{Groups: names},
-		&kmsg.DescribeShareGroupOffsetsRequest{Groups: offsets},
+		&kmsg.DescribeShareGroupOffsetsRequest{Groups: offsets}, &kmsg.DescribeGroupsRequest{Groups: names},
+		&kmsg.ConsumerGroupDescribeRequest{Groups: names}, &kmsg.OffsetFetchRequest{Groups: fetches},
 	} {
-		if n := strings.Count(g.send(NewestVersion(req.Key()), req), errMentions.Msg); n != 2 {
+		if n := strings.Count(g.send(NewestVersion(req.Key()), req), `"ErrorCode":42`); n != 2 {
 			t.Errorf("key %d refuses %d mentions, want 2", req.Key(), n)
+		}
+	}
+}
+
+func TestFetchesOfOneOffsetAreLimited(t *testing.T) {
+	g := newGuarded(t)
+	g.send(7, &kmsg.OffsetCommitRequest{Group: "team", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+		{Topic: "secret", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Metadata: new("a note")}}}}})
+	for _, version := range []int16{1, 7} {
+		for n, want := range map[int]int{mentionsMax: mentionsMax, mentionsMax + 1: 0} {
+			got := g.send(version, &kmsg.OffsetFetchRequest{Group: "team",
+				Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "secret", Partitions: make([]int32, n)}}})
+			if strings.Count(got, "a note") != want || strings.Contains(got, `"ErrorCode":42`) != (want == 0) {
+				t.Errorf("version %d, %d mentions: %.200s", version, n, got)
+			}
 		}
 	}
 }

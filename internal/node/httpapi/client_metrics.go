@@ -98,7 +98,7 @@ func (c *Components) telemetrySamples(out samples) {
 	}
 	out.gauge("chronik_telemetry_clients", "Clients that this node has asked for their metrics, or that send them to it.", int64(s.Instances))
 	out.gauge("chronik_telemetry_series", "Series of clients that this node keeps. A long series counts several times.", int64(s.Series))
-	out.gauge("chronik_telemetry_series_limit", "The number of series of clients above which this node drops values.", int64(s.SeriesMax))
+	out.gauge("chronik_telemetry_series_limit", "The limit of the series of clients. A user may have 3/4 of what the others leave.", int64(s.SeriesMax))
 	out.counter("chronik_telemetry_pushes_total", "Accepted pushes of the metrics of clients.", s.Pushes)
 	for why, n := range s.Refused {
 		out.counter("chronik_telemetry_refused_total", "Refused telemetry requests, by reason.", n, "reason", telemetry.Refusal(why).String())

@@ -24,6 +24,26 @@ type instance struct {
 	weight       int    // of the report
 }
 
+// usage is what one principal has of the node's limits.
+type usage struct{ instances, series int }
+
+// roomOf returns how much more of a limit a principal may use. It may have three quarters of what
+// the others leave, so a newcomer finds room, and a large user's series yield at its next pushes.
+func roomOf(own, total, limit int) int {
+	left := limit - (total - own)
+	return left - left/4 - own
+}
+
+func (r *Receiver) countLocked(principal string, change usage) {
+	r.mu.stats.Series += change.series
+	u := r.mu.users[principal]
+	if u.instances+change.instances == 0 {
+		delete(r.mu.users, principal)
+		return
+	}
+	r.mu.users[principal] = usage{u.instances + change.instances, u.series + change.series}
+}
+
 // Report has the latest metrics of an instance. Its slices must not be changed.
 type Report struct {
 	Client
@@ -72,11 +92,12 @@ func (r *Receiver) instanceLocked(c Client, t Terms, now time.Time) *instance {
 	}
 	in := r.mu.instances[key]
 	if in == nil {
-		if len(r.mu.instances) >= r.instancesMax && !r.evictLocked() {
+		if roomOf(r.mu.users[c.Principal].instances, len(r.mu.instances), r.instancesMax) <= 0 && !r.evictLocked(c.Principal) {
 			return nil
 		}
 		in = &instance{}
 		r.mu.instances[key] = in
+		r.countLocked(c.Principal, usage{instances: 1})
 	}
 	if in.subscription != t.ID {
 		in.subscription, in.last = t.ID, time.Time{}
@@ -88,11 +109,11 @@ func (r *Receiver) instanceLocked(c Client, t Terms, now time.Time) *instance {
 }
 
 // evictLocked removes an instance that has closed or never pushed, so that short-lived clients
-// neither displace the others nor keep them out.
-func (r *Receiver) evictLocked() bool {
-	tries := 0
+// neither displace the others nor keep them out. Only on a full node may it be another principal's.
+func (r *Receiver) evictLocked(principal string) bool {
+	tries, full := 0, len(r.mu.instances) >= r.instancesMax
 	for key, in := range r.mu.instances {
-		if in.closed || in.report.Pushed.IsZero() {
+		if (full || key.principal == principal) && (in.closed || in.report.Pushed.IsZero()) {
 			r.removeLocked(key)
 			return true
 		}
@@ -105,7 +126,7 @@ func (r *Receiver) evictLocked() bool {
 
 func (r *Receiver) removeLocked(key instanceKey) {
 	if in := r.mu.instances[key]; in != nil {
-		r.mu.stats.Series -= in.weight
+		r.countLocked(key.principal, usage{instances: -1, series: -in.weight})
 		delete(r.mu.instances, key)
 	}
 }
@@ -121,7 +142,7 @@ func (r *Receiver) sweepLocked(now time.Time) {
 		case now.After(in.expires):
 			r.removeLocked(key)
 		case now.Sub(in.report.Pushed) > max(lingerMin, 3*in.report.Interval): // its pushes are refused
-			r.mu.stats.Series -= in.weight
+			r.countLocked(key.principal, usage{series: -in.weight})
 			in.report, in.weight = Report{}, 0
 		}
 	}
@@ -130,8 +151,9 @@ func (r *Receiver) sweepLocked(now time.Time) {
 func (r *Receiver) storeLocked(in *instance, c Client, d *decoder) {
 	c.ID, c.SoftwareName, c.SoftwareVersion = clip(c.ID), clip(c.SoftwareName), clip(c.SoftwareVersion)
 	stats := &r.mu.stats
-	stats.Series -= in.weight
-	room := budget{left: min(instanceSeriesMax, r.seriesMax-stats.Series), sharedBytes: len(c.ID) + len(c.Principal)}
+	r.countLocked(c.Principal, usage{series: -in.weight})
+	left := roomOf(r.mu.users[c.Principal].series, stats.Series, r.seriesMax)
+	room := budget{left: min(instanceSeriesMax, left), sharedBytes: len(c.ID) + len(c.Principal)}
 	report := Report{Client: c, Instance: d.terms.Instance, Pushed: r.opts.Clock.Now(), Interval: d.terms.Interval}
 	if room.take(Series{Name: InfoName, Labels: d.resource}) {
 		report.Resource = d.resource
@@ -142,7 +164,7 @@ func (r *Receiver) storeLocked(in *instance, c Client, d *decoder) {
 		report.Dropped += n
 	}
 	in.report, in.weight = report, room.used
-	stats.Series += in.weight
+	r.countLocked(c.Principal, usage{series: in.weight})
 	stats.Pushes++
 }
 

@@ -50,6 +50,7 @@ type Receiver struct {
 	mu struct {
 		sync.Mutex
 		instances map[instanceKey]*instance
+		users     map[string]usage // by principal
 		swept     time.Time
 		stats     Stats
 	}
@@ -62,7 +63,7 @@ func New(opts Options) *Receiver {
 		r.seriesMax = int(min(seriesMax, opts.Memory/memoryPerSeries))
 	}
 	r.instancesMax = min(instancesMax, r.seriesMax)
-	r.mu.instances = map[instanceKey]*instance{}
+	r.mu.instances, r.mu.users = map[instanceKey]*instance{}, map[string]usage{}
 	return r
 }
 

@@ -161,7 +161,7 @@ func TestCompression(t *testing.T) {
 
 func TestLimitsAndExpiry(t *testing.T) {
 	f := newFixture(t)
-	f.instancesMax, f.seriesMax = 2, 5 // each instance has InfoName, too
+	f.instancesMax, f.seriesMax = 2, 6 // 5 for one user; each instance has InfoName, too
 	f.send(gauge("a", 1), gauge("b", 1))
 	f.id[0]++
 	f.subscribe(nil) // never pushes, and is replaced
@@ -187,5 +187,40 @@ func TestLimitsAndExpiry(t *testing.T) {
 	}
 	if f.send(many); f.Stats().Series != instanceSeriesMax || f.Reports()[0].Dropped != 11 {
 		t.Errorf("%+v", f.Stats())
+	}
+}
+
+func TestUserLeavesRoomForOthers(t *testing.T) {
+	f := newFixture(t)
+	f.instancesMax, f.seriesMax = 8, 80
+	var many []byte
+	for i := range f.seriesMax {
+		many = append(many, gauge(fmt.Sprint(i), 1)...)
+	}
+	// flood returns the number of the user's series after pushes of too many clients.
+	flood := func(principal string) (series int) {
+		f.client.Principal, f.now = principal, f.now.Add(time.Second)
+		for f.id[1] = 0; f.id[1] < 10; f.id[1]++ {
+			_ = f.try(0, Push{Metrics: many})
+		}
+		for _, r := range f.Reports() {
+			if r.Principal == principal {
+				series += len(r.Series)
+			}
+		}
+		return series
+	}
+	if a, b := flood("User:a"), flood("User:b"); a != 59 || b != 14 { // and InfoName
+		t.Errorf("the users begin with %d and %d series", a, b)
+	}
+	for range 10 {
+		flood("User:a")
+		flood("User:b")
+	}
+	if a, b := flood("User:a"), flood("User:b"); a-b > 4 || f.Stats().Series > f.seriesMax {
+		t.Errorf("the users end with %d and %d series", a, b)
+	}
+	if f.now = f.now.Add(2 * lingerMin); f.Stats().Series != 0 || len(f.mu.users) != 0 {
+		t.Errorf("after the expiry: %v", f.mu.users)
 	}
 }

@@ -35,8 +35,16 @@ func (b *Broker) authenticator(s config.Security) *auth.Authenticator {
 		DelegationSecret: b.cfg.Delegation.Secret, Barrier: func(ctx context.Context) error { return b.controller.Barrier(ctx) }})
 }
 
+// shortSecretBytes is the length below which a secret of tokens causes a warning. A token's holder
+// has its ID and HMAC, and so can test guesses offline.
+const shortSecretBytes = 16
+
 func (b *Broker) startTokenSweep(ctx context.Context) error {
 	if b.cfg.Delegation.Secret != "" {
+		if len(b.cfg.Delegation.Secret) < shortSecretBytes {
+			b.log.Warn(config.TokenSecretKey + " is short: a user with one token could guess it, and then use any token whose ID is known; " +
+				"set one from `openssl rand -base64 32` on all nodes, which ends all tokens")
+		}
 		issuer := delegation.Issuer{Store: b.controller, Config: b.cfg.Delegation, Clock: b.deps.Clock}
 		b.run(ctx, func(ctx context.Context) { issuer.Sweep(ctx, b.id, b.log) })
 	}

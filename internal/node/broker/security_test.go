@@ -64,3 +64,14 @@ func TestWarningWithoutUsers(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningOfShortTokenSecret(t *testing.T) {
+	t.Parallel()
+	for length, want := range map[int]bool{0: false, 15: true, 16: false} {
+		n := startNode(t, load(t, "/data", config.TokenSecretKey+"="+strings.Repeat("#", length)), vfstest.NewMem(0))
+		n.stop(t)
+		if log := n.log.String(); strings.Contains(log, config.TokenSecretKey+" is short") != want || strings.Contains(log, "###") {
+			t.Errorf("%d bytes:\n%s", length, log)
+		}
+	}
+}

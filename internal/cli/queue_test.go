@@ -12,7 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
+	"chronik/internal/base/record"
 	"chronik/internal/node/deadletter"
 	"chronik/internal/testing/testkit"
 )
@@ -263,6 +265,21 @@ func TestQueueRetryWithReusedOffsets(t *testing.T) {
 	})
 }
 
+func TestQueueRetryOfTimestampInMicroseconds(t *testing.T) {
+	addr := workersNode(t)
+	runSteps(t, addr, []step{{args: "topic alter jobs -c message.timestamp.after.max.ms=9223372036854775807"}})
+	b := record.NewBuilder()
+	b.Add(time.Now().UnixMicro(), nil, []byte("a"))
+	req := &kmsg.ProduceRequest{Topics: []kmsg.ProduceRequestTopic{
+		{Topic: "jobs", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}}}}}
+	resp, err := req.RequestWith(t.Context(), workersClient(t, addr, kgo.MaxVersions(kversion.V3_0_0())))
+	if err != nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		t.Fatal(resp, err)
+	}
+	rejectJobs(t, addr, 1, "jobs/0@1")
+	runSteps(t, addr, []step{{args: "queue retry workers --skip-missing", want: "sent 1 record back, skipped 0"}})
+}
+
 func TestQueueRetryDropsInvalidTime(t *testing.T) {
 	addr := workersNode(t)
 	runSteps(t, addr, []step{
@@ -279,12 +296,12 @@ func TestQueueRetryDropsInvalidTime(t *testing.T) {
 
 func TestQueueRetryWithSeedsDown(t *testing.T) {
 	addr := workersNode(t)
-	down, err := net.Listen("tcp", "127.0.0.1:0")
+	down, err := net.Dial("tcp", addr) // holds a port on which no other test can listen
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = down.Close()
-	seeds := fmt.Sprintf(" -b %s,%s,%[2]s", addr, down.Addr())
+	defer func() { _ = down.Close() }()
+	seeds := fmt.Sprintf(" -b %s,%s,%[2]s", addr, down.LocalAddr())
 	for i := range int64(8) { // the client picks seeds at random
 		postLetters(t, addr, letterOf("workers", "jobs", i, "a"))
 		runSteps(t, addr, []step{

@@ -69,13 +69,17 @@ func (q *letters) findRanges(ctx context.Context) error {
 	return nil
 }
 
-// position returns the committed position.
-func (q *letters) position(ctx context.Context) (position, error) {
-	var offsets kadm.OffsetResponses
-	err := repeat(ctx, q.timeout, func(ctx context.Context) (err error) {
+func (q *letters) offsets(ctx context.Context) (offsets kadm.OffsetResponses, err error) {
+	err = repeat(ctx, q.timeout, func(ctx context.Context) (err error) {
 		offsets, err = kadm.NewClient(q.client).FetchOffsets(ctx, q.retryID())
 		return cmp.Or(err, offsets.Error())
 	})
+	return offsets, err
+}
+
+// position returns the committed position.
+func (q *letters) position(ctx context.Context) (position, error) {
+	offsets, err := q.offsets(ctx)
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		err = connect.Needs(err, "describe", acl.Group, q.retryID())
 		return nil, fmt.Errorf("read the position of retries from group %s: %w", q.retryID(), err)

@@ -131,7 +131,7 @@ func (r *retry) attempt(ctx context.Context, s *sources) error {
 	}
 	err = s.each(ctx, from, func(l *letter) error { return t.add(ctx, l) })
 	if errors.Is(err, errMissing) || errors.Is(err, errUnread) {
-		return errors.Join(t.commit(ctx), err)
+		return errors.Join(t.finish(ctx), err)
 	} else if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (r *retry) attempt(ctx context.Context, s *sources) error {
 			t.at[int32(p)] = all.End
 		}
 	}
-	return t.commit(ctx)
+	return t.finish(ctx)
 }
 
 // transfer has what an attempt has not committed yet.
@@ -202,5 +202,15 @@ func (t *transfer) commit(ctx context.Context) error {
 	}
 	t.sent, t.skipped = t.sent+len(t.records), t.skipped+t.omitted
 	t.at, t.records, t.bytes, t.omitted = position{}, nil, 0, 0
+	return nil
+}
+
+// finish commits, and waits until the position is visible. A commit is answered before its markers
+// are written, and a command that follows at once would list the letters again.
+func (t *transfer) finish(ctx context.Context) error {
+	if err := t.commit(ctx); err != nil || t.sender == nil {
+		return err
+	}
+	_, _ = t.sources.offsets(kadm.RequireStable(ctx)) // the commit holds even if the wait fails
 	return nil
 }

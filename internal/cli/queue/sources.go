@@ -86,7 +86,7 @@ func (s *sources) recordOf(ctx context.Context, l *letter) (r *kgo.Record, size 
 		err = fmt.Errorf("%w: the record was gone when the letter was written", errMissing)
 	default:
 		from, err = s.original(ctx, l)
-		if err == nil && l.Timestamp != "" && l.Timestamp != strconv.FormatInt(from.Timestamp.UnixMilli(), 10) {
+		if err == nil && l.Timestamp != "" && !hasTimestamp(from, l.Timestamp) {
 			err = fmt.Errorf("%w: it has no copy, and another record has its offset, as after a restore", errMissing)
 		}
 	}
@@ -103,6 +103,12 @@ func (s *sources) recordOf(ctx context.Context, l *letter) (r *kgo.Record, size 
 		err = s.dropNotBefore(ctx, r)
 	}
 	return r, size, err
+}
+
+// hasTimestamp compares in nanoseconds, so that times after 2262 overflow as they do in the client.
+func hasTimestamp(r *kgo.Record, decimal string) bool {
+	millis, err := strconv.ParseInt(decimal, 10, 64)
+	return err == nil && millis*1e6 == r.Timestamp.UnixNano()
 }
 
 // whyUnread returns the error for a topic that is not among the group's.

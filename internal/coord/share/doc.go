@@ -9,7 +9,8 @@
 //
 // Invariants:
 //
-//   - Nothing is delivered before the coordinator has committed this leader as the only writer.
+//   - Nothing is delivered before earlier leaders have stopped, and the coordinator has committed
+//     this leader as the only writer.
 //   - A window changes at once, and an answer waits until the change is committed. A failed write
 //     is repeated, never undone. After a refused write the window is dropped.
 //   - An offset has at most one lock. Locks are deadlines in the window, and are not stored.

@@ -52,8 +52,9 @@ func withRig(t *testing.T, test func(*rig)) {
 		}}
 		r.service = NewService(Options{
 			Log: func(kafka.TopicPartition) (Log, error) { return r, nil }, Store: r, DeadLetters: rigLetters{r},
-			Config:  func(string) config.ShareGroups { defer r.lock()(); return r.rules },
-			Barrier: func(context.Context) error { return nil }, SessionPartitions: func() int { return 20 },
+			Config:   func(string) config.ShareGroups { defer r.lock()(); return r.rules },
+			Handover: func(context.Context, kafka.TopicPartition) error { return nil },
+			Barrier:  func(context.Context) error { return nil }, SessionPartitions: func() int { return 20 },
 			ConfigVersion: func() int64 { defer r.lock()(); return r.changes },
 			Codecs:        &record.Codecs{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		})

@@ -54,6 +54,9 @@ func (p *partition) tryLoad(ctx context.Context) error {
 	if err := o.Barrier(ctx); err != nil { // the group's keys may be milliseconds old
 		return err
 	}
+	if err := o.Handover(ctx, p.key.Partition); err != nil {
+		return err
+	}
 	bounds, err := p.log.Snapshot(p.epoch)
 	if err != nil {
 		return err

@@ -12,13 +12,10 @@ import (
 )
 
 // follows reports whether the node that made the delivery had to know of all that was durable when
-// a node answered r. A deposed leader need not, for one lease.
+// a node answered r.
 func (d *delivery) follows(r *roundTrip) bool {
-	own, other, after := d.epoch(), r.epoch(d.partition), d.fetch.sent.Sub(r.got.Time)
-	if other >= 0 && own >= other {
-		return own > other || after > 0
-	}
-	return after > staleMax
+	other := r.epoch(d.partition)
+	return other >= 0 && d.epoch() > other || !d.fetch.sent.Before(r.got.Time)
 }
 
 // holds reports whether the member of d had its lock when the same leader's delivery e arrived.
@@ -56,8 +53,6 @@ func (g *queue) checkDeliveries() {
 func (g *queue) checkPair(d, e *delivery) {
 	if d.answered && d.finishes() && e.follows(d.ack) {
 		g.fail("invariant 36: %s delivered a finished record: %s after %s", g.name, g.describe(e), g.describe(d))
-	} else if d.answered && d.finishes() && e.fetch.sent.After(d.ack.got.Time) {
-		g.trace.note("%s: a deposed leader made %s after %s", g.name, g.describe(e), g.describe(d))
 	}
 	if d.holds(e) {
 		g.fail("invariant 37: %s delivered a locked record: %s during %s", g.name, g.describe(e), g.describe(d))

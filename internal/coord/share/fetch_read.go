@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -15,6 +16,8 @@ const (
 	readBytes = 1 << 20
 	// readsMax bounds one turn at a partition, which may have only delayed or aborted records.
 	readsMax = 16
+	// unreadableAfter is more than a download from the bucket takes.
+	unreadableAfter = 5 * time.Second
 )
 
 // acquire locks records of a partition, and adds them to the response.
@@ -28,19 +31,44 @@ func (f *fetch) acquire(ctx context.Context, p *partition) error {
 		defer func(began time.Time) { *r.Worked += clock.Now().Sub(began) }(clock.Now())
 	}
 	c := claim{member: f.session.member, left: int64(r.MaxRecords) - f.records, exact: r.Exact, batchSize: int64(r.BatchSize)}
-	from := kafka.Offset(0)
+	from, stalled := kafka.Offset(0), false
+	defer func() { p.noteRead(stalled) }()
+	var tierErr error
 	for range readsMax {
 		next, ok, err := f.plan(p, from, c.left)
 		if !ok {
-			return err
+			return cmp.Or(err, tierErr)
 		}
-		if from, err = f.take(ctx, p, next, &c); err != nil || from == next.first || c.left <= 0 {
-			return err
+		read, err := f.read(p, &next, min(readBytes, r.MaxBytes-f.bytes))
+		if (err != nil || read.Pending) && next.first < next.localStart {
+			// Records that wait for the bucket do not hold up those on the disk.
+			from, stalled, tierErr = next.localStart, true, err
+			continue
+		}
+		if err == nil {
+			from, err = f.take(ctx, p, next, read, &c)
+		}
+		if stalled = stalled || err != nil; err != nil || from == next.first || c.left <= 0 {
+			return cmp.Or(err, tierErr)
 		}
 	}
 	f.loading = true
 	signal(f.wake)
 	return nil
+}
+
+// noteRead keeps track of how long reads have failed or waited for the bucket.
+func (p *partition) noteRead(stalled bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch now := p.mu.window.now; {
+	case !stalled:
+		p.mu.stalled, p.mu.unreadable = time.Time{}, false
+	case p.mu.stalled.IsZero():
+		p.mu.stalled = now
+	default:
+		p.mu.unreadable = now.Sub(p.mu.stalled) >= unreadableAfter
+	}
 }
 
 // plan is window.plan for the records that the log has now.
@@ -57,6 +85,7 @@ func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bo
 	if removed > 0 {
 		p.warn("records were deleted before a share group finished them", "offsets", removed, "logStart", bounds.LogStart)
 	}
+	next.localStart = bounds.LocalStart
 	return next, ok && next.first < bounds.HighWatermark, err
 }
 
@@ -71,23 +100,20 @@ func (f *fetch) read(p *partition, next *plan, maxBytes int) (replica.FetchResul
 	result, err := p.log.Fetch(r)
 	if result.Pending || errors.Is(err, kafka.ErrOffsetOutOfRange) { // a new log start wakes the fetch, too
 		f.loading = true
-		return replica.FetchResult{Next: next.first}, nil
+		return replica.FetchResult{Next: next.first, Pending: result.Pending}, nil
 	}
 	return result, err
 }
 
-// take reads for a plan, acquires records, and returns the offset at which to continue.
-func (f *fetch) take(ctx context.Context, p *partition, next plan, c *claim) (kafka.Offset, error) {
+// take acquires records of a read, and returns the offset at which to continue.
+func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.FetchResult, c *claim) (kafka.Offset, error) {
 	s := f.service
-	read, err := f.read(p, &next, min(readBytes, f.request.Fetch.MaxBytes-f.bytes))
-	if err != nil {
-		return 0, err
-	}
 	e := s.excerpts.Get().(*excerpt)
 	defer s.excerpts.Put(e)
 	invalid, before := kafka.NoOffset, c.count
 	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: s.opts.Clock.Now()}
-	if err = scanner.scan(e, next, &read); err == nil {
+	err := scanner.scan(e, next, &read)
+	if err == nil {
 		err = p.change(func(w *window) {
 			if w.rules != next.rules { // the excerpt may lack what the new keys need
 				e.end = e.first
@@ -124,6 +150,9 @@ func (f *fetch) available(p *partition, enough int) (int, error) {
 	}
 	read, err := f.read(p, &next, enough)
 	defer read.Records.Release()
+	if err != nil && next.first < next.localStart { // acquire reports the error, or passes over it
+		return enough, nil
+	}
 	if read.Full || read.More {
 		return enough, err
 	}

@@ -246,3 +246,24 @@ func TestCopyUnderARunningMember(t *testing.T) {
 		t.Error("nothing for an hour")
 	})
 }
+
+func TestRecordsBehindAFailingBucket(t *testing.T) {
+	for failure, empty := range map[error]string{nil: "", kafka.ErrKafkaStorageError: "error 56"} {
+		withRig(t, func(r *rig) {
+			a := r.client("a")
+			r.produce(2)
+			a.fetch(5)
+			a.all(release)
+			r.produce(3)
+			r.set(func() { r.local, r.bucketErr = 2, failure })
+			r.equal(a.fetch(5), "2-4#1")
+			r.equal(r.status().Unreadable, false)
+			time.Sleep(unreadableAfter)
+			r.equal(a.fetch(5), empty)
+			r.equal(r.status().Unreadable, true)
+			r.set(func() { r.local = 0 })
+			r.equal(a.fetch(5), "0-1#2")
+			r.equal(r.status().Unreadable, false)
+		})
+	}
+}

@@ -34,6 +34,8 @@ type rig struct {
 	batches    []record.Batch
 	aborted    []log.AbortedTransaction
 	start, end kafka.Offset
+	local      kafka.Offset // reads below it wait for the bucket, or fail with bucketErr
+	bucketErr  error
 	epoch      kafka.LeaderEpoch
 	watchers   map[chan<- struct{}]bool
 	changes    int64
@@ -89,12 +91,15 @@ func (r *rig) Leader() (kafka.BrokerID, kafka.LeaderEpoch, bool) {
 
 func (r *rig) Snapshot(kafka.LeaderEpoch) (replica.Snapshot, error) {
 	defer r.lock()()
-	return replica.Snapshot{LogStart: r.start, HighWatermark: r.end, LogEnd: r.end, LeaderEpoch: r.epoch}, nil
+	return replica.Snapshot{LogStart: r.start, LocalStart: r.local, HighWatermark: r.end, LogEnd: r.end, LeaderEpoch: r.epoch}, nil
 }
 
 func (r *rig) Fetch(f replica.FetchRequest) (replica.FetchResult, error) {
 	defer r.lock()()
 	r.reads++
+	if f.From < r.local {
+		return replica.FetchResult{Pending: r.bucketErr == nil}, r.bucketErr
+	}
 	result := replica.FetchResult{Next: f.From}
 	var data []byte
 	for _, b := range r.batches {

@@ -44,8 +44,10 @@ func TestModel(t *testing.T) {
 				for i := range m.members {
 					m.members[i] = r.client(fmt.Sprint(i))
 				}
-				for range 300 {
-					m.step()
+				for i := range 300 {
+					if m.step(); seed&8 != 0 && i%10 == 9 {
+						m.hangBucket(i%20 == 9)
+					}
 				}
 				time.Sleep(time.Hour)
 				for c := m.members[0]; m.fetch(c); {
@@ -79,6 +81,15 @@ func (m *model) step() {
 		m.elect()
 		m.unlock(m.members[:]...)
 	}
+}
+
+// hangBucket makes some of the first batches unreadable, or all readable again.
+func (m *model) hangBucket(hangs bool) {
+	m.set(func() {
+		if m.local = 0; hangs && len(m.batches) > 0 {
+			m.local = m.batches[m.random.IntN(len(m.batches))].BaseOffset()
+		}
+	})
 }
 
 func (m *model) unlock(members ...*client) {

@@ -34,6 +34,8 @@ type partition struct {
 		configured int64     // see Options.ConfigVersion
 		timer      clock.Timer
 		timerAt    time.Time // zero unless the timer is set
+		stalled    time.Time // since when each fetch has met a record that it could not read
+		unreadable bool
 
 		storing, lettering  bool // a goroutine has this job
 		storeErr, letterErr error

@@ -29,6 +29,8 @@ type Status struct {
 	// Oldest is the first unfinished record that has no delay; nil if State.Runs has none.
 	Oldest *Unfinished
 	Full   Limit // empty unless a limit is reached
+	// Unreadable means that reads have failed, or waited for the bucket, for some seconds.
+	Unreadable bool
 	// StoreError and DeadLetterError are set while these writes fail.
 	StoreError, DeadLetterError string
 }
@@ -100,7 +102,7 @@ func (p *partition) status() (Status, bool) {
 		return Status{}, false
 	}
 	s := p.mu.window.status()
-	s.Key = p.key
+	s.Key, s.Unreadable = p.key, p.mu.unreadable
 	if err := p.mu.storeErr; err != nil {
 		s.StoreError = err.Error()
 	}

@@ -13,6 +13,8 @@ type plan struct {
 	offsets
 	inspect []offsets // the records whose keys and headers are needed, ascending
 	rules   config.ShareGroups
+	// localStart is the first offset on the disk; earlier records are in the bucket.
+	localStart kafka.Offset
 }
 
 // inspectAhead is the least number of new offsets in a plan that inspects them: few of them may be

@@ -122,6 +122,10 @@ func (e *explanation) partition(name string, q *queue) {
 		return
 	}
 	e.writes(name, q)
+	if q.Unreadable {
+		e.say(failing, "records of %s that its leader cannot read from the bucket or the disk; "+
+			"the leader's log has the cause, and `chronik tier verify` checks the bucket", name)
+	}
 	if q.Full == share.DelayedLimit {
 		e.say(stopped, "the end of a delay in %s, the next at %s UTC: %s delayed, which is the limit of %d runs, "+
 			"so later records are not delivered; shorten the delays, add partitions, or give long delays their own topic",
@@ -166,7 +170,7 @@ func (e *explanation) window(name string, q *queue) {
 		e.say(u, "record %d of %s, which member %s has held for %v in delivery %d, with %v left on the lock%s; %s",
 			r.Offset, name, r.Lock.Who(), rounded(e.now.Sub(r.Lock.Since)), r.Deliveries, rounded(r.Lock.Until.Sub(e.now)),
 			effect, next)
-	case u == stopped && !hot && q.Archiving == 0:
+	case u == stopped && !hot && q.Archiving == 0 && !q.Unreadable:
 		e.say(u, "a member to fetch record %d of %s%s; check that the members poll", r.Offset, name, effect)
 	}
 	if hot {

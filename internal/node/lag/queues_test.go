@@ -138,6 +138,7 @@ func TestQueueWaits(t *testing.T) {
 		"full, not held":  {share.Status{State: busy, Full: share.LocksLimit}, []string{"to fetch record 500 of plain/0; the window is full"}},
 		"hot key":         {share.Status{State: busy, Locked: 1, BehindKey: 99, Oldest: fresh}, []string{"record 500", "hot key in plain/0: 99 records"}},
 		"limit of delays": {share.Status{State: mixedState(), Full: share.DelayedLimit}, []string{"1970-01-12 14:46:40 UTC: 2 records are delayed"}},
+		"unreadable":      {share.Status{State: busy, Unreadable: true}, []string{"of plain/0 that its leader cannot read"}},
 		"store":           {share.Status{State: busy, StoreError: "no quorum"}, []string{"of plain/0: no quorum"}},
 		"dead letters": {share.Status{State: mixedState(), DeadLetterError: "no dlq.secret", Full: share.LocksLimit},
 			[]string{"cannot be written: no dlq.secret; 1 record is kept"}},

@@ -21,6 +21,7 @@ type Window struct {
 	Oldest     *Oldest      `json:"oldest,omitempty"`
 
 	Full            share.Limit `json:"full,omitempty"`
+	Unreadable      bool        `json:"unreadable,omitempty"`
 	StoreError      string      `json:"store_error,omitempty"`
 	DeadLetterError string      `json:"dead_letter_error,omitempty"`
 }
@@ -61,7 +62,7 @@ func storedWindow(s share.State, logStart kafka.Offset, now time.Time) Window {
 func liveWindow(s *share.Status, logStart kafka.Offset, now time.Time) Window {
 	w := storedWindow(s.State, logStart, now)
 	w.Locked, w.BehindKey = min(s.Locked, w.Unfinished-w.Delayed-w.Archiving), s.BehindKey
-	w.Full, w.StoreError, w.DeadLetterError = s.Full, s.StoreError, s.DeadLetterError
+	w.Full, w.Unreadable, w.StoreError, w.DeadLetterError = s.Full, s.Unreadable, s.StoreError, s.DeadLetterError
 	if o := s.Oldest; o != nil && o.Offset >= logStart {
 		if w.Oldest = (&Oldest{Offset: o.Offset, Deliveries: o.Deliveries}); o.Member != "" {
 			w.Oldest.Member = []byte(o.Member)

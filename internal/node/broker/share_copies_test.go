@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -124,6 +125,53 @@ func TestRestoreShares(t *testing.T) {
 		storeShare(t, n, group, 0, share.State{End: 10})
 		awaitShare(t, c.nodes[1], group, share.State{End: 10})
 	}
+}
+
+// A restore creates the topics before it copies the groups.
+func TestMemberDuringRestore(t *testing.T) {
+	t.Parallel()
+	const bucket = "bucket=file:///bucket"
+	c := newCluster(t, 3, bucket, "offsets.topic.num.partitions=1")
+	r := &regions{t: t, ctx: testkit.Context(t, time.Minute)}
+	r.a = startWithDeps(t, func(d *Deps) { d.Bucket = c.bucket }, bucket, "backup.interval.ms=1000")
+	r.admA = kadm.NewClient(closing(t, r.a))
+	setWorkersKey(t, r.a, "share.auto.offset.reset", "earliest")
+	r.fillQueue(t)
+	storeShare(t, r.a, "workers", 0, share.State{End: 7})
+	storeShare(t, r.a, "last", 0, share.State{End: 7})
+	lost, id := r.a.Image().ClusterID(), r.a.Image().Topic("orders").TopicPartition(0)
+	testkit.Eventually(t, "the backup", func() bool {
+		plan, err := r.a.backups.Plan(r.ctx, lost)
+		return err == nil && plan.Groups == 2 && plan.Records == 10
+	})
+	if resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers"}).RequestWith(r.ctx, c.client()); err != nil || resp.ErrorCode != 0 {
+		t.Fatal(resp, err)
+	}
+	if err := alterCluster(r.ctx, kadm.NewClient(c.client()), metadata.BucketDirectoryKey, lost); err != nil {
+		t.Fatal(err)
+	}
+	for i := 0; r.ctx.Err() == nil; i++ {
+		resp, err := c.nodes[i%3].shares.Serve(r.ctx, &share.Request{
+			Group: "workers", Member: "m", Connection: r.ctx, Check: func(kafka.TopicPartition) error { return nil },
+			Partitions: []share.PartitionRequest{{ID: id}}, Fetch: &share.Fetch{MaxRecords: 100, MaxBytes: 1 << 20},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range resp.Partitions {
+			for _, read := range p.Reads {
+				read.Records.Release()
+			}
+			if len(p.Acquired) > 0 {
+				if p.Acquired[0].First != 7 {
+					t.Errorf("the first delivery is %v, want offset 7", p.Acquired)
+				}
+				return
+			}
+		}
+		time.Sleep(100 * time.Microsecond)
+	}
+	t.Fatal("no delivery")
 }
 
 // The name of the share group was that of a consumer group, which the second cluster still has.

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -17,7 +18,7 @@ func (b *Broker) startShares(ctx context.Context) error {
 	b.shares = share.NewService(share.Options{
 		Log:   func(id kafka.TopicPartition) (share.Log, error) { return b.replicas.Partition(id) },
 		Store: b.groups.Shares(), DeadLetters: b.letters,
-		Config: b.shareConfig, Barrier: b.controller.Barrier, Handover: handover.Wait,
+		Config: b.shareConfig, Barrier: b.shareBarrier, Handover: handover.Wait,
 		ConfigVersion:     func() int64 { return int64(b.controller.Image().Offset()) },
 		SessionPartitions: func() int { return b.live.Load().FetchSessionPartitionsMax },
 		Codecs:            b.codecs, Clock: b.deps.Clock, Logger: b.logger("share"),
@@ -31,6 +32,16 @@ func (b *Broker) startShares(ctx context.Context) error {
 	})
 	b.run(ctx, b.shares.Run)
 	return nil
+}
+
+// shareBarrier fails during a restore, which creates the topics before it copies the groups'
+// states: a queue would start over.
+func (b *Broker) shareBarrier(ctx context.Context) error {
+	err := b.controller.Barrier(ctx)
+	if err == nil && b.controller.Image().Restores() {
+		return errors.New("the cluster is being restored from the bucket")
+	}
+	return err
 }
 
 // shareConfig returns the current keys of a share group.

@@ -27,8 +27,8 @@
 //	level 10: links to other Kafka clusters in the metadata; the peer methods LinkStatus,
 //	          LinkLogin, LinkOffsets, LinkSurvey and LinkAbort; eras of leader epochs
 //	level 11: share groups and streams groups in __consumer_offsets, with their keys; the peer
-//	          methods LoadShare, WriteShares, ShareStatus, CopyShares, DeadLetters, ResumeShare and
-//	          AwaitApplied; delegation tokens in the metadata
+//	          methods LoadShare, WriteShares, ShareStatus, CopyShares, DeadLetters and ResumeShare;
+//	          delegation tokens in the metadata
 //
 // To add a level, raise [Newest] and the minor version of cli.Version, and add a line here and in
 // docs/operate/upgrade.md. Check the image's level where the new feature is decided (package

@@ -54,13 +54,12 @@ const (
 	LinkSurvey  Method = 63 // call: a node's disk, groups and access control, for a link; from level 10 on
 	LinkAbort   Method = 64 // call: abort the transactions of a sealed partition; from level 10 on
 
-	LoadShare    Method = 70 // call: a partition leader takes over a share group's state; from level 11 on
-	WriteShares  Method = 71 // call: a partition leader stores states of a share group; from level 11 on
-	ShareStatus  Method = 72 // call: to a partition leader, for the locks of a share group; from level 11 on
-	CopyShares   Method = 73 // call: to a group coordinator, states from a backup or another cluster; from level 11 on
-	DeadLetters  Method = 74 // call: to a leader of a dead-letter topic, a Produce request; from level 11 on
-	ResumeShare  Method = 75 // call: to a partition leader, to write waiting dead letters; from level 11 on
-	AwaitApplied Method = 76 // call: returns once the replicas have the roles of a metadata offset; from level 11 on
+	LoadShare   Method = 70 // call: a partition leader takes over a share group's state; from level 11 on
+	WriteShares Method = 71 // call: a partition leader stores states of a share group; from level 11 on
+	ShareStatus Method = 72 // call: to a partition leader, for the locks of a share group; from level 11 on
+	CopyShares  Method = 73 // call: to a group coordinator, states from a backup or another cluster; from level 11 on
+	DeadLetters Method = 74 // call: to a leader of a dead-letter topic, a Produce request; from level 11 on
+	ResumeShare Method = 75 // call: to a partition leader, to write waiting dead letters; from level 11 on
 )
 
 // methods is the one table of names.
@@ -110,7 +109,6 @@ var methods = map[Method]string{
 	CopyShares:         "CopyShares",
 	DeadLetters:        "DeadLetters",
 	ResumeShare:        "ResumeShare",
-	AwaitApplied:       "AwaitApplied",
 }
 
 func (m Method) String() string {

@@ -9,7 +9,7 @@ import (
 )
 
 func staleRules(r *rig, change func()) (a, b *client, resume func()) {
-	r.onWrite(func([]Write) error { time.Sleep(100 * time.Millisecond); return nil })
+	r.onWrite(func([]Write) error { time.Sleep(confirmedFor / 10); return nil })
 	a, b = r.client("a"), r.client("b")
 	r.produce(1, 1)
 	a.fetch(1)
@@ -52,7 +52,7 @@ func TestHeaderChangeKeepsKeys(t *testing.T) {
 		a.fetch(2)
 		b.fetch(2)
 		r.set(func() { r.storeErr, r.rules.NotBeforeHeader = kafka.ErrNotCoordinator, "at" })
-		r.is(a.ack(0, 0, accept), kafka.ErrRequestTimedOut)
+		a.acceptUnanswered(0)
 		r.equal(b.fetch(2), "")
 	})
 }

@@ -30,6 +30,9 @@ type fetch struct {
 	refused int  // entries that do not exist, or that the client may not read
 	loading bool // a state or tiered records are on their way
 	moved   bool // the client must look for another leader
+
+	since      time.Time // of the request, or of the event that ended its wait
+	confirming bool      // records wait for a write; see confirmedFor
 }
 
 // run acquires records, and waits if there are none.
@@ -49,6 +52,7 @@ func (f *fetch) run(ctx context.Context, began time.Time) {
 			_ = p.check() // no later fetch may come to see that the leader has changed
 		}
 	}
+	f.since = began
 	if f.round(ctx, false); !f.done(ctx) {
 		f.await(ctx, began)
 	}
@@ -78,9 +82,14 @@ func (f *fetch) await(ctx context.Context, began time.Time) {
 	defer timer.Stop()
 	for {
 		waited := clock.Now().Sub(began)
+		if !f.confirming {
+			f.since = began.Add(waited)
+		}
 		f.round(ctx, waited >= wait)
 		left := wait - waited
-		if left <= 0 && f.loading {
+		if left <= 0 && f.confirming { // the next fetch would need another write
+			left = acknowledgeTimeout - clock.Now().Sub(f.since)
+		} else if left <= 0 && f.loading {
 			left = loadWait - waited
 		}
 		if left <= 0 || f.done(ctx) {
@@ -109,7 +118,7 @@ func (f *fetch) watch(p *partition) {
 // backlog in one partition does not starve the others. Unless it is late, it waits for MinBytes.
 func (f *fetch) round(ctx context.Context, late bool) {
 	r := f.request.Fetch
-	f.loading = false
+	f.loading, f.confirming = false, false
 	if r.MinBytes > 1 && !late {
 		found := 0
 		f.each(func(p *partition) error {

@@ -32,7 +32,7 @@ func (f *fetch) acquire(ctx context.Context, p *partition) error {
 	}
 	c := claim{member: f.session.member, left: int64(r.MaxRecords) - f.records, exact: r.Exact, batchSize: int64(r.BatchSize)}
 	from, stalled := kafka.Offset(0), false
-	defer func() { p.noteRead(stalled) }()
+	defer func() { p.noteRead(stalled, f.since) }()
 	var tierErr error
 	for range readsMax {
 		next, ok, err := f.plan(p, from, c.left)
@@ -58,10 +58,11 @@ func (f *fetch) acquire(ctx context.Context, p *partition) error {
 }
 
 // noteRead keeps track of how long reads have failed or waited for the bucket.
-func (p *partition) noteRead(stalled bool) {
+func (p *partition) noteRead(stalled bool, since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch now := p.mu.window.now; {
+	case !stalled && p.needsWriteLocked(since): // the fetch has not tried yet
 	case !stalled:
 		p.mu.stalled, p.mu.unreadable = time.Time{}, false
 	case p.mu.stalled.IsZero():
@@ -80,7 +81,9 @@ func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bo
 	var removed int64
 	err = p.change(func(w *window) {
 		removed = w.trim(bounds.LogStart)
-		next, ok = w.plan(from, n)
+		if !f.awaitsWriteLocked(p) {
+			next, ok = w.plan(from, n)
+		}
 	})
 	if removed > 0 {
 		p.warn("records were deleted before a share group finished them", "offsets", removed, "logStart", bounds.LogStart)
@@ -121,7 +124,7 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 				return
 			}
 			// A session that ends after this check releases its records under the same mutex.
-			if invalid = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil {
+			if invalid = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil && !f.awaitsWriteLocked(p) {
 				w.acquire(c, e)
 			}
 		})

@@ -1,6 +1,8 @@
 package share
 
 import (
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -266,4 +268,37 @@ func TestRecordsBehindAFailingBucket(t *testing.T) {
 			r.equal(r.status().Unreadable, false)
 		})
 	}
+}
+
+func TestDeliveryNeedsARecentWrite(t *testing.T) {
+	withRig(t, func(r *rig) {
+		var writes atomic.Int32
+		r.onWrite(func([]Write) error { writes.Add(1); time.Sleep(2 * loadWait); return nil })
+		a := r.client("a")
+		r.equal(a.fetch(1), "")
+		time.Sleep(time.Second)
+		r.equal(a.fetch(1), "")
+		r.equal(writes.Load(), 0)
+		r.produce(1)
+		r.equal(a.fetch(1), "0-0#1")
+		r.equal(writes.Load(), 1)
+
+		r.produce(1) // the write of an acknowledgement serves its request
+		r.is(a.call(&Fetch{MaxRecords: 1, MaxBytes: 1000}, Acknowledgement{0, 0, []int8{accept}}), nil)
+		r.equal(a.last.Acquired, []Acquired{{1, 1, 1}})
+		r.equal(writes.Load(), 2)
+
+		result := a.waits(1)
+		r.set(func() { r.id++ }) // a successor has loaded the state
+		r.produce(1)
+		r.equal(result(), "error 6 after 2s")
+	})
+}
+
+func TestNewLeaderOutwaitsItsPredecessor(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.produce(1)
+		r.elect()
+		r.equal(r.client("a").waits(1)(), fmt.Sprint("0-0#1 after ", confirmedFor))
+	})
 }

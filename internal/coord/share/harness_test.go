@@ -54,9 +54,8 @@ func withRig(t *testing.T, test func(*rig)) {
 		}}
 		r.service = NewService(Options{
 			Log: func(kafka.TopicPartition) (Log, error) { return r, nil }, Store: r, DeadLetters: rigLetters{r},
-			Config:   func(string) config.ShareGroups { defer r.lock()(); return r.rules },
-			Handover: func(context.Context, kafka.TopicPartition) error { return nil },
-			Barrier:  func(context.Context) error { return nil }, SessionPartitions: func() int { return 20 },
+			Config:  func(string) config.ShareGroups { defer r.lock()(); return r.rules },
+			Barrier: func(context.Context) error { return nil }, SessionPartitions: func() int { return 20 },
 			ConfigVersion: func() int64 { defer r.lock()(); return r.changes },
 			Codecs:        &record.Codecs{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		})
@@ -331,6 +330,15 @@ func (c *client) waits(n int) func() string {
 
 func (c *client) ack(first, last kafka.Offset, types ...int8) error {
 	return c.call(nil, Acknowledgement{first, last, types})
+}
+
+// acceptUnanswered gives up on an acceptance while the leader may still deliver without a write.
+func (c *client) acceptUnanswered(offset kafka.Offset) {
+	ctx, cancel := context.WithTimeout(c.connection, confirmedFor/10)
+	defer cancel()
+	c.ctx = ctx
+	c.is(c.ack(offset, offset, accept), kafka.ErrRequestTimedOut)
+	c.ctx = c.connection
 }
 
 // all acknowledges the last fetch.

@@ -29,13 +29,15 @@ type partition struct {
 		// written is closed after the next write; nil unless someone waits for it.
 		written chan struct{}
 		// confirming is the highest version for which a fetch waits.
-		confirming uint64
-		confirmed  time.Time // of the last load or write
-		configured int64     // see Options.ConfigVersion
-		timer      clock.Timer
-		timerAt    time.Time // zero unless the timer is set
-		stalled    time.Time // since when each fetch has met a record that it could not read
-		unreadable bool
+		confirming  uint64
+		confirmed   time.Time // when the last committed load or write was sent
+		sentVersion uint64
+		sent        time.Time // when sentVersion was first sent
+		configured  int64     // see Options.ConfigVersion
+		timer       clock.Timer
+		timerAt     time.Time // zero unless the timer is set
+		stalled     time.Time // since when each fetch has met a record that it could not read
+		unreadable  bool
 
 		storing, lettering  bool // a goroutine has this job
 		storeErr, letterErr error

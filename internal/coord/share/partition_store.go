@@ -54,14 +54,12 @@ func (p *partition) tryLoad(ctx context.Context) error {
 	if err := o.Barrier(ctx); err != nil { // the group's keys may be milliseconds old
 		return err
 	}
-	if err := o.Handover(ctx, p.key.Partition); err != nil {
-		return err
-	}
 	bounds, err := p.log.Snapshot(p.epoch)
 	if err != nil {
 		return err
 	}
 	request := Load{Key: p.key, LeaderEpoch: p.epoch, Attempt: p.service.loads.Add(1), Initial: kafka.NoOffset}
+	sent := o.Clock.Now()
 	loaded, err := o.Store.Load(ctx, request)
 	if err == nil && loaded.ID == 0 {
 		if p.service.dropUnused(p, true); p.check() != nil { // only a member's fetch creates a state
@@ -73,6 +71,9 @@ func (p *partition) tryLoad(ctx context.Context) error {
 			loaded, err = o.Store.Load(ctx, request)
 		}
 	}
+	if err == nil {
+		err = p.outwaitPredecessors(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -82,7 +83,7 @@ func (p *partition) tryLoad(ctx context.Context) error {
 		p.warn("a share group was beyond the end of the log, and continues at the end", "offset", loaded.State.End, "logEnd", bounds.LogEnd)
 	}
 	p.mu.Lock()
-	p.mu.window, p.mu.id, p.mu.confirmed, p.mu.configured = w, loaded.ID, w.now, -1
+	p.mu.window, p.mu.id, p.mu.confirmed, p.mu.configured = w, loaded.ID, sent, -1
 	p.mu.Unlock()
 	p.update(func(*window) { p.wakeFetchesLocked() })
 	return nil
@@ -174,6 +175,9 @@ func (p *partition) nextWrite() (Write, bool) {
 		p.mu.storing = false
 		return Write{}, false
 	}
+	if p.mu.sentVersion != w.version { // a repetition succeeds without a new commit
+		p.mu.sentVersion, p.mu.sent = w.version, p.service.opts.Clock.Now()
+	}
 	return Write{Partition: p.key.Partition, ID: p.mu.id, Sequence: w.version, State: w.state()}, true
 }
 
@@ -190,7 +194,7 @@ func (p *partition) written(version uint64, err error) {
 			p.wakeFetchesLocked()
 		}
 		w.committed(version)
-		p.mu.confirmed = w.now
+		p.mu.confirmed = p.mu.sent
 		p.wakeWritersLocked()
 	})
 }

@@ -56,10 +56,10 @@ func TestFailedWriteIsRepeatedAndNotUndone(t *testing.T) {
 		a.fetch(2)
 		r.set(func() { r.storeErr = kafka.ErrNotCoordinator })
 		r.is(a.ack(0, 1, accept, release), kafka.ErrRequestTimedOut)
-		r.equal(b.fetch(2), "1-1#2")
+		r.equal(b.fetch(2), "")
 		r.is(a.ack(0, 0, accept), kafka.ErrRequestTimedOut)
 		r.set(func() { r.storeErr = nil })
-		r.equal(a.waits(2)(), "1-1#3 after 25s")
+		r.equal(b.fetch(2), "1-1#2")
 		r.equal(r.state().Start(), 1)
 	})
 }

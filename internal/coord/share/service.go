@@ -36,8 +36,6 @@ type Options struct {
 	// Config returns the current keys of a group. After Barrier, it knows all earlier changes.
 	Config  func(group string) config.ShareGroups
 	Barrier func(context.Context) error
-	// Handover is [Handover.Wait].
-	Handover func(context.Context, kafka.TopicPartition) error
 	// ConfigVersion changes whenever a result of Config may have changed.
 	ConfigVersion func() int64
 	// SessionPartitions returns the limit of the partitions in all sessions.

@@ -11,14 +11,10 @@ import (
 )
 
 func (b *Broker) startShares(ctx context.Context) error {
-	handover := share.NewHandover(share.HandoverOptions{
-		Node: b.id, Image: b.controller.Image, Applied: b.replicas.WaitApplied, Lease: b.cfg.BrokerLease,
-		Peers: b.endpoint(), Clock: b.deps.Clock,
-	})
 	b.shares = share.NewService(share.Options{
 		Log:   func(id kafka.TopicPartition) (share.Log, error) { return b.replicas.Partition(id) },
 		Store: b.groups.Shares(), DeadLetters: b.letters,
-		Config: b.shareConfig, Barrier: b.shareBarrier, Handover: handover.Wait,
+		Config: b.shareConfig, Barrier: b.shareBarrier,
 		ConfigVersion:     func() int64 { return int64(b.controller.Image().Offset()) },
 		SessionPartitions: func() int { return b.live.Load().FetchSessionPartitionsMax },
 		Codecs:            b.codecs, Clock: b.deps.Clock, Logger: b.logger("share"),

@@ -327,7 +327,7 @@ func (m *nemesis) full(f fault, _ *rand.Rand) func() {
 		return nil
 	}
 	inc.disk.SetCapacity(inc.disk.Used() + 8<<10)
-	return func() { m.node(f).roomAgain() }
+	return func() { inc.disk.SetCapacity(0) } // without the node's lock: a stop may wait for the space
 }
 
 func (m *nemesis) jump(f fault, _ *rand.Rand) func() {

@@ -250,7 +250,8 @@ var survivable = []int16{0, -1, 3, 6, 9, 56, 74, 75, 78, 100, 103}
 func (s *shareSession) take(trip *roundTrip, row kmsg.ShareFetchResponseTopicPartition) (n int) {
 	fetched, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: topic, Partition: row.Partition},
 		&kmsg.FetchResponseTopicPartition{Partition: row.Partition, RecordBatches: row.Records}, decompressor, nil)
-	if fetched.Err != nil || !slices.Contains(survivable, row.ErrorCode) {
+	damaged := s.plan.corrupts && row.ErrorCode == kerr.CorruptMessage.Code // as in Fetch, until the repair
+	if fetched.Err != nil || !slices.Contains(survivable, row.ErrorCode) && !damaged {
 		s.fail("%s cannot fetch partition %d from n%d: error %d, %v", s.member.id, row.Partition, s.node.id, row.ErrorCode, fetched.Err)
 	}
 	for _, a := range row.AcquiredRecords {

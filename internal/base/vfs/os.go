@@ -57,6 +57,8 @@ func sameFile(a, b string) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
+func (OS) Mkdir(name string) error { return os.Mkdir(name, directoryMode) }
+
 func (OS) MkdirAll(name string) error { return os.MkdirAll(name, directoryMode) }
 
 func (OS) ReadDir(name string) ([]string, error) {

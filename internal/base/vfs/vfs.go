@@ -27,6 +27,9 @@ type FS interface {
 	// RenameNew renames a file; fs.ErrExist if newName exists. After a crash a network file system
 	// may have both names.
 	RenameNew(oldName, newName string) error
+	// Mkdir creates a directory; fs.ErrExist if the name exists, fs.ErrNotExist if its parent does
+	// not.
+	Mkdir(name string) error
 	MkdirAll(name string) error
 	// ReadDir returns the names in a directory, sorted.
 	ReadDir(name string) ([]string, error)

@@ -204,6 +204,10 @@ func (f *Fault) RemoveAll(name string) error {
 	return f.name(OpRemove, name, f.under.RemoveAll)
 }
 
+func (f *Fault) Mkdir(name string) error {
+	return f.name(OpMkdir, name, f.under.Mkdir)
+}
+
 func (f *Fault) MkdirAll(name string) error {
 	return f.name(OpMkdir, name, f.under.MkdirAll)
 }

@@ -196,6 +196,10 @@ func (m *Mem) rename(oldName, newName string, replace bool) error {
 	return err
 }
 
+func (m *Mem) Mkdir(name string) error {
+	return m.mutate("mkdir", name, whole(func() error { return m.disk.mkdir(name) }))
+}
+
 func (m *Mem) MkdirAll(name string) error {
 	return m.mutate("mkdir", name, whole(func() error { return m.disk.mkdirAll(name) }))
 }

@@ -180,6 +180,18 @@ func (d *disk) rename(oldName, newName string, replace bool) error {
 	return nil
 }
 
+func (d *disk) mkdir(name string) error {
+	at, err := d.locate(name)
+	if err != nil {
+		return err
+	}
+	if _, ok := at.dir.entries[at.name]; ok {
+		return fs.ErrExist
+	}
+	d.change(nameEdit{at, d.newNode(true)})
+	return nil
+}
+
 func (d *disk) mkdirAll(name string) error {
 	n := d.root
 	for part := range strings.SplitSeq(strings.Trim(path.Clean("/"+name), "/"), "/") {

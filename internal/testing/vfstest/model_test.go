@@ -105,7 +105,8 @@ func (p *pair) actions() map[string]func(*rapid.T) {
 		"open":      func(t *rapid.T) { p.open(t, "open", p.mem.OpenReadWrite, o.OpenReadWrite, name(t)) },
 		"remove":    named("remove", p.mem.Remove, o.Remove),
 		"removeAll": named("removeAll", p.mem.RemoveAll, o.RemoveAll),
-		"mkdir":     named("mkdir", p.mem.MkdirAll, o.MkdirAll),
+		"mkdir":     named("mkdir", p.mem.Mkdir, o.Mkdir),
+		"mkdirAll":  named("mkdirAll", p.mem.MkdirAll, o.MkdirAll),
 		"rename": func(t *rapid.T) {
 			a, b := name(t), name(t)
 			p.same(t, "rename "+a+" "+b, p.mem.Rename("/"+a, "/"+b), o.Rename(p.real(a), p.real(b)))

@@ -42,6 +42,33 @@ func (d *dir) present() error {
 	return err
 }
 
+// makeDir creates a directory and its parents, but never the bucket's directory, which can vanish
+// at any moment.
+func (d *dir) makeDir(name string) error {
+	if name == d.root {
+		return d.present()
+	}
+	err := d.fs.Mkdir(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = d.makeDir(path.Dir(name)); err == nil {
+			err = d.fs.Mkdir(name)
+		}
+	}
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	return err
+}
+
+// unlessMissing returns nil for a name that is missing in the bucket's directory, and
+// ErrNoDirectory for one that is missing with that directory. It returns other errors unchanged.
+func (d *dir) unlessMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return d.present()
+	}
+	return err
+}
+
 func (d *dir) Name() string { return "file://" + d.root }
 
 func (d *dir) Close() error { return nil }
@@ -77,7 +104,7 @@ func (d *dir) Replace(ctx context.Context, key string, content []byte) error {
 
 // writeAs writes a temporary file, and renames it to name.
 func (d *dir) writeAs(ctx context.Context, name string, content io.Reader, size int64, rename func(oldName, newName string) error) error {
-	if err := d.fs.MkdirAll(path.Join(d.root, uploads)); err != nil {
+	if err := d.makeDir(path.Join(d.root, uploads)); err != nil {
 		return err
 	}
 	temp := path.Join(d.root, uploads, rand.Text())
@@ -133,7 +160,7 @@ func copyExactly(ctx context.Context, f vfs.File, content io.Reader, size int64)
 // publish gives a file its name, durably.
 func (d *dir) publish(temp, name string, rename func(oldName, newName string) error) error {
 	for attempt := 0; ; attempt++ {
-		err := d.fs.MkdirAll(path.Dir(name))
+		err := d.makeDir(path.Dir(name))
 		if err == nil {
 			err = rename(temp, name)
 		}
@@ -184,9 +211,9 @@ func (d *dir) Delete(ctx context.Context, keys ...string) error {
 			err = ctx.Err()
 		}
 		if err == nil {
-			err = d.fs.Remove(name)
+			err = d.unlessMissing(d.fs.Remove(name))
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+		if err != nil && !errors.Is(err, syscall.ENOTDIR) {
 			return d.error("delete", key, err)
 		}
 		changed[path.Dir(name)] = true
@@ -195,7 +222,7 @@ func (d *dir) Delete(ctx context.Context, keys ...string) error {
 		for parent != d.root && d.fs.Remove(parent) == nil { // only an empty directory can be removed
 			parent = path.Dir(parent)
 		}
-		if err := d.fs.SyncDir(parent); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := d.unlessMissing(d.fs.SyncDir(parent)); err != nil {
 			return d.error("delete", "", err)
 		}
 	}

@@ -2,8 +2,6 @@ package bucket
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"iter"
 	"path"
 	"slices"
@@ -40,9 +38,6 @@ func (l *listing) walk(ctx context.Context, below string) bool {
 	if err == nil {
 		err = ctx.Err()
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return true
-	}
 	if err != nil {
 		l.yield(Object{}, l.dir.error("list", l.prefix, err))
 		return false
@@ -69,7 +64,7 @@ type entry struct {
 func (l *listing) entries(below string) ([]entry, error) {
 	names, err := l.dir.fs.ReadDir(path.Join(l.dir.root, below))
 	if err != nil {
-		return nil, err
+		return nil, l.dir.unlessMissing(err)
 	}
 	var entries []entry
 	for _, name := range names {
@@ -82,7 +77,7 @@ func (l *listing) entries(below string) ([]entry, error) {
 			continue
 		}
 		info, err := l.dir.fs.Stat(path.Join(l.dir.root, key))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.dir.unlessMissing(err); err != nil {
 			return nil, err
 		}
 		switch {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -118,5 +119,63 @@ func TestDirFailures(t *testing.T) {
 	wantError(t, err, ErrUnavailable, b, "a")
 	if _, e := disk.Stat("/bucket"); !errors.Is(e, fs.ErrNotExist) || !strings.Contains(err.Error(), "mount its file system") {
 		t.Errorf("%v, %v", err, e)
+	}
+}
+
+// TestDirVanishes takes the bucket's directory away before each call of an operation. The operation
+// is complete or names the directory as the cause, and does not create the directory again.
+func TestDirVanishes(t *testing.T) {
+	ctx := t.Context()
+	keys := []string{"a/b/1", "a/b/2", "a/c/1", "d"}
+	list := func(b Bucket, want ...string) error {
+		var found []string
+		for o, err := range b.List(ctx, "", "") {
+			if err != nil {
+				return err
+			}
+			found = append(found, o.Key)
+		}
+		if !slices.Equal(found, want) {
+			return fmt.Errorf("found %q, want %q", found, want)
+		}
+		return nil
+	}
+	for name, test := range map[string]struct {
+		do   func(Bucket) error
+		want []string // after success
+	}{
+		"create":  {func(b Bucket) error { return b.Create(ctx, "e/f/1", strings.NewReader("x"), 1) }, append(keys, "e/f/1")},
+		"replace": {func(b Bucket) error { return b.(*dir).Replace(ctx, "d", []byte("y")) }, keys},
+		"delete":  {func(b Bucket) error { return b.Delete(ctx, keys[:3]...) }, keys[3:]},
+		"list":    {func(b Bucket) error { return list(b, keys...) }, keys},
+		"read":    {func(b Bucket) error { _, err := ReadAll(ctx, b, "a/b/1", 100); return err }, keys},
+	} {
+		for calls, vanished := 0, true; vanished; calls++ {
+			disk := vfstest.NewMem(0)
+			if err := disk.MkdirAll("/bucket"); err != nil {
+				t.Fatal(err)
+			}
+			faulty := vfstest.NewFault(disk, clock.System{})
+			b := openMem(t, faulty)
+			for _, key := range keys {
+				put(ctx, t, b, key, "x")
+			}
+			vanished = false
+			faulty.Add(vfstest.Rule{After: calls, Times: 1, Hook: func(vfstest.Operation, string) {
+				vanished = disk.Rename("/bucket", "/away") == nil
+			}})
+			err := test.do(b)
+			faulty.Clear()
+			if vanished && disk.RenameNew("/away", "/bucket") != nil {
+				t.Errorf("%s, after %d calls: the directory was created again", name, calls)
+				continue
+			}
+			if err == nil {
+				err = list(b, test.want...)
+			}
+			if err != nil && !(vanished && errors.Is(err, ErrNoDirectory) && errors.Is(err, ErrUnavailable)) {
+				t.Errorf("%s, after %d calls: %v", name, calls, err)
+			}
+		}
 	}
 }

@@ -82,11 +82,23 @@ func (m *Machine) shareGroup(id string) (*shareGroup, error) {
 // ensureShareGroup is shareGroup, but creates the group if the ID is free.
 func (m *Machine) ensureShareGroup(tx *coordinator.Tx, id string) (*shareGroup, error) {
 	if m.groupOf(id) == nil {
+		if err := m.checkWithoutOffsets(id); err != nil {
+			return nil, err
+		}
 		g := newShareGroup(id)
 		g.epoch, m.others[id] = firstShareEpoch, g
 		tx.Append(g.epochRecord())
 	}
 	return m.shareGroup(id)
+}
+
+// checkWithoutOffsets returns GROUP_ID_NOT_FOUND if the ID of a missing group has offsets, which a
+// share group cannot have. Offsets in an open transaction outlive their classic group.
+func (m *Machine) checkWithoutOffsets(id string) error {
+	if m.offsets[id] != nil || len(m.txns.pendingOf(&id)) > 0 {
+		return kafka.ErrGroupIDNotFound.With("Group %s is not a share group: a transaction commits offsets for it.", id)
+	}
+	return nil
 }
 
 func (g *shareGroup) memberIDs() []string { return slices.Sorted(maps.Keys(g.members)) }

@@ -58,9 +58,10 @@ func (s *Service) ShareHeartbeat(r *ShareHeartbeatRequest) *coordinator.Promise[
 func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
 	g, err := m.shareGroup(r.GroupID)
 	if r.MemberEpoch == epochJoin && m.groupOf(r.GroupID) == nil {
-		g = newShareGroup(r.GroupID)
+		g, err = newShareGroup(r.GroupID), m.checkWithoutOffsets(r.GroupID)
 		g.epoch = firstShareEpoch
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	limits := m.limits().Share(g.id)

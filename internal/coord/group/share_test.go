@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/share"
 	"chronik/internal/testing/coordtest"
@@ -207,6 +208,28 @@ func TestShareGroupAmongOtherTypes(t *testing.T) {
 	})
 	r.is(kafka.ByCode(await(t, joined).ErrorCode), kafka.ErrInconsistentGroupProtocol)
 	r.equal(r.dump(), before)
+}
+
+// The classic group of a transaction's first offsets expires, and is not in the log.
+func TestShareGroupAfterOffsetsOfATransaction(t *testing.T) {
+	for _, end := range []record.ControlType{record.ControlCommit, record.ControlAbort} {
+		r, producer := newShareRig(t), kafka.Producer{ID: 7, Epoch: 1}
+		r.Do(func(tx *coordinator.Tx) {
+			commit := &TxnCommit{Commit: *commitOf("", -1, 1), Producer: producer}
+			asked, err := r.m.TxnCommit(tx, commit)
+			r.is(err, nil)
+			commit.check = asked.Check
+			_, err = r.m.TxnCommit(tx, commit)
+			r.is(err, nil)
+		})
+		r.Do(func(tx *coordinator.Tx) { r.m.expireGroup(tx, "g") })
+		r.equal(r.beat("a", 0, "t"), "GROUP_ID_NOT_FOUND")
+		r.is(r.reset(0, 1), kafka.ErrGroupIDNotFound)
+		r.Do(func(tx *coordinator.Tx) { r.is(r.m.EndTransaction(tx, producer, record.EndTransaction{Type: end}, false), nil) })
+		if free := r.reset(0, 1) == nil; free != (end == record.ControlAbort) {
+			t.Errorf("after marker %d: the ID is free: %t", end, free)
+		}
+	}
 }
 
 // A load alone makes the start and the leader epoch durable (KAFKA-17796).

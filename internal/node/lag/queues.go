@@ -12,8 +12,11 @@ import (
 )
 
 // AddStarts gives a share group the first unfinished offset of each partition as its committed
-// offset. The other functions of this package need that.
+// offset, and no others. The other functions of this package need that.
 func AddStarts(v *group.View) {
+	if v.Type == group.ShareType {
+		v.Offsets = nil
+	}
 	for _, s := range v.Shares {
 		v.Offsets = append(v.Offsets,
 			group.OffsetView{Topic: s.Topic, Partition: s.Partition, Offset: s.State.Start(), Committed: s.Written})

@@ -37,6 +37,7 @@ func (f *fakeFinder) queue(name string, state share.State, topics ...string) gro
 	for _, topic := range topics {
 		v.Shares = append(v.Shares, group.ShareView{Topic: topic, TopicID: f.img.Topic(topic).ID, State: state})
 	}
+	v.Offsets = []group.OffsetView{{Topic: topics[0], Partition: 1}} // must not be taken for a queue
 	AddStarts(&v)
 	return v
 }

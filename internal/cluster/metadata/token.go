@@ -44,6 +44,16 @@ func (t *Token) RenewableBy(user string) bool {
 // Names reports whether a user is the token's owner, its requester or a renewer.
 func (t *Token) Names(user string) bool { return user == t.Requester || t.RenewableBy(user) }
 
+// Weight returns how often the token counts towards the limits: once, and once more for each 256
+// bytes of names. A renewer takes at least 32 bytes of memory.
+func (t *Token) Weight() int {
+	size := len(t.Owner) + len(t.Requester)
+	for _, name := range t.Renewers {
+		size += max(32, len(name))
+	}
+	return 1 + size/256
+}
+
 // ChangeTokens changes delegation tokens. Exactly one of the fields before Reason is set. Running
 // the command twice does no harm.
 type ChangeTokens struct {
@@ -78,7 +88,8 @@ type RenewToken struct {
 type tokens struct {
 	byID     tree[string, *Token]
 	byDigest tree[TokenDigest, *Token]
-	owned    tree[string, int] // the number of tokens of each owner
+	owned    tree[string, int] // the weight of the tokens of each owner
+	weight   int               // of all
 }
 
 func noTokens() tokens {
@@ -92,7 +103,8 @@ func noTokens() tokens {
 func (s *tokens) set(t *Token) {
 	s.remove(t.ID)
 	n, _ := s.owned.get(t.Owner)
-	s.byID, s.byDigest, s.owned = s.byID.with(t.ID, t), s.byDigest.with(t.Digest, t), s.owned.with(t.Owner, n+1)
+	s.byID, s.byDigest, s.owned = s.byID.with(t.ID, t), s.byDigest.with(t.Digest, t), s.owned.with(t.Owner, n+t.Weight())
+	s.weight += t.Weight()
 }
 
 func (s *tokens) remove(id string) {
@@ -101,8 +113,9 @@ func (s *tokens) remove(id string) {
 		return
 	}
 	s.byID, s.byDigest = s.byID.without(id), s.byDigest.without(t.Digest)
-	if n, _ := s.owned.get(t.Owner); n > 1 {
-		s.owned = s.owned.with(t.Owner, n-1)
+	s.weight -= t.Weight()
+	if n, _ := s.owned.get(t.Owner); n > t.Weight() {
+		s.owned = s.owned.with(t.Owner, n-t.Weight())
 	} else {
 		s.owned = s.owned.without(t.Owner)
 	}
@@ -132,10 +145,10 @@ func (img *Image) TokenByDigest(d TokenDigest) *Token {
 // Tokens yields all delegation tokens, sorted by ID.
 func (img *Image) Tokens() iter.Seq2[string, *Token] { return img.tokens.byID.all() }
 
-// TokenCount returns the number of all delegation tokens, and of those of one owner.
-func (img *Image) TokenCount(owner string) (all, owned int) {
+// TokenWeight returns the weight of all delegation tokens, and of those of one owner.
+func (img *Image) TokenWeight(owner string) (all, owned int) {
 	owned, _ = img.tokens.owned.get(owner)
-	return img.tokens.byID.len(), owned
+	return img.tokens.weight, owned
 }
 
 // Salts returns bytes that change with each password of a user; none if the user has no password.

@@ -31,7 +31,7 @@ func TestFormatsOfTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, img := range []*Image{applied, decoded} {
-		all, owned := img.TokenCount("alice")
+		all, owned := img.TokenWeight("alice")
 		if got := img.TokenByDigest(token.Digest); !reflect.DeepEqual(got, token) || all != 1 || owned != 1 || img.TokenByDigest(TokenDigest{}) != nil {
 			t.Errorf("token %+v; %d tokens, %d of alice", got, all, owned)
 		}

@@ -105,9 +105,22 @@ func TestLimits(t *testing.T) {
 	f.create(kafka.ErrPolicyViolation, "a", "a")
 	f.create(nil, "b", "b")
 	f.is(f.issuer.removeExpired(t.Context()), nil)
-	if all, owned := f.Image().TokenCount("a"); all != 2 || owned != 1 {
+	if all, owned := f.Image().TokenWeight("a"); all != 2 || owned != 1 {
 		t.Errorf("after the sweep: %d tokens, %d of a", all, owned)
 	}
+}
+
+func TestLongNamesCountTowardsTheLimit(t *testing.T) {
+	f, long := newFixture(t, 11), strings.Repeat("x", 8000) // counts 32 times
+	var large []metadata.Token
+	for n := range 10_000 / 32 {
+		large = append(large, metadata.Token{ID: fmt.Sprint(n), Owner: "a", Renewers: []string{long}})
+	}
+	f.is(f.Execute(metadata.ChangeTokens{Copy: large}), nil)
+	f.create(kafka.ErrPolicyViolation, "a", "a", long)
+	f.create(nil, "a", "a")
+	f.is(f.Execute(metadata.ChangeTokens{Remove: []string{"0"}}), nil)
+	f.create(nil, "a", "a", long)
 }
 
 func TestTokensOfChangedUsers(t *testing.T) {

@@ -57,13 +57,13 @@ func (s State) changeTokens(c metadata.ChangeTokens) (Decision, error) {
 
 func (s State) admitToken(c *metadata.CreateToken) error {
 	const next = "expire unused tokens, or lower delegation.token.expiry.time.ms"
-	switch all, owned := s.Image.TokenCount(c.Token.Owner); {
+	switch all, owned := s.Image.TokenWeight(c.Token.Owner); {
 	case !bytes.Equal(c.Salts, s.Image.Salts(c.Token.Requester)):
 		return kafka.ErrDelegationTokenRequestNotAllowed.With("the password of user %q has just changed; log in again", c.Token.Requester)
-	case owned >= tokensPerOwner:
-		return kafka.ErrPolicyViolation.With("user %q has %d delegation tokens, and no more are possible; %s", c.Token.Owner, owned, next)
-	case all >= accessMax:
-		return kafka.ErrPolicyViolation.With("the cluster has %d delegation tokens, and no more are possible; %s", all, next)
+	case owned+c.Token.Weight() > tokensPerOwner:
+		return kafka.ErrPolicyViolation.With("the delegation tokens of user %q count as %d of %d; %s", c.Token.Owner, owned, tokensPerOwner, next)
+	case all+c.Token.Weight() > accessMax:
+		return kafka.ErrPolicyViolation.With("the delegation tokens of the cluster count as %d of %d; %s", all, accessMax, next)
 	}
 	return nil
 }

@@ -17,6 +17,9 @@ func TestTelemetryCommands(t *testing.T) {
 		{args: "telemetry unsubscribe shop", code: 1, want: "there is no subscription"},
 		{args: "telemetry subscribe x --match clientid=a", code: 1, want: "nothing was changed"},
 		{args: "telemetry subscribe x --metrics org.*", code: 2, want: "without *"},
+		{args: "telemetry subscribe x --match client_id=a --match client_id=b", code: 2, want: "two patterns"},
+		{args: "telemetry subscribe x --match client_id=[z-a]", code: 1, want: "range"},
+		{args: "telemetry subscribe x --match client_id=a.*+", code: 1, want: "repetition"},
 		{args: "telemetry list --json", want: "=[]\n"},
 		{args: "telemetry subscribe x --metrics org_apache", want: "may match nothing"},
 	})

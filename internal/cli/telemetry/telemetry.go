@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -55,7 +56,7 @@ Clients that started while the cluster had no subscription need a restart.`,
 			if interval < 100*time.Millisecond || interval > 5*time.Minute {
 				return exit.Usagef("--interval %v: want 100ms to 5m", interval)
 			}
-			if err := checkPrefixes(cmd, metrics); err != nil {
+			if err := cmp.Or(checkMatch(match), checkPrefixes(cmd, metrics)); err != nil {
 				return err
 			}
 			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
@@ -70,6 +71,19 @@ Clients that started while the cluster had no subscription need a restart.`,
 	cmd.Flags().StringArrayVar(&match, "match", nil, "ask only clients with this `PROPERTY=PATTERN`; repeatable")
 	cmd.Flags().DurationVar(&interval, "interval", 30*time.Second, "the `DURATION` between two pushes of a client")
 	return cmd
+}
+
+// checkMatch refuses a second pattern for a property: as in Kafka, only the last one would count.
+func checkMatch(match []string) error {
+	seen := map[string]bool{}
+	for selector := range strings.SplitSeq(strings.Join(match, ","), ",") {
+		property, _, _ := strings.Cut(selector, "=")
+		if property = strings.TrimSpace(property); seen[property] {
+			return exit.Usagef("--match has two patterns for %q: join them into one, as in %s=a|b", property, property)
+		}
+		seen[property] = true
+	}
+	return nil
 }
 
 // checkPrefixes finds values that would match no metric. Applications may use underscores in their

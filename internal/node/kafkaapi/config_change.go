@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/schemas"
+	"chronik/internal/node/telemetry"
 	tables "chronik/internal/views/table"
 )
 
@@ -350,6 +351,11 @@ func (c *configChange) checkTogether(img *metadata.Image, next map[string]string
 	case kmsg.ConfigResourceTypeClientMetrics:
 		if err := config.CheckMetricsInterval(next); err != nil {
 			return kafka.ErrInvalidRequest.With("client metrics subscription %s: %v", c.key.name, err)
+		}
+		if slices.ContainsFunc(c.operations, func(o configOperation) bool { return o.name == "match" }) {
+			if err := telemetry.Check(next); err != nil {
+				return kafka.ErrInvalidConfig.With("client metrics subscription %s: %v", c.key.name, err)
+			}
 		}
 	default:
 		before := img.Config(metadata.Resource{Type: metadata.GroupResource, Name: c.key.name})

@@ -97,6 +97,12 @@ func parseSubscription(values map[string]string) (s subscription, err error) {
 	return s, nil
 }
 
+// Check returns an error if nodes would ignore a subscription with these values.
+func Check(values map[string]string) error {
+	_, err := parseSubscription(values)
+	return err
+}
+
 func elements(list string) (all []string) {
 	for e := range strings.SplitSeq(list, ",") {
 		if e = strings.TrimSpace(e); e != "" {

@@ -225,7 +225,9 @@ func TestShareGroupAfterOffsetsOfATransaction(t *testing.T) {
 		r.Do(func(tx *coordinator.Tx) { r.m.expireGroup(tx, "g") })
 		r.equal(r.beat("a", 0, "t"), "GROUP_ID_NOT_FOUND")
 		r.is(r.reset(0, 1), kafka.ErrGroupIDNotFound)
-		r.Do(func(tx *coordinator.Tx) { r.is(r.m.EndTransaction(tx, producer, record.EndTransaction{Type: end}, false), nil) })
+		r.Do(func(tx *coordinator.Tx) {
+			r.is(r.m.EndTransaction(tx, producer, record.EndTransaction{Type: end}, false), nil)
+		})
 		if free := r.reset(0, 1) == nil; free != (end == record.ControlAbort) {
 			t.Errorf("after marker %d: the ID is free: %t", end, free)
 		}

@@ -33,6 +33,9 @@ type fetch struct {
 
 	since      time.Time // of the request, or of the event that ended its wait
 	confirming bool      // records wait for a write; see confirmedFor
+	// yielding makes the later partitions of a round wait for that write. Otherwise the partition
+	// that a slow member acknowledges would be the only one with a recent write, for ever.
+	yielding bool
 }
 
 // run acquires records, and waits if there are none.
@@ -118,7 +121,7 @@ func (f *fetch) watch(p *partition) {
 // backlog in one partition does not starve the others. Unless it is late, it waits for MinBytes.
 func (f *fetch) round(ctx context.Context, late bool) {
 	r := f.request.Fetch
-	f.loading, f.confirming = false, false
+	f.loading, f.confirming, f.yielding = false, false, false
 	if r.MinBytes > 1 && !late {
 		found := 0
 		f.each(func(p *partition) error {

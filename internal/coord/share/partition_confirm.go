@@ -32,6 +32,7 @@ func (f *fetch) awaitsWriteLocked(p *partition) bool {
 		w.version++
 	}
 	f.confirming, p.mu.confirming = true, w.version
+	f.yielding = f.yielding || p.mu.storeErr == nil
 	return true
 }
 

@@ -187,11 +187,11 @@ func (p *partition) written(version uint64, err error) {
 		return
 	}
 	_ = p.change(func(w *window) { // a dropped partition has no use for the result
+		if w.stored < p.mu.confirming && (err == nil || p.mu.storeErr == nil) {
+			p.wakeFetchesLocked()
+		}
 		if p.mu.storeErr = err; err != nil {
 			return
-		}
-		if w.stored < p.mu.confirming {
-			p.wakeFetchesLocked()
 		}
 		w.committed(version)
 		p.mu.confirmed = p.mu.sent

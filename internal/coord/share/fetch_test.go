@@ -2,6 +2,7 @@ package share
 
 import (
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -268,6 +269,22 @@ func TestRecordsBehindAFailingBucket(t *testing.T) {
 			r.equal(r.status().Unreadable, false)
 		})
 	}
+}
+
+func TestDueRecordsBehindAFailingBucket(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.NotBeforeHeader = "at"
+		for range 300 {
+			r.send(slices.Repeat([]string{in(time.Minute)}, 10)...)
+		}
+		r.equal(a.fetch(10), "")
+		time.Sleep(2 * time.Minute)
+		r.set(func() { r.local = 10 })
+		r.equal(a.fetch(10), "10-19#1")
+		r.set(func() { r.local = 0 })
+		r.equal(a.fetch(10), "0-9#1")
+	})
 }
 
 func TestDeliveryNeedsARecentWrite(t *testing.T) {

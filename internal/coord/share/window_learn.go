@@ -94,6 +94,7 @@ func (w *window) learn(e *excerpt) (invalid kafka.Offset) {
 	}
 	w.absent(next, e.end)
 	for _, r := range e.inspected {
+		w.split(r.first) // the start of the span may be in a bucket that fails
 		for at := r.first; at < r.end; {
 			i := w.search(at)
 			if i == len(w.spans) || w.spans[i].First >= r.end {

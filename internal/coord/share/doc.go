@@ -9,8 +9,8 @@
 //
 // Invariants:
 //
-//   - Records are delivered only shortly after the coordinator has committed a load or a write of
-//     this leader, and the next leader outwaits that time.
+//   - A fetch gets records only if the coordinator has committed a load or a write that this leader
+//     sent shortly before the fetch arrived or woke, or later. The next leader outwaits that time.
 //   - A window changes at once, and an answer waits until the change is committed. A failed write
 //     is repeated, never undone. After a refused write the window is dropped.
 //   - An offset has at most one lock. Locks are deadlines in the window, and are not stored.

@@ -64,6 +64,21 @@ func TestFailedWriteIsRepeatedAndNotUndone(t *testing.T) {
 	})
 }
 
+// KAFKA-18084
+func TestLockDuringAWriteExpires(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a, b := r.client("a"), r.client("b")
+		b.fetch(1)
+		r.produce(1, 1)
+		a.fetch(1)
+		r.set(func() { r.storeErr = kafka.ErrNotCoordinator })
+		a.acceptUnanswered(0)
+		r.equal(b.fetch(1), "1-1#1")
+		r.set(func() { r.storeErr = nil })
+		r.equal(a.waits(1)(), "1-1#2 after 30s")
+	})
+}
+
 // KAFKA-17796
 func TestFencedLeaderDropsItsWindow(t *testing.T) {
 	withRig(t, func(r *rig) {

@@ -2,14 +2,17 @@ package broker
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"chronik/internal/base/vfs"
 	"chronik/internal/testing/testkit"
@@ -137,5 +140,36 @@ func TestQueueCountsAgainstTheQuota(t *testing.T) {
 		if err := member.PollFetches(ctx).Err(); err != nil {
 			t.Fatal("the member was never told to wait:", err)
 		}
+	}
+}
+
+func TestMemberOutlastsAnErrorOfItsPartition(t *testing.T) {
+	n := startSecured(t)
+	admin, ctx := kadm.NewClient(n.admin), testkit.Context(t, time.Minute)
+	read := func() *kadm.ACLBuilder {
+		return kadm.NewACLs().Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral).Topics("payroll")
+	}
+	done := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	done(admin.CreateACLs(ctx, read().Allow("User:nobody").AllowHosts().Groups("g")))
+	setQueueKeys(t, n.admin, "g", "share.auto.offset.reset=earliest")
+	member := closing(t, n.testNode, kgo.SeedBrokers(n.server.Addrs()[0].String()), kgo.ShareGroup("g"), kgo.ConsumeTopics("payroll"),
+		kgo.SASL(scram.Auth{User: "nobody", Pass: "of nobody"}.AsSha256Mechanism()), kgo.FetchMaxWait(50*time.Millisecond))
+	member.MarkAcks(kgo.AckAccept, pollQueue(t, member, 1)...)
+	done(nil, member.FlushAcks(ctx))
+
+	deny := read().Deny("User:nobody").DenyHosts()
+	done(admin.CreateACLs(ctx, deny))
+	for !errors.Is(member.PollFetches(ctx).Err(), kerr.TopicAuthorizationFailed) {
+		done(nil, ctx.Err())
+	}
+	done(admin.DeleteACLs(ctx, deny))
+	mustProduce(t, n.admin, &kgo.Record{Topic: "payroll", Value: []byte("{}")})
+	for member.PollFetches(ctx).NumRecords() == 0 {
+		done(nil, ctx.Err())
 	}
 }

@@ -24,13 +24,15 @@ func shareTopics(result *share.Response) (topics [][]*share.PartitionResponse) {
 }
 
 // shareLeader returns the current leader if a result says that this node is not the leader, and
-// adds its endpoint to nodes (KIP-951). Otherwise it returns zeros, as Kafka does.
+// adds its endpoint to nodes (KIP-951). Without an error it returns zeros, as Kafka does. Beside an
+// error, franz-go would take zeros for broker 0, and stop fetching the partition.
 func (h *Handlers) shareLeader(conn *Conn, p *share.PartitionResponse, nodes *[]nodeEndpoint) (id, epoch int32) {
 	err := errors.Join(p.FetchErr, p.AcknowledgeErr)
-	if !errors.Is(err, kafka.ErrNotLeaderOrFollower) && !errors.Is(err, kafka.ErrFencedLeaderEpoch) {
+	if err == nil {
 		return 0, 0
 	}
-	if topic := h.Store.Image().TopicByID(p.ID.Topic); topic != nil {
+	moved := errors.Is(err, kafka.ErrNotLeaderOrFollower) || errors.Is(err, kafka.ErrFencedLeaderEpoch)
+	if topic := h.Store.Image().TopicByID(p.ID.Topic); moved && topic != nil {
 		if hint, ok := h.leaderHint(conn, topic.Name, p.ID.Partition); ok {
 			*nodes = addNode(*nodes, hint.node)
 			return int32(hint.node.id), int32(hint.epoch)

@@ -45,7 +45,8 @@ With a start other than the end, it exits at the current end of the topic, unles
 the offsets of printed records, and waits for new records.
 
 With --share, the group is a share group, whose members read the topics as a queue.
-Consume accepts each record that it has printed, and releases the others. The
+Consume accepts each record that it has printed, and releases the others. A pipe
+takes more records than a reader such as head shows, so limit them with -n. The
 group's keys decide where it starts: see 'chronik group config'.
 
 If it exits at the end of the topic, it has printed all records or it fails: it
@@ -178,6 +179,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	// closed output is a clean end, too.
 	ctx, stopSignals := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stopSignals()
+	context.AfterFunc(ctx, stopSignals) // a second signal ends the process, also while the output blocks
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
 	d := newDecoder(p, say)

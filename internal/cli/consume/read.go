@@ -285,6 +285,7 @@ func (r *reading) failure(fetches kgo.Fetches) error {
 		case errors.Is(e.Err, kerr.InconsistentGroupProtocol) && !r.flags.share:
 			return fmt.Errorf("group %s has another type or other assignors: %w\n"+
 				"If it is a share group, add --share; otherwise choose another name", r.flags.group, kerr.InconsistentGroupProtocol)
+		case errors.Is(e.Err, kerr.UnknownTopicID) && r.flags.share: // checkTopicIDs and ask name the cause
 		case e.Topic == "":
 			return e.Err
 		default:

@@ -6,15 +6,18 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
 )
 
 const (
@@ -91,7 +94,11 @@ func (a *acknowledgements) take(_ *kgo.Client, results kgo.ShareAckResults) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, r := range results {
-		if r.Err != nil {
+		switch {
+		case errors.Is(r.Err, kerr.InvalidRecordState):
+			a.mu.failed = fmt.Errorf("%s/%d: their locks have expired, or the leader has changed; "+
+				"for a slow reader, raise share.record.lock.duration.ms with `chronik group config`", r.Topic, r.Partition)
+		case r.Err != nil:
 			a.mu.failed = fmt.Errorf("%s/%d: %w", r.Topic, r.Partition, r.Err)
 		}
 	}
@@ -127,6 +134,10 @@ func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done boo
 		}
 	}
 	r.client.MarkAcks(kgo.AckRelease)
+	if errors.Is(err, syscall.EPIPE) {
+		r.note("the output was closed after %s, which count as done even if nothing has read them; -n takes a number of records",
+			output.Counted(int(r.printed), "record"))
+	}
 	if failed := r.flags.acks.flush(ctx, r.client, r.timeout); failed != nil {
 		if done || ctx.Err() != nil {
 			return done, failed
@@ -136,8 +147,8 @@ func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done boo
 	return done, err
 }
 
-// checkTopicIDs fails if a topic was deleted and created again. The client keeps the old ID, and in
-// a share group then fetches nothing and reports nothing.
+// checkTopicIDs fails if a topic was deleted and created again. The client keeps the old ID, and
+// fetches nothing once the group has assigned it the new one.
 func (r *reading) checkTopicIDs(ctx context.Context) error {
 	if !r.flags.share || time.Since(r.idsChecked) < topicsInterval {
 		return nil

@@ -13,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/record"
+	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
@@ -51,7 +53,10 @@ func (q *letters) retryID() string { return q.group + ".chronik-retry" }
 func (q *letters) findRanges(ctx context.Context) error {
 	admin := kadm.NewClient(q.client)
 	topics, err := admin.ListTopics(ctx, q.topic)
-	if err = cmp.Or(err, topics.Error()); err != nil {
+	if err = cmp.Or(err, topics.Error()); errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return fmt.Errorf("dead-letter topic %s: %w\nIf it was deleted, create it again: `chronik topic create %s -c %s=true`",
+			q.topic, err, shell.Word(q.topic), config.DeadLetterEnableKey)
+	} else if err != nil {
 		return fmt.Errorf("dead-letter topic %s: %w", q.topic, connect.Needs(err, "read", acl.Topic, q.topic))
 	}
 	q.topicID = topics[q.topic].ID
@@ -95,15 +100,22 @@ func (q *letters) position(ctx context.Context) (position, error) {
 	return at, nil
 }
 
+// from returns the range of each partition from a position on.
+func (q *letters) from(at position) (rest []fetch.Stretch) {
+	for p, r := range q.ranges {
+		rest = append(rest, fetch.Stretch{Next: min(max(at[int32(p)], r.Next), r.End), End: r.End})
+	}
+	return rest
+}
+
 // each visits the group's letters from a position on, but only the first letter of each record. To
 // know those, it also reads all partitions up to the position.
 func (q *letters) each(ctx context.Context, from position, visit func(*letter) error) error {
-	var before, after []fetch.Stretch
-	waiting := false
-	for p, r := range q.ranges {
-		at := min(max(from[int32(p)], r.Next), r.End)
-		before, after = append(before, fetch.Stretch{Next: r.Next, End: at}), append(after, fetch.Stretch{Next: at, End: r.End})
-		waiting = waiting || at < r.End
+	var before []fetch.Stretch
+	after, waiting := q.from(from), false
+	for p, rest := range after {
+		before = append(before, fetch.Stretch{Next: q.ranges[p].Next, End: rest.Next})
+		waiting = waiting || rest.Next < rest.End
 	}
 	if !waiting {
 		return nil

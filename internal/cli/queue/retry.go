@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/shell"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 )
@@ -67,7 +68,7 @@ the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
 		},
 	}
 	set := r.cmd.Flags()
-	set.BoolVar(&r.dryRun, "dry-run", false, "find and list the records, and send nothing")
+	set.BoolVar(&r.dryRun, "dry-run", false, "find and list the records; neither send them nor check the rights to do so")
 	set.BoolVar(&r.skipMissing, "skip-missing", false, "name and pass over letters whose record or topic is gone")
 	set.StringSliceVar(&r.skip, "skip", nil, "pass over these letters for good, `PARTITION@OFFSET,...`")
 	return r.cmd
@@ -77,6 +78,9 @@ func (r *retry) run(ctx context.Context, q *letters) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the process
+	if err := r.checkSkips(ctx, q); err != nil {
+		return err
+	}
 	s, err := findSources(ctx, q)
 	if err != nil {
 		return err
@@ -99,6 +103,35 @@ func (r *retry) run(ctx context.Context, q *letters) error {
 		text += "; other readers of the topics get such records again, too"
 	}
 	return errors.Join(err, output.Println(r.cmd, text))
+}
+
+// checkSkips refuses a place of --skip without a letter that waits: the retry would send the letter
+// that was meant.
+func (r *retry) checkSkips(ctx context.Context, q *letters) error {
+	if len(r.skip) == 0 {
+		return nil
+	}
+	quiet := *q
+	quiet.note = func(string, ...any) {} // the attempt has the same notes
+	from, err := quiet.position(ctx)
+	if err != nil {
+		return err
+	}
+	unmatched, waiting := slices.Clone(r.skip), false
+	_, err = quiet.scan(ctx, q.from(from), func(l *letter) error {
+		if unmatched, waiting = slices.DeleteFunc(unmatched, func(s string) bool { return s == l.place() }), true; len(unmatched) == 0 {
+			return errEnough
+		}
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	if err == nil && waiting {
+		return fmt.Errorf("--skip %s: no letter of the group waits there, so nothing was sent; "+
+			"take the column LETTER of `chronik queue dead %s`, not RECORD", unmatched[0], shell.Word(q.group))
+	}
+	return err
 }
 
 // refused reports whether an error is about the content of a batch.

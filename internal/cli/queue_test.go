@@ -99,9 +99,24 @@ func TestQueueConfig(t *testing.T) {
 		{args: "queue retry g", want: "=sent 0 records back, skipped 0\n"},
 		{args: "queue retry g --skip 17", code: 2, want: "PARTITION@OFFSET"},
 		{args: "queue dead g --dead-letter-topic nope", code: 1, want: "UNKNOWN_TOPIC"},
+		{args: "queue retry g --dead-letter-topic nope", code: 1, want: "chronik topic create nope"},
 		{args: "group config g --delete-config chronik.share.ordr", code: 2, want: "did you mean"},
 		{args: "group config g --delete-config errors.deadletterqueue.topic.name"},
 		{args: "queue dead g", code: 1, want: "has no dead-letter topic"},
+	})
+}
+
+func TestApplyChecksDeadLetterTopicsFirst(t *testing.T) {
+	addr, _, _ := node(t)
+	const group = "groups: {g: {config: {errors.deadletterqueue.topic.name: dlq.x}}}\n"
+	const off = group + "topics: {dlq.x: {config: {errors.deadletterqueue.group.enable: false}}}"
+	const bare, advice = group + "topics: {dlq.x: {}}", "list it with errors.deadletterqueue.group.enable: true"
+	runSteps(t, addr, []step{
+		{stdin: off, args: "apply -", code: 1, want: advice},
+		{stdin: bare, args: "apply -", code: 1, want: advice},
+		{args: "topic create dlq.x -c errors.deadletterqueue.group.enable=true"}, // apply has not created it
+		{stdin: off, args: "apply -", code: 1, want: advice},
+		{stdin: bare, args: "apply -"},
 	})
 }
 
@@ -117,6 +132,8 @@ func TestQueueRetry(t *testing.T) {
 	runSteps(t, addr, []step{
 		{args: "queue dead workers", want: "jobs/0@1  1           disabled  rejected by a member"},
 		{args: "queue dead workers -n 1", want: "there are more"},
+		{args: "queue retry workers --skip 0@1,0@2", code: 1, want: "--skip 0@2: no letter of the group waits there"},
+		{args: "queue retry workers --skip 5@0", code: 1, want: "nothing was sent"},
 		{args: "queue retry workers --dry-run", want: "letter 0@1 of jobs/0@2\nwould send 2 records"},
 		{args: "queue retry workers", want: "sent 2 records back, skipped 0; other readers"},
 		{args: "queue retry workers", want: "sent 0 records"},
@@ -141,6 +158,7 @@ func TestQueueRetrySkipsNothingSilently(t *testing.T) {
 		{args: "queue dead workers", want: "left out 1 letter with the same record"},
 		{args: "queue retry workers --skip-missing", code: 1, want: "the topic refuses letter 0@6"},
 		{args: "queue retry workers --skip 0@6", want: "left out 1 record of dlq.jobs"},
+		{args: "queue retry workers --skip 0@6", want: "sent 0 records"},
 		{args: "queue dead workers --json", want: "=[]\n"},
 		{args: "consume jobs --from start", want: "=first\na\nb\n"},
 	})
@@ -218,7 +236,8 @@ func TestQueueConsume(t *testing.T) {
 	})
 	var pipe oneLinePipe
 	var errs bytes.Buffer
-	if code := Main(strings.Fields(consume), strings.NewReader(""), &pipe, &errs); code != 0 || pipe.got != "c\n" {
+	if code := Main(strings.Fields(consume), strings.NewReader(""), &pipe, &errs); code != 0 || pipe.got != "c\n" ||
+		!strings.Contains(errs.String(), "closed after 1 record") {
 		t.Fatalf("exit code %d after %q: %s", code, pipe.got, &errs)
 	}
 	runSteps(t, addr, []step{{stdin: "f\ng\n", args: "produce jobs"}, {args: consume + " -n 2", want: "=d\ne\n"}})
@@ -313,6 +332,24 @@ func TestQueueRetryWithSeedsDown(t *testing.T) {
 		})
 	}
 	runSteps(t, addr, []step{{args: "consume jobs --share -g workers -n 1" + seeds, want: "=a\n"}})
+}
+
+func TestQueueConsumeOutlastsAnExpiredLock(t *testing.T) {
+	t.Setenv("CHRONIK_GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS", "1000")
+	addr := workersNode(t)
+	runSteps(t, addr, []step{{args: "group config workers -c share.record.lock.duration.ms=1000"}, {stdin: "a\n", args: "produce jobs"}})
+	out := &onOutput{do: sync.OnceFunc(func() {
+		runSteps(t, addr, []step{{args: "group config workers --delete-config share.record.lock.duration.ms"}})
+		member := workersClient(t, addr, kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.FetchMaxWait(50*time.Millisecond))
+		defer member.Close()
+		for ctx := testkit.Context(t, time.Minute); member.PollFetches(ctx).NumRecords() == 0 && ctx.Err() == nil; {
+		}
+		member.MarkAcks(kgo.AckRelease)
+	})}
+	code := Main(strings.Fields("consume jobs --share -g workers -n 2"), strings.NewReader(""), out, out)
+	if got := out.String(); code != 0 || !strings.HasSuffix(got, "\na\n") || !strings.Contains(got, "share.record.lock.duration.ms") {
+		t.Errorf("exit code %d: %s", code, got)
+	}
 }
 
 func TestQueueConsumeOfRecreatedTopic(t *testing.T) {

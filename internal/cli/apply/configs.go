@@ -86,12 +86,28 @@ func (p *plan) planGroups(ctx context.Context) error {
 	var items []item[alteration]
 	for _, name := range keys(have, p.want.Groups) {
 		it, _ := p.compareConfig(kmsg.ConfigResourceTypeGroupConfig, name, config.GroupKey, have[name].own, p.want.Groups[name])
-		if it.change != nil {
+		if it.change != nil && p.admitDeadLetterTopic(p.want.Groups[name].Place, it.part) {
 			items = append(items, it)
 		}
 	}
 	addStep(p, items, p.alterGroups)
 	return nil
+}
+
+// admitDeadLetterTopic refuses a new dead-letter topic that the plan leaves without its key. The
+// cluster can check only the topic as it is now.
+func (p *plan) admitDeadLetterTopic(at state.Place, group alteration) bool {
+	for _, op := range group.Configs {
+		if op.Name == config.DeadLetterTopicKey && op.Value != nil && p.withoutLetters[*op.Value] {
+			p.cannot(at, "topic %s would not take dead letters; list it with %s: true", *op.Value, config.DeadLetterEnableKey)
+			return false
+		}
+	}
+	return true
+}
+
+func takesLetters(topic map[string]string) bool {
+	return state.Same(config.TopicKey(config.DeadLetterEnableKey), topic[config.DeadLetterEnableKey], "true")
 }
 
 // alterGroups leaves a dead-letter topic out of a check if the earlier steps, which have not run

@@ -86,12 +86,14 @@ type plan struct {
 	open map[string]bool
 
 	clusterChange *change // nil if the cluster's configuration stays
+	// withoutLetters has the topics that the plan deletes, or leaves unable to take dead letters.
+	withoutLetters map[string]bool
 }
 
 // newPlan reads only the parts of the cluster that the file has sections for. user is nil for the
 // node itself.
 func newPlan(ctx context.Context, c *cluster, want *state.State, prune bool, user *login) (*plan, error) {
-	p := &plan{cluster: c, want: want, prune: prune, open: map[string]bool{}}
+	p := &plan{cluster: c, want: want, prune: prune, open: map[string]bool{}, withoutLetters: map[string]bool{}}
 	// Schemas come before the topics that validate records. Rights come after the changes that they
 	// may forbid, and topics are deleted only if all else has succeeded.
 	if err := p.planSchemas(ctx); err != nil {

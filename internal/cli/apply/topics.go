@@ -39,9 +39,10 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 		c := &change{Action: alter, Name: "topic " + name, place: want.Place}
 		switch {
 		case !exists:
+			p.withoutLetters[name] = !takesLetters(want.Config)
 			created = append(created, creation(c, name, want, len(brokers)))
 		case p.dooms(name):
-			c.Action = remove
+			c.Action, p.withoutLetters[name] = remove, true
 			c.loses("the topic is deleted with all its records")
 			deleted = append(deleted, item[doomedTopic]{c, doomedTopic{name, old}})
 		case !wanted && p.want.Topics != nil:
@@ -98,6 +99,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		it, own := item[alteration]{}, d.own
 		if want, wanted := p.want.Topics[name]; wanted {
 			it, own = p.compareConfig(kmsg.ConfigResourceTypeTopic, name, config.TopicKey, d.own, want.Resource)
+			p.withoutLetters[name] = !takesLetters(own)
 		}
 		now := keepingOf(d, d.own, nil)
 		losses := now.losses(keepingOf(d, own, defaults))

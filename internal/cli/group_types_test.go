@@ -70,6 +70,7 @@ func TestShareGroupCommands(t *testing.T) {
 	runSteps(t, addr, []step{
 		{args: "group reset-offsets q --to end", code: 1, want: "must have no members"},
 		{args: "group delete q", code: 1, want: "NON_EMPTY_GROUP"},
+		{args: "group delete q", code: 1, want: "`chronik group describe q` lists them"},
 	})
 
 	member.Close()

@@ -191,7 +191,8 @@ func (c *Flags) Explain(err error) error {
 		return fmt.Errorf("no broker responds at %s: %w\n"+
 			"Is a node running? Start one with `chronik start`, or set --bootstrap", strings.Join(c.Bootstrap, ", "), err)
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
-		return fmt.Errorf("%w\nCheck --user, the password and --sasl-mechanism", err)
+		return fmt.Errorf("%w\nCheck --user, the password and --sasl-mechanism. "+
+			"A delegation token needs tokenauth=\"true\", and may have ended; the node's log has the cause", err)
 	case errors.As(err, &closed) && c.usesTLS():
 		return fmt.Errorf("%w\nFor a listener without TLS omit --tls and --tls-ca, for one with SASL set --user and --password-file", err)
 	case errors.As(err, &closed):

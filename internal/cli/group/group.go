@@ -130,6 +130,9 @@ func newDelete(c *connect.Flags) *cobra.Command {
 					if !ok { // its coordinator has not responded
 						g.Err = cmp.Or[error](err, kerr.CoordinatorNotAvailable)
 					}
+					if errors.Is(g.Err, kerr.NonEmptyGroup) {
+						g.Err = withMembers(name, g.Err)
+					}
 					if g.Err != nil {
 						failed = append(failed, fmt.Errorf("delete group %s: %w", name, g.Err))
 						continue

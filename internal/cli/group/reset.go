@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
@@ -99,9 +100,15 @@ func findProgress(ctx context.Context, client *kgo.Client, group string, share b
 func (g *progress) commit(ctx context.Context, admin *kadm.Client, targets kadm.Offsets) error {
 	committed, err := admin.CommitOffsets(ctx, g.group, targets)
 	if err == nil && committed.Error() != nil {
-		return fmt.Errorf("reset group %s: %w (the group must have no members)", g.group, committed.Error())
+		return fmt.Errorf("reset group %s: %w", g.group, withMembers(g.group, committed.Error()))
 	}
 	return err
+}
+
+// withMembers adds the next step to the refusal of a change that needs an empty group.
+func withMembers(group string, err error) error {
+	return fmt.Errorf("%w (the group must have no members)\n`chronik group describe %s` lists them; "+
+		"one that has died stays until its session times out", err, shell.Word(group))
 }
 
 func resetOffsets(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, g *progress, topics []string, to string, dryRun bool) error {

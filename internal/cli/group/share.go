@@ -89,7 +89,7 @@ func (g *progress) alterStarts(ctx context.Context, admin *kadm.Client, targets 
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.NonEmptyGroup):
-		err = fmt.Errorf("%w (the group must have no members)", err)
+		err = withMembers(g.group, err)
 	case errors.Is(err, kerr.UnsupportedVersion):
 		err = fmt.Errorf("%w (`chronik cluster upgrade` enables share groups)", err)
 	}

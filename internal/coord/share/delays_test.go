@@ -188,3 +188,20 @@ func TestBackoffsOfADueBacklogAreBounded(t *testing.T) {
 		r.equal(r.status().Delayed, MaxDelayedRuns)
 	})
 }
+
+func TestStatusNamesADelayedKeyAndMissingFetches(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.NotBeforeHeader, r.rules.OrderByKey = "at", true
+		r.send("x"+in(time.Minute), "k"+in(time.Hour), "k")
+		r.equal(a.fetch(5), "")
+		r.equal(*r.status().Blocker, Run{First: 1, End: 2, NotBefore: time.Now().Add(time.Hour).UnixMilli()})
+		r.equal(r.status().Unfetched, false)
+		time.Sleep(unfetchedAfter)
+		r.equal(r.status().Unfetched, true)
+		result := a.waits(5)
+		time.Sleep(unfetchedAfter)
+		r.equal(r.status().Unfetched, false)
+		result()
+	})
+}

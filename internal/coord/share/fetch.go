@@ -197,6 +197,7 @@ func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.mu.fetched = f.service.opts.Clock.Now()
 	if p.mu.window == nil || p.mu.window.stored < e.confirmation {
 		return false, nil
 	}

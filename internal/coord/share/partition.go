@@ -36,6 +36,7 @@ type partition struct {
 		configured  int64     // see Options.ConfigVersion
 		timer       clock.Timer
 		timerAt     time.Time // zero unless the timer is set
+		fetched     time.Time // when a fetch last came for the partition
 		stalled     time.Time // since when each fetch has met a record that it could not read
 		unreadable  bool
 

@@ -19,6 +19,9 @@ const (
 // MaxDelayedRuns limits the runs of delayed records of a share partition.
 const MaxDelayedRuns = 10_000
 
+// unfetchedAfter is longer than the pauses of a member that polls.
+const unfetchedAfter = 5 * time.Second
+
 // Status is what the leader knows of a share partition that is in use.
 type Status struct {
 	Key
@@ -28,7 +31,11 @@ type Status struct {
 	Locked, Delayed, Archiving, BehindKey int64
 	// Oldest is the first unfinished record that has no delay; nil if State.Runs has none.
 	Oldest *Unfinished
-	Full   Limit // empty unless a limit is reached
+	// Blocker is the first delayed record that holds up another with its key; nil if there is none.
+	Blocker *Run
+	// Unfetched means that no member has asked for records for some seconds.
+	Unfetched bool
+	Full      Limit // empty unless a limit is reached
 	// Unreadable means that reads have failed, or waited for the bucket, for some seconds.
 	Unreadable bool
 	// StoreError and DeadLetterError are set while these writes fail.
@@ -103,6 +110,7 @@ func (p *partition) status() (Status, bool) {
 	}
 	s := p.mu.window.status()
 	s.Key, s.Unreadable = p.key, p.mu.unreadable
+	s.Unfetched = len(p.mu.fetches) == 0 && p.service.opts.Clock.Now().Sub(p.mu.fetched) >= unfetchedAfter
 	if err := p.mu.storeErr; err != nil {
 		s.StoreError = err.Error()
 	}
@@ -116,6 +124,9 @@ func (w *window) status() Status {
 	v := w.survey()
 	status := Status{State: w.state(), Locked: v.locked, Delayed: v.delayed, Archiving: v.archiving, BehindKey: v.behindKey}
 	_, status.Full = w.room()
+	if v.behindKey > 0 && v.delayed > 0 {
+		status.Blocker = w.blocker()
+	}
 	for i := range w.spans {
 		// Until a fetch inspects it, only the first record of such a run is known to be due.
 		if s := &w.spans[i]; s.scheduled() && !w.delayed(s) && s.latest > w.millis {
@@ -133,4 +144,19 @@ func (w *window) status() Status {
 		}
 	}
 	return status
+}
+
+// blocker needs a current survey.
+func (w *window) blocker() *Run {
+	delayed := map[uint64]*span{}
+	for i := range w.spans {
+		switch s := &w.spans[i]; {
+		case s.key == 0:
+		case w.delayed(s) && !s.behind:
+			delayed[s.key] = s
+		case !w.delayed(s) && delayed[s.key] != nil:
+			return new(delayed[s.key].Run)
+		}
+	}
+	return nil
 }

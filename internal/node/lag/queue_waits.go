@@ -54,11 +54,16 @@ func (e *explanation) say(u urgency, format string, args ...any) {
 func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences []string) {
 	e := explanation{view: v, now: now, causes: causes}
 	for topic, offsets := range byTopic(v.Offsets) {
-		unserved := int64(0)
+		unserved, idle := int64(0), []string(nil)
 		for _, o := range offsets {
 			q := l.queueOf(v, &o)
-			if e.partition(fmt.Sprintf("%s/%d", topic, o.Partition), q); q.led != nil {
-				unserved += l.waiting(q)
+			name := fmt.Sprintf("%s/%d", topic, o.Partition)
+			if e.partition(name, q); q.led == nil {
+				continue
+			}
+			waiting := l.waiting(q)
+			if unserved += waiting; waiting > 0 && q.idle() && !o.Committed.IsZero() { // otherwise see unfetched
+				idle = append(idle, name)
 			}
 		}
 		switch reads := func(m group.MemberView) bool { return m.Assigned[topic] > 0 }; {
@@ -69,6 +74,9 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 		case !slices.ContainsFunc(v.Members, reads):
 			e.say(stopped, "a member that reads %s, where %s waiting; subscribe to the topic, or delete the group's offsets of it",
 				topic, recordsAre(unserved))
+		case len(idle) > 0:
+			e.say(stopped, "a member to fetch from %s, where records are waiting and none is locked; "+
+				"check that the members poll, and restart one that has stopped", someOf(idle))
 		}
 	}
 	e.unfetched()
@@ -102,13 +110,23 @@ func (e *explanation) unfetched() {
 			}
 		}
 	}
+	if len(names) > 0 {
+		e.say(stopped, "the first fetch from assigned partitions: %s; check that the members poll, "+
+			"and restart them if the topic was deleted and created again", someOf(names))
+	}
+}
+
+func someOf(names []string) string {
 	if len(names) > waitsMax {
 		names = append(names[:waitsMax], fmt.Sprintf("and %d more", len(names)-waitsMax))
 	}
-	if len(names) > 0 {
-		e.say(stopped, "the first fetch from assigned partitions: %s; check that the members poll, "+
-			"and restart them if the topic was deleted and created again", strings.Join(names, ", "))
-	}
+	return strings.Join(names, ", ")
+}
+
+// idle reports whether no member works on the partition, for another reason than a full window.
+// Without a window, no member has a session with the leader.
+func (q *queue) idle() bool {
+	return q.Locked == 0 && q.Full == "" && (q.led.Window == nil || q.Unfetched)
 }
 
 func (e *explanation) partition(name string, q *queue) {
@@ -173,7 +191,11 @@ func (e *explanation) window(name string, q *queue) {
 	case u == stopped && !hot && q.Archiving == 0 && !q.Unreadable:
 		e.say(u, "a member to fetch record %d of %s%s; check that the members poll", r.Offset, name, effect)
 	}
-	if hot {
+	if b := q.Blocker; b != nil {
+		e.say(u, "the delay of record %d of %s, until %s UTC: it holds up its key (chronik.share.order=key)%s; "+
+			"later records of the key follow once it is finished", b.Offset, name, time.UnixMilli(b.Due).UTC().Format(time.DateTime), effect)
+	}
+	if hot && (q.Blocker == nil || q.Locked > 0) {
 		e.say(u, "a hot key in %s: %s behind a locked or delayed record with the same key (chronik.share.order=key)%s; "+
 			"more members do not help: use more keys, or finish each record sooner", name, recordsAre(q.BehindKey), effect)
 	}

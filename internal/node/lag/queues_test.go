@@ -134,10 +134,14 @@ func TestQueueWaits(t *testing.T) {
 		"healthy": {share.Status{State: busy, Locked: 50, BehindKey: 50, Oldest: fresh}, nil},
 		"slow member": {share.Status{State: busy, Oldest: held("m", 9*time.Second, 1)},
 			[]string{`record 500 of plain/0, which member "m" (client "a\nb" on /host) has held for 9s in delivery 1, with 21s left`}},
-		"redelivery":      {share.Status{State: busy, Oldest: held("gone", 0, 3)}, []string{`"gone" (no longer in the group)`}},
-		"full window":     {share.Status{State: busy, Oldest: fresh, Full: share.LocksLimit}, []string{"raise share.partition.max.record.locks"}},
-		"full, not held":  {share.Status{State: busy, Full: share.LocksLimit}, []string{"to fetch record 500 of plain/0; the window is full"}},
-		"hot key":         {share.Status{State: busy, Locked: 1, BehindKey: 99, Oldest: fresh}, []string{"record 500", "hot key in plain/0: 99 records"}},
+		"redelivery":     {share.Status{State: busy, Oldest: held("gone", 0, 3)}, []string{`"gone" (no longer in the group)`}},
+		"full window":    {share.Status{State: busy, Oldest: fresh, Full: share.LocksLimit}, []string{"raise share.partition.max.record.locks"}},
+		"full, not held": {share.Status{State: busy, Full: share.LocksLimit}, []string{"to fetch record 500 of plain/0; the window is full"}},
+		"hot key":        {share.Status{State: busy, Locked: 1, BehindKey: 99, Oldest: fresh}, []string{"record 500", "hot key in plain/0: 99 records"}},
+		"delayed key": {share.Status{State: busy, BehindKey: 99, Blocker: &share.Run{First: 500, End: 501, NotBefore: 86_400_000}},
+			[]string{"the delay of record 500 of plain/0, until 1970-01-02 00:00:00 UTC"}},
+		"no fetches":      {share.Status{State: busy, Unfetched: true}, []string{"a member to fetch from plain/0, where records are waiting"}},
+		"long work":       {share.Status{State: busy, Locked: 50, Oldest: fresh, Unfetched: true}, nil},
 		"limit of delays": {share.Status{State: mixedState(), Full: share.DelayedLimit}, []string{"1970-01-12 14:46:40 UTC: 2 records are delayed"}},
 		"unreadable":      {share.Status{State: busy, Unreadable: true}, []string{"of plain/0 that its leader cannot read"}},
 		"store":           {share.Status{State: busy, StoreError: "no quorum"}, []string{"of plain/0: no quorum"}},
@@ -146,6 +150,7 @@ func TestQueueWaits(t *testing.T) {
 	} {
 		f := newFinder()
 		v := f.queue("q", share.State{}, "plain")
+		v.Offsets[0].Committed = present
 		v.Members = []group.MemberView{{ID: "other"}, {ID: "m", Client: "a\nb", Host: "/host", Assigned: map[string]int{"plain": 1}}}
 		l := f.measure(t, v, &c.Status)
 		if got := l.QueueWaits(&v, present, true); !slices.EqualFunc(got, c.want, strings.Contains) {

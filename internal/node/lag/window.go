@@ -19,9 +19,11 @@ type Window struct {
 	BehindKey  int64        `json:"behind_key,omitempty"`
 	NextDue    int64        `json:"next_due,omitempty"`
 	Oldest     *Oldest      `json:"oldest,omitempty"`
+	Blocker    *Blocker     `json:"blocker,omitempty"`
 
 	Full            share.Limit `json:"full,omitempty"`
 	Unreadable      bool        `json:"unreadable,omitempty"`
+	Unfetched       bool        `json:"unfetched,omitempty"`
 	StoreError      string      `json:"store_error,omitempty"`
 	DeadLetterError string      `json:"dead_letter_error,omitempty"`
 }
@@ -33,6 +35,12 @@ type Oldest struct {
 	Member     []byte       `json:"member,omitempty"` // a member's ID need not be UTF-8
 	Acquired   int64        `json:"acquired,omitempty"`
 	Deadline   int64        `json:"deadline,omitempty"`
+}
+
+// Blocker is a delayed record that holds up others with its key.
+type Blocker struct {
+	Offset kafka.Offset `json:"offset"`
+	Due    int64        `json:"due"`
 }
 
 // storedWindow returns the window of a state without locks. Retention may have deleted records that
@@ -63,6 +71,10 @@ func liveWindow(s *share.Status, logStart kafka.Offset, now time.Time) Window {
 	w := storedWindow(s.State, logStart, now)
 	w.Locked, w.BehindKey = min(s.Locked, w.Unfinished-w.Delayed-w.Archiving), s.BehindKey
 	w.Full, w.Unreadable, w.StoreError, w.DeadLetterError = s.Full, s.Unreadable, s.StoreError, s.DeadLetterError
+	w.Unfetched = s.Unfetched
+	if b := s.Blocker; b != nil && b.First >= logStart {
+		w.Blocker = &Blocker{b.First, b.NotBefore}
+	}
 	if o := s.Oldest; o != nil && o.Offset >= logStart {
 		if w.Oldest = (&Oldest{Offset: o.Offset, Deliveries: o.Deliveries}); o.Member != "" {
 			w.Oldest.Member = []byte(o.Member)

@@ -33,9 +33,11 @@ type fetch struct {
 
 	since      time.Time // of the request, or of the event that ended its wait
 	confirming bool      // records wait for a write; see confirmedFor
-	// yielding makes the later partitions of a round wait for that write. Otherwise the partition
-	// that a slow member acknowledges would be the only one with a recent write, for ever.
+	// yielding keeps the later partitions of a round from delivering before that write. Otherwise
+	// the partition that a slow member acknowledges would be the only one with a recent write, for
+	// ever. They still read, and ask for their own writes, so that one commit serves all.
 	yielding bool
+	cramped  bool // a batch has not fitted: only the first one of a response may have any size
 }
 
 // run acquires records, and waits if there are none.
@@ -117,18 +119,23 @@ func (f *fetch) watch(p *partition) {
 	}
 }
 
-// round visits each partition once. It begins after the last one that had records, so that a
-// backlog in one partition does not starve the others. Unless it is late, it waits for MinBytes.
+// passedOver reports whether a partition of this round has records that the fetch cannot take.
+func (f *fetch) passedOver() bool { return f.yielding || f.cramped }
+
+// round visits each partition once. So that none starves, it begins with the first one that was
+// passed over, or else after the last one that had records. Unless it is late, it waits for
+// MinBytes.
 func (f *fetch) round(ctx context.Context, late bool) {
 	r := f.request.Fetch
 	f.loading, f.confirming, f.yielding = false, false, false
 	if r.MinBytes > 1 && !late {
-		found := 0
+		found, turn := 0, f.session.turn
 		f.each(func(p *partition) error {
 			n, err := f.available(p, r.MinBytes-found)
 			found += n
 			return err
 		})
+		f.session.turn, f.yielding = turn, false // an estimate passes no partition over
 		if found < r.MinBytes {
 			return
 		}
@@ -141,7 +148,7 @@ func (f *fetch) each(visit func(*partition) error) {
 	first, opened := f.session.turn, make([]*partition, 0, 16)
 	for i := range f.entries {
 		at := (first + i) % len(f.entries)
-		e, before := f.entries[at], f.records
+		e, before, passed := f.entries[at], f.records, f.passedOver()
 		if r := f.response.index[e.id]; r != nil && r.FetchErr != nil {
 			continue
 		}
@@ -152,9 +159,13 @@ func (f *fetch) each(visit func(*partition) error) {
 		if e.partition != nil {
 			opened = append(opened, e.partition)
 		}
+		if !passed && f.records > before {
+			f.session.turn = at + 1
+		} else if !passed && f.passedOver() {
+			f.session.turn = at
+		}
 		switch {
 		case f.records > before: // clients ignore records beside an error; the next fetch meets it again
-			f.session.turn = at + 1
 		case err != nil:
 			f.fail(e, err)
 		case !ready:

@@ -46,9 +46,10 @@ func (f *fetch) acquire(ctx context.Context, p *partition) error {
 			continue
 		}
 		if err == nil {
+			f.cramped = f.cramped || read.Full && read.Records.Len() == 0
 			from, err = f.take(ctx, p, next, read, &c)
 		}
-		if stalled = stalled || err != nil; err != nil || from == next.first || c.left <= 0 {
+		if stalled = stalled || err != nil; err != nil || from == next.first || c.left <= 0 || f.yielding {
 			return cmp.Or(err, tierErr)
 		}
 	}
@@ -81,7 +82,7 @@ func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bo
 	var removed int64
 	err = p.change(func(w *window) {
 		removed = w.trim(bounds.LogStart)
-		if !f.awaitsWriteLocked(p) && !f.yielding {
+		if !f.awaitsWriteLocked(p) {
 			next, ok = w.plan(from, n)
 		}
 	})
@@ -124,7 +125,7 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 				return
 			}
 			// A session that ends after this check releases its records under the same mutex.
-			if invalid = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil && !f.awaitsWriteLocked(p) {
+			if invalid = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil && !f.awaitsWriteLocked(p) && !f.yielding {
 				w.acquire(c, e)
 			}
 		})

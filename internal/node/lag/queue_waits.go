@@ -53,6 +53,7 @@ func (e *explanation) say(u urgency, format string, args ...any) {
 // their topic. Call Count first.
 func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences []string) {
 	e := explanation{view: v, now: now, causes: causes}
+	locked := slices.ContainsFunc(v.Offsets, func(o group.OffsetView) bool { return l.queueOf(v, &o).Locked > 0 })
 	for topic, offsets := range byTopic(v.Offsets) {
 		unserved, idle := int64(0), []string(nil)
 		for _, o := range offsets {
@@ -74,6 +75,9 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 		case !slices.ContainsFunc(v.Members, reads):
 			e.say(stopped, "a member that reads %s, where %s waiting; subscribe to the topic, or delete the group's offsets of it",
 				topic, recordsAre(unserved))
+		case len(idle) > 0 && locked:
+			e.say(slow, "a member to fetch from %s, where records are waiting and none is locked; "+
+				"the members may be busy with other partitions, and more members would help then", someOf(idle))
 		case len(idle) > 0:
 			e.say(stopped, "a member to fetch from %s, where records are waiting and none is locked; "+
 				"check that the members poll, and restart one that has stopped", someOf(idle))

@@ -162,6 +162,18 @@ func TestQueueWaits(t *testing.T) {
 	}
 }
 
+func TestWaitsOfBusyMember(t *testing.T) {
+	f := newFinder()
+	v := f.queue("q", share.State{}, "plain", "txn")
+	v.Offsets[0].Committed, v.Members = present, []group.MemberView{{Assigned: map[string]int{"plain": 1, "txn": 1}}}
+	l := f.measure(t, v, &share.Status{State: share.State{End: end, Runs: []share.Run{{First: 500, End: 600}}}, Unfetched: true})
+	l.queueOf(&v, &v.Offsets[1]).Locked = 1
+	want := []string{"from plain/0, where records are waiting and none is locked; the members may be busy"}
+	if got := l.QueueWaits(&v, present, true); !slices.EqualFunc(got, want, strings.Contains) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
 func TestWaitsOfUnservedQueue(t *testing.T) {
 	f := newFinder()
 	v := f.queue("q", mixedState(), "plain", "down")

@@ -129,7 +129,8 @@ func (r *retry) checkSkips(ctx context.Context, q *letters) error {
 	}
 	if err == nil && waiting {
 		return fmt.Errorf("--skip %s: no letter of the group waits there, so nothing was sent; "+
-			"take the column LETTER of `chronik queue dead %s`, not RECORD", unmatched[0], shell.Word(q.group))
+			"leave it out if an earlier retry has passed it, or take the column LETTER of `chronik queue dead %s`, not RECORD",
+			unmatched[0], shell.Word(q.group))
 	}
 	return err
 }

@@ -2,6 +2,9 @@ package conformance
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +16,10 @@ import (
 )
 
 var verdict = regexp.MustCompile(`(?m)^--- (PASS|FAIL|SKIP): (\S+)`)
+
+// oneBroker stops polling after records of two topics, and counts __consumer_offsets as one. It
+// therefore needs all topics in one response.
+const oneBroker = "Test848RegexBrokerResolves"
 
 func TestFranzGo(t *testing.T) {
 	if os.Getenv("CHRONIK_CONFORMANCE") == "" {
@@ -27,17 +34,20 @@ func TestFranzGo(t *testing.T) {
 	if err != nil {
 		t.Fatalf("find the source of franz-go: %v", err)
 	}
-	cluster := node.NewCluster(t, 3)
-	cluster.Start()
-
-	run := os.Getenv("RUN")
-	if run == "" {
-		run = "."
+	against := func(nodes int, flags ...string) ([]byte, error) {
+		cluster := node.NewCluster(t, nodes)
+		cluster.Start()
+		cmd := exec.Command(suite, append(flags, "-test.v", "-test.timeout=55m")...)
+		cmd.Dir = strings.TrimSpace(string(source)) // some tests read it
+		cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.Bootstrap(), ","), fmt.Sprint("KGO_TEST_RF=", nodes), "KGO_LOG_LEVEL=none")
+		return cmd.CombinedOutput()
 	}
-	cmd := exec.Command(suite, "-test.v", "-test.timeout=55m", "-test.run="+run)
-	cmd.Dir = strings.TrimSpace(string(source)) // some tests read it
-	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.Bootstrap(), ","), "KGO_TEST_RF=3", "KGO_LOG_LEVEL=none")
-	out, err := cmd.CombinedOutput()
+	run := cmp.Or(os.Getenv("RUN"), ".")
+	out, err := against(3, "-test.run="+run, "-test.skip=^"+oneBroker+"$")
+	if selected, _ := regexp.MatchString(run, oneBroker); selected {
+		more, failed := against(1, "-test.run=^"+oneBroker+"$")
+		out, err = append(out, more...), errors.Join(err, failed)
+	}
 
 	count := map[string]int{}
 	for _, m := range verdict.FindAllSubmatch(out, -1) {

@@ -237,6 +237,19 @@ func TestFollowEndsOnInterrupt(t *testing.T) {
 	runSteps(t, addr, []step{{args: "group describe g", want: "g  Empty, 0 members"}, {args: "group describe g --json", want: `"committed": 1`}})
 }
 
+func TestRepeatedInterruptsEndABlockedConsume(t *testing.T) {
+	addr, _, _ := node(t)
+	runSteps(t, addr, []step{{stdin: strings.Repeat("x", 500_000) + "\n", args: "produce t"}}) // more than a pipe holds
+	p := startCommand(t, "consume", "t", "--from", "start", "--follow")
+	if _, err := p.stdout.ReadByte(); err != nil {
+		t.Fatal(err)
+	}
+	p.stdout.Reset(strings.NewReader("")) // nothing more is read
+	if code := p.signalUntilEnd(t, syscall.SIGTERM); code != -1 {
+		t.Errorf("exit code %d, not the signal's: %s", code, &p.stderr)
+	}
+}
+
 func TestLogCommands(t *testing.T) {
 	addr, dir, stop := node(t)
 	runSteps(t, addr, []step{

@@ -174,12 +174,13 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	if err != nil {
 		return err
 	}
-	defer client.Close()
 	// The first interrupt is a clean end: offsets are committed and the member leaves the group. A
 	// closed output is a clean end, too.
 	ctx, stopSignals := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stopSignals()
-	context.AfterFunc(ctx, stopSignals) // a second signal ends the process, also while the output blocks
+	defer client.Close()
+	// A later signal ends the process, also while the output blocks. timeout(1) sends two at once.
+	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stopSignals) })
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
 	d := newDecoder(p, say)
@@ -201,7 +202,9 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	if errors.Is(err, syscall.EPIPE) {
 		err = nil // the reader is gone, as with `| head`
 	}
-	stopSignals() // a second signal ends the process
+	if ctx.Err() == nil {
+		stopSignals() // a signal ends the process
+	}
 	if p.group != "" && !p.share {
 		commit, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(c.Timeout, 5*time.Second))
 		err = errors.Join(err, client.CommitMarkedOffsets(commit))

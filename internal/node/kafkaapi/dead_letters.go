@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"slices"
 	"strings"
 
 	"chronik/internal/base/acl"
@@ -41,12 +42,19 @@ func (c *configChange) setBy(current, next map[string]string) string {
 	switch {
 	case deadLetterTopic(next) == "":
 		return ""
-	case deadLetterTopic(next) == deadLetterTopic(current) && next[config.DeadLetterCopyKey] == current[config.DeadLetterCopyKey]:
+	case deadLetterTopic(next) == deadLetterTopic(current) && next[config.DeadLetterCopyKey] == current[config.DeadLetterCopyKey] &&
+		!c.asksForCopies():
 		return current[setByEntry]
 	case c.access.by == nil:
 		return ""
 	}
 	return c.access.host + " " + c.access.principal
+}
+
+// asksForCopies reports whether the request names the key for copies. One that replaces all keys
+// may only repeat what another user has set.
+func (c *configChange) asksForCopies() bool {
+	return !c.replace && slices.ContainsFunc(c.operations, func(o configOperation) bool { return o.name == config.DeadLetterCopyKey })
 }
 
 // noteSetBy replaces whatever the client's request does to setByEntry.

@@ -47,6 +47,9 @@ func TestDeadLettersShowNoForbiddenRecords(t *testing.T) {
 	if values := set("alice", group, "g", setByEntry, "", nil); g.MayCopy(values, "secret") || !g.MayCopy(values, "mine") {
 		t.Errorf("the copies do not follow alice's rights: %v", values)
 	}
+	if values := set("root", group, "g", config.DeadLetterCopyKey, "true", nil); !g.MayCopy(values, "secret") {
+		t.Error("a super user that sets the key again gets no copies")
+	}
 	if values := set("alice", group, "g", config.DeadLetterTopicKey, "", nil); values[setByEntry] != "" {
 		t.Errorf("without a topic: %v", values)
 	}

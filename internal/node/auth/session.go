@@ -163,7 +163,7 @@ func (s *Session) Authenticate(ctx context.Context, message []byte) (answer []by
 		err = s.check(who.user)
 	}
 	if err == nil && who != nil && who.grant.Revoked() != nil {
-		err = refuse(who.user, "the credential was removed during the authentication")
+		err = refuse(who.user, "the credential expired or was removed during the authentication")
 	}
 	if err != nil {
 		s.phase, s.exchange = failed, nil

@@ -80,7 +80,8 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 				"the members may be busy with other partitions, and more members would help then", someOf(idle))
 		case len(idle) > 0:
 			e.say(stopped, "a member to fetch from %s, where records are waiting and none is locked; "+
-				"check that the members poll, and restart one that has stopped", someOf(idle))
+				"check that the members poll and may read the topic; one that has died keeps its partitions "+
+				"for share.session.timeout.ms", someOf(idle))
 		}
 	}
 	e.unfetched()

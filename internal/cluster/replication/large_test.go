@@ -114,11 +114,17 @@ func TestLeaderFindsDamageInALargeBatch(t *testing.T) {
 		if leader.store.Stats().Damaged == 0 {
 			t.Error("the leader has not found the damage")
 		}
+		// One follower's second attempt may find the damage before the other has got the batch.
+		refused := false
 		for _, n := range c.ordered() {
 			end, connects := n.store.Partition(realID(0)).LogEnd(), n.streams.Stats().Connects
-			if n != leader && (end != 1 || connects != 2) {
+			if n != leader && (end != 1 || connects > 2) {
 				t.Errorf("node %d ends at offset %d after %d connections", n.id, end, connects)
 			}
+			refused = refused || n != leader && connects == 2
+		}
+		if !refused {
+			t.Error("no follower has got the damaged bytes")
 		}
 	})
 }

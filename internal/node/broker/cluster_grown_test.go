@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -92,7 +94,14 @@ func TestClusterGrownFromOneNode(t *testing.T) {
 	for i := range c.nodes {
 		c.stop(i)
 		adm := kadm.NewClient(c.client())
-		fetched, err := adm.FetchOffsets(testkit.Context(t, time.Minute), "workers")
+		var fetched kadm.OffsetResponses
+		var err error
+		// On a stalled machine, the stop ends before its handover, and the client is sent to the
+		// stopped node until the failover.
+		testkit.Eventually(t, "a node that runs is the coordinator", func() bool {
+			fetched, err = adm.FetchOffsets(testkit.Context(t, time.Minute), "workers")
+			return !errors.Is(err, syscall.ECONNREFUSED)
+		})
 		if err != nil {
 			t.Fatalf("without node %d: %v", i+1, err)
 		}

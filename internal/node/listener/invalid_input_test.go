@@ -95,7 +95,8 @@ func TestInvalidCounts(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.closed()
-			if got := allocated() - before; got > 64<<10 {
+			// The smallest count would take 1 MiB. The figure includes buffers that a pool lost.
+			if got := allocated() - before; got > 256<<10 {
 				t.Errorf("%s: %d bytes were allocated", name, got)
 			}
 		}

@@ -387,11 +387,11 @@ func TestUnreachableAdvertisedAddress(t *testing.T) {
 	if addr := <-tried; addr != "nowhere.example:"+port {
 		t.Errorf("connected to %s, want the advertised address", addr)
 	}
+	testkit.Eventually(t, "the log has a warning", func() bool { // a node that stops does not warn
+		return strings.Contains(log.String(), "nowhere.example:"+port) && strings.Contains(log.String(), "--advertise")
+	})
 	if err := b.Close(testkit.Context(t, time.Minute)); err != nil {
 		t.Error(err)
-	}
-	if !strings.Contains(log.String(), "nowhere.example:"+port) || !strings.Contains(log.String(), "--advertise") {
-		t.Errorf("the log lacks a warning: %s", log)
 	}
 }
 

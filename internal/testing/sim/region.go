@@ -159,6 +159,9 @@ func (r *regions) endure(first, second *nemesis) (shown time.Time) {
 		second.healAll()
 		r.converge("before its loss")
 	}
+	if r.restores { // the bucket may have failed from the start
+		within(time.Minute, 100*time.Millisecond, func() bool { return r.directory() != "" })
+	}
 	if r.quiet {
 		r.cancel()
 		r.running.Wait()
@@ -190,6 +193,10 @@ func (r *regions) shown(before time.Time) time.Time {
 // replace promotes or restores the second cluster.
 func (r *regions) replace() bool {
 	id := r.directory()
+	if id == "" {
+		r.fail("there is no backup of the first cluster")
+		return false
+	}
 	if r.restores {
 		r.second.startNodes()
 		if !r.second.converge("the new cluster") || !r.setBrokerKey(r.second, metadata.BucketDirectoryKey, id) {
@@ -208,7 +215,7 @@ func (r *regions) replace() bool {
 	return false
 }
 
-// directory returns the bucket directory of the first cluster, which may be lost.
+// directory returns the bucket directory of the first cluster; empty without a backup.
 func (r *regions) directory() string {
 	for o, err := range r.bucket.List(context.Background(), "", "") {
 		if err != nil {
@@ -218,7 +225,6 @@ func (r *regions) directory() string {
 			return directory
 		}
 	}
-	r.fail("there is no backup of the first cluster")
 	return ""
 }
 

@@ -147,7 +147,7 @@ sim: ## soak: storage, streams and whole clusters on fake time, with many seeds 
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
 	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table
 	RAPID_CHECKS=$(SEEDS) $(GO) test -count=1 -timeout 60m ./internal/storage/log ./internal/coord/group ./internal/base/vfs
-	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -count=1 -timeout 120m ./internal/testing/sim
+	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test -tags integration,synctests -count=1 -timeout 120m ./internal/testing/sim
 
 mutate: ## soak: tests must detect deliberate violations of the design (docs/internals/mutations.md)
 	$(GO) test -count=1 -timeout 120m -v ./test/mutate -mutate $(QUIETLY)

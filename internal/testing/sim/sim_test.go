@@ -1,3 +1,5 @@
+//go:build integration
+
 package sim
 
 import (
@@ -102,7 +104,7 @@ func build(t *testing.T) string {
 		t.Fatal(err)
 	}
 	binary = filepath.Join(dir, "sim.test")
-	args := []string{"test", "-c", "-tags", "synctests", "-o", binary}
+	args := []string{"test", "-c", "-tags", "integration,synctests", "-o", binary}
 	if raceEnabled {
 		args = append(args, "-race")
 	}
@@ -146,7 +148,7 @@ func TestSimulation(t *testing.T) {
 		}
 		out, ok := child(t, binary, seed)
 		if !ok {
-			t.Errorf("seed %d fails; replay it with: go test ./internal/testing/sim -run TestSeed -seed %d\n%s", seed, seed, out)
+			t.Errorf("seed %d fails; replay it with: go test -tags integration ./internal/testing/sim -run TestSeed -seed %d\n%s", seed, seed, out)
 			return
 		}
 		t.Logf("%s", bytes.TrimSpace(out))

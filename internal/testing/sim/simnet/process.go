@@ -174,6 +174,9 @@ func (p *Process) Dial(ctx context.Context, _, address string) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
+	if host == "localhost" {
+		host = p.host.ip
+	}
 	port, err := strconv.Atoi(portText)
 	if err != nil || net.ParseIP(host) == nil {
 		return nil, fmt.Errorf("dial %s: address must be IP:PORT", address)

@@ -129,3 +129,11 @@ func TestVersionNamesTheCommit(t *testing.T) {
 		}
 	}
 }
+
+func TestNeedsAreOfCommands(t *testing.T) {
+	for path := range commandNeeds {
+		if cmd, rest, err := newRoot().Find(strings.Fields(path)); err != nil || len(rest) > 0 || cmd.CommandPath() != "chronik "+path {
+			t.Errorf("no command %q", path)
+		}
+	}
+}

@@ -1,9 +1,10 @@
+//go:build integration
+
 package cli
 
 import (
 	"net"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"chronik/internal/cli/connect"
@@ -66,12 +67,4 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 		{args: "user remove alice" + alice, want: "=removed user alice\n"},
 		{args: "user list" + admin, want: "=USER   MECHANISMS\nadmin  SCRAM-SHA-256, SCRAM-SHA-512\n"},
 	})
-}
-
-func TestNeedsAreOfCommands(t *testing.T) {
-	for path := range commandNeeds {
-		if cmd, rest, err := newRoot().Find(strings.Fields(path)); err != nil || len(rest) > 0 || cmd.CommandPath() != "chronik "+path {
-			t.Errorf("no command %q", path)
-		}
-	}
 }

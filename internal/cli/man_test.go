@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -41,4 +43,9 @@ func TestManOfCommand(t *testing.T) {
 			t.Errorf("%s: exit code %d: %s", dir, code, stderr)
 		}
 	}
+}
+
+func absent(name string) bool {
+	_, err := os.Stat(name)
+	return errors.Is(err, fs.ErrNotExist)
 }

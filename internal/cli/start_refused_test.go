@@ -1,8 +1,9 @@
+//go:build integration
+
 package cli
 
 import (
 	"errors"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -24,11 +25,6 @@ func takenPort(t *testing.T) string {
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	return l.Addr().String()
-}
-
-func absent(name string) bool {
-	_, err := os.Stat(name)
-	return errors.Is(err, fs.ErrNotExist)
 }
 
 func TestRefusedStartKeepsTheSecurity(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -116,9 +117,11 @@ func TestOnlyFindsRows(t *testing.T) {
 }
 
 func TestFailedWorkerEndsTheLoad(t *testing.T) {
-	failure := errors.New("failed")
-	_, err := drive(t.Context(), &Options{Connections: 1, Duration: unlimited}, "", 1, func(*worker) error { return failure })
-	if !errors.Is(err, failure) {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		failure := errors.New("failed")
+		_, err := drive(t.Context(), &Options{Connections: 1, Duration: unlimited}, "", 1, func(*worker) error { return failure })
+		if !errors.Is(err, failure) {
+			t.Error(err)
+		}
+	})
 }

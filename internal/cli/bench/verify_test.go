@@ -1,10 +1,7 @@
 package bench
 
 import (
-	"context"
-	"strings"
 	"testing"
-	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -30,33 +27,5 @@ func TestFollows(t *testing.T) {
 	batch[len(batch)-1] ^= 1
 	if err := follows(batch, 10, true); err == nil {
 		t.Error("an invalid batch is accepted")
-	}
-}
-
-// Records for a compacted topic have keys. The topic is verified by its offsets.
-func TestVerifyCompactedTopic(t *testing.T) {
-	for _, driver := range []string{DriverRaw, DriverClient} {
-		r := patiently(t, func(d time.Duration) (*Report, error) {
-			o := small(t, driver)
-			o.Duration, o.TopicConfig = d, map[string]string{"cleanup.policy": "compact"}
-			return Produce(t.Context(), o)
-		}, some)
-		if !strings.Contains(r.Verified, "left by compaction") {
-			t.Errorf("%s: %q", driver, r.Verified)
-		}
-	}
-	o := small(t, DriverRaw)
-	o.Topic, o.KeepTopic = "logs", true
-	if err := o.Check(); err != nil {
-		t.Fatal(err)
-	}
-	target, err := prepare(t.Context(), &o)
-	if err != nil || target.compact || o.keys {
-		t.Fatal(target, err)
-	}
-	defer func() { _ = target.close(context.Background()) }()
-	target.compact = true
-	if err := verify(t.Context(), &o, target, &Report{}, []ack{{records: 1, batches: 1}}); err == nil {
-		t.Error("a missing offset of an acknowledged record is not detected")
 	}
 }

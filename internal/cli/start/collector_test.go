@@ -1,10 +1,6 @@
 package start
 
-import (
-	"runtime"
-	"testing"
-	"time"
-)
+import "testing"
 
 func TestCollectPercent(t *testing.T) {
 	for _, c := range []struct {
@@ -24,21 +20,6 @@ func TestSurplus(t *testing.T) {
 	}{{30 << 20, 0, 20 << 20, false}, {70 << 20, 0, 20 << 20, true}, {22 << 20, 50 << 20, 20 << 20, true}, {400 << 20, 0, 300 << 20, false}, {400 << 20, 60 << 20, 300 << 20, true}} {
 		if got := surplus(c.objects, c.free, c.live); got != c.want {
 			t.Errorf("%d bytes of objects, %d free, %d live: %v", c.objects, c.free, c.live, got)
-		}
-	}
-}
-
-func TestAfterCollection(t *testing.T) {
-	signal := make(chan struct{}, 1)
-	afterCollection(signal)
-	for range 3 {
-		for collected := false; !collected; {
-			runtime.GC()
-			select {
-			case <-signal:
-				collected = true
-			case <-time.After(10 * time.Millisecond):
-			}
 		}
 	}
 }

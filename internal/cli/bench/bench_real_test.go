@@ -1,8 +1,11 @@
+//go:build integration
+
 package bench
 
 import (
 	"context"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -179,5 +182,33 @@ func TestTransactions(t *testing.T) {
 	}, some)
 	if r.Records == 0 || r.Records != 4*r.Requests || r.Errors != 0 || r.Verified == "" || r.P50 == 0 {
 		t.Errorf("%+v", r)
+	}
+}
+
+// Records for a compacted topic have keys. The topic is verified by its offsets.
+func TestVerifyCompactedTopic(t *testing.T) {
+	for _, driver := range []string{DriverRaw, DriverClient} {
+		r := patiently(t, func(d time.Duration) (*Report, error) {
+			o := small(t, driver)
+			o.Duration, o.TopicConfig = d, map[string]string{"cleanup.policy": "compact"}
+			return Produce(t.Context(), o)
+		}, some)
+		if !strings.Contains(r.Verified, "left by compaction") {
+			t.Errorf("%s: %q", driver, r.Verified)
+		}
+	}
+	o := small(t, DriverRaw)
+	o.Topic, o.KeepTopic = "logs", true
+	if err := o.Check(); err != nil {
+		t.Fatal(err)
+	}
+	target, err := prepare(t.Context(), &o)
+	if err != nil || target.compact || o.keys {
+		t.Fatal(target, err)
+	}
+	defer func() { _ = target.close(context.Background()) }()
+	target.compact = true
+	if err := verify(t.Context(), &o, target, &Report{}, []ack{{records: 1, batches: 1}}); err == nil {
+		t.Error("a missing offset of an acknowledged record is not detected")
 	}
 }
